@@ -72,8 +72,8 @@ const RAFT: readonly Mutant[] = [
   {
     name: 'an entry is trimmed before a majority has applied it',
     file: REPLICATOR,
-    text: 'isInOrder &&= entry.position <= this.visible && ',
-    becomes: 'isInOrder &&= ',
+    text: 'Math.min(this.visible, this.copies.advance() - 1)',
+    becomes: 'Math.min(group.committed, this.copies.advance() - 1)',
   },
   {
     name: 'a member with a lost disk counts towards a majority',
@@ -218,6 +218,36 @@ const SURROUNDINGS: readonly Mutant[] = [
     file: HAND_OVER,
     text: 'if (parts.size === 0) return true;',
     becomes: 'if (parts.size >= 0) return true;',
+  },
+  {
+    name: 'a group stops while the other side of a migration is unreachable',
+    file: EXECUTOR,
+    text: 'this.#replicator.repeatFailedCopies();',
+    becomes: '',
+  },
+  {
+    name: 'objects that the other side of a migration lacks are trimmed from the log',
+    file: 'src/replication/log/pending-copies.ts',
+    text: 'taken.map(({ entry }) => entry.items)',
+    becomes: '[]',
+  },
+  {
+    name: 'a barrier does not wait for objects that were logged again',
+    file: EXECUTOR,
+    text: 'replicator.copies.isCopiedUpTo(position)',
+    becomes: 'true',
+  },
+  {
+    name: 'a slot accepts writes although its other side stores nothing',
+    file: TURN,
+    text: 'if (copies.isEmpty) return undefined;',
+    becomes: 'if (copies) return undefined;',
+  },
+  {
+    name: 'a slot that is being rebuilt fails the commands of other slots',
+    file: EXECUTOR,
+    text: 'if (turn.jobs.length === 1) turn.jobs[0]?.finish(UNTRUSTED);',
+    becomes: 'for (const job of turn.jobs) job.finish(UNTRUSTED);',
   },
   {
     name: 'a group executes in a new slot before the former group has stopped',

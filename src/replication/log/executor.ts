@@ -22,7 +22,7 @@ import { logAhead } from '../pages/log-ahead.ts';
 import { Checker } from './check.ts';
 import type { Draft } from './draft.ts';
 import { encodeReplies, highestOf, recallOf } from './entry-replies.ts';
-import { type Group, type Leadership, LOG_BYTES_MAX } from './group.ts';
+import type { Group, Leadership } from './group.ts';
 import { Job, Lane, waitOf } from './job.ts';
 import { epochOf, lastOf } from './log-state.ts';
 import type { Attempt } from './remembered-replies.ts';
@@ -37,7 +37,6 @@ import { Waiters } from './waiters.ts';
 const TURN_JOBS_MAX = 1_024;
 /** A turn begins only while fewer entries than this are uncommitted. Meanwhile the queue grows. */
 const UNCOMMITTED_MAX = 2;
-const UNSETTLED_MAX = 512;
 const NO_ITEMS = Buffer.alloc(0);
 const UNTRUSTED = {
   kind: 'failed',
@@ -81,7 +80,7 @@ export class Executor implements Leadership {
   #overlay: { readonly position: number; readonly writes: Writes }[] = [];
   #logged: LoggedTurn[] = [];
   #turn: Turn | undefined;
-  /** Maximum number of jobs in the next turn. It is low after a turn has loaded keys in vain. */
+  /** Maximum number of jobs in the next turn. It is low after a turn has run in vain. */
   #turnJobs = TURN_JOBS_MAX;
   #isScheduled = false;
   /** Why the leadership ends as soon as its entries are settled. */
@@ -225,10 +224,10 @@ export class Executor implements Leadership {
 
   #mayBeginTurn(): boolean {
     if (this.#queue.length === 0 || this.#turn !== undefined) return false;
-    const { applied, committed, log, logBytes } = this.#group;
+    const { applied, committed, log } = this.#group;
     if (!this.isLeading || this.#retirement !== undefined) return false;
     if (termOf(applied) !== this.term) return false;
-    if (log.entries.length >= UNSETTLED_MAX || logBytes >= LOG_BYTES_MAX) return false;
+    if (this.#replicator.isFull) return false;
     if (!this.#pacer.mayOverlap) return this.#replicator.visible >= lastOf(log);
     return (log.entries.at(-UNCOMMITTED_MAX)?.position ?? 0) <= committed;
   }
@@ -245,6 +244,7 @@ export class Executor implements Leadership {
       term: this.term,
       checker: this.#checker,
       cleanSlots: this.#cleanSlots,
+      copies: this.#replicator.copies,
       freezes: this.#freezes,
       logAhead: this.#logAhead,
       overlay: this.#overlay.map(({ writes }) => writes),
@@ -261,7 +261,11 @@ export class Executor implements Leadership {
       TURN_JOBS_MAX,
       2 * (isWasteful ? turn.jobs.length || 1 : this.#turnJobs),
     );
-    if (end === 'untrusted') for (const job of turn.jobs) job.finish(UNTRUSTED);
+    if (end === 'untrusted') {
+      // The check does not tell which slots are being rebuilt, so only a job that is alone fails.
+      this.#turnJobs = Math.max(1, turn.jobs.length >> 1);
+      if (turn.jobs.length === 1) turn.jobs[0]?.finish(UNTRUSTED);
+    }
     const unexecuted = end === 'logged' ? turn.left : [...turn.jobs, ...turn.left];
     if (unexecuted.length > 0) this.#queue = [...unexecuted, ...this.#queue];
     if (end === 'logged') for (const key of turn.unservedKeys) this.#waiters.wakeKey(key);
@@ -343,6 +347,9 @@ export class Executor implements Leadership {
   #onProgress(): void {
     if (!this.isLeading) return;
     if (this.#logged.length > 0) this.#logged = this.#logged.filter((each) => !this.#reply(each));
+    if (this.#turn === undefined && this.#retirement === undefined) {
+      this.#replicator.repeatFailedCopies();
+    }
     this.#schedule();
     if (this.#retirement === undefined || this.#turn !== undefined) return;
     const isWaiting = this.#logged.some(({ waiting }) => waiting.length > 0);
@@ -355,7 +362,13 @@ export class Executor implements Leadership {
     const { view } = this.#dependencies.context;
     const replicator = this.#replicator;
     const { entry, position, turn } = logged;
-    if (replicator.visible < position || (entry && !replicator.isCopied(entry))) return false;
+    if (replicator.visible < position) return false;
+    if (entry && !replicator.copies.isCopied(position)) {
+      // The other side may stay unreachable, and the jobs end at their deadlines.
+      if (logged.waiting.some(({ job }) => !job.isDone)) return false;
+      turn.settled.resolve();
+      return true;
+    }
     const members = replicator.membersWith(position);
     if (members.length !== turn.appliedBy.length) {
       turn.appliedBy.splice(0, Infinity, ...members.map((member) => view.nodeId(member)));
@@ -364,7 +377,9 @@ export class Executor implements Leadership {
     let [lastNeed, isLastMet]: [QuorumRequirement | undefined, boolean] = [undefined, false];
     logged.waiting = logged.waiting.filter(({ hasWritten, job, result }) => {
       if (result.kind === 'passed') {
-        if (this.#group.settled >= position) this.#pass(job, position, members);
+        const isSettled = this.#group.settled >= position;
+        if (isSettled && replicator.copies.isCopiedUpTo(position))
+          this.#pass(job, position, members);
         return !job.isDone;
       }
       const need =

@@ -2,7 +2,8 @@
 // commands of a slot: the primaries that serve its reads. Three rules make the change safe:
 //
 // 1. Both sides. While a slot migrates, the leader sends its committed objects to the group on the
-//    other side. Until a majority there has stored them, they are neither replied to nor settled.
+//    other side. Until a majority there has stored them, they are not replied to, the log keeps
+//    them (pending-copies.ts), and the group passes no barrier.
 // 2. Barrier before use. A leader executes nothing in a slot that it has gained until the former
 //    group has passed a barrier in the new topology. That group then has no unsettled write of the
 //    slot and will log no more. The leader's term must be later than that of the barrier.
@@ -118,9 +119,10 @@ export class HandOver {
 
   /**
    * Rule 1. Sends the objects of a committed entry to the other groups that hold their slots.
-   * Returns true at once if there are none; otherwise resolves with whether they have stored them.
+   * Returns true if there are none, and false if this node does not have the entry's topology yet.
+   * Otherwise resolves with the groups that have not stored the objects.
    */
-  copy(group: Group, { epoch, items }: LogEntry): boolean | Promise<boolean> {
+  copy(group: Group, { epoch, items }: LogEntry): boolean | Promise<Group[]> {
     const { view } = this.#context;
     if (view.epoch < epoch) return false;
     if (view.epoch === epoch && !view.isMigrating) return true;
@@ -128,20 +130,24 @@ export class HandOver {
     const parts = new Map<Group, { readonly slot: Slot; readonly items: ByteWriter }>();
     for (const reader = new ItemReader(keyspace, items); reader.next(); ) {
       const { slot } = reader.key;
-      const other = this.#groups.otherSideOf(keyspace, slot);
-      const current = this.#groups.ofSlot(keyspace, slot);
-      for (const side of [current, other]) {
-        if (side === undefined || side === group) continue;
+      for (const side of this.sidesOf(group, slot)) {
         const part = parts.get(side) ?? { slot, items: new ByteWriter() };
         parts.set(side, part);
         writeItem(part.items, slot, reader.key.view(), reader.value.view());
       }
     }
     if (parts.size === 0) return true;
-    const copying = [...parts].map(([side, part]) =>
-      this.#store(side, part.slot, part.items.view()),
-    );
-    return Promise.all(copying).then((results) => !results.includes(false));
+    const copying = [...parts].map(async ([side, part]) => {
+      return (await this.#store(side, part.slot, part.items.view())) ? [] : [side];
+    });
+    return Promise.all(copying).then((unreached) => unreached.flat());
+  }
+
+  /** Returns the other groups that hold the slot. */
+  sidesOf(group: Group, slot: Slot): Group[] {
+    const { keyspace } = group.id;
+    const sides = [this.#groups.ofSlot(keyspace, slot), this.#groups.otherSideOf(keyspace, slot)];
+    return sides.filter((side): side is Group => side !== undefined && side !== group);
   }
 
   /** Resolves with whether a majority of the group, and W of its live members, has the objects. */

@@ -3,7 +3,8 @@
 //
 //   committed   a majority has the entry durably in its log; every member then applies it
 //   visible     a majority has durably applied it, so that every read quorum finds its objects
-//   settled     it is visible, and its objects have reached the other side of a migration
+//   settled     it is visible, and its objects have reached the other side of a migration or are
+//               also in a later committed entry (pending-copies.ts)
 //
 // Clients get their replies only when an entry is visible. That costs a second round trip, which
 // shares its messages and syncs with the next entry. In return, plain reads and writes need to know
@@ -20,14 +21,17 @@ import { type AppendRequest, bytesOfEntry, type LogEntry } from '../../protocol/
 import type { SpaceUse } from '../../storage/engine-key.ts';
 import { transferMs } from '../load/admission.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { Group } from './group.ts';
+import { type Group, LOG_BYTES_MAX } from './group.ts';
 import type { HandOver } from './hand-over.ts';
 import { epochOf, lastOf, withEntry } from './log-state.ts';
+import { PendingCopies } from './pending-copies.ts';
 
 /** Maximum number of unanswered requests to one follower. */
 const REQUESTS_MAX = 4;
 /** A request takes no further entry once it has this size. */
 const REQUEST_BYTES = 1024 * 1024;
+/** Number of unsettled entries beyond which the leader waits. */
+const UNSETTLED_MAX = 512;
 /** Maximum number of settled entries that are kept in memory for a follower that is behind. */
 const RETAINED_MAX = 16_384;
 /** More entries than this are copied, since each may keep blocks of the buffer pool alive. */
@@ -76,10 +80,10 @@ export class Replicator {
   visible: number;
   /** The monotonic time since which a sync of the local disk has been pending. */
   syncingSinceMs = Number.POSITIVE_INFINITY;
+  readonly copies: PendingCopies;
   readonly #context: ReplicationContext;
   readonly #group: Group;
   readonly #term: number;
-  readonly #handOver: HandOver;
   readonly #listener: ReplicatorListener;
   readonly #own: Progress;
   readonly #followers: readonly Follower[];
@@ -91,8 +95,6 @@ export class Replicator {
   /** The retained entries up to this position have been copied into slabs. */
   #compacted = 0;
   readonly #slabs = new Slabs();
-  /** For each committed and unsettled entry, whether the other side of a migration has it. */
-  readonly #copies = new Map<LogEntry, 'sent' | 'stored' | 'failed'>();
   /** When `visible` last advanced or had nothing to wait for. */
   #progressMs: number;
   #timer: Timer | undefined;
@@ -109,7 +111,7 @@ export class Replicator {
     this.#context = context;
     this.#group = group;
     this.#term = leading.term;
-    this.#handOver = leading.handOver;
+    this.copies = new PendingCopies(group, leading.handOver, () => this.#advance());
     this.#listener = listener;
     this.visible = group.settled;
     this.#retained = [...group.log.entries];
@@ -169,9 +171,38 @@ export class Replicator {
     });
   }
 
-  /** Whether the other side of a migration has the objects of a committed entry, if it must. */
-  isCopied(entry: LogEntry): boolean {
-    return entry.position <= this.#group.settled || this.#copies.get(entry) === 'stored';
+  /** Whether the log is too long for another batch of commands. */
+  get isFull(): boolean {
+    return this.#exceeds(this.#group.log.entries, 1);
+  }
+
+  /** The objects that the other side of a migration has failed to store stay, and do not count. */
+  #exceeds(entries: readonly LogEntry[], share: number): boolean {
+    const bytes = entries.reduce((sum, entry) => sum + bytesOfEntry(entry), 0);
+    if (entries.length >= share * UNSETTLED_MAX) return true;
+    return bytes - this.copies.failedBytes >= share * LOG_BYTES_MAX;
+  }
+
+  /**
+   * Logs the objects of failed copies again if they keep a half-full log from being trimmed. This
+   * takes a position, so no commands may be executing.
+   */
+  repeatFailedCopies(): void {
+    const { view } = this.#context;
+    const { log, settled } = this.#group;
+    if (this.copies.isEmpty || !view.isMigrating) return;
+    const unsettled = log.entries.filter(({ position }) => position > settled);
+    if (!this.#exceeds(unsettled, 1 / 2) || termOf(lastOf(log) + 1) !== this.#term) return;
+    try {
+      this.copies.repeat(unsettled[0] as LogEntry, (items) => {
+        const position = lastOf(log) + 1;
+        this.append({ position, epoch: Math.max(view.epoch, epochOf(log)), items }, 'upkeep');
+        return position;
+      });
+    } catch (error) {
+      // The next tick tries again.
+      if (!(error instanceof KvorumError)) throw error;
+    }
   }
 
   /** Brings a member up to date that has asked for a leader, because it may have restarted. */
@@ -231,24 +262,11 @@ export class Replicator {
 
   #settle(): void {
     const group = this.#group;
-    let isInOrder = true;
-    for (const entry of group.log.entries) {
-      if (entry.position <= group.settled) continue;
-      if (entry.position > group.committed) return;
-      if (!this.#copies.has(entry)) this.#copy(entry);
-      isInOrder &&= entry.position <= this.visible && this.isCopied(entry);
-      if (!isInOrder) continue;
-      group.settled = entry.position;
-      this.#copies.delete(entry);
+    const until = Math.min(this.visible, this.copies.advance() - 1);
+    for (const { position } of group.log.entries) {
+      if (position > until) return;
+      group.settled = Math.max(group.settled, position);
     }
-  }
-
-  #copy(entry: LogEntry): void {
-    const note = (isStored: boolean) => this.#copies.set(entry, isStored ? 'stored' : 'failed');
-    const copying = this.#handOver.copy(this.#group, entry);
-    if (!(copying instanceof Promise)) return void note(copying);
-    this.#copies.set(entry, 'sent');
-    void copying.then(note).then(() => this.#advance());
   }
 
   /** Forgets the settled entries that all followers have, or that exceed the limits. */
@@ -398,7 +416,7 @@ export class Replicator {
       this.#listener.resign('no majority applies its entries');
       return;
     }
-    for (const [entry, state] of this.#copies) if (state === 'failed') this.#copies.delete(entry);
+    this.copies.retry();
     void group.apply();
     this.#own.isTrusted = group.isTrusted;
     this.#advance();

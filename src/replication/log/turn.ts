@@ -36,10 +36,11 @@ import { type Job, type Lane, waitOf } from './job.ts';
 import type { LogCounters } from './log-counters.ts';
 import { epochOf, lastOf } from './log-state.ts';
 import { findIntent, finishIntent } from './old-intents.ts';
+import type { PendingCopies } from './pending-copies.ts';
 import { ProgramExecution, type ProgramSetting } from './program-execution.ts';
 import type { Recaller } from './recall.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
-import { nameOfKey, TurnReads, type Writes } from './turn-reads.ts';
+import { nameOfKey, TurnReads, type Writes, type Written } from './turn-reads.ts';
 import { type Waiters, Wakeups } from './waiters.ts';
 
 /** A turn takes no further job once it has written or read this much. */
@@ -77,6 +78,7 @@ export interface TurnSetting {
   readonly checker: Checker;
   /** The slots that are known to have no unfinished transaction (old-intents.ts). */
   readonly cleanSlots: Set<Slot>;
+  readonly copies: PendingCopies;
   readonly freezes: Freezes;
   /** See pages/log-ahead.ts. */
   readonly logAhead: (draft: Draft) => Promise<boolean>;
@@ -325,7 +327,8 @@ export class Turn {
         if (wait !== undefined) continue;
         draft.beginCommand();
         const running = declined.has(job.lane) ? SKIPPED : this.#runJob(draft, job);
-        const note = (result: Result) => {
+        const note = (outcome: Result) => {
+          const result = this.#refuseUncopiable(draft) ?? outcome;
           const isDeclined = result.kind === 'executed' && result.isDeclined;
           if (waiter !== undefined && (isDeclined || draft.isIncomplete)) return;
           if (waiter !== undefined) wakeups.served.add(waiter);
@@ -338,6 +341,19 @@ export class Turn {
       }
     };
     return advance();
+  }
+
+  /** Undoes the current command if it has written to a slot whose other side is unreachable. */
+  #refuseUncopiable(draft: Draft): Result | undefined {
+    const { copies } = this.#setting;
+    if (copies.isEmpty) return undefined;
+    for (const name of draft.writtenNames) {
+      const error = copies.refusalOf((draft.writes.get(name) as Written).at.slot);
+      if (error === undefined) continue;
+      draft.undoTo(0);
+      return { kind: 'failed', error };
+    }
+    return undefined;
   }
 
   /** Like #admit(). An element is not popped for a node that is down, where it would be lost. */
