@@ -31,6 +31,12 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     becomes: 'const missing = neededHints.filter((each) => isUnwritten(each) && false);',
   },
   {
+    name: 'a hint is removed although a write has relied on it during its delivery',
+    file: 'src/replication/replica/hint-store.ts',
+    text: 'this.#deliveries.set(nameOf(hint), true);',
+    becomes: '',
+  },
+  {
     name: 'a hint is removed although its target did not answer',
     file: 'src/replication/repair/hint-delivery.ts',
     text: 'if (!isStored) {',

@@ -13,7 +13,8 @@
 // Scans may use 60 % of the 2 × limit permits, replica comparisons 70 % and reads 80 %. Writes may
 // use all permits, because a read is safe to retry. Internal requests that another node sends for a
 // client request that it has admitted are not rejected here, and gossip needs no permit. Local
-// background work (hints, comparisons, purging) pauses while requests are being rejected.
+// background work (hints, comparisons, purging) pauses while requests are being rejected, but for
+// no more than a few seconds at a time, because an overload may never end.
 //
 // A process that was paused (SIGSTOP, a suspended machine) finds stale requests on its sockets when
 // it resumes. Their senders may have given up, and other clients may have written since. The node's
@@ -52,6 +53,9 @@ const HARD_LIMIT_FACTOR = 2;
 const BYTES_MAX = 64 * 1024 * 1024;
 /** How long background work pauses after a rejection. */
 const COOLDOWN_MS = 1_000;
+/** While rejections go on, background work alternates between these two periods. */
+const BACKGROUND_PAUSE_MS = 4_000;
+const BACKGROUND_RUN_MS = 1_000;
 
 /** A longer gap between two calls of recordTick() means that the process was paused. */
 const PAUSE_THRESHOLD_MS = 3_000;
@@ -132,6 +136,8 @@ export class Admission implements Gate {
   #slowBatchMs = Number.NEGATIVE_INFINITY;
   #bytes = 0;
   #refusedMs = Number.NEGATIVE_INFINITY;
+  /** The first of the rejections that have followed each other within COOLDOWN_MS. */
+  #refusingSinceMs = 0;
   #onFree: (() => void) | undefined;
   #ticks = 0;
   #awakeMs = Number.POSITIVE_INFINITY;
@@ -209,7 +215,9 @@ export class Admission implements Gate {
 
   /** Whether background work should pause. */
   get isBusy(): boolean {
-    return this.#clock.monotonicMs() - this.#refusedMs < COOLDOWN_MS;
+    const nowMs = this.#clock.monotonicMs();
+    const phaseMs = (nowMs - this.#refusingSinceMs) % (BACKGROUND_PAUSE_MS + BACKGROUND_RUN_MS);
+    return nowMs - this.#refusedMs < COOLDOWN_MS && phaseMs < BACKGROUND_PAUSE_MS;
   }
 
   /**
@@ -292,7 +300,9 @@ export class Admission implements Gate {
 
   #recordRejection(kind: RequestClass, why = OVERLOADED): KvorumError {
     this.refused[kind] += 1;
-    this.#refusedMs = this.#clock.monotonicMs();
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs - this.#refusedMs >= COOLDOWN_MS) this.#refusingSinceMs = nowMs;
+    this.#refusedMs = nowMs;
     return why;
   }
 }

@@ -1,7 +1,7 @@
 // Delivers hinted copies to their target nodes once those nodes are back. Each pass iterates over
 // all hints and sends the current copy of each key, until no hint is left. Delivering a copy twice
-// is harmless, because copies are merged. A key that is written during its delivery is delivered
-// again.
+// is harmless, because copies are merged. A key for which the target misses another write during
+// the delivery is delivered again.
 //
 // If the target has left the cluster or the slot has migrated, all current replicas receive the
 // copy.
@@ -26,8 +26,12 @@ const IDLE_INTERVAL_MS = 500;
  * release.
  */
 const TOO_LARGE_RETRY_MS = 10_000;
-/** A response that takes longer than this threshold slows the delivery down. */
+/**
+ * A slow response to a large copy slows the delivery down. Small copies share a message, so their
+ * responses are slow because of distance or of the clients' load, and fewer would not be faster.
+ */
 const SLOW_MS = 50;
+const LARGE_BYTES = 16 * 1024;
 
 export class HintDelivery {
   readonly #context: ReplicationContext;
@@ -131,10 +135,11 @@ export class HintDelivery {
 
   /** Delivers one hinted copy. Never rejects. */
   async #deliver(hint: Hint, members: readonly MemberIndex[]): Promise<void> {
-    const { clock, replica, view, log } = this.#context;
+    const { clock, hints, replica, view, log } = this.#context;
     const { at } = hint;
     try {
       const keyspace = view.keyspace(at.keyspace, at.slot);
+      await replica.beginHintDelivery(hint);
       const object = await replica.read(keyspace, at);
       if (object === undefined) {
         await replica.removeDeliveredHint(hint, [EMPTY_VECTOR], undefined);
@@ -146,7 +151,8 @@ export class HintDelivery {
         const fromMs = clock.monotonicMs();
         const response = await this.#send(hint, member, object);
         const isStored = response.kind === 'stored';
-        this.#window.adapt(isStored && clock.monotonicMs() - fromMs < SLOW_MS);
+        const isSlow = object.length >= LARGE_BYTES && clock.monotonicMs() - fromMs >= SLOW_MS;
+        this.#window.adapt(isStored && !isSlow);
         if (!isStored) {
           if (isTooLarge(response)) this.#tooLarge += 1;
           else this.#failedTargets.add(member);
@@ -161,6 +167,8 @@ export class HintDelivery {
     } catch (error) {
       for (const member of members) this.#failedTargets.add(member);
       log.warn('hint not delivered', { slot: at.slot, why: messageOf(error) });
+    } finally {
+      hints.endDelivery(hint);
     }
   }
 

@@ -82,6 +82,8 @@ export class HintStore {
   #uncounted: ReadonlySet<Slot> = new Set();
   /** Number of changes to the counts, with which load() detects concurrent updates. */
   #changes = 0;
+  /** Maps each hint that is being delivered to whether a further write has relied on it since. */
+  readonly #deliveries = new Map<string, boolean>();
 
   constructor({ clock, engine, view }: HintStoreDependencies, limits: HintLimits = HINT_LIMITS) {
     this.#engine = engine;
@@ -163,8 +165,25 @@ export class HintStore {
     return thenOrNow(this.sequenceOf(target, at), (sequence) => {
       const hint = { target, at, sinceMs: this.#clock.wallMs() };
       if (sequence === 0) this.#checkLimits(hint);
+      else if (this.#deliveries.size > 0 && this.#deliveries.has(nameOf(hint))) {
+        this.#deliveries.set(nameOf(hint), true);
+      }
       return { hint, sequence };
     });
+  }
+
+  /** Begins to track whether writes rely on the hint. The caller must hold the key lock. */
+  beginDelivery(hint: Hint): void {
+    this.#deliveries.set(nameOf(hint), false);
+  }
+
+  /** Whether the hint may stand for a write after beginDelivery(). */
+  isRenewed(hint: Hint): boolean {
+    return this.#deliveries.get(nameOf(hint)) !== false;
+  }
+
+  endDelivery(hint: Hint): void {
+    this.#deliveries.delete(nameOf(hint));
   }
 
   /** Sequence number of the write that stored the hint; 0 if there is none. */
@@ -244,6 +263,10 @@ export function hintKeyOf(target: number, { keyspace, slot, key }: KeyAt): Engin
   w.u8(keyspace);
   w.raw(key);
   return { keyspace: HINTS_KEYSPACE, slot, key: w.view() };
+}
+
+function nameOf({ target, at }: Hint): string {
+  return hintKeyOf(target, at).key.toString('latin1');
 }
 
 export function hintPut(hint: Hint): Put {

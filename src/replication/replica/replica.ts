@@ -397,12 +397,18 @@ export class Replica {
     });
   }
 
+  /** Must precede the read of the copy that is delivered. See HintStore.beginDelivery(). */
+  beginHintDelivery(hint: Hint): MaybePromise<void> {
+    return this.#keyLocks.take(hint.at, () => this.#hints.beginDelivery(hint));
+  }
+
   /**
    * Removes `hint` after its recipients have acknowledged copies with `contexts`, unless the local
    * copy has writes that a recipient is missing. Returns whether the hint was removed. `others`
    * lists the other nodes for which this node may have hints for the key; if it has no such hints,
    * the local copy is removed too. If `others` is undefined, this node is a primary of the key and
-   * keeps its copy.
+   * keeps its copy. Then later writes count only if they have relied on the hint: the others reach
+   * the recipients in the usual way, and a key that is written all the time always has some.
    */
   removeDeliveredHint(
     hint: Hint,
@@ -414,7 +420,8 @@ export class Replica {
       const stored = await this.#engine.get(at);
       const object = stored && decodeObject(stored.value);
       const own = object?.context ?? EMPTY_VECTOR;
-      if (!contexts.every((context) => descends(context, own))) return false;
+      const isComplete = contexts.every((context) => descends(context, own));
+      if (!isComplete && (others !== undefined || this.#hints.isRenewed(hint))) return false;
       const isKept = others === undefined || (await this.#hasHints(others, at));
       if (!isKept && object !== undefined) await this.#actor.renewIfInContext(object.context);
       this.#writer.removeHint(hint, isKept ? undefined : object, this.#time);
