@@ -15,7 +15,7 @@ import type {
 } from '../server/http/keyspace-schemas.ts';
 import { addHttpOptions } from './http-options.ts';
 import { formatDurationMs } from './migration-format.ts';
-import { CHANGE_TIMEOUT, pollWithProgress } from './migration-wait.ts';
+import { addWaitOptions, CHANGE_TIMEOUT, pollWithProgress } from './migration-wait.ts';
 import { printData, printJson, printNote } from './output.ts';
 
 const PATH = '/v1/keyspaces';
@@ -96,9 +96,7 @@ function addDefinitionFlags(command: Command): Command {
     const option = new Option(`--${name} <${value}>`, help);
     command.addOption(choices === undefined ? option : option.choices(choices));
   }
-  return command
-    .option('--force', 'accept fewer copies')
-    .option('--wait', 'wait until its slots have migrated, showing progress');
+  return addWaitOptions(command.option('--force', 'accept fewer copies'));
 }
 
 /** Returns the options that the flags give. Throws BAD_OPTION. */

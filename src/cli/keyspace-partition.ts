@@ -6,7 +6,12 @@ import { fetchJson, type HttpFlags, sendJson } from '../admin/http-request.ts';
 import { KvorumError } from '../base/errors.ts';
 import type { Keyspace, PartitionReport, TopologyReport } from '../node/store.ts';
 import { addHttpOptions } from './http-options.ts';
-import { CHANGE_TIMEOUT, waitForMigration } from './migration-wait.ts';
+import {
+  addWaitOptions,
+  CHANGE_TIMEOUT,
+  type WaitFlags,
+  waitForMigration,
+} from './migration-wait.ts';
 import { printData, printJson, printNote } from './output.ts';
 import { formatPartition } from './partition-format.ts';
 
@@ -37,17 +42,12 @@ gathered again.`,
   },
 } as const;
 
-interface PartitionFlags extends HttpFlags {
-  readonly wait?: boolean;
-}
-
 export function definePartitionCommands(parent: Command): void {
   for (const [verb, { description, help, partition }] of Object.entries(MODES)) {
-    addHttpOptions(parent.command(verb).description(description), CHANGE_TIMEOUT)
+    addWaitOptions(addHttpOptions(parent.command(verb).description(description), CHANGE_TIMEOUT))
       .argument('<name>', 'keyspace name or number')
-      .option('--wait', 'wait until its slots have migrated, showing progress')
       .addHelpText('after', `${help} kvorum plan --cancel reverts a running migration.`)
-      .action((name: string, flags: PartitionFlags) => changePartition(flags, name, partition));
+      .action((name: string, flags: WaitFlags) => changePartition(flags, name, partition));
   }
 }
 
@@ -58,7 +58,7 @@ export async function setPartition(flags: HttpFlags, name: string, partition: 'n
 }
 
 async function changePartition(
-  flags: PartitionFlags,
+  flags: WaitFlags,
   nameOrNumber: string,
   partition: 'none' | 'slots',
 ): Promise<void> {

@@ -2,10 +2,15 @@
 // it may be stopped.
 
 import type { Command } from 'commander';
-import { deleteJson, type HttpFlags, queryOf } from '../admin/http-request.ts';
+import { deleteJson, queryOf } from '../admin/http-request.ts';
 import type { MemberReport, TopologyReport } from '../node/store.ts';
 import { addHttpOptions } from './http-options.ts';
-import { CHANGE_TIMEOUT, waitForMigration } from './migration-wait.ts';
+import {
+  addWaitOptions,
+  CHANGE_TIMEOUT,
+  type WaitFlags,
+  waitForMigration,
+} from './migration-wait.ts';
 import { printData, printJson } from './output.ts';
 
 const HELP = `
@@ -20,18 +25,16 @@ With --lost the node must be down: data that only it held is lost, and its name 
 If keys would keep fewer copies than configured, the request is rejected unless --force is set.
 KVORUM_URL is the default for --url.`;
 
-interface LeaveFlags extends HttpFlags {
-  readonly wait?: boolean;
+interface LeaveFlags extends WaitFlags {
   readonly lost?: boolean;
   readonly force?: boolean;
 }
 
 export function defineLeave(command: Command): void {
-  addHttpOptions(command, CHANGE_TIMEOUT)
+  addWaitOptions(addHttpOptions(command, CHANGE_TIMEOUT))
     .argument('<node>', 'node name, as shown by kvorum status')
     .option('--lost', 'the node is permanently dead: stop waiting for it')
     .option('--force', 'proceed even if keys end up with fewer replicas than configured, or none')
-    .option('--wait', 'wait until its slots have migrated, showing progress')
     .addHelpText('after', HELP)
     .action(async (name: string, flags: LeaveFlags) => {
       const query = queryOf({ lost: flags.lost, force: flags.force });

@@ -1,6 +1,9 @@
-// Waits for a slot migration and prints its progress, for the commands that have `--wait`.
+// The `--wait` of commands: its options, its time limit, and the progress of a slot migration.
 
+import { type Command, Option } from 'commander';
 import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
+import { KvorumError } from '../base/errors.ts';
+import { durationMs } from '../config/node-setting.ts';
 import type { TopologyReport } from '../node/store.ts';
 import { formatBlockingNodes, formatMigration } from './migration-format.ts';
 import { printNote } from './output.ts';
@@ -10,14 +13,47 @@ import { printNote } from './output.ts';
  */
 export const CHANGE_TIMEOUT = '15s';
 /** Interval between progress polls. */
-const POLL_MS = 500;
+const POLL_MS = 250;
 const RETRY_MS = 5_000;
 /** Interval between progress messages. */
 const PROGRESS_PERIOD_MS = 2_000;
 
+export interface WaitFlags extends HttpFlags {
+  readonly wait?: boolean;
+  /** In milliseconds. */
+  readonly waitTimeout?: number;
+}
+
+export function addWaitOptions(
+  command: Command,
+  description = 'wait until its slots have migrated, showing progress',
+): Command {
+  const limit = new Option('--wait-timeout <duration>', 'like --wait, but give up after this time')
+    .argParser((text) => durationMs(text, '--wait-timeout'))
+    .implies({ wait: true });
+  return command.option('--wait', description).addOption(limit);
+}
+
+/**
+ * Returns a function that sleeps until the next poll is due. Its argument describes the last state.
+ * It rejects with NO_ANSWER when `--wait-timeout` has passed.
+ */
+export function beginWait({ waitTimeout = Infinity }: WaitFlags) {
+  const endMs = performance.now() + waitTimeout;
+  return async (state: string | undefined): Promise<void> => {
+    const leftMs = endMs - performance.now();
+    if (leftMs <= 0) {
+      const why = `gave up waiting after ${waitTimeout} ms${state ? `: ${state}` : ''}`;
+      const fix = 'Nothing was cancelled. Wait longer; kvorum status shows what holds it up.';
+      throw new KvorumError('NO_ANSWER', why, fix);
+    }
+    await new Promise((resolve) => setTimeout(resolve, Math.min(POLL_MS, leftMs)));
+  };
+}
+
 /** Polls the topology until it satisfies `isFinished`, and returns it. */
 export async function waitForMigration(
-  flags: HttpFlags,
+  flags: WaitFlags,
   initial: TopologyReport,
   isFinished: (topology: TopologyReport) => boolean,
 ): Promise<TopologyReport> {
@@ -38,14 +74,15 @@ interface Polling<State> {
 
 /** Polls a state until it is finished, and returns it. */
 export async function pollWithProgress<State>(
-  flags: HttpFlags,
+  flags: WaitFlags,
   initial: State,
   { describe, fetch, isFinished }: Polling<State>,
 ): Promise<State> {
   let state = initial;
   let printedMs = performance.now();
+  const pause = beginWait(flags);
   while (!isFinished(state)) {
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    await pause(describe(state));
     state = await retryOnce(fetch);
     const message = describe(state);
     if (flags.json || message === undefined) continue;

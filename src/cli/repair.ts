@@ -2,11 +2,12 @@
 // background.
 
 import type { Command } from 'commander';
-import { fetchJson, type HttpFlags, postJson } from '../admin/http-request.ts';
+import { fetchJson, postJson } from '../admin/http-request.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import type { NamedRepair } from '../node/store.ts';
 import { EXIT } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';
+import { addWaitOptions, beginWait, type WaitFlags } from './migration-wait.ts';
 import { printData, printJson, printNote } from './output.ts';
 
 const HELP = `
@@ -21,22 +22,18 @@ and is counted once per replica. Without --wait the repair continues in the back
 Exit code 3 when a node could not be compared, 0 otherwise.
 KVORUM_URL is the default for --url.`;
 
-interface RepairFlags extends HttpFlags {
+interface RepairFlags extends WaitFlags {
   readonly slots?: string;
   readonly keyspace?: string;
-  readonly wait?: boolean;
 }
 
-/** Interval between progress polls. */
-const POLL_MS = 250;
 /** Interval between progress messages. */
 const PROGRESS_PERIOD_MS = 2_000;
 
 export function defineRepair(command: Command): void {
-  addHttpOptions(command)
+  addWaitOptions(addHttpOptions(command), 'wait until the repair has finished, showing progress')
     .option('--slots <first-last>', 'repair only these slots (default: all)')
     .option('--keyspace <name>', 'name or number of one keyspace (default: all)')
-    .option('--wait', 'wait until the repair has finished, showing progress')
     .addHelpText('after', HELP)
     .action(async (flags: RepairFlags) => {
       const { slots, keyspace } = flags;
@@ -52,8 +49,9 @@ export function defineRepair(command: Command): void {
 async function waitForRepair(flags: RepairFlags, initial: NamedRepair): Promise<NamedRepair> {
   let repair = initial;
   let printedMs = 0;
+  const pause = beginWait(flags);
   while (repair.isRunning) {
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    await pause(formatRepair(repair));
     repair = (await fetchJson(flags, `/v1/repairs/${initial.id}`)) as NamedRepair;
     if (flags.json || !repair.isRunning || repair.tookMs - printedMs < PROGRESS_PERIOD_MS) continue;
     printedMs = repair.tookMs;

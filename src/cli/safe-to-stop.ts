@@ -2,10 +2,11 @@
 // meant for scripts.
 
 import type { Command } from 'commander';
-import { fetchJson, type HttpFlags, queryOf } from '../admin/http-request.ts';
+import { fetchJson, queryOf } from '../admin/http-request.ts';
 import type { StopAdvice } from '../node/store.ts';
 import { EXIT } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';
+import { addWaitOptions, beginWait, type WaitFlags } from './migration-wait.ts';
 import { printData, printJson, printNote } from './output.ts';
 
 const HELP = `
@@ -18,22 +19,18 @@ Examples:
 
 A node may stop when all keys can be read and written without it, most voters are left, no copies
 are being rebuilt, no hints are pending for any node, and no slots are migrating. Exit code 0 if
-so, otherwise 1, and 2 if there is no such node.
+so, otherwise 1, 2 if there is no such node, and 124 after --wait-timeout.
 A node that may stop counts as down for other such requests, until it has restarted or for 60
 seconds. So scripts on several machines cannot stop too many nodes at once.
 KVORUM_URL is the default for --url.`;
 
-interface StopFlags extends HttpFlags {
-  readonly wait?: boolean;
+interface StopFlags extends WaitFlags {
   readonly dryRun?: boolean;
 }
 
-const POLL_MS = 500;
-
 export function defineSafeToStop(command: Command): void {
-  addHttpOptions(command)
+  addWaitOptions(addHttpOptions(command), 'wait until the node may stop, and show what blocks it')
     .argument('<node>', 'node name, as shown by kvorum status')
-    .option('--wait', 'wait until the node may stop, and show what blocks it')
     .option(
       '--dry-run',
       'only check, without reserving the stop: other nodes may get the same approval',
@@ -48,10 +45,11 @@ export function defineSafeToStop(command: Command): void {
       };
       let advice = await fetchAdvice();
       let lastPrinted = '';
+      const pause = beginWait(flags);
       while (flags.wait && !advice.isSafe) {
         if (!flags.json && formatAdvice(advice) !== lastPrinted)
           printNote((lastPrinted = formatAdvice(advice)));
-        await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+        await pause(formatAdvice(advice));
         advice = await fetchAdvice();
       }
       if (flags.json) printJson(advice);
