@@ -73,6 +73,11 @@ export const CANARIES: readonly Canary[] = [
     options: { saboteur: (host) => tampering(host, { say: asIndeterminate }) },
   },
   {
+    name: 'followers that confirm no entry of the replicated log',
+    caughtAs: /^no progress:/,
+    options: { saboteur: withoutAppends, faultProfile: onlyFaults() },
+  },
+  {
     name: 'nodes whose anti-entropy never finds a difference',
     caughtAs: /^differs:/,
     options: { saboteur: (host) => tampering(host, { hear: withoutDifferences }) },
@@ -425,6 +430,15 @@ function withoutContexts(message: Message): Message {
   const { kind } = message.reply;
   if (kind === 'stored') return { ...message, reply: { kind, context: EMPTY_VECTOR } };
   return kind === 'stored-many' ? { ...message, reply: { kind, others: [] } } : message;
+}
+
+/** Makes a node reject the entries of every leader. Also used by progress-oracle.test.ts. */
+export function withoutAppends(host: Host): Host {
+  const say = (message: Message): Message => {
+    if (message.kind !== 'reply' || message.reply.kind !== 'log-appended') return message;
+    return { ...message, reply: { kind: 'refused', code: 'OVERLOADED', why: 'canary', fix: '' } };
+  };
+  return tampering(host, { say });
 }
 
 function asIndeterminate(message: Message): Message {

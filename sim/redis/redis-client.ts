@@ -57,6 +57,8 @@ export class RedisClient {
   /** Called for each push, in order with the `onReply` calls of request(). */
   onPush: (push: readonly Value[]) => void = () => undefined;
   onClose: () => void = () => undefined;
+  /** Called for each command that is sent. The returned function is called with its reply. */
+  onRequest: ((command: string) => (reply: Value) => void) | undefined;
   readonly #world: SimWorld;
   readonly #pending: Pending[] = [];
   #socket: SimSocket | undefined;
@@ -101,7 +103,12 @@ export class RedisClient {
     const command = String(words[0]).toLowerCase();
     this.#isMonitor ||= command === 'monitor';
     const confirmations = SUBSCRIPTION.test(command) ? words.length - 1 : 0;
-    this.#pending.push({ command, confirmations, resolve: onReply });
+    const record = this.onRequest?.(command);
+    const resolve = (reply: Value) => {
+      record?.(reply);
+      onReply(reply);
+    };
+    this.#pending.push({ command, confirmations, resolve });
     this.#socket.toServer(encodeCommand(words));
   }
 

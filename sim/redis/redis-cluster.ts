@@ -44,6 +44,8 @@ const FIRST_CLIENT_PORT = 50_000;
 
 export class RedisCluster extends SimCluster {
   readonly world: SimWorld;
+  /** Called for each new connection. */
+  onConnect: ((client: RedisClient) => void) | undefined;
   readonly #random: SimRandom;
   readonly #servers = new Map<string, RunningServer>();
   #nextPort = FIRST_CLIENT_PORT;
@@ -78,7 +80,7 @@ export class RedisCluster extends SimCluster {
 
   /** Opens a connection. If the node is down, the returned client is already closed. */
   connect(name: string): RedisClient {
-    return new RedisClient(this.world, name, (client) => {
+    const connection = new RedisClient(this.world, name, (client) => {
       const running = this.#servers.get(name);
       if (running === undefined || !running.listener.isOpen) return undefined;
       const { clock } = running.host;
@@ -87,6 +89,8 @@ export class RedisCluster extends SimCluster {
       running.listener.add(socket);
       return socket;
     });
+    this.onConnect?.(connection);
+    return connection;
   }
 
   /** Returns the Redis server of a node, or undefined while the node is down. */

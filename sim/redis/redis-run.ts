@@ -14,7 +14,7 @@ import { CacheWorkload } from './cache-workload.ts';
 import { ChannelWorkload } from './channel-workload.ts';
 import { LedgerWorkload } from './ledger-workload.ts';
 import { RedisCluster } from './redis-cluster.ts';
-import type { Workload } from './workload.ts';
+import { sendDueRequests, type Workload, watchProgress } from './workload.ts';
 
 const FAULTS_MS = 8_000;
 /**
@@ -31,6 +31,7 @@ export async function runRedis(seed: number): Promise<Report> {
     storage: {},
     onEnd: (node) => coverage.addMetrics(node.metrics()),
   });
+  const progress = watchProgress(cluster);
   const ledgers = [DEFAULT_KEYSPACE, LINEAR].map(({ number }) => {
     return new LedgerWorkload(cluster, number);
   });
@@ -53,6 +54,7 @@ export async function runRedis(seed: number): Promise<Report> {
     );
     const nodes = { world, cluster, history, names: cluster.names };
     await waitForRecovery(nodes);
+    await sendDueRequests(cluster, progress, ledgers);
     await deliverHints(nodes);
     await world.settle(Promise.all(workloads.map((each) => each.check())));
   };
@@ -65,6 +67,7 @@ export async function runRedis(seed: number): Promise<Report> {
     findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
   }
   findings.push(...workloads.flatMap((each) => each.findings), ...history.violations);
+  findings.push(...progress.findings());
   const operations = ledgers.flatMap((ledger) => ledger.operations);
   const reads = operations.filter(({ kind }) => kind === 'read');
   const writes = operations.filter(({ kind }) => kind !== 'read');
@@ -72,6 +75,7 @@ export async function runRedis(seed: number): Promise<Report> {
     ...{ seed, hash: world.traceHash(), faultProfile: 'Redis clients', nodes: 3, findings },
     acknowledged: writes.filter(({ outcome }) => outcome === 'ok').length,
     writes: writes.length,
+    progress: progress.counts(),
     reads: reads.length,
     readsFailed: reads.filter(({ outcome }) => outcome !== 'ok').length,
     sessionReads: 0,

@@ -22,6 +22,7 @@ import { SimWorld } from '../world/sim-host.ts';
 import { RedisCluster } from './redis-cluster.ts';
 import { SequenceWorkload } from './sequence-workload.ts';
 import { SerialWorkload } from './serial-workload.ts';
+import { sendDueRequests, watchProgress } from './workload.ts';
 
 const FAULTS_MS = 10_000;
 const SAMPLE_MS = 700;
@@ -58,6 +59,7 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
       if (node.metrics().slotsRebuilding > 0) lossGuard?.noteRebuilding(name);
     },
   });
+  const progress = watchProgress(cluster);
   const history = new History();
   const parts = { world, cluster, history, inspector: new DiskInspector(cluster, history) };
   lossGuard = new DiskLossGuard(parts);
@@ -92,12 +94,13 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
     await faults.moves.settle();
     await waitUntilRebuilt(nodes);
     cluster.crash(random.pick(cluster.names));
+    await sendDueRequests(cluster, progress, workloads);
     await world.settle(Promise.all(workloads.map((each) => each.check())));
     await world.settle(cluster.closeAll());
   } catch (error) {
     findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
   }
-  findings.push(...workloads.flatMap((each) => each.findings));
+  findings.push(...workloads.flatMap((each) => each.findings), ...progress.findings());
   findings.push(...history.violations, ...cluster.topologyHistory.violations);
   const { counts, moves, wiped } = faults;
   coverage.addEvidence({ history, faults: counts, disks: new Map(), wiped, moves: moves.counts });
@@ -107,6 +110,7 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
     nodes: cluster.names.length,
     acknowledged: transactions.filter(({ outcome }) => outcome === 'ok').length,
     writes: transactions.length,
+    progress: progress.counts(),
     ...{ reads: sequence.checked, readsFailed: 0, sessionReads: 0, inspections: 0 },
     faults: counts,
     coverage: coverage.counts,

@@ -57,6 +57,7 @@ export class SerialWorkload implements Workload {
         await world.sleep(random.exponential(THINK_MS));
         if (random.chance(0.1)) client?.close();
         if (client?.isClosed !== false) client = await this.#connect();
+        if (client.isClosed) continue;
         const work = random.chance(0.15) ? this.#checkAndSet(client) : this.#pipeline(client);
         await withinTimeout(world, client, work);
       }

@@ -19,6 +19,7 @@ import { QueueWorkload } from './queue-workload.ts';
 import { RedisCluster } from './redis-cluster.ts';
 import { EXCLUDED, type SerialRunOptions, waitUntilRebuilt } from './serial-run.ts';
 import { TreeWorkload } from './tree-workload.ts';
+import { sendDueRequests, watchProgress } from './workload.ts';
 
 const FAULTS_MS = 10_000;
 const REST_STEP_MS = 10_000;
@@ -45,6 +46,7 @@ export async function runTrees(seed: number, options: SerialRunOptions = {}): Pr
       if (node.metrics().slotsRebuilding > 0) lossGuard.noteRebuilding(name);
     },
   });
+  const progress = watchProgress(cluster);
   const history = new History();
   const parts = { world, cluster, history, inspector: new DiskInspector(cluster, history) };
   const lossGuard: DiskLossGuard = new DiskLossGuard(parts);
@@ -63,6 +65,7 @@ export async function runTrees(seed: number, options: SerialRunOptions = {}): Pr
     await waitForRecovery(nodes);
     await faults.moves.settle();
     await waitUntilRebuilt(nodes);
+    await sendDueRequests(cluster, progress, [workload]);
     await world.settle(Promise.all([workload.check(), queues.check()]));
     findings.push(...(await checkPagesAtRest(cluster)));
     await world.settle(cluster.closeAll());
@@ -70,13 +73,14 @@ export async function runTrees(seed: number, options: SerialRunOptions = {}): Pr
     findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
   }
   findings.push(...workload.findings, ...history.violations, ...cluster.topologyHistory.violations);
-  findings.push(...queues.findings);
+  findings.push(...queues.findings, ...progress.findings());
   const { operations } = workload;
   return {
     ...{ seed, hash: world.traceHash(), faultProfile: describeFaults(profile), findings },
     nodes: cluster.names.length,
     acknowledged: operations.filter(({ outcome }) => outcome === 'ok').length,
     writes: operations.length,
+    progress: progress.counts(),
     reads: operations.filter(({ seen }) => seen !== undefined).length,
     ...{ readsFailed: 0, sessionReads: 0, inspections: 0 },
     faults: faults.counts,

@@ -61,7 +61,7 @@ export class TreeWorkload implements Workload {
       while (!isFinished()) {
         await world.sleep(this.#random.exponential(200));
         if (client?.isClosed !== false) client = await this.#connect();
-        await withinTimeout(world, client, operate(client));
+        if (!client.isClosed) await withinTimeout(world, client, operate(client));
       }
     };
     const clients = Array.from({ length: CLIENTS }, () => [

@@ -1,5 +1,6 @@
 // The interface and helpers shared by the workloads of a Redis run (redis-run.ts).
 
+import { ProgressOracle } from '../oracles/progress-oracle.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 import { type RedisClient, ReplyError, type Value } from './redis-client.ts';
@@ -35,6 +36,7 @@ export function outcomeOf(reply: Value): Outcome {
 
 /** A client gives up after this long. It is many times the request timeout of the nodes. */
 const CLIENT_TIMEOUT_MS = 10_000;
+const RECONNECT_MS = 200;
 
 /** Waits for the replies on a connection. A timeout closes it, which fails its commands. */
 export async function withinTimeout<T>(world: SimWorld, client: RedisClient, work: Promise<T>) {
@@ -47,10 +49,52 @@ export async function withinTimeout<T>(world: SimWorld, client: RedisClient, wor
   return result;
 }
 
-/** Connects to a random node and selects the database. On failure the connection is closed. */
+/**
+ * Connects to a random running node, as a client with several addresses does, and selects the
+ * database. On failure the connection is closed.
+ */
 export async function connectToAny(cluster: RedisCluster, random: SimRandom, database: number) {
-  const client = cluster.connect(random.pick(cluster.names));
+  const running = cluster.names.filter((name) => cluster.server(name) !== undefined);
+  if (running.length === 0) await cluster.world.sleep(RECONNECT_MS);
+  const client = cluster.connect(random.pick(running.length > 0 ? running : cluster.names));
   const reply = await withinTimeout(cluster.world, client, client.send('SELECT', database));
   if (reply !== 'OK') client.close();
   return client;
+}
+
+/** Commands that one node answers alone, so that their replies show no progress. */
+const LOCAL_COMMANDS =
+  /^(select|multi|discard|unwatch|hello|ping|client|config|[ps]?(publish|(un)?subscribe))$/;
+/** The time for which the clients of a recovered cluster send due requests. */
+const DUE_MS = 1_500;
+
+/** Returns a progress oracle that records the commands of all later connections. */
+export function watchProgress(cluster: RedisCluster): ProgressOracle {
+  const progress = new ProgressOracle(cluster.world, cluster);
+  const isMoving = () => cluster.topology.placement.moving !== undefined;
+  cluster.onConnect = (client) => {
+    client.onRequest = (command) => {
+      const [end, wasMoving] = [progress.begin(client.node), isMoving()];
+      return (reply) => {
+        if (LOCAL_COMMANDS.test(command) || reply === 'QUEUED') return;
+        const code = reply instanceof ReplyError ? reply.text.split(' ')[0] : undefined;
+        // These refusals are the right replies to keys that the topology keeps apart.
+        const isApart = code === 'CROSSSLOT' || code === 'EXECABORT';
+        if (isApart || (code === 'TRYAGAIN' && (wasMoving || isMoving()))) return;
+        end(code === undefined || code === 'WRONGTYPE');
+      };
+    };
+  };
+  return progress;
+}
+
+/** Runs the workloads once more, so that their requests are due. The faults must have ended. */
+export async function sendDueRequests(
+  { world }: RedisCluster,
+  progress: ProgressOracle,
+  workloads: readonly Workload[],
+): Promise<void> {
+  await progress.waitUntilDue();
+  const endMs = world.nowMs + DUE_MS;
+  await world.settle(Promise.all(workloads.map((each) => each.run(() => world.nowMs >= endMs))));
 }

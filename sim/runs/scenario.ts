@@ -24,6 +24,7 @@ import { DiskInspector } from '../oracles/disk-inspector.ts';
 import { HintLedger } from '../oracles/hint-ledger.ts';
 import { History } from '../oracles/history.ts';
 import { judge } from '../oracles/oracles.ts';
+import { type ProgressCounts, ProgressOracle } from '../oracles/progress-oracle.ts';
 import { ReadWitness } from '../oracles/read-witness.ts';
 import { RebuildWatch } from '../oracles/rebuild-watch.ts';
 import { type ClientOptions, SimClient } from '../workloads/clients.ts';
@@ -98,6 +99,7 @@ export interface Report {
   readonly findings: readonly string[];
   readonly acknowledged: number;
   readonly writes: number;
+  readonly progress: ProgressCounts;
   readonly reads: number;
   readonly readsFailed: number;
   readonly sessionReads: number;
@@ -194,6 +196,8 @@ export async function runScenario(seed: number, options: ScenarioOptions = {}): 
   const mayLast = isDrawn && options.load?.flushChance === undefined;
   const isLasting = options.load?.isLasting ?? mayLast;
   const linear = new LinearClients(world, cluster, history);
+  const progress = new ProgressOracle(world, cluster);
+  linear.progress = progress;
   const counters = new CounterClients(world, cluster, history);
   const run: Run = {
     ...{ world, cluster, history, inspector, faults, rng, options, levels, areClocksRight },
@@ -222,6 +226,8 @@ export async function runScenario(seed: number, options: ScenarioOptions = {}): 
     findings.push(...history.violations);
     findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
   }
+  progress.recordWrites(history, LINEAR.number);
+  findings.push(...progress.findings());
   return {
     seed,
     hash: world.traceHash(),
@@ -230,6 +236,7 @@ export async function runScenario(seed: number, options: ScenarioOptions = {}): 
     findings,
     acknowledged: history.acknowledged(),
     writes: history.writes.length,
+    progress: progress.counts(),
     reads: history.reads,
     readsFailed: history.readsFailed,
     sessionReads: history.sessionReads.length,
@@ -377,6 +384,7 @@ async function healAndStop(run: Run): Promise<void> {
   const { world, cluster, history, rng, linear, counters } = run;
   const nodes = { world, cluster, history, names: cluster.names };
   await waitForRecovery(nodes);
+  await linear.sendDueRequests();
   await world.settle(linear.readAll());
   await deliverHints(nodes);
   if (rng.chance(0.5)) await readAll(nodes);

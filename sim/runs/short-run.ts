@@ -13,6 +13,7 @@ import { Moves } from '../faults/moves.ts';
 import { SerialFaults } from '../faults/serial-faults.ts';
 import { DiskInspector } from '../oracles/disk-inspector.ts';
 import { History } from '../oracles/history.ts';
+import { ProgressOracle } from '../oracles/progress-oracle.ts';
 import { COUNTERS, CounterClients } from '../workloads/counter-clients.ts';
 import { LINEAR, LinearClients } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -42,6 +43,7 @@ export class ShortRun {
   readonly #faults: SerialFaults;
   readonly #counters: CounterClients;
   readonly #moves: Moves;
+  readonly #progress: ProgressOracle;
 
   constructor(seed: number, hasMoves?: boolean) {
     const coverage = this.#coverage;
@@ -54,6 +56,8 @@ export class ShortRun {
       onEnd: (node) => coverage.addMetrics(node.metrics()),
     });
     this.clients = new LinearClients(this.#world, this.#cluster, this.#history);
+    this.#progress = new ProgressOracle(this.#world, this.#cluster);
+    this.clients.progress = this.#progress;
     this.#counters = new CounterClients(this.#world, this.#cluster, this.#history);
     const dependencies = { world: this.#world, cluster: this.#cluster, history: this.#history };
     this.#faults = new SerialFaults({
@@ -80,6 +84,8 @@ export class ShortRun {
       findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
     }
     const [world, history, faults] = [this.#world, this.#history, this.#faults.counts];
+    this.#progress.recordWrites(history, LINEAR.number);
+    findings.push(...this.#progress.findings());
     const evidence = { history, faults, moves: this.#moves.counts };
     this.#coverage.addEvidence({ ...evidence, disks: new Map(), wiped: new Set() });
     const reads = [...this.clients.histories.values()].flat().filter(({ kind }) => kind === 'read');
@@ -91,6 +97,7 @@ export class ShortRun {
       findings,
       acknowledged: history.acknowledged(),
       writes: history.writes.length,
+      progress: this.#progress.counts(),
       reads: reads.length,
       readsFailed: reads.filter(({ outcome }) => outcome !== 'ok').length,
       sessionReads: 0,
@@ -121,6 +128,7 @@ export class ShortRun {
     const nodes = { world, cluster, history: this.#history, names };
     await waitForRecovery(nodes);
     if (this.hasMoves) await moves.settle();
+    await clients.sendDueRequests();
     await world.settle(clients.readAll());
     await deliverHints(nodes);
     this.#history.violations.push(...(await world.settle(counters.checkSums())));

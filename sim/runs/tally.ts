@@ -10,6 +10,8 @@ export class Tally {
   failed = 0;
   #acknowledged = 0;
   #writes = 0;
+  #due = 0;
+  #served = 0;
   #reads = 0;
   #sessionReads = 0;
   #inspections = 0;
@@ -26,6 +28,8 @@ export class Tally {
     if (report.findings.length > 0) this.failed += 1;
     this.#acknowledged += report.acknowledged;
     this.#writes += report.writes;
+    this.#due += report.progress.due;
+    this.#served += report.progress.served;
     this.#reads += report.reads;
     this.#sessionReads += report.sessionReads;
     this.#inspections += report.inspections;
@@ -51,6 +55,7 @@ export class Tally {
     return [
       `${this.seeds} seeds, ${this.failed} failed, in ${seconds.toFixed(1)} s`,
       `${this.#acknowledged} acknowledged of ${this.#writes} writes, ${reads}`,
+      `${this.#served} served of ${this.#due} requests to a healthy majority`,
       `${this.#powerCuts} power cuts of all nodes, ${this.#crashes} crashes, ${disks}`,
       `${this.#inspections} acknowledgements looked up on the disks in their instant`,
       `${hours} simulated cluster-hours; ${this.#rate(seconds)}`,

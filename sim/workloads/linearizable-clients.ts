@@ -9,6 +9,7 @@ import { BatchedRequests } from '../../src/replication/batch/batched-requests.ts
 import type { SimCluster } from '../cluster/cluster.ts';
 import { isLinearizable, type Operation } from '../models/linear-history.ts';
 import type { History } from '../oracles/history.ts';
+import type { ProgressOracle } from '../oracles/progress-oracle.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 
@@ -24,6 +25,7 @@ export const LINEAR: Keyspace = {
 const OPERATIONS_MAX = 22;
 const RESPONSE_MS_MAX = 3_000;
 const KEYS_AT_ONCE = 4;
+const DUE_REQUESTS = 20;
 /**
  * Number of slots that are shared by half of the keys. A slot's leader outlives the use of a single
  * key, so a replaced leader still receives requests for new keys.
@@ -49,6 +51,7 @@ export class LinearClients {
   isOpen = true;
   /** Number of requests that were batched. */
   batched = 0;
+  progress: ProgressOracle | undefined;
   readonly #world: SimWorld;
   readonly #cluster: SimCluster;
   readonly #random: SimRandom;
@@ -83,11 +86,20 @@ export class LinearClients {
     return countFailedRequests;
   }
 
+  /** Sends requests that the progress oracle counts. The faults must have ended. */
+  async sendDueRequests(): Promise<void> {
+    await this.progress?.waitUntilDue();
+    await this.#world.settle(this.countFailedRequests(DUE_REQUESTS, this.#cluster.names));
+  }
+
   async #sendToAny(names: readonly string[]): Promise<boolean> {
     await this.#world.sleep(this.#random.between(1, THINK_MS_MAX));
-    const nodes = names.flatMap((name) => this.#cluster.node(name) ?? []);
-    if (nodes.length === 0) return false;
-    const { outcome } = await this.#send(this.#random.pick(nodes));
+    const running = names.filter((name) => this.#cluster.node(name) !== undefined);
+    if (running.length === 0) return false;
+    const name = this.#random.pick(running);
+    const end = this.progress?.begin(name);
+    const { outcome } = await this.#send(this.#cluster.node(name) as Node);
+    end?.(outcome === 'ok');
     return outcome === 'ok';
   }
 

@@ -59,6 +59,12 @@ export class SimDirectory {
     return this.#pace;
   }
 
+  /** Whether the disk is slow, has been filled up, or is going to fail a sync. */
+  get isFaulty(): boolean {
+    const isFilled = this.#capacityBytes !== DEFAULT_CAPACITY_BYTES;
+    return isFilled || this.#pace.syncMs > SSD.syncMs || this.#failingSyncs.size > 0;
+  }
+
   setPace(pace: Partial<DiskLatencies>): void {
     this.#pace = { ...this.#pace, ...pace };
   }

@@ -56,6 +56,8 @@ export class SimEvent {
 }
 
 export class SimEvents {
+  /** Called before the time advances to the next event. */
+  onAdvance: ((toMs: number) => void) | undefined;
   readonly #random: SimRandom;
   readonly #trace: SimTrace;
   readonly #heap: SimEvent[] = [];
@@ -104,6 +106,7 @@ export class SimEvents {
     const event = this.#takeNext(limitUs);
     if (event === undefined) return false;
     assert(event.atUs >= this.#nowUs, 'time never goes back');
+    this.onAdvance?.(event.atUs / 1000);
     this.#nowUs = event.atUs;
     this.#trace.note(event.atUs, event.label);
     try {

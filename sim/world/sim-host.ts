@@ -85,6 +85,18 @@ export class SimWorld {
     this.#events.after(ms, label, run);
   }
 
+  /**
+   * Calls `look` at every multiple of `everyMs` from now on. This adds no event, so a run is the
+   * same with and without an observer that changes nothing.
+   */
+  observe(everyMs: number, look: (atMs: number) => void): void {
+    assert(this.#events.onAdvance === undefined, 'a world has one observer');
+    let nextMs = Math.ceil(this.nowMs / everyMs) * everyMs;
+    this.#events.onAdvance = (toMs) => {
+      for (; nextMs < toMs; nextMs += everyMs) look(nextMs);
+    };
+  }
+
   /** Resolves after `ms` of virtual time. Intended for code that runs inside `settle()`. */
   sleep(ms: number): Promise<void> {
     return new Promise((resolve) => this.after(ms, 'a script wakes', resolve));

@@ -127,6 +127,12 @@ export class SimNetwork implements Carrier {
     return this.#link(from, to).isCut;
   }
 
+  /** Whether the link is open, loses no frames and has a delay of at most `delayMsMax`. */
+  isReliable(from: string, to: string, delayMsMax: number): boolean {
+    const { delayMsMean, delayMsMin, lossChance } = this.#qualityOf(this.#link(from, to));
+    return !this.isCut(from, to) && lossChance === 0 && delayMsMin + delayMsMean <= delayMsMax;
+  }
+
   /** All addresses on which a node listens. */
   listening(): Address[] {
     return [...this.#endpoints.keys()];
