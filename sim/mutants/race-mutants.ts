@@ -51,6 +51,12 @@ export const RACE_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
+    name: 'a write from before a keyspace became linearizable can replace a linearizable write',
+    file: 'src/protocol/keyspace.ts',
+    text: 'keyspace.isLinearizable ? mergeLinearizable(a, b) :',
+    becomes: '',
+  },
+  {
     name: 'a member that has led during a flush confirms it',
     file: FLUSH,
     text: 'if (hasLed || begun',

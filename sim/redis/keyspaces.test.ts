@@ -2,6 +2,7 @@
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Change } from '../../src/node/store.ts';
 import type { RedisClient, Value } from './redis-client.ts';
 import { KeyspaceScenario } from './test-keyspace-scenario.ts';
 
@@ -132,6 +133,38 @@ test('writes that race with a change of an empty keyspace are kept and reported'
       equal(await scenario.send(writer, ...change), 'OK');
       equal(await scenario.send(reader, ...read), 'new', `${name}: after ${command}`);
     }
+  }
+});
+
+test('a write that the check for keys has missed never replaces a linearizable write', async () => {
+  const scenario = await KeyspaceScenario.start(3);
+  const { cluster, world } = scenario;
+  const { number: keyspace } = (await scenario.create('locks')).keyspace;
+  await scenario.until(() => scenario.node('n3').keyspaces.some(({ name }) => name === 'locks'));
+  await world.runFor(1_000);
+  world.network.isolate('n3');
+  await scenario.until(() => !cluster.wouldSendTo('n1', 'n3') && !cluster.wouldSendTo('n3', 'n1'));
+  await scenario.alter('locks', { consistency: 'linearizable' });
+  const value = Buffer.from('7');
+  const changes: Record<string, Change> = {
+    text: { kind: 'put', value, expiresAt: 0 },
+    counter: { kind: 'edit', name: 'add', words: [value] },
+    unused: { kind: 'put', value, expiresAt: 0 },
+  };
+  for (const [name, change] of Object.entries(changes)) {
+    const writing = scenario.node('n3').write({ keyspace, key: Buffer.from(name), change, w: 1 });
+    equal((await world.settle(writing)).kind, 'ok');
+  }
+  equal(await scenario.sendIn('locks', 'n1', 'SET', 'text', 'owner', 'NX'), 'OK');
+  equal(await scenario.sendIn('locks', 'n1', 'SET', 'counter', '100', 'NX'), 'OK');
+  world.network.rejoin('n3');
+  await scenario.until(() => scenario.copiesOf(keyspace).every((keys) => keys === 3));
+  await world.runFor(1_000);
+  for (const name of cluster.names) {
+    const values: Value[] = [];
+    for (const key of Object.keys(changes))
+      values.push(await scenario.sendIn('locks', name, 'GET', key));
+    deepEqual(values, ['owner', '100', '7']);
   }
 });
 

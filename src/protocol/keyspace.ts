@@ -4,7 +4,8 @@
 
 import { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
-import { keepLatest } from '../causality/siblings.ts';
+import { mergeLinearizable } from '../causality/linearizable-merge.ts';
+import { keepLatest, mergeObjects } from '../causality/siblings.ts';
 import type { StoredObject } from '../causality/stored-object.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import { type ConsistencyLevel, majority } from './consistency-level.ts';
@@ -187,6 +188,12 @@ export const SIBLINGS_KEYSPACE: Keyspace = {
  */
 export function applyConflictRule({ conflictRule }: Keyspace, object: StoredObject): StoredObject {
   return conflictRule === 'latest' ? keepLatest(object) : object;
+}
+
+/** Merges two copies of a key, and applies the conflict rule of the keyspace. */
+export function mergeCopies(keyspace: Keyspace, a: StoredObject, b: StoredObject): StoredObject {
+  const merged = keyspace.isLinearizable ? mergeLinearizable(a, b) : mergeObjects(a, b);
+  return applyConflictRule(keyspace, merged);
 }
 
 /**

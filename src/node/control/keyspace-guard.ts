@@ -19,7 +19,7 @@ export function describeUnsafeChange(
       : `Delete its keys first (FLUSHDB), or ${how}`;
   if (before.isLinearizable !== after.isLinearizable) {
     const why = after.isLinearizable
-      ? 'it cannot become linearizable: a delayed earlier write could still replace a later value'
+      ? 'it cannot become linearizable: a read could miss an earlier write that only a minority has'
       : 'it must stay linearizable: a lock that is held could get a second owner';
     return {
       why,

@@ -10,14 +10,14 @@ import { hasCounter } from '../../causality/counter.ts';
 import { isSameDot } from '../../causality/dot.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { LOG, positionIn, termOf } from '../../causality/position.ts';
-import { EMPTY_OBJECT, latestOf, mergeObjects } from '../../causality/siblings.ts';
+import { EMPTY_OBJECT, latestOf } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { writeVector } from '../../causality/version-vector.ts';
 import type { CollectionId } from '../../collections/envelope.ts';
 import type { PageNumber } from '../../collections/pages.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
-import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
+import { type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
 import { isPage, type PageAt, pageAt } from '../../protocol/page-keys.ts';
 import type { Stored } from '../../storage/engine-key.ts';
 import type { MergedValues } from '../quorum/merged-values.ts';
@@ -183,7 +183,7 @@ export class TurnReads {
     let logged: Written | undefined;
     for (const writes of this.#overlay) logged ??= writes.get(name);
     if (logged !== undefined) {
-      object = applyConflictRule(this.#keyspace, mergeObjects(logged.object, object));
+      object = mergeCopies(this.#keyspace, logged.object, object);
       read.bytes = Math.max(read.bytes, logged.bytes);
     }
     this.bytes += at.key.length + read.bytes;
@@ -236,7 +236,7 @@ export class TurnReads {
         if (read?.object === undefined) continue;
         const encoded = reader.value.view();
         const theirs = decodeObject(encoded);
-        const object = applyConflictRule(this.#keyspace, mergeObjects(read.object, theirs));
+        const object = mergeCopies(this.#keyspace, read.object, theirs);
         this.highestPosition = Math.max(this.highestPosition, positionIn(theirs.context));
         if (haveSameValues(read.object, object)) continue;
         hasChanged = true;

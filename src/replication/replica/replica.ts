@@ -20,7 +20,7 @@ import { type HybridTime, observe, tick } from '../../causality/hybrid-clock.ts'
 import { decodeObject, encodeObject, hasOrigins } from '../../causality/object-format.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import { trimmed } from '../../causality/pruning.ts';
-import { EMPTY_OBJECT, liveSiblings, mergeObjects } from '../../causality/siblings.ts';
+import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import {
   descends,
@@ -31,7 +31,7 @@ import {
 import type { Clock } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
-import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
+import { type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
 import { isPage, isPageSpan } from '../../protocol/page-keys.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
 import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
@@ -638,7 +638,7 @@ export class Replica {
     for (const { time } of theirs.siblings) this.observeCopy(keyspace, time);
     this.learnContext(theirs.context);
     const ours = this.objectOf(at, stored?.value);
-    const merged = applyConflictRule(keyspace, mergeObjects(ours, theirs));
+    const merged = mergeCopies(keyspace, ours, theirs);
     const { context } = merged;
     // An absent key needs no stored object, even if its context has grown.
     const isNew = stored === undefined ? merged.siblings.length > 0 : merged !== ours;

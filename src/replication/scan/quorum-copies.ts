@@ -16,12 +16,12 @@ import { fanOut } from '../../base/fan-out.ts';
 import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
-import { EMPTY_OBJECT, isLive, mergeObjects } from '../../causality/siblings.ts';
+import { EMPTY_OBJECT, isLive } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { BatchItems, ItemReader } from '../../protocol/batch-items.ts';
 import { DIGEST_BYTES, DigestSum } from '../../protocol/hash-tree.ts';
-import { applyConflictRule } from '../../protocol/keyspace.ts';
+import { mergeCopies } from '../../protocol/keyspace.ts';
 import type { CopiesReply, CopyPosition } from '../../protocol/messages.ts';
 import { isPageSpan } from '../../protocol/page-keys.ts';
 import { KeySpan } from '../../storage/engine.ts';
@@ -241,13 +241,14 @@ export class QuorumCopies {
     const responses = await Promise.all(
       members.map((member) => this.#sendRequest(member, request)),
     );
+    const keyspace = this.#context.view.keyspace(at.keyspace, at.slot);
     let merged = EMPTY_OBJECT;
     for (const response of responses) {
       if (response.kind !== 'object') throw noResponseError();
       if (response.object !== undefined)
-        merged = mergeObjects(merged, decodeObject(response.object));
+        merged = mergeCopies(keyspace, merged, decodeObject(response.object));
     }
-    return applyConflictRule(this.#context.view.keyspace(at.keyspace, at.slot), merged);
+    return merged;
   }
 
   /**
