@@ -23,6 +23,7 @@ import { DyingKeys, type IndexMemory } from './dying-keys.ts';
 import { markPut, markRemoval } from './purge-watermarks.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
+const BLOCK_SLOTS = 128;
 
 /** The keys of a slot that are dead or will die. All times are wall-clock times. */
 export class SlotIndex {
@@ -79,7 +80,30 @@ class SlotTable {
    * array takes microseconds, whereas scanning all DeadSlot objects takes milliseconds.
    */
   readonly checkMs = new Float64Array(SLOT_COUNT).fill(NEVER);
+  /** For each block of slots, a lower bound of its `checkMs`, so that scans skip most blocks. */
+  readonly blockCheckMs = new Float64Array(SLOT_COUNT / BLOCK_SLOTS).fill(NEVER);
   count = 0;
+
+  checkAt(slot: Slot, ms: number): void {
+    const block = Math.floor(slot / BLOCK_SLOTS);
+    this.checkMs[slot] = ms;
+    this.blockCheckMs[block] = Math.min(this.blockCheckMs[block] as number, ms);
+  }
+
+  /** Appends the slots that are due for a check at `nowMs` to `found`, in ascending order. */
+  collectDue(nowMs: number, found: DeadSlot[]): void {
+    const { blockCheckMs, checkMs, slots } = this;
+    for (let block = 0; block < blockCheckMs.length; block++) {
+      if ((blockCheckMs[block] as number) > nowMs) continue;
+      let earliestMs = NEVER;
+      for (let slot = block * BLOCK_SLOTS; slot < (block + 1) * BLOCK_SLOTS; slot++) {
+        const ms = checkMs[slot] as number;
+        if (ms <= nowMs) found.push(slots[slot] as DeadSlot);
+        if (ms < earliestMs) earliestMs = ms;
+      }
+      blockCheckMs[block] = earliestMs;
+    }
+  }
 }
 
 const NONE: readonly Put[] = [];
@@ -136,13 +160,7 @@ export class DeadSlots {
    */
   toCheck(nowMs: number): DeadSlot[] {
     const found: DeadSlot[] = [];
-    for (const table of this.#tables) {
-      if (table === undefined) continue;
-      const { checkMs, slots } = table;
-      for (let slot = 0; slot < SLOT_COUNT; slot++) {
-        if ((checkMs[slot] as number) <= nowMs) found.push(slots[slot] as DeadSlot);
-      }
-    }
+    for (const table of this.#tables) table?.collectDue(nowMs, found);
     return found;
   }
 
@@ -151,7 +169,7 @@ export class DeadSlots {
    * check forward.
    */
   checkAt(slot: DeadSlot, ms: number): void {
-    if (this.at(slot) === slot) (this.#tables[slot.keyspace] as SlotTable).checkMs[slot.slot] = ms;
+    if (this.at(slot) === slot) this.#tables[slot.keyspace]?.checkAt(slot.slot, ms);
   }
 
   at({ keyspace, slot }: SlotAt): DeadSlot | undefined {
