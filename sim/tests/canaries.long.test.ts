@@ -14,6 +14,8 @@ import { CANARIES } from '../oracles/canaries.ts';
 import { runScenario } from '../runs/scenario.ts';
 
 const SEEDS_MAX = 40;
+/** No canary needs these clients, and their requests are the most expensive to simulate. */
+const LOAD = { linear: 0, counters: 0 };
 
 const { submission, description } = currentSelection(isThorough);
 const selected = CANARIES.flatMap((canary) => {
@@ -31,8 +33,9 @@ test('the file of the oracle of every canary is found', () => {
 describe(`${selected.length} of ${CANARIES.length} canaries are detected (${description})`, () => {
   for (const { name, caughtAs, options, reason } of selected) {
     it(`${name} (${reason})`, async (t) => {
+      const load = { ...LOAD, ...options.load };
       for (let seed = 1; seed <= SEEDS_MAX; seed++) {
-        const { findings } = await runScenario(seed, options);
+        const { findings } = await runScenario(seed, { ...options, load });
         if (findings.some((finding) => caughtAs.test(finding))) return t.diagnostic(`seed ${seed}`);
       }
       assert.fail(`the oracle for ${caughtAs} did not detect the fault in ${SEEDS_MAX} seeds`);
