@@ -60,12 +60,12 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'a fallback that stores copies without hints',
     caughtAs: /^left behind:/,
-    options: { saboteur: (host) => tampering(host, { hear: withoutHint }) },
+    options: { saboteur: (host) => tampering(host, { hear: withoutHint }), nodes: 5 },
   },
   {
     name: 'a fallback that stores copies without hints, checked at acknowledgement',
     caughtAs: /^unaccounted:/,
-    options: { saboteur: (host) => tampering(host, { hear: withoutHint }) },
+    options: { saboteur: (host) => tampering(host, { hear: withoutHint }), nodes: 5 },
   },
   {
     name: 'coordinators that report every write as indeterminate',
@@ -75,7 +75,7 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'followers that confirm no entry of the replicated log',
     caughtAs: /^no progress:/,
-    options: { saboteur: withoutAppends, faultProfile: onlyFaults() },
+    options: { saboteur: withoutAppends, faultProfile: onlyFaults(), load: { linear: 2 } },
   },
   {
     name: 'nodes whose anti-entropy never finds a difference',

@@ -83,6 +83,8 @@ export interface ScenarioOptions {
   readonly sends?: ClientOptions['sends'];
   readonly after?: SessionOptions['after'];
   readonly isHasty?: PipelineOptions['isHasty'];
+  /** Ends the run after the first phase in which an oracle reports a matching violation. */
+  readonly stopsAt?: RegExp | undefined;
   /** Overrides for `DEFAULT_LOAD`. */
   readonly load?: Partial<Load> | undefined;
   /** Overrides the randomly chosen number of nodes. */
@@ -204,13 +206,20 @@ export async function runScenario(seed: number, options: ScenarioOptions = {}): 
     ...{ isLasting, linear, counters },
   };
   const findings: string[] = [];
+  const stopIfDetected = () => {
+    const found = history.violations.find((violation) => options.stopsAt?.test(violation));
+    if (found !== undefined) throw new Error(`it was stopped at "${found}"`);
+  };
   try {
     await runUnderFaults(run);
+    stopIfDetected();
     await rebuildAll(run);
     if (faultProfile.hasMoves) await settleMembers(run);
     await world.settle(arrivals.finish());
+    stopIfDetected();
     const hasPipelines = (options.load?.pipelines ?? DEFAULT_LOAD.pipelines) > 0;
     await checkLivenessWithBrokenNode({ ...run, hasPipelines });
+    stopIfDetected();
     await healAndStop(run);
     const holders = (name: string) => cluster.holders(name);
     const disks = await disksOf(run);

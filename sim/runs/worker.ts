@@ -21,7 +21,8 @@ export interface WorkerRequest {
 }
 
 const workerRequest = JSON.parse(process.argv[2] as string) as WorkerRequest;
-if (workerRequest.mutant !== undefined) loadWithMutant(mutantNamed(workerRequest.mutant));
+const mutant = workerRequest.mutant === undefined ? undefined : mutantNamed(workerRequest.mutant);
+if (mutant !== undefined) loadWithMutant(mutant);
 const run = await loadRun();
 
 async function loadRun(): Promise<(seed: number) => Promise<Report>> {
@@ -39,7 +40,9 @@ async function loadRun(): Promise<(seed: number) => Promise<Report>> {
     return (seed) => new ShortRun(seed, workerRequest.scenario?.faultProfile?.hasMoves).report();
   }
   const { runScenario } = await import('./scenario.ts');
-  return (seed) => runScenario(seed, workerRequest.scenario);
+  // Any violation kills a mutant that is not the canary of an oracle.
+  const stopsAt = mutant && (mutant.oracle ?? /./);
+  return (seed) => runScenario(seed, { ...workerRequest.scenario, stopsAt });
 }
 
 /** Errors that no node code has caught. They would terminate a real process. */

@@ -14,8 +14,9 @@ import { CANARIES } from '../oracles/canaries.ts';
 import { runScenario } from '../runs/scenario.ts';
 
 const SEEDS_MAX = 40;
-/** No canary needs these clients, and their requests are the most expensive to simulate. */
+/** Defaults that make a run cheap. A canary that needs these clients or more nodes says so. */
 const LOAD = { linear: 0, counters: 0 };
+const NODES = 3;
 
 const { submission, description } = currentSelection(isThorough);
 const selected = CANARIES.flatMap((canary) => {
@@ -34,8 +35,9 @@ describe(`${selected.length} of ${CANARIES.length} canaries are detected (${desc
   for (const { name, caughtAs, options, reason } of selected) {
     it(`${name} (${reason})`, async (t) => {
       const load = { ...LOAD, ...options.load };
+      const scenario = { nodes: NODES, ...options, load, stopsAt: caughtAs };
       for (let seed = 1; seed <= SEEDS_MAX; seed++) {
-        const { findings } = await runScenario(seed, { ...options, load });
+        const { findings } = await runScenario(seed, scenario);
         if (findings.some((finding) => caughtAs.test(finding))) return t.diagnostic(`seed ${seed}`);
       }
       assert.fail(`the oracle for ${caughtAs} did not detect the fault in ${SEEDS_MAX} seeds`);
