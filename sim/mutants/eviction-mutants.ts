@@ -30,6 +30,18 @@ export const EVICTION_MUTANTS: readonly Mutant[] = [
     becomes: 'ledger.dropExpired(0);',
   },
   {
+    name: 'writes in flight do not count towards maxmemory',
+    file: `${EVICTION}/write-room.ts`,
+    text: ' || this.#reservedBytes >= freeBytes()',
+    becomes: ' || freeBytes() <= 0',
+  },
+  {
+    name: 'a write waits for room that a later write of its connection holds',
+    file: `${EVICTION}/write-room.ts`,
+    text: 'freeBytes > 0 && waitedMs >= STALL_MS',
+    becomes: 'false',
+  },
+  {
     name: 'maxmemory evicts from a linearizable or added keyspace',
     file: `${EVICTION}/size-limits.ts`,
     text: 'keyspaces.filter(sharesSizeLimit)',

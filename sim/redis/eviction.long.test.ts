@@ -11,7 +11,6 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { seedsFrom } from '../../src/base/test-repeats.ts';
-import { DEFAULT_RESP_LIMITS } from '../../src/server/resp/protocol/limits.ts';
 import { TINY_STORAGE } from '../cluster/cluster.ts';
 import type { RedisClient } from './redis-client.ts';
 import { CacheScenario, KEY_BYTES, keysNamed, VALUE } from './test-cache-scenario.ts';
@@ -147,7 +146,7 @@ test('a long pipeline of large values is accepted with a bounded overshoot', asy
     return replies !== undefined;
   });
   deepEqual(replies, [...Array(keys.length).fill('OK'), value.length]);
-  const boundBytes = limit + 1024 * 1024 + DEFAULT_RESP_LIMITS.inFlightMax * (value.length + 37);
+  const boundBytes = limit + 512 * 1024 + 2 * (value.length + 37);
   ok(peakBytes > limit && peakBytes <= boundBytes, `${peakBytes} bytes`);
 });
 

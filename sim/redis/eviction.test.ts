@@ -137,6 +137,51 @@ test('maxmemory does not affect other keyspaces, which may have their own limits
   ok(first + siblings >= 26 && first + siblings <= 30, `${sizes}`);
 });
 
+for (const [command, valueBytes, count] of [
+  ['SET', 100_000, 2],
+  ['APPEND', 100_000, 2],
+  ['SET', 15_000, 12],
+] as const) {
+  test(`concurrent ${command}s of ${valueBytes} bytes stay close to a small limit`, async () => {
+    const story = await CacheScenario.begin();
+    const { cluster, world } = story;
+    const limit = 1024 * 1024;
+    await story.configure('n1', 'maxmemory', limit, 'maxmemory-policy', 'allkeys-lru');
+    const value = Buffer.alloc(valueBytes, 'v');
+    const writes = [...'abcdefghijklmnop'].flatMap((letter, at) => {
+      const client = cluster.connect(`n${1 + (at % 3)}`);
+      return keysNamed(letter, count).map((key) => client.send(command, key, value));
+    });
+    let replies: unknown[] | undefined;
+    void Promise.all(writes).then((all) => (replies = all));
+    let peakBytes = 0;
+    await world.runUntil(() => {
+      const used = cluster.names.map((name) => cluster.node(name)?.limits.statuses()[0].usedBytes);
+      peakBytes = Math.max(peakBytes, ...(used as number[]));
+      return replies !== undefined;
+    });
+    deepEqual(new Set(replies), new Set([command === 'SET' ? 'OK' : valueBytes]));
+    const boundBytes = limit + 512 * 1024 + 2 * cluster.names.length * (valueBytes + 37);
+    ok(peakBytes > limit && peakBytes <= boundBytes, `${peakBytes} bytes`);
+  });
+}
+
+test('a write that holds the room may wait for an earlier write of its connection', async () => {
+  const story = await CacheScenario.begin();
+  await story.configure('n1', 'maxmemory', 1024 * 1024, 'maxmemory-policy', 'allkeys-lru');
+  const value = Buffer.alloc(600_000);
+  const commands = [
+    ['SET', 'a', 5],
+    ['INCR', 'a'],
+    ['APPEND', 'b', value],
+  ];
+  const client = story.cluster.connect('n1');
+  const replies: unknown[] = [];
+  for (const words of commands) client.request(words, (reply) => replies.push(reply));
+  await story.world.runFor(1_000);
+  deepEqual(replies, ['OK', 6, value.length]);
+});
+
 test('an eviction loses to a write that its node has not received', async () => {
   const story = await CacheScenario.begin({ antiEntropyMs: 5_000 });
   const keys = keysNamed('k', 60);

@@ -14,6 +14,7 @@ import { allowance, pinnedBytes } from './fair-share.ts';
 import type { KeyMetadata, ListBudget } from './key-lists.ts';
 import { SlotLedger } from './slot-ledger.ts';
 import { type Candidate, VictimSampler } from './victims.ts';
+import { WriteRoom } from './write-room.ts';
 
 export interface LimitedKeysDependencies {
   readonly context: ReplicationContext;
@@ -24,6 +25,8 @@ export interface LimitedKeysDependencies {
   mayEvict(): boolean;
   /** Resolves when the other nodes have reported their usage and accesses, or have timed out. */
   refresh(): Promise<void>;
+  /** Like refresh(), but waits as long as a round of the exchange takes. */
+  exchange(): Promise<void>;
   onEvicted(keyspace: KeyspaceNumber, key: Buffer): void;
 }
 
@@ -33,7 +36,7 @@ const HEADROOM_SHARE = 0.01;
 const HEADROOM_BYTES_MAX = MIB;
 /** Writes wait while the keys exceed their limit by more than this fraction. */
 const OVERSHOOT_SHARE = 0.05;
-const OVERSHOOT_BYTES_MIN = MIB;
+const OVERSHOOT_BYTES_MIN = MIB / 2;
 /** Maximum number of evictions per event-loop tick, and of unacknowledged eviction batches. */
 const BATCH_KEYS = 512;
 const BATCHES_IN_FLIGHT = 8;
@@ -57,6 +60,7 @@ export class LimitedKeys {
   /** Identifies the limit in usage reports (see Usage.scope). */
   readonly scope: number;
   readonly keyspaces: readonly KeyspaceNumber[];
+  readonly room: WriteRoom;
   /** Number of keys that this node has evicted since it started. */
   evictedKeys = 0;
   /** Whether the policy is LRU or LFU. */
@@ -77,8 +81,8 @@ export class LimitedKeys {
    */
   readonly #growth = { bytes: 0, pinnedBytes: 0 };
   #growthInTotal = { ...this.#growth };
-  /** The total at which writes were last admitted although the keys were far above their limit. */
-  #admittedAtBytes = Number.POSITIVE_INFINITY;
+  /** The lowest total that waiting writes have seen since the keys went far above their limit. */
+  #lowestBytes = Number.POSITIVE_INFINITY;
   #candidates: Candidate[] = [];
   readonly #inFlight: Promise<unknown>[] = [];
   #isWorking = false;
@@ -95,6 +99,13 @@ export class LimitedKeys {
     this.#dependencies = dependencies;
     this.#context = dependencies.context;
     this.#sampler = new VictimSampler(this.#context);
+    this.room = new WriteRoom({
+      clock: this.#context.clock,
+      isFull: () => this.isFull,
+      freeBytes: () => this.#shareBelow(this.#ceilingBytes(1)),
+      takeFreeBytes: () => this.#takeFreeBytes(),
+      refresh: dependencies.exchange,
+    });
   }
 
   get limit(): SizeLimit {
@@ -105,7 +116,7 @@ export class LimitedKeys {
     this.#limit = limit;
     this.recordsAccesses = /l[rf]u$/.test(limit.policy);
     this.#candidates = [];
-    this.#admittedAtBytes = Number.POSITIVE_INFINITY;
+    this.#lowestBytes = Number.POSITIVE_INFINITY;
     if (limit.bytes > 0) return;
     for (const ledger of this.#ledgers.values()) ledger.close();
     this.#ledgers.clear();
@@ -130,31 +141,40 @@ export class LimitedKeys {
   }
 
   /** Whether usage is far above the limit because writes have outrun eviction. */
-  get isFarAbove(): boolean {
-    return this.#exceedsOvershoot(1);
+  get #isFarAbove(): boolean {
+    return this.usedBytes >= this.#ceilingBytes(1);
   }
 
   /** Whether eviction must start before the next regular exchange, or writes will have to wait. */
   get isUrgent(): boolean {
-    return !this.#isWorking && this.#limit.policy !== 'noeviction' && this.#exceedsOvershoot(1 / 4);
+    if (this.#isWorking || this.#limit.policy === 'noeviction') return false;
+    return this.usedBytes > this.#ceilingBytes(1 / 4);
   }
 
-  #exceedsOvershoot(share: number): boolean {
+  /** Returns the limit plus a share of the overshoot that it tolerates. */
+  #ceilingBytes(share: number): number {
     const { bytes } = this.#limit;
-    const overshoot = Math.max(OVERSHOOT_BYTES_MIN, bytes * OVERSHOOT_SHARE);
-    return bytes > 0 && this.usedBytes > bytes + share * overshoot;
+    if (bytes === 0) return Number.POSITIVE_INFINITY;
+    return bytes + share * Math.max(OVERSHOOT_BYTES_MIN, bytes * OVERSHOOT_SHARE);
   }
 
   /**
-   * Returns whether waiting writes may proceed. When usage is far above the limit, for example
-   * after the limit was lowered, they may proceed whenever eviction has made up for the previously
-   * admitted writes.
+   * Returns how much of the room below a total this node may reserve. A node reserves again before
+   * it has seen the writes of the other nodes, so together they take only half of the room.
    */
-  admitWaiting(): boolean {
-    const { isFarAbove, usedBytes } = this;
-    if (isFarAbove && usedBytes >= this.#admittedAtBytes) return false;
-    this.#admittedAtBytes = isFarAbove ? usedBytes : Number.POSITIVE_INFINITY;
-    return true;
+  #shareBelow(totalBytes: number): number {
+    return (totalBytes - this.usedBytes) / 2 / (1 + this.#others.length);
+  }
+
+  /**
+   * When usage is far above the limit, for example after the limit was lowered, writes may add what
+   * eviction has freed below the lowest usage so far.
+   */
+  #takeFreeBytes(): number {
+    if (!this.#isFarAbove) return this.#shareBelow(this.#ceilingBytes(1));
+    const lowestBytes = this.#lowestBytes;
+    this.#lowestBytes = Math.min(lowestBytes, this.usedBytes);
+    return Number.isFinite(lowestBytes) ? this.#shareBelow(lowestBytes) : 0;
   }
 
   /** Records a write to a local copy. Call this only while there is a limit. */
@@ -228,7 +248,7 @@ export class LimitedKeys {
     this.#total.pinnedBytes = Math.round(scale * sum((usage) => pinnedBytes(policy, usage)));
     this.#growthInTotal = growth;
     this.#others = others;
-    if (!this.isFarAbove) this.#admittedAtBytes = Number.POSITIVE_INFINITY;
+    if (!this.#isFarAbove) this.#lowestBytes = Number.POSITIVE_INFINITY;
     if (bytes > 0 && !this.#isWorking) this.#runEvictionLoop();
   }
 

@@ -12,7 +12,6 @@ import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import { sleep } from '../../host/host.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { sharesSizeLimit } from '../../protocol/keyspace.ts';
 import { NO_SIZE_LIMIT, type SizeLimit } from '../../protocol/size-limit.ts';
@@ -70,12 +69,20 @@ export interface Limits {
   touch(keyspace: KeyspaceNumber, key: KeyBytes): void;
   /** Returns the known access statistics of a key that was written `ageMs` ago. */
   accessesOf(keyspace: KeyspaceNumber, key: Buffer, ageMs: number): Promise<KeyAccesses>;
-  /** Whether a write that adds data may begin immediately. If not, awaitRoom() decides. */
-  hasRoom(keyspace: KeyspaceNumber): boolean;
+  /**
+   * Runs a write that adds about `bytes` as soon as there is room for it, which stays reserved
+   * until it ends. If eviction makes no room, `write` gets the error that rejects it.
+   */
+  withRoom<Result>(
+    keyspace: KeyspaceNumber,
+    bytes: number,
+    write: (refusal: KvorumError | undefined) => MaybePromise<Result>,
+  ): MaybePromise<Result>;
+  /** Like withRoom(), but returns false instead of waiting. Otherwise release() must follow. */
+  tryReserve(keyspace: KeyspaceNumber, bytes: number): boolean;
+  release(keyspace: KeyspaceNumber, bytes: number): void;
   /** Whether the limit is reached and nothing can be evicted, as far as this node knows. */
   isFull(keyspace: KeyspaceNumber): boolean;
-  /** Waits for eviction. Resolves with the error that rejects the write, if any. */
-  awaitRoom(keyspace: KeyspaceNumber): Promise<KvorumError | undefined>;
 }
 
 export interface SizeLimitsOptions {
@@ -84,22 +91,6 @@ export interface SizeLimitsOptions {
   readonly onEvicted: (keyspace: KeyspaceNumber, key: Buffer) => void;
 }
 
-export const OUT_OF_MEMORY = new KvorumError(
-  'OUT_OF_MEMORY',
-  'maxmemory has been reached, and maxmemory-policy does not allow evicting any key',
-  'Nothing was written. Delete keys, raise maxmemory, or choose another policy.',
-);
-
-const EVICTION_IS_BEHIND = new KvorumError(
-  'OVERLOADED',
-  'usage is far above maxmemory, and eviction is not keeping up',
-  'Nothing was written. Try again. If the error persists, check the node logs.',
-);
-
-/** Maximum time that a write waits for eviction. */
-const EVICTION_WAIT_MS = 2_000;
-/** Pause between exchange rounds while writes are waiting. */
-const EVICTION_POLL_MS = 2;
 /** Maximum time that eviction waits for the accesses that other nodes have seen. */
 const REFRESH_TIMEOUT_MS = 25;
 /** Maximum time that INFO waits for the usage of other nodes. */
@@ -115,9 +106,10 @@ export const NO_LIMITS: Limits = {
   change: () => Promise.reject(new KvorumError('CLOSED', 'the node is starting', 'Try again.')),
   touch: () => undefined,
   accessesOf: async (_, __, ageMs) => withWrite(undefined, ageMs),
-  hasRoom: () => true,
+  withRoom: (_, __, write) => write(undefined),
+  tryReserve: () => true,
+  release: () => undefined,
   isFull: () => false,
-  awaitRoom: async () => undefined,
 };
 
 export class SizeLimits implements Limits, SizeListener {
@@ -130,10 +122,6 @@ export class SizeLimits implements Limits, SizeListener {
   #shared: LimitedKeys;
   #all: readonly LimitedKeys[] = [];
   #byKeyspace: (LimitedKeys | undefined)[] = [];
-  /**
-   * Maps a limit to the promise that all its waiting writes share, so that they keep their order.
-   */
-  readonly #waits = new Map<LimitedKeys, Promise<KvorumError | undefined>>();
   #table: AccessTable | undefined;
   readonly #before = new KeyMetadata();
   readonly #after = new KeyMetadata();
@@ -160,6 +148,7 @@ export class SizeLimits implements Limits, SizeListener {
       table: () => this.#table,
       mayEvict: () => this.#mayEvict(),
       refresh: () => this.#refreshWithin(REFRESH_TIMEOUT_MS),
+      exchange: () => this.#exchange.refresh(),
     };
     this.#shared = new LimitedKeys(SHARED_SCOPE, [], this.#dependencies);
     this.#assignLimits();
@@ -273,30 +262,43 @@ export class SizeLimits implements Limits, SizeListener {
     return withWrite(this.#table?.lookUp(hash, clock.monotonicMs()), ageMs);
   }
 
-  hasRoom(keyspace: KeyspaceNumber): boolean {
+  withRoom<Result>(
+    keyspace: KeyspaceNumber,
+    bytes: number,
+    write: (refusal: KvorumError | undefined) => MaybePromise<Result>,
+  ): MaybePromise<Result> {
     const keys = this.#byKeyspace[keyspace];
-    if (keys === undefined || keys.limit.bytes === 0) return true;
-    this.#exchange.recordActivity();
-    return !keys.isFull && !keys.isFarAbove;
+    if (keys === undefined || keys.limit.bytes === 0) return write(undefined);
+    const release = () => keys.room.release(bytes);
+    const writeAndRelease = () => {
+      let result: MaybePromise<Result> | undefined;
+      try {
+        result = write(undefined);
+        return result;
+      } finally {
+        if (result instanceof Promise) result.then(release, release);
+        else release();
+      }
+    };
+    if (this.tryReserve(keyspace, bytes)) return writeAndRelease();
+    return keys.room.reserve(bytes).then((refusal) => {
+      return refusal === undefined ? writeAndRelease() : write(refusal);
+    });
+  }
+
+  tryReserve(keyspace: KeyspaceNumber, bytes: number): boolean {
+    const keys = this.#byKeyspace[keyspace];
+    if (keys === undefined) return true;
+    if (keys.limit.bytes > 0) this.#exchange.recordActivity();
+    return keys.room.tryReserve(bytes);
+  }
+
+  release(keyspace: KeyspaceNumber, bytes: number): void {
+    this.#byKeyspace[keyspace]?.room.release(bytes);
   }
 
   isFull(keyspace: KeyspaceNumber): boolean {
     return this.#byKeyspace[keyspace]?.isFull ?? false;
-  }
-
-  async awaitRoom(keyspace: KeyspaceNumber): Promise<KvorumError | undefined> {
-    const keys = this.#byKeyspace[keyspace];
-    if (keys === undefined) return undefined;
-    // The estimate may be stale, for example if a client has just deleted keys through another
-    // node.
-    await this.#exchange.refresh();
-    if (keys.isFull) return OUT_OF_MEMORY;
-    let wait = this.#waits.get(keys);
-    if (wait === undefined) {
-      wait = this.#awaitEviction(keys).finally(() => this.#waits.delete(keys));
-      this.#waits.set(keys, wait);
-    }
-    return await wait;
   }
 
   recordFastPathWrite(at: KeySpan, before: PlainObject | undefined, after: PlainObject): void {
@@ -344,17 +346,6 @@ export class SizeLimits implements Limits, SizeListener {
     keys.recordWrite(keyspace, slot, this.#before, this.#after);
     this.#exchange.recordActivity();
     if (this.#after.bytes > 0 && keys.isUrgent) this.#exchange.refresh();
-  }
-
-  async #awaitEviction(keys: LimitedKeys): Promise<KvorumError | undefined> {
-    const { clock } = this.#context;
-    const endMs = clock.monotonicMs() + EVICTION_WAIT_MS;
-    while (!keys.admitWaiting()) {
-      if (clock.monotonicMs() >= endMs) return EVICTION_IS_BEHIND;
-      await sleep(clock, EVICTION_POLL_MS);
-      await this.#exchange.refresh();
-    }
-    return undefined;
   }
 
   #refreshWithin(ms: number): Promise<void> {

@@ -333,13 +333,15 @@ async function write(
   const w = parseLevelParameter('w', request.query.w);
   const keyed = { keyspace: at.keyspace.number, key: at.key };
   const { context, condition } = seen;
-  if (change.kind === 'put' && !store.limits.hasRoom(keyed.keyspace)) {
-    const refusal = await store.limits.awaitRoom(keyed.keyspace);
-    if (refusal !== undefined) throw refusal;
-  }
   const isPlain = w === undefined && context === undefined && condition === undefined;
   const alone = () => store.write({ ...keyed, change, w, ...seen });
-  const outcome = await (isPlain ? fastPathFor(store, at).writeOr(at.key, change, alone) : alone());
+  const run = (refusal?: Error) => {
+    if (refusal !== undefined) throw refusal;
+    return isPlain ? fastPathFor(store, at).writeOr(at.key, change, alone) : alone();
+  };
+  const outcome = await (change.kind === 'put'
+    ? store.limits.withRoom(keyed.keyspace, change.value.length, run)
+    : run());
   if (outcome.kind !== 'ok') throw retryable(reply, failure(outcome, change));
   if (events.isOn) publishWrite(events, { ...keyed, change }, outcome);
   setContextHeaders(reply, at, outcome.context);

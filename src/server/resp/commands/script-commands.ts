@@ -5,7 +5,7 @@ import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { replyOfRefusal } from '../protocol/error-replies.ts';
 import { findUnsupportedCommand } from '../protocol/missing-commands.ts';
-import { error, isError, OK, type Reply } from '../protocol/reply.ts';
+import { bytesOf, error, isError, OK, type Reply } from '../protocol/reply.ts';
 import { runScript, type ScriptJob } from '../scripts/run-script.ts';
 import { ScriptAborted } from '../scripts/script-aborted.ts';
 import { isLongText, type Script, scriptOf, sha1Of } from '../scripts/script-cache.ts';
@@ -279,21 +279,18 @@ export function runScriptCall(
   const firstArgument = 3 + count;
   const [keys, args] = [call.args.slice(3, firstArgument), call.args.slice(firstArgument)];
   const needsRoom = !isReadOnly && !flags.includes('allow-oom');
-  return thenOrNow(needsRoom ? awaitRoom(call) : undefined, (refusal) => {
+  const run = (refusal: KvorumError | undefined) => {
     // As in Redis, a script that declares no flags runs until it would add data.
     const isOutOfMemory = refusal === OUT_OF_MEMORY && !flags.includes('shebang');
     if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
     const job = { script, keys, args, isReadOnly, isOutOfMemory };
     const { program } = call;
     return program === undefined ? submit(call, find, job) : runInProgram(call, find, job, program);
-  });
-}
-
-/** Returns the error that rejects a write for lack of memory, if any. */
-function awaitRoom({ program, session, store }: Call): MaybePromise<KvorumError | undefined> {
-  if (program !== undefined) return program.isOutOfMemory ? OUT_OF_MEMORY : undefined;
-  const { limits } = store;
-  return limits.hasRoom(session.keyspace) ? undefined : limits.awaitRoom(session.keyspace);
+  };
+  if (!needsRoom) return run(undefined);
+  if (call.program !== undefined)
+    return run(call.program.isOutOfMemory ? OUT_OF_MEMORY : undefined);
+  return call.store.limits.withRoom(call.session.keyspace, bytesOf(args), run);
 }
 
 async function submit(call: Call, find: FindCommand, job: ScriptJob): Promise<Reply> {

@@ -148,6 +148,8 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
   /** The open reads without a local value, and the size that their replies are assumed to have. */
   #unknownReads = 0;
   #unknownReadBytes = FIRST_UNKNOWN_READ_BYTES;
+  /** The room that the open writes have reserved under a size limit. Only the sum matters. */
+  readonly #reservations: number[] = [];
   /** Maps reply numbers to large and corrected replies. */
   readonly #others = new Map<number, Reply>();
   /** The receipts of the unreleased KV.GET and KV.PUT replies, in order. */
@@ -350,8 +352,10 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     } else {
       // The store may have to repeat an earlier in-flight read, which must not see this write.
       if (this.#pendingReads > 0 && this.#hasRequest(key, OPEN + WRITE, OPEN)) return false;
-      if (limits.isOn && !limits.hasRoom(session.keyspace)) return false;
-      if (!store.plain.put(session.keyspace, key, value, this)) return false;
+      if (
+        !(limits.isOn ? this.#putWithRoom() : store.plain.put(session.keyspace, key, value, this))
+      )
+        return false;
     }
     if (limits.isOn && isGet && !session.isNoTouch) limits.touch(session.keyspace, key);
     this.#chunks[at] = key.bytes;
@@ -374,6 +378,21 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     session.commandCount += 1;
     session.lastCommand = name;
     return true;
+  }
+
+  /** Starts a write under a size limit. Returns false if the write must take the regular path. */
+  #putWithRoom(): boolean {
+    const { session, store } = this.#dependencies;
+    const bytes = key.length + value.length;
+    if (!store.limits.tryReserve(session.keyspace, bytes)) return false;
+    let isStarted = false;
+    try {
+      isStarted = store.plain.put(session.keyspace, key, value, this);
+      return isStarted;
+    } finally {
+      if (isStarted) this.#reservations.push(bytes);
+      else store.limits.release(session.keyspace, bytes);
+    }
   }
 
   /** Returns the writer for a KV.GET or KV.PUT reply. The receipt is appended later. */
@@ -448,6 +467,10 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     this.#pendingCount -= 1;
     if ((state & WRITE) === 0) this.#pendingReads -= 1;
     else if ((state & DELETE) !== 0) this.#pendingDeletes -= 1;
+    else if (this.#reservations.length > 0) {
+      const { session, store } = this.#dependencies;
+      store.limits.release(session.keyspace, this.#reservations.shift() as number);
+    }
     if ((state & (WRITE + FOUND)) === 0) {
       const bytes = (state & OTHER) === 0 ? 0 : bytesOf(this.#others.get(reply) as Reply);
       this.#unknownReads -= 1;

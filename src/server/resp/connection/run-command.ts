@@ -9,7 +9,7 @@ import { slotOf } from '../../../ring/slot.ts';
 import { isListening } from '../notify/channels.ts';
 import { isNextTracked, tracksReads } from '../notify/tracking.ts';
 import { replyOfRefusal } from '../protocol/error-replies.ts';
-import { error, isError, type Reply } from '../protocol/reply.ts';
+import { bytesOf, error, isError, type Reply } from '../protocol/reply.ts';
 import { type Call, type Command, withArgs } from '../session/command.ts';
 import { addsData, isBarrier, keysOf, usesKeys } from '../session/command-keys.ts';
 import { callsOf } from '../session/counters.ts';
@@ -56,20 +56,21 @@ export function runCommand(command: Command, call: Call): Reply | Promise<Reply>
   const { limits } = call.store;
   const admitted = withArgs(call, call.args);
   admitted.command = command;
-  if (limits.isOn && addsData(command) && !limits.hasRoom(session.keyspace)) {
-    return runWithRoom(command, admitted);
-  }
+  if (limits.isOn && addsData(command)) return runWithRoom(command, admitted);
   admitted.isTracked = isTracked && tracksReads(command);
   return runRecorded(command, admitted, 'client');
 }
 
 /** Runs a write once eviction has made room for it, or rejects it. */
-async function runWithRoom(command: Command, call: Call): Promise<Reply> {
-  const refusal = await call.store.limits.awaitRoom(call.session.keyspace);
-  const rejection = refusal === undefined ? recheckPermission(call) : replyOfRefusal(refusal);
-  if (rejection === undefined) return await runRecorded(command, call, 'client');
-  callsOf(call.server.counters, command).rejected += 1;
-  return rejection;
+function runWithRoom(command: Command, call: Call): Reply | Promise<Reply> {
+  // A blocking command only moves an element, and would hold its room while it waits.
+  const bytes = command.flags.includes('blocking') ? 0 : bytesOf(call.args);
+  return call.store.limits.withRoom(call.session.keyspace, bytes, (refusal) => {
+    const rejection = refusal === undefined ? recheckPermission(call) : replyOfRefusal(refusal);
+    if (rejection === undefined) return runRecorded(command, call, 'client');
+    callsOf(call.server.counters, command).rejected += 1;
+    return rejection;
+  });
 }
 
 /** Returns an error or QUEUED, or undefined if the command should run. */

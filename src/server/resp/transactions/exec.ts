@@ -30,7 +30,7 @@ export async function exec(
   find: FindCommand,
   { transaction, watched }: ClosedTransaction,
 ): Promise<Reply> {
-  const { commands, localCommands } = transaction;
+  const { commands } = transaction;
   if (transaction.isBroken) return error(`${ABORTED} ${transaction.unsupportedError}`.trimEnd());
   const { session } = call;
   const keyspace = transaction.keyspace ?? session.keyspace;
@@ -39,12 +39,24 @@ export async function exec(
   const used = [...transaction.usedCommands];
   const { limits } = call.store;
   const needsRoom = used.some((each) => addsData(each) || (isScript(each) && mayWrite(each)));
-  const refusal =
-    !needsRoom || limits.hasRoom(keyspace) ? undefined : await limits.awaitRoom(keyspace);
-  // As in Redis, each script decides whether it can run without memory.
-  const isOutOfMemory = refusal === OUT_OF_MEMORY && !used.some(addsData);
-  if (refusal === OUT_OF_MEMORY && !isOutOfMemory) return ABORTED_FOR_MEMORY;
-  if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
+  const run = (refusal: KvorumError | undefined) => {
+    // As in Redis, each script decides whether it can run without memory.
+    const isOutOfMemory = refusal === OUT_OF_MEMORY && !used.some(addsData);
+    if (refusal === OUT_OF_MEMORY && !isOutOfMemory) return ABORTED_FOR_MEMORY;
+    if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
+    return runAdmitted(call, find, { transaction, watched, isOutOfMemory });
+  };
+  return await (needsRoom ? limits.withRoom(keyspace, commands.bytes.length, run) : run(undefined));
+}
+
+async function runAdmitted(
+  call: Call,
+  find: FindCommand,
+  { transaction, watched, isOutOfMemory }: ClosedTransaction & { readonly isOutOfMemory: boolean },
+): Promise<Reply> {
+  const { session } = call;
+  const { commands, localCommands, keyspace = session.keyspace } = transaction;
+  const used = [...transaction.usedCommands];
   const local = new LocalCommands(call, localCommands);
   if (localCommands.length > 0) await local.runEarly({ loadsScripts: used.some(isScript) });
   const run = (runLocal: () => MaybePromise<Reply>) =>
