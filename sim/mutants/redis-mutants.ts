@@ -64,10 +64,12 @@ const MUTANTS: readonly Mutant[] = [
     name: 'a transaction undoes its last write',
     oracle: /^torn:/,
     file: 'src/server/resp/transactions/run-commands.ts',
-    text: '  const collect = (reply: Reply) => {\n',
+    text: 'const collect = (reply: Reply) =>',
     becomes:
       'let undo; const collect = (reply: Reply) => {\n' +
-      '  if (replies.length === 2) undo = call.program.keys.checkpoint(); else undo?.();\n',
+      '  if (replies.length === 2) undo = call.program.keys.checkpoint(); else undo?.();\n' +
+      '  return keep(reply);\n' +
+      '}; const keep = (reply: Reply) =>',
   },
   {
     name: 'a script publishes its messages before its writes are committed',
