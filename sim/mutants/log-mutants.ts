@@ -143,6 +143,12 @@ const EXECUTION: readonly Mutant[] = [
     becomes: '',
   },
   {
+    name: 'a leader that cannot apply its entries goes on leading',
+    file: EXECUTOR,
+    text: '!isApplyStuck && ',
+    becomes: '',
+  },
+  {
     name: 'a leader whose disk hangs goes on leading',
     file: EXECUTOR,
     text: 'this.#stepDownIfHung();',

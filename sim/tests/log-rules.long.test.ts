@@ -280,6 +280,26 @@ test('a leader whose reads hang makes way for another member', async () => {
   equal(await read('n3'), `0${'1'.repeat(outcomes.filter((each) => each === 'ok').length)}`);
 });
 
+test('a new leader that cannot apply earlier entries makes way for another member', async () => {
+  const fixture = await startLedGroup(3, DEFAULT_KEYSPACE, TINY_STORAGE);
+  const { world, cluster, node, append, edit } = fixture;
+  for (let count = 0; count < 100; count++) {
+    await world.settle(transact(node('n1'), keyspace, [[`other ${count}`, 'some value']]));
+  }
+  await world.runFor(200);
+  world.node('n2').directory.setPace({ readMs: 1e9, memoryShare: 0 });
+  equal(await append('n1', '1'), 'ok');
+  cluster.crash('n1');
+  await world.runFor(300);
+  const starting = cluster.start('n1');
+  void edit('n2', 'append', '2');
+  await world.settle(starting);
+  await world.runUntil(() => node('n2').metrics().groupsLed === 1, 2_000);
+  const outcomes: string[] = [];
+  for (let count = 0; count < 4; count++) outcomes.push(await append('n3', '3'));
+  equal(outcomes.at(-1), 'ok');
+});
+
 test('a delete whose leader is lost is not repeated behind a later command', async () => {
   const { world, cluster, node, append, edit, read } = await startLedGroup();
   equal(await append('n2', '1'), 'ok');

@@ -5,6 +5,8 @@ import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { slotOf } from '../../src/ring/slot.ts';
+import { withNextEpoch } from '../../src/topology/steps.ts';
+import { FILLING } from '../../src/topology/topology.ts';
 import { type ClusterOptions, LATEST as keyspace, TINY_STORAGE } from '../cluster/cluster.ts';
 import { loseRequests, requestsIn } from '../cluster/led-group.ts';
 import { started } from '../cluster/led-slot.ts';
@@ -24,11 +26,8 @@ async function start(options: ClusterOptions = {}) {
   return { ...fixture, send, append };
 }
 
-/**
- * Adds a node, and leaves n1 with a committed write to `moving` that the other side never gets.
- * Then n1 logs further writes to `staying`.
- */
-async function startWithStuckCopy(entries: number) {
+/** Adds a node, and leaves n1 with a committed write to `moving` that the other side never gets. */
+async function startWithStuckCopy() {
   const fixture = await start();
   const { append, cluster, node, world } = fixture;
   equal(await append('n1', 'first'), 'ok');
@@ -45,17 +44,23 @@ async function startWithStuckCopy(entries: number) {
   const future = node('n1').topology.otherSide(DEFAULT_KEYSPACE, slotOf(Buffer.from(moving)));
   const down = `n${(future?.primaries.find((member) => member === 1 || member === 2) ?? 0) + 1}`;
   for (const name of ['n4', down]) world.node(name).pause();
-  const heal = loseRequests(world, ({ kind }) => kind === 'store-many');
+  const heal = loseRequests(world, (each) => {
+    return each.kind === 'store-many' && each.items.includes('stuck');
+  });
   equal(await append('n1', moving, 'stuck'), 'indeterminate');
-  for (let count = 0; count < entries; count++) {
-    equal(await append('n1', staying), 'ok', `write ${count} to a slot that stays`);
-  }
-  return { ...fixture, moving, staying, down, heal };
+  /** Logs entries for a slot that does not move. */
+  const logEntries = async (entries: number) => {
+    for (let count = 0; count < entries; count++) {
+      equal(await append('n1', staying), 'ok', `write ${count} to a slot that stays`);
+    }
+  };
+  return { ...fixture, moving, down, heal, logEntries };
 }
 
 test('a group goes on while the other side of a migration is unreachable', async () => {
+  const { append, cluster, down, logEntries, moving, node, world } = await startWithStuckCopy();
   // A log has at most 512 entries.
-  const { append, cluster, down, moving, node, world } = await startWithStuckCopy(530);
+  await logEntries(530);
   // The next leader knows of the write only from the log, which was trimmed beyond its entry.
   cluster.crash('n1');
   await world.settle(cluster.start('n1'));
@@ -78,16 +83,18 @@ test('a group goes on while the other side of a migration is unreachable', async
 });
 
 test('a slot neither moves nor accepts writes while its other side stores nothing', async () => {
-  const { append, cluster, down, heal, moving, send, staying, world } =
-    await startWithStuckCopy(270);
-  const stageOf = () => cluster.topology.stageOf(keyspace, slotOf(Buffer.from(moving)));
-  const stage = stageOf();
+  const { append, cluster, down, heal, logEntries, moving, send, world } =
+    await startWithStuckCopy();
+  // The next step of the migration needs a barrier in this topology.
+  equal((await world.settle(cluster.change(withNextEpoch))).kind, 'decided');
   for (const name of ['n4', down]) world.node(name).resume();
-  await world.runFor(8_000);
-  ok(stageOf() <= stage + 1 && cluster.topology.placement.moving !== undefined);
+  await world.runFor(1_500);
+  // The log is trimmed beyond the entries of the barriers.
+  await logEntries(300);
+  await world.runFor(6_000);
+  equal(cluster.topology.stageOf(keyspace, slotOf(Buffer.from(moving))), FILLING);
   const outcome = await world.settle(send('n1', moving), 100);
   match(String(outcome.kind === 'not-applied' && outcome.why?.message), /other side/);
-  equal(await append('n1', staying), 'ok');
   heal();
   await world.runUntil(() => cluster.topology.placement.moving === undefined, 60_000);
   equal(await append('n1', moving), 'ok');

@@ -17,6 +17,7 @@ import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../causality/pos
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { LogEntry } from '../../protocol/log-messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
+import { transferMs } from '../load/admission.ts';
 import { Freezes } from '../pages/freezes.ts';
 import { logAhead } from '../pages/log-ahead.ts';
 import { Checker } from './check.ts';
@@ -142,7 +143,10 @@ export class Executor implements Leadership {
     const group = this.#group;
     const limitMs = clock.monotonicMs() - requestMs;
     const isTurnStuck = this.#turn !== undefined && this.#turn.waitingSinceMs < limitMs;
-    if (!isTurnStuck && this.#replicator.syncingSinceMs >= limitMs) return;
+    const { applyingSinceMs, syncingSinceMs } = this.#replicator;
+    const isApplyStuck =
+      applyingSinceMs < limitMs && applyingSinceMs + transferMs(group.logBytes) < limitMs;
+    if (!isTurnStuck && !isApplyStuck && syncingSinceMs >= limitMs) return;
     if (group.liveOthers().length < group.majority) return;
     this.isHung = true;
     if (isTurnStuck) this.resign('its disk hangs');

@@ -80,6 +80,8 @@ export class Replicator {
   visible: number;
   /** The monotonic time since which a sync of the local disk has been pending. */
   syncingSinceMs = Number.POSITIVE_INFINITY;
+  /** The monotonic time since which this node has had a committed entry to apply. */
+  applyingSinceMs = Number.POSITIVE_INFINITY;
   readonly copies: PendingCopies;
   readonly #context: ReplicationContext;
   readonly #group: Group;
@@ -151,7 +153,8 @@ export class Replicator {
 
   /** Called when this node has applied more entries. */
   onApplied(): void {
-    const { applied } = this.#group;
+    const { applied, committed } = this.#group;
+    this.applyingSinceMs = applied < committed ? this.#context.clock.monotonicMs() : Infinity;
     this.#whenDurable(() => {
       this.#own.applied = Math.max(this.#own.applied, applied);
     });
@@ -237,6 +240,7 @@ export class Replicator {
     });
     if (committed !== undefined && committed.position > group.committed) {
       group.committed = committed.position;
+      this.applyingSinceMs = Math.min(this.applyingSinceMs, this.#context.clock.monotonicMs());
       this.#sendSoon();
       void group.apply();
     }
