@@ -1,9 +1,8 @@
-// Tests the settings, and the answers that the real server in test/cli/backup-s3.long.test.ts never
-// gives.
+// Tests the answers that the real server in test/cli/backup-s3.long.test.ts never gives.
 
-import { deepEqual, doesNotMatch, equal, match, rejects, throws } from 'node:assert/strict';
+import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -14,7 +13,7 @@ import { mutants } from '../../base/test-fuzz.ts';
 import { S3Client } from './s3-client.ts';
 import { listObjects } from './s3-listing.ts';
 import { explainResponse } from './s3-response.ts';
-import { resolveS3Settings, type S3Flags } from './s3-settings.ts';
+import { resolveS3Settings } from './s3-settings.ts';
 import { S3Upload } from './s3-upload.ts';
 
 const KEYS = { AWS_ACCESS_KEY_ID: 'AKID', AWS_SECRET_ACCESS_KEY: 'SECRET\n' };
@@ -22,7 +21,6 @@ const KEYS = { AWS_ACCESS_KEY_ID: 'AKID', AWS_SECRET_ACCESS_KEY: 'SECRET\n' };
 function makeHome(t: TestContext): string {
   const home = mkdtempSync(join(tmpdir(), 'kvorum-aws-'));
   t.after(() => rmSync(home, { recursive: true }));
-  mkdirSync(join(home, '.aws'));
   return home;
 }
 
@@ -45,38 +43,6 @@ async function connect(t: TestContext, env: object, answer: (asked: IncomingMess
 }
 
 const errorXml = (code: string, rest = '') => `<Error><Code>${code}</Code>${rest}</Error>`;
-
-test('the bucket is addressed by host at AWS, and by path at other endpoints', (t) => {
-  const env = { HOME: makeHome(t), AWS_REGION: 'eu-west-1' };
-  const urlOf = (location: string, flags: S3Flags = {}) => {
-    return resolveS3Settings(location, flags, env).bucketUrl.href;
-  };
-  equal(urlOf('s3://shop/a/'), 'https://shop.s3.eu-west-1.amazonaws.com/');
-  equal(urlOf('s3://sh.op'), 'https://s3.eu-west-1.amazonaws.com/sh.op/');
-  const s3Endpoint = 'http://example.com:9000/s3';
-  equal(urlOf('s3://shop', { s3Endpoint }), 'http://example.com:9000/s3/shop/');
-  const s3Addressing = 'virtual';
-  equal(urlOf('s3://shop', { s3Endpoint, s3Addressing }), 'http://shop.example.com:9000/s3/');
-  throws(() => urlOf('s3://shop', { s3Endpoint: 'http://127.0.0.1', s3Addressing }), /host name/);
-  const isDiscreet = ({ message }: Error) => !message.includes('SECRET');
-  throws(() => urlOf('s3://shop', { s3Endpoint: 'http://a:SECRET@example.com' }), isDiscreet);
-  for (const wrong of ['s3://', 's3://a:SECRET@shop/a', 's3://shop/a/../b', 's3://shop//a']) {
-    throws(() => urlOf(wrong), isDiscreet);
-  }
-});
-
-test('variables override the profile, which is read from both files', (t) => {
-  const env = { HOME: makeHome(t), AWS_PROFILE: 'a.b' };
-  const keys = 'aws_access_key_id = ID\r\naws_secret_access_key=a/b+= # old';
-  writeFileSync(join(env.HOME, '.aws/credentials'), `[default]\nregion=x\n[a.b]\n${keys}`);
-  writeFileSync(join(env.HOME, '.aws/config'), '[profile a.b]\nregion = eu-north-1\n');
-  const resolve = (more = {}) => resolveS3Settings('s3://shop', {}, { ...env, ...more });
-  equal(resolve().region, 'eu-north-1');
-  equal(resolve().loadCredentials().secretAccessKey, 'a/b+=');
-  equal(resolve(KEYS).loadCredentials().secretAccessKey, 'SECRET');
-  throws(resolve({ AWS_ACCESS_KEY_ID: 'A' }).loadCredentials, /AWS_SECRET_ACCESS_KEY is not set/);
-  throws(resolve({ AWS_PROFILE: 'c' }).loadCredentials, /no S3 credentials .* profile "c"/);
-});
 
 test('a wrong region is named, and a redirect is not followed', async (t) => {
   const answers: Answer[] = [

@@ -12,6 +12,7 @@ import { KvorumError, messageOf } from '../../base/errors.ts';
 import { tlsFault } from '../../base/tls-fault.ts';
 import { errnoOf } from '../../host/node-disk-file.ts';
 import { readAuthorities } from '../../host/tls-files.ts';
+import type { S3Credentials } from './s3-credentials.ts';
 import {
   ENDPOINT_FIX,
   explainResponse,
@@ -19,7 +20,7 @@ import {
   S3Error,
   type S3Response,
 } from './s3-response.ts';
-import type { S3Credentials, S3Settings } from './s3-settings.ts';
+import type { S3Settings } from './s3-settings.ts';
 
 export interface S3Request {
   readonly method: keyof typeof VERBS;

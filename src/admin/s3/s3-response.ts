@@ -3,7 +3,8 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { parseXml, XmlElement } from '@rgrove/parse-xml';
 import { KvorumError } from '../../base/errors.ts';
-import type { S3Credentials, S3Settings } from './s3-settings.ts';
+import type { S3Credentials } from './s3-credentials.ts';
+import type { S3Settings } from './s3-settings.ts';
 
 export interface S3Response {
   readonly status: number;

@@ -1,30 +1,16 @@
-// Determines how to reach S3-compatible storage. Flags override the AWS_… variables, which override
-// the profile in the shared files of the AWS command line.
-//
-// Credentials come only from variables and files. No metadata service is asked, and there is no
-// flag for them, because other users of a machine can read a command line.
+// Determines how to reach S3-compatible storage, by the rules of the AWS command line. Flags override
+// the AWS_… variables, which override the profile in the shared files.
 
-import { homedir } from 'node:os';
-import { join } from 'node:path';
-import { messageOf } from '../../base/errors.ts';
 import { badOption } from '../../config/bad-option.ts';
-import { readTextFile } from '../../config/text-file.ts';
-import { errnoOf } from '../../host/node-disk-file.ts';
 import type { TlsPath } from '../../host/tls-files.ts';
+import { type AwsProfile, type Environment, readAwsProfile } from './aws-profile.ts';
+import { loadS3Credentials, type S3Credentials } from './s3-credentials.ts';
 
 export interface S3Flags {
   readonly s3Endpoint?: string | undefined;
   readonly s3Region?: string | undefined;
   readonly s3Ca?: string | undefined;
   readonly s3Addressing?: string | undefined;
-}
-
-export interface S3Credentials {
-  readonly accessKeyId: string;
-  readonly secretAccessKey: string;
-  readonly sessionToken: string | undefined;
-  /** Where the credentials were found, for error messages. */
-  readonly source: string;
 }
 
 export interface S3Settings {
@@ -40,12 +26,14 @@ export interface S3Settings {
   loadCredentials(): S3Credentials;
 }
 
-type Environment = Readonly<Record<string, string | undefined>>;
-
-/** The settings of one profile. The first of several equal names counts. */
-type Profile = ReadonlyMap<string, string>;
+interface Sources {
+  readonly env: Environment;
+  readonly profile: AwsProfile;
+}
 
 const DEFAULT_REGION = 'us-east-1';
+/** The domains of the regions outside amazonaws.com, by the first part of a region's name. */
+const DOMAINS: Readonly<Record<string, string>> = { cn: 'amazonaws.com.cn', eusc: 'amazonaws.eu' };
 /** S3 limits a key to 1,024 bytes. The remainder is for the names of files. */
 const PREFIX_BYTES_MAX = 900;
 /** Bucket names that can be the first label of a host name under a wildcard certificate. */
@@ -54,25 +42,27 @@ const HOST_LABEL = /^[a-z0-9][a-z0-9-]*$/;
 /** Resolves `s3://bucket/prefix` without any request. Throws BAD_OPTION. */
 export function resolveS3Settings(location: string, flags: S3Flags, env: Environment): S3Settings {
   const { bucket, prefix } = parseLocation(location);
-  const profile = readProfile(env);
+  const profile = readAwsProfile(env);
+  const { settings } = profile;
   const region =
     flags.s3Region ??
-    (env.AWS_REGION || env.AWS_DEFAULT_REGION || profile.get('region') || DEFAULT_REGION);
+    (env.AWS_REGION || env.AWS_DEFAULT_REGION || settings.get('region') || DEFAULT_REGION);
   if (!/^[\w-]{1,64}$/.test(region)) {
     throw badOption(`"${region}" is not a region`, 'Give a name such as eu-west-1 to --s3-region.');
   }
-  const endpoint =
-    flags.s3Endpoint ??
-    (env.AWS_ENDPOINT_URL_S3 || env.AWS_ENDPOINT_URL || profile.get('endpoint_url'));
-  const bucketUrl = endpoint === undefined ? awsEndpoint(region) : parseEndpoint(endpoint);
+  const endpoint = flags.s3Endpoint ?? findEndpoint({ env, profile });
+  const bucketUrl =
+    endpoint === undefined ? awsEndpoint(region, { env, profile }) : parseEndpoint(endpoint);
   const usualStyle = endpoint === undefined && HOST_LABEL.test(bucket) ? 'virtual' : 'path';
-  addBucket(bucketUrl, bucket, flags.s3Addressing ?? profile.get('addressing_style'), usualStyle);
+  const style =
+    flags.s3Addressing ?? settings.get('s3.addressing_style') ?? settings.get('addressing_style');
+  addBucket(bucketUrl, bucket, style, usualStyle);
   const ca = [
     { path: flags.s3Ca, from: '--s3-ca' },
     { path: env.AWS_CA_BUNDLE, from: 'AWS_CA_BUNDLE' },
-    { path: profile.get('ca_bundle'), from: 'ca_bundle' },
+    { path: settings.get('ca_bundle'), from: 'ca_bundle' },
   ].find((each): each is TlsPath => Boolean(each.path));
-  return { bucket, prefix, bucketUrl, region, ca, loadCredentials: () => loadCredentials(env) };
+  return { bucket, prefix, bucketUrl, region, ca, loadCredentials: () => loadS3Credentials(env) };
 }
 
 /** As in the AWS command line, the prefix is taken literally and not percent-decoded. */
@@ -96,8 +86,47 @@ function parseLocation(location: string): { bucket: string; prefix: string } {
   return { bucket, prefix };
 }
 
-function awsEndpoint(region: string): URL {
-  return new URL(`https://s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`);
+/** Returns the endpoint that a variable or the profile names. */
+function findEndpoint(sources: Sources): string | undefined {
+  if (readSwitch('ignore_configured_endpoint_urls', sources)) return undefined;
+  const { env, profile } = sources;
+  const endpoint =
+    env.AWS_ENDPOINT_URL_S3 ||
+    env.AWS_ENDPOINT_URL ||
+    profile.findServices().get('s3.endpoint_url') ||
+    profile.settings.get('endpoint_url') ||
+    // The endpoint plugin of the AWS command line reads these two settings.
+    profile.settings.get('s3.endpoint_url') ||
+    profile.settings.get('s3api.endpoint_url');
+  if (endpoint !== undefined || profile.missingConfigFile === undefined) return endpoint;
+  throw badOption(
+    `AWS_CONFIG_FILE names ${profile.missingConfigFile}, which does not exist`,
+    'Correct the path. To use AWS without a configuration file, unset the variable.',
+  );
+}
+
+function awsEndpoint(region: string, sources: Sources): URL {
+  const isFips = readSwitch('use_fips_endpoint', sources);
+  const isDualStack =
+    readSwitch('s3.use_dualstack_endpoint', sources) ||
+    readSwitch('use_dualstack_endpoint', sources);
+  const stack = isDualStack ? '.dualstack' : '';
+  const domain = DOMAINS[region.replace(/-.*/, '')] ?? 'amazonaws.com';
+  if (!readSwitch('s3.use_accelerate_endpoint', sources)) {
+    return new URL(`https://s3${isFips ? '-fips' : ''}${stack}.${region}.${domain}`);
+  }
+  if (!isFips) return new URL(`https://s3-accelerate${stack}.${domain}`);
+  throw badOption('AWS has no endpoint with both FIPS and acceleration', 'Turn one of them off.');
+}
+
+/** Reads a Boolean setting of the profile, or the variable AWS_… of the same name. */
+function readSwitch(setting: string, { env, profile }: Sources): boolean {
+  const variable = `AWS_${setting.toUpperCase()}`;
+  const value = env[variable] || profile.settings.get(setting);
+  if (value === undefined) return false;
+  if (/^(true|false)$/i.test(value)) return value.toLowerCase() === 'true';
+  const from = env[variable] ? variable : `${setting} in the profile "${profile.name}"`;
+  throw badOption(`${from} cannot be "${value}"`, 'Write true or false.');
 }
 
 function parseEndpoint(text: string): URL {
@@ -114,82 +143,20 @@ function parseEndpoint(text: string): URL {
 function addBucket(url: URL, bucket: string, wanted: string | undefined, usual: string): void {
   const style = wanted === undefined || wanted === 'auto' ? usual : wanted;
   if (style === 'path') {
+    if (/^s3-accelerate\.(dualstack\.)?amazonaws\./.test(url.hostname)) {
+      const why = 'acceleration needs virtual addressing, and a bucket name without dots';
+      throw badOption(why, 'Turn use_accelerate_endpoint off.');
+    }
     url.pathname += `${bucket}/`;
     return;
   }
   if (style !== 'virtual') {
-    throw badOption(`--s3-addressing cannot be "${style}"`, 'Choose path or virtual.');
+    const why = `--s3-addressing or addressing_style cannot be "${style}"`;
+    throw badOption(why, 'Choose path or virtual.');
   }
   const host = `${bucket}.${url.hostname}`;
   url.hostname = host;
   if (url.hostname !== host) {
     throw badOption(`${host} is not a host name`, 'Use --s3-addressing path.');
-  }
-}
-
-function loadCredentials(env: Environment): S3Credentials {
-  const isInVariables = Boolean(env.AWS_ACCESS_KEY_ID || env.AWS_SECRET_ACCESS_KEY);
-  const profile = isInVariables ? undefined : readProfile(env);
-  const source = profile === undefined ? 'the environment' : `the profile "${profileName(env)}"`;
-  const read = (variable: string) => {
-    // A secret that was created with `echo` ends in a newline.
-    const value = (profile ? profile.get(variable.toLowerCase()) : env[variable])?.trim();
-    if (!value || /^[!-~]+$/.test(value)) return value || undefined;
-    const why = `${variable} in ${source} contains a space or a character that is not ASCII`;
-    throw badOption(why, 'Copy it again.');
-  };
-  const [accessKeyId, secretAccessKey] = [read('AWS_ACCESS_KEY_ID'), read('AWS_SECRET_ACCESS_KEY')];
-  if (accessKeyId !== undefined && secretAccessKey !== undefined) {
-    return { accessKeyId, secretAccessKey, sessionToken: read('AWS_SESSION_TOKEN'), source };
-  }
-  const missing = accessKeyId === undefined ? 'AWS_ACCESS_KEY_ID' : 'AWS_SECRET_ACCESS_KEY';
-  const why = isInVariables
-    ? `${missing} is not set`
-    : `there are no S3 credentials in the environment or in ${source}`;
-  const fix =
-    'Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE. For a role ' +
-    'or SSO, "aws configure export-credentials --format env" prints these variables.';
-  throw badOption(why, fix);
-}
-
-function profileName(env: Environment): string {
-  return env.AWS_PROFILE || 'default';
-}
-
-/** Reads the chosen profile from the credentials file and then from the configuration file. */
-function readProfile(env: Environment): Profile {
-  const name = profileName(env);
-  const folder = join(env.HOME || homedir(), '.aws');
-  const entries = [
-    ...readSections(env.AWS_SHARED_CREDENTIALS_FILE || join(folder, 'credentials'), [name]),
-    ...readSections(env.AWS_CONFIG_FILE || join(folder, 'config'), [name, `profile ${name}`]),
-  ];
-  return new Map(entries.reverse());
-}
-
-/** Returns the settings in the named sections of an INI file. A missing file has none. */
-function readSections(path: string, sections: readonly string[]): [string, string][] {
-  const entries: [string, string][] = [];
-  let isChosen = false;
-  for (const line of readIfPresent(path).split('\n')) {
-    const [, section] = /^\s*\[([^\]]*)\]/.exec(line) ?? [];
-    if (section !== undefined) isChosen = sections.includes(section.trim().replace(/\s+/, ' '));
-    const [, name, value = ''] = /^\s*(\w+)\s*=(.*)/.exec(line) ?? [];
-    const text = value.replace(/\s[#;].*/, '').trim();
-    if (isChosen && name !== undefined && text !== '') entries.push([name.toLowerCase(), text]);
-  }
-  return entries;
-}
-
-function readIfPresent(path: string): string {
-  try {
-    return readTextFile(path).text;
-  } catch (error) {
-    const errno = errnoOf(error);
-    if (errno === 'ENOENT' || errno === 'ENOTDIR') return '';
-    // The error for a wrong encoding quotes a line, which may contain the secret.
-    const why = errno === 'BAD_OPTION' ? 'it is not UTF-8 text' : messageOf(error);
-    const fix = 'Correct the file, or set AWS_SHARED_CREDENTIALS_FILE or AWS_CONFIG_FILE.';
-    throw badOption(`cannot read ${path}: ${why}`, fix);
   }
 }
