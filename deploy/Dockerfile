@@ -20,8 +20,8 @@ RUN ln -s /opt/kvorum/bin/kvorum.js /usr/local/bin/kvorum && mkdir /data && chow
 USER node
 VOLUME /data
 ENV KVORUM_DATA=/data \
-    KVORUM_LISTEN=0.0.0.0:7001 \
-    KVORUM_HTTP=0.0.0.0:8001 \
+    KVORUM_LISTEN=[::]:7001 \
+    KVORUM_HTTP=[::]:8001 \
     KVORUM_PEER=127.0.0.1:9001
 EXPOSE 7001 8001 9001
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --start-interval=1s \

@@ -5,6 +5,11 @@
 #   docker compose -f deploy/compose.yaml up --build --wait
 #   redis-cli -p 7001 -a "$(cat deploy/password.secret)"
 #
+# After a change, a plain `up` would restart all nodes at once. Replace them one at a time:
+#
+#   docker compose -f deploy/compose.yaml exec n1 kvorum safe-to-stop n1 --wait
+#   docker compose -f deploy/compose.yaml up --build --wait n1
+#
 # For three machines, run `docker compose build` and one service on each, put their host names in
 # KVORUM_CLUSTER, and publish the ports 7001, 8001 and 9001.
 
@@ -12,7 +17,7 @@ name: kvorum
 
 x-environment: &environment
   KVORUM_CLUSTER: n1=n1:7001,n2=n2:7001,n3=n3:7001
-  KVORUM_PEER: 0.0.0.0:9001
+  KVORUM_PEER: "[::]:9001"
   KVORUM_CLUSTER_SECRET_FILE: /run/secrets/cluster
   KVORUM_PASSWORD_FILE: /run/secrets/password
 

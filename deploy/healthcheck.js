@@ -5,9 +5,11 @@
 import { get as getPlain } from 'node:http';
 import { get as getEncrypted } from 'node:https';
 
-const address = (process.env.KVORUM_HTTP ?? '0.0.0.0:8001')
-  .replace('0.0.0.0', '127.0.0.1')
-  .replace('[::]', '[::1]');
+// Both wildcards accept IPv4, and a container without IPv6 has no address ::1.
+const address = (process.env.KVORUM_HTTP ?? '[::]:8001').replace(
+  /^(0\.0\.0\.0|\[::\])/,
+  '127.0.0.1',
+);
 
 function requestReadiness(get, scheme) {
   return new Promise((resolve, reject) => {

@@ -20,6 +20,7 @@ metadata:
   labels: { app.kubernetes.io/name: kvorum }
 spec:
   type: ClusterIP
+  ipFamilyPolicy: PreferDualStack
   selector: { app.kubernetes.io/name: kvorum }
   ports:
     - { name: redis, port: 7001 }
@@ -34,6 +35,7 @@ metadata:
   labels: { app.kubernetes.io/name: kvorum }
 spec:
   clusterIP: None
+  ipFamilyPolicy: PreferDualStack
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: kvorum }
   ports:
@@ -111,8 +113,11 @@ spec:
               value: kvorum-0=kvorum-0.kvorum-nodes.$(POD_NAMESPACE).svc:7001,kvorum-1=kvorum-1.kvorum-nodes.$(POD_NAMESPACE).svc:7001,kvorum-2=kvorum-2.kvorum-nodes.$(POD_NAMESPACE).svc:7001
             - { name: KVORUM_JOIN, value: "kvorum.$(POD_NAMESPACE).svc:8001" }
             - { name: KVORUM_ADVERTISE, value: $(KVORUM_NODE_ID).kvorum-nodes.$(POD_NAMESPACE).svc }
-            - { name: KVORUM_PEER, value: "0.0.0.0:9001" }
-            - { name: KVORUM_METRICS_LISTEN, value: "0.0.0.0:9101" }
+            # The wildcard [::] accepts IPv6 and IPv4.
+            - { name: KVORUM_HTTP, value: "[::]:8001" }
+            - { name: KVORUM_LISTEN, value: "[::]:7001" }
+            - { name: KVORUM_METRICS_LISTEN, value: "[::]:9101" }
+            - { name: KVORUM_PEER, value: "[::]:9001" }
             - {
                 name: KVORUM_HTTP_NAMES,
                 value: "kvorum.$(POD_NAMESPACE),*.svc,*.svc.cluster.local",

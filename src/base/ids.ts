@@ -72,8 +72,10 @@ export function splitAddress(address: string): { host: string; port: number } {
   return { host: address.slice(0, colon).replace(/^\[(.*)\]$/, '$1'), port: Number(port) };
 }
 
+/** A socket on `[::]` reports an IPv4 address as `::ffff:10.0.0.1`, which becomes `10.0.0.1`. */
 export function joinAddress(host: string, port: number): Address {
-  return (host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`) as Address;
+  const plain = host.replace(/^::ffff:(?=\d+\.)/, '');
+  return (plain.includes(':') ? `[${plain}]:${port}` : `${plain}:${port}`) as Address;
 }
 
 function badAddress(text: string): KvorumError {

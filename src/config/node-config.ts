@@ -19,6 +19,7 @@ import { parseEventClasses } from '../server/resp/notify/event-classes.ts';
 import type { Redirect } from '../server/resp/session/server-state.ts';
 import type { ClusterMember, Topology } from '../topology/topology.ts';
 import { badOption } from './bad-option.ts';
+import { bindAddress } from './bind-address.ts';
 import {
   allOf,
   combineInFileOrder,
@@ -45,7 +46,6 @@ import {
   NODE_SETTINGS,
   oneOf,
   parseAddressList,
-  parseAddressSetting,
   parseHostNames,
   SETTING_CHOICES,
   type Setting,
@@ -461,16 +461,6 @@ function ownMember(members: readonly ClusterMember[], id: Setting | undefined): 
   const suggestion = didYouMean(id.value, names);
   const fix = `${suggestion} A node that has joined must be restarted with --join.`;
   throw badOption(why, fix);
-}
-
-function bindAddress(setting: Setting | undefined): Address | undefined {
-  if (setting === undefined) return undefined;
-  const address = parseAddressSetting(setting);
-  if (splitAddress(address).port > 0) return address;
-  throw badOption(
-    `${setting.from} has port 0`,
-    'Give the advertised port, or the port that it is mapped to.',
-  );
 }
 
 type Binds = Pick<NodeConfig, 'clientBind' | 'httpBind' | 'peerBind'>;

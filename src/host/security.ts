@@ -19,7 +19,7 @@ import {
   TLSSocket,
   type TlsOptions,
 } from 'node:tls';
-import { type Address, splitAddress } from '../base/ids.ts';
+import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
 import { tlsFault } from '../base/tls-fault.ts';
 import { utf16Form } from '../base/utf16.ts';
 import type { Clock, Log } from './host.ts';
@@ -191,7 +191,8 @@ export class NodeSecurity implements PeerSecurity {
   /** Returns and logs why the client's certificate is not accepted; undefined if it is accepted. */
   refuseClient(socket: Socket): string | undefined {
     const why = findCertificateFault(socket);
-    if (why !== undefined) this.#recordRefusal(`${socket.remoteAddress}:${socket.remotePort}`, why);
+    if (why === undefined) return undefined;
+    this.#recordRefusal(joinAddress(socket.remoteAddress ?? '?', socket.remotePort ?? 0), why);
     return why;
   }
 

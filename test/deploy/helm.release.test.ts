@@ -2,6 +2,7 @@
 // and passwords. The pods that Kubernetes creates run as local processes (local-kubelet.ts).
 
 import { deepEqual, equal, match, notEqual, ok } from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, type TestContext, test } from 'node:test';
@@ -14,10 +15,11 @@ import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 import { ROOT } from '../tidy/source-file.ts';
 import { type LocalPod, type Pod, readSecret, startLocalKubelet } from './local-kubelet.ts';
+import { ReportedPods } from './reported-pods.ts';
 
 const PREREQUISITES = requires(
   ...(['etcd', 'kube-apiserver', 'kube-controller-manager', 'kube-scheduler', 'kubectl'] as const),
-  ...(['helm', 'seaweedfs', 'the right to mount a tmpfs'] as const),
+  ...(['helm', 'seaweedfs', 'the right to mount a tmpfs', 'the git history'] as const),
 );
 const CHART = join(ROOT, 'deploy/helm/kvorum');
 const ZONES = ['a', 'b', 'c'];
@@ -85,7 +87,8 @@ async function furnish({ apply, kubectl, startControllers }: Kubernetes): Promis
 
 function scheduledPods({ get }: Kubernetes, selector: string, count: number): Promise<Pod[]> {
   return wait(`${count} scheduled pods with ${selector}`, async () => {
-    const { items } = (await get('pods', `--selector=${selector}`)) as { items: Pod[] };
+    const flags = [`--selector=${selector}`, '--field-selector=status.phase!=Succeeded'];
+    const { items } = (await get('pods', ...flags)) as { items: Pod[] };
     return items.filter(({ spec }) => spec.nodeName !== undefined).length === count && items;
   });
 }
@@ -262,6 +265,61 @@ async function testOperations(t: TestContext, kubernetes: Kubernetes, release: R
   });
 }
 
+/** Returns the directory of the chart whose StatefulSets have the strategy RollingUpdate. */
+function extractEarlierChart({ directory }: Kubernetes): string {
+  const archive = execFileSync('git', ['-C', ROOT, 'archive', '13e39e46', 'deploy/helm']);
+  execFileSync('tar', ['-x', '-C', directory], { input: archive });
+  return join(directory, 'deploy/helm/kvorum');
+}
+
+async function testZones(t: TestContext, kubernetes: Kubernetes, { runJob }: Release) {
+  const { run, get } = kubernetes;
+  const pods = new ReportedPods(kubernetes, 'zoned');
+  const upgrade = (...flags: readonly string[]) =>
+    run('helm', ['upgrade', 'zoned', CHART, ...flags]);
+  const names = ['a-0', 'a-1', 'b-0', 'c-0'].map((pod) => `zoned-kvorum-${pod}`);
+  /** Runs the Job of a command, which must give each pod the image, with one pod down at a time. */
+  const rollOut = async (command: Promise<string>, image: string) => {
+    const history = await pods.follow(Promise.all([command, runJob('zoned-kvorum-rollout')]));
+    deepEqual(history, { unreadyMax: 1, stopped: names, images: [image] });
+  };
+
+  await t.test('with zones, the founders are in distinct zones', async () => {
+    const values = 'zones={a,b,c},replicas=4,tls.enabled=true,tls.certManager.issuerRef.name=ca';
+    await run('helm', ['install', 'zoned', extractEarlierChart(kubernetes), `--set=${values}`]);
+    const scheduled = await scheduledPods(kubernetes, 'app.kubernetes.io/instance=zoned', 4);
+    deepEqual(
+      scheduled.map(({ metadata, spec }) => `${metadata.name.slice(-3)} on ${spec.nodeName}`),
+      ['a-0 on machine-a', 'a-1 on machine-a', 'b-0 on machine-b', 'c-0 on machine-c'],
+    );
+    equal((await get('certificate', 'zoned-kvorum')).spec.secretName, 'zoned-kvorum-tls');
+    await pods.advance();
+  });
+
+  await t.test(
+    'the upgrade of an earlier release stops one pod of all zones at a time',
+    async () => {
+      const claims = async () => {
+        const { items } = await get('persistentvolumeclaims');
+        return items.map(({ metadata }: { metadata: { uid: string } }) => metadata.uid);
+      };
+      const before = await claims();
+      const upgrading = upgrade('--reuse-values', '--set=image.tag=second');
+      await runJob('zoned-kvorum-prepare');
+      await rollOut(upgrading, 'kvorum:second');
+      deepEqual(await claims(), before);
+    },
+  );
+
+  await t.test('so do later upgrades and rollbacks', async () => {
+    await rollOut(upgrade('--reset-then-reuse-values', '--set=image.tag=third'), 'kvorum:third');
+    for (const service of ['zoned-kvorum', 'zoned-kvorum-nodes']) {
+      deepEqual((await get('service', service)).spec.ipFamilies, ['IPv4', 'IPv6']);
+    }
+    await rollOut(run('helm', ['rollback', 'zoned']), 'kvorum:second');
+  });
+}
+
 test('the Helm chart', PREREQUISITES, async (t) => {
   const kubernetes = await startKubernetes(t);
   const { run, kubectl, get } = kubernetes;
@@ -270,16 +328,7 @@ test('the Helm chart', PREREQUISITES, async (t) => {
   await testFailures(t, kubernetes, release);
   await testOperations(t, kubernetes, release);
 
-  await t.test('with zones, the founders are in distinct zones', async () => {
-    const values = 'zones={a,b,c},replicas=4,tls.enabled=true,tls.certManager.issuerRef.name=ca';
-    await run('helm', ['install', 'zoned', CHART, `--set=${values}`]);
-    const pods = await scheduledPods(kubernetes, 'app.kubernetes.io/instance=zoned', 4);
-    deepEqual(
-      pods.map(({ metadata, spec }) => `${metadata.name.slice(-3)} on ${spec.nodeName}`),
-      ['a-0 on machine-a', 'a-1 on machine-a', 'b-0 on machine-b', 'c-0 on machine-c'],
-    );
-    equal((await get('certificate', 'zoned-kvorum')).spec.secretName, 'zoned-kvorum-tls');
-  });
+  await testZones(t, kubernetes, release);
 
   await t.test('an upgrade keeps the scale that the nodes have chosen', async () => {
     await run('helm', ['upgrade', 'kvorum', CHART, '--set=autoscaling.enabled=true']);

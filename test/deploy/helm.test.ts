@@ -24,15 +24,8 @@ function helm(...args: readonly string[]) {
   return spawnSync(toolPath('helm'), args, { env, encoding: 'utf8' });
 }
 
-function render(values: string) {
-  const { status, stdout, stderr } = helm(
-    'template',
-    'kvorum',
-    CHART,
-    '--no-hooks',
-    '--set',
-    values,
-  );
+function render(values: string, flags = ['--no-hooks']) {
+  const { status, stdout, stderr } = helm('template', 'kvorum', CHART, '--set', values, ...flags);
   equal(status, 0, stderr);
   return documentsOf(stdout);
 }
@@ -77,6 +70,46 @@ test('the rules and the dashboard are those of deploy/, restricted to the releas
     expressions(parse(read('deploy/alerts.yaml'))).replace('{job="kvorum"}', ''),
   );
   equal(dashboard.data['kvorum.json'], read('deploy/grafana-dashboard.json').trim());
+});
+
+test('with zones, only a Job replaces pods, and it has rights only to them', HELM, () => {
+  const objects = render('zones={a,b,c},replicas=4', []);
+  const all = (kind: string) => objects.filter((each) => each.kind === kind);
+  const sets = ['kvorum-a', 'kvorum-b', 'kvorum-c'];
+  deepEqual(
+    all('StatefulSet').map(({ metadata, spec }) => [metadata.name, spec.updateStrategy.type]),
+    sets.map((name) => [name, 'OnDelete']),
+  );
+  const job = all('Job').find(({ metadata }) => metadata.name === 'kvorum-rollout');
+  equal(job.metadata.annotations['helm.sh/hook'], 'post-upgrade,post-rollback');
+  deepEqual(job.spec.template.spec.containers[0].command.slice(2), ['replace', ...sets]);
+  const pods = ['kvorum-a-0', 'kvorum-a-1', 'kvorum-b-0', 'kvorum-c-0'];
+  deepEqual(
+    all('Role')[0].rules.map((rule: { resourceNames: string[] }) => rule.resourceNames),
+    [sets, pods, pods],
+  );
+  // One budget covers the nodes of all zones, and no Job.
+  const [budget, ...others] = all('PodDisruptionBudget');
+  deepEqual([budget.spec.maxUnavailable, others], [1, []]);
+  const selected = [...all('StatefulSet'), ...all('Job')].filter(({ spec }) => {
+    const labels = Object.entries(budget.spec.selector.matchLabels);
+    return labels.every(([label, value]) => spec.template.metadata.labels[label] === value);
+  });
+  deepEqual(selected, all('StatefulSet'));
+});
+
+test('the nodes listen on IPv6 and IPv4, unless extraEnv names an address', HELM, () => {
+  const objects = render('extraEnv[0].name=KVORUM_HTTP,extraEnv[0].value=0.0.0.0:8001');
+  const { spec } = objects.find(({ kind }) => kind === 'StatefulSet');
+  const values = spec.template.spec.containers[0].env.map(({ value = '' }) => value);
+  deepEqual(
+    values.filter((value: string) => /^(\[::\]|0\.0\.0\.0):/.test(value)),
+    ['[::]:7001', '[::]:9101', '[::]:9001', '0.0.0.0:8001'],
+  );
+  deepEqual(
+    objects.filter(({ kind }) => kind === 'Service').map((each) => each.spec.ipFamilyPolicy),
+    ['PreferDualStack', 'PreferDualStack'],
+  );
 });
 
 test('unusable values are rejected with the reason', HELM, () => {

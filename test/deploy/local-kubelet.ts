@@ -8,10 +8,17 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { get as getPlain } from 'node:http';
 import { get as getEncrypted } from 'node:https';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { PROGRAM } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
@@ -39,12 +46,15 @@ interface Volume {
   readonly name: string;
   readonly secret?: { secretName: string; items: { key: string; path: string }[] };
   readonly configMap?: { readonly name: string };
+  /** The volume with the token of the service account. */
+  readonly projected?: object;
 }
 
 export interface Pod {
   readonly metadata: { readonly name: string; readonly annotations: Record<string, string> };
   readonly spec: {
     readonly nodeName?: string;
+    readonly serviceAccountName: string;
     readonly hostname?: string;
     readonly subdomain?: string;
     readonly containers: readonly [Container];
@@ -124,7 +134,7 @@ export async function startLocalKubelet(t: TestContext, kubernetes: Kubernetes) 
         return join(root, value);
       }
       return value
-        .replace('0.0.0.0', ip)
+        .replace('[::]', ip)
         .replace(/:([789]001|9101)\b/g, (_, port) => `:${ports[port]}`);
     };
     const variables = resolveEnv(container.env, {
@@ -137,7 +147,11 @@ export async function startLocalKubelet(t: TestContext, kubernetes: Kubernetes) 
     for (const { secretRef } of container.envFrom ?? []) {
       Object.assign(env, await readSecret(kubernetes, secretRef.name));
     }
-    Object.assign(env, { PATH: `${bin}:/usr/bin:/bin`, HOME: root, TEST_HOSTS: hostsFile });
+    Object.assign(env, {
+      ...{ PATH: `${bin}:${dirname(process.execPath)}:/usr/bin:/bin`, HOME: root },
+      ...{ KUBERNETES_SERVICE_HOST: '127.0.0.1', KUBERNETES_SERVICE_PORT: String(kubernetes.port) },
+      TEST_HOSTS: hostsFile,
+    });
     const portOf = (port: number | string) => {
       return ports[
         container.ports.find(({ name }) => name === port)?.containerPort ?? port
@@ -147,7 +161,7 @@ export async function startLocalKubelet(t: TestContext, kubernetes: Kubernetes) 
     await syncVolumes();
     return {
       ...{ pod, ip, disk, portOf, syncVolumes },
-      run(command = container.command ?? ['kvorum', 'start']) {
+      run(command = container.command?.map(localize) ?? ['kvorum', 'start']) {
         processes.push(new PodProcess(command, env));
         return processes.at(-1) as PodProcess;
       },
@@ -186,12 +200,17 @@ export async function readSecret(kubernetes: Kubernetes, name: string) {
 
 async function writeVolumes(kubernetes: Kubernetes, { spec }: Pod, root: string): Promise<void> {
   for (const { name, mountPath } of spec.containers[0].volumeMounts) {
-    const { secret, configMap } = spec.volumes.find((each) => each.name === name) as Volume;
+    const { secret, configMap, projected } = spec.volumes.find(
+      (each) => each.name === name,
+    ) as Volume;
     let files: [string, string | undefined][];
     if (configMap) files = Object.entries((await kubernetes.get('configmap', configMap.name)).data);
     else if (secret) {
       const data = await readSecret(kubernetes, secret.secretName);
       files = secret.items.map(({ key, path }) => [path, data[key]]);
+    } else if (projected) {
+      const token = await kubernetes.kubectl('create', 'token', spec.serviceAccountName);
+      files = Object.entries({ token, 'ca.crt': readFileSync(kubernetes.caFile, 'utf8') });
     } else continue;
     const version = mkdtempSync(join(root, 'version-'));
     for (const [path, content] of files) writeFileSync(join(version, path), content as string);

@@ -6,6 +6,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { parse, parseAllDocuments } from 'yaml';
+import { bindAddress } from '../../src/config/bind-address.ts';
 import { type NodeConfig, readNodeConfig } from '../../src/config/node-config.ts';
 import { NODE_SETTINGS } from '../../src/config/node-setting.ts';
 import { ROOT } from '../tidy/source-file.ts';
@@ -15,19 +16,17 @@ type Environment = Readonly<Record<string, string>>;
 
 const read = (name: string) => readFile(join(ROOT, 'deploy', name), 'utf8');
 const PORTS = [7001, 8001, 9001];
+const everyAddress = (port: number) => bindAddress({ value: `[::]:${port}`, from: 'the test' });
 
 function assertListeners({ clientBind, httpBind, peerBind, dataDirectory }: NodeConfig): void {
-  deepEqual(
-    [clientBind, httpBind, peerBind],
-    PORTS.map((port) => `0.0.0.0:${port}`),
-  );
+  deepEqual([clientBind, httpBind, peerBind], PORTS.map(everyAddress));
   equal(dataDirectory, '/data');
 }
 
 test('the image runs a single node if a password is set', async () => {
   const environment = { ...IMAGE_ENV, KVORUM_PASSWORD: 'secret' };
   const { clientBind, httpBind } = await readNodeConfig({}, environment);
-  deepEqual([clientBind, httpBind], ['0.0.0.0:7001', '0.0.0.0:8001']);
+  deepEqual([clientBind, httpBind], [7001, 8001].map(everyAddress));
   await rejects(readNodeConfig({}, IMAGE_ENV), /reachable from other machines/);
   deepEqual(/^EXPOSE (.*)$/m.exec(DOCKERFILE)?.[1]?.split(' ').map(Number), PORTS);
 });

@@ -102,7 +102,7 @@ test('a node that requires TLS, a password and client certificates', async (t) =
   await t.test(
     'the health check, the guard and the scrape need no settings of their own',
     async () => {
-      const container = { ...env, KVORUM_HTTP: `0.0.0.0:${node.httpPort}` };
+      const container = { ...env, KVORUM_HTTP: `[::]:${node.httpPort}` };
       const check = () => {
         return promisify(execFile)(process.execPath, [join(ROOT, 'deploy/healthcheck.js')], {
           env: container,

@@ -16,7 +16,9 @@ import { until } from './until.ts';
 
 export const NAMESPACE = 'shop';
 export const KUBERNETES_WAIT = { everyMs: 500, msMax: 180_000 };
-const CONTROLLERS = 'statefulset,job,persistentvolume-binder,serviceaccount,garbagecollector';
+const CONTROLLERS =
+  'statefulset,job,disruption,persistentvolume-binder,serviceaccount,garbagecollector';
+const SERVICE_RANGES = '10.0.0.0/24,fd00:10::/120';
 
 export type Kubernetes = Awaited<ReturnType<typeof startKubernetes>>;
 
@@ -51,7 +53,7 @@ export async function startKubernetes(t: TestContext) {
   start('kube-apiserver', {
     ...{ 'etcd-servers': store, 'cert-dir': 'certificates', 'secure-port': String(port) },
     ...{ 'bind-address': '127.0.0.1', 'advertise-address': '127.0.0.1' },
-    ...{ 'endpoint-reconciler-type': 'none', 'service-cluster-ip-range': '10.0.0.0/24' },
+    ...{ 'endpoint-reconciler-type': 'none', 'service-cluster-ip-range': SERVICE_RANGES },
     ...{ 'authorization-mode': 'RBAC', 'token-auth-file': 'tokens.csv' },
     // Without a kubelet, nothing would remove the taint "not-ready" from a machine.
     'disable-admission-plugins': 'TaintNodesByCondition',

@@ -20,7 +20,8 @@ replicas: 3
 # Values of topology.kubernetes.io/zone. Each zone gets a StatefulSet, the nodes are divided among
 # them, and the replicas of a key are in distinct zones. The list is fixed at installation.
 # Without it the pods are spread over zones, but with more than three nodes two replicas of a key
-# may share a zone.
+# may share a zone. With it, a Job replaces the pods one at a time, so give `helm upgrade` a
+# --timeout of a few minutes for each node.
 zones: []
 
 # The nodes scale their StatefulSet according to their load, and `replicas` is the minimum.
@@ -107,6 +108,8 @@ persistence:
 
 service:
   type: ClusterIP
+  # The nodes accept IPv4 and IPv6. SingleStack publishes only the first family of the cluster.
+  ipFamilyPolicy: PreferDualStack
   annotations: {}
 
 # Lets a drain evict only one node at a time.
@@ -116,7 +119,7 @@ podDisruptionBudget:
 resources:
   requests: { cpu: "1", memory: 2Gi }
   limits: { memory: 2Gi }
-# For the Jobs that back up, scale down and test.
+# For the Jobs that back up, replace pods, scale down and test.
 jobResources:
   requests: { cpu: 100m, memory: 256Mi }
   limits: { memory: 1Gi }

@@ -13,6 +13,7 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { DEFAULT_USER } from '../../access/user.ts';
 import { assert } from '../../base/assert.ts';
 import { printable, toByteString } from '../../base/byte-text.ts';
+import { joinAddress, splitAddress } from '../../base/ids.ts';
 import { findKeyspace, type Store } from '../../node/store.ts';
 import type { AccessControl, Account, Credentials } from '../access/access-control.ts';
 import type { Denied } from '../access/access-log.ts';
@@ -120,7 +121,8 @@ export async function authenticate(
   const [first, ...others] = parseAuthorization(authorization, access);
   if (first === undefined) return access.anonymous;
   const describe = () => describeClient(request, access.anonymous);
-  const loginSource = { host: request.ip, client: clientOf(request), way: 'HTTP', describe };
+  const client = clientOf(request);
+  const loginSource = { host: splitAddress(client).host, client, way: 'HTTP', describe };
   return (await access.login([first, ...others], loginSource)) ?? access.anonymous;
 }
 
@@ -161,17 +163,19 @@ function encodingsOf(bytes: string): string[] {
 
 /** Returns a CLIENT LIST line, because client libraries parse that format in ACL LOG entries. */
 function describeClient(request: FastifyRequest, account: Account): string {
-  const { localAddress, localPort } = request.socket;
-  const addresses = {
-    remoteAddress: clientOf(request),
-    localAddress: `${localAddress}:${localPort}`,
-  };
+  const addresses = addressesOf(request);
   return clientLine(newSession({ id: 0, connectedAtMs: 0, account, ...addresses }), 0).trimEnd();
 }
 
 /** Returns the client's address, as CLIENT LIST shows it. */
-export function clientOf({ ip, socket }: FastifyRequest): string {
-  return `${ip}:${socket.remotePort}`;
+export function clientOf({ socket }: FastifyRequest): string {
+  return joinAddress(socket.remoteAddress ?? '?', socket.remotePort ?? 0);
+}
+
+/** Returns the addresses of both ends of the request's connection. */
+export function addressesOf(request: FastifyRequest) {
+  const { localAddress = '?', localPort = 0 } = request.socket;
+  return { remoteAddress: clientOf(request), localAddress: joinAddress(localAddress, localPort) };
 }
 
 function loginRefused(hasTried: boolean): ProblemError {

@@ -4,7 +4,7 @@ import type { FastifyRequest } from 'fastify';
 import { replyOf } from '../resp/protocol/error-replies.ts';
 import type { Reply } from '../resp/protocol/reply.ts';
 import type { NodeView } from './node-view.ts';
-import { authenticate, clientOf } from './route-rights.ts';
+import { addressesOf, authenticate } from './route-rights.ts';
 
 /** Runs a Redis command with the rights of the caller. */
 export async function runAsCaller(
@@ -12,11 +12,9 @@ export async function runAsCaller(
   view: NodeView,
   words: readonly Buffer[],
 ): Promise<Reply> {
-  const { localAddress, localPort } = request.socket;
   const session = view.resp.openHttpSession({
     account: await authenticate(request, view.resp.info.access),
-    remoteAddress: clientOf(request),
-    localAddress: `${localAddress}:${localPort}`,
+    ...addressesOf(request),
   });
   try {
     const [reply] = await session.run([words]);

@@ -53,9 +53,9 @@ labels:
 {{- end -}}
 
 {{/*
-The StatefulSets as a JSON array of { name, suffix, zone, replicas, running }. `running` is the
-current scale, or 0 if the StatefulSet does not exist. Node number k is in zone k modulo the number
-of zones.
+The StatefulSets as a JSON array of { name, suffix, zone, replicas, running, strategy }. `running`
+and `strategy` are the current scale and update strategy, or 0 and "" if the StatefulSet does not
+exist. Node number k is in zone k modulo the number of zones.
 */}}
 {{- define "kvorum.sets" -}}
 {{- $zones := .Values.zones | default (list "") -}}
@@ -63,10 +63,12 @@ of zones.
 {{- range $index, $zone := $zones -}}
   {{- $suffix := ternary "" (printf "-%s" (regexReplaceAll "[_.]" (lower $zone) "-")) (eq $zone "") -}}
   {{- $name := print (include "kvorum.name" $) $suffix -}}
-  {{- $running := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name | dig "spec" "replicas" 0 -}}
+  {{- $live := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name -}}
+  {{- $running := dig "spec" "replicas" 0 $live -}}
+  {{- $strategy := dig "spec" "updateStrategy" "type" "" $live -}}
   {{- $replicas := div (sub (add $.Values.replicas (len $zones)) (add1 $index)) (len $zones) -}}
   {{- if $.Values.autoscaling.enabled }}{{ $replicas = max $replicas $running }}{{ end -}}
-  {{- $sets = append $sets (dict "name" $name "suffix" $suffix "zone" $zone "replicas" $replicas "running" $running) -}}
+  {{- $sets = append $sets (dict "name" $name "suffix" $suffix "zone" $zone "replicas" $replicas "running" $running "strategy" $strategy) -}}
 {{- end -}}
 {{- toJson $sets -}}
 {{- end -}}

@@ -7,6 +7,9 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  {{- with .Values.service.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
   selector: {{- include "kvorum.selector" . | nindent 4 }}
   ports:
     - { name: redis, port: 7001 }
@@ -19,6 +22,9 @@ kind: Service
 metadata: {{- include "kvorum.metadata" (list . "-nodes" (include "kvorum.selector" . | fromYaml)) | nindent 2 }}
 spec:
   clusterIP: None
+  {{- with .Values.service.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
   publishNotReadyAddresses: true
   selector: {{- include "kvorum.selector" . | nindent 4 }}
   ports:

@@ -3,6 +3,10 @@
 {{- $name := include "kvorum.name" . }}
 {{- $values := .Values }}
 {{- $scheme := ternary "HTTPS" "HTTP" $values.tls.enabled }}
+{{- /* The wildcard [::] accepts IPv6 and IPv4. A variable must not occur twice. */}}
+{{- $listeners := dict "KVORUM_LISTEN" 7001 "KVORUM_HTTP" 8001 "KVORUM_PEER" 9001 }}
+{{- if $values.metrics.enabled }}{{ $_ := set $listeners "KVORUM_METRICS_LISTEN" 9101 }}{{ end }}
+{{- range $values.extraEnv }}{{ $_ := unset $listeners .name }}{{ end }}
 {{- range $set := include "kvorum.sets" . | fromJsonArray }}
 {{- $selector := include "kvorum.selector" $ | fromYaml }}
 {{- $nodeSelector := deepCopy ($values.nodeSelector | default dict) }}
@@ -19,6 +23,10 @@ spec:
   replicas: {{ int $set.replicas }}
   # A node needs its peers to become ready.
   podManagementPolicy: Parallel
+  {{- if include "kvorum.hasRolloutJob" $ }}
+  # The Job {{ $name }}-rollout replaces the pods of all zones, one at a time.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
+  {{- end }}
   selector:
     matchLabels: {{- toYaml $selector | nindent 6 }}
   template:
@@ -74,9 +82,8 @@ spec:
             - { name: KVORUM_CLUSTER, value: {{ include "kvorum.founders" $ | quote }} }
             - { name: KVORUM_JOIN, value: "{{ $name }}.$(POD_NAMESPACE).svc:8001" }
             - { name: KVORUM_ADVERTISE, value: "$(KVORUM_NODE_ID).{{ $name }}-nodes.$(POD_NAMESPACE).svc" }
-            - { name: KVORUM_PEER, value: "0.0.0.0:9001" }
-            {{- if $values.metrics.enabled }}
-            - { name: KVORUM_METRICS_LISTEN, value: "0.0.0.0:9101" }
+            {{- range $variable, $port := $listeners }}
+            - { name: {{ $variable }}, value: "[::]:{{ $port }}" }
             {{- end }}
             {{- $names := list (printf "%s.$(POD_NAMESPACE)" $name) "*.svc" (printf "*.svc.%s" $values.clusterDomain) }}
             {{- $names = concat $names ($values.tls.certManager.dnsNames | default list) (list (get $values.settings "http-names")) }}

@@ -28,7 +28,7 @@ import { badRequest, type Problem, ProblemError, problemBody, STATUSES } from '.
 import { FREE_BYTES, memoryExhausted, onResponseFinished } from '../request-memory.ts';
 import { type Pieces, type SharedResources, sendPieces } from '../response-body.ts';
 import { SERIALIZE_UNCHANGED } from '../response-schemas.ts';
-import { authenticate, clientOf, READ_METHODS } from '../route-rights.ts';
+import { addressesOf, authenticate, READ_METHODS } from '../route-rights.ts';
 import { type BodyForm, checkBody, parseCommands, type Words } from './command-json.ts';
 import { parsePathCommand, parseUrlToken } from './command-path.ts';
 import { EventStream } from './event-stream.ts';
@@ -335,11 +335,9 @@ class RedisRoutes {
 
   #openSession(reply: FastifyReply, stream?: EventStream): HttpSession {
     const { request } = reply;
-    const { localAddress, localPort } = request.socket;
     const httpSession = this.#view.resp.openHttpSession({
       account: this.#accounts.get(request) ?? this.#access.anonymous,
-      remoteAddress: clientOf(request),
-      localAddress: `${localAddress}:${localPort}`,
+      ...addressesOf(request),
       ...(stream && { onMessage: (each) => stream.add(each), onDisconnect: () => stream.close() }),
     });
     onResponseFinished(reply, () => httpSession.end());

@@ -1,0 +1,34 @@
+// Determines the address on which a server listens.
+//
+// The wildcard `[::]` accepts IPv6 and IPv4, so that one image or manifest suits every network. A
+// kernel without IPv6 cannot open such a socket, and gets `0.0.0.0` instead.
+
+import { networkInterfaces } from 'node:os';
+import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
+import { badOption } from './bad-option.ts';
+import { parseAddressSetting, type Setting } from './node-setting.ts';
+
+/** Throws BAD_OPTION. */
+export function bindAddress(
+  setting: Setting | undefined,
+  hasIpv6 = machineHasIpv6,
+): Address | undefined {
+  if (setting === undefined) return undefined;
+  const address = parseAddressSetting(setting);
+  const { host, port } = splitAddress(address);
+  if (port === 0) {
+    const fix = 'Give the advertised port, or the port that it is mapped to.';
+    throw badOption(`${setting.from} has port 0`, fix);
+  }
+  return host === '::' && !hasIpv6() ? joinAddress('0.0.0.0', port) : address;
+}
+
+function machineHasIpv6(): boolean {
+  try {
+    const addresses = Object.values(networkInterfaces()).flat();
+    return addresses.some((address) => address?.family === 'IPv6');
+  } catch {
+    // A sandbox may hide the interfaces. The setting then counts as it is written.
+    return true;
+  }
+}
