@@ -8,6 +8,18 @@ const CORRUPTION_REPAIR = 'src/replication/repair/corruption-repair.ts';
 
 export const REGRESSION_MUTANTS: readonly Mutant[] = [
   {
+    name: 'a rollout evicts a pod while a pod of another zone is not ready',
+    file: 'deploy/helm/kvorum/files/rollout-step.mjs',
+    text: '(member) => unready.every((other) => other === member)',
+    becomes: '() => true',
+  },
+  {
+    name: 'an unknown AWS profile selects the default endpoint',
+    file: 'src/admin/s3/aws-profile.ts',
+    text: 'variable !== undefined && inCredentialsFile === undefined',
+    becomes: 'false',
+  },
+  {
     name: 'a derived write is ordered by its own time',
     file: 'src/causality/successor.ts',
     text: "const origin = order === 'derived' ? derived :",
