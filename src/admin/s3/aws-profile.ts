@@ -8,8 +8,8 @@
 //     endpoint_url = https://…        an indented setting, named `s3.endpoint_url` here
 //
 // Whatever is named but cannot be found or understood is an error, because the defaults would send
-// a backup to AWS. The loader of the AWS SDK for JavaScript is not used for that reason: it takes an
-// unreadable or UTF-16 file for an empty file, and skips the lines that it does not understand.
+// a backup to AWS. The loader of the AWS SDK for JavaScript is not used for that reason: it takes
+// an unreadable or UTF-16 file for an empty file, and skips the lines that it does not understand.
 
 import { homedir } from 'node:os';
 import { join } from 'node:path';
@@ -51,7 +51,8 @@ export function readAwsProfile(env: Environment): AwsProfile {
   if (variable !== undefined && inCredentialsFile === undefined && inConfigFile === undefined) {
     throw badOption(
       `${variable} names the profile "${name}", which does not exist`,
-      `Correct the name, or add [profile ${name}] to ${configPath} or [${name}] to ${credentialsPath}.`,
+      `Correct the name, or add [profile ${name}] to ${configPath} or [${name}] to ` +
+        `${credentialsPath}.`,
     );
   }
   const settings = new Map([...(inConfigFile ?? EMPTY), ...(inCredentialsFile ?? EMPTY)]);

@@ -120,7 +120,8 @@ test('FIPS, dual-stack and acceleration choose among the endpoints of AWS', (t) 
   const accelerated = '[default]\ns3 =\n use_accelerate_endpoint = true\n';
   equal(hostOf('[default]\nuse_fips_endpoint = true'), 'shop.s3-fips.us-east-1.amazonaws.com');
   equal(hostOf('', { ...fips, ...dualStack }), 'shop.s3-fips.dualstack.us-east-1.amazonaws.com');
-  equal(hostOf(accelerated.replace('accelerate', 'dualstack')), AT_AWS.replace('s3', '$&.dualstack'));
+  const nested = accelerated.replace('accelerate', 'dualstack');
+  equal(hostOf(nested), 'shop.s3.dualstack.us-east-1.amazonaws.com');
   equal(hostOf(accelerated, dualStack), 'shop.s3-accelerate.dualstack.amazonaws.com');
   equal(hostOf('', { AWS_REGION: 'cn-north-1' }), 'shop.s3.cn-north-1.amazonaws.com.cn');
   equal(hostOf(CONFIG, { ...fips, ...dualStack }), 'default.test');

@@ -1,5 +1,5 @@
-// Determines how to reach S3-compatible storage, by the rules of the AWS command line. Flags override
-// the AWS_… variables, which override the profile in the shared files.
+// Determines how to reach S3-compatible storage, by the rules of the AWS command line. Flags
+// override the AWS_… variables, which override the profile in the shared files.
 
 import { badOption } from '../../config/bad-option.ts';
 import type { TlsPath } from '../../host/tls-files.ts';

@@ -1,5 +1,5 @@
-// Decides the next step of a rollout over several StatefulSets, so that it stops at most one running
-// node at a time. rollout.mjs carries out the steps.
+// Decides the next step of a rollout over several StatefulSets, so that it stops at most one
+// running node at a time. rollout.mjs carries out the steps.
 
 /**
  * Takes `{ name, pod, revision }` for each pod that should exist: the object from Kubernetes, if
