@@ -49,6 +49,24 @@ const MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
+    name: 'a transaction goes on after a failure that Redis does not have',
+    file: 'src/server/resp/transactions/run-commands.ts',
+    text: 'if (hasErrorCode(reply) && !isScript(command)) throw new TransactionAborted(reply);',
+    becomes: '',
+  },
+  {
+    name: 'a script keeps its writes after a change that only Redis could make',
+    file: 'src/server/resp/scripts/script-calls.ts',
+    text: 'if (hasErrorCode(reply) && !isOutOfMemory) throw new ScriptAborted(reply);',
+    becomes: '',
+  },
+  {
+    name: 'a command with keys overtakes a local command that it depends on',
+    file: 'src/server/resp/session/open-transaction.ts',
+    text: 'if (!affects(command, args)) continue;',
+    becomes: 'continue;',
+  },
+  {
     name: 'the commands behind a declined script overtake it',
     file: 'src/server/resp/session/command-sequence.ts',
     text: ' && (first as Entry).number > this.#serialUntil;',

@@ -229,6 +229,21 @@ test('a listing in a transaction sees the writes before it, and none after it', 
   equal(await send(client, 'GET', 'listed:new'), '1');
 });
 
+test('CONFIG SET in a transaction applies to the events of exactly the later commands', async () => {
+  for (const client of clients) {
+    const subscriber = cluster.connect(client.node);
+    await send(subscriber, 'SUBSCRIBE', '__keyevent@0__:set');
+    const notify = (classes: string) => ['CONFIG', 'SET', 'notify-keyspace-events', classes];
+    await pipeline(client, [
+      ...[notify(''), ['MULTI'], ['SET', 'before', 1], notify('E$'), ['SET', 'between', 1]],
+      ...[notify(''), ['SET', 'after', 1], ['EXEC']],
+    ]);
+    await world.runFor(100);
+    deepEqual(subscriber.pushes, [['message', '__keyevent@0__:set', 'between']]);
+    subscriber.close();
+  }
+});
+
 test('a script does not time out while it waits behind others of its pipeline', async () => {
   await send(cluster.connect('n1'), 'INCRBY', 'long', 0);
   const leader = cluster.names.find((name) => cluster.node(name)?.metrics().groupsLed) as string;

@@ -21,8 +21,9 @@ import {
   type ReplyPart,
   WORDS_IN_FLIGHT_MAX,
 } from '../../resp/connection/http-session.ts';
+import { abortedReply } from '../../resp/protocol/error-replies.ts';
 import { DEFAULT_RESP_LIMITS } from '../../resp/protocol/limits.ts';
-import { error, isError, isPushes, type Reply } from '../../resp/protocol/reply.ts';
+import { isError, isPushes, type Reply } from '../../resp/protocol/reply.ts';
 import type { NodeView } from '../node-view.ts';
 import { badRequest, type Problem, ProblemError, problemBody, STATUSES } from '../problem.ts';
 import { FREE_BYTES, memoryExhausted, onResponseFinished } from '../request-memory.ts';
@@ -227,7 +228,7 @@ class RedisRoutes {
     for await (const parts of this.#repliesTo(httpSession, withoutTransactionControl(steps))) {
       const refusal = parts.map(replyOfPart).find(isError);
       if (refusal === undefined) continue;
-      return fail(error(`EXECABORT Transaction discarded because of: ${refusal.text}`));
+      return fail(abortedReply(refusal));
     }
     // The stream is not advanced further, so the reply's memory stays reserved until the session
     // ends.

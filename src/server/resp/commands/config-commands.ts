@@ -138,9 +138,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
  */
 export function listSettings(call: Pick<Call, 'server' | 'store'>) {
   const { settings } = call.server;
-  const limits = call.store.limits.changedFields().map((field) => {
-    return field === 'bytes' ? 'maxmemory' : `maxmemory-${field}`;
-  });
+  const limits = call.store.limits.changedFields().map(limitParameterOf);
   return configParameters(call).flatMap(([name, value]) => {
     const isChanged = settings.isChanged(name) || limits.includes(name);
     const own = settings.processSettings.find((each) => each.name === name);
@@ -168,10 +166,52 @@ function parseLimitParameter(name: string, value: string): Partial<SizeLimit> | 
   return `argument must be between 1 and ${SAMPLES_MAX} inclusive`;
 }
 
+interface Changes {
+  readonly changes: ReadonlyMap<string, string>;
+  readonly sizeLimit: Partial<SizeLimit> | undefined;
+}
+
+/** `isUnsupported`: the parameter is unknown or fixed here, although Redis may accept it. */
+type Refused = { readonly refused: Reply; readonly isUnsupported?: boolean };
+
 /** Runs CONFIG SET. As in Redis, all pairs are validated before anything changes. */
 async function setParameters(call: Call): Promise<Reply> {
+  const parsed = parseChanges(call);
+  if ('refused' in parsed) return parsed.refused;
+  const { changes, sizeLimit } = parsed;
+  const { settings } = call.server;
+  if (sizeLimit !== undefined) await call.store.limits.change(sizeLimit);
+  for (const [name, value] of changes) settings.set(name, value);
+  if (changes.size > 0) await Promise.all([settings.save(), settings.sync()]);
+  return OK;
+}
+
+/** Returns the error of a CONFIG SET that names an unknown parameter or changes a fixed one. */
+export function findUnsupportedParameter(call: Call): Reply | undefined {
+  const parsed = parseChanges(call);
+  return 'refused' in parsed && parsed.isUnsupported ? parsed.refused : undefined;
+}
+
+/** Returns the names of the parameters to which a CONFIG SET would give other values. */
+export function changedParameters(call: Call): string[] {
+  const parsed = parseChanges(call);
+  if ('refused' in parsed) return [];
+  const current = new Map(configParameters(call));
+  const limits = Object.entries(parsed.sizeLimit ?? {}).map(([field, value]) => {
+    return [limitParameterOf(field), String(value)] as const;
+  });
+  return [...parsed.changes, ...limits].flatMap(([name, value]) => {
+    return current.get(name) === value ? [] : name;
+  });
+}
+
+function limitParameterOf(field: string): string {
+  return field === 'bytes' ? 'maxmemory' : `maxmemory-${field}`;
+}
+
+function parseChanges(call: Call): Changes | Refused {
   const words = call.args.slice(2).map((word) => word.toString('latin1'));
-  if (words.length % 2 === 1) return SYNTAX_ERROR;
+  if (words.length % 2 === 1) return { refused: SYNTAX_ERROR };
   const { settings } = call.server;
   const current = new Map(configParameters(call));
   const changes = new Map<string, string>();
@@ -181,12 +221,12 @@ async function setParameters(call: Call): Promise<Reply> {
     const [typed, value] = words.slice(at, at + 2) as [string, string];
     const name = typed.toLowerCase();
     const failed = (why: string) => {
-      return error(`ERR CONFIG SET failed (possibly related to argument '${typed}') - ${why}`);
+      const text = `ERR CONFIG SET failed (possibly related to argument '${typed}') - ${why}`;
+      return { refused: error(text) };
     };
     if (!current.has(name)) {
-      return errorWithBytes(
-        `ERR Unknown option or number of arguments for CONFIG SET - '${typed}'`,
-      );
+      const text = `ERR Unknown option or number of arguments for CONFIG SET - '${typed}'`;
+      return { refused: errorWithBytes(text), isUnsupported: true };
     }
     if (seen.has(name)) return failed('duplicate parameter');
     seen.add(name);
@@ -215,11 +255,8 @@ async function setParameters(call: Call): Promise<Reply> {
       if (typeof parsed === 'string') return failed(parsed);
       sizeLimit = { ...sizeLimit, ...parsed };
     } else if (current.get(name) !== value.toLowerCase()) {
-      return failed("can't set immutable config");
+      return { ...failed("can't set immutable config"), isUnsupported: true };
     }
   }
-  if (sizeLimit !== undefined) await call.store.limits.change(sizeLimit);
-  for (const [name, value] of changes) settings.set(name, value);
-  if (changes.size > 0) await Promise.all([settings.save(), settings.sync()]);
-  return OK;
+  return { changes, sizeLimit };
 }

@@ -33,7 +33,7 @@ const HELLO_NEEDS_LOGIN = error(
 );
 
 const OTHER_DATABASE = error(
-  'ERR a script cannot select another database: send SELECT before the script',
+  'ERR a script cannot select another database: send SELECT before the script [BAD_OPTION]',
 );
 const FAST = '@fast @connection';
 

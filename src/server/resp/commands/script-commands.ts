@@ -27,7 +27,7 @@ import {
   type KeySpec,
   type Row,
 } from '../session/command.ts';
-import { DECLINED, declineUnlessMayWait, type ProgramContext } from '../session/program-context.ts';
+import { DECLINED, declineUnlessMayWait } from '../session/program-context.ts';
 import { TimeSlices } from '../session/time-slices.ts';
 import { listOfCall, runAtomically } from '../transactions/run-atomically.ts';
 import { integer64, NOT_AN_INTEGER } from './key-access.ts';
@@ -284,8 +284,7 @@ export function runScriptCall(
     const isOutOfMemory = refusal === OUT_OF_MEMORY && !flags.includes('shebang');
     if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
     const job = { script, keys, args, isReadOnly, isOutOfMemory };
-    const { program } = call;
-    return program === undefined ? submit(call, find, job) : runInProgram(call, find, job, program);
+    return call.program === undefined ? submit(call, find, job) : runInProgram(call, find, job);
   };
   if (!needsRoom) return run(undefined);
   if (call.program !== undefined)
@@ -316,20 +315,13 @@ function mayPublish(script: Script): boolean {
   return isMentioned;
 }
 
-/** Runs the script. If it is aborted, only its own writes and messages are undone. */
-function runInProgram(
-  call: Call,
-  find: FindCommand,
-  job: ScriptJob,
-  { journal, keys }: ProgramContext,
-): MaybePromise<Reply> {
-  const checkpoints = [keys.checkpoint(), journal.checkpoint()];
-  const abort = (thrown: unknown): Reply => {
-    if (!(thrown instanceof ScriptAborted)) throw thrown;
-    for (const undo of checkpoints) undo();
-    const { reply } = thrown;
-    const isCrossSlot = isError(reply) && reply.text.startsWith('CROSSSLOT');
-    return (isCrossSlot ? unsupportedCommandOf(job.script) : undefined) ?? reply;
+/** Runs the script. Throws ScriptAborted, after which run-commands.ts undoes the writes. */
+function runInProgram(call: Call, find: FindCommand, job: ScriptJob): MaybePromise<Reply> {
+  const abort = (thrown: unknown): never => {
+    const cause = thrown instanceof ScriptAborted ? thrown.reply : null;
+    const isCrossSlot = isError(cause) && cause.text.startsWith('CROSSSLOT');
+    const unsupported = isCrossSlot ? unsupportedCommandOf(job.script) : undefined;
+    throw unsupported === undefined ? thrown : new ScriptAborted(unsupported);
   };
   try {
     const reply = runScript(call, find, job);

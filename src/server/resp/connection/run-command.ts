@@ -14,20 +14,16 @@ import { type Call, type Command, withArgs } from '../session/command.ts';
 import { addsData, isBarrier, keysOf, usesKeys } from '../session/command-keys.ts';
 import { callsOf } from '../session/counters.ts';
 import { checkPermission, recheckPermission } from '../session/denials.ts';
-import {
-  isOnAllKeys,
-  keyspaceOf,
-  type OpenTransaction,
-  recordRejection,
-} from '../session/open-transaction.ts';
+import { keyspaceOf, type OpenTransaction, recordRejection } from '../session/open-transaction.ts';
 import { countsAsWrite } from '../session/paused-writes.ts';
 import { runRecorded, sampleKeys } from '../session/recorded-call.ts';
 import { findSelected } from '../session/selected-keyspace.ts';
 import type { Session } from '../session/session.ts';
+import { placeLocalCommand, recordScriptUse } from '../transactions/local-commands.ts';
 
 /** Commands that run immediately even after MULTI. MULTI and WATCH then return their own errors. */
 const RUNS_IN_TRANSACTION = new Set(['exec', 'discard', 'multi', 'watch', 'reset', 'quit']);
-/** Barrier commands that are nevertheless allowed inside a transaction. */
+/** Barrier commands that nevertheless need no store. */
 const NEEDS_NO_STORE = ['hello', 'select', 'unwatch'];
 /** Maximum number of characters of a keyspace name that an error echoes. */
 const SHOWN_CHARACTERS_MAX = 64;
@@ -102,16 +98,21 @@ function replyWithoutRunning(command: Command, call: Call): Reply | undefined {
 /** Queues a command for EXEC, or rejects it, in which case EXEC executes nothing. */
 function queue(command: Command, call: Call, transaction: OpenTransaction): Reply {
   const keys = keysOf(command, call.args);
+  const isLocal = !usesKeys(command);
+  const place = isLocal ? placeLocalCommand(command, call, transaction) : undefined;
+  const isAllowed = isLocal ? place !== undefined : !needsRealStore(command);
+  const local = place && { ...place, keyspace: keyspaceOf(call.session) };
   const refused =
     checkFailedSelect(command, call.session) ??
-    checkAllowedInTransaction(command) ??
+    (isAllowed ? place?.refused : notAllowedInTransaction(command)) ??
     chooseKeyspace(command, call, transaction) ??
     checkKeyAndValueSizes(command, call, keys) ??
     maybeMoved(call, keys) ??
     checkMemoryLimit(command, call);
-  if (refused === undefined) return transaction.queue(command, call.args);
-  transaction.isBroken = true;
-  return refused;
+  const reply = refused ?? transaction.queue(command, call.args, local);
+  if (isError(reply)) transaction.isBroken = true;
+  else if (command.docs.group === 'scripting') recordScriptUse(command, call, transaction);
+  return reply;
 }
 
 /**
@@ -144,8 +145,7 @@ function checkMemoryLimit(command: Command, { session, store }: Call): Reply | u
   return isRefused ? replyOfRefusal(OUT_OF_MEMORY) : undefined;
 }
 
-function checkAllowedInTransaction(command: Command): Reply | undefined {
-  if (isOnAllKeys(command) || !needsRealStore(command)) return undefined;
+function notAllowedInTransaction(command: Command): Reply {
   return error(
     `ERR ${displayNameOf(command)} is not allowed between MULTI and EXEC: send it before MULTI`,
   );

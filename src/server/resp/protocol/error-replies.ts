@@ -132,6 +132,17 @@ export function isUnserved(reply: Reply): boolean {
   return isError(reply) && UNSERVED.test(reply.text);
 }
 
+/** Whether the reply is an error with one of Kvorum's codes, which Redis would not have given. */
+export function hasErrorCode(reply: Reply): boolean {
+  if (!isError(reply) || !reply.text.endsWith(']')) return false;
+  return Object.hasOwn(WORDS, reply.text.slice(reply.text.lastIndexOf('[') + 1, -1));
+}
+
+/** Returns the reply of a transaction that has had no effect because of the error `cause`. */
+export function abortedReply(cause: Reply): Reply {
+  return error(`EXECABORT Transaction discarded because of: ${isError(cause) ? cause.text : ''}`);
+}
+
 /** Returns the reply for a change made through consensus. `subject` names what changes: "users". */
 export function changeReply(outcome: ChangeOutcome, subject: string): Reply {
   if (outcome.kind === 'decided') return OK;

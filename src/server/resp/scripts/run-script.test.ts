@@ -56,14 +56,14 @@ it('a script for Upstash runs, and the error for a missing command names it', as
   );
 });
 
-it('in a transaction, a rejected script discards only its own writes', async () => {
+it('a rejected script aborts the transaction that contains it', async () => {
+  await sendRequest('SET', 'a', '0');
   await sendRequest('MULTI');
   await sendRequest('SET', 'a', '1');
   await sendRequest('EVAL', "redis.call('SET', 'a', 2) redis.call('SET', 'b', 2)", '1', 'a');
   await sendRequest('INCR', 'a');
-  const [, refused, last] = (await sendRequest('EXEC')) as [string, string, bigint];
-  assert.match(refused, /^-CROSSSLOT/);
-  assert.equal(last, 2n);
+  assert.match(String(await sendRequest('EXEC')), /^-EXECABORT .*CROSSSLOT/);
+  assert.equal(await sendRequest('GET', 'a'), '0');
 });
 
 it('an endless script moves to a thread, and SCRIPT KILL discards its writes', async () => {

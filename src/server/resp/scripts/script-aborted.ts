@@ -3,7 +3,8 @@
 import type { Reply } from '../protocol/reply.ts';
 
 /**
- * Aborts a script. The client gets the error's reply, and all writes of the script are discarded.
+ * Aborts a script. The client gets the error's reply, and all writes of the script, and of the
+ * transaction that contains it, are discarded.
  */
 export class ScriptAborted extends Error {
   readonly reply: Reply;

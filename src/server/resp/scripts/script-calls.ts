@@ -8,7 +8,13 @@ import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { checkKeyAndValueSizes, needsRealStore } from '../connection/run-command.ts';
 import { checkChannelName, reachIn } from '../notify/channels.ts';
-import { errorText, replyOfRefusal, replyOfThrown } from '../protocol/error-replies.ts';
+import {
+  errorText,
+  hasErrorCode,
+  replyOf,
+  replyOfRefusal,
+  replyOfThrown,
+} from '../protocol/error-replies.ts';
 import { missingHint } from '../protocol/missing-commands.ts';
 import { error, isError, type Reply } from '../protocol/reply.ts';
 import { type Call, type Command, type FindCommand, withArgs } from '../session/command.ts';
@@ -86,6 +92,12 @@ export class ScriptCalls {
       return this.#reject(unknownCommand(String(words[0])));
     }
     const { command } = found;
+    const reply = this.#runCommand(command, words, protocol);
+    const isChange = command.flags.includes('write') || command.name === 'select';
+    return isChange ? thenOrNow(reply, abortIfRefused) : reply;
+  }
+
+  #runCommand(command: Command, words: readonly Buffer[], protocol: 2 | 3): Reply | Promise<Reply> {
     const call = withArgs(this.#call, words);
     call.protocol = protocol;
     call.changedKeys = this.#changedKeys;
@@ -131,9 +143,10 @@ export class ScriptCalls {
     if (flags.includes('noscript') && !isExempt) return NOT_ALLOWED;
     const tooLarge = checkCommandSize(command, words);
     if (tooLarge !== undefined) return tooLarge;
-    if (needsRealStore(command) && !LISTINGS.has(command.name)) {
+    if ((needsRealStore(command) && !LISTINGS.has(command.name)) || command.name === 'swapdb') {
       const name = command.name.replace('|', ' ').toUpperCase();
-      return error(`ERR ${name} is not supported in a script: send it as a separate command`);
+      const why = `${name} is not supported in a script: send it as a separate command`;
+      return replyOf('BAD_OPTION', why);
     }
     const denial = call.session.account.mayAll ? undefined : findAndLogDenial(command, call, 'lua');
     if (denial !== undefined) {
@@ -183,6 +196,16 @@ export function unknownCommand(name: string): Reply {
 /** DEBUG PROTOCOL returns constants, with which test suites check how scripts convert replies. */
 function isProtocolSample({ name }: Command, words: readonly Buffer[]): boolean {
   return name === 'debug' && /^protocol$/i.test(String(words[1]));
+}
+
+/**
+ * Aborts the script if a change has failed that Redis would have made, because the script would
+ * keep only a part of its writes. As in Redis, a script can handle a lack of memory.
+ */
+function abortIfRefused(reply: Reply): Reply {
+  const isOutOfMemory = isError(reply) && reply.text.startsWith('OOM ');
+  if (hasErrorCode(reply) && !isOutOfMemory) throw new ScriptAborted(reply);
+  return reply;
 }
 
 function isMessage({ name }: Command): boolean {

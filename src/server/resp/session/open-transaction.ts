@@ -5,15 +5,30 @@ import type { VersionVector } from '../../../node/store.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
 import { UNSUPPORTED_PREFIX } from '../protocol/missing-commands.ts';
 import { error, isError, type Reply, simple } from '../protocol/reply.ts';
-import { keysOf, mayWrite, usesKeys } from './command-keys.ts';
+import { keysOf } from './command-keys.ts';
 import { CommandList } from './command-list.ts';
 import type { CommandSpec } from './command-spec.ts';
 
 export interface QueuedCommand {
   readonly command: CommandSpec;
   readonly args: readonly Buffer[];
-  /** Whether the command lists keys, and must run before the commit because a write may follow. */
-  readonly isEarlyListing: boolean;
+  /** The keyspace that is selected at the command's position. */
+  readonly keyspace: KeyspaceNumber;
+  /** Whether the command runs before the commit, because it must not see the later commands. */
+  readonly isEarly: boolean;
+}
+
+/** Describes the commands with keys that may not follow a command which runs after the commit. */
+export interface Dependency {
+  /** The earlier command, as an error names it. */
+  readonly cause: string;
+  affects(command: CommandSpec, args: readonly Buffer[]): boolean;
+}
+
+/** Where a command without keys runs; see transactions/local-commands.ts. */
+interface LocalPlace extends Pick<QueuedCommand, 'keyspace'> {
+  readonly isEarly?: boolean;
+  readonly dependencies?: readonly Dependency[];
 }
 
 /** A key as it was when WATCH read it. */
@@ -37,10 +52,6 @@ export interface TransactionState {
   /** Maps keyspace and key to the state in which WATCH found the key. */
   readonly watched: Map<string, WatchedKey>;
 }
-
-/** The commands on all keys. The client's node runs them, before or after the commit. */
-const LISTINGS = new Set(['keys', 'scan', 'dbsize', 'randomkey']);
-const FLUSHES = new Set(['flushdb', 'flushall']);
 
 const QUEUED = simple('QUEUED');
 const FULL = error(
@@ -66,6 +77,10 @@ export class OpenTransaction {
   /** The commands without keys, which this node runs itself. */
   readonly localCommands: QueuedCommand[] = [];
   readonly usedCommands = new Set<CommandSpec>();
+  /** Maps the SHA-1 of each script that is loaded so far to its index in `localCommands`. */
+  readonly loadedScripts = new Map<string, number>();
+  /** The indexes of the SCRIPT LOAD commands whose scripts the transaction calls. */
+  readonly neededLoads = new Set<number>();
   /** The keyspace of the last queued SELECT. */
   selectedKeyspace: KeyspaceNumber | undefined;
   /** The keyspace of all queued commands that use keys. */
@@ -80,24 +95,25 @@ export class OpenTransaction {
   readonly #memory: SharedBudget;
   #bytes = 0;
   #words = 0;
-  #hasWrite = false;
-  #hasLateListing = false;
-  #hasFlush = false;
+  readonly #dependencies = new Map<string, Dependency>();
 
   /** `memory` is the budget for the queued commands of all connections. */
   constructor(memory: SharedBudget) {
     this.#memory = memory;
   }
 
-  /** Queues a copy of the command, because the receive buffer is reused. */
-  queue(command: CommandSpec, args: readonly Buffer[]): Reply {
+  /**
+   * Queues a copy of the command, because the receive buffer is reused. `local` is given for a
+   * command without keys.
+   */
+  queue(command: CommandSpec, args: readonly Buffer[], local?: LocalPlace): Reply {
     this.#words += args.length;
     if (this.#words > QUEUED_WORDS_MAX) {
       this.isBroken = true;
       return TOO_MANY_WORDS;
     }
-    const isLocal = !usesKeys(command);
-    const misplaced = isLocal ? undefined : this.#checkOrder(command);
+    const isLocal = local !== undefined;
+    const misplaced = isLocal ? undefined : this.#checkOrder(command, args);
     if (misplaced !== undefined) {
       this.isBroken = true;
       return misplaced;
@@ -111,30 +127,23 @@ export class OpenTransaction {
     this.#bytes += bytes;
     this.usedCommands.add(command);
     if (isLocal) {
-      this.#queueLocally(command, args);
-    } else {
-      this.#hasWrite ||= mayWrite(command);
-      this.commands.add(args, keysOf(command, args));
-    }
+      const { keyspace, isEarly = false, dependencies = [] } = local;
+      const copy = args.map((word) => Buffer.from(word));
+      this.localCommands.push({ command, args: copy, keyspace, isEarly });
+      this.commands.add([], []);
+      for (const each of dependencies) this.#dependencies.set(each.cause, each);
+    } else this.commands.add(args, keysOf(command, args));
     return QUEUED;
   }
 
-  #queueLocally(command: CommandSpec, words: readonly Buffer[]): void {
-    const isListing = LISTINGS.has(command.name);
-    const isLate = this.#hasWrite || this.#hasFlush || this.selectedKeyspace !== undefined;
-    this.#hasLateListing ||= isListing && isLate;
-    this.#hasFlush ||= FLUSHES.has(command.name);
-    const args = words.map((word) => Buffer.from(word));
-    this.localCommands.push({ command, args, isEarlyListing: isListing && !isLate });
-    this.commands.add([], []);
-  }
-
   /** Rejects a command with keys that must not overtake a command which runs after the commit. */
-  #checkOrder(command: CommandSpec): Reply | undefined {
-    if (!this.#hasFlush && !(this.#hasLateListing && mayWrite(command))) return undefined;
-    const earlier = this.#hasFlush ? 'a flush' : 'a listing of keys that follows a write or SELECT';
-    const why = `in a transaction, '${command.name}' cannot follow ${earlier}`;
-    return error(`ERR ${why}: send that command before MULTI`);
+  #checkOrder(command: CommandSpec, args: readonly Buffer[]): Reply | undefined {
+    for (const { cause, affects } of this.#dependencies.values()) {
+      if (!affects(command, args)) continue;
+      const why = `in a transaction, '${command.name}' cannot follow ${cause}`;
+      return error(`ERR ${why}: send that command before MULTI`);
+    }
+    return undefined;
   }
 
   /** Releases the memory. Call it when the transaction has finished or its connection is closed. */
@@ -142,10 +151,6 @@ export class OpenTransaction {
     this.#memory.take(-this.#bytes);
     this.#bytes = 0;
   }
-}
-
-export function isOnAllKeys({ name }: CommandSpec): boolean {
-  return LISTINGS.has(name) || FLUSHES.has(name);
 }
 
 /** Returns the keyspace of the connection's next command, which a queued SELECT changes too. */

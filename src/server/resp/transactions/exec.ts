@@ -1,22 +1,25 @@
 // EXEC: runs the queued commands atomically. Commands without keys, such as PUBLISH or CLIENT
-// SETNAME, concern the client's own node, so that node runs them in order after the commit.
+// SETNAME, concern the client's own node, so that node runs them in order after the commit
+// (local-commands.ts).
 
-import { formatErrorWithFix, KvorumError } from '../../../base/errors.ts';
+import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
-import { errorText, replyOfRefusal } from '../protocol/error-replies.ts';
+import type { Account } from '../../access/access-control.ts';
+import { abortedReply, replyOfRefusal } from '../protocol/error-replies.ts';
 import { error, type Reply } from '../protocol/reply.ts';
 import { ReplySize, ReplyTooLarge } from '../protocol/reply-size.ts';
 import type { Call, Command, FindCommand } from '../session/command.ts';
 import { addsData, isScript, mayWrite } from '../session/command-keys.ts';
+import { checkPermission } from '../session/denials.ts';
 import type { OpenTransaction, QueuedCommand, WatchedKey } from '../session/open-transaction.ts';
 import { runAtomically } from './run-atomically.ts';
-import { runQueued } from './run-commands.ts';
+import { commandOf, runQueued } from './run-commands.ts';
 
 const ABORTED = 'EXECABORT Transaction discarded because of previous errors.';
-const NO_MEMORY = errorText(OUT_OF_MEMORY.code, formatErrorWithFix(OUT_OF_MEMORY));
-const ABORTED_FOR_MEMORY = error(`EXECABORT Transaction discarded because of: ${NO_MEMORY}`);
+const ABORTED_FOR_MEMORY = abortedReply(replyOfRefusal(OUT_OF_MEMORY));
+const WATCH = Buffer.from('watch');
 const OTHER_KEYSPACE = error('ERR a watched key is in another database; nothing was done');
 
 export interface ClosedTransaction {
@@ -35,6 +38,8 @@ export async function exec(
   const { session } = call;
   const keyspace = transaction.keyspace ?? session.keyspace;
   if (watched.some((each) => each.keyspace !== keyspace)) return OTHER_KEYSPACE;
+  const denied = session.account.mayAll ? undefined : recheck(call, find, { transaction, watched });
+  if (denied !== undefined) return abortedReply(denied);
   for (const { key } of watched) commands.declare(key);
   const used = [...transaction.usedCommands];
   const { limits } = call.store;
@@ -58,14 +63,14 @@ async function runAdmitted(
   const { commands, localCommands, keyspace = session.keyspace } = transaction;
   const used = [...transaction.usedCommands];
   const local = new LocalCommands(call, localCommands);
-  if (localCommands.length > 0) await local.runEarly({ loadsScripts: used.some(isScript) });
+  if (localCommands.length > 0) await local.runEarly(transaction.neededLoads);
   const run = (runLocal: () => MaybePromise<Reply>) =>
     runAtomically(call, find, {
       commands,
       isReadOnly: !used.some(mayWrite),
       isOutOfMemory,
       mayPublish: used.some(isScript),
-      transaction: { watched, runLocal },
+      transaction: { watched, runLocal, setsParameters: used.some(isConfigSet) },
     });
   if (keyspace === session.keyspace) return await run(() => local.runNext());
   // The session is in the keyspace of the keys until the commit. Then the local commands start in
@@ -82,25 +87,51 @@ async function runAdmitted(
   }).finally(restoreOnce);
 }
 
+function isConfigSet({ name }: Pick<Command, 'name'>): boolean {
+  return name === 'config|set';
+}
+
+/**
+ * Returns the error if the user has lost a permission for a watched key or for a local command. The
+ * commands with keys are checked when they run, and abort the transaction in the same way.
+ */
+function recheck(call: Call, find: FindCommand, { transaction, watched }: ClosedTransaction) {
+  const checked = [
+    ...transaction.localCommands,
+    ...watched.map(({ key, keyspace }) => {
+      return { command: commandOf(find, [WATCH]), args: [WATCH, key], keyspace };
+    }),
+  ];
+  const session = { ...call.session };
+  for (const { command, args, keyspace } of checked) {
+    session.keyspace = keyspace;
+    const denied = checkPermission(command, { ...call, args, session }, 'multi');
+    if (denied !== undefined) return denied;
+  }
+  return undefined;
+}
+
 /** The commands of a transaction that the client's node runs itself. */
 class LocalCommands {
   readonly #call: Call;
   readonly #commands: readonly QueuedCommand[];
   readonly #replySize = new ReplySize();
   readonly #earlyReplies = new Map<QueuedCommand, Reply>();
+  readonly #account: Account;
   #next = 0;
 
   constructor(call: Call, commands: readonly QueuedCommand[]) {
     this.#call = call;
     this.#commands = commands;
+    this.#account = call.session.account;
   }
 
-  /** Runs the commands that precede the commit: listings, and a SCRIPT LOAD for a later EVALSHA. */
-  async runEarly({ loadsScripts }: { readonly loadsScripts: boolean }): Promise<void> {
-    for (const queued of this.#commands) {
-      const isLoad = loadsScripts && queued.command.name === 'script|load';
-      if (!isLoad && !queued.isEarlyListing) continue;
-      this.#earlyReplies.set(queued, await this.#run(queued));
+  /** Runs the commands that precede the commit. A SCRIPT LOAD runs again in its own position. */
+  async runEarly(neededLoads: ReadonlySet<number>): Promise<void> {
+    for (const [index, queued] of this.#commands.entries()) {
+      const { command, args, isEarly } = queued;
+      if (isEarly) this.#earlyReplies.set(queued, await this.#run(queued));
+      else if (neededLoads.has(index)) await (command as Command).run?.({ ...this.#call, args });
     }
   }
 
@@ -113,6 +144,10 @@ class LocalCommands {
   #run({ command, args }: QueuedCommand): MaybePromise<Reply> {
     const call = { ...this.#call, args, turn: undefined };
     const size = this.#replySize;
+    // An earlier HELLO of the transaction may have changed the user.
+    const isSameUser = call.session.account === this.#account;
+    const denied = isSameUser ? undefined : checkPermission(command, call, 'multi');
+    if (denied !== undefined) return denied;
     try {
       const reply = thenOrNow(runQueued(command as Command, call, size), (each) => size.keep(each));
       return reply instanceof Promise ? reply.catch(droppedReplyOf) : reply;

@@ -70,6 +70,8 @@ export interface AtomicWork {
   /** Absent for a single command. */
   readonly transaction?: {
     readonly watched: readonly KeyVersion[];
+    /** Whether the settings of keyspace events or of the slow log may change between commands. */
+    readonly setsParameters: boolean;
     /** Runs the next command that `commands` has only a placeholder for. */
     runLocal(): MaybePromise<Reply>;
   };
@@ -110,6 +112,7 @@ const MS_PER_EARLIER_COMMAND = 30;
 const SLOW_COMMAND_MS = 30_000;
 /** The reply to EXEC if a watched key has changed. */
 const CHANGED: Reply = { kind: 'null-array' };
+const ALL_EVENTS = 'AnKEm';
 const NO_VERSIONS: readonly KeyVersion[] = [];
 const TOO_BUSY = replyOf('OVERLOADED', 'other clients keep writing these keys; nothing was done');
 const KEEPS_DECLINING = replyOf(
@@ -259,10 +262,12 @@ class AtomicRun {
   #journalOptions(): JournalOptions {
     const { server, session } = this.#call;
     const { diagnostics, events } = server;
+    // The replay drops what the settings at that position of the transaction exclude.
+    const recordsAll = this.#work.transaction?.setsParameters === true;
     return {
-      eventClasses: events.isOn ? events.classes : '',
+      eventClasses: recordsAll ? ALL_EVENTS : events.isOn ? events.classes : '',
       monitoredAddress: diagnostics.hasMonitors ? session.remoteAddress : '',
-      slowerThanUs: diagnostics.slowLog.slowerThanUs,
+      slowerThanUs: recordsAll ? 0 : diagnostics.slowLog.slowerThanUs,
       isNoLoop: session.tracking?.isNoLoop === true,
     };
   }
