@@ -128,7 +128,9 @@ export class Faults {
       [this.#faultProfile.hasIslands, 3_000, () => this.#cutOff(island)],
     ];
     for (const [isOn, meanMs, strike] of kinds) if (isOn) this.#repeat(meanMs, strike);
-    const { hasAlteredKeyspaces, hasMoves } = this.#faultProfile;
+    const { hasAlteredKeyspaces, hasMoves, hasOldDisks } = this.#faultProfile;
+    // An early copy leaves most of the run for its return and for what follows.
+    if (hasOldDisks) this.#later(random.between(0, 500), 'copy', () => this.#copyOrRestore());
     if (hasMoves) this.moves.start();
     if (hasMoves && hasAlteredKeyspaces) this.moves.keyspaces.start();
   }
@@ -320,7 +322,7 @@ export class Faults {
   async #copyOrRestore(): Promise<void> {
     const { world, cluster } = this.#dependencies;
     const copies = [...this.#copies];
-    if (copies.length > 0 && this.#random.chance(0.6)) {
+    if (copies.length > 0 && this.#random.chance(0.7)) {
       await this.#replaceDisk(...this.#random.pick(copies));
       return;
     }
