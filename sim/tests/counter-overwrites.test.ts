@@ -62,3 +62,14 @@ test('a leader marks an overwrite only if all members can read the mark', async 
   equal(await isMarkedWith(all.filter((each) => each !== 'counter-overwrites')), false);
   equal(await isMarkedWith(all), true);
 });
+
+test('a node that has restarted while a member is down still marks an overwrite', async () => {
+  const { world, cluster, editOf, restart, write } = await start();
+  for (const name of cluster.names) cluster.crash(name);
+  for (const name of ['n1', 'n2']) await restart(name);
+  await write('n1', editOf('add', '1'));
+  await write('n1', putOf('300'), { returnPrevious: true });
+  await world.runFor(100);
+  const { objects } = await world.settle(cluster.durableContents('n1'));
+  equal(objects.get(`${keyspace}/${key}`)?.siblings[0]?.counter?.order?.isOverwrite, true);
+});

@@ -20,7 +20,7 @@ import {
   type Capability,
   type CapabilitySet,
   combineSupport,
-  OWN_CAPABILITIES,
+  IMPLIED_BY_DISK_STATE,
 } from '../../protocol/capabilities.ts';
 import type { PeerCall, PeerResponse, Peers, RelayableCall } from '../../protocol/cluster-view.ts';
 import { setDiskStates } from '../../protocol/disk-state.ts';
@@ -223,7 +223,10 @@ export class RemotePeers implements Peers, Receiver {
   }
 
   supports(member: MemberIndex, capability: Capability): boolean | undefined {
-    return member === this.#dependencies.map.self || this.#capabilities[member]?.has(capability);
+    if (member === this.#dependencies.map.self) return true;
+    const known = this.#capabilities[member];
+    if (known !== undefined) return known.has(capability);
+    return this.#capabilitiesOf(member)?.has(capability) || undefined;
   }
 
   allSupport(capability: Capability): boolean | undefined {
@@ -295,7 +298,7 @@ export class RemotePeers implements Peers, Receiver {
     const { replica, rollback } = this.#dependencies;
     const w = this.#message;
     w.clear();
-    const capabilities = receiver === undefined ? undefined : this.#headerCapabilitiesOf(receiver);
+    const capabilities = receiver === undefined ? undefined : this.#capabilitiesOf(receiver);
     const at = writeHeader(w, this.#sender, capabilities);
     setTime(w, replica.time);
     writeMessage(w, message);
@@ -306,13 +309,13 @@ export class RemotePeers implements Peers, Receiver {
   }
 
   /**
-   * Returns the capabilities that determine the header of a frame for the member. If this node
-   * remembers a disk state of the member, even the first frame has it, because it may ask for a vote.
+   * Returns the capabilities in the member's latest frame. Before its first frame, a stored disk
+   * state shows which capabilities it has at least.
    */
-  #headerCapabilitiesOf(member: MemberIndex): CapabilitySet | undefined {
+  #capabilitiesOf(member: MemberIndex): CapabilitySet | undefined {
     const known = this.#capabilities[member];
     if (known !== undefined) return known;
-    return this.#dependencies.rollback.stateOf(member).run > 0 ? OWN_CAPABILITIES : undefined;
+    return this.#dependencies.rollback.stateOf(member).run > 0 ? IMPLIED_BY_DISK_STATE : undefined;
   }
 
   /**
@@ -589,7 +592,7 @@ export class RemotePeers implements Peers, Receiver {
   #enqueue(member: MemberIndex): void {
     const outbox = this.#outboxes[member] ?? this.#outboxTo(member);
     if (outbox.isEmpty) this.#tickEnd.add(member);
-    outbox.add(this.#message, this.#headerCapabilitiesOf(member));
+    outbox.add(this.#message, this.#capabilitiesOf(member));
     if (outbox.isFull) this.#flush(member);
   }
 

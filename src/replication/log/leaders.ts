@@ -87,7 +87,7 @@ export class Leaders {
 
   /** Returns the live members that should lead rather than this node. */
   #betterCandidates(group: Group): readonly MemberIndex[] {
-    const { clock, engine, requestMs, view } = this.#dependencies.context;
+    const { clock, engine, requestMs, rollback, view } = this.#dependencies.context;
     const live = group.liveOthers();
     const roomy = live.filter((member) => !view.isDiskFull(member));
     const others = roomy.length >= group.majority ? roomy : live;
@@ -103,9 +103,12 @@ export class Leaders {
       group.isMember &&
       !this.isStopping &&
       !hasFailed &&
-      this.#hasHeardMembers(group) &&
       group.isElectable(lastOf(group.log)) &&
       (engine.condition().state === 'open' || roomy.length < group.majority);
+    // A member of which gossip has only relayed news may be unreachable from here.
+    if (isFit && !this.#hasHeardMembers(group)) {
+      return others.filter((member) => rollback.isComparedWith(member));
+    }
     if (isFit) return isCentral(view.self) ? [] : central;
     const candidates = central.length > 0 ? central : others;
     const near = candidates.filter(
