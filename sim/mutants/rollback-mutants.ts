@@ -57,6 +57,12 @@ export const ROLLBACK_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
+    name: 'a node that has lost its log does not ask an idle group for a leader',
+    file: 'src/replication/log/leaders.ts',
+    text: 'void this.#requestLeader(group);',
+    becomes: 'void group;',
+  },
+  {
     name: 'a rolled-back node still counts in its replica groups',
     file: 'src/replication/log/replicated-log.ts',
     text: '      recovery.distrust();\n',

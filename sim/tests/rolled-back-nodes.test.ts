@@ -236,6 +236,30 @@ test('a restored voter learns the topology that it forgot, and is appointed agai
   deepEqual(scenario.node('n2').libraries, ['a', 'b', 'c']);
 });
 
+for (const disk of ['restored', 'empty']) {
+  for (const hasLeader of [true, false]) {
+    const group = `an idle group ${hasLeader ? 'with' : 'without'} a leader`;
+    test(`a node whose disk is ${disk} catches up with ${group}`, async () => {
+      const scenario = await Scenario.begin();
+      const { cluster, world } = scenario;
+      const restore = scenario.snapshot();
+      await scenario.writeWithoutN3();
+      await world.runFor(1_000);
+      restore();
+      if (disk === 'empty') world.node('n2').wipeDisk();
+      if (!hasLeader) {
+        cluster.crash('n1');
+        await scenario.start('n1');
+      }
+      await scenario.start('n2', 'n3');
+      await world.runFor(1_000);
+      await world.runUntil(() => cluster.isRebuilt());
+      cluster.crash('n1');
+      equal(await scenario.read('n3'), 'new');
+    });
+  }
+}
+
 test('an intact disk and a new disk are not taken for restored', async () => {
   const scenario = await Scenario.begin();
   const { cluster, world } = scenario;

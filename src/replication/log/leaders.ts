@@ -25,6 +25,7 @@ export class Leaders {
   isStopping = false;
   readonly #dependencies: TurnDependencies;
   readonly #recovery: Recovery;
+  readonly #requestLeader: (group: Group) => Promise<unknown>;
   readonly #elections = new Map<Group, Promise<Destination>>();
   /** When this node last failed as a candidate or leader, and could be the cause. */
   readonly #failedMs = new Map<Group, number>();
@@ -35,7 +36,13 @@ export class Leaders {
   readonly #ledTerms = new Map<number, number>();
   #rotation = 0;
 
-  constructor(dependencies: TurnDependencies, recovery: Recovery) {
+  /** `requestLeader` sends a request to the group that makes another member lead it. */
+  constructor(
+    dependencies: TurnDependencies,
+    recovery: Recovery,
+    requestLeader: (group: Group) => Promise<unknown>,
+  ) {
+    this.#requestLeader = requestLeader;
     this.#dependencies = dependencies;
     this.#recovery = recovery;
   }
@@ -160,9 +167,14 @@ export class Leaders {
   /**
    * Makes sure that the unsettled entries of a group get a leader even if no command follows. Their
    * writes would otherwise stay on some replicas only, and their slots could not move.
+   *
+   * A member that has lost its log needs a leader too. It cannot vote for the log of every other
+   * member until it has caught up, so an idle group would not survive the next failure.
    */
   watch(group: Group): void {
-    if (this.isStopping || this.#watched.has(group) || group.log.entries.length === 0) return;
+    if (this.isStopping || this.#watched.has(group)) return;
+    const isBehind = () => group.isMember && !group.isElectable(lastOf(group.log));
+    if (group.log.entries.length === 0 && !isBehind()) return;
     const { clock } = this.#dependencies.context;
     const timer = clock.about(ORPHAN_MS, () => {
       this.#watched.delete(group);
@@ -171,7 +183,10 @@ export class Leaders {
       const isOrphaned = clock.monotonicMs() - group.heardMs >= ORPHAN_MS;
       const hasMajority = 1 + group.liveOthers().length >= group.majority;
       const isUseful = group.log.entries.length > 0 && hasMajority && this.#recovery.isEnabled;
-      if (isOrphaned && isUseful && this.#mayLead(group) && !this.#elections.has(group)) {
+      if (isBehind()) {
+        if (isOrphaned && group.liveOthers().length >= group.majority)
+          void this.#requestLeader(group);
+      } else if (isOrphaned && isUseful && this.#mayLead(group) && !this.#elections.has(group)) {
         void this.#elect(group);
       }
       this.watch(group);

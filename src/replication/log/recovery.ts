@@ -23,14 +23,17 @@ const CHECK_MS = 100;
 
 export class Recovery {
   readonly #context: ReplicationContext;
+  readonly #onAdopted: () => void;
   /** The members whose state this node has adopted since it began to recover. */
   #heard = new Set<MemberIndex>();
   readonly #asking = new Set<MemberIndex>();
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(context: ReplicationContext) {
+  /** `onAdopted` is called when the state of a member has been adopted. */
+  constructor(context: ReplicationContext, onAdopted: () => void) {
     this.#context = context;
+    this.#onAdopted = onAdopted;
   }
 
   start(): void {
@@ -118,6 +121,7 @@ export class Recovery {
       return;
     }
     heard.add(member);
+    this.#onAdopted();
     this.#check();
   }
 

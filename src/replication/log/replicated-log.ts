@@ -53,6 +53,7 @@ import { HandOver } from './hand-over.ts';
 import type { Job, JobOptions, JobResult } from './job.ts';
 import { Leaders } from './leaders.ts';
 import { createLogCounters } from './log-counters.ts';
+import { lastOf } from './log-state.ts';
 import { Recaller } from './recall.ts';
 import { Recovery } from './recovery.ts';
 import { RememberedReplies } from './remembered-replies.ts';
@@ -101,7 +102,7 @@ export class ReplicatedLog implements Programs {
   #runner: ProgramRunner | undefined;
 
   constructor(context: ReplicationContext, { clocks, merger, nameOf }: LogDependencies) {
-    const recovery = new Recovery(context);
+    const recovery = new Recovery(context, () => this.followTopology());
     // The origin of this clock is random, and differs after each start.
     const replies = new RememberedReplies(context.clock, Math.floor(context.peers.clockMs()));
     const recaller = new Recaller(context, (group, command) => {
@@ -114,6 +115,7 @@ export class ReplicatedLog implements Programs {
     const leaders = new Leaders(
       { context, counters: this.counters, merger, groups, handOver, runner, replies, recaller },
       recovery,
+      (group) => pass(group, { kind: 'barrier', epoch: 0, above: 0 }),
     );
     const forwarding = new Forwarding({ context, clocks, leaders, pass, replies, recaller });
     this.#router = new Router({
@@ -144,8 +146,8 @@ export class ReplicatedLog implements Programs {
   /** Looks after the stored logs, whose groups this node may know only from a later topology. */
   followTopology(): void {
     for (const { id, state } of [...this.#context.logs.logs]) {
-      const isOpen = state.entries.length > 0 && this.#groups.isKnown(id);
-      if (isOpen) this.#leaders.watch(this.#groups.named(id));
+      const isOpen = state.entries.length > 0 || state.lost > lastOf(state);
+      if (isOpen && this.#groups.isKnown(id)) this.#leaders.watch(this.#groups.named(id));
     }
   }
 
@@ -378,7 +380,10 @@ export class ReplicatedLog implements Programs {
 
   /** Handles a request from the member `sender`. Throws or rejects with a KvorumError. */
   respond(request: LogRequest, sender: MemberIndex, lateMs: number): MaybePromise<Reply> {
-    if (request.kind === 'log-state') return this.#recovery.report(sender);
+    if (request.kind === 'log-state') {
+      for (const group of this.#groups.all) this.#leaders.executorOf(group)?.resync(sender);
+      return this.#recovery.report(sender);
+    }
     if (request.kind === 'log-results') return this.#forwarding.nextPart(request.token);
     if (request.kind === 'log-fence') return this.#fence(request.keyspace, request.term);
     const isRefused = this.#context.peers.allSupport('replicated-log') === false;
