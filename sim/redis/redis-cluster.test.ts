@@ -58,3 +58,19 @@ test('a single node, which reads without waiting, sends a reply of several parts
   await world.runFor(100);
   deepEqual(replies, [[...Array(6).fill(null), 'v'], 'PONG']);
 });
+
+test('large replies of the fast path reach the socket before further commands run', async () => {
+  const world = new SimWorld(4);
+  const cluster = await RedisCluster.started(world, 1, { storage: {} });
+  const client = cluster.connect('n1');
+  await world.settle(client.send('SET', 'k', 'v'.repeat(256 * 1024)));
+  let [replyCount, sentBytes, largestWrite] = [0, 0, 0];
+  for (let count = 0; count < 48; count++) client.request(['GET', 'k'], () => replyCount++);
+  await world.runUntil(() => {
+    const bytesOut = cluster.server('n1')?.info.counters.bytesOut ?? 0;
+    largestWrite = Math.max(largestWrite, bytesOut - sentBytes);
+    sentBytes = bytesOut;
+    return replyCount === 48;
+  });
+  ok(largestWrite < 5 * 1024 * 1024, `${largestWrite} bytes were sent at once`);
+});

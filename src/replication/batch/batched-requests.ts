@@ -35,8 +35,8 @@ const valueSpan = new FastPathValue();
 export class BatchedRequests implements PreparedReplies {
   readonly mayForward = true;
   readonly isForwarded = false;
-  /** Remaining byte budget for the values that are read. */
-  valueBytesMax: number;
+  /** A batch copies the value for each request, while unbatched reads of a key share its value. */
+  readonly valueBytesMax = 64 * 1024;
   readonly #fastPath: FastPathRequests;
   readonly #keyspace: KeyspaceNumber;
   readonly #waiting = new Map<number, PendingRequest>();
@@ -44,12 +44,7 @@ export class BatchedRequests implements PreparedReplies {
   /** The outcome of the most recent request. */
   #last: MaybePromise<GetOutcome | WriteOutcome> | undefined;
 
-  constructor(
-    plain: FastPathRequests,
-    keyspace: KeyspaceNumber,
-    valueBytesMax = Number.POSITIVE_INFINITY,
-  ) {
-    this.valueBytesMax = valueBytesMax;
+  constructor(plain: FastPathRequests, keyspace: KeyspaceNumber) {
     this.#fastPath = plain;
     this.#keyspace = keyspace;
   }
@@ -123,7 +118,6 @@ export class BatchedRequests implements PreparedReplies {
 
   expectValue(copy: FoundCopy, receipt: Receipt, isFinal: boolean): number {
     const { value, expiresAt, dot, time } = copy;
-    this.valueBytesMax -= value.length;
     const found = { value: Buffer.from(value.view()), expiresAt, dot, time };
     const context = vectorOf(copy.context);
     return this.#expect({ kind: 'found', values: [found], context, receipt }, isFinal);

@@ -13,6 +13,7 @@ import { LOG, positionIn, termOf } from '../../causality/position.ts';
 import { EMPTY_OBJECT, latestOf } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { writeVector } from '../../causality/version-vector.ts';
+import { commandLimits } from '../../collections/command-memory.ts';
 import type { CollectionId } from '../../collections/envelope.ts';
 import type { PageNumber } from '../../collections/pages.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
@@ -130,11 +131,12 @@ export class TurnReads {
     const read: KeyRead = { at, name, object: undefined, bytes: 0, merged: undefined };
     this.#keys.set(name, read);
     if (this.#inProgress.length >= READS_AT_ONCE && !this.isBlocking) {
-      this.#fetches.push(async () => this.#complete(read, await readCopy(this.#context, at)));
+      this.#fetches.push(async () => this.#completeLater(read, await readCopy(this.#context, at)));
       return read;
     }
     const stored = readCopy(this.#context, at, this.isBlocking);
-    if (stored instanceof Promise) this.waitFor(stored.then((each) => this.#complete(read, each)));
+    if (stored instanceof Promise)
+      this.waitFor(stored.then((each) => this.#completeLater(read, each)));
     else this.#complete(read, stored);
     return read;
   }
@@ -168,6 +170,11 @@ export class TurnReads {
     // The keys that were left out are read again if the next run needs them.
     if (this.bytes <= bytesMax) return;
     for (const { name, object } of this.#keys.values()) if (!object) this.#keys.delete(name);
+  }
+
+  /** Drops a copy that arrives beyond the limit on reads. load() then leaves out its key. */
+  #completeLater(read: KeyRead, found: Stored | undefined | 'unreadable'): void {
+    if (this.bytes <= commandLimits().heldBytesMax) this.#complete(read, found);
   }
 
   #complete(read: KeyRead, found: Stored | undefined | 'unreadable'): void {

@@ -32,6 +32,8 @@ import { hashOf, KeyIndex } from './key-index.ts';
 import { type ArenaImage, RecordArena } from './record-arena.ts';
 import { SlotLists, SlotOrders } from './slot-orders.ts';
 
+const SHARED_COPY_BYTES_MIN = 256 * 1024;
+
 export class Memtable {
   readonly #seed: number;
   readonly #memory: MemtableMemory;
@@ -50,6 +52,8 @@ export class Memtable {
    * the same key.
    */
   #peeked = 0;
+  /** Repeated reads of a large value share its copy, as they share a read from the disk. */
+  #lastLargeCopy: { readonly key: number; readonly state: WeakRef<KeyState> } | undefined;
   #references = 1;
 
   /** `seed` has 32 random bits that clients cannot know. The creator holds the first reference. */
@@ -146,7 +150,14 @@ export class Memtable {
   get(at: EngineKey, hash?: number): KeyState | undefined {
     const lookupKey = this.#lookupKey.of(at);
     const key = this.#index.find(hash ?? this.hashOf(lookupKey), lookupKey);
-    return key === 0 ? undefined : this.#arena.stateCopyAt(key);
+    if (key === 0) return undefined;
+    const last = this.#lastLargeCopy?.key === key ? this.#lastLargeCopy.state.deref() : undefined;
+    if (last?.sequence === this.#arena.sequenceAt(this.#arena.valueOf(key))) return last;
+    const state = this.#arena.stateCopyAt(key);
+    if (state.value.length > SHARED_COPY_BYTES_MIN) {
+      this.#lastLargeCopy = { key, state: new WeakRef(state) };
+    }
+    return state;
   }
 
   /**

@@ -8,6 +8,7 @@ import { crc32 } from '../../base/checksum.ts';
 import type { Disk, DiskFile } from '../../host/host.ts';
 import { contentOf, openPiece } from '../sstable/piece.ts';
 import { checkFormat, corruptionAt } from '../storage-errors.ts';
+import type { LargeReadQueue } from './large-read-queue.ts';
 import { LENGTH_BYTES, type ValuePointer } from './value-pointer.ts';
 
 const VERIFY_BYTES = 256 * 1024;
@@ -16,6 +17,8 @@ const VERIFY_BYTES = 256 * 1024;
  * page cache, so no memory is allocated for the attempt.
  */
 const SYNC_READ_BYTES_MAX = 64 * 1024;
+/** A larger value is read asynchronously even if its piece is short, so that readers share it. */
+const LARGE_VALUE_BYTES = 256 * 1024;
 
 /** Opens a value file. Rejects with CORRUPTION, NEWER_FORMAT or IO_ERROR. */
 export async function openValueFile(disk: Disk, number: number): Promise<ValueFile> {
@@ -60,8 +63,11 @@ export class ValueFile {
    * Returns a value, synchronously if it is in the page cache. Concurrent reads of the same value
    * share one disk read. Throws or rejects with CORRUPTION or IO_ERROR.
    */
-  read(pointer: ValuePointer): Buffer | Promise<Buffer> {
-    return this.#loading.get(pointer.offset) ?? this.#readNow(pointer) ?? this.#readLater(pointer);
+  read(pointer: ValuePointer, queue?: LargeReadQueue): Buffer | Promise<Buffer> {
+    const loading = this.#loading.get(pointer.offset);
+    if (loading !== undefined) return loading;
+    if (pointer.valueBytes > LARGE_VALUE_BYTES) return this.#readLater(pointer, queue);
+    return this.#readNow(pointer) ?? this.#readLater(pointer, undefined);
   }
 
   /**
@@ -110,12 +116,14 @@ export class ValueFile {
     return read === undefined ? undefined : this.#decodeValue(piece.subarray(0, read), pointer);
   }
 
-  #readLater(pointer: ValuePointer): Promise<Buffer> {
-    const { offset, pieceBytes } = pointer;
-    const reading = this.#file
-      .read(offset, pieceBytes)
-      .then((piece) => this.#decodeValue(piece, pointer))
-      .finally(() => this.#loading.delete(offset));
+  #readLater(pointer: ValuePointer, queue: LargeReadQueue | undefined): Promise<Buffer> {
+    const { offset, pieceBytes, valueBytes } = pointer;
+    const read = () => {
+      return this.#file.read(offset, pieceBytes).then((piece) => this.#decodeValue(piece, pointer));
+    };
+    const reading = (queue?.run(valueBytes, read) ?? read()).finally(() =>
+      this.#loading.delete(offset),
+    );
     this.#loading.set(offset, reading);
     return reading;
   }

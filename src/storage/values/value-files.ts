@@ -12,6 +12,7 @@ import type { CorruptRange } from '../engine.ts';
 import type { Stored } from '../engine-key.ts';
 import { corruption, openOrCorruption } from '../storage-errors.ts';
 import type { KeyState, ValueUse } from '../table-entry.ts';
+import { LargeReadQueue } from './large-read-queue.ts';
 import { openValueFile, type ValueFile, valuesName } from './value-file.ts';
 import { decodePointer, type ValuePointer } from './value-pointer.ts';
 
@@ -29,6 +30,7 @@ interface HeldFile {
 export class ValueFiles {
   readonly #host: Pick<Host, 'disk' | 'log'>;
   readonly #files = new Map<number, HeldFile>();
+  readonly #largeReads = new LargeReadQueue();
 
   constructor(host: Pick<Host, 'disk' | 'log'>) {
     this.#host = host;
@@ -136,7 +138,7 @@ export class ValueFiles {
     const content = this.#files.get(pointer.file)?.content;
     if (content === undefined) throw corruption(valuesName(pointer.file), 'no table lists it');
     if (content instanceof Error) throw content;
-    return content.read(pointer);
+    return content.read(pointer, this.#largeReads);
   }
 
   async #hold(number: number, isThere: (name: string) => boolean): Promise<Error | undefined> {

@@ -238,8 +238,9 @@ export class Connection implements Waiter {
     const hadFastPathCommands = this.#fastPath.count > 0;
     this.#pipeline.advance();
     // If a command was waiting for these replies, delay sending so that its reply can share the
-    // write.
-    if (!hadFastPathCommands || this.#fastPath.count > 0) this.#send();
+    // write. Large replies are sent at once, because only unsent bytes of the socket stop parsing.
+    const mayDelay = hadFastPathCommands && this.#fastPath.count === 0;
+    if (!mayDelay || this.#writer.length >= SEND_EARLY_BYTES) this.#send();
     this.#pump();
   }
 
