@@ -151,7 +151,7 @@ test('a transaction or script whose reply is refused writes nothing', async () =
   equal(await story.send('n2', 'EXISTS', 'written'), 0);
 });
 
-test('in a transaction, the replies of commands without keys are dropped beyond the limit', async () => {
+test('EXEC drops the replies of commands without keys beyond the limit', async () => {
   const echoes = range(ELEMENTS).map(() => ['ECHO', BIG]);
   const replies = await story.pipeline('n1', [['MULTI'], ['INCR', 'n'], ...echoes, ['EXEC']]);
   const results = replies.at(-1) as Value[];

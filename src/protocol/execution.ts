@@ -113,7 +113,7 @@ export interface Execution {
    * discarded, and repeated when all such keys are loaded, so the runner may return early.
    */
   readonly isIncomplete: boolean;
-  /** The number of commands that follow the program in its stream, and may run in the same batch. */
+  /** The number of commands that follow the program in its stream, and may run with it. */
   readonly laterCommandCount: number;
   /** Reads a key. Throws the error of refusalOf(). */
   get(key: Buffer): Exclude<GetOutcome, NoResponse>;

@@ -56,7 +56,7 @@ export function checkResultSize(bytes: number, items = 0): void {
 }
 
 const LIMIT_TEXTS = {
-  bytes: `a script's command is larger than ${COMMAND_BYTES_MAX} bytes: split it into smaller parts`,
+  bytes: `a script's command is larger than ${COMMAND_BYTES_MAX} bytes: split it into parts`,
   depth:
     `reached lua stack limit: the reply nests more than ${VALUE_DEPTH_MAX} tables or ` +
     'is cyclic',
