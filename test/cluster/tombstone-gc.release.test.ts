@@ -28,8 +28,11 @@ test('deleted, expired and flushed keys are purged despite a node outage', async
   for (const key of deleted) equal(await redis.send('DEL', key), 1);
 
   await t.test('purging waits while a replica is down', async () => {
-    const metrics = await metricsOf(cluster.nodes[0] as RunningNode);
-    equal(metrics('kvorum_reaping_waits{node="n3"}'), TAGS.length);
+    // The deletes may be done before the node has noticed that n3 is down.
+    const metrics = await until('every slot waits for n3', async () => {
+      const each = await metricsOf(cluster.nodes[0] as RunningNode);
+      return each('kvorum_reaping_waits{node="n3"}', 0) === TAGS.length && each;
+    });
     equal(metrics('kvorum_reaped_total'), 0);
   });
 
