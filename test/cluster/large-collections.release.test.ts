@@ -1,4 +1,4 @@
-// Tests a collection that is much larger than `--memory`, and a queue with a long past: memory
+// Tests a sorted set that is much larger than `--memory`, and a queue with a long past: memory
 // stays bounded, a node catches up and is rebuilt, and the disk space comes back.
 
 import { equal, ok } from 'node:assert/strict';
@@ -55,7 +55,15 @@ async function start(t: TestContext) {
   return { cluster, first, redis, step, waitForSpace };
 }
 
-test('a collection may be larger than memory, and leaves nothing', requires('linux'), async (t) => {
+// The two clusters run side by side, because each of them leaves a processor idle much of the time.
+test('large collections', { ...requires('linux'), concurrency: true }, async (t) => {
+  await Promise.all([
+    t.test('a collection may be larger than memory, and leaves nothing', fillSortedSet),
+    t.test('a queue with a long past is as small as a new one', ageQueue),
+  ]);
+});
+
+async function fillSortedSet(t: TestContext): Promise<void> {
   const { cluster, first, redis, step, waitForSpace } = await start(t);
   const add = (index: number) => {
     return ['ZADD', 'large', ...batchAt(index, (rank) => [String(rank), nameOf(rank)]).flat()];
@@ -83,9 +91,9 @@ test('a collection may be larger than memory, and leaves nothing', requires('lin
 
   await step('DEL', async () => equal(await redis.send('DEL', 'large'), 1));
   await waitForSpace();
-});
+}
 
-test('a queue with a long past is as small as a new one', requires('linux'), async (t) => {
+async function ageQueue(t: TestContext): Promise<void> {
   const { first, redis, step, waitForSpace } = await start(t);
   const push = (key: string, index: number) => ['RPUSH', key, ...batchAt(index, nameOf)];
   const pushOrPop = (index: number) => {
@@ -110,4 +118,4 @@ test('a queue with a long past is as small as a new one', requires('linux'), asy
   await step('PEXPIRE', async () => equal(await redis.send('PEXPIRE', 'expiring', '1'), 1));
   await until('the list has expired', async () => (await redis.send('LLEN', 'expiring')) === 0);
   await waitForSpace();
-});
+}
