@@ -19,8 +19,7 @@
 //             data, everything is merged at once
 //   dropped   1/fanOut of a table was dropped since it was written: it is rewritten, alone or, at
 //             level 0, with all other tables of that level
-//   split     a tier or bottom step would exceed STEP_TABLES_MAX, because one table covers many
-//             others: that table is divided first, so that smaller regions can be merged
+//   split     a tier or bottom step would exceed STEP_TABLES_MAX: a wide table is divided first
 //
 // Each byte is therefore written once per tier, and finally once more together with about fanOut
 // bytes of the last level. The tables take at most 1 + 1/fanOut times the size of the last level. A
