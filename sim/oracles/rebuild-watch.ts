@@ -1,7 +1,7 @@
 // O12, distrustful: a node with a healthy disk does not rebuild its slots. As long as no disk has
 // been corrupted or replaced, a node that was complete must not start rebuilding in the same
-// incarnation, and no node may report a rollback. Its responses would still be correct, but it would
-// not count toward read quorums until it had compared its slots with all other primaries.
+// incarnation, and no node may report a rollback. Its responses would still be correct, but it
+// would not count toward read quorums until it had compared its slots with all other primaries.
 
 import type { Node } from '../../src/node/node.ts';
 import type { SimCluster } from '../cluster/cluster.ts';

@@ -229,7 +229,7 @@ test('a listing in a transaction sees the writes before it, and none after it', 
   equal(await send(client, 'GET', 'listed:new'), '1');
 });
 
-test('CONFIG SET in a transaction applies to the events of exactly the later commands', async () => {
+test('CONFIG SET in a transaction applies to the events of only the later commands', async () => {
   for (const client of clients) {
     const subscriber = cluster.connect(client.node);
     await send(subscriber, 'SUBSCRIBE', '__keyevent@0__:set');

@@ -30,8 +30,8 @@ const REBUILD_MS_MAX = 60_000;
 /** Tiny memtables and tables double the run time, but make the executor read from the disk. */
 const TINY_CHANCE = 0.3;
 /**
- * The log tolerates the loss of acknowledged entries only if another member can tell the node of it.
- * These faults do not wait for such a member.
+ * The log tolerates the loss of acknowledged entries only if another member can tell the node of
+ * it. These faults do not wait for such a member.
  */
 export const EXCLUDED: Partial<FaultProfile> = { hasHiddenRollbacks: false, hasRot: false };
 

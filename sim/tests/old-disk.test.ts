@@ -1,6 +1,6 @@
 // Tests a disk that is replaced by an older backup, taken after a clean stop. No peer tells the
-// node that it wrote more after the backup. None of its new writes may claim to have seen those lost
-// writes, or be mistaken for one of them.
+// node that it wrote more after the backup. None of its new writes may claim to have seen those
+// lost writes, or be mistaken for one of them.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

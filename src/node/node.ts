@@ -294,8 +294,8 @@ export class Node implements Store {
   }
 
   /**
-   * Treats the data directory like a new one, because it was rolled back: the node gives up its vote
-   * on topologies, and counts in no read quorum and no replica group until it has caught up.
+   * Treats the data directory like a new one, because it was rolled back: the node gives up its
+   * vote on topologies, and counts in no read quorum and no replica group until it has caught up.
    */
   async #distrustDirectory(voter: Acceptor): Promise<void> {
     const { actor, rebuild } = this.#context;

@@ -127,8 +127,8 @@ export class CapabilitySet {
 export const OWN_CAPABILITIES = CapabilitySet.of(Object.keys(CAPABILITIES) as Capability[]);
 
 /**
- * What a member supports if it has ever reported a disk state. These are the capabilities that a node
- * needs to know of while the member has been down since the node started.
+ * What a member supports if it has ever reported a disk state. These are the capabilities that a
+ * node needs to know of while the member has been down since the node started.
  */
 export const IMPLIED_BY_DISK_STATE = CapabilitySet.of([
   'frame-format-14',

@@ -27,8 +27,8 @@ export class FirstContacts {
   }
 
   /**
-   * Resolves when each of the members has been heard or is unreachable. Returns undefined if that is
-   * so already. Never rejects.
+   * Resolves when each of the members has been heard or is unreachable. Returns undefined if that
+   * is so already. Never rejects.
    */
   whenHeard(members: readonly MemberIndex[]): Promise<unknown> | undefined {
     if (!members.some((member) => this.#isAwaited(member))) return undefined;

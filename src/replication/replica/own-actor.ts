@@ -2,8 +2,8 @@
 //
 // If both the data directory and the clock are set back, the node may begin an incarnation again,
 // and would reuse its dots. A context with later dots of this node than the node remembers shows
-// that. The node then creates no dots until it has become a new actor that is later than every actor
-// seen so far. The directory may have lost other writes too, so all slots are rebuilt.
+// that. The node then creates no dots until it has become a new actor that is later than every
+// actor seen so far. The directory may have lost other writes too, so all slots are rebuilt.
 
 import { type Actor, actorOf, type Dot, nodeNumberOf } from '../../causality/dot.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';

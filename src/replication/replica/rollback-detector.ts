@@ -1,11 +1,11 @@
-// Detects that this node has started from an earlier state of its data directory, such as a restored
-// snapshot or a commit log that has lost its end. The directory itself cannot show that, but the
-// peers that relied on the later state can.
+// Detects that this node has started from an earlier state of its data directory, such as a
+// restored snapshot or a commit log that has lost its end. The directory itself cannot show that,
+// but the peers that relied on the later state can.
 //
-// The state of a disk is the run of the process and the last durable write (protocol/disk-state.ts).
-// Every frame carries the state of the sender's disk, and the latest state of the receiver's disk
-// that the sender has seen. The receiver looks that state up in the history of its directory before
-// it handles any message of the frame.
+// The state of a disk is the run of the process and the last durable write
+// (protocol/disk-state.ts). Every frame carries the state of the sender's disk, and the latest
+// state of the receiver's disk that the sender has seen. The receiver looks that state up in the
+// history of its directory before it handles any message of the frame.
 //
 //   history    run 100 up to write 40 │ run 170 up to write 95 │ run 300, the current run
 //   contains   (100, 38), (170, 95), and every state of a run before 100

@@ -15,8 +15,7 @@
 //   tier      fanOut runs of similar size overlap in a region: they are merged there into one run,
 //             fanOut times as dense
 //   bottom    the levels above the last one have 1/fanOut of its size: the region where most of
-//             that data lies over the least data is merged into the last level; if there is little
-//             data, everything is merged at once
+//             that data lies over the least data is merged into it; a small store is merged whole
 //   dropped   1/fanOut of a table was dropped since it was written: it is rewritten, alone or, at
 //             level 0, with all other tables of that level
 //   split     a tier or bottom step would exceed STEP_TABLES_MAX: a wide table is divided first
@@ -26,8 +25,7 @@
 // read checks at most fanOut - 1 tables per tier, and their filters rule out nearly all of them.
 //
 // Levels only express age: for one key, the entry at the lower level is newer. An output goes to
-// the deepest level that is still above all older data in its region, so that free level numbers do
-// not run out.
+// the deepest level above all older data in its region, so that free level numbers do not run out.
 //
 // A removal is omitted from an output at the last level unless a suspect (a corrupt table that is
 // left untouched) overlaps it. This is safe because no other table can have an older entry for the

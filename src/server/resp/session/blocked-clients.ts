@@ -47,7 +47,9 @@ export class BlockedClients {
     }
   }
 
-  /** Resolves when no live node has a revoked command. The deadline of a command bounds the wait. */
+  /**
+   * Resolves when no live node has a revoked command. The deadline of a command bounds the wait.
+   */
   async awaitCancellations(): Promise<void> {
     for (;;) {
       const responses = await this.#servers.broadcast(

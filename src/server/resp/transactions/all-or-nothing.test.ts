@@ -144,7 +144,7 @@ test('a script keeps no write if it needs a change that only Redis could make', 
   }
 });
 
-test('a value that is too large aborts the transaction, and an error of Redis does not', async () => {
+test('an oversized value aborts the transaction, and an error of Redis does not', async () => {
   const client = new TestConnection(store);
   match(await transact(client, 'SET v x', 'SETRANGE v 100000000 x'), /,-EXECABORT .*TOO_LARGE/);
   equal(await client.run('EXISTS v'), 0);
