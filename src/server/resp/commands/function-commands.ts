@@ -1,7 +1,7 @@
 // FCALL and FUNCTION. Functions run like scripts; scripts/libraries.ts describes their storage.
 
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
-import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { ChangeLibraries } from '../../../node/store.ts';
 import { dumpOfLibraries, parseDumpedLibraries } from '../../../rdb/dump.ts';
 import { changeReply, replyOf } from '../protocol/error-replies.ts';
@@ -52,7 +52,7 @@ export function functionCommands(find: FindCommand): CommandEntry[] {
   const complexity = 'Depends on the function and the commands that it calls';
   const syntax = 'function numkeys [key [key ...]] [arg [arg ...]]';
   const runs = (isReadOnly: boolean): Handler => {
-    return withErrorReplies((call) => callFunction(call, find, isReadOnly));
+    return (call) => callFunction(call, find, isReadOnly);
   };
   return commandGroup('scripting', [
     {
@@ -182,17 +182,20 @@ const SUBCOMMANDS: readonly Row[] = [
   }),
 ];
 
+/** An abort of the function itself is thrown, so that its writes are undone (run-commands.ts). */
 function callFunction(call: Call, find: FindCommand, isReadOnly: boolean): MaybePromise<Reply> {
   const { args, server, store } = call;
   const name = (args[1] as Buffer).toString('latin1');
-  return thenOrNow(server.scripts.libraries.find(store.libraries, name), (found) => {
+  const finding = server.scripts.libraries.find(store.libraries, name);
+  const run = (found: Awaited<typeof finding>) => {
     if (found === undefined) return NOT_FOUND;
     const count = integer64(args[2] as Buffer);
     if (count === undefined) return BAD_COUNT;
     if (count > args.length - 3) return TOO_MANY_KEYS;
     if (count < 0) return NEGATIVE_KEYS;
     return runScriptCall(call, find, { script: found.script, count: Number(count), isReadOnly });
-  });
+  };
+  return finding instanceof Promise ? finding.then(run, errorReplyOf) : run(finding);
 }
 
 function librariesOf({ server, store }: Call): Promise<readonly Library[]> {
