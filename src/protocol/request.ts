@@ -246,10 +246,16 @@ export interface PreparedReplies {
   /**
    * The three expect methods record a speculative result and return its number. They copy their
    * arguments: only the receipt remains valid after the call, and it is complete once the result is
-   * confirmed. A final result needs no other replica and is never confirmed.
+   * confirmed. A final result needs no other replica and is never confirmed. With `isRemote`,
+   * this node has not looked at any copy, so the actual result may be a value of any size.
    */
   expectValue(found: FoundCopy, receipt: Receipt, isFinal: boolean): number;
-  expectMissing(context: VersionVector | ByteSpan, receipt: Receipt, isFinal: boolean): number;
+  expectMissing(
+    context: VersionVector | ByteSpan,
+    receipt: Receipt,
+    isFinal: boolean,
+    isRemote?: boolean,
+  ): number;
   /** Records the speculative result of a write, with the write's `dot` and `context`. */
   expectWritten(receipt: WriteReceipt, dot: Dot, context: ByteSpan): number;
   /** Confirms that the speculative result is correct. Never called from within get() or put(). */

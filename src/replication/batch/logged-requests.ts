@@ -25,7 +25,7 @@ export class LoggedRequests {
     const { coordinator, meters } = this.#dependencies;
     if (!this.#mayServe(keyspace, key, replies)) return false;
     const request = { keyspace: key.keyspace, key: Buffer.from(key.view()), stream: replies };
-    const number = replies.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false);
+    const number = replies.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false, true);
     void this.#run({ replies, number, meter: meters.gets, bytes: 0 }, () =>
       coordinator.get(request),
     );

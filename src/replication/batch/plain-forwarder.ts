@@ -143,7 +143,7 @@ export class PlainForwarder {
     startMs: number,
   ): ForwardedRequest {
     this.#dependencies.meters.gets.begin(0);
-    const reply = replies.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false);
+    const reply = replies.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false, true);
     return { replies, reply, isWrite: false, bytes: 0, lane, startMs, state: 'batched' };
   }
 

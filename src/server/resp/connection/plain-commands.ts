@@ -91,6 +91,8 @@ const SETEX = 64;
 /** State flag: the command is DEL or UNLINK. */
 const DELETE = 128;
 const UNLINK = 256;
+/** State flag: a read whose value comes from another node. */
+const REMOTE = 512;
 
 interface Name {
   readonly name: PlainName;
@@ -145,7 +147,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
   #pendingCount = 0;
   #pendingReads = 0;
   #pendingDeletes = 0;
-  /** The open reads without a local value, and the size that their replies are assumed to have. */
+  /** The open reads with the flag REMOTE, and the size that their replies are assumed to have. */
   #unknownReads = 0;
   #unknownReadBytes = FIRST_UNKNOWN_READ_BYTES;
   /** The room that the open writes have reserved under a size limit. Only the sum matters. */
@@ -269,8 +271,13 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     return number;
   }
 
-  expectMissing(context: VersionVector | ByteSpan, receipt: Receipt, isFinal: boolean): number {
-    const state = isFinal ? 0 : OPEN;
+  expectMissing(
+    context: VersionVector | ByteSpan,
+    receipt: Receipt,
+    isFinal: boolean,
+    isRemote = false,
+  ): number {
+    const state = (isFinal ? 0 : OPEN) + (isRemote ? REMOTE : 0);
     if (this.#command.kind === KV) {
       const writer = this.#kvWriter();
       beginMissing(writer, this.#dependencies.session.keyspace, context, receipt);
@@ -438,7 +445,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     }
     this.#pendingCount += 1;
     if ((state & WRITE) === 0) this.#pendingReads += 1;
-    if ((state & (WRITE + FOUND)) === 0) this.#unknownReads += 1;
+    if ((state & REMOTE) !== 0) this.#unknownReads += 1;
     return this.#first + at;
   }
 
@@ -471,7 +478,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
       const { session, store } = this.#dependencies;
       store.limits.release(session.keyspace, this.#reservations.shift() as number);
     }
-    if ((state & (WRITE + FOUND)) === 0) {
+    if ((state & REMOTE) !== 0) {
       const bytes = (state & OTHER) === 0 ? 0 : bytesOf(this.#others.get(reply) as Reply);
       this.#unknownReads -= 1;
       this.#unknownReadBytes = Math.max(bytes, this.#unknownReadBytes >>> 1);
