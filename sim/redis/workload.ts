@@ -79,8 +79,9 @@ export function watchProgress(cluster: RedisCluster): ProgressOracle {
         if (LOCAL_COMMANDS.test(command) || reply === 'QUEUED') return;
         const code = reply instanceof ReplyError ? reply.text.split(' ')[0] : undefined;
         // These refusals are the right replies to keys that the topology keeps apart.
-        const isApart = code === 'CROSSSLOT' || code === 'EXECABORT';
-        if (isApart || (code === 'TRYAGAIN' && (wasMoving || isMoving()))) return;
+        if (code === 'CROSSSLOT' || (code === 'TRYAGAIN' && (wasMoving || isMoving()))) return;
+        // EXECABORT follows an error that has been judged already.
+        if (code === 'EXECABORT' || code === 'NOSCRIPT') return;
         end(code === undefined || code === 'WRONGTYPE');
       };
     };
