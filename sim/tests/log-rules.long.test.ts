@@ -273,7 +273,7 @@ test('a leader whose reads hang makes way for another member', async () => {
     await world.settle(transact(node('n1'), keyspace, [[`other ${count}`, 'some value']]));
   }
   await world.runFor(200);
-  world.node('n1').directory.setPace({ readMs: 1e9 });
+  world.node('n1').directory.setPace({ readMs: 1e9, memoryShare: 0 });
   const outcomes: string[] = [];
   for (let count = 0; count < 4; count++) outcomes.push(await append('n2', '1'));
   deepEqual([outcomes[0], outcomes.at(-1)], ['not-applied', 'ok']);
