@@ -47,7 +47,10 @@ async function startWithStuckCopy() {
   const heal = loseRequests(world, (each) => {
     return each.kind === 'store-many' && each.items.includes('stuck');
   });
-  equal(await append('n1', moving, 'stuck'), 'indeterminate');
+  // These two writes share an entry.
+  const writes = [fixture.send('n1', moving, 'stuck'), fixture.send('n1', staying)];
+  const kinds = (await world.settle(Promise.all(writes))).map(({ kind }) => kind);
+  deepEqual(kinds, ['indeterminate', 'ok']);
   /** Logs entries for a slot that does not move. */
   const logEntries = async (entries: number) => {
     for (let count = 0; count < entries; count++) {

@@ -367,19 +367,15 @@ export class Executor implements Leadership {
     const replicator = this.#replicator;
     const { entry, position, turn } = logged;
     if (replicator.visible < position) return false;
-    if (entry && !replicator.copies.isCopied(position)) {
-      // The other side may stay unreachable, and the jobs end at their deadlines.
-      if (logged.waiting.some(({ job }) => !job.isDone)) return false;
-      turn.settled.resolve();
-      return true;
-    }
+    const isCopied = entry === undefined || replicator.copies.isCopied(position);
     const members = replicator.membersWith(position);
     if (members.length !== turn.appliedBy.length) {
       turn.appliedBy.splice(0, Infinity, ...members.map((member) => view.nodeId(member)));
     }
     const isEverywhere = members.length === this.#group.id.members.length;
     let [lastNeed, isLastMet]: [QuorumRequirement | undefined, boolean] = [undefined, false];
-    logged.waiting = logged.waiting.filter(({ hasWritten, job, result }) => {
+    logged.waiting = logged.waiting.filter(({ hasWritten, job, result, slots }) => {
+      if (!isCopied && hasWritten && this.#mayBeMoving(slots)) return !job.isDone;
       if (result.kind === 'passed') {
         const isSettled = this.#group.settled >= position;
         if (isSettled && replicator.copies.isCopiedUpTo(position))
@@ -396,6 +392,11 @@ export class Executor implements Leadership {
     if (logged.waiting.length > 0 || (entry && !replicator.isEverywhere(position))) return false;
     turn.settled.resolve();
     return true;
+  }
+
+  #mayBeMoving(slots: ExecutedJob['slots']): boolean {
+    const { handOver } = this.#dependencies;
+    return slots?.values().some((slot) => handOver.sidesOf(this.#group, slot).length > 0) ?? true;
   }
 
   /** Ends a barrier whose entry is settled. A recall needs the replies of all entries up to it. */

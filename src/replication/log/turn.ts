@@ -91,6 +91,8 @@ export interface ExecutedJob {
   readonly job: Job;
   readonly result: Result;
   readonly hasWritten: boolean;
+  /** The slots that the job has written to. They are recorded only during a migration. */
+  readonly slots: ReadonlySet<Slot> | undefined;
 }
 
 /** What the executor does with a draft that is complete and checked. */
@@ -328,12 +330,13 @@ export class Turn {
         draft.beginCommand();
         const running = declined.has(job.lane) ? SKIPPED : this.#runJob(draft, job);
         const note = (outcome: Result) => {
-          const result = this.#refuseUncopiable(draft) ?? outcome;
+          const slots = this.#writtenSlots(draft);
+          const result = (slots && this.#refuseUncopiable(draft, slots)) ?? outcome;
           const isDeclined = result.kind === 'executed' && result.isDeclined;
           if (waiter !== undefined && (isDeclined || draft.isIncomplete)) return;
           if (waiter !== undefined) wakeups.served.add(waiter);
           if (isDeclined) declined.add(job.lane);
-          executed.push({ job, result, hasWritten: draft.hasWritten });
+          executed.push({ job, result, hasWritten: draft.hasWritten, slots });
           if (waiters.size > 0) wakeups.signal(draft.writtenNames);
         };
         if (running instanceof Promise) return running.then(note).then(afterPause);
@@ -343,12 +346,17 @@ export class Turn {
     return advance();
   }
 
+  #writtenSlots(draft: Draft): ReadonlySet<Slot> | undefined {
+    if (!this.#dependencies.context.view.isMigrating) return undefined;
+    return new Set(draft.writtenNames.map((name) => (draft.writes.get(name) as Written).at.slot));
+  }
+
   /** Undoes the current command if it has written to a slot whose other side is unreachable. */
-  #refuseUncopiable(draft: Draft): Result | undefined {
+  #refuseUncopiable(draft: Draft, slots: ReadonlySet<Slot>): Result | undefined {
     const { copies } = this.#setting;
     if (copies.isEmpty) return undefined;
-    for (const name of draft.writtenNames) {
-      const error = copies.refusalOf((draft.writes.get(name) as Written).at.slot);
+    for (const slot of slots) {
+      const error = copies.refusalOf(slot);
       if (error === undefined) continue;
       draft.undoTo(0);
       return { kind: 'failed', error };
