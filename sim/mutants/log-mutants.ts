@@ -91,6 +91,8 @@ const EXECUTION: readonly Mutant[] = [
     file: TURN,
     text: 'reads.learn(checked.newer);',
     becomes: 'false;',
+    faultProfile: ['hasLossyNetwork', 'hasClogs'],
+    nodes: 3,
   },
   {
     name: 'a leader does not have its reads checked',

@@ -193,7 +193,10 @@ test('fencing tokens are greater than the timestamps of values from before the l
 
 test('a migration waits for the unsettled entries of its groups', async () => {
   const { world, cluster, edit, read } = await startLedGroup();
-  const heal = loseRequests(world, ({ kind }) => kind === 'log-append');
+  // The followers get the entry, so that every later leader has it, but never learn its fate.
+  const heal = loseRequests(world, (each) => {
+    return each.kind === 'log-append' && each.entries.every(({ items }) => items.length === 0);
+  });
   void edit('n1', 'append', '1');
   ok(await world.settle(cluster.join('n4')));
   await world.runUntil(() => cluster.topology.placement.moving !== undefined, 60_000);
