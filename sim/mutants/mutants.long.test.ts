@@ -8,7 +8,7 @@ import { describe, it, test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import { isThorough } from '../../src/base/test-repeats.ts';
 import { huntMutant, isKilledBy } from '../runs/mutant-hunt.ts';
-import { KILLERS_FILE, type Killer, parseKillers, readKillers } from './killers.ts';
+import { describeKiller, KILLERS_FILE, type Killer, parseKillers, readKillers } from './killers.ts';
 import type { Mutant } from './mutant.ts';
 import { MUTANTS } from './mutants.ts';
 import { currentSelection, filesWithString, reasonToTry } from './selection.ts';
@@ -46,7 +46,8 @@ describe(title, { concurrency: availableParallelism() }, () => {
       const hunt = { recorded: killer, fromSeed: 1, seedsMax: SEEDS_MAX };
       const found = await huntMutant(mutant, hunt);
       ok(found, `none of ${SEEDS_MAX} seeds kills this mutant; write a directed test`);
-      if (found !== killer) t.diagnostic(`the recorded seed is stale; run: ${REFRESH}`);
+      if (found !== killer)
+        t.diagnostic(`the record is stale (${describeKiller(found)}): ${REFRESH}`);
     });
   }
 });
