@@ -31,10 +31,7 @@ const UPSTREAMS = ['@{upstream}', 'origin/main'];
 
 /** Returns undefined if the history has no base. Throws if `wanted` is not a commit. */
 export function findSubmission(wanted: string | undefined, root = ROOT): Submission | undefined {
-  const git: Git = (...args) => {
-    const { status, stdout } = spawnSync('git', args, { cwd: root, encoding: 'utf8' });
-    return (status === 0 && stdout.trim()) || undefined;
-  };
+  const git = gitIn(root);
   const base = findBase(git, wanted);
   if (base === undefined) return undefined;
   const { commit, reason } = base;
@@ -48,8 +45,26 @@ export function findSubmission(wanted: string | undefined, root = ROOT): Submiss
   return { description, baseCount, headCount, files, readBaseFile };
 }
 
+/** Returns the in-process test files that changed in the commit that added a mutant. */
+export function findTestsAddedWith(mutantName: string): string[] {
+  const git = gitIn(ROOT);
+  const search = ['-1', '--format=%H', `-S${mutantName}`, '--', 'sim/mutants/*-mutants.ts'];
+  const commit = git('log', ...search);
+  const tests = ['sim/*.test.ts', 'src/*.test.ts'];
+  return (
+    (commit && git('show', '--name-only', '--format=', commit, '--', ...tests))?.split('\n') ?? []
+  );
+}
+
 /** Returns the output of a git command, or undefined if the command fails or prints nothing. */
 type Git = (...args: string[]) => string | undefined;
+
+function gitIn(root: string): Git {
+  return (...args) => {
+    const { status, stdout } = spawnSync('git', args, { cwd: root, encoding: 'utf8' });
+    return (status === 0 && stdout.trim()) || undefined;
+  };
+}
 
 function findBase(git: Git, wanted: string | undefined) {
   if (wanted) {
