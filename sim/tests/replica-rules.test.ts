@@ -158,9 +158,12 @@ test('a flush erases the older keys of a slot that is written to meanwhile', asy
   const scenario = await Scenario.started(1);
   const { world } = scenario;
   await scenario.put('n1', 'old');
-  world.node('n1').directory.setPace({ syncMs: 20 });
+  world.node('n1').directory.setPace({ syncMs: 200 });
+  let isFlushing = true;
   const flushed = scenario.node('n1').flush(SIBLINGS);
-  await world.runFor(2);
+  void flushed.then(() => (isFlushing = false));
+  await world.runFor(0.1);
+  ok(isFlushing, 'the flush waits for its watermark to become durable');
   await scenario.put('n1', 'new', { key: Buffer.from('{k}later') });
   ok(await world.settle(flushed));
   deepEqual([...(await scenario.stopAndReadDisk('n1')).objects.keys()], [`${SIBLINGS}/{k}later`]);
