@@ -102,6 +102,13 @@ test('a declined script on a busy key succeeds, and loses no write', async () =>
   deepEqual([value.replaceAll('.', ''), value.length], ['sss', count + 3]);
 });
 
+test('a script that the leader declines at first runs there if it uses a collection', async () => {
+  const script = "redis.call('INFO', 'server') return redis.call('RPUSH', KEYS[1], ARGV[1])";
+  for (const [index, client] of clients.entries()) {
+    equal(await send(client, 'EVAL', script, 1, 'declined list', 's'), index + 1);
+  }
+});
+
 test("rights, statistics and subscribers are those of the client's node", async () => {
   await send(first, 'ACL', 'SETUSER', 'ann', 'on', 'nopass', '~mine*', '&*', '+@all');
   await world.runFor(1_000);

@@ -84,6 +84,16 @@ test('a key that has not arrived because of W = 1 stays deleted', async () => {
   deepEqual(await survivors(Object.keys(SINGLE_DELETES)), []);
 });
 
+test('a node without a majority deletes a key that has not reached it', async () => {
+  const keyspaces = [{ ...DEFAULT_KEYSPACE, r: 1, w: 1 }];
+  const { world, send, partition, survivors } = await startCluster(3, { keyspaces });
+  await partition(['n1']);
+  equal(await send('n2', [['SET', 'key', 'unseen']]), 'OK');
+  await world.runFor(2);
+  equal(await send('n1', [['DEL', 'key']]), 0);
+  deepEqual(await survivors(['key']), []);
+});
+
 test('a key stays deleted after a single unseen write with W = 1', async () => {
   const { world, send, partition, survivors } = await startCluster(3, {});
   await send('n2', [['SET', 'key', 'old']]);

@@ -36,6 +36,8 @@ async function startWithFakePeer(definition = DEFAULT_KEYSPACE) {
   const powerCut = async () => {
     cluster.crash('n1');
     await world.settle(cluster.start('n1'));
+    // A node that has started votes only after it has given up on the silent members.
+    await world.runFor(2_500);
   };
   const later = termAt(node('n1').wallMs()) + 100;
   const isVoted = async (term: number, last = firstPositionOf(term - 1)) => {
@@ -172,6 +174,19 @@ test('a command whose reply is lost is not sent again', async () => {
   world.network.healAll();
   world.network.reset('n2', 'n1');
   await world.settle(appending);
+  equal(await read('n3'), '012');
+});
+
+test('a command is not sent again if no leader remembers whether it has run', async () => {
+  const { world, cluster, edit, append, read } = await startLedGroup();
+  equal(await append('n2', '1'), 'ok');
+  world.network.setLink('n1', 'n2', { lossChance: 1 });
+  const appending = edit('n2', 'append', '2');
+  await world.runFor(200);
+  for (const name of ['n1', 'n3']) cluster.crash(name);
+  world.network.healAll();
+  await world.settle(Promise.all(['n1', 'n3'].map((name) => cluster.start(name))));
+  equal(await world.settle(appending), 'indeterminate');
   equal(await read('n3'), '012');
 });
 

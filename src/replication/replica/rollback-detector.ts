@@ -29,7 +29,7 @@ import { type DiskState, type DiskStates, NO_DISK_STATE } from '../../protocol/d
 import { readMany } from '../../protocol/field-codec.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { Entry } from '../../storage/engine.ts';
-import type { Put } from '../../storage/engine-key.ts';
+import type { Put, SpaceUse } from '../../storage/engine-key.ts';
 import type { BaseContext } from './base-context.ts';
 
 /** The kinds of records in slot 0 of keyspace 255 (docs/internals/disk-format.md). */
@@ -141,7 +141,7 @@ export class RollbackDetector {
 
   /**
    * Stores what this node has seen of these members, so that it becomes durable no later than the
-   * next write. A disk that rejects the records gets them with a later call.
+   * next write. A full disk keeps its reserve for deletes, and gets the records with a later call.
    */
   savePeers(members: readonly MemberIndex[]): void {
     const { engine, view } = this.#context;
@@ -154,7 +154,7 @@ export class RollbackDetector {
     if (changed.length === 0) return;
     const last = engine.lastSequence();
     const puts = changed.map(([number, peer]) => peerPut(number, peer.state, !peer.stored));
-    const sequence = this.#write(puts, 'upkeep');
+    const sequence = this.#write(puts, 'data');
     if (sequence === undefined) return;
     for (const [, peer] of changed) peer.stored = peer.state;
     const precededBy = last === this.#peerWrite.sequence ? this.#peerWrite.precededBy : last;
@@ -225,7 +225,7 @@ export class RollbackDetector {
   }
 
   /** Returns the sequence of the write, or undefined if the engine rejects it. */
-  #write(puts: readonly Put[], use: 'drop' | 'upkeep'): number | undefined {
+  #write(puts: readonly Put[], use: SpaceUse): number | undefined {
     try {
       return this.#context.engine.write(puts, 0, use).sequence;
     } catch (error) {
