@@ -317,15 +317,20 @@ export class Replicator {
 
   /** Sends new entries and commits. A settled position alone is sent only if `isIdle`. */
   #sendTo(follower: Follower, isIdle: boolean): void {
-    const { clock, peers, requestMs } = this.#context;
+    const { clock, peers, requestMs, view } = this.#context;
     const { committed, id, log, settled } = this.#group;
     if (this.#isClosed || !this.#isWorthSending(follower)) return;
     if (follower.retryMs > clock.monotonicMs()) return;
     while (follower.requests < REQUESTS_MAX) {
       const hasNews = follower.sent < lastOf(log) || follower.sentCommitted < committed;
       if (!hasNews && !(isIdle && follower.sentSettled < settled)) return;
-      const maySkip = follower.sent < this.#retainedFrom;
-      const previous = Math.max(follower.sent, this.#retainedFrom);
+      // A backlog could fill the reserve of a full disk, which then has no room to flush it. An
+      // entry whose replies wait for more members must not be skipped.
+      const skipsBacklog =
+        view.isDiskFull(follower.member) && this.#listener.awaitedPosition() > settled;
+      const from = skipsBacklog ? settled : this.#retainedFrom;
+      const maySkip = follower.sent < from;
+      const previous = Math.max(follower.sent, from);
       const { entries, bytes } = this.#entriesAfter(previous);
       const request: AppendRequest = {
         ...{ kind: 'log-append', keyspace: id.keyspace, members: id.members, term: this.#term },
