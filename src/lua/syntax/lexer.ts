@@ -40,7 +40,7 @@ const END = fixedToken('<eof>');
 const ESCAPES = new Map([...'abfnrtv'].map((letter, at) => [letter, '\x07\b\f\n\r\t\v'[at]]));
 
 const NAME = /\w*/y;
-const NUMERAL = /[\d.]*(?:e[-+]?)?\w*/iy;
+const NUMERAL = /[\d.]*(?:[e\0][-+\0]?)?\w*/iy;
 const REST_OF_LINE = /[^\r\n]*/y;
 const PLAIN_IN_QUOTES = /[^\r\n\\'"]*/y;
 const PLAIN_IN_BRACKETS = /[^\r\n\]]*/y;
@@ -131,7 +131,8 @@ export class Lexer {
     }
     const following = source.charCodeAt(this.#at + 1);
     if (isDigit(code) || (code === 0x2e && isDigit(following))) {
-      const text = this.#take(NUMERAL);
+      // Lua 5.1 takes a zero byte for an exponent or its sign, and ends the number's text there.
+      const [text = ''] = this.#take(NUMERAL).split('\0', 1);
       if (parseNumber(text) === undefined) throw this.error('malformed number', text);
       return { type: '<number>', text, quote: '' };
     }
