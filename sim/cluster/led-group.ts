@@ -3,7 +3,7 @@
 
 import { equal } from 'node:assert/strict';
 import { ByteReader } from '../../src/base/bytes.ts';
-import type { Edit } from '../../src/datatypes/edit.ts';
+import type { Edit } from '../../src/datatypes/strings/edit.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DISK_STATES_BYTES } from '../../src/protocol/disk-state.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';

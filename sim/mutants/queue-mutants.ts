@@ -52,7 +52,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'RPUSH adds elements at the wrong end',
     oracle: /^out of order:/,
-    file: 'src/collections/list.ts',
+    file: 'src/datatypes/lists.ts',
     text: "if (end === 'left') this.#tree.insertAt(0, entries.reverse());",
     becomes: 'if (end) this.#tree.insertAt(0, entries.reverse());',
   },

@@ -5,10 +5,10 @@
 
 import { messageOf } from '../../src/base/errors.ts';
 import { isLive } from '../../src/causality/siblings.ts';
-import { decodeEnvelope, NO_PAGES } from '../../src/collections/envelope.ts';
-import { checkTrees } from '../../src/collections/test-tree-check.ts';
+import { decodeEnvelope, NO_PAGES } from '../../src/datatypes/envelope.ts';
 import { ANCHOR } from '../../src/protocol/page-keys.ts';
 import { bytesOfPage, decodeAnchor } from '../../src/replication/pages/anchor.ts';
+import { checkTrees } from '../../test/support/datatypes/test-tree-check.ts';
 import { type DiskImage, nameOfPage, slotAtOf } from '../cluster/disk-image.ts';
 
 export function checkPages(node: string, { objects, pages }: DiskImage, nowMs: number): string[] {

@@ -10,9 +10,9 @@
 // that restarts, and the restart is well tested.
 
 import { messageOf } from '../base/errors.ts';
-import { fitCommandsToMemory } from '../collections/command-memory.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { NodeProcess } from '../daemon/node-process.ts';
+import { fitCommandsToMemory } from '../datatypes/command-memory.ts';
 import { governMainHeap } from '../host/heap-governor.ts';
 import type { Log, LogFields } from '../host/host.ts';
 import { nodeClock } from '../host/node-clock.ts';

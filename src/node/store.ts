@@ -32,9 +32,9 @@ export {
   type VersionVector,
   writeVector,
 } from '../causality/version-vector.ts';
-export { type Edit, evaluateEdit, validateEdit } from '../datatypes/edit.ts';
-export type { EditReply } from '../datatypes/edited.ts';
-export { formatLongDouble, parseLongDouble, sumOf } from '../datatypes/long-double.ts';
+export { type Edit, evaluateEdit, validateEdit } from '../datatypes/strings/edit.ts';
+export type { EditReply } from '../datatypes/strings/edited.ts';
+export { formatLongDouble, parseLongDouble, sumOf } from '../datatypes/strings/long-double.ts';
 export { MEMBER_STATES } from '../membership/failure-detector.ts';
 export {
   type ConsistencyLevel,

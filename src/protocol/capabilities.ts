@@ -18,7 +18,7 @@ export const CAPABILITIES = {
   /** Capability: the requests that decide topologies and move slots (consensus-messages.ts). */
   decrees: 2,
   /**
-   * Capability: read-modify-write operations (datatypes/edit.ts) in a `coordinate-write`, values
+   * Capability: read-modify-write operations (datatypes/strings/edit.ts) in a `coordinate-write`, values
    * with counters, and `ask-server`.
    */
   edits: 3,

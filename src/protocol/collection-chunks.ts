@@ -8,7 +8,7 @@
 //   cursor   bytes key │ varint token │ varint count │ varint number of an unread page*
 
 import { ByteReader, ByteWriter, badBytes } from '../base/bytes.ts';
-import type { PageNumber } from '../collections/pages.ts';
+import type { PageNumber } from '../datatypes/tree/pages.ts';
 import { oneOf, readMany } from './field-codec.ts';
 import { END_OF_PAGES } from './page-keys.ts';
 import type { LiveValue } from './request.ts';

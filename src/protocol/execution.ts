@@ -9,8 +9,8 @@
 import type { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
-import type { CollectionId } from '../collections/envelope.ts';
-import type { Pages } from '../collections/pages.ts';
+import type { CollectionId } from '../datatypes/envelope.ts';
+import type { Pages } from '../datatypes/tree/pages.ts';
 import type { Keyspace } from './keyspace.ts';
 import type {
   CommandStream,

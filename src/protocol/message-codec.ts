@@ -8,7 +8,7 @@ import { ERROR_CODES } from '../base/errors.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
 import { readVersion, writeVersion } from '../causality/object-format.ts';
 import { readVector, type VersionVector, writeVector } from '../causality/version-vector.ts';
-import { EDIT_NAMES } from '../datatypes/edit.ts';
+import { EDIT_NAMES } from '../datatypes/strings/edit.ts';
 import type { KeyAt } from './addressing.ts';
 import {
   readCompared,

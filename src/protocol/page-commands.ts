@@ -4,8 +4,8 @@
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { HybridTime } from '../causality/hybrid-clock.ts';
-import type { CollectionId } from '../collections/envelope.ts';
-import type { PageNumber } from '../collections/pages.ts';
+import type { CollectionId } from '../datatypes/envelope.ts';
+import type { PageNumber } from '../datatypes/tree/pages.ts';
 import {
   type Chunk,
   type ChunkCursor,

@@ -12,8 +12,8 @@
 
 import type { ByteSpan } from '../base/bytes.ts';
 import type { Slot } from '../base/ids.ts';
-import type { CollectionId } from '../collections/envelope.ts';
-import type { PageNumber } from '../collections/pages.ts';
+import type { CollectionId } from '../datatypes/envelope.ts';
+import type { PageNumber } from '../datatypes/tree/pages.ts';
 import { slotOf } from '../ring/slot.ts';
 import { hashWords } from './hash-tree.ts';
 

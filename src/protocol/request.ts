@@ -8,7 +8,7 @@ import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { Dot } from '../causality/dot.ts';
 import type { HybridTime } from '../causality/hybrid-clock.ts';
 import type { VersionVector } from '../causality/version-vector.ts';
-import type { Edit } from '../datatypes/edit.ts';
+import type { Edit } from '../datatypes/strings/edit.ts';
 import type { ConsistencyLevel } from './consistency-level.ts';
 import type { FastPathCounters } from './fast-path-counters.ts';
 import type { Durability } from './keyspace.ts';
@@ -91,7 +91,7 @@ export interface LiveValue {
   /** The dot of the write that created the value. */
   readonly dot: Dot;
   readonly time: HybridTime;
-  /** Set if the value is no string, but the envelope of a collection (collections/envelope.ts). */
+  /** Set if the value is no string, but the envelope of a collection (datatypes/envelope.ts). */
   readonly isCollection?: true | undefined;
 }
 

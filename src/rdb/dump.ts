@@ -3,9 +3,9 @@
 //   u8 type │ value (rdb-types.ts) │ u16 version, little-endian │ CRC-64 of all before
 
 import { hasCode } from '../base/errors.ts';
-import type { CollectionPart } from '../collections/collection-part.ts';
-import type { CollectionType } from '../collections/head.ts';
-import { STEP_ELEMENTS, type Steps } from '../collections/steps.ts';
+import type { CollectionPart } from '../datatypes/collection-part.ts';
+import type { CollectionType } from '../datatypes/head.ts';
+import { STEP_ELEMENTS, type Steps } from '../datatypes/steps.ts';
 import { ByteInput, type Reading } from './byte-input.ts';
 import { Crc64 } from './crc64.ts';
 import { KEY_METADATA, skipKeyMetadata } from './module-data.ts';

@@ -13,8 +13,8 @@ import { piecesOf, readRedisPieces } from '../admin/transfer/test-found.ts';
 import { SOURCE_TOOLS, TestSource } from '../admin/transfer/test-source-server.ts';
 import { isInteger64 } from '../base/integer64.ts';
 import { ReplyError } from '../client/reply-parser.ts';
-import type { CollectionPart } from '../collections/collection-part.ts';
-import { finish } from '../collections/steps.ts';
+import type { CollectionPart } from '../datatypes/collection-part.ts';
+import { finish } from '../datatypes/steps.ts';
 import {
   collectionTypeOfDump,
   dumpOf,

@@ -9,7 +9,7 @@
 //             count │ { consumer │ seen │ [3] active │ count │ id* }* │ [5] count │ released id*
 
 import { badBytes } from '../base/bytes.ts';
-import { type CollectionPart, type PartOf, partBytes } from '../collections/collection-part.ts';
+import { type CollectionPart, type PartOf, partBytes } from '../datatypes/collection-part.ts';
 import {
   ID_BYTES,
   idOfKey,
@@ -18,7 +18,7 @@ import {
   PART_MAX,
   type StreamId,
   streamId,
-} from '../collections/stream-id.ts';
+} from '../datatypes/streams/stream-id.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
 import { decodeListpack, encodeListpack, itemBytes, type PackedItem } from './packed-lists.ts';
 import { encodeLength, encodeString, readLength, readLength64, skipString } from './rdb-string.ts';

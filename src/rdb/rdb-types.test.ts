@@ -12,8 +12,8 @@ import {
 } from '../admin/transfer/test-source-server.ts';
 import { mutants } from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
-import type { CollectionPart } from '../collections/collection-part.ts';
-import { finish } from '../collections/steps.ts';
+import type { CollectionPart } from '../datatypes/collection-part.ts';
+import { finish } from '../datatypes/steps.ts';
 import {
   collectionTypeOfDump,
   dumpOfCollection,

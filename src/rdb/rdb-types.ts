@@ -3,8 +3,8 @@
 // types up to 21; from 22 on, the same number means different things.
 
 import { badBytes } from '../base/bytes.ts';
-import type { CollectionPart } from '../collections/collection-part.ts';
-import type { CollectionType } from '../collections/head.ts';
+import type { CollectionPart } from '../datatypes/collection-part.ts';
+import type { CollectionType } from '../datatypes/head.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
 import { skipModuleFields } from './module-data.ts';
 import {

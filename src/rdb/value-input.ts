@@ -1,7 +1,7 @@
 // The input while one collection of an RDB file or DUMP payload is read. A collection that Kvorum
 // cannot store is read to its end all the same, because the next key of the file follows it.
 
-import type { CollectionPart } from '../collections/collection-part.ts';
+import type { CollectionPart } from '../datatypes/collection-part.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
 import { readString } from './rdb-string.ts';
 

@@ -31,7 +31,7 @@ const BELOW_PROTOCOL = [
   ...HOST_SEAM,
   ...PURE,
   'src/datatypes/',
-  'src/collections/',
+  'src/datatypes/',
   'src/storage/engine.ts',
   'src/storage/engine-key.ts',
   'src/merge/merge-function.ts',
@@ -58,7 +58,7 @@ const BELOW_PROCESS = [
   'src/server/',
   'src/client/',
   'src/rdb/',
-  'src/collections/', // Allowed because an import stages collections.
+  'src/datatypes/', // Allowed because an import stages collections.
   'src/merge/', // Allowed because a configuration may name merge functions.
   'src/protocol/keyspace.ts', // Allowed because a configuration may name keyspace presets.
   'src/protocol/size-limit.ts', // Allowed because a configuration may name eviction policies.
@@ -111,10 +111,10 @@ export const LAYERS: readonly Layer[] = [
     may: ['src/base/', 'src/causality/'],
     why: 'pure operations on values',
   },
-  { folder: 'src/collections/', may: ['src/base/'], why: 'pure data structures on pages' },
+  { folder: 'src/datatypes/', may: ['src/base/'], why: 'pure data structures on pages' },
   {
     folder: 'src/rdb/',
-    may: ['src/base/', 'src/collections/'],
+    may: ['src/base/', 'src/datatypes/'],
     why: 'a file format of Redis, without I/O',
   },
   { folder: 'src/protocol/', may: BELOW_PROTOCOL, why: 'it defines messages, not their senders' },
@@ -140,7 +140,7 @@ export const LAYERS: readonly Layer[] = [
       'src/base/',
       'src/access/',
       'src/rdb/',
-      'src/collections/', // Command handlers run the pure operations on collections.
+      'src/datatypes/', // Command handlers run the pure operations on collections.
       'src/node/store.ts', // The narrow interface of a node, which names the types of lower layers.
       'src/node/metrics.ts',
       'src/lua/lua.ts', // The Lua engine that runs scripts.

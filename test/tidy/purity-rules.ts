@@ -27,7 +27,7 @@ const PURE: readonly string[] = [
   'src/topology/keyspace-records.ts',
   'src/topology/topology.ts',
   'src/datatypes/',
-  'src/collections/',
+  'src/datatypes/',
   'src/protocol/consistency-level.ts',
   'src/protocol/hash-tree.ts',
   'src/protocol/keyspace.ts',

@@ -6,8 +6,8 @@
 // its last element and does not log that, so such a key is then reported as "possibly empty".
 
 import { KvorumError } from '../../base/errors.ts';
-import { typeOfValue } from '../../collections/envelope.ts';
-import type { CollectionType } from '../../collections/head.ts';
+import { typeOfValue } from '../../datatypes/envelope.ts';
+import type { CollectionType } from '../../datatypes/head.ts';
 import type { Change } from '../../node/store.ts';
 import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
 import { findCommand } from '../../server/resp/command-table.ts';

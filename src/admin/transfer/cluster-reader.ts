@@ -4,7 +4,7 @@
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
-import { COLLECTION_TYPES } from '../../collections/head.ts';
+import { COLLECTION_TYPES } from '../../datatypes/head.ts';
 import {
   CollectionReader,
   DumpBudget,

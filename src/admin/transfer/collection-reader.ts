@@ -9,10 +9,10 @@ import {
   type CollectionPart,
   partBytes,
   stringsOf,
-} from '../../collections/collection-part.ts';
-import type { CollectionType } from '../../collections/head.ts';
-import { finish } from '../../collections/steps.ts';
-import { formatId, MAX_ID, parseId, type StreamId } from '../../collections/stream-id.ts';
+} from '../../datatypes/collection-part.ts';
+import type { CollectionType } from '../../datatypes/head.ts';
+import { finish } from '../../datatypes/steps.ts';
+import { formatId, MAX_ID, parseId, type StreamId } from '../../datatypes/streams/stream-id.ts';
 import { collectionTypeOfDump, parseDumpedCollection } from '../../rdb/dump.ts';
 import { parseScore } from '../../rdb/rdb-types.ts';
 import { ARGUMENT_BYTES_MAX, OBSTACLES } from './entry.ts';

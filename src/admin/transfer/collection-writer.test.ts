@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { requires } from '../../../test/support/tools.ts';
-import type { CollectionPart } from '../../collections/collection-part.ts';
+import type { CollectionPart } from '../../datatypes/collection-part.ts';
 import { BATCH_LIMITS } from './collection-reader.ts';
 import { writeCollection } from './collection-writer.ts';
 import { TestSource } from './test-source-server.ts';

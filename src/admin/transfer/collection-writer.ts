@@ -10,10 +10,10 @@ import {
   type PartOf,
   partBytes,
   stringsOf,
-} from '../../collections/collection-part.ts';
-import { NAME_HASHES } from '../../collections/name-hash.ts';
-import { finish } from '../../collections/steps.ts';
-import { formatId } from '../../collections/stream-id.ts';
+} from '../../datatypes/collection-part.ts';
+import { finish } from '../../datatypes/steps.ts';
+import { formatId } from '../../datatypes/streams/stream-id.ts';
+import { NAME_HASHES } from '../../datatypes/tree/name-hash.ts';
 import { dumpOfCollection } from '../../rdb/dump.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { ContentDigest } from '../../server/resp/commands/collections/content-digest.ts';

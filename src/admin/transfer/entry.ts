@@ -1,8 +1,8 @@
 // The unit that `kvorum export` and `kvorum import` transfer: one key with its values. A source
 // yields entries, collections, and unsupported keys, which Kvorum cannot store.
 
-import type { CollectionPart } from '../../collections/collection-part.ts';
-import type { CollectionType } from '../../collections/head.ts';
+import type { CollectionPart } from '../../datatypes/collection-part.ts';
+import type { CollectionType } from '../../datatypes/head.ts';
 import type { Obstacle } from '../../rdb/value-input.ts';
 
 /** A value and its expiry time in Unix milliseconds; 0 means no expiry. */

@@ -10,8 +10,8 @@
 import { isUtf8 } from 'node:buffer';
 import { escapeControls } from '../../base/byte-text.ts';
 import { messageOf } from '../../base/errors.ts';
-import { COLLECTION_TYPES } from '../../collections/head.ts';
 import { badOption } from '../../config/bad-option.ts';
+import { COLLECTION_TYPES } from '../../datatypes/head.ts';
 import {
   type CollectionPiece,
   type Entry,

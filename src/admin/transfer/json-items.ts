@@ -1,9 +1,9 @@
 // The items of a collection in a JSON file. Numbers that may need 64 bits are written as text.
 
 import { integer64 } from '../../base/integer64.ts';
-import type { CollectionPart, StreamPart } from '../../collections/collection-part.ts';
-import type { CollectionType } from '../../collections/head.ts';
-import { formatId, parseId } from '../../collections/stream-id.ts';
+import type { CollectionPart, StreamPart } from '../../datatypes/collection-part.ts';
+import type { CollectionType } from '../../datatypes/head.ts';
+import { formatId, parseId } from '../../datatypes/streams/stream-id.ts';
 import { parseScore } from '../../rdb/rdb-types.ts';
 
 export const ITEM_FORMS: Readonly<Record<CollectionType, string>> = {

@@ -2,8 +2,8 @@
 // keys may alternate, because an export reads several keys at once.
 
 import { hasCode } from '../../base/errors.ts';
-import { stringsOf } from '../../collections/collection-part.ts';
 import { badOption } from '../../config/bad-option.ts';
+import { stringsOf } from '../../datatypes/collection-part.ts';
 import { ARGUMENT_BYTES_MAX, type CollectionPiece, OBSTACLES, type SourceItem } from './entry.ts';
 import { excerpt } from './omissions.ts';
 import { StagingBuilder } from './staged-collections.ts';

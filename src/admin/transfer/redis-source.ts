@@ -7,8 +7,8 @@
 import type { Address } from '../../base/ids.ts';
 import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
 import type { TlsTrust } from '../../client/resp-connection.ts';
-import { COLLECTION_TYPES, type CollectionType } from '../../collections/head.ts';
 import { badOption } from '../../config/bad-option.ts';
+import { COLLECTION_TYPES, type CollectionType } from '../../datatypes/head.ts';
 import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
 import { CollectionReader, DumpBudget, isWrongType } from './collection-reader.ts';
 import { clampExpiry, LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';

@@ -1,11 +1,11 @@
 // Writes collections into the staging area and reads them back, part by part.
 
-import { Collection } from '../../collections/collection.ts';
-import type { CollectionPart } from '../../collections/collection-part.ts';
-import { CollectionBuilder, partsOf } from '../../collections/content.ts';
-import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../collections/envelope.ts';
-import type { CollectionType } from '../../collections/head.ts';
-import { finish } from '../../collections/steps.ts';
+import { Collection } from '../../datatypes/collection.ts';
+import type { CollectionPart } from '../../datatypes/collection-part.ts';
+import { CollectionBuilder, partsOf } from '../../datatypes/content.ts';
+import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
+import type { CollectionType } from '../../datatypes/head.ts';
+import { finish } from '../../datatypes/steps.ts';
 import type { StoredPages } from '../../node/store.ts';
 import { collectionTypeOfDump, parseDumpedCollection } from '../../rdb/dump.ts';
 import { ARGUMENT_BYTES_MAX, OBSTACLES, type StagedCollection } from './entry.ts';

@@ -10,14 +10,14 @@ import { createHash } from 'node:crypto';
 import { DatabaseSync, type SQLInputValue, type StatementSync } from 'node:sqlite';
 import { deserialize, serialize } from 'node:v8';
 import { KvorumError } from '../../base/errors.ts';
+import { badOption } from '../../config/bad-option.ts';
 import {
   type CollectionId,
   decodeEnvelope,
   encodeEnvelope,
   NO_PAGES,
-} from '../../collections/envelope.ts';
-import type { CollectionType } from '../../collections/head.ts';
-import { badOption } from '../../config/bad-option.ts';
+} from '../../datatypes/envelope.ts';
+import type { CollectionType } from '../../datatypes/head.ts';
 import type { StoredPages } from '../../node/store.ts';
 import { slotOf } from '../../ring/slot.ts';
 import {

@@ -2,8 +2,8 @@
 // so that a test can compare the two. It shares no code with the readers of the import.
 
 import type { RespConnection } from '../../client/resp-connection.ts';
-import type { CollectionPart } from '../../collections/collection-part.ts';
-import { formatId } from '../../collections/stream-id.ts';
+import type { CollectionPart } from '../../datatypes/collection-part.ts';
+import { formatId } from '../../datatypes/streams/stream-id.ts';
 
 type Connection = Pick<RespConnection, 'send'>;
 

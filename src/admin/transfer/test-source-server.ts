@@ -9,7 +9,7 @@ import { until } from '../../../test/support/until.ts';
 import { joinAddress } from '../../base/ids.ts';
 import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
 import { RespConnection } from '../../client/resp-connection.ts';
-import { COLLECTION_TYPES } from '../../collections/head.ts';
+import { COLLECTION_TYPES } from '../../datatypes/head.ts';
 import { TestRedisServer } from '../../server/resp/commands/test-redis-server.ts';
 import { isEntry, isUnsupportedKey, OBSTACLES } from './entry.ts';
 import { stagedParts } from './staged-collections.ts';

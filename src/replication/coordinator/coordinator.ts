@@ -20,7 +20,7 @@ import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { rejectFutureIncarnations } from '../../causality/context.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
-import type { Edit } from '../../datatypes/edit.ts';
+import type { Edit } from '../../datatypes/strings/edit.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { availableFallbacks, localFirst } from '../../protocol/cluster-view.ts';

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { EMPTY_OBJECT, liveSiblings, writeSibling } from '../../causality/siblings.ts';
-import type { Edit } from '../../datatypes/edit.ts';
+import type { Edit } from '../../datatypes/strings/edit.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { WriteReceipt, WriteRequest } from '../../protocol/request.ts';
 import { decide } from '../replica/change.ts';

@@ -3,7 +3,7 @@
 // round. This path is therefore used only in keyspaces with a merge function, where the leader
 // cannot apply the operation alone because a user module may compute the value.
 
-import { type Edit, evaluateEdit } from '../../datatypes/edit.ts';
+import { type Edit, evaluateEdit } from '../../datatypes/strings/edit.ts';
 import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../../protocol/request.ts';
 
 export interface Trial {

@@ -15,7 +15,7 @@ import { millisOf } from '../../causality/hybrid-clock.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import { sizeOfValue } from '../../collections/envelope.ts';
+import { sizeOfValue } from '../../datatypes/envelope.ts';
 import { sleep } from '../../host/host.ts';
 import { KEY_OVERHEAD_BYTES } from '../../protocol/size-limit.ts';
 import type { ScanRange } from '../../storage/engine.ts';

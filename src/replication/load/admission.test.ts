@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import type { EditName } from '../../datatypes/edit.ts';
+import type { EditName } from '../../datatypes/strings/edit.ts';
 import {
   Admission,
   ConcurrencyLimit,

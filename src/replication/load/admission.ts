@@ -22,7 +22,7 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import { type EditName, evaluateEdit } from '../../datatypes/edit.ts';
+import { type EditName, evaluateEdit } from '../../datatypes/strings/edit.ts';
 import type { Clock } from '../../host/host.ts';
 import type { WriteRequest } from '../../protocol/request.ts';
 import { LatencyQuantile } from './latency-quantile.ts';

@@ -18,8 +18,8 @@ import { EMPTY_OBJECT, isLive, latestOf, liveSiblings } from '../../causality/si
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
 import { descends, mergeVectors } from '../../causality/version-vector.ts';
-import { commandLimits } from '../../collections/command-memory.ts';
-import { type CollectionId, sizeOfValue } from '../../collections/envelope.ts';
+import { commandLimits } from '../../datatypes/command-memory.ts';
+import { type CollectionId, sizeOfValue } from '../../datatypes/envelope.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { PROGRAM_BYTES_MAX } from '../../protocol/execution.ts';

@@ -4,8 +4,8 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import { commandLimits } from '../../collections/command-memory.ts';
-import type { CollectionId } from '../../collections/envelope.ts';
+import { commandLimits } from '../../datatypes/command-memory.ts';
+import type { CollectionId } from '../../datatypes/envelope.ts';
 import type { Execution, StoredPages } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Result } from '../../protocol/log-commands.ts';

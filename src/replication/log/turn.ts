@@ -10,7 +10,7 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { NodeId, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import { commandLimits } from '../../collections/command-memory.ts';
+import { commandLimits } from '../../datatypes/command-memory.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { ProgramRunner } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';

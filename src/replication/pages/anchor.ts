@@ -9,8 +9,8 @@ import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import { hasExpired } from '../../base/expiry.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { isStub } from '../../causality/stub.ts';
-import { type CollectionId, decodeEnvelope, NO_PAGES } from '../../collections/envelope.ts';
-import type { PageNumber } from '../../collections/pages.ts';
+import { type CollectionId, decodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
+import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import { readMany } from '../../protocol/field-codec.ts';
 
 const FORMAT = 1;

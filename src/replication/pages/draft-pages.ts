@@ -2,9 +2,9 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
-import { type CollectionId, NO_PAGES } from '../../collections/envelope.ts';
-import { pagesOfPage } from '../../collections/node.ts';
-import type { PageNumber } from '../../collections/pages.ts';
+import { type CollectionId, NO_PAGES } from '../../datatypes/envelope.ts';
+import { pagesOfPage } from '../../datatypes/tree/node.ts';
+import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import type { StoredPages } from '../../protocol/execution.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
 import { slotOf } from '../../ring/slot.ts';

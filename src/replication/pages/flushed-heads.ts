@@ -6,7 +6,7 @@
 import type { Slot } from '../../base/ids.ts';
 import { LOG } from '../../causality/position.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
-import { NO_PAGES } from '../../collections/envelope.ts';
+import { NO_PAGES } from '../../datatypes/envelope.ts';
 import { TOKEN_COUNT } from '../../protocol/collection-chunks.ts';
 import { ANCHOR, type PageAt } from '../../protocol/page-keys.ts';
 import { idOf } from './anchor.ts';

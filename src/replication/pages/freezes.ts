@@ -6,7 +6,7 @@
 // Freezes end with the term. The backup then begins that collection again.
 
 import type { Slot } from '../../base/ids.ts';
-import type { CollectionId } from '../../collections/envelope.ts';
+import type { CollectionId } from '../../datatypes/envelope.ts';
 import type { Clock } from '../../host/host.ts';
 import type { ChunkValue } from '../../protocol/collection-chunks.ts';
 

@@ -8,7 +8,7 @@ import { liveSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
 import { descends, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
-import { type Edit, evaluateEdit } from '../../datatypes/edit.ts';
+import { type Edit, evaluateEdit } from '../../datatypes/strings/edit.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { LiveValue, PutExpiry, WriteRequest } from '../../protocol/request.ts';
 

@@ -11,7 +11,7 @@ import { ACTORS_WARNING_THRESHOLD } from '../../causality/pruning.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { cutOf } from '../../causality/version-vector.ts';
-import type { CollectionId } from '../../collections/envelope.ts';
+import type { CollectionId } from '../../datatypes/envelope.ts';
 import type { Log } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import { digestChange, digestOf } from '../../protocol/hash-tree.ts';

@@ -7,7 +7,7 @@ import { KvorumError } from '../../base/errors.ts';
 import { fanOut } from '../../base/fan-out.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { decodeObject } from '../../causality/object-format.ts';
-import { NO_PAGES } from '../../collections/envelope.ts';
+import { NO_PAGES } from '../../datatypes/envelope.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import { encodeCursor } from '../../protocol/collection-chunks.ts';
 import { idOf } from '../pages/anchor.ts';

@@ -26,7 +26,7 @@ import { decodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
 import type { Sibling } from '../../causality/stored-object.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
-import { NO_PAGES } from '../../collections/envelope.ts';
+import { NO_PAGES } from '../../datatypes/envelope.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';

@@ -11,7 +11,7 @@
 
 import type { OutgoingHttpHeaders } from 'node:http';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { typeOfValue } from '../../../collections/envelope.ts';
+import { typeOfValue } from '../../../datatypes/envelope.ts';
 import {
   BatchedRequests,
   type Change,

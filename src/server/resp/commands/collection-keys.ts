@@ -3,17 +3,17 @@
 //
 //   run: onLeader(({ args }, keys) => (keys.read(args[1], 'list') === undefined ? 0 : 1))
 //
-// A handler that may take long returns steps (collections/steps.ts), which run in time slices.
+// A handler that may take long returns steps (datatypes/steps.ts), which run in time slices.
 //
 // Any method, and any use of a collection, may throw to abandon the run, for example because a page
 // is on disk. The log then repeats the run, so a handler catches nothing and changes only keys.
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { Collection } from '../../../collections/collection.ts';
-import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../../collections/envelope.ts';
-import { type CollectionType, pagesOfHead } from '../../../collections/head.ts';
-import { pagesOfPage } from '../../../collections/node.ts';
-import type { Steps } from '../../../collections/steps.ts';
+import { Collection } from '../../../datatypes/collection.ts';
+import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../../datatypes/envelope.ts';
+import { type CollectionType, pagesOfHead } from '../../../datatypes/head.ts';
+import type { Steps } from '../../../datatypes/steps.ts';
+import { pagesOfPage } from '../../../datatypes/tree/node.ts';
 import type { Change, Execution, LiveValue, PutExpiry, StoredPages } from '../../../node/store.ts';
 import type { EventName } from '../notify/event-classes.ts';
 import { WRONG_TYPE } from '../protocol/error-replies.ts';

@@ -1,4 +1,4 @@
-// INCR and related commands. The leader of the slot performs the addition (datatypes/add.ts), so no
+// INCR and related commands. The leader of the slot performs the addition (datatypes/strings/counters.ts), so no
 // client has to retry because of a concurrent increment.
 
 import { integer64 } from '../../../base/integer64.ts';

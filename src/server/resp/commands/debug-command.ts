@@ -1,8 +1,8 @@
 // DEBUG, with the subcommands that the test suites of clients and servers use.
 
 import type { Slot } from '../../../base/ids.ts';
-import { sizeOfValue } from '../../../collections/envelope.ts';
-import { finish } from '../../../collections/steps.ts';
+import { sizeOfValue } from '../../../datatypes/envelope.ts';
+import { finish } from '../../../datatypes/steps.ts';
 import { sleep } from '../../../host/host.ts';
 import type { KeyPosition, LiveValue } from '../../../node/store.ts';
 import {

@@ -1,7 +1,7 @@
 // Commands that monitoring tools use besides INFO: SLOWLOG, LATENCY, MEMORY, MODULE and MONITOR.
 // The replies have the same shape as in Redis, because exporters and consoles parse them.
 
-import { sizeOfValue } from '../../../collections/envelope.ts';
+import { sizeOfValue } from '../../../datatypes/envelope.ts';
 import { readFailedReply } from '../protocol/error-replies.ts';
 import { error, map, OK, type Reply, simple } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';

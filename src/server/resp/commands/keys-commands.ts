@@ -2,7 +2,7 @@
 // with several keys processes them in parallel (many-keys.ts).
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { typeOfValue } from '../../../collections/envelope.ts';
+import { typeOfValue } from '../../../datatypes/envelope.ts';
 import type { LiveValue } from '../../../node/store.ts';
 import { readFailedReply } from '../protocol/error-replies.ts';
 import { type Reply, simple } from '../protocol/reply.ts';

@@ -1,7 +1,7 @@
 // OBJECT: reports how Redis would store a value. Redis GUIs show this next to each key.
 
-import { decodeEnvelope } from '../../../collections/envelope.ts';
-import { decodeHead } from '../../../collections/head.ts';
+import { decodeEnvelope } from '../../../datatypes/envelope.ts';
+import { decodeHead } from '../../../datatypes/head.ts';
 import {
   type EvictionPolicy,
   type KeyAccesses,

@@ -139,7 +139,7 @@ const EVENT_OF_EDIT = {
   'bit-field': 'setbit',
 } as const satisfies Record<string, EventName>;
 
-/** Returns the keyspace event for an expiry change (see datatypes/expiry-edit.ts). */
+/** Returns the keyspace event for an expiry change (see datatypes/expiry.ts). */
 function eventOfExpiry([at, ...conditions]: readonly Buffer[]): EventName {
   if (conditions.some((word) => word.toString('latin1') === 'past')) return 'del';
   return at?.toString('latin1') === '0' ? 'persist' : 'expire';

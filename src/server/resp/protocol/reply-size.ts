@@ -8,7 +8,7 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { commandLimits } from '../../../collections/command-memory.ts';
+import { commandLimits } from '../../../datatypes/command-memory.ts';
 import { bytesOf, isStreamed, type Reply, type StreamedArray } from './reply.ts';
 
 /** What RESP adds to a short string. */

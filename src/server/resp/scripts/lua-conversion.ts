@@ -2,7 +2,7 @@
 // does not have are represented as tables with one field, such as `{ok = 'OK'}`, `{err = 'ERR …'}`
 // or `{map = {…}}`.
 
-import { formatScore } from '../../../collections/score-text.ts';
+import { formatScore } from '../../../datatypes/sorted-sets/score-text.ts';
 import {
   allocateString,
   LuaTable,

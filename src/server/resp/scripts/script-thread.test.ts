@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
-import { commandLimits } from '../../../collections/command-memory.ts';
+import { commandLimits } from '../../../datatypes/command-memory.ts';
 import { sha1Of } from './script-cache.ts';
 import type { ThreadJob, ThreadRequest } from './slow-scripts.ts';
 

@@ -2,7 +2,7 @@
 // to the server's thread, and blocks until the reply arrives.
 
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
-import { adoptCommandLimits } from '../../../collections/command-memory.ts';
+import { adoptCommandLimits } from '../../../datatypes/command-memory.ts';
 import { isError } from '../protocol/reply.ts';
 import { RespWriter } from '../protocol/resp-writer.ts';
 import { syntaxErrorReply } from './script-cache.ts';

@@ -4,7 +4,7 @@
 
 import { Worker } from 'node:worker_threads';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import { type CommandLimits, commandLimits } from '../../../collections/command-memory.ts';
+import { type CommandLimits, commandLimits } from '../../../datatypes/command-memory.ts';
 import type { Clock, Timer } from '../../../host/host.ts';
 import { type EncodedReply, error, type Reply } from '../protocol/reply.ts';
 import { ScriptAborted } from './script-aborted.ts';

@@ -13,7 +13,7 @@ import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import {
   DEFAULT_ENCODING_LIMITS,
   type EncodingLimits,
-} from '../../../collections/encoding-limits.ts';
+} from '../../../datatypes/encoding-limits.ts';
 import type { Clock, Timer } from '../../../host/host.ts';
 import type { SettingsFile, Store } from '../../../node/store.ts';
 import { parseEventClasses } from '../notify/event-classes.ts';

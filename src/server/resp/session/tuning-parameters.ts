@@ -7,7 +7,7 @@ import { INT64_MAX, integer64 } from '../../../base/integer64.ts';
 import {
   DEFAULT_ENCODING_LIMITS,
   type EncodingLimits,
-} from '../../../collections/encoding-limits.ts';
+} from '../../../datatypes/encoding-limits.ts';
 import { parseRedisSize } from '../../../node/store.ts';
 import { TIME_LIMIT_MS } from '../scripts/slow-scripts.ts';
 

@@ -1,9 +1,9 @@
 // Detects whether a key has changed between two reads, for WATCH and for programs that commit what
 // they computed on another node.
 
-import { decodeEnvelope, typeOfValue } from '../../../collections/envelope.ts';
-import { decodeHead } from '../../../collections/head.ts';
-import { versionOfEntries } from '../../../collections/stream.ts';
+import { decodeEnvelope, typeOfValue } from '../../../datatypes/envelope.ts';
+import { decodeHead } from '../../../datatypes/head.ts';
+import { versionOfEntries } from '../../../datatypes/streams/streams.ts';
 import {
   descends,
   type GetOutcome,

@@ -6,7 +6,7 @@ import type { KvorumError } from '../../../base/errors.ts';
 import { hasExpired } from '../../../base/expiry.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { checkHeldBytes, commandLimits } from '../../../collections/command-memory.ts';
+import { checkHeldBytes, commandLimits } from '../../../datatypes/command-memory.ts';
 import {
   consistentReadLevel,
   decide,

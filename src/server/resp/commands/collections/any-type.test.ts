@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, match, notEqual } from 'node:assert/strict';
 import { test } from 'node:test';
-import { finish } from '../../../../collections/steps.ts';
+import { finish } from '../../../../datatypes/steps.ts';
 import { dumpOfCollection } from '../../../../rdb/dump.ts';
 import { shown, TestConnection } from '../../test-connection.ts';
 import { NodeStore } from '../../test-node-store.ts';

@@ -1,11 +1,11 @@
 // DUMP and RESTORE for collections. transfer-commands.ts has their rows, and handles strings.
 
 import { badBytes } from '../../../../base/bytes.ts';
-import { Collection } from '../../../../collections/collection.ts';
-import { type CollectionPart, partBytes } from '../../../../collections/collection-part.ts';
-import { CollectionBuilder, consistencyCheck, partsOf } from '../../../../collections/content.ts';
-import type { CollectionType } from '../../../../collections/head.ts';
-import { forEachRange, STEP_ELEMENTS, type Steps } from '../../../../collections/steps.ts';
+import { Collection } from '../../../../datatypes/collection.ts';
+import { type CollectionPart, partBytes } from '../../../../datatypes/collection-part.ts';
+import { CollectionBuilder, consistencyCheck, partsOf } from '../../../../datatypes/content.ts';
+import type { CollectionType } from '../../../../datatypes/head.ts';
+import { forEachRange, STEP_ELEMENTS, type Steps } from '../../../../datatypes/steps.ts';
 import { dumpOf, dumpOfCollection, parseDumpedCollection } from '../../../../rdb/dump.ts';
 import { error, OK, type Reply } from '../../protocol/reply.ts';
 import type { Call } from '../../session/command.ts';

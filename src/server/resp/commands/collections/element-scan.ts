@@ -1,8 +1,8 @@
 // The arguments and the reply of HSCAN, SSCAN and ZSCAN. The cursor is a position in the order of
-// hashes (collections/hashed-tree.ts), so a scan returns each element that stays exactly once.
+// hashes (datatypes/tree/hashed-tree.ts), so a scan returns each element that stays exactly once.
 
 import { type Glob, parseClientGlob } from '../../../../base/glob.ts';
-import type { ScanStep } from '../../../../collections/hashed-tree.ts';
+import type { ScanStep } from '../../../../datatypes/tree/hashed-tree.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import { parseCursor } from '../scan-cursor.ts';
 import { fail, failSyntax, optionOf, parseInteger } from './arguments.ts';

@@ -2,7 +2,7 @@
 // gigabytes on the leader, and again on the client's node. So a long reply is encoded step by step,
 // and travels as bytes. Only scripts and HTTP need its elements as values.
 
-import { STEP_ELEMENTS, type Steps } from '../../../../collections/steps.ts';
+import { STEP_ELEMENTS, type Steps } from '../../../../datatypes/steps.ts';
 import { map, type Reply } from '../../protocol/reply.ts';
 import { RespWriter } from '../../protocol/resp-writer.ts';
 import type { Call } from '../../session/command.ts';

@@ -1,8 +1,13 @@
 // Parses the arguments of the geo commands. A search has five commands, which share most options.
 
-import { isOnMap, type Position, positionOf, type Shape } from '../../../../collections/geohash.ts';
-import { parseScore } from '../../../../collections/score-text.ts';
-import type { SortedSet } from '../../../../collections/sorted-set.ts';
+import {
+  isOnMap,
+  type Position,
+  positionOf,
+  type Shape,
+} from '../../../../datatypes/sorted-sets/geo.ts';
+import { parseScore } from '../../../../datatypes/sorted-sets/score-text.ts';
+import type { SortedSet } from '../../../../datatypes/sorted-sets/sorted-sets.ts';
 import { error, errorWithBytes } from '../../protocol/reply.ts';
 import { throwReply } from '../collection-keys.ts';
 import { SYNTAX_ERROR } from '../key-access.ts';

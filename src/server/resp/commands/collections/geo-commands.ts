@@ -1,7 +1,7 @@
 // The geo commands. A geographic index is a sorted set whose scores are positions
-// (collections/geohash.ts).
+// (datatypes/sorted-sets/geo.ts).
 
-import { checkHeld } from '../../../../collections/command-memory.ts';
+import { checkHeld } from '../../../../datatypes/command-memory.ts';
 import {
   distanceBetween,
   distanceWithin,
@@ -10,9 +10,13 @@ import {
   positionOf,
   scoreOf,
   scoreRangesOf,
-} from '../../../../collections/geohash.ts';
-import { compareScored, type Scored, type SortedSet } from '../../../../collections/sorted-set.ts';
-import { forEachRange, type Steps, sortInSteps } from '../../../../collections/steps.ts';
+} from '../../../../datatypes/sorted-sets/geo.ts';
+import {
+  compareScored,
+  type Scored,
+  type SortedSet,
+} from '../../../../datatypes/sorted-sets/sorted-sets.ts';
+import { forEachRange, type Steps, sortInSteps } from '../../../../datatypes/steps.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import {
   type Call,

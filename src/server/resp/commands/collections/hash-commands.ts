@@ -1,9 +1,9 @@
-// The commands of hashes. collections/hash.ts has the semantics.
+// The commands of hashes. datatypes/hashes.ts has the semantics.
 
 import { integer64, isInteger64 } from '../../../../base/integer64.ts';
-import { Hash } from '../../../../collections/hash.ts';
-import type { Entry } from '../../../../collections/node.ts';
-import { type Steps, sumOverBatches } from '../../../../collections/steps.ts';
+import { Hash } from '../../../../datatypes/hashes.ts';
+import { type Steps, sumOverBatches } from '../../../../datatypes/steps.ts';
+import type { Entry } from '../../../../datatypes/tree/node.ts';
 import { formatLongDouble, parseLongDouble, sumOf } from '../../../../node/store.ts';
 import { OK, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey } from '../../session/command.ts';

@@ -1,4 +1,4 @@
-// PFADD, PFCOUNT and PFMERGE. A HyperLogLog is a string (collections/hyperloglog.ts), but its
+// PFADD, PFCOUNT and PFMERGE. A HyperLogLog is a string (datatypes/strings/hyperloglog.ts), but its
 // commands run on the leader like those of collections, so that concurrent additions are never
 // lost.
 
@@ -11,7 +11,7 @@ import {
   Registers,
   sparseRuns,
   withCachedCount,
-} from '../../../../collections/hyperloglog.ts';
+} from '../../../../datatypes/strings/hyperloglog.ts';
 import { error, errorWithBytes, OK, type Reply, simple } from '../../protocol/reply.ts';
 import { allKeys, type Call, commandGroup, oneKey } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';

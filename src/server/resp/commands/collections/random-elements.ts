@@ -1,7 +1,7 @@
 // What HRANDFIELD, SRANDMEMBER, SPOP and ZRANDMEMBER share. Each element is equally likely.
 
 import { INT64_MAX, INT64_MIN } from '../../../../base/integer64.ts';
-import { RandomIndexes } from '../../../../collections/random-indexes.ts';
+import { RandomIndexes } from '../../../../datatypes/random-indexes.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import type { Call } from '../../session/command.ts';
 import { type ProgramContext, takeSeed } from '../../session/program-context.ts';

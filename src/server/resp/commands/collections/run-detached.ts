@@ -2,8 +2,8 @@
 // replays append-only files in this way, so that each command has only one implementation.
 
 import { assert } from '../../../../base/assert.ts';
-import { DEFAULT_ENCODING_LIMITS } from '../../../../collections/encoding-limits.ts';
-import type { CollectionId } from '../../../../collections/envelope.ts';
+import { DEFAULT_ENCODING_LIMITS } from '../../../../datatypes/encoding-limits.ts';
+import type { CollectionId } from '../../../../datatypes/envelope.ts';
 import type { Change, LiveValue, StoredPages, WriteRequest } from '../../../../node/store.ts';
 import { DEFAULT_RESP_LIMITS } from '../../protocol/limits.ts';
 import type { Reply } from '../../protocol/reply.ts';

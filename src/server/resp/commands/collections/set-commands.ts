@@ -1,4 +1,4 @@
-// The commands of sets. collections/set.ts has the semantics.
+// The commands of sets. datatypes/sets.ts has the semantics.
 
 import {
   countCommonMembers,
@@ -7,8 +7,8 @@ import {
   subtractSets,
   subtractSetsForStoring,
   uniteSets,
-} from '../../../../collections/set.ts';
-import { type Steps, sumOverBatches } from '../../../../collections/steps.ts';
+} from '../../../../datatypes/sets.ts';
+import { type Steps, sumOverBatches } from '../../../../datatypes/steps.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import {
   allKeys,

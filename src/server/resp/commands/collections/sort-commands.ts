@@ -1,19 +1,19 @@
 // SORT and SORT_RO. Text is compared byte by byte, as Redis does in the C locale.
 
-import { Collection } from '../../../../collections/collection.ts';
-import { checkHeldBytes } from '../../../../collections/command-memory.ts';
-import { DEFAULT_ENCODING_LIMITS } from '../../../../collections/encoding-limits.ts';
-import { Hash } from '../../../../collections/hash.ts';
-import { List } from '../../../../collections/list.ts';
-import { parseScore } from '../../../../collections/score-text.ts';
-import { MemberSet } from '../../../../collections/set.ts';
-import { memberOf, SortedSet } from '../../../../collections/sorted-set.ts';
+import { Collection } from '../../../../datatypes/collection.ts';
+import { checkHeldBytes } from '../../../../datatypes/command-memory.ts';
+import { DEFAULT_ENCODING_LIMITS } from '../../../../datatypes/encoding-limits.ts';
+import { Hash } from '../../../../datatypes/hashes.ts';
+import { List } from '../../../../datatypes/lists.ts';
+import { MemberSet } from '../../../../datatypes/sets.ts';
+import { parseScore } from '../../../../datatypes/sorted-sets/score-text.ts';
+import { memberOf, SortedSet } from '../../../../datatypes/sorted-sets/sorted-sets.ts';
 import {
   collectRanges,
   forEachRange,
   type Steps,
   sortInSteps,
-} from '../../../../collections/steps.ts';
+} from '../../../../datatypes/steps.ts';
 import { slotOf } from '../../../../ring/slot.ts';
 import { error, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, type KeySpec, oneKey } from '../../session/command.ts';

@@ -1,14 +1,14 @@
 // The commands of sorted sets that name members, and the table of all commands of sorted sets.
-// collections/sorted-set.ts has the semantics.
+// datatypes/sorted-sets/sorted-sets.ts has the semantics.
 
-import { formatScore, parseScore } from '../../../../collections/score-text.ts';
+import { formatScore, parseScore } from '../../../../datatypes/sorted-sets/score-text.ts';
 import {
   type AddOptions,
   memberOf,
   type Scored,
   SortedSet,
-} from '../../../../collections/sorted-set.ts';
-import { collectRanges, type Steps, sumOverBatches } from '../../../../collections/steps.ts';
+} from '../../../../datatypes/sorted-sets/sorted-sets.ts';
+import { collectRanges, type Steps, sumOverBatches } from '../../../../datatypes/steps.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';

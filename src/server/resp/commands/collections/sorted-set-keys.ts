@@ -1,8 +1,8 @@
 // What the commands of sorted sets share: access to their keys, and the replies with scores.
 
-import { formatScore } from '../../../../collections/score-text.ts';
-import { memberOf, type Scored, SortedSet } from '../../../../collections/sorted-set.ts';
-import type { Steps } from '../../../../collections/steps.ts';
+import { formatScore } from '../../../../datatypes/sorted-sets/score-text.ts';
+import { memberOf, type Scored, SortedSet } from '../../../../datatypes/sorted-sets/sorted-sets.ts';
+import type { Steps } from '../../../../datatypes/steps.ts';
 import type { EventName } from '../../notify/event-classes.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import { type Call, oneKey } from '../../session/command.ts';

@@ -1,9 +1,7 @@
 // ZUNION, ZINTER and ZDIFF, their forms that store the result, and ZINTERCARD.
 
-import { Collection } from '../../../../collections/collection.ts';
-import { parseScore } from '../../../../collections/score-text.ts';
-import { MemberSet } from '../../../../collections/set.ts';
-import { type Scored, SortedSet } from '../../../../collections/sorted-set.ts';
+import { Collection } from '../../../../datatypes/collection.ts';
+import { MemberSet } from '../../../../datatypes/sets.ts';
 import {
   type Aggregate,
   countIntersection,
@@ -11,8 +9,10 @@ import {
   type Operand,
   subtractScored,
   uniteScored,
-} from '../../../../collections/sorted-set-algebra.ts';
-import type { Steps } from '../../../../collections/steps.ts';
+} from '../../../../datatypes/sorted-sets/algebra.ts';
+import { parseScore } from '../../../../datatypes/sorted-sets/score-text.ts';
+import { type Scored, SortedSet } from '../../../../datatypes/sorted-sets/sorted-sets.ts';
+import type { Steps } from '../../../../datatypes/steps.ts';
 import type { Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader, throwWrongType } from '../collection-keys.ts';
 import { fail, failSyntax, optionOf, parseInteger, parseLimit } from './arguments.ts';

@@ -1,7 +1,7 @@
 // ZPOPMIN, ZPOPMAX and ZMPOP, and the parts of them that their blocking forms use.
 
-import type { Scored } from '../../../../collections/sorted-set.ts';
-import { collectRanges, type Steps } from '../../../../collections/steps.ts';
+import type { Scored } from '../../../../datatypes/sorted-sets/sorted-sets.ts';
+import { collectRanges, type Steps } from '../../../../datatypes/steps.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import { type Call, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';

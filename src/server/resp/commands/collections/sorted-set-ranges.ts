@@ -1,14 +1,14 @@
 // The commands that return, store, count or remove a range of a sorted set. A range is given by
 // ranks, scores or members, and is converted to ranks first.
 
-import { parseScoreLimit } from '../../../../collections/score-text.ts';
+import { parseScoreLimit } from '../../../../datatypes/sorted-sets/score-text.ts';
 import type {
   Bound,
   MemberBound,
   RankRange,
   SortedSet,
-} from '../../../../collections/sorted-set.ts';
-import { collectRanges } from '../../../../collections/steps.ts';
+} from '../../../../datatypes/sorted-sets/sorted-sets.ts';
+import { collectRanges } from '../../../../datatypes/steps.ts';
 import { oneKey, type Row, twoKeys } from '../../session/command.ts';
 import { onLeader } from '../collection-keys.ts';
 import { fail, failSyntax, optionOf, parseInteger } from './arguments.ts';

@@ -7,8 +7,8 @@
 //
 // In a transaction or script it never waits, and replies as if its time were up.
 
-import { Collection } from '../../../../collections/collection.ts';
-import type { CollectionType } from '../../../../collections/head.ts';
+import { Collection } from '../../../../datatypes/collection.ts';
+import type { CollectionType } from '../../../../datatypes/head.ts';
 import type { RunningWait, WaitedKey } from '../../../../node/store.ts';
 import { error, type Reply, simple } from '../../protocol/reply.ts';
 import type { Call, Handler } from '../../session/command.ts';

@@ -1,14 +1,14 @@
 // XGROUP, which creates and deletes consumer groups and their consumers.
-// collections/consumer-groups.ts has the semantics.
+// datatypes/streams/consumer-groups.ts has the semantics.
 
 import {
   type Consumer,
   type ConsumerGroup,
   createGroup,
   findGroup,
-} from '../../../../collections/consumer-groups.ts';
-import type { Stream } from '../../../../collections/stream.ts';
-import { MIN_ID } from '../../../../collections/stream-id.ts';
+} from '../../../../datatypes/streams/consumer-groups.ts';
+import { MIN_ID } from '../../../../datatypes/streams/stream-id.ts';
+import type { Stream } from '../../../../datatypes/streams/streams.ts';
 import { error, OK, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionHandler, type CollectionKeys, onLeader } from '../collection-keys.ts';

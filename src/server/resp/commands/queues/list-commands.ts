@@ -1,10 +1,10 @@
-// The commands on lists, except for those that pop (list-pops.ts). collections/list.ts has their
+// The commands on lists, except for those that pop (list-pops.ts). datatypes/lists.ts has their
 // semantics.
 
 import { INT64_MIN } from '../../../../base/integer64.ts';
-import type { Collection } from '../../../../collections/collection.ts';
-import { List, type ListEnd } from '../../../../collections/list.ts';
-import type { Steps } from '../../../../collections/steps.ts';
+import type { Collection } from '../../../../datatypes/collection.ts';
+import { List, type ListEnd } from '../../../../datatypes/lists.ts';
+import type { Steps } from '../../../../datatypes/steps.ts';
 import { OK, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';

@@ -1,8 +1,8 @@
 // The commands that pop from lists or move elements between them, with their blocking forms.
 
-import type { Collection } from '../../../../collections/collection.ts';
-import type { ListEnd } from '../../../../collections/list.ts';
-import type { Steps } from '../../../../collections/steps.ts';
+import type { Collection } from '../../../../datatypes/collection.ts';
+import type { ListEnd } from '../../../../datatypes/lists.ts';
+import type { Steps } from '../../../../datatypes/steps.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row, twoKeys } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';

@@ -1,22 +1,22 @@
 // The commands on the pending entries of a consumer group: XACK, XPENDING, XCLAIM and XAUTOCLAIM.
 
 import { INT64_MAX } from '../../../../base/integer64.ts';
-import { checkHeld } from '../../../../collections/command-memory.ts';
+import { checkHeld } from '../../../../datatypes/command-memory.ts';
+import { STEP_ELEMENTS, type Steps } from '../../../../datatypes/steps.ts';
 import {
   type Consumer,
   type ConsumerGroup,
   findGroup,
   type PendingEntry,
-} from '../../../../collections/consumer-groups.ts';
-import { STEP_ELEMENTS, type Steps } from '../../../../collections/steps.ts';
-import type { IdRange } from '../../../../collections/stream.ts';
+} from '../../../../datatypes/streams/consumer-groups.ts';
 import {
   formatId,
   MAX_ID,
   MIN_ID,
   parseId,
   type StreamId,
-} from '../../../../collections/stream-id.ts';
+} from '../../../../datatypes/streams/stream-id.ts';
+import type { IdRange } from '../../../../datatypes/streams/streams.ts';
 import { errorWithBytes, type Reply } from '../../protocol/reply.ts';
 import type { ReplySize } from '../../protocol/reply-size.ts';
 import { type Call, commandGroup, oneKey } from '../../session/command.ts';

@@ -1,9 +1,8 @@
 // What the stream commands share: ids as arguments, opening streams and groups, and entries as
 // replies.
 
-import type { Collection } from '../../../../collections/collection.ts';
-import { type ConsumerGroup, findGroup } from '../../../../collections/consumer-groups.ts';
-import { type IdRange, Stream, type StreamEntry } from '../../../../collections/stream.ts';
+import type { Collection } from '../../../../datatypes/collection.ts';
+import { type ConsumerGroup, findGroup } from '../../../../datatypes/streams/consumer-groups.ts';
 import {
   formatId,
   MAX_ID,
@@ -11,7 +10,8 @@ import {
   PART_MAX,
   parseId,
   type StreamId,
-} from '../../../../collections/stream-id.ts';
+} from '../../../../datatypes/streams/stream-id.ts';
+import { type IdRange, Stream, type StreamEntry } from '../../../../datatypes/streams/streams.ts';
 import { errorWithBytes, type Reply } from '../../protocol/reply.ts';
 import type { Call } from '../../session/command.ts';
 import { type CollectionKeys, throwReply } from '../collection-keys.ts';

@@ -1,14 +1,14 @@
-// The commands that add, remove and list the entries of a stream. collections/stream.ts has their
+// The commands that add, remove and list the entries of a stream. datatypes/streams/streams.ts has their
 // semantics.
 
-import type { Trim } from '../../../../collections/stream.ts';
 import {
   formatId,
   MAX_ID,
   MIN_ID,
   msOf,
   type StreamId,
-} from '../../../../collections/stream-id.ts';
+} from '../../../../datatypes/streams/stream-id.ts';
+import type { Trim } from '../../../../datatypes/streams/streams.ts';
 import { OK, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';

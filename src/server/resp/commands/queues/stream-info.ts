@@ -1,15 +1,15 @@
 // XINFO, which describes a stream, its consumer groups and their consumers.
 
+import type { Steps } from '../../../../datatypes/steps.ts';
 import {
   ALL_IDS,
   type ConsumerGroup,
   findGroup,
   groupCountOf,
   groupsOf,
-} from '../../../../collections/consumer-groups.ts';
-import type { Steps } from '../../../../collections/steps.ts';
-import type { IdRange, Stream } from '../../../../collections/stream.ts';
-import { formatId } from '../../../../collections/stream-id.ts';
+} from '../../../../datatypes/streams/consumer-groups.ts';
+import { formatId } from '../../../../datatypes/streams/stream-id.ts';
+import type { IdRange, Stream } from '../../../../datatypes/streams/streams.ts';
 import { map, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';

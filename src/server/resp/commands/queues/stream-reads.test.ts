@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import { fitCommandsToMemory } from '../../../../collections/command-memory.ts';
+import { fitCommandsToMemory } from '../../../../datatypes/command-memory.ts';
 import { TestConnection } from '../../test-connection.ts';
 import { NodeStore } from '../../test-node-store.ts';
 

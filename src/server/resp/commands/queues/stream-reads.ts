@@ -1,10 +1,15 @@
 // XREAD and XREADGROUP, which read from several streams and may wait for new entries.
 
-import { commandLimits } from '../../../../collections/command-memory.ts';
-import { type ConsumerGroup, findGroup } from '../../../../collections/consumer-groups.ts';
-import { STEP_ELEMENTS, type Steps } from '../../../../collections/steps.ts';
-import type { Stream, StreamEntry } from '../../../../collections/stream.ts';
-import { formatId, MAX_ID, MIN_ID, type StreamId } from '../../../../collections/stream-id.ts';
+import { commandLimits } from '../../../../datatypes/command-memory.ts';
+import { STEP_ELEMENTS, type Steps } from '../../../../datatypes/steps.ts';
+import { type ConsumerGroup, findGroup } from '../../../../datatypes/streams/consumer-groups.ts';
+import {
+  formatId,
+  MAX_ID,
+  MIN_ID,
+  type StreamId,
+} from '../../../../datatypes/streams/stream-id.ts';
+import type { Stream, StreamEntry } from '../../../../datatypes/streams/streams.ts';
 import { map, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, type KeySpec } from '../../session/command.ts';
 import type { CollectionKeys } from '../collection-keys.ts';

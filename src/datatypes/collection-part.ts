@@ -1,0 +1,89 @@
+// A collection as a sequence of parts, which is how DUMP, RESTORE, import and export move one of
+// any size with little memory. A stream has its entries first, then its state, and then each group
+// followed by its consumers and its pending entries.
+
+import type { StreamId } from './streams/stream-id.ts';
+
+export type CollectionPart =
+  /** An element of a list or set. */
+  | { readonly kind: 'element'; readonly value: Buffer }
+  | { readonly kind: 'field'; readonly field: Buffer; readonly value: Buffer }
+  | { readonly kind: 'member'; readonly member: Buffer; readonly score: number }
+  | StreamPart;
+
+export type StreamPart =
+  /** `fields` alternates names and values. */
+  | { readonly kind: 'entry'; readonly id: StreamId; readonly fields: readonly Buffer[] }
+  | {
+      readonly kind: 'state';
+      readonly lastId: StreamId;
+      readonly maxDeletedId: StreamId;
+      readonly entriesAdded: bigint;
+    }
+  | {
+      readonly kind: 'group';
+      readonly group: Buffer;
+      readonly lastId: StreamId;
+      /** -1 if the number is unknown. */
+      readonly entriesRead: bigint;
+    }
+  | {
+      readonly kind: 'consumer';
+      readonly group: Buffer;
+      readonly consumer: Buffer;
+      readonly seenAt: number;
+    }
+  | {
+      readonly kind: 'pending';
+      readonly group: Buffer;
+      readonly consumer: Buffer;
+      readonly id: StreamId;
+      readonly deliveredAt: number;
+      readonly deliveries: number;
+    };
+
+export type PartOf<Kind extends CollectionPart['kind']> = Extract<CollectionPart, { kind: Kind }>;
+
+/** The bytes that a part counts beyond its strings, for lengths, ids and scores. */
+const PART_OVERHEAD_BYTES = 8;
+
+/** Returns the approximate size of a part, for limits and batches. */
+export function partBytes(part: CollectionPart): number {
+  return stringsOf(part).reduce((sum, { length }) => sum + length + 1, PART_OVERHEAD_BYTES);
+}
+
+export function stringsOf(part: CollectionPart): readonly Buffer[] {
+  switch (part.kind) {
+    case 'element':
+      return [part.value];
+    case 'field':
+      return [part.field, part.value];
+    case 'member':
+      return [part.member];
+    case 'entry':
+      return part.fields;
+    case 'state':
+      return [];
+    case 'group':
+      return [part.group];
+    case 'consumer':
+    case 'pending':
+      return [part.group, part.consumer];
+  }
+}
+
+/** Splits parts into batches. A batch ends with the part that reaches one of the limits. */
+export function* batchesOf(
+  parts: Iterable<CollectionPart>,
+  limits: { readonly count: number; readonly bytes: number },
+): Generator<CollectionPart[], void> {
+  let batch: CollectionPart[] = [];
+  let bytes = 0;
+  for (const part of parts) {
+    bytes += partBytes(part);
+    if (batch.push(part) < limits.count && bytes < limits.bytes) continue;
+    yield batch;
+    [batch, bytes] = [[], 0];
+  }
+  if (batch.length > 0) yield batch;
+}

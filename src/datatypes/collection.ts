@@ -1,0 +1,98 @@
+// An open collection: the trees and the metadata of one head, while one command uses them. Changes
+// stay in this object until it is saved. The file of each type gives the trees their meaning.
+
+import {
+  type CollectionType,
+  decodeHead,
+  type Encoding,
+  encodeHead,
+  type Head,
+  type HeadFormat,
+} from './head.ts';
+import { NO_BYTES } from './tree/node.ts';
+import { PageChanges } from './tree/page-changes.ts';
+import { PAGE_SIZES, type PageSizes, type Pages } from './tree/pages.ts';
+import { EMPTY_ROOT, Tree } from './tree/tree.ts';
+
+const FIRST_ENCODINGS: Readonly<Record<CollectionType, Encoding>> = {
+  hash: 'listpack',
+  set: 'intset',
+  zset: 'listpack',
+  list: 'listpack',
+  stream: 'stream',
+};
+
+export class Collection {
+  readonly format: HeadFormat;
+  readonly type: CollectionType;
+  encoding: Encoding;
+  /** State of the type beside its trees, such as a stream's last id. Replace it to change it. */
+  metadata: Buffer;
+  readonly #pages: PageChanges;
+  readonly #trees: Tree[];
+  #saved: Head;
+  #isTouched = false;
+
+  private constructor(head: Head, pages: Pages, sizes: PageSizes) {
+    this.format = head.format;
+    this.type = head.type;
+    this.encoding = head.encoding;
+    this.metadata = head.metadata;
+    this.#saved = head;
+    this.#pages = new PageChanges(pages, sizes, head.nextPage);
+    this.#trees = head.roots.map((root) => new Tree(this.#pages, root));
+  }
+
+  static create(type: CollectionType, pages: Pages, sizes = PAGE_SIZES): Collection {
+    const encoding = FIRST_ENCODINGS[type];
+    const head: Head = { format: 2, type, encoding, nextPage: 1, metadata: NO_BYTES, roots: [] };
+    return new Collection(head, pages, sizes);
+  }
+
+  /** The head must not be modified afterwards. Throws BAD_BYTES. */
+  static open(head: Buffer, pages: Pages, sizes = PAGE_SIZES): Collection {
+    return new Collection(decodeHead(head), pages, sizes);
+  }
+
+  /** The number of elements. Every type keeps them in its first tree. */
+  get count(): number {
+    return this.#trees[0]?.count ?? 0;
+  }
+
+  get averageElementBytes(): number {
+    return (this.#trees[0]?.root.bytes ?? 0) / Math.max(1, this.count);
+  }
+
+  /** Whether the key must be deleted. As in Redis, only a stream exists without elements. */
+  get isEmpty(): boolean {
+    return this.count === 0 && this.type !== 'stream';
+  }
+
+  /** Whether anything has changed since the collection was created, opened or saved. */
+  get isChanged(): boolean {
+    const { encoding, metadata, roots } = this.#saved;
+    if (this.#isTouched || this.encoding !== encoding || this.metadata !== metadata) return true;
+    return this.#trees.some((tree, index) => tree.root !== (roots[index] ?? EMPTY_ROOT));
+  }
+
+  /** Makes the collection count as changed, for a write that WATCH sees although it is a no-op. */
+  touch(): void {
+    this.#isTouched = true;
+  }
+
+  /** Returns one of the trees, which are numbered from 0. A tree that was never used is empty. */
+  tree(index: number): Tree {
+    while (this.#trees.length <= index) this.#trees.push(new Tree(this.#pages, EMPTY_ROOT));
+    return this.#trees[index]!;
+  }
+
+  /** Passes the changed pages to storage, and returns the new head. The object stays usable. */
+  save(): Buffer {
+    const { format, type, encoding, metadata } = this;
+    const roots = this.#trees.map((tree) => tree.root);
+    this.#pages.save();
+    this.#isTouched = false;
+    this.#saved = { format, type, encoding, nextPage: this.#pages.nextPage, metadata, roots };
+    return encodeHead(this.#saved);
+  }
+}

@@ -1,0 +1,205 @@
+// Converts between a collection of any type and its parts (collection-part.ts).
+
+import { badBytes } from '../base/bytes.ts';
+import type { Collection } from './collection.ts';
+import {
+  type CollectionPart,
+  type PartOf,
+  partBytes,
+  type StreamPart,
+  stringsOf,
+} from './collection-part.ts';
+import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from './encoding-limits.ts';
+import { Hash } from './hashes.ts';
+import type { CollectionType } from './head.ts';
+import { List } from './lists.ts';
+import { MemberSet } from './sets.ts';
+import { SortedSet } from './sorted-sets/sorted-sets.ts';
+import { type ConsumerGroup, createGroup, findGroup, groupsOf } from './streams/consumer-groups.ts';
+import { MAX_ID, MIN_ID, type StreamId } from './streams/stream-id.ts';
+import { Stream } from './streams/streams.ts';
+
+/** Number of elements that are read at a time. */
+const STEP = 256;
+/** A builder adds this many parts at a time, or parts of this size. */
+const BATCH = { count: 10_000, bytes: 4 * 1024 * 1024 } as const;
+
+export function* partsOf(collection: Collection): Generator<CollectionPart, void> {
+  if (collection.type === 'stream') return yield* partsOfStream(collection, STEP);
+  for (let start = 0; start < collection.count; start += STEP) {
+    yield* sliceOf(collection, start, start + STEP);
+  }
+}
+
+function sliceOf(collection: Collection, start: number, end: number): CollectionPart[] {
+  const element = (value: Buffer): CollectionPart => ({ kind: 'element', value });
+  switch (collection.type) {
+    case 'list':
+      return new List(collection, DEFAULT_ENCODING_LIMITS).range(start, end - 1).map(element);
+    case 'set':
+      return new MemberSet(collection).slice(start, end).map(element);
+    case 'hash':
+      return new Hash(collection)
+        .slice(start, end)
+        .map(({ key, value }) => ({ kind: 'field', field: key, value }));
+    default:
+      return new SortedSet(collection)
+        .slice(start, end)
+        .map((each) => ({ kind: 'member', ...each }));
+  }
+}
+
+function* partsOfStream(collection: Collection, count: number): Generator<StreamPart, void> {
+  const stream = new Stream(collection, DEFAULT_ENCODING_LIMITS);
+  for (const { id, words } of byId((first) => stream.range({ first, last: MAX_ID, count }))) {
+    yield { kind: 'entry', id, fields: words };
+  }
+  const { lastId, maxDeletedId, entriesAdded } = stream.counters;
+  yield { kind: 'state', lastId, maxDeletedId, entriesAdded };
+  for (const each of groupsOf(stream)) {
+    const { name: group, position } = each;
+    yield {
+      kind: 'group',
+      group,
+      lastId: position.lastId,
+      entriesRead: position.entriesRead ?? -1n,
+    };
+    for (const { name, seenMs } of each.consumers()) {
+      yield { kind: 'consumer', group, consumer: name, seenAt: seenMs };
+    }
+    for (const pending of byId((first) => each.pending({ first, last: MAX_ID, count }))) {
+      const delivery = { deliveredAt: pending.deliveredMs, deliveries: Number(pending.deliveries) };
+      yield { kind: 'pending', group, consumer: pending.owner.name, id: pending.id, ...delivery };
+    }
+  }
+}
+
+/** Yields all items of a function that returns some items from an id on. */
+function* byId<Item extends { readonly id: StreamId }>(readFrom: (first: StreamId) => Item[]) {
+  for (let first = MIN_ID; first <= MAX_ID; ) {
+    const items = readFrom(first);
+    yield* items;
+    first = (items.at(-1)?.id ?? MAX_ID) + 1n;
+  }
+}
+
+/** Checks that the parts of a stream come in a possible order. */
+class StreamOrder {
+  #topId = MIN_ID;
+  #hasState = false;
+  readonly #groups = new Set<string>();
+
+  /** Returns what is wrong with the next part, if anything. */
+  check(part: StreamPart): string | undefined {
+    if (part.kind === 'entry') {
+      if (this.#hasState || part.id <= this.#topId)
+        return 'the entries of a stream are out of order';
+      this.#topId = part.id;
+      const isPaired = part.fields.length > 0 && part.fields.length % 2 === 0;
+      return isPaired ? undefined : 'an entry of a stream does not consist of fields and values';
+    }
+    if (part.kind === 'state') {
+      this.#hasState = true;
+      return part.lastId < this.#topId ? 'the last id of a stream is below its entries' : undefined;
+    }
+    const name = part.group.toString('latin1');
+    if (part.kind !== 'group')
+      return this.#groups.has(name) ? undefined : 'a consumer has no group';
+    if (this.#groups.has(name)) return 'a stream has the same group twice';
+    this.#groups.add(name);
+    return undefined;
+  }
+}
+
+/** Returns a function that tells whether the next part can belong to a collection of a server. */
+export function consistencyCheck(type: CollectionType): (part: CollectionPart) => boolean {
+  const order = new StreamOrder();
+  const names = new Set<string | undefined>();
+  if (type === 'stream') return (part) => order.check(part as StreamPart) === undefined;
+  if (type === 'list') return () => true;
+  return (part) => names.size < names.add(stringsOf(part)[0]?.toString('latin1')).size;
+}
+
+interface BuilderOptions {
+  readonly limits?: EncodingLimits;
+  /** Called when a batch has been added, so that the caller can save the collection. */
+  readonly onBatch?: () => void;
+}
+
+/** Fills a new collection. A repeated field or member replaces the earlier one. */
+export class CollectionBuilder {
+  readonly #collection: Collection;
+  readonly #limits: EncodingLimits;
+  readonly #onBatch: (() => void) | undefined;
+  readonly #order = new StreamOrder();
+  #batch: CollectionPart[] = [];
+  #batchBytes = 0;
+
+  constructor(
+    collection: Collection,
+    { limits = DEFAULT_ENCODING_LIMITS, onBatch }: BuilderOptions,
+  ) {
+    this.#collection = collection;
+    this.#limits = limits;
+    this.#onBatch = onBatch;
+  }
+
+  /** The part must belong to the type. Throws BAD_BYTES if a part of a stream is out of order. */
+  add(part: CollectionPart): void {
+    const defect = this.#collection.type === 'stream' && this.#order.check(part as StreamPart);
+    if (defect) throw badBytes(defect);
+    this.#batchBytes += partBytes(part);
+    if (this.#batch.push(part) < BATCH.count && this.#batchBytes < BATCH.bytes) return;
+    this.finish();
+    this.#onBatch?.();
+  }
+
+  /** Adds the parts that are still waiting for their batch. */
+  finish(): void {
+    const [collection, limits, parts] = [this.#collection, this.#limits, this.#batch];
+    [this.#batch, this.#batchBytes] = [[], 0];
+    const values = () => (parts as PartOf<'element'>[]).map(({ value }) => value);
+    if (collection.type === 'list') new List(collection, limits).push('right', values());
+    else if (collection.type === 'set') new MemberSet(collection, limits).restoreAll(values());
+    else if (collection.type === 'zset')
+      new SortedSet(collection, limits).addAll(parts as PartOf<'member'>[]);
+    else if (collection.type === 'hash') {
+      const fields = parts as PartOf<'field'>[];
+      new Hash(collection, limits).setAll(
+        fields.map(({ field, value }) => ({ key: field, value })),
+      );
+    } else {
+      const stream = new Stream(collection, limits);
+      for (const part of parts) addToStream(stream, part as StreamPart);
+    }
+  }
+}
+
+function addToStream(stream: Stream, part: StreamPart): void {
+  if (part.kind === 'entry') stream.add({ id: part.id, words: part.fields });
+  else if (part.kind === 'state') {
+    const { lastId, maxDeletedId, entriesAdded } = part;
+    stream.setCounters({ lastId, maxDeletedId, entriesAdded });
+  } else if (part.kind === 'group') {
+    const entriesRead = part.entriesRead < 0n ? undefined : part.entriesRead;
+    createGroup(stream, part.group, { lastId: part.lastId, entriesRead });
+  } else {
+    const group = findGroup(stream, part.group) as ConsumerGroup;
+    const time = clamp(part.kind === 'consumer' ? part.seenAt : part.deliveredAt);
+    const owner =
+      group.findConsumer(part.consumer) ??
+      group.createConsumer(part.consumer, { seenMs: time, activeMs: time });
+    if (part.kind === 'consumer') return;
+    group.setPending({
+      id: part.id,
+      owner,
+      deliveredMs: time,
+      deliveries: BigInt(clamp(part.deliveries)),
+    });
+  }
+}
+
+/** Redis has 64 signed bits for times and counts. */
+function clamp(number: number): number {
+  return Math.max(0, Math.min(number, Number.MAX_SAFE_INTEGER));
+}

@@ -1,0 +1,114 @@
+// Unions, intersections and differences of sorted sets. A plain set counts as a sorted set whose
+// scores are 1. All results are in ascending order.
+
+import { checkHeld } from '../command-memory.ts';
+import { MemberSet } from '../sets.ts';
+import { collectRanges, forEachRange, type Steps, sortInSteps } from '../steps.ts';
+import { compareScored, memberOf, type Scored, type SortedSet } from './sorted-sets.ts';
+
+export interface Operand {
+  /** Undefined for a missing key. */
+  readonly set: SortedSet | MemberSet | undefined;
+  readonly weight: number;
+}
+
+export type Aggregate = 'sum' | 'min' | 'max';
+
+type Operands = readonly Operand[];
+
+export function* uniteScored(operands: Operands, aggregate: Aggregate): Steps<Scored[]> {
+  const united = new Map<string, { member: Buffer; score: number }>();
+  for (const operand of smallestFirst(operands)) {
+    yield* forEachRange(sizeOf(operand), (start, end) => {
+      for (const element of weightedSlice(operand, start, end)) {
+        const name = element.member.toString('latin1');
+        const known = united.get(name);
+        if (known === undefined) united.set(name, element);
+        else known.score = combine(known.score, element.score, aggregate);
+      }
+      checkHeld(united.size);
+    });
+  }
+  return yield* sortInSteps([...united.values()], compareScored);
+}
+
+export function* intersectScored(operands: Operands, aggregate: Aggregate): Steps<Scored[]> {
+  const [smallest, ...others] = smallestFirst(operands) as [Operand, ...Operand[]];
+  const common = yield* collectRanges(sizeOf(smallest), (start, end) => {
+    return keepCommon(weightedSlice(smallest, start, end), others, aggregate);
+  });
+  return yield* sortInSteps(common, compareScored);
+}
+
+/** Returns the size of the intersection, but at most `limit`. */
+export function* countIntersection(operands: Operands, limit: number): Steps<number> {
+  const [smallest, ...others] = smallestFirst(operands) as [Operand, ...Operand[]];
+  let count = 0;
+  yield* forEachRange(sizeOf(smallest), (start, end) => {
+    count += keepCommon(sliceOf(smallest.set, start, end), others, 'sum').length;
+    return count >= limit && 'stop';
+  });
+  return Math.min(count, limit);
+}
+
+export function* subtractScored(operands: Operands): Steps<Scored[]> {
+  const [first, ...others] = operands as [Operand, ...Operand[]];
+  const remaining = yield* collectRanges(sizeOf(first), (start, end) => {
+    let kept = sliceOf(first.set, start, end);
+    for (const { set } of others) {
+      const scores = scoresIn(set, kept);
+      kept = kept.filter((_, index) => scores[index] === undefined);
+    }
+    return kept;
+  });
+  return yield* sortInSteps(remaining, compareScored);
+}
+
+function weightedSlice({ set, weight }: Operand, start: number, end: number) {
+  return sliceOf(set, start, end).map(({ member, score }) => {
+    return { member, score: orZero(score * weight) };
+  });
+}
+
+function keepCommon(elements: Scored[], others: readonly Operand[], aggregate: Aggregate) {
+  let kept = elements;
+  for (const { set, weight } of others) {
+    const scores = scoresIn(set, kept);
+    kept = kept.flatMap(({ member, score }, index) => {
+      const other = scores[index];
+      return other === undefined
+        ? []
+        : { member, score: combine(score, other * weight, aggregate) };
+    });
+  }
+  return kept;
+}
+
+/** Redis adds the scores in this order, on which the rounding of a sum depends. */
+function smallestFirst(operands: readonly Operand[]): Operand[] {
+  return operands.toSorted((a, b) => sizeOf(a) - sizeOf(b));
+}
+
+function sizeOf({ set }: Operand): number {
+  return set?.size ?? 0;
+}
+
+function sliceOf(set: Operand['set'], start: number, end: number): Scored[] {
+  if (!(set instanceof MemberSet)) return set?.slice(start, end) ?? [];
+  return set.slice(start, end).map((member) => ({ member, score: 1 }));
+}
+
+function scoresIn(set: Operand['set'], elements: readonly Scored[]): (number | undefined)[] {
+  if (!(set instanceof MemberSet)) return set?.scoresOf(elements.map(memberOf)) ?? [];
+  return set.hasEach(elements.map(memberOf)).map((isMember) => (isMember ? 1 : undefined));
+}
+
+function combine(known: number, score: number, aggregate: Aggregate): number {
+  if (aggregate === 'sum') return orZero(known + score);
+  return (aggregate === 'min' ? score < known : score > known) ? score : known;
+}
+
+/** Redis takes the sum of opposite infinities, and zero times infinity, to be 0. */
+function orZero(score: number): number {
+  return Number.isNaN(score) ? 0 : score;
+}

@@ -1,0 +1,377 @@
+// The semantics of a Redis sorted set.
+//
+//   tree 0, the order   key: u64 score in sortable form │ member       value: empty
+//   tree 1, the index   a hashed tree from the member to its score in the same form
+//
+// The order alone defines the content. While it fits into the head it is searched linearly, and
+// there is no index.
+//
+// Removing a long range would rewrite the whole index, because its members are scattered there. So
+// their index entries are left behind as stale entries. While the index has more entries than the
+// order, each look-up is confirmed in the order, and each write removes some stale entries. The
+// metadata is the u32 scan cursor of that cleaning, or empty.
+
+import type { Collection } from '../collection.ts';
+import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from '../encoding-limits.ts';
+import { collectRanges, finish, type Steps } from '../steps.ts';
+import { HashedTree, PREFETCHED_NAMES_MIN, type ScanStep } from '../tree/hashed-tree.ts';
+import { type Entry, NO_BYTES, storeBytes } from '../tree/node.ts';
+import type { Tree } from '../tree/tree.ts';
+
+export interface Scored {
+  readonly member: Buffer;
+  readonly score: number;
+}
+
+/** The ranks from `start` to before `end`, counted from the lowest score. */
+export interface RankRange {
+  readonly start: number;
+  readonly end: number;
+}
+
+export interface Bound<Value> {
+  readonly value: Value;
+  readonly isExclusive: boolean;
+}
+
+/** A bound on members. `-` and `+` are below and above all members. */
+export type MemberBound = Bound<Buffer> | '-' | '+';
+
+/** The options of ZADD. */
+export interface AddOptions {
+  readonly only?: 'new' | 'existing' | undefined;
+  /** An existing member is updated only if its score changes in this direction. */
+  readonly direction?: 'greater' | 'less' | undefined;
+  readonly isIncrement?: boolean;
+}
+
+export type AddOutcome =
+  | { readonly kind: 'added' | 'updated' | 'unchanged'; readonly score: number }
+  | { readonly kind: 'skipped' | 'not-a-number' };
+
+const SCORE_BYTES = 8;
+/** One command removes or rebuilds this many index entries at most, which logs about 4 MiB. */
+const INDEX_EDITS_MAX = 4096;
+/** Each write checks this many index entries while some are stale. */
+const CLEANED_PER_WRITE = 8;
+
+export class SortedSet {
+  readonly #collection: Collection;
+  readonly #limits: EncodingLimits;
+  readonly #order: Tree;
+  readonly #index: HashedTree;
+
+  constructor(collection: Collection, limits = DEFAULT_ENCODING_LIMITS) {
+    this.#collection = collection;
+    this.#limits = limits;
+    this.#order = collection.tree(0);
+    this.#index = new HashedTree(collection, 1);
+  }
+
+  get size(): number {
+    return this.#order.count;
+  }
+
+  scoreOf(member: Buffer): number | undefined {
+    const key = this.#keyOf(member);
+    return key === undefined ? undefined : readScore(key);
+  }
+
+  scoresOf(members: readonly Buffer[]): (number | undefined)[] {
+    this.#prefetch(members, this.#hasStaleEntries);
+    return members.map((member) => this.scoreOf(member));
+  }
+
+  rankOf(member: Buffer): number | undefined {
+    const key = this.#keyOf(member);
+    return key === undefined ? undefined : this.#order.rank(key);
+  }
+
+  add(member: Buffer, score: number, options: AddOptions = {}): AddOutcome {
+    return this.addAll([{ member, score }], options)[0]!;
+  }
+
+  addAll(elements: readonly Scored[], options: AddOptions = {}): AddOutcome[] {
+    const isBatch = elements.length >= PREFETCHED_NAMES_MIN && this.#hasIndex;
+    const outcomes =
+      (isBatch ? this.#addDistinct(elements, options) : undefined) ??
+      elements.map((element) => this.#add(element, options));
+    if (outcomes.some(isWritten)) this.#cleanIndex();
+    return outcomes;
+  }
+
+  /** Fills an empty set with distinct members in ascending order, faster than addAll(). */
+  *fill(elements: readonly Scored[]): Steps<void> {
+    const indexEntries = yield* collectRanges(elements.length, (start, end) => {
+      const batch = elements.slice(start, end);
+      const keys = batch.map(({ member, score }) => orderKey(score, member));
+      this.#order.append(keys.map((key) => ({ key, value: NO_BYTES })));
+      for (const { member } of batch) this.#adaptEncoding(member);
+      return keys.map(indexEntryOf);
+    });
+    if (!this.#order.isInline) yield* this.#index.fill(indexEntries);
+  }
+
+  /** Returns the number of members that existed. */
+  deleteAll(members: readonly Buffer[]): number {
+    this.#prefetch(members, true);
+    const before = this.size;
+    for (const member of members) {
+      const key = this.#keyOf(member);
+      if (key === undefined) continue;
+      this.#order.delete(key);
+      this.#index.delete(member);
+    }
+    if (this.size < before) this.#cleanIndex();
+    return before - this.size;
+  }
+
+  /** Removes a range that lies within the set. Its cost is bounded, however long the range is. */
+  removeRange({ start, end }: RankRange): void {
+    if (start >= end) return;
+    if (this.#hasIndex && end - start <= INDEX_EDITS_MAX) {
+      const members = this.slice(start, end).map(memberOf);
+      this.#prefetch(members, false);
+      for (const member of members) this.#index.delete(member);
+    }
+    this.#order.removeRange(start, end);
+    this.#cleanIndex();
+  }
+
+  /** Returns the elements from rank `start` to before `end`; by default all. */
+  slice(start?: number, end?: number): Scored[] {
+    return this.#order.slice(start, end).map(scoredOf);
+  }
+
+  pick(ranks: readonly number[]): Scored[] {
+    return this.#order.pick(ranks).map(scoredOf);
+  }
+
+  rangeOfScores(min: Bound<number>, max: Bound<number>): RankRange {
+    const start = this.#countBelowScore(min.value, min.isExclusive);
+    return { start, end: Math.max(start, this.#countBelowScore(max.value, !max.isExclusive)) };
+  }
+
+  /** As in Redis, the result is defined only if the members ascend with their ranks. */
+  rangeOfMembers(min: MemberBound, max: MemberBound): RankRange {
+    const start = this.#rankOfBound(min, true);
+    return { start, end: Math.max(start, this.#rankOfBound(max, false)) };
+  }
+
+  scan(cursor: number, count: number): ScanStep<Scored> {
+    if (!this.#hasIndex || this.#collection.encoding === 'listpack') {
+      return { cursor: 0, elements: this.slice() };
+    }
+    const step = this.#index.scan(cursor, count);
+    const stale = new Set(this.#hasStaleEntries ? this.#staleAmong(step.elements) : []);
+    const elements = step.elements
+      .filter((entry) => !stale.has(entry))
+      .map(({ key, value }) => ({ member: key, score: readScore(value) }));
+    return { cursor: step.cursor, elements };
+  }
+
+  get #hasIndex(): boolean {
+    return this.#index.tree.count > 0;
+  }
+
+  get #hasStaleEntries(): boolean {
+    return this.#index.tree.count > this.size;
+  }
+
+  /** Returns the member's key in the order. */
+  #keyOf(member: Buffer): Buffer | undefined {
+    if (!this.#hasIndex) return this.#order.find(member, SCORE_BYTES)?.entry.key;
+    return this.#keyFromIndex(member, this.#index.get(member), this.#hasStaleEntries);
+  }
+
+  #keyFromIndex(member: Buffer, score: Buffer | undefined, mayBeStale: boolean) {
+    if (score === undefined) return undefined;
+    const key = joinKey(score, member);
+    return mayBeStale && this.#order.get(key) === undefined ? undefined : key;
+  }
+
+  #add(element: Scored, options: AddOptions): AddOutcome {
+    const { member } = element;
+    const oldKey = this.#keyOf(member);
+    const outcome = decideAddition(oldKey, element.score, options);
+    if (!isWritten(outcome)) return outcome;
+    if (oldKey !== undefined) this.#order.delete(oldKey);
+    const key = orderKey(outcome.score, member);
+    this.#order.set(key, NO_BYTES);
+    if (this.#hasIndex) this.#index.set(member, key.subarray(0, SCORE_BYTES));
+    else if (!this.#order.isInline) this.#rebuildIndex();
+    if (oldKey === undefined) this.#adaptEncoding(member);
+    return outcome;
+  }
+
+  /**
+   * Like #add() for each element, but visits each tree in one pass. Returns undefined, and changes
+   * nothing, unless the members are distinct.
+   */
+  #addDistinct(elements: readonly Scored[], options: AddOptions): AddOutcome[] | undefined {
+    const outcomes = new Array<AddOutcome>(elements.length);
+    const written: (Scored & Entry)[] = [];
+    const mayBeStale = this.#hasStaleEntries;
+    const update = (at: number, indexed: Buffer | undefined) => {
+      const { member, score } = elements[at]!;
+      const oldKey = this.#keyFromIndex(member, indexed, mayBeStale);
+      const outcome = decideAddition(oldKey, score, options);
+      outcomes[at] = outcome;
+      if (!isWritten(outcome)) return undefined;
+      if (oldKey !== undefined) this.#order.delete(oldKey);
+      const key = orderKey(outcome.score, member);
+      written.push({ member, score: outcome.score, key, value: NO_BYTES });
+      return key.subarray(0, SCORE_BYTES);
+    };
+    try {
+      if (!this.#index.updateAll(elements.map(memberOf), update)) return undefined;
+      this.#order.setAll(written.sort(compareScored));
+      for (const [at, { kind }] of outcomes.entries()) {
+        if (kind === 'added') this.#adaptEncoding(elements[at]!.member);
+      }
+      return outcomes;
+    } catch (error) {
+      // A page is not in memory, so the pages of all other members are loaded along with it.
+      this.#prefetch(elements.map(memberOf), true);
+      for (const { member, score } of elements) this.#order.prefetchKey(orderKey(score, member));
+      throw error;
+    }
+  }
+
+  #adaptEncoding(newMember: Buffer): void {
+    const { sortedSetEntries, sortedSetValueBytes } = this.#limits;
+    if (this.size > sortedSetEntries || newMember.length > sortedSetValueBytes) {
+      this.#collection.encoding = 'skiplist';
+    }
+  }
+
+  /** Returns the number of members with a lower score, or with `orEqual` no higher score. */
+  #countBelowScore(score: number, orEqual: boolean): number {
+    if (score === (orEqual ? Infinity : -Infinity)) return orEqual ? this.size : 0;
+    const key = orderKey(score, NO_BYTES);
+    if (orEqual) key.writeBigUInt64BE(key.readBigUInt64BE() + 1n);
+    return this.#order.rank(key);
+  }
+
+  #rankOfBound(bound: MemberBound, isMin: boolean): number {
+    if (bound === '-' || this.size === 0) return 0;
+    if (bound === '+') return this.size;
+    // The lowest member above another one is that member followed by a zero byte.
+    const isAbove = bound.isExclusive === isMin;
+    const lowest = isAbove ? Buffer.concat([bound.value, Buffer.alloc(1)]) : bound.value;
+    const [first, last] = this.pick([0, this.size - 1]) as [Scored, Scored];
+    if (first.score === last.score) return this.#order.rank(orderKey(first.score, lowest));
+    let [low, high] = [0, this.size];
+    while (low < high) {
+      const middle = Math.floor((low + high) / 2);
+      if (scoredOf(this.#order.at(middle)!).member.compare(lowest) < 0) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  /** Starts to load the index entries of many members, and optionally their places in the order. */
+  #prefetch(members: readonly Buffer[], withOrder: boolean): void {
+    if (members.length < PREFETCHED_NAMES_MIN || !this.#hasIndex) return;
+    for (const member of members) {
+      const score = this.#index.prefetch(member) && withOrder ? this.#index.get(member) : undefined;
+      if (score !== undefined) this.#order.prefetchKey(joinKey(score, member));
+    }
+  }
+
+  /** Makes the index from the order, or removes it if it is not needed. */
+  #rebuildIndex(): void {
+    const entries = this.#order.isInline ? [] : this.#order.slice();
+    finish(this.#index.fill(entries.map(({ key }) => indexEntryOf(key))));
+    this.#collection.metadata = NO_BYTES;
+  }
+
+  #cleanIndex(): void {
+    if (!this.#hasIndex) return;
+    if (this.#order.isInline || (this.#hasStaleEntries && this.size <= INDEX_EDITS_MAX)) {
+      this.#rebuildIndex();
+    } else if (this.#hasStaleEntries) {
+      const { metadata } = this.#collection;
+      const cursor = metadata.length === 0 ? 0 : metadata.readUInt32BE();
+      const step = this.#index.scan(cursor, CLEANED_PER_WRITE);
+      for (const { key } of this.#staleAmong(step.elements)) this.#index.delete(key);
+      this.#collection.metadata = Buffer.alloc(4);
+      this.#collection.metadata.writeUInt32BE(step.cursor);
+    }
+  }
+
+  #staleAmong(indexEntries: readonly Entry[]): Entry[] {
+    const keys = indexEntries.map(({ key, value }) => joinKey(value, key));
+    for (const key of keys) this.#order.prefetchKey(key);
+    return indexEntries.filter((_, at) => this.#order.get(keys[at]!) === undefined);
+  }
+}
+
+/** Returns what ZADD does with a member whose key in the order is `oldKey`. */
+function decideAddition(
+  oldKey: Buffer | undefined,
+  given: number,
+  options: AddOptions,
+): AddOutcome {
+  const { only, direction, isIncrement } = options;
+  if (only === (oldKey === undefined ? 'existing' : 'new')) return { kind: 'skipped' };
+  if (oldKey === undefined) return { kind: 'added', score: given };
+  const old = readScore(oldKey);
+  const score = isIncrement ? given + old : given;
+  if (Number.isNaN(score)) return { kind: 'not-a-number' };
+  if (direction === 'greater' ? score <= old : direction === 'less' && score >= old) {
+    return { kind: 'skipped' };
+  }
+  return { kind: score === old ? 'unchanged' : 'updated', score };
+}
+
+function isWritten(outcome: AddOutcome): outcome is AddOutcome & { kind: 'added' | 'updated' } {
+  return outcome.kind === 'added' || outcome.kind === 'updated';
+}
+
+function indexEntryOf(key: Buffer): Entry {
+  return { key: key.subarray(SCORE_BYTES), value: key.subarray(0, SCORE_BYTES) };
+}
+
+/** The order of a sorted set: by score, and then by member. */
+export function compareScored(a: Scored, b: Scored): number {
+  if (a.score === b.score) return a.member.compare(b.member);
+  return a.score < b.score ? -1 : 1;
+}
+
+export function memberOf({ member }: Scored): Buffer {
+  return member;
+}
+
+function scoredOf({ key }: Entry): Scored {
+  return { member: key.subarray(SCORE_BYTES), score: readScore(key) };
+}
+
+const scoreBytes = new DataView(new ArrayBuffer(SCORE_BYTES));
+
+/**
+ * The sortable form of a score is its IEEE 754 form with the sign bit inverted, or with all bits
+ * inverted if it is negative. A negative zero is stored as zero.
+ */
+function orderKey(score: number, member: Buffer): Buffer {
+  const key = Buffer.allocUnsafe(SCORE_BYTES + member.length);
+  scoreBytes.setFloat64(0, score === 0 ? 0 : score);
+  const mask = score < 0 ? 0xff : 0;
+  for (let at = 0; at < SCORE_BYTES; at++) key[at] = scoreBytes.getUint8(at) ^ mask;
+  if (mask === 0) key[0] = key[0]! | 0x80;
+  storeBytes(key, SCORE_BYTES, member);
+  return key;
+}
+
+function readScore(key: Buffer): number {
+  const mask = key[0]! < 0x80 ? 0xff : 0;
+  for (let at = 0; at < SCORE_BYTES; at++) scoreBytes.setUint8(at, key[at]! ^ mask);
+  if (mask === 0) scoreBytes.setUint8(0, key[0]! & 0x7f);
+  return scoreBytes.getFloat64(0);
+}
+
+function joinKey(score: Buffer, member: Buffer): Buffer {
+  const key = Buffer.allocUnsafe(SCORE_BYTES + member.length);
+  storeBytes(key, storeBytes(key, 0, score), member);
+  return key;
+}

@@ -1,0 +1,313 @@
+// The semantics of a stream's consumer groups. Groups and consumers have numbers of 6 bytes, so
+// that the keys of pending entries stay short whatever the names are.
+//
+//   tree 2   group name → number │ id last delivered │ count entries read, or -1
+//   tree 3   group number, consumer name → number │ varint seen time │ varint active time, or 0
+//   tree 4   group number, id → varint delivery time │ count deliveries │ owner number │ its name
+//   tree 5   consumer number, id → nothing
+//
+// The keys of one group or consumer are adjacent, so two ranks count them.
+
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { type Entry, NO_BYTES } from '../tree/node.ts';
+import type { Tree } from '../tree/tree.ts';
+import { idOfKey, keyOfId, MAX_ID, MIN_ID, type StreamId } from './stream-id.ts';
+import {
+  type IdRange,
+  readCount,
+  readId,
+  type Stream,
+  type StreamEntry,
+  writeCount,
+} from './streams.ts';
+
+const [GROUPS, CONSUMERS, PENDING, OWNED] = [2, 3, 4, 5];
+const NUMBER_BYTES = 6;
+
+/** How far a group has read. */
+export interface GroupPosition {
+  readonly lastId: StreamId;
+  /** How many entries were ever added up to `lastId`; undefined if that is not known. */
+  readonly entriesRead: bigint | undefined;
+}
+
+export interface Consumer {
+  readonly name: Buffer;
+  readonly number: Buffer;
+  /** When it last tried to read or claim, and when it last got an entry; 0 for never. */
+  readonly seenMs: number;
+  readonly activeMs: number;
+}
+
+/** An entry that was delivered and is not acknowledged yet. */
+export interface PendingEntry {
+  readonly id: StreamId;
+  readonly owner: Pick<Consumer, 'name' | 'number'>;
+  readonly deliveredMs: number;
+  readonly deliveries: bigint;
+}
+
+export function groupCountOf(stream: Stream): number {
+  return stream.collection.tree(GROUPS).count;
+}
+
+export function findGroup(stream: Stream, name: Buffer): ConsumerGroup | undefined {
+  const value = stream.collection.tree(GROUPS).get(name);
+  return value && new ConsumerGroup(stream, { key: name, value });
+}
+
+/** Returns the groups in the order of their names. */
+export function groupsOf(stream: Stream): ConsumerGroup[] {
+  const entries = stream.collection.tree(GROUPS).slice();
+  return entries.map((entry) => new ConsumerGroup(stream, entry));
+}
+
+/** Returns undefined if a group of this name exists. */
+export function createGroup(
+  stream: Stream,
+  name: Buffer,
+  position: GroupPosition,
+): ConsumerGroup | undefined {
+  if (findGroup(stream, name) !== undefined) return undefined;
+  const value = encodeGroup(encodeNumber(stream.takeNumber()), position);
+  stream.collection.tree(GROUPS).set(name, value);
+  return new ConsumerGroup(stream, { key: name, value });
+}
+
+/** Whether a reply has room for one more entry. Once it is false, it must stay false. */
+type Fits = (entry: StreamEntry) => boolean;
+
+export class ConsumerGroup {
+  readonly stream: Stream;
+  readonly name: Buffer;
+  readonly #number: Buffer;
+  readonly #consumers: Tree;
+  readonly #pending: Tree;
+  readonly #owned: Tree;
+  #position: GroupPosition;
+
+  constructor(stream: Stream, { key, value }: Entry) {
+    const r = new ByteReader(value);
+    this.stream = stream;
+    this.name = key;
+    this.#number = r.raw(NUMBER_BYTES);
+    const [lastId, read] = [readId(r), readCount(r)];
+    this.#position = { lastId, entriesRead: read === -1n ? undefined : read };
+    this.#consumers = stream.collection.tree(CONSUMERS);
+    this.#pending = stream.collection.tree(PENDING);
+    this.#owned = stream.collection.tree(OWNED);
+  }
+
+  get position(): GroupPosition {
+    return this.#position;
+  }
+
+  moveTo(position: GroupPosition): void {
+    this.#position = position;
+    this.stream.collection.tree(GROUPS).set(this.name, encodeGroup(this.#number, position));
+  }
+
+  /** The number of entries that were added after the group's position, if that can be known. */
+  get lag(): bigint | undefined {
+    const { entriesRead, lastId } = this.#position;
+    const { entriesAdded } = this.stream.counters;
+    if (entriesAdded === 0n) return 0n;
+    const isExact = entriesRead !== undefined && !this.stream.hasGapFrom(lastId);
+    const read = isExact ? entriesRead : this.stream.addedUpTo(lastId);
+    return read === undefined ? undefined : entriesAdded - read;
+  }
+
+  destroy(): void {
+    for (const { number } of this.consumers()) removeAll(this.#owned, number);
+    removeAll(this.#consumers, this.#number);
+    removeAll(this.#pending, this.#number);
+    this.stream.collection.tree(GROUPS).delete(this.name);
+  }
+
+  get consumerCount(): number {
+    return countAll(this.#consumers, this.#number);
+  }
+
+  /** Returns the consumers in the order of their names. */
+  consumers(): Consumer[] {
+    return this.#consumers.slice(...spanOf(this.#consumers, this.#number)).map(({ key, value }) => {
+      return decodeConsumer(key.subarray(NUMBER_BYTES), value);
+    });
+  }
+
+  findConsumer(name: Buffer): Consumer | undefined {
+    const value = this.#consumers.get(this.#consumerKey(name));
+    return value && decodeConsumer(name, value);
+  }
+
+  /** Creates a consumer, which must not exist. */
+  createConsumer(name: Buffer, times: Pick<Consumer, 'seenMs' | 'activeMs'>): Consumer {
+    const consumer = { name, number: encodeNumber(this.stream.takeNumber()), ...times };
+    this.saveConsumer(consumer);
+    return consumer;
+  }
+
+  saveConsumer({ name, number, seenMs, activeMs }: Consumer): void {
+    const w = new ByteWriter(24);
+    w.raw(number);
+    w.varint(seenMs);
+    w.varint(activeMs);
+    this.#consumers.set(this.#consumerKey(name), w.view());
+  }
+
+  /** Deletes a consumer with its pending entries, and returns their number. */
+  deleteConsumer({ name, number }: Consumer): number {
+    const keys = this.#owned.slice(...spanOf(this.#owned, number)).map(({ key }) => {
+      return keyOfId(idOfKey(key), this.#number);
+    });
+    for (const key of keys) this.#pending.prefetchKey(key);
+    for (const key of keys) this.#pending.delete(key);
+    removeAll(this.#owned, number);
+    this.#consumers.delete(this.#consumerKey(name));
+    return keys.length;
+  }
+
+  /** Counts the pending entries of the group, or of one consumer. */
+  pendingCount(owner?: Consumer): number {
+    return countAll(owner ? this.#owned : this.#pending, owner?.number ?? this.#number);
+  }
+
+  /** Returns the lowest and the highest pending id, or undefined if nothing is pending. */
+  pendingBounds(): [StreamId, StreamId] | undefined {
+    const [start, end] = spanOf(this.#pending, this.#number);
+    if (start === end) return undefined;
+    const idAt = (index: number) => idOfKey((this.#pending.at(index) as Entry).key);
+    return [idAt(start), idAt(end - 1)];
+  }
+
+  findPending(id: StreamId): PendingEntry | undefined {
+    const value = this.#pending.get(keyOfId(id, this.#number));
+    return value && decodePending(id, value);
+  }
+
+  /** Starts to load pending entries that will be used one by one. */
+  prefetchPending(ids: readonly StreamId[]): void {
+    if (ids.length > 1) for (const id of ids) this.#pending.prefetchKey(keyOfId(id, this.#number));
+  }
+
+  /** Returns pending entries of the group, or of one consumer, in the order of their ids. */
+  pending({ first, last, count }: IdRange, owner?: Consumer): PendingEntry[] {
+    if (first > last) return [];
+    const [tree, prefix] = owner ? [this.#owned, owner.number] : [this.#pending, this.#number];
+    const start = tree.rank(keyOfId(first, prefix));
+    const end = tree.rank(last === MAX_ID ? successorOf(prefix) : keyOfId(last + 1n, prefix));
+    const entries = tree.slice(start, Math.min(end, start + count));
+    if (!owner) return entries.map(({ key, value }) => decodePending(idOfKey(key), value));
+    const ids = entries.map(({ key }) => idOfKey(key));
+    this.prefetchPending(ids);
+    return ids.map((id) => this.findPending(id) as PendingEntry);
+  }
+
+  /** Makes an entry pending, or changes its owner and its delivery. */
+  setPending({ id, owner, deliveredMs, deliveries }: PendingEntry): void {
+    const w = new ByteWriter(24 + owner.name.length);
+    w.varint(deliveredMs);
+    writeCount(w, deliveries);
+    w.raw(owner.number);
+    w.raw(owner.name);
+    const replaced = this.#pending.set(keyOfId(id, this.#number), w.view());
+    const previous = replaced && decodePending(id, replaced).owner.number;
+    if (previous?.equals(owner.number)) return;
+    if (previous !== undefined) this.#owned.delete(keyOfId(id, previous));
+    this.#owned.set(keyOfId(id, owner.number), NO_BYTES);
+  }
+
+  /** Returns whether the entry was pending. */
+  acknowledge(id: StreamId): boolean {
+    const removed = this.#pending.delete(keyOfId(id, this.#number));
+    if (removed === undefined) return false;
+    this.#owned.delete(keyOfId(id, decodePending(id, removed).owner.number));
+    return true;
+  }
+
+  /** Moves the group over the entries that it has not read yet, and returns them. */
+  readNew(count: number, fits: Fits = () => true): StreamEntry[] {
+    const { stream } = this;
+    let { entriesRead, lastId } = this.#position;
+    const entries = stream.range({ first: lastId + 1n, last: MAX_ID, count }).filter(fits);
+    const firstId = entries.length > 0 ? stream.firstId : MIN_ID;
+    for (const { id } of entries) {
+      const isCounted =
+        entriesRead !== undefined && lastId >= firstId && !stream.hasGapFrom(lastId);
+      entriesRead = isCounted ? (entriesRead as bigint) + 1n : stream.addedUpTo(id);
+      lastId = id;
+    }
+    if (entries.length > 0) this.moveTo({ lastId, entriesRead });
+    return entries;
+  }
+
+  /**
+   * Delivers the pending entries of a consumer again. An entry that has been deleted is returned as
+   * its id.
+   */
+  readHistory(
+    owner: Consumer,
+    { deliveredMs, fits, ...range }: IdRange & { deliveredMs: number; fits: Fits },
+  ): (StreamEntry | StreamId)[] {
+    const pending = this.pending(range, owner);
+    this.stream.prefetch(pending.map(({ id }) => id));
+    const delivered: (StreamEntry | StreamId)[] = [];
+    for (const { id, deliveries } of pending) {
+      const entry = this.stream.get(id);
+      if (entry !== undefined) {
+        if (!fits(entry)) break;
+        this.setPending({ id, owner, deliveredMs, deliveries: deliveries + 1n });
+      }
+      delivered.push(entry ?? id);
+    }
+    return delivered;
+  }
+
+  #consumerKey(name: Buffer): Buffer {
+    return Buffer.concat([this.#number, name]);
+  }
+}
+
+export const ALL_IDS: IdRange = { first: MIN_ID, last: MAX_ID, count: Number.POSITIVE_INFINITY };
+
+function encodeNumber(number: number): Buffer {
+  const bytes = Buffer.allocUnsafe(NUMBER_BYTES);
+  bytes.writeUIntBE(number, 0, NUMBER_BYTES);
+  return bytes;
+}
+
+function successorOf(number: Buffer): Buffer {
+  return encodeNumber(number.readUIntBE(0, NUMBER_BYTES) + 1);
+}
+
+/** Returns the indexes of the keys that begin with a number. */
+function spanOf(tree: Tree, number: Buffer): [start: number, end: number] {
+  return [tree.rank(number), tree.rank(successorOf(number))];
+}
+
+function countAll(tree: Tree, number: Buffer): number {
+  const [start, end] = spanOf(tree, number);
+  return end - start;
+}
+
+function removeAll(tree: Tree, number: Buffer): void {
+  tree.removeRange(...spanOf(tree, number));
+}
+
+function encodeGroup(number: Buffer, { lastId, entriesRead }: GroupPosition): Buffer {
+  const w = new ByteWriter(32);
+  w.raw(keyOfId(lastId, number));
+  writeCount(w, entriesRead ?? -1n);
+  return w.view();
+}
+
+function decodeConsumer(name: Buffer, value: Buffer): Consumer {
+  const r = new ByteReader(value);
+  return { name, number: r.raw(NUMBER_BYTES), seenMs: r.varint(), activeMs: r.varint() };
+}
+
+function decodePending(id: StreamId, value: Buffer): PendingEntry {
+  const r = new ByteReader(value);
+  const [deliveredMs, deliveries] = [r.varint(), readCount(r)];
+  return { id, deliveredMs, deliveries, owner: { number: r.raw(NUMBER_BYTES), name: r.rest() } };
+}

@@ -1,0 +1,372 @@
+// The semantics of a stream's entries. Consumer groups are in consumer-groups.ts.
+//
+//   tree 0     id → (bytes field or value)*
+//   tree 1     id of a block's first entry → id of its last entry, or nothing for the open block
+//   metadata   id last │ id max deleted │ count added │ varint next number │ open block
+//   open block varint entries, or 0 for none │ varint bytes │ u32 fields │ id first │ id last
+//
+// Redis stores entries in blocks (its "nodes"), and approximate trimming removes only whole blocks.
+// Clients rely on the resulting lengths, so the same boundaries are recorded here.
+
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { crc32 } from '../../base/checksum.ts';
+import { integer64 } from '../../base/integer64.ts';
+import type { Collection } from '../collection.ts';
+import type { EncodingLimits } from '../encoding-limits.ts';
+import type { Head } from '../head.ts';
+import { type Entry, NO_BYTES } from '../tree/node.ts';
+import { EMPTY_ROOT, type Tree } from '../tree/tree.ts';
+import {
+  ID_BYTES,
+  idOfKey,
+  keyOfId,
+  MAX_ID,
+  MIN_ID,
+  msOf,
+  PART_MAX,
+  type StreamId,
+  streamId,
+} from './stream-id.ts';
+
+export interface StreamEntry {
+  readonly id: StreamId;
+  /** Fields and values, alternating. */
+  readonly words: readonly Buffer[];
+}
+
+export interface StreamCounters {
+  /** The highest id that was ever added. */
+  readonly lastId: StreamId;
+  /** The highest id that XDEL has removed. */
+  readonly maxDeletedId: StreamId;
+  readonly entriesAdded: bigint;
+}
+
+export interface IdRange {
+  /** Both ends are included. */
+  readonly first: StreamId;
+  readonly last: StreamId;
+  /** Maximum number of results. */
+  readonly count: number;
+}
+
+export interface Trim {
+  readonly keep: { readonly length: number } | { readonly fromId: StreamId };
+  /** Whether only whole blocks are removed, with at most `limit` entries. */
+  readonly isApproximate: boolean;
+  readonly limit: number;
+}
+
+/** The block that takes new entries. Its counts include deleted entries. */
+interface OpenBlock {
+  readonly entries: number;
+  /** The size of the listpack that Redis would have. */
+  readonly bytes: number;
+  /** A checksum of the first entry's fields, which later entries need not repeat in Redis. */
+  readonly fields: number;
+  readonly firstId: StreamId;
+  readonly lastId: StreamId;
+}
+
+interface State extends StreamCounters {
+  readonly nextNumber: number;
+  readonly block: OpenBlock | undefined;
+}
+
+const EMPTY: State = {
+  ...{ lastId: MIN_ID, maxDeletedId: MIN_ID, entriesAdded: 0n },
+  ...{ nextNumber: 1, block: undefined },
+};
+
+export class Stream {
+  readonly collection: Collection;
+  readonly #entries: Tree;
+  readonly #blocks: Tree;
+  readonly #limits: EncodingLimits;
+  #state: State;
+
+  constructor(collection: Collection, limits: EncodingLimits) {
+    this.collection = collection;
+    this.#entries = collection.tree(0);
+    this.#blocks = collection.tree(1);
+    this.#limits = limits;
+    this.#state = collection.metadata.length === 0 ? EMPTY : decodeState(collection.metadata);
+  }
+
+  get length(): number {
+    return this.#entries.count;
+  }
+
+  /** The size of all entries. */
+  get bytes(): number {
+    return this.#entries.root.bytes;
+  }
+
+  get blockCount(): number {
+    return this.#blocks.count;
+  }
+
+  get counters(): StreamCounters {
+    return this.#state;
+  }
+
+  /** The ids of the first and the last entry; MIN_ID if the stream is empty. */
+  get firstId(): StreamId {
+    return this.#idAt(0);
+  }
+
+  get topId(): StreamId {
+    return this.#idAt(this.length - 1);
+  }
+
+  setCounters(counters: Partial<StreamCounters>): void {
+    this.#update(counters);
+  }
+
+  /** Returns a number that this stream has not given to a group or consumer before. */
+  takeNumber(): number {
+    const { nextNumber } = this.#state;
+    this.#update({ nextNumber: nextNumber + 1 });
+    return nextNumber;
+  }
+
+  /** Returns the id for `XADD *`. It exceeds MAX_ID if there is none left. */
+  nextId(nowMs: number): StreamId {
+    const [now, next] = [streamId(BigInt(nowMs), 0n), this.#state.lastId + 1n];
+    return now > next ? now : next;
+  }
+
+  /** Returns the id for `XADD ms-*`. It is not above the last id if there is none left. */
+  nextIdIn(ms: bigint): StreamId {
+    const { lastId } = this.#state;
+    return msOf(lastId) === ms && msOf(lastId + 1n) === ms ? lastId + 1n : streamId(ms, 0n);
+  }
+
+  /** Appends an entry. Its id must be higher than that of every entry. */
+  add({ id, words }: StreamEntry): void {
+    const w = new ByteWriter(words.reduce((sum, { length }) => sum + length + 4, 0));
+    for (const word of words) w.bytes(word);
+    const key = keyOfId(id);
+    this.#entries.append([{ key, value: w.view() }]);
+    const block = this.#blockWith({ id, words });
+    if (block.entries === 1) {
+      const closed = this.#state.block;
+      if (closed !== undefined) this.#blocks.set(keyOfId(closed.firstId), keyOfId(closed.lastId));
+      this.#blocks.append([{ key, value: NO_BYTES }]);
+    }
+    this.#update({ lastId: id, entriesAdded: this.#state.entriesAdded + 1n, block });
+  }
+
+  get(id: StreamId): StreamEntry | undefined {
+    const key = keyOfId(id);
+    const value = this.#entries.get(key);
+    return value && decodeEntry({ key, value });
+  }
+
+  has(id: StreamId): boolean {
+    return this.#entries.get(keyOfId(id)) !== undefined;
+  }
+
+  /** Starts to load entries that will be read one by one. */
+  prefetch(ids: readonly StreamId[]): void {
+    if (ids.length > 1) for (const id of ids) this.#entries.prefetchKey(keyOfId(id));
+  }
+
+  range(range: IdRange, isReversed = false): StreamEntry[] {
+    const selected = this.select(range, isReversed);
+    return selected.slice(0, selected.count);
+  }
+
+  /** Returns the size of a range, and a function that reads a part of it. */
+  select({ first, last, count }: IdRange, isReversed = false) {
+    const [start, end] = [this.#countBelow(first), this.#countBelow(last + 1n)];
+    const slice = (from: number, to: number): StreamEntry[] => {
+      const entries = isReversed
+        ? this.#entries.slice(end - to, end - from).reverse()
+        : this.#entries.slice(start + from, start + to);
+      return entries.map(decodeEntry);
+    };
+    return { count: Math.max(0, Math.min(count, end - start)), slice };
+  }
+
+  delete(id: StreamId): boolean {
+    if (this.#entries.delete(keyOfId(id)) === undefined) return false;
+    const block = this.#blockOf(id);
+    if (this.#startOf(block) === this.#startOf(block + 1)) this.#removeBlocks(block, block + 1);
+    if (id > this.#state.maxDeletedId) this.#update({ maxDeletedId: id });
+    return true;
+  }
+
+  /** Removes entries from the start in O(log n), and returns their number. */
+  trim({ keep, isApproximate, limit }: Trim): number {
+    const surplus = 'length' in keep ? this.length - keep.length : this.#countBelow(keep.fromId);
+    if (surplus <= 0) return 0;
+    const wanted = Math.min(surplus, limit);
+    let blocks = wanted === this.length ? this.blockCount : this.#blockOf(this.#idAt(wanted));
+    // As in Redis, a deleted entry that would have been kept still protects its block.
+    if (isApproximate && blocks > 0 && 'fromId' in keep) {
+      if (this.#lastIdOf(blocks - 1) >= keep.fromId) blocks -= 1;
+    }
+    const removed = isApproximate ? (blocks === 0 ? 0 : this.#startOf(blocks)) : wanted;
+    this.#entries.removeRange(0, removed);
+    this.#removeBlocks(0, blocks);
+    return removed;
+  }
+
+  /** Whether XDEL may have removed an entry that is not below `id`. */
+  hasGapFrom(id: StreamId): boolean {
+    const { maxDeletedId } = this.#state;
+    return this.length > 0 && maxDeletedId !== MIN_ID && id <= maxDeletedId;
+  }
+
+  /** Returns how many entries were ever added up to an id; undefined if that cannot be known. */
+  addedUpTo(id: StreamId): bigint | undefined {
+    const { entriesAdded, lastId, maxDeletedId } = this.#state;
+    if (entriesAdded === 0n) return 0n;
+    if (this.length === 0 && id <= lastId) return entriesAdded;
+    if (id !== MIN_ID && id < maxDeletedId) return undefined;
+    if (id === lastId) return entriesAdded;
+    const { firstId } = this;
+    if (id > lastId || id > firstId || maxDeletedId >= firstId) return undefined;
+    return entriesAdded - BigInt(this.length) + (id === firstId ? 1n : 0n);
+  }
+
+  #idAt(index: number): StreamId {
+    const entry = this.#entries.at(index);
+    return entry === undefined ? MIN_ID : idOfKey(entry.key);
+  }
+
+  #countBelow(id: StreamId): number {
+    if (id === MIN_ID) return 0;
+    return id > this.#state.lastId ? this.length : this.#entries.rank(keyOfId(id));
+  }
+
+  /** Returns the index of the block that has or had an entry. */
+  #blockOf(id: StreamId): number {
+    return (id === MAX_ID ? this.blockCount : this.#blocks.rank(keyOfId(id + 1n))) - 1;
+  }
+
+  /** Returns the number of entries before a block. */
+  #startOf(block: number): number {
+    const found = this.#blocks.at(block);
+    return found === undefined ? this.length : this.#entries.rank(found.key);
+  }
+
+  #lastIdOf(block: number): StreamId {
+    const { value } = this.#blocks.at(block) as Entry;
+    return value.length > 0 ? idOfKey(value) : (this.#state.block as OpenBlock).lastId;
+  }
+
+  #removeBlocks(start: number, end: number): void {
+    if (start < end && end === this.blockCount) this.#update({ block: undefined });
+    this.#blocks.removeRange(start, end);
+  }
+
+  /** Returns the open block after an entry has been added, which may be a new block. */
+  #blockWith({ id, words }: StreamEntry): OpenBlock {
+    const { streamNodeBytes, streamNodeEntries } = this.#limits;
+    const { block } = this.#state;
+    const names = words.filter((_, at) => at % 2 === 0);
+    const fields = names.reduce((sum, name) => (Math.imul(sum, 31) + crc32(name)) >>> 0, 1);
+    const bytes = words.reduce((sum, { length }) => sum + length, block?.bytes ?? 0);
+    const isFull =
+      (streamNodeBytes > 0 && bytes >= streamNodeBytes) ||
+      (streamNodeEntries > 0 && (block?.entries ?? 0) >= streamNodeEntries);
+    const before = block && !isFull ? block : emptyBlock(id, names, fields);
+    const hasOwnFields = fields !== before.fields;
+    const stored = hasOwnFields ? words : words.filter((_, at) => at % 2 === 1);
+    const numbers = [
+      ...[0n, msOf(id) - msOf(before.firstId), (id & PART_MAX) - (before.firstId & PART_MAX)],
+      ...(hasOwnFields ? [BigInt(names.length)] : []),
+      BigInt(stored.length + (hasOwnFields ? 4 : 3)),
+    ];
+    const added = sum(numbers.map(packedIntegerBytes)) + sum(stored.map(packedBytes));
+    return { ...before, entries: before.entries + 1, bytes: before.bytes + added, lastId: id };
+  }
+
+  #update(changes: Partial<State>): void {
+    this.#state = { ...this.#state, ...changes };
+    this.collection.metadata = encodeState(this.#state);
+  }
+}
+
+/** A listpack with its two counts, the number of fields, the fields and a terminator. */
+function emptyBlock(firstId: StreamId, names: readonly Buffer[], fields: number): OpenBlock {
+  const bytes = 13 + packedIntegerBytes(BigInt(names.length)) + sum(names.map(packedBytes));
+  return { entries: 0, bytes, fields, firstId, lastId: firstId };
+}
+
+/** Returns the size of an element in a listpack, with its header and its trailing length. */
+function packedBytes(word: Buffer): number {
+  const { length } = word;
+  const number = length > 0 && word[length - 1]! <= 0x39 ? integer64(word) : undefined;
+  if (number !== undefined) return packedIntegerBytes(number);
+  const bytes = length + (length < 64 ? 1 : length < 4_096 ? 2 : 5);
+  return bytes + (bytes < 128 ? 1 : bytes < 16_383 ? 2 : 3);
+}
+
+function packedIntegerBytes(integer: bigint): number {
+  const number = Number(integer);
+  if (number >= 0 && number < 128) return 2;
+  const size = number < 0 ? -number - 1 : number;
+  return size < 2 ** 12 ? 3 : size < 2 ** 15 ? 4 : size < 2 ** 23 ? 5 : size < 2 ** 31 ? 6 : 10;
+}
+
+function sum(numbers: readonly number[]): number {
+  return numbers.reduce((a, b) => a + b, 0);
+}
+
+function decodeEntry({ key, value }: Entry): StreamEntry {
+  const words: Buffer[] = [];
+  for (const r = new ByteReader(value); r.left > 0; ) words.push(r.bytes());
+  return { id: idOfKey(key), words };
+}
+
+function encodeState({ lastId, maxDeletedId, entriesAdded, nextNumber, block }: State): Buffer {
+  const w = new ByteWriter(96);
+  w.raw(keyOfId(lastId));
+  w.raw(keyOfId(maxDeletedId));
+  writeCount(w, entriesAdded);
+  w.varint(nextNumber);
+  w.varint(block?.entries ?? 0);
+  if (block === undefined) return w.view();
+  w.varint(block.bytes);
+  w.u32(block.fields);
+  w.raw(keyOfId(block.firstId));
+  w.raw(keyOfId(block.lastId));
+  return w.view();
+}
+
+/**
+ * Returns a string that changes with the entries of a stream, but not with its consumer groups.
+ * The counters tell the versions of one stream apart, and the checksum a stream that replaces it.
+ */
+export function versionOfEntries({ metadata, roots: [entries = EMPTY_ROOT] }: Head): string {
+  const { entriesAdded, lastId } = metadata.length === 0 ? EMPTY : decodeState(metadata);
+  return `${entriesAdded}:${lastId}:${entries.count}:${crc32(entries.node)}`;
+}
+
+function decodeState(metadata: Buffer): State {
+  const r = new ByteReader(metadata);
+  const [lastId, maxDeletedId, entriesAdded] = [readId(r), readId(r), readCount(r)];
+  const [nextNumber, entries] = [r.varint(), r.varint()];
+  const block =
+    entries === 0
+      ? undefined
+      : { entries, bytes: r.varint(), fields: r.u32(), firstId: readId(r), lastId: readId(r) };
+  return { lastId, maxDeletedId, entriesAdded, nextNumber, block };
+}
+
+export function readId(r: ByteReader): StreamId {
+  return idOfKey(r.raw(ID_BYTES));
+}
+
+/** Clients may set counts to any 64-bit integer, so a count is two varints of 32 bits. */
+export function writeCount(w: ByteWriter, count: bigint): void {
+  w.varint(Number(BigInt.asUintN(32, count >> 32n)));
+  w.varint(Number(BigInt.asUintN(32, count)));
+}
+
+export function readCount(r: ByteReader): bigint {
+  return BigInt.asIntN(64, (BigInt(r.varint()) << 32n) | BigInt(r.varint()));
+}

@@ -1,0 +1,56 @@
+// An `Edit` is a read-modify-write, which computes a key's new value from its previous value: INCR,
+// APPEND, SETBIT. The write's coordinator applies it under the key lock, so each operation takes
+// effect exactly once, and no client has to retry because of a concurrent writer.
+//
+// An `Edit` consists of a name and arguments, so that it can be sent to the slot leader. It is a
+// pure function: the node that received the client's command applies it again to the previous
+// value, which the write's outcome contains anyway, to compute the reply.
+
+import { changeExpiry } from '../expiry.ts';
+import { editBitField } from './bit-fields.ts';
+import { addFloat, addInteger } from './counters.ts';
+import { type EditReply, type EditResult, NOT_A_STRING, type ValueBefore } from './edited.ts';
+import { appendBytes, setBit, setRange } from './ranges.ts';
+
+export interface Edit {
+  readonly kind: 'edit';
+  readonly name: EditName;
+  readonly words: readonly Buffer[];
+}
+
+export type EditFunction = (
+  words: readonly Buffer[],
+  before: ValueBefore | undefined,
+) => EditResult;
+
+/**
+ * The read-modify-write operations. The position in this list is an operation's number in the
+ * inter-node protocol.
+ */
+const FUNCTIONS = {
+  add: addInteger,
+  'add-float': addFloat,
+  append: appendBytes,
+  'set-range': setRange,
+  'set-bit': setBit,
+  'bit-field': editBitField,
+  expiry: changeExpiry,
+} as const satisfies Record<string, EditFunction>;
+
+export type EditName = keyof typeof FUNCTIONS;
+
+export const EDIT_NAMES = Object.keys(FUNCTIONS) as readonly EditName[];
+
+export function evaluateEdit({ name, words }: Edit, before: ValueBefore | undefined): EditResult {
+  if (before?.isCollection && name !== 'expiry') return NOT_A_STRING;
+  return FUNCTIONS[name](words, before);
+}
+
+/**
+ * Returns the error reply if the arguments are invalid regardless of the value, otherwise
+ * undefined.
+ */
+export function validateEdit(edit: Edit): EditReply | undefined {
+  const { answer, isMalformed } = evaluateEdit(edit, undefined);
+  return isMalformed ? answer : undefined;
+}
