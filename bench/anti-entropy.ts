@@ -29,12 +29,12 @@ import { digestChange } from '../src/protocol/hash-tree.ts';
 import { DEFAULT_KEYSPACE } from '../src/protocol/keyspace.ts';
 import { writeReply } from '../src/protocol/message-codec.ts';
 import { AntiEntropy } from '../src/replication/repair/anti-entropy.ts';
-import { FRAME_BYTES, Side, Traffic } from '../src/replication/repair/test-sides.ts';
 import { listLocalKeys } from '../src/replication/replica/local-keys.ts';
 import type { MergeResult } from '../src/replication/replica/replica.ts';
 import { slotOf } from '../src/ring/slot.ts';
 import { openEngine, STORAGE_JOBS } from '../src/storage/open-engine.ts';
 import { SlotDigests } from '../src/storage/slot-summary.ts';
+import { FRAME_BYTES, Side, Traffic } from '../test/support/replication/test-sides.ts';
 import { FiguresPage } from './figures-page.ts';
 
 type Print = (line: string) => void;

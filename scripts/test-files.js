@@ -8,7 +8,7 @@ const FOLDERS = ['src', 'sim', 'bench', 'test'];
 /** Test files that import this module run more cases in the release suite. */
 const REPEATS = '/test-repeats.ts';
 /** Tests in these folders use real machine resources, so each file gets its own process. */
-const ISOLATED = /^(test|bench|src\/(host|cli|client|merge))\//;
+const ISOLATED = /^(test(?!\/differential)|bench|src\/(host|cli|client|merge))\//;
 /** Top-level hooks and await, mocks and the allocation guard affect all files of a process. */
 const PROCESS_WIDE =
   /^(before|after)(Each)?\(|^(const .* = )?await |\bmock\.|refuseLargeAllocations/m;
@@ -19,7 +19,7 @@ const PROCESS_WIDE =
 const FILES_PER_PROCESS = { long: 5, quick: 20 };
 /** Tests that use only simulated time or no time at all. */
 const SIMULATED = new RegExp(
-  '^(sim|test/tidy|src/(base|causality|collections|consensus|datatypes|membership|node|protocol|' +
+  '^(sim|test/tidy|src/(base|causality|consensus|datatypes|membership|node|protocol|raft|' +
     'replication|ring|storage|topology))/',
 );
 /** Marks the exceptions among them: tests with an outside program or with the real clock. */
@@ -46,7 +46,7 @@ export function testFiles({ words, suites }) {
  */
 export function kindOf(file) {
   if (SIMULATED.test(file)) return REAL_TIME.test(read(file)) ? 'real time' : 'simulated';
-  return file.startsWith('test/') ? 'real nodes' : 'real time';
+  return /^test\/(?!differential)/.test(file) ? 'real nodes' : 'real time';
 }
 
 /**

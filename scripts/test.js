@@ -41,7 +41,8 @@ const args = process.argv.slice(2);
 const named = args.filter((arg) => SUITE_FLAG.test(arg)).map((flag) => flag.slice(2));
 const suites = named.length > 0 ? named : ['quick'];
 const words = args.filter((arg) => !SUITE_FLAG.test(arg));
-if (suites.includes('release')) process.env.KVORUM_FUZZ ??= '3'; // see src/base/test-repeats.ts
+// See test/support/inputs/test-repeats.ts.
+if (suites.includes('release')) process.env.KVORUM_FUZZ ??= '3';
 await ensureSetUp({ withTools: true });
 const files = testFiles({ words, suites });
 const [simulated, realTime, realNodes] = ['simulated', 'real time', 'real nodes'].map((kind) => {

@@ -3,9 +3,9 @@
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { seedsFrom } from '../../src/base/test-repeats.ts';
 import { Acceptor } from '../../src/consensus/acceptor.ts';
 import { Proposer } from '../../src/consensus/proposer.ts';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { CONSENSUS_MUTANTS } from '../mutants/consensus-mutants.ts';
 import { importMutant } from '../mutants/mutant-loader.ts';
 import { type ConsensusCode, runConsensusModel } from './consensus-model.ts';

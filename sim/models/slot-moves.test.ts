@@ -4,7 +4,7 @@
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { seedsFrom } from '../../src/base/test-repeats.ts';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { type Change, SlotMoves, type Violation } from './slot-moves.ts';
 import { RULES, type Rule } from './slot-rules.ts';
 import { runSchedule, SHAPE_NAMES, SHAPES, type ShapeName } from './slot-schedules.ts';

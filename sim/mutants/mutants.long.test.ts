@@ -6,7 +6,7 @@ import { deepEqual, ok } from 'node:assert/strict';
 import { availableParallelism } from 'node:os';
 import { describe, it, test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
-import { isThorough } from '../../src/base/test-repeats.ts';
+import { isThorough } from '../../test/support/inputs/test-repeats.ts';
 import { huntMutant, isKilledBy } from '../runs/mutant-hunt.ts';
 import { describeKiller, KILLERS_FILE, type Killer, parseKillers, readKillers } from './killers.ts';
 import type { Mutant } from './mutant.ts';

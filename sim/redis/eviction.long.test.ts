@@ -10,7 +10,7 @@
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { seedsFrom } from '../../src/base/test-repeats.ts';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { TINY_STORAGE } from '../cluster/cluster.ts';
 import type { RedisClient } from './redis-client.ts';
 import { CacheScenario, KEY_BYTES, keysNamed, VALUE } from './test-cache-scenario.ts';

@@ -2,10 +2,10 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { seedsFrom } from '../../src/base/test-repeats.ts';
 import type { Node } from '../../src/node/node.ts';
 import { type CopyPosition, type RestoreExtent, withCollections } from '../../src/node/store.ts';
 import { slotOf } from '../../src/ring/slot.ts';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { LATEST } from '../cluster/cluster.ts';
 import { loseRequests, requestsIn } from '../cluster/led-group.ts';
 import { membersFrom, PageScenario } from './test-page-scenario.ts';

@@ -2,8 +2,8 @@
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
-import { isThorough, seedsFrom } from '../../src/base/test-repeats.ts';
 import { DEFAULT_KEYSPACE, PRESETS, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { isThorough, seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { findRaceAnomalies, hasSet, type Race, type RaceOptions } from './races.ts';
 
 const TWO_DATA_CENTERS = {

@@ -3,7 +3,7 @@
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
-import { seedsFrom } from '../../src/base/test-repeats.ts';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { findRaceAnomalies, hasSet } from './races.ts';
 
 test('SET and any other command that race on one key end in a serial order', async () => {

@@ -2,7 +2,7 @@
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { seedsFrom } from '../../src/base/test-repeats.ts';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { runRedis } from './redis-run.ts';
 
 for (const seed of seedsFrom(1, 0.8)) {

@@ -3,8 +3,8 @@
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { refuseLargeAllocations } from '../../src/base/test-fuzz.ts';
 import { adoptCommandLimits, commandLimits } from '../../src/datatypes/command-memory.ts';
+import { refuseLargeAllocations } from '../../test/support/inputs/test-fuzz.ts';
 import { ReplyError, type Value, type Word } from './redis-client.ts';
 import { CacheScenario } from './test-cache-scenario.ts';
 

@@ -6,7 +6,7 @@ import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address } from '../../src/base/ids.ts';
 import { RespConnection } from '../../src/client/resp-connection.ts';
-import { TestRedisServer } from '../../src/server/resp/commands/test-redis-server.ts';
+import { TestRedisServer } from '../../test/differential/test-redis-server.ts';
 import { requires } from '../../test/support/tools.ts';
 import { RedisScenario } from './test-scenario.ts';
 

@@ -5,7 +5,6 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ByteReader } from '../../src/base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../src/base/ids.ts';
-import { seedsFrom } from '../../src/base/test-repeats.ts';
 import { fromMillis } from '../../src/causality/hybrid-clock.ts';
 import type { Node } from '../../src/node/node.ts';
 import {
@@ -15,6 +14,7 @@ import {
   readPart,
   type VersionVector,
 } from '../../src/node/store.ts';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { KEYSPACES, LATEST, SIBLINGS, SimCluster } from '../cluster/cluster.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { WALL_MS_AT_START } from '../world/sim-clock.ts';

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it, test } from 'node:test';
-import { isThorough } from '../../src/base/test-repeats.ts';
+import { isThorough } from '../../test/support/inputs/test-repeats.ts';
 import {
   currentSelection,
   filesOfOracle,

@@ -5,10 +5,10 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import { isThorough, seedsFrom } from '../../src/base/test-repeats.ts';
 import type { Sibling } from '../../src/causality/stored-object.ts';
 import type { Change, WriteOutcome } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { isThorough, seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 

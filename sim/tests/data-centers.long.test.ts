@@ -5,9 +5,9 @@ import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../../src/base/errors.ts';
 import type { Slot } from '../../src/base/ids.ts';
-import { seedsFrom } from '../../src/base/test-repeats.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { HINT_LIMITS } from '../../src/replication/replica/hint-store.ts';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import {
   type DataCenterOptions,

@@ -4,8 +4,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import { seedsFrom } from '../../src/base/test-repeats.ts';
 import type { Node } from '../../src/node/node.ts';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { LATEST, SIBLINGS, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 

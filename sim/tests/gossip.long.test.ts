@@ -2,8 +2,8 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { seedsFrom } from '../../src/base/test-repeats.ts';
 import type { Node } from '../../src/node/node.ts';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { type ClusterOptions, LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 

@@ -8,9 +8,9 @@ import type { StoredObject } from '../../src/causality/stored-object.ts';
 import { EMPTY_VECTOR } from '../../src/causality/version-vector.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { Admission } from '../../src/replication/load/admission.ts';
-import { Side } from '../../src/replication/repair/test-sides.ts';
 import { slotOf } from '../../src/ring/slot.ts';
-import { TestServer } from '../../src/storage/test-engine.ts';
+import { Side } from '../../test/support/replication/test-sides.ts';
+import { TestServer } from '../../test/support/storage/test-engine.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
 import { started } from '../cluster/led-slot.ts';
 

@@ -3,7 +3,7 @@
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { longTest, seedsFrom } from '../../src/base/test-repeats.ts';
+import { longTest, seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { ShortRun } from '../runs/short-run.ts';
 
 for (const seed of seedsFrom(1, 0.8)) {

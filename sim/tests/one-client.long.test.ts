@@ -3,8 +3,8 @@
 
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import { seedsFrom } from '../../src/base/test-repeats.ts';
 import type { Change, WriteRequest } from '../../src/node/store.ts';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 

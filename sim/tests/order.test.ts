@@ -4,9 +4,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { isThorough } from '../../src/base/test-repeats.ts';
 import type { Keyspace } from '../../src/protocol/keyspace.ts';
 import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { isThorough } from '../../test/support/inputs/test-repeats.ts';
 import { LATEST, SIBLINGS, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 

@@ -4,8 +4,8 @@
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../../src/base/errors.ts';
-import { longTest } from '../../src/base/test-repeats.ts';
 import type { Node } from '../../src/node/node.ts';
+import { longTest } from '../../test/support/inputs/test-repeats.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { longTest } from '../../src/base/test-repeats.ts';
 import { cutOf } from '../../src/causality/version-vector.ts';
 import type { Node } from '../../src/node/node.ts';
+import { longTest } from '../../test/support/inputs/test-repeats.ts';
 import { type Saboteur, SIBLINGS, SimCluster } from '../cluster/cluster.ts';
 import { hidingContexts } from '../oracles/canaries.ts';
 import { SimWorld } from '../world/sim-host.ts';

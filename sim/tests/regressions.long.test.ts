@@ -4,9 +4,9 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { actorOf } from '../../src/causality/dot.ts';
-import { Side } from '../../src/replication/repair/test-sides.ts';
 import { slotOf } from '../../src/ring/slot.ts';
-import { TestServer } from '../../src/storage/test-engine.ts';
+import { Side } from '../../test/support/replication/test-sides.ts';
+import { TestServer } from '../../test/support/storage/test-engine.ts';
 import { LATEST, TINY_STORAGE } from '../cluster/cluster.ts';
 import { KEY, put, started, textOf } from '../cluster/led-slot.ts';
 

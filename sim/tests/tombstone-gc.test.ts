@@ -3,9 +3,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { isThorough } from '../../src/base/test-repeats.ts';
 import { EMPTY_VECTOR } from '../../src/causality/version-vector.ts';
 import type { Node } from '../../src/node/node.ts';
+import { isThorough } from '../../test/support/inputs/test-repeats.ts';
 import { LATEST, type Saboteur, SIBLINGS, SimCluster } from '../cluster/cluster.ts';
 import { FrameReplay, hidingWatermarks } from '../oracles/canaries.ts';
 import { WALL_MS_AT_START } from '../world/sim-clock.ts';

@@ -3,10 +3,10 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { seedsFrom } from '../../src/base/test-repeats.ts';
 import type { Machines, MachineTarget } from '../../src/node/control/machines.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_SCALE_DELAYS } from '../../src/topology/scaling.ts';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { Meter } from '../world/metered-host.ts';
 import { SimWorld } from '../world/sim-host.ts';

@@ -1,8 +1,8 @@
 import { deepEqual, equal, notDeepEqual, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../../src/base/errors.ts';
-import { diskContract } from '../../src/host/disk.contract.ts';
 import type { Disk } from '../../src/host/host.ts';
+import { diskContract } from '../../test/support/host/disk.contract.ts';
 import { SimWorld } from './sim-host.ts';
 import type { SimMachine } from './sim-machine.ts';
 

@@ -1,9 +1,9 @@
 import { equal, notEqual, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address } from '../../src/base/ids.ts';
-import { clockContract } from '../../src/host/clock.contract.ts';
 import { type DiskFile, type Host, sleep } from '../../src/host/host.ts';
-import { Listener } from '../../src/host/network.contract.ts';
+import { clockContract } from '../../test/support/host/clock.contract.ts';
+import { Listener } from '../../test/support/host/network.contract.ts';
 import { WALL_MS_AT_START } from './sim-clock.ts';
 import { SimWorld } from './sim-host.ts';
 import { SimRandom } from './sim-random.ts';

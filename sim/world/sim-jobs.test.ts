@@ -1,7 +1,7 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import { jobsContract } from '../../src/host/jobs.contract.ts';
-import { runJob } from '../../src/host/test-job.ts';
+import { jobsContract } from '../../test/support/host/jobs.contract.ts';
+import { runJob } from '../../test/support/host/test-job.ts';
 import { SimWorld } from './sim-host.ts';
 
 jobsContract('simulated jobs', (body) => {

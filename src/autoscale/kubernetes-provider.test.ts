@@ -7,10 +7,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
+import { loopbackCertificate } from '../../test/support/host/test-certificate.ts';
 import { hasCode } from '../base/errors.ts';
 import type { MachineTarget } from '../node/control/machines.ts';
 import { kubernetesProvider, replicasFor } from './kubernetes-provider.ts';
-import { loopbackCertificate } from './test-certificate.ts';
 
 const NEVER = new AbortController().signal;
 const STATEFULSET = '/apis/apps/v1/namespaces/shop/statefulsets/kvorum';

@@ -1,10 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import {
+  mutants,
+  readOrExpectedError,
+  withFixedChecksum,
+} from '../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { hasCode } from '../base/errors.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
-import { mutants, readOrExpectedError, withFixedChecksum } from '../base/test-fuzz.ts';
-import { casesOf } from '../base/test-repeats.ts';
 import { decodeContext, encodeContext, rejectFutureIncarnations } from './context.ts';
 import { actorOf } from './dot.ts';
 import { CUT_ACTOR, EMPTY_VECTOR, type VersionVector } from './version-vector.ts';

@@ -4,10 +4,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { mutants } from '../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { ByteReader } from '../base/bytes.ts';
 import { hasCode } from '../base/errors.ts';
-import { mutants } from '../base/test-fuzz.ts';
-import { casesOf } from '../base/test-repeats.ts';
 import { counterAfter, type Effect, withClosedContext } from './counter.ts';
 import { actorOf } from './dot.ts';
 import { decodeObject, encodeObject, readVersion } from './object-format.ts';

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { mutants, refuseLargeAllocations } from '../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { hasCode } from '../base/errors.ts';
-import { mutants, refuseLargeAllocations } from '../base/test-fuzz.ts';
-import { casesOf } from '../base/test-repeats.ts';
 import { actorOf } from './dot.ts';
 import {
   decodeObject,

@@ -4,9 +4,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { mutants } from '../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { hasCode } from '../base/errors.ts';
-import { mutants } from '../base/test-fuzz.ts';
-import { casesOf } from '../base/test-repeats.ts';
 import { actorOf, type Dot, nodeNumberOf } from './dot.ts';
 import { decodeObject, encodeObject, hasOrigins } from './object-format.ts';
 import {

@@ -4,7 +4,7 @@
 import { deepEqual, equal, notEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { casesOf } from '../base/test-repeats.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { type Effect, parseIntegerValue, withClosedContext } from './counter.ts';
 import { actorOf } from './dot.ts';
 import { stripExpired } from './expired-values.ts';

@@ -4,9 +4,9 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { mutants } from '../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { hasCode } from '../base/errors.ts';
-import { mutants } from '../base/test-fuzz.ts';
-import { casesOf } from '../base/test-repeats.ts';
 import type { Effect } from './counter.ts';
 import { actorOf } from './dot.ts';
 import { fromMillis } from './hybrid-clock.ts';

@@ -4,11 +4,11 @@
 import { deepEqual, equal, notDeepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { mutants, readOrExpectedError } from '../base/test-fuzz.ts';
-import { casesOf } from '../base/test-repeats.ts';
+import { mutants, readOrExpectedError } from '../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
+import { TestServer } from '../../test/support/storage/test-engine.ts';
 import { nodeRandom } from '../host/node-random.ts';
 import { corruption } from '../storage/storage-errors.ts';
-import { TestServer } from '../storage/test-engine.ts';
 import { Acceptor, type KnownDecisions, readVote, type Vote, votePut } from './acceptor.ts';
 
 const VOTE: Vote = {

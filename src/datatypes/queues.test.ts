@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { MemoryPages, TINY_PAGES } from '../../test/support/datatypes/test-pages.ts';
 import { checkTrees } from '../../test/support/datatypes/test-tree-check.ts';
-import { casesOf } from '../base/test-repeats.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { Collection } from './collection.ts';
 import { DEFAULT_ENCODING_LIMITS as LIMITS } from './encoding-limits.ts';
 import { List } from './lists.ts';

@@ -1,11 +1,15 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import {
+  mutants,
+  readOrExpectedError,
+  refuseLargeAllocations,
+} from '../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { ByteReader } from '../base/bytes.ts';
 import { hasCode } from '../base/errors.ts';
 import type { Address } from '../base/ids.ts';
-import { mutants, readOrExpectedError, refuseLargeAllocations } from '../base/test-fuzz.ts';
-import { casesOf } from '../base/test-repeats.ts';
 import { FrameReader, FrameWriter, frameOf, preambleOf, readPreamble } from './frame-stream.ts';
 import { FRAME_BYTES_MAX } from './host.ts';
 

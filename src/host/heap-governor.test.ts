@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 
-const PROGRAM = fileURLToPath(new URL('./test-garbage.ts', import.meta.url));
+const PROGRAM = fileURLToPath(new URL('../../test/support/host/test-garbage.ts', import.meta.url));
 
 async function measureGrowthMib(mode: string): Promise<number> {
   return Number((await promisify(execFile)(process.execPath, [PROGRAM, mode])).stdout);

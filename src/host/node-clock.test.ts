@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { clockContract } from './clock.contract.ts';
+import { clockContract } from '../../test/support/host/clock.contract.ts';
 import { nodeClock } from './node-clock.ts';
 
 /** Keeps the process alive while `body` runs, because the clock's timers do not. */

@@ -5,8 +5,8 @@ import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { diskContract } from '../../test/support/host/disk.contract.ts';
 import { hasCode } from '../base/errors.ts';
-import { diskContract } from './disk.contract.ts';
 import { openNodeDisk, spaceOf } from './node-disk.ts';
 import { diskError } from './node-disk-file.ts';
 

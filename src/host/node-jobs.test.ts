@@ -3,14 +3,14 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { getPriority, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { type JobsHost, jobsContract } from '../../test/support/host/jobs.contract.ts';
 import { requires } from '../../test/support/tools.ts';
 import { hasCode } from '../base/errors.ts';
-import { type JobsHost, jobsContract } from './jobs.contract.ts';
 import { nodeClock } from './node-clock.ts';
 import { openNodeDisk } from './node-disk.ts';
 import { nodeJobs } from './node-jobs.ts';
 
-const MODULE = new URL('./test-job.ts', import.meta.url).href;
+const MODULE = new URL('../../test/support/host/test-job.ts', import.meta.url).href;
 const MODULES = { test: MODULE, other: MODULE };
 
 async function withJobs(body: (host: JobsHost) => Promise<void>): Promise<void> {

@@ -5,16 +5,20 @@ import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { connect as tlsConnect } from 'node:tls';
+import { eventually, Listener, networkContract } from '../../test/support/host/network.contract.ts';
+import {
+  type Issued,
+  TestAuthority,
+  tlsPathOf,
+} from '../../test/support/host/test-certificates.ts';
 import { type Address, splitAddress } from '../base/ids.ts';
 import { readNodeConfig } from '../config/node-config.ts';
 import { frameOf, preambleOf } from './frame-stream.ts';
 import type { Endpoint, Log, LogFields } from './host.ts';
-import { eventually, Listener, networkContract } from './network.contract.ts';
 import { nodeClock } from './node-clock.ts';
 import { silentLog } from './node-log.ts';
 import { type NodeSecurity, openSecurity, type SecurityOptions } from './security.ts';
 import { tcpNetwork } from './tcp-network.ts';
-import { type Issued, TestAuthority, tlsPathOf } from './test-certificates.ts';
 
 const DAY_MS = 86_400_000;
 const LOOPBACK = '127.0.0.1:0' as Address;

@@ -2,8 +2,8 @@ import { equal, match, notEqual, rejects } from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { openssl, TestAuthority, tlsPathOf } from '../../test/support/host/test-certificates.ts';
 import { KvorumError } from '../base/errors.ts';
-import { openssl, TestAuthority, tlsPathOf } from './test-certificates.ts';
 import { readCredentials } from './tls-files.ts';
 
 const authority = new TestAuthority();

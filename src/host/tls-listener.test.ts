@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { after, type TestContext, test } from 'node:test';
 import { connect as connectTls } from 'node:tls';
-import { TestAuthority } from './test-certificates.ts';
+import { TestAuthority } from '../../test/support/host/test-certificates.ts';
 import { addTlsListener, HANDSHAKE_MS_MAX, type TlsListenerOptions } from './tls-listener.ts';
 
 const authority = new TestAuthority();

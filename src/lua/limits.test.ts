@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { run } from './test-run.ts';
+import { run } from '../../test/support/server/test-lua.ts';
 
 const MIB = 1024 * 1024;
 const stop = new Error('stop');

@@ -1,6 +1,10 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import {
+  GossipNet,
+  type GossipNetOptions,
+} from '../../test/support/replication/test-gossip-net.ts';
 import { MemberTable } from './gossip.ts';
 import {
   type Heartbeat,
@@ -11,7 +15,6 @@ import {
   stampBytes,
 } from './gossip-message.ts';
 import { GOSSIP_PRESETS, type GossipPreset } from './gossip-preset.ts';
-import { GossipNet, type GossipNetOptions } from './test-gossip-net.ts';
 
 const LAN = GOSSIP_PRESETS.lan;
 

@@ -18,8 +18,8 @@ export const CAPABILITIES = {
   /** Capability: the requests that decide topologies and move slots (consensus-messages.ts). */
   decrees: 2,
   /**
-   * Capability: read-modify-write operations (datatypes/strings/edit.ts) in a `coordinate-write`, values
-   * with counters, and `ask-server`.
+   * Capability: read-modify-write operations (datatypes/strings/edit.ts) in a `coordinate-write`,
+   * values with counters, and `ask-server`.
    */
   edits: 3,
   /** Requests 25 and 26, which this release refuses (retired-requests.ts). */

@@ -1,9 +1,9 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { mutants, readOrExpectedError } from '../../test/support/inputs/test-fuzz.ts';
 import { ByteSpan, ByteWriter } from '../base/bytes.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
-import { mutants, readOrExpectedError } from '../base/test-fuzz.ts';
 import { KeySpan } from '../storage/engine.ts';
 import { BatchItems, ItemReader } from './batch-items.ts';
 import {

@@ -1,10 +1,14 @@
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import {
+  mutants,
+  readOrExpectedError,
+  refuseLargeAllocations,
+} from '../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
-import { mutants, readOrExpectedError, refuseLargeAllocations } from '../base/test-fuzz.ts';
-import { casesOf } from '../base/test-repeats.ts';
 import { LOG } from '../causality/position.ts';
 import {
   type Command,

@@ -1,11 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import {
+  mutants,
+  readOrExpectedError,
+  refuseLargeAllocations,
+} from '../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { ERROR_CODES, hasCode } from '../base/errors.ts';
 import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
-import { mutants, readOrExpectedError, refuseLargeAllocations } from '../base/test-fuzz.ts';
-import { casesOf } from '../base/test-repeats.ts';
 import { actorOf } from '../causality/dot.ts';
 import { readReply, readRequest, writeReply, writeRequest } from './message-codec.ts';
 import type { Reply, Request } from './messages.ts';

@@ -2,11 +2,15 @@ import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import {
+  mutants,
+  readOrExpectedError,
+  refuseLargeAllocations,
+} from '../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { hasCode } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
-import { mutants, readOrExpectedError, refuseLargeAllocations } from '../base/test-fuzz.ts';
-import { casesOf } from '../base/test-repeats.ts';
 import type { HybridTime } from '../causality/hybrid-clock.ts';
 import { FRAME_BYTES_MAX } from '../host/host.ts';
 import { MESSAGE_BYTES_MAX, Outbox } from '../node/transport/outbox.ts';

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { TestRedisServer } from '../../test/differential/test-redis-server.ts';
+import { mutants } from '../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { requires } from '../../test/support/tools.ts';
-import { mutants } from '../base/test-fuzz.ts';
-import { casesOf } from '../base/test-repeats.ts';
-import { TestRedisServer } from '../server/resp/commands/test-redis-server.ts';
 import { dumpOf, parseDumpedLibraries, parseDumpedValue, withFooter } from './dump.ts';
 
 const VALUES = [

@@ -8,9 +8,12 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { requires } from '../../test/support/tools.ts';
-import { describeOnServer, describeParts } from '../admin/transfer/test-collection-lines.ts';
-import { piecesOf, readRedisPieces } from '../admin/transfer/test-found.ts';
-import { SOURCE_TOOLS, TestSource } from '../admin/transfer/test-source-server.ts';
+import {
+  describeOnServer,
+  describeParts,
+} from '../../test/support/transfer/test-collection-lines.ts';
+import { piecesOf, readRedisPieces } from '../../test/support/transfer/test-found.ts';
+import { SOURCE_TOOLS, TestSource } from '../../test/support/transfer/test-source-server.ts';
 import { isInteger64 } from '../base/integer64.ts';
 import { ReplyError } from '../client/reply-parser.ts';
 import type { CollectionPart } from '../datatypes/collection-part.ts';

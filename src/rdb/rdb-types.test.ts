@@ -3,15 +3,18 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { mutants } from '../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { requires } from '../../test/support/tools.ts';
-import { describeOnServer, describeParts } from '../admin/transfer/test-collection-lines.ts';
+import {
+  describeOnServer,
+  describeParts,
+} from '../../test/support/transfer/test-collection-lines.ts';
 import {
   fillWithEveryType,
   SOURCE_TOOLS,
   TestSource,
-} from '../admin/transfer/test-source-server.ts';
-import { mutants } from '../base/test-fuzz.ts';
-import { casesOf } from '../base/test-repeats.ts';
+} from '../../test/support/transfer/test-source-server.ts';
 import type { CollectionPart } from '../datatypes/collection-part.ts';
 import { finish } from '../datatypes/steps.ts';
 import {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimWorld } from '../../sim/world/sim-host.ts';
+import { testContext } from '../../test/support/replication/test-context.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { ClusterView, PeerResponse, RequestSender } from '../protocol/cluster-view.ts';
@@ -8,7 +9,6 @@ import { fromAny } from '../protocol/quorum-requirement.ts';
 import type { GetRequest } from '../protocol/request.ts';
 import { ForwardedGet } from './quorum/forwarder.ts';
 import { Hedger, noHedges } from './quorum/hedger.ts';
-import { testContext } from './replica/test-context.ts';
 
 const REQUEST: GetRequest = { keyspace: 0 as KeyspaceNumber, key: Buffer.from('k') };
 const MISSING = { kind: 'got', outcome: { kind: 'missing' } } as unknown as PeerResponse;

@@ -1,19 +1,19 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { hasCode } from '../base/errors.ts';
-import { SLOT_COUNT, type Slot } from '../base/ids.ts';
-import { casesOf } from '../base/test-repeats.ts';
-import { FALLBACKS_MAX, type PreferenceTable, preferenceLists } from './preference-list.ts';
-import type { Replication } from './replica-rule.ts';
-import type { Ring } from './ring.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import {
   anyMembers,
   type MemberOverrides,
   membersOf,
   ringFromDrawing,
   shuffledRing,
-} from './test-members.ts';
+} from '../../test/support/replication/test-members.ts';
+import { hasCode } from '../base/errors.ts';
+import { SLOT_COUNT, type Slot } from '../base/ids.ts';
+import { FALLBACKS_MAX, type PreferenceTable, preferenceLists } from './preference-list.ts';
+import type { Replication } from './replica-rule.ts';
+import type { Ring } from './ring.ts';
 
 /** Formats the preference list of slot 0 as letters: `AB | C`. */
 function formatList(ring: Ring, replication: Replication): string {

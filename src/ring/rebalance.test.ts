@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
+import { anyMembers, memberOf, membersOf } from '../../test/support/replication/test-members.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
-import { casesOf } from '../base/test-repeats.ts';
 import { placeTokens } from './placement.ts';
 import { preferenceLists } from './preference-list.ts';
 import { exactQuotas, quotaRanges } from './quota.ts';
 import { rebalance } from './rebalance.ts';
 import { checkRing, type Member, movesBetween, type Ring, runsOf, slotsOwned } from './ring.ts';
-import { anyMembers, memberOf, membersOf } from './test-members.ts';
 
 function movedBetween(before: Ring, after: Ring): number {
   return movesBetween(before, after).reduce((sum, { first, last }) => sum + last - first + 1, 0);

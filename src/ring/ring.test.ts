@@ -1,9 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import {
+  memberOf,
+  membersOf,
+  ringFromDrawing,
+} from '../../test/support/replication/test-members.ts';
 import { hasCode } from '../base/errors.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
 import { checkMembers, checkRing, type Member, movesBetween, runsOf, slotsOwned } from './ring.ts';
-import { memberOf, membersOf, ringFromDrawing } from './test-members.ts';
 
 const THREE = membersOf(3);
 

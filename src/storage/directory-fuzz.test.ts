@@ -9,11 +9,19 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { expectCode, mutants, withFixedChecksum } from '../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
+import {
+  EVERYTHING,
+  put,
+  removal,
+  scanAll,
+  TestServer,
+  textAt,
+} from '../../test/support/storage/test-engine.ts';
 import { ByteWriter } from '../base/bytes.ts';
 import type { ErrorCode } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
-import { expectCode, mutants, withFixedChecksum } from '../base/test-fuzz.ts';
-import { casesOf } from '../base/test-repeats.ts';
 import { checkDirectory } from './directory-check.ts';
 import type { Engine, SlotRange, Written } from './engine.ts';
 import {
@@ -27,7 +35,6 @@ import type { EngineOptions } from './open-engine.ts';
 import { writePiece } from './sstable/piece.ts';
 import { decodeFooter, encodeFooter, FOOTER_BYTES } from './sstable/sstable-format.ts';
 import { tableNumberOf } from './table-entry.ts';
-import { EVERYTHING, put, removal, scanAll, TestServer, textAt } from './test-engine.ts';
 
 /**
  * About ten writes per memtable, so there are tables at several levels and a few writes in the log.

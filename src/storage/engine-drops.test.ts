@@ -1,12 +1,20 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import {
+  EVERYTHING,
+  OWNER,
+  put,
+  removal,
+  scanAll,
+  TestServer,
+  textAt,
+} from '../../test/support/storage/test-engine.ts';
 import { hasCode } from '../base/errors.ts';
 import { asNodeId, type KeyspaceNumber, type Slot } from '../base/ids.ts';
 import { checkDirectory } from './directory-check.ts';
 import type { Engine, Reader, ScanPage, ScanRange, SlotRange } from './engine.ts';
 import type { Change } from './engine-key.ts';
 import type { EngineOptions } from './open-engine.ts';
-import { EVERYTHING, OWNER, put, removal, scanAll, TestServer, textAt } from './test-engine.ts';
 
 /** With these options, a memtable holds five of the writes that these tests make. */
 const TINY: EngineOptions = { memtableBytesMax: 600, tableBytesTarget: 2_000, verifies: 'all' };

@@ -3,17 +3,7 @@ import { test } from 'node:test';
 import type { SimDirectory } from '../../sim/world/sim-directory.ts';
 import { SimJobs } from '../../sim/world/sim-jobs.ts';
 import { SimRandom } from '../../sim/world/sim-random.ts';
-import { type ErrorCode, hasCode, KvorumError } from '../base/errors.ts';
-import type { Slot } from '../base/ids.ts';
-import { isThorough } from '../base/test-repeats.ts';
-import { type Disk, type DiskFile, type Host, sleep } from '../host/host.ts';
-import { diskError } from '../host/node-disk-file.ts';
-import { runJob as compaction } from './compaction/compaction-job.ts';
-import type { Engine, SlotRange } from './engine.ts';
-import type { Change, EngineKey, Growth } from './engine-key.ts';
-import { runJob as flush } from './flush-job.ts';
-import { type EngineOptions, openEngine } from './open-engine.ts';
-import { runJob as scrub } from './scrub/scrub-job.ts';
+import { isThorough } from '../../test/support/inputs/test-repeats.ts';
 import {
   at,
   EVERYTHING,
@@ -22,7 +12,17 @@ import {
   TestServer as Server,
   scanAll,
   type TestServer,
-} from './test-engine.ts';
+} from '../../test/support/storage/test-engine.ts';
+import { type ErrorCode, hasCode, KvorumError } from '../base/errors.ts';
+import type { Slot } from '../base/ids.ts';
+import { type Disk, type DiskFile, type Host, sleep } from '../host/host.ts';
+import { diskError } from '../host/node-disk-file.ts';
+import { runJob as compaction } from './compaction/compaction-job.ts';
+import type { Engine, SlotRange } from './engine.ts';
+import type { Change, EngineKey, Growth } from './engine-key.ts';
+import { runJob as flush } from './flush-job.ts';
+import { type EngineOptions, openEngine } from './open-engine.ts';
+import { runJob as scrub } from './scrub/scrub-job.ts';
 
 /**
  * A memtable holds six writes, so a run of 60 writes flushes ten times and compacts a few times.

@@ -3,10 +3,10 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { OWNER, put, scanAll, TestServer } from '../../test/support/storage/test-engine.ts';
 import { KvorumError } from '../base/errors.ts';
 import type { Jobs } from '../host/host.ts';
 import { type EngineOptions, openEngine } from './open-engine.ts';
-import { OWNER, put, scanAll, TestServer } from './test-engine.ts';
 
 /** A memtable holds five writes. Every value is large. */
 const TINY: EngineOptions = {

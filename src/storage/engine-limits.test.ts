@@ -1,12 +1,12 @@
 import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
+import { at, put, scanAll, TestServer, textAt } from '../../test/support/storage/test-engine.ts';
 import { hasCode } from '../base/errors.ts';
 import { ChangeView, type Engine, KeySpan, StoredSpan } from './engine.ts';
 import { segmentName } from './log/log-format.ts';
 import { DELAY_MS_MAX, pressureOf } from './log-structured-engine.ts';
 import type { EngineOptions } from './open-engine.ts';
 import { tableName } from './table-entry.ts';
-import { at, put, scanAll, TestServer, textAt } from './test-engine.ts';
 
 /** With these options, a memtable holds five of the writes that these tests make. */
 const TINY: EngineOptions = { memtableBytesMax: 600, tableBytesTarget: 2_000, verifies: 'all' };

@@ -1,9 +1,10 @@
 import { deepEqual, equal, notDeepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimRandom } from '../../sim/world/sim-random.ts';
+import { isThorough, seedsFrom } from '../../test/support/inputs/test-repeats.ts';
+import { at, EVERYTHING, TestServer } from '../../test/support/storage/test-engine.ts';
 import { hasCode } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
-import { isThorough, seedsFrom } from '../base/test-repeats.ts';
 import {
   ChangeView,
   type Engine,
@@ -19,7 +20,6 @@ import {
 } from './engine.ts';
 import type { Change, EngineKey, Growth } from './engine-key.ts';
 import type { EngineOptions } from './open-engine.ts';
-import { at, EVERYTHING, TestServer } from './test-engine.ts';
 
 /** Limits so small that a few hundred writes reach all of them. */
 const TINY: EngineOptions = {

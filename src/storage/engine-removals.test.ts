@@ -1,9 +1,16 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import {
+  EVERYTHING,
+  put,
+  removal,
+  scanAll,
+  TestServer,
+  textAt,
+} from '../../test/support/storage/test-engine.ts';
 import { hasCode, type KvorumError } from '../base/errors.ts';
 import type { Engine } from './engine.ts';
 import type { EngineOptions } from './open-engine.ts';
-import { EVERYTHING, put, removal, scanAll, TestServer, textAt } from './test-engine.ts';
 
 /** With these options, a memtable holds five of the writes that these tests make. */
 const TINY: EngineOptions = { memtableBytesMax: 600, tableBytesTarget: 2_000, verifies: 'all' };

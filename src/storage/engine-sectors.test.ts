@@ -4,6 +4,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimJobs } from '../../sim/world/sim-jobs.ts';
+import { OWNER, put, TestServer, textAt } from '../../test/support/storage/test-engine.ts';
 import { hasCode } from '../base/errors.ts';
 import type { Disk, DiskFile } from '../host/host.ts';
 import { diskError } from '../host/node-disk-file.ts';
@@ -12,7 +13,6 @@ import type { Engine } from './engine.ts';
 import { runJob as flush } from './flush-job.ts';
 import { type EngineOptions, openEngine } from './open-engine.ts';
 import { runJob as scrub } from './scrub/scrub-job.ts';
-import { OWNER, put, TestServer, textAt } from './test-engine.ts';
 
 /** With these options, a memtable holds five of the writes that these tests make. */
 const TINY: EngineOptions = { memtableBytesMax: 600, tableBytesTarget: 2_000, sealedMax: 1 };

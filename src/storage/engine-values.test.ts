@@ -4,11 +4,18 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimRandom } from '../../sim/world/sim-random.ts';
+import {
+  EVERYTHING,
+  put,
+  removal,
+  scanAll,
+  TestServer,
+  textAt,
+} from '../../test/support/storage/test-engine.ts';
 import { hasCode } from '../base/errors.ts';
 import { checkDirectory } from './directory-check.ts';
 import type { Engine } from './engine.ts';
 import type { EngineOptions } from './open-engine.ts';
-import { EVERYTHING, put, removal, scanAll, TestServer, textAt } from './test-engine.ts';
 import { valuesNumberOf } from './values/value-file.ts';
 
 const LARGE = 1_000;

@@ -5,18 +5,20 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { ByteWriter } from '../base/bytes.ts';
-import { crc32 } from '../base/checksum.ts';
-import type { ErrorCode } from '../base/errors.ts';
-import { SLOT_COUNT, uuidFromBytes } from '../base/ids.ts';
-import { compress, compressedBytesMax, decompress } from '../base/lz4.ts';
 import {
   mutants,
   readOrExpectedError,
   refuseLargeAllocations,
   withFixedChecksum,
-} from '../base/test-fuzz.ts';
-import { casesOf } from '../base/test-repeats.ts';
+} from '../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../test/support/inputs/test-repeats.ts';
+import { EVERYTHING, OWNER, put, removal } from '../../test/support/storage/test-engine.ts';
+import { entriesUpTo, entry, removal as removed } from '../../test/support/storage/test-table.ts';
+import { ByteWriter } from '../base/bytes.ts';
+import { crc32 } from '../base/checksum.ts';
+import type { ErrorCode } from '../base/errors.ts';
+import { SLOT_COUNT, uuidFromBytes } from '../base/ids.ts';
+import { compress, compressedBytesMax, decompress } from '../base/lz4.ts';
 import { decodeClusterRecord, encodeClusterRecord } from './cluster-file.ts';
 import type { SlotRange } from './engine.ts';
 import { decodeIdentity, encodeIdentity } from './identity-file.ts';
@@ -27,10 +29,8 @@ import { BlockWriter, entriesOf, findInBlock } from './sstable/block.ts';
 import { BlockIndex, IndexWriter } from './sstable/block-index.ts';
 import { Filter, FilterWriter, hashOfTableKey } from './sstable/filter.ts';
 import { decodeProperties, encodeProperties } from './sstable/sstable-format.ts';
-import { entriesUpTo, entry, removal as removed } from './sstable/test-table.ts';
 import type { TableEntry } from './table-entry.ts';
 import { decodeManifest, encodeManifest } from './tables/manifest.ts';
-import { EVERYTHING, OWNER, put, removal } from './test-engine.ts';
 import {
   decodeFooter as decodeValueFooter,
   encodeFooter as encodeValueFooter,

@@ -1,17 +1,22 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { test } from 'node:test';
+import { at, EVERYTHING, OWNER, put, removal } from '../../test/support/storage/test-engine.ts';
+import {
+  entry,
+  pointerEntry,
+  TestTables,
+  removal as tableRemoval,
+} from '../../test/support/storage/test-table.ts';
+import { TestValues } from '../../test/support/storage/test-values.ts';
 import { ByteWriter } from '../base/bytes.ts';
 import { encodeIdentity } from './identity-file.ts';
 import { encodeSegmentHeader, LogBatch, SEGMENT_HEADER_BYTES } from './log/log-format.ts';
 import { ChangeView } from './memtable/change-view.ts';
 import { encodeScrubProgress } from './scrub/scrub-job.ts';
 import { Summary } from './slot-summary.ts';
-import { entry, pointerEntry, TestTables, removal as tableRemoval } from './sstable/test-table.ts';
 import { tableKeyOf } from './table-entry.ts';
 import { encodeManifest } from './tables/manifest.ts';
-import { at, EVERYTHING, OWNER, put, removal } from './test-engine.ts';
-import { TestValues } from './values/test-values.ts';
 
 /**
  * Returns, as hex, the example at the end of the given section of docs/internals/disk-format.md.

@@ -1,12 +1,20 @@
 import { deepEqual, equal, match, ok, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
+import {
+  EVERYTHING,
+  OWNER,
+  put,
+  removal,
+  scanAll,
+  TestServer,
+  textAt,
+} from '../../test/support/storage/test-engine.ts';
 import { hasCode, type KvorumError } from '../base/errors.ts';
 import type { ClusterId, NodeId, Slot } from '../base/ids.ts';
-import { seedsFrom } from '../base/test-repeats.ts';
 import type { Engine } from './engine.ts';
 import { segmentName } from './log/log-format.ts';
 import { type EngineOptions, openEngine } from './open-engine.ts';
-import { EVERYTHING, OWNER, put, removal, scanAll, TestServer, textAt } from './test-engine.ts';
 
 /** The simulated time begins at 2026-01-01, the epoch of incarnations. */
 const HOUR_MS = 3_600_000;

@@ -1,5 +1,13 @@
 import { equal, match, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
+import {
+  EVERYTHING,
+  OWNER,
+  put,
+  scanAll,
+  TestServer,
+  textAt,
+} from '../../test/support/storage/test-engine.ts';
 import { crc32 } from '../base/checksum.ts';
 import { hasCode, type KvorumError } from '../base/errors.ts';
 import type { Engine } from './engine.ts';
@@ -11,7 +19,6 @@ import {
   resumesAtBytes,
   sizeLimitsOn,
 } from './space-watch.ts';
-import { EVERYTHING, OWNER, put, scanAll, TestServer, textAt } from './test-engine.ts';
 
 /** Size of the disk reserve, which is more than a compaction needs in these tests. */
 const RESERVED = 80_000;

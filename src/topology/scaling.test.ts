@@ -1,9 +1,9 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { memberOf } from '../../test/support/replication/test-members.ts';
 import { IDLE, type Load } from '../membership/gossip-message.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../protocol/keyspace.ts';
 import type { Member } from '../ring/ring.ts';
-import { memberOf } from '../ring/test-members.ts';
 import {
   DEFAULT_SCALE_DELAYS,
   decideScale,

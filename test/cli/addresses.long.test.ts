@@ -3,8 +3,8 @@
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { TestAuthority } from '../../src/host/test-certificates.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { TestAuthority } from '../support/host/test-certificates.ts';
 import { forwardPort } from '../support/port-forward.ts';
 import { requires } from '../support/tools.ts';
 

@@ -10,15 +10,6 @@ import { dirname, join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { isDeepStrictEqual, promisify } from 'node:util';
 import { gunzipSync } from 'node:zlib';
-import {
-  fillWithEveryType,
-  LIBRARY,
-  type Listing,
-  listServer,
-  SOURCE_TOOLS,
-  startSourceCluster,
-  TestSource,
-} from '../../src/admin/transfer/test-source-server.ts';
 import { parseRead } from '../../src/client/kv-reply.ts';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
 import { slotOf } from '../../src/ring/slot.ts';
@@ -29,6 +20,15 @@ import {
   startCluster,
 } from '../support/cluster-fixture.ts';
 import { requires, toolPath } from '../support/tools.ts';
+import {
+  fillWithEveryType,
+  LIBRARY,
+  type Listing,
+  listServer,
+  SOURCE_TOOLS,
+  startSourceCluster,
+  TestSource,
+} from '../support/transfer/test-source-server.ts';
 
 const KEYS = 300;
 const EXPIRES_AT = 4_102_444_800_123;

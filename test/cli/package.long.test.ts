@@ -11,8 +11,8 @@ import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { rolldown } from 'rolldown';
-import { isThorough } from '../../src/base/test-repeats.ts';
 import { freePorts } from '../support/free-ports.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { linkFindings } from '../tidy/document-rules.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));

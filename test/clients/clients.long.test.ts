@@ -8,10 +8,10 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
-import { isThorough } from '../../src/base/test-repeats.ts';
 import { exercise } from '../support/client-exercise.ts';
 import { CLIENT_KINDS, type ConnectedClient } from '../support/client-kinds.ts';
 import { type RunningCluster, startCluster } from '../support/cluster-fixture.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { PYTHON_CLIENT } from '../support/redis-py.ts';
 import { isAvailable, requires, toolPath } from '../support/tools.ts';
 

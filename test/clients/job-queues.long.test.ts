@@ -20,7 +20,6 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { isThorough } from '../../src/base/test-repeats.ts';
 import type { StatusPage } from '../../src/server/http/readiness.ts';
 import {
   type RunningCluster,
@@ -28,6 +27,7 @@ import {
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { installLibraries } from '../support/install-libraries.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { requires, type Tool, toolPath } from '../support/tools.ts';

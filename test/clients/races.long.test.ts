@@ -6,8 +6,8 @@ import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
 import { Redis } from 'ioredis';
-import { timesOf } from '../../src/base/test-repeats.ts';
 import { startCluster } from '../support/cluster-fixture.ts';
+import { timesOf } from '../support/inputs/test-repeats.ts';
 import { until } from '../support/until.ts';
 
 const RACES = timesOf(3_000);

@@ -8,12 +8,12 @@
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { timesOf } from '../../src/base/test-repeats.ts';
 import { ReplyParser } from '../../src/client/reply-parser.ts';
 import { encodeCommand } from '../../src/client/resp-connection.ts';
-import { generateCommand } from '../../src/server/resp/commands/test-generated-commands.ts';
-import { TestRedisServer } from '../../src/server/resp/commands/test-redis-server.ts';
+import { generateCommand } from '../differential/test-generated-commands.ts';
+import { TestRedisServer } from '../differential/test-redis-server.ts';
 import { startCluster } from '../support/cluster-fixture.ts';
+import { timesOf } from '../support/inputs/test-repeats.ts';
 import { RawSocket } from '../support/raw-socket.ts';
 import { requires } from '../support/tools.ts';
 

@@ -6,9 +6,9 @@ import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { stripVTControlCharacters } from 'node:util';
-import { isThorough } from '../../src/base/test-repeats.ts';
 import { encodeCommand } from '../../src/client/resp-connection.ts';
 import { type RunningCluster, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { requires, toolPath } from '../support/tools.ts';
 
 const TOOLS = ['redis-cli', 'redis-benchmark'] as const;

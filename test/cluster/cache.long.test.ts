@@ -4,9 +4,9 @@
 import { equal, match, ok, rejects } from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Redis } from 'ioredis';
-import { isThorough } from '../../src/base/test-repeats.ts';
-import { TestRedisServer } from '../../src/server/resp/commands/test-redis-server.ts';
+import { TestRedisServer } from '../differential/test-redis-server.ts';
 import { type RunningCluster, startCluster } from '../support/cluster-fixture.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 

@@ -3,8 +3,8 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { test } from 'node:test';
-import { timesOf } from '../../src/base/test-repeats.ts';
 import { startCluster } from '../support/cluster-fixture.ts';
+import { timesOf } from '../support/inputs/test-repeats.ts';
 import { killAllRounds } from './kill-all.ts';
 
 const ROUNDS = timesOf(1);

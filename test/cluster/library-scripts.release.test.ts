@@ -9,14 +9,10 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
-import { replyEnd, TestRedisServer } from '../../src/server/resp/commands/test-redis-server.ts';
 import { sha1Of } from '../../src/server/resp/scripts/script-cache.ts';
 import { type ScriptValue, toBuffer } from '../../src/server/resp/scripts/script-values.ts';
-import {
-  evaluate,
-  PLAIN_HOST,
-  toResp,
-} from '../../src/server/resp/scripts/test-redis-comparison.ts';
+import { evaluate, PLAIN_HOST, toResp } from '../differential/test-redis-comparison.ts';
+import { replyEnd, TestRedisServer } from '../differential/test-redis-server.ts';
 import { installLibraries } from '../support/install-libraries.ts';
 import { requires } from '../support/tools.ts';
 

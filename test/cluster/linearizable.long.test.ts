@@ -5,11 +5,11 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isThorough } from '../../src/base/test-repeats.ts';
 import { connect, type KvorumClient } from '../../src/client/kvorum-client.ts';
 import { ReplyError } from '../../src/client/reply-parser.ts';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
 import { type RunningCluster, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { type NetworkLab, networkLab } from '../support/network-lab.ts';
 import { isAvailable } from '../support/tools.ts';
 import { until } from '../support/until.ts';

@@ -3,8 +3,8 @@
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import { timesOf } from '../../src/base/test-repeats.ts';
 import { startCluster } from '../support/cluster-fixture.ts';
+import { timesOf } from '../support/inputs/test-repeats.ts';
 
 const BATCH = 2_000;
 const BATCHES = timesOf(75);

@@ -4,9 +4,9 @@
 
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import { timesOf } from '../../src/base/test-repeats.ts';
 import { ClientCrowd } from '../support/client-crowd.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { timesOf } from '../support/inputs/test-repeats.ts';
 import { until } from '../support/until.ts';
 
 /** By default each node restarts once. KVORUM_FUZZ=7 raises the count to 21 restarts. */

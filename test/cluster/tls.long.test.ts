@@ -7,9 +7,7 @@ import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, type TestContext, test } from 'node:test';
-import { longTest } from '../../src/base/test-repeats.ts';
 import { connect } from '../../src/client/kvorum-client.ts';
-import { type Issued, TestAuthority } from '../../src/host/test-certificates.ts';
 import { CLIENT_KINDS, type ConnectedClient } from '../support/client-kinds.ts';
 import {
   type RunningCluster,
@@ -17,6 +15,8 @@ import {
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
+import { type Issued, TestAuthority } from '../support/host/test-certificates.ts';
+import { longTest } from '../support/inputs/test-repeats.ts';
 import { Ledger } from '../support/ledger.ts';
 import { findWrongReads, Load } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';

@@ -10,9 +10,9 @@ import { after, test } from 'node:test';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { promisify } from 'node:util';
 import { connect } from '../../src/client/kvorum-client.ts';
-import { type Issued, TestAuthority } from '../../src/host/test-certificates.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
+import { type Issued, TestAuthority } from '../support/host/test-certificates.ts';
 import { ROOT } from '../tidy/source-file.ts';
 
 const authority = new TestAuthority();

@@ -9,8 +9,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import aws4 from 'aws4';
-import type { Issued } from '../../src/host/test-certificates.ts';
 import { freePorts } from './free-ports.ts';
+import type { Issued } from './host/test-certificates.ts';
 import { toolPath } from './tools.ts';
 import { until } from './until.ts';
 

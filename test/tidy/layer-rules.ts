@@ -31,7 +31,6 @@ const BELOW_PROTOCOL = [
   ...HOST_SEAM,
   ...PURE,
   'src/datatypes/',
-  'src/datatypes/',
   'src/storage/engine.ts',
   'src/storage/engine-key.ts',
   'src/merge/merge-function.ts',
@@ -109,9 +108,8 @@ export const LAYERS: readonly Layer[] = [
   {
     folder: 'src/datatypes/',
     may: ['src/base/', 'src/causality/'],
-    why: 'pure operations on values',
+    why: 'it has pure operations on values and pages',
   },
-  { folder: 'src/datatypes/', may: ['src/base/'], why: 'pure data structures on pages' },
   {
     folder: 'src/rdb/',
     may: ['src/base/', 'src/datatypes/'],

@@ -27,7 +27,6 @@ const PURE: readonly string[] = [
   'src/topology/keyspace-records.ts',
   'src/topology/topology.ts',
   'src/datatypes/',
-  'src/datatypes/',
   'src/protocol/consistency-level.ts',
   'src/protocol/hash-tree.ts',
   'src/protocol/keyspace.ts',

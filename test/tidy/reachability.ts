@@ -1,5 +1,5 @@
 // Finds dead files: every file of src must be imported, directly or not, by something that a user
-// starts. Imports by tests count only for test material, such as contract suites and test doubles.
+// starts. Imports by tests do not count, so test helpers cannot live in src.
 
 import type { Finding, SourceFile } from './source-file.ts';
 import { isTest, isTestMaterial } from './source-file.ts';
@@ -9,10 +9,9 @@ const ENTRY_FOLDERS = ['src/client/', 'examples/'];
 
 export function reachabilityFindings(files: readonly SourceFile[]): Finding[] {
   const shipped = reachable(files, ({ path }) => isEntry(path));
-  const tested = reachable(files, ({ path }) => isTest(path));
   return files
     .filter(({ path }) => path.startsWith('src/') && !isTest(path))
-    .filter(({ path }) => !(isTestMaterial(path) ? tested : shipped).has(path))
+    .filter(({ path }) => !shipped.has(path))
     .map(({ path }) => ({
       path,
       line: 1,

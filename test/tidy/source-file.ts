@@ -71,7 +71,7 @@ export function isTest(path: string): boolean {
   return path.endsWith('.test.ts');
 }
 
-/** Whether the file is a test, a contract suite, or exists only for them: `test-store.ts`. */
+/** Whether the file is a test, a contract suite, or exists only for tests: `test-store.ts`. */
 export function isTestMaterial(path: string): boolean {
   return /\.(test|contract)\.ts$|\/test-[^/]+\.ts$/.test(path);
 }

@@ -194,7 +194,7 @@ test('dead files', () => {
     sourceFile('src/node/dead.contract.ts', ''),
   ];
   const dead = reachabilityFindings(files).map(({ path }) => path);
-  deepEqual(dead, ['src/node/dead.ts', 'src/node/dead.contract.ts']);
+  deepEqual(dead, ['src/node/dead.ts', 'src/node/wire.contract.ts', 'src/node/dead.contract.ts']);
 });
 
 test('error codes', () => {

@@ -5,7 +5,6 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { type TestContext, test } from 'node:test';
-import { isThorough } from '../../src/base/test-repeats.ts';
 import { connect } from '../../src/client/kvorum-client.ts';
 import { ReplyError } from '../../src/client/reply-parser.ts';
 import {
@@ -17,6 +16,7 @@ import {
 } from '../support/cluster-fixture.ts';
 import { installRelease } from '../support/earlier-release.ts';
 import { FEATURE_KEYSPACES, FeatureClients } from '../support/feature-clients.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { Ledger } from '../support/ledger.ts';
 import { findWrongReads, Load } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';

@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import fc from 'fast-check';
-import { mutants } from '../../base/test-fuzz.ts';
+import { mutants } from '../../../test/support/inputs/test-fuzz.ts';
 import { S3Client } from './s3-client.ts';
 import { listObjects } from './s3-listing.ts';
 import { explainResponse } from './s3-response.ts';

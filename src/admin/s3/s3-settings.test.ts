@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import fc from 'fast-check';
-import { mutants } from '../../base/test-fuzz.ts';
+import { mutants } from '../../../test/support/inputs/test-fuzz.ts';
 import { type Environment, parseSections } from './aws-profile.ts';
 import { resolveS3Settings, type S3Flags } from './s3-settings.ts';
 

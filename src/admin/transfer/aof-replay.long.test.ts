@@ -7,21 +7,21 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it, type TestContext } from 'node:test';
 import fc from 'fast-check';
+import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-fuzz.ts';
+import { casesOf, longTest, seedsFrom } from '../../../test/support/inputs/test-repeats.ts';
 import { requires } from '../../../test/support/tools.ts';
-import { mutants, readOrExpectedError } from '../../base/test-fuzz.ts';
-import { casesOf, longTest, seedsFrom } from '../../base/test-repeats.ts';
-import { encodeCommand } from '../../client/resp-connection.ts';
-import { parseManifest } from './aof-manifest.ts';
-import { readFileSource } from './file-source.ts';
-import { SourceContent } from './source-content.ts';
-import { piecesOf, readRedisPieces } from './test-found.ts';
+import { piecesOf, readRedisPieces } from '../../../test/support/transfer/test-found.ts';
 import {
   fillWithEveryType,
   type Listing,
   listStaged,
   SOURCE_TOOLS,
   TestSource,
-} from './test-source-server.ts';
+} from '../../../test/support/transfer/test-source-server.ts';
+import { encodeCommand } from '../../client/resp-connection.ts';
+import { parseManifest } from './aof-manifest.ts';
+import { readFileSource } from './file-source.ts';
+import { SourceContent } from './source-content.ts';
 
 /**
  * Command templates. K is a key, V a value, N a number, D a database, T a time to live, U a key for

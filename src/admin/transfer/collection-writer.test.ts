@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { requires } from '../../../test/support/tools.ts';
+import { TestSource } from '../../../test/support/transfer/test-source-server.ts';
 import type { CollectionPart } from '../../datatypes/collection-part.ts';
 import { BATCH_LIMITS } from './collection-reader.ts';
 import { writeCollection } from './collection-writer.ts';
-import { TestSource } from './test-source-server.ts';
 
 it('a collection is not renamed if its first batch was evicted', requires('redis7'), async (t) => {
   const server = await TestSource.start('redis7');

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { mutants, readOrExpectedError } from '../../base/test-fuzz.ts';
-import { casesOf } from '../../base/test-repeats.ts';
+import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
+import { foundInJson, piecesOf } from '../../../test/support/transfer/test-found.ts';
 import type { CollectionPiece, Entry } from './entry.ts';
 import { formatEntryLine } from './json-entries.ts';
-import { foundInJson, piecesOf } from './test-found.ts';
 
 /** Generates objects with a normal prototype, as parsers create them. */
 const PLAIN = { noNullPrototype: true };

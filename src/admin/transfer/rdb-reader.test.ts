@@ -5,17 +5,21 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import fc from 'fast-check';
+import {
+  mutants,
+  readOrExpectedError,
+  refuseLargeAllocations,
+} from '../../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { requires } from '../../../test/support/tools.ts';
-import { mutants, readOrExpectedError, refuseLargeAllocations } from '../../base/test-fuzz.ts';
-import { casesOf } from '../../base/test-repeats.ts';
-import { piecesOf, readRedisPieces } from './test-found.ts';
+import { piecesOf, readRedisPieces } from '../../../test/support/transfer/test-found.ts';
 import {
   fillWithEveryType,
   LIBRARY,
   type Listing,
   SOURCE_TOOLS,
   TestSource,
-} from './test-source-server.ts';
+} from '../../../test/support/transfer/test-source-server.ts';
 
 refuseLargeAllocations(32 * 1024 * 1024);
 

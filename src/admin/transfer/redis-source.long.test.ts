@@ -5,20 +5,20 @@ import { execFileSync } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { it } from 'node:test';
 import { freePorts } from '../../../test/support/free-ports.ts';
+import { TestAuthority } from '../../../test/support/host/test-certificates.ts';
 import { requires, toolPath } from '../../../test/support/tools.ts';
-import { until } from '../../../test/support/until.ts';
-import type { TlsTrust } from '../../client/resp-connection.ts';
-import { TestAuthority } from '../../host/test-certificates.ts';
-import { readLiveSource } from './redis-source.ts';
-import { SourceContent } from './source-content.ts';
-import { parseSourceUrl } from './source-url.ts';
 import {
   fillWithEveryType,
   LIBRARY,
   listStaged,
   startSourceCluster,
   TestSource,
-} from './test-source-server.ts';
+} from '../../../test/support/transfer/test-source-server.ts';
+import { until } from '../../../test/support/until.ts';
+import type { TlsTrust } from '../../client/resp-connection.ts';
+import { readLiveSource } from './redis-source.ts';
+import { SourceContent } from './source-content.ts';
+import { parseSourceUrl } from './source-url.ts';
 
 /** Reads a live source. `afterFirstKey` runs while the import is paused. */
 async function read(url: string, options: { afterFirstKey?: () => void; tls?: TlsTrust } = {}) {

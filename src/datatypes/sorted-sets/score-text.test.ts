@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { mutants } from '../../base/test-fuzz.ts';
-import { casesOf } from '../../base/test-repeats.ts';
+import { mutants } from '../../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { formatScore, parseScore, parseScoreLimit } from './score-text.ts';
 
 test('a score is printed with few digits, and is parsed back exactly', () => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { casesOf } from '../../base/test-repeats.ts';
+import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { EDIT_NAMES, type Edit, evaluateEdit, validateEdit } from './edit.ts';
 import { formatLongDouble, parseLongDouble, sumOf } from './long-double.ts';
 

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
-import { mutants } from '../../base/test-fuzz.ts';
-import { casesOf } from '../../base/test-repeats.ts';
-import { run } from '../test-run.ts';
+import { mutants } from '../../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
+import { run } from '../../../test/support/server/test-lua.ts';
 
 const SAMPLES = [
   'local a, b = 1, 0x1f; for i = a, b, 2.5e0 do if i % 2 == 0 then a = a .. "x\\65" end end',

@@ -1,11 +1,11 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
+import { testContext } from '../../../test/support/replication/test-context.ts';
 import { ByteSpan } from '../../base/bytes.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { FastPathValue, type PreparedReplies } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
-import { testContext } from '../replica/test-context.ts';
 import type { Meters } from './batch-dependencies.ts';
 import { FastPath } from './fast-path.ts';
 

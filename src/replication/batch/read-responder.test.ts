@@ -1,12 +1,12 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { testContext } from '../../../test/support/replication/test-context.ts';
 import type { Slot } from '../../base/ids.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import { BatchItems } from '../../protocol/batch-items.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { addReadItem, EntryReader } from '../../protocol/read-items.ts';
 import { KeySpan } from '../../storage/engine.ts';
-import { testContext } from '../replica/test-context.ts';
 import { handleDirectReads } from './read-responder.ts';
 
 const [HELD, REBUILDING, GIVEN_UP] = [1, 2, 3] as [Slot, Slot, Slot];

@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
+import { OWNER, put, TestServer } from '../../../test/support/storage/test-engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
-import { OWNER, put, TestServer } from '../../storage/test-engine.ts';
 import { STALLED_BYTES_MAX, WriteStalls } from './write-stalls.ts';
 
 const OVERLOADED = { code: 'OVERLOADED' };

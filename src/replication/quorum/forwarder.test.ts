@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { testContext } from '../../../test/support/replication/test-context.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type {
@@ -11,7 +12,6 @@ import type {
 import { DEFAULT_KEYSPACE, type Keyspace, SIBLINGS_KEYSPACE } from '../../protocol/keyspace.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
 import type { WriteOutcome, WriteRequest } from '../../protocol/request.ts';
-import { testContext } from '../replica/test-context.ts';
 import { Forwarder } from './forwarder.ts';
 import { noHedges } from './hedger.ts';
 

@@ -1,5 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
+import { testContext } from '../../../test/support/replication/test-context.ts';
 import type { Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { encodeObject } from '../../causality/object-format.ts';
@@ -8,7 +9,6 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
-import { testContext } from '../replica/test-context.ts';
 import { noHedges } from './hedger.ts';
 import { QuorumReader } from './quorum-reader.ts';
 

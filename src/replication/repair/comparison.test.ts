@@ -2,6 +2,8 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
+import { Side, Traffic } from '../../../test/support/replication/test-sides.ts';
+import { OWNER } from '../../../test/support/storage/test-engine.ts';
 import { ALL_SLOTS, type Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { encodeObject } from '../../causality/object-format.ts';
@@ -10,10 +12,8 @@ import { slotOf } from '../../ring/slot.ts';
 import type { Engine } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import { corruption, diskFull } from '../../storage/storage-errors.ts';
-import { OWNER } from '../../storage/test-engine.ts';
 import { listLocalKeys } from '../replica/local-keys.ts';
 import type { ComparisonResult } from './comparison.ts';
-import { Side, Traffic } from './test-sides.ts';
 
 const KEYSPACE = DEFAULT_KEYSPACE;
 

@@ -1,14 +1,14 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { testContext } from '../../../test/support/replication/test-context.ts';
+import { OWNER, put, TestServer } from '../../../test/support/storage/test-engine.ts';
 import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { DEFAULT_KEYSPACE, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { Engine, Entry } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
-import { OWNER, put, TestServer } from '../../storage/test-engine.ts';
 import { EMPTY_LOG } from '../log/log-state.ts';
 import { LOG_SLOT, LogStore } from '../log/log-store.ts';
-import { testContext } from '../replica/test-context.ts';
 import type { RoundMember } from '../tombstone-gc/round-member.ts';
 import { loadPurgeState } from '../tombstone-gc/tombstone-collector.ts';
 import { CorruptionRepairer, dropSlots } from './corruption-repair.ts';

@@ -1,14 +1,14 @@
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
+import { Side } from '../../../test/support/replication/test-sides.ts';
+import { OWNER } from '../../../test/support/storage/test-engine.ts';
 import { ALL_SLOTS } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { openEngine } from '../../storage/open-engine.ts';
-import { OWNER } from '../../storage/test-engine.ts';
 import { Handover } from './handover.ts';
-import { Side } from './test-sides.ts';
 
 const KEYSPACE = DEFAULT_KEYSPACE;
 const NOTHING = { kind: 'watermarks', rebuilding: [], watermarks: [], whole: [] } as const;

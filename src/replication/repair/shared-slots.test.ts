@@ -1,10 +1,10 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { createSlotQueries } from '../../../test/support/replication/test-context.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
-import { createSlotQueries } from '../replica/test-context.ts';
 import { SlotSharing, SyncTimes } from './shared-slots.ts';
 
 const LAST = SLOT_COUNT - 1;

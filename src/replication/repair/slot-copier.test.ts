@@ -2,6 +2,8 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
+import { Side, Traffic } from '../../../test/support/replication/test-sides.ts';
+import { OWNER } from '../../../test/support/storage/test-engine.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { ALL_SLOTS, type Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
@@ -10,11 +12,9 @@ import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { pageKey } from '../../protocol/page-keys.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { openEngine } from '../../storage/open-engine.ts';
-import { OWNER } from '../../storage/test-engine.ts';
 import { listLocalKeys } from '../replica/local-keys.ts';
 import { isLargeSlot } from '../replica/local-pages.ts';
 import { SlotCopier } from './slot-copier.ts';
-import { Side, Traffic } from './test-sides.ts';
 
 const KEYSPACE = DEFAULT_KEYSPACE;
 

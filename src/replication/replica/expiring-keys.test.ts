@@ -1,6 +1,7 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { testContext } from '../../../test/support/replication/test-context.ts';
 import type { Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import type { Dot } from '../../causality/dot.ts';
@@ -13,7 +14,6 @@ import { slotOf } from '../../ring/slot.ts';
 import type { Engine, Entry } from '../../storage/engine.ts';
 import type { DeadSlot, DeadSlots } from './dead-slots.ts';
 import { ExpiringKeys } from './expiring-keys.ts';
-import { testContext } from './test-context.ts';
 
 const START_MS = 1_700_000_000_000;
 const KEYS = Array.from({ length: 12 }, (_, i) => Buffer.from(`key-${i}`));

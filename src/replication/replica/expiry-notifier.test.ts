@@ -1,6 +1,7 @@
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { testContext } from '../../../test/support/replication/test-context.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { encodeObject } from '../../causality/object-format.ts';
@@ -12,7 +13,6 @@ import { slotOf } from '../../ring/slot.ts';
 import type { Engine, Entry } from '../../storage/engine.ts';
 import type { DeadSlot, DeadSlots } from './dead-slots.ts';
 import { ExpiryNotifier } from './expiry-notifier.ts';
-import { testContext } from './test-context.ts';
 
 const START_MS = 1_700_000_000_000;
 const keyspace = 0 as KeyspaceNumber;

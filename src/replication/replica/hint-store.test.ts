@@ -1,9 +1,9 @@
 import { deepEqual, equal, notDeepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { TestServer } from '../../../test/support/storage/test-engine.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
-import { TestServer } from '../../storage/test-engine.ts';
 import {
   HINTS_KEYSPACE,
   type Hint,

@@ -1,6 +1,7 @@
 import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { createSlotQueries, testContext } from '../../../test/support/replication/test-context.ts';
 import { hasCode } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
@@ -9,7 +10,6 @@ import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { Engine } from '../../storage/engine.ts';
 import type { Change, EngineKey, Put } from '../../storage/engine-key.ts';
 import { RebuildState, readRebuilt, rebuiltPut } from './rebuild-state.ts';
-import { createSlotQueries, testContext } from './test-context.ts';
 
 const LAST = (SLOT_COUNT - 1) as Slot;
 const { number } = DEFAULT_KEYSPACE;

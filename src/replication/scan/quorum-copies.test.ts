@@ -1,6 +1,8 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
+import { Side } from '../../../test/support/replication/test-sides.ts';
+import { OWNER } from '../../../test/support/storage/test-engine.ts';
 import { ByteReader } from '../../base/bytes.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { encodeObject } from '../../causality/object-format.ts';
@@ -9,8 +11,6 @@ import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { CopyPosition } from '../../protocol/messages.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { openEngine } from '../../storage/open-engine.ts';
-import { OWNER } from '../../storage/test-engine.ts';
-import { Side } from '../repair/test-sides.ts';
 import type { SendRequest } from '../tombstone-gc/purge-round.ts';
 import { QuorumCopies } from './quorum-copies.ts';
 import { readPart } from './slot-part.ts';

@@ -1,9 +1,9 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-fuzz.ts';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
-import { mutants, readOrExpectedError } from '../../base/test-fuzz.ts';
 import { readPart, type SlotPart, writePart } from './slot-part.ts';
 
 const WHOLE: SlotPart = {

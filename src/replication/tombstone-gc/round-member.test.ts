@@ -1,13 +1,13 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
+import { Side } from '../../../test/support/replication/test-sides.ts';
+import { OWNER } from '../../../test/support/storage/test-engine.ts';
 import type { Slot } from '../../base/ids.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { OpenPurgeRequest, PurgeOpened } from '../../protocol/purge-messages.ts';
 import { openEngine } from '../../storage/open-engine.ts';
-import { OWNER } from '../../storage/test-engine.ts';
-import { Side } from '../repair/test-sides.ts';
 import { RoundMember } from './round-member.ts';
 
 const keyspace = DEFAULT_KEYSPACE.number;

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Redis } from 'ioredis';
+import { TestRedisServer } from '../../../test/differential/test-redis-server.ts';
+import { TestConnection } from '../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../test/support/server/test-node-store.ts';
 import { requires } from '../../../test/support/tools.ts';
 import { COMMANDS, findCommand } from './command-table.ts';
-import { TestRedisServer } from './commands/test-redis-server.ts';
 import { missingHint } from './protocol/missing-commands.ts';
 import { RespWriter } from './protocol/resp-writer.ts';
 import type { CommandEntry } from './session/command.ts';
-import { TestConnection } from './test-connection.ts';
-import { NodeStore } from './test-node-store.ts';
 
 const NEEDS = requires('redis7');
 

@@ -5,10 +5,10 @@ import { strict as assert } from 'node:assert';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { after, before, describe, it } from 'node:test';
+import { TestRedisServer } from '../../../test/differential/test-redis-server.ts';
+import { startTestServer } from '../../../test/support/server/test-resp-server.ts';
 import { isAvailable } from '../../../test/support/tools.ts';
-import { TestRedisServer } from './commands/test-redis-server.ts';
 import type { RespServer } from './resp-server.ts';
-import { startTestServer } from './test-resp-server.ts';
 
 const END = 'CLIENT REPLY ON\r\nECHO the-end\r\n';
 const END_REPLIES = '+OK\r\n$7\r\nthe-end\r\n';

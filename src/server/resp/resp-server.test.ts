@@ -3,6 +3,8 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { afterEach, describe, test } from 'node:test';
 import fc from 'fast-check';
+import { startTestServer } from '../../../test/support/server/test-resp-server.ts';
+import { TestGate } from '../../../test/support/server/test-store.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
 import { nodeClock } from '../../host/node-clock.ts';
@@ -11,8 +13,6 @@ import type { Store } from '../../node/store.ts';
 import { OK, type Reply, simple } from './protocol/reply.ts';
 import type { RespServer, RespServerOptions } from './resp-server.ts';
 import type { Call, Command, Found, Handler } from './session/command.ts';
-import { startTestServer } from './test-resp-server.ts';
-import { TestGate } from './test-store.ts';
 
 const NO_STORE = {
   cluster: {

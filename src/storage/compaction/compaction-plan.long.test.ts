@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimRandom } from '../../../sim/world/sim-random.ts';
+import { seedsFrom } from '../../../test/support/inputs/test-repeats.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import { seedsFrom } from '../../base/test-repeats.ts';
 import { NO_DROPS } from '../drop-map.ts';
 import type { TableInfo } from '../table-entry.ts';
 import {

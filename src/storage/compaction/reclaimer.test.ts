@@ -3,6 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { at, OWNER, TestServer } from '../../../test/support/storage/test-engine.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { actorOf } from '../../causality/dot.ts';
@@ -22,7 +23,6 @@ import {
 } from '../sstable/sstable-format.ts';
 import { tableName } from '../table-entry.ts';
 import { decodeManifest, encodeManifest, MANIFEST_NAME } from '../tables/manifest.ts';
-import { at, OWNER, TestServer } from '../test-engine.ts';
 import { runJob as compaction } from './compaction-job.ts';
 
 const KIB = 1024;

@@ -1,7 +1,7 @@
 import { equal, match, ok, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
+import { put, scanAll, TestServer, textAt } from '../../../test/support/storage/test-engine.ts';
 import { hasCode } from '../../base/errors.ts';
-import { put, scanAll, TestServer, textAt } from '../test-engine.ts';
 import { segmentName } from './log-format.ts';
 
 const poisoned = (error: unknown) => hasCode(error, 'LOG_POISONED');

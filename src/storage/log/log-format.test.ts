@@ -1,12 +1,12 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { EVERYTHING, put, removal } from '../../../test/support/storage/test-engine.ts';
 import { type ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { Change } from '../engine-key.ts';
 import { VALUE } from '../table-entry.ts';
-import { EVERYTHING, put, removal } from '../test-engine.ts';
 import { BATCH_HEADER_BYTES, LogBatch, replayBatch } from './log-format.ts';
 
 /** A timestamp that needs more than 32 bits. */

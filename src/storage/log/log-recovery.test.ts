@@ -1,9 +1,15 @@
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import {
+  OWNER,
+  put,
+  scanAll,
+  TestServer,
+  textAt,
+} from '../../../test/support/storage/test-engine.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { type EngineOptions, openEngine } from '../open-engine.ts';
-import { OWNER, put, scanAll, TestServer, textAt } from '../test-engine.ts';
 import { batchChecksum, encodeSegmentHeader, LOG_FORMAT, segmentName } from './log-format.ts';
 import { recoverLog } from './log-recovery.ts';
 

@@ -1,8 +1,8 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { put, scanAll, TestServer } from '../../../test/support/storage/test-engine.ts';
 import type { Engine } from '../engine.ts';
 import type { EngineOptions } from '../open-engine.ts';
-import { put, scanAll, TestServer } from '../test-engine.ts';
 import { segmentName } from './log-format.ts';
 import { UNFINISHED_NAME } from './log-segment.ts';
 

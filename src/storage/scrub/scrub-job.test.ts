@@ -1,14 +1,19 @@
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import { put, TestServer } from '../../../test/support/storage/test-engine.ts';
+import {
+  entriesUpTo,
+  entry,
+  pointerEntry,
+  removal,
+} from '../../../test/support/storage/test-table.ts';
+import { TestValues } from '../../../test/support/storage/test-values.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import type { Disk, JobPace } from '../../host/host.ts';
 import { LogBatch, segmentName } from '../log/log-format.ts';
 import { LogSegment } from '../log/log-segment.ts';
-import { entriesUpTo, entry, pointerEntry, removal } from '../sstable/test-table.ts';
 import { tableName } from '../table-entry.ts';
-import { put, TestServer } from '../test-engine.ts';
-import { TestValues } from '../values/test-values.ts';
 import { valuesName } from '../values/value-file.ts';
 import {
   decodeScrubProgress,

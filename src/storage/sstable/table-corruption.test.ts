@@ -1,6 +1,15 @@
 import { deepEqual, equal, match, ok, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import {
+  drain,
+  entriesUpTo,
+  entry,
+  lookUp,
+  removal,
+  START,
+  TestTables,
+} from '../../../test/support/storage/test-table.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { EntryKind, TableEntry } from '../table-entry.ts';
@@ -10,7 +19,6 @@ import { BlockCache } from './block-cache.ts';
 import { BlockIndex } from './block-index.ts';
 import { Filter } from './filter.ts';
 import { decodeProperties, FOOTER_BYTES, TABLE_FORMAT } from './sstable-format.ts';
-import { drain, entriesUpTo, entry, lookUp, removal, START, TestTables } from './test-table.ts';
 
 const isCorruption = (error: unknown) => hasCode(error, 'CORRUPTION');
 const isRejection = (error: unknown) => isCorruption(error) || hasCode(error, 'NEWER_FORMAT');

@@ -2,16 +2,6 @@ import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { hasCode } from '../../base/errors.ts';
-import {
-  REMOVAL,
-  TABLE_KEY_PREFIX_BYTES,
-  type TableEntry,
-  tableName,
-  VALUE,
-} from '../table-entry.ts';
-import { BlockCache } from './block-cache.ts';
-import { TableWriter } from './table-writer.ts';
 import {
   drain,
   entriesUpTo,
@@ -22,7 +12,17 @@ import {
   removal,
   START,
   TestTables,
-} from './test-table.ts';
+} from '../../../test/support/storage/test-table.ts';
+import { hasCode } from '../../base/errors.ts';
+import {
+  REMOVAL,
+  TABLE_KEY_PREFIX_BYTES,
+  type TableEntry,
+  tableName,
+  VALUE,
+} from '../table-entry.ts';
+import { BlockCache } from './block-cache.ts';
+import { TableWriter } from './table-writer.ts';
 
 const SEQUENCE_MAX = 2 ** 51 - 1;
 

@@ -1,11 +1,11 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { put, scanAll, TestServer, textAt } from '../../../test/support/storage/test-engine.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import { segmentName } from '../log/log-format.ts';
 import type { EngineOptions } from '../open-engine.ts';
 import { FOOTER_BYTES } from '../sstable/sstable-format.ts';
-import { put, scanAll, TestServer, textAt } from '../test-engine.ts';
 import { FOOTER_BYTES as VALUES_FOOTER_BYTES } from '../values/value-file.ts';
 import { decodeManifest, encodeManifest, MANIFEST_NAME } from './manifest.ts';
 

@@ -3,9 +3,9 @@ import { readFile } from 'node:fs/promises';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { SimRandom } from '../../../sim/world/sim-random.ts';
+import { TestValues } from '../../../test/support/storage/test-values.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { hasCode } from '../../base/errors.ts';
-import { TestValues } from './test-values.ts';
 import {
   FOOTER_BYTES,
   openValueFile,

@@ -1,9 +1,9 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { entry, pointerEntry } from '../../../test/support/storage/test-table.ts';
+import { TestValues } from '../../../test/support/storage/test-values.ts';
 import { ExpiryStripper } from '../expiry-filter.ts';
-import { entry, pointerEntry } from '../sstable/test-table.ts';
 import type { TableEntry } from '../table-entry.ts';
-import { TestValues } from './test-values.ts';
 import { openValueFile, valuesName } from './value-file.ts';
 import { ValueMover } from './value-mover.ts';
 import { decodePointer, expiryOfPointer, type ValuePointer } from './value-pointer.ts';

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { mutants } from '../../../base/test-fuzz.ts';
+import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { ProblemError } from '../problem.ts';
 import { type BodyForm, checkBody, STEP_BYTES, parseCommands as scan } from './command-json.ts';
 

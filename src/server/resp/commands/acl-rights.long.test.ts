@@ -4,13 +4,13 @@
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
+import { TestRedisServer } from '../../../../test/differential/test-redis-server.ts';
+import { TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { requires } from '../../../../test/support/tools.ts';
 import { findCommand } from '../command-table.ts';
 import { splitInlineWords } from '../protocol/resp-parser.ts';
 import { RespWriter } from '../protocol/resp-writer.ts';
-import { TestConnection } from '../test-connection.ts';
-import { NodeStore } from '../test-node-store.ts';
-import { TestRedisServer } from './test-redis-server.ts';
 
 const wordsOf = (line: string) => splitInlineWords(Buffer.from(line, 'latin1')) ?? [];
 

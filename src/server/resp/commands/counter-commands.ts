@@ -1,5 +1,5 @@
-// INCR and related commands. The leader of the slot performs the addition (datatypes/strings/counters.ts), so no
-// client has to retry because of a concurrent increment.
+// INCR and related commands. The leader of the slot performs the addition
+// (datatypes/strings/counters.ts), so no client has to retry because of a concurrent increment.
 
 import { integer64 } from '../../../base/integer64.ts';
 import { error } from '../protocol/reply.ts';

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, it } from 'node:test';
+import { TestRedisServer } from '../../../../test/differential/test-redis-server.ts';
+import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { requires } from '../../../../test/support/tools.ts';
 import type { Reply } from '../protocol/reply.ts';
 import { Scripts } from '../scripts/scripts.ts';
-import { shown, TestConnection } from '../test-connection.ts';
-import { NodeStore } from '../test-node-store.ts';
-import { TestRedisServer } from './test-redis-server.ts';
 
 const NEEDS = requires('redis7');
 

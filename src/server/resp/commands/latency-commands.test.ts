@@ -1,7 +1,7 @@
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
-import { shown, TestConnection } from '../test-connection.ts';
-import { TestStore } from '../test-store.ts';
+import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { TestStore } from '../../../../test/support/server/test-store.ts';
 
 test('LATENCY reports the slowest command of each second that reaches the threshold', async () => {
   const client = new TestConnection(new TestStore());

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { startTestServer } from '../../../../test/support/server/test-resp-server.ts';
+import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
 import type { Address, KeyspaceNumber } from '../../../base/ids.ts';
 import { connect } from '../../../client/kvorum-client.ts';
-import { startTestServer } from '../test-resp-server.ts';
-import { TEST_MEMBERS, TestStore } from '../test-store.ts';
 
 test('our client lists the keys of all nodes even if SCAN covers only one', async () => {
   const store = new TestStore();

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { TestPlainRequests, TestStore } from '../../../../test/support/server/test-store.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { WriteOutcome, WriteRequest } from '../../../node/store.ts';
-import { shown, TestConnection } from '../test-connection.ts';
-import { TestPlainRequests, TestStore } from '../test-store.ts';
 
 /** A store that throws `refusal` for every write for which `isRefused` returns true. */
 class RefusingStore extends TestStore {

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
+import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
+import { TestStore } from '../../../../test/support/server/test-store.ts';
 import type { KeyPosition, Store } from '../../../node/store.ts';
-import { shown, TestConnection } from '../test-connection.ts';
-import { NodeStore } from '../test-node-store.ts';
-import { TestStore } from '../test-store.ts';
 import { cursorOf, positionOf } from './scan-commands.ts';
 
 async function filled(count: number, store: Store = new NodeStore()): Promise<TestConnection> {

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
+import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
 import type { NodeId } from '../../../base/ids.ts';
 import type { WriteReceipt } from '../../../node/store.ts';
 import { KVORUM_VERSION } from '../protocol/versions.ts';
-import { shown, TestConnection } from '../test-connection.ts';
-import { TEST_MEMBERS, TestStore } from '../test-store.ts';
 
 const newClient = () => new TestConnection(new TestStore());
 const textOf = (reply: unknown) => (reply as { text: string }).text;

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { shown, TestConnection } from '../test-connection.ts';
-import { NodeStore } from '../test-node-store.ts';
+import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 
 describe('GET, SET, MGET, MSET', () => {
   const transcript: readonly (readonly [line: string, reply: unknown])[] = [

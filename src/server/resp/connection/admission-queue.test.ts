@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimWorld } from '../../../../sim/world/sim-host.ts';
-import { TestGate } from '../test-store.ts';
+import { TestGate } from '../../../../test/support/server/test-store.ts';
 import { AdmissionQueue, type Waiter } from './admission-queue.ts';
 
 /** Sets up a gate with a number of permits; each waiter that resumes uses one permit. */

@@ -1,12 +1,12 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { after, before, test } from 'node:test';
+import { testAccess } from '../../../../test/support/server/test-access.ts';
+import { shown } from '../../../../test/support/server/test-connection.ts';
+import { startTestServer } from '../../../../test/support/server/test-resp-server.ts';
 import { nodeClock } from '../../../host/node-clock.ts';
-import { testAccess } from '../../access/test-access.ts';
 import type { Reply } from '../protocol/reply.ts';
 import { splitInlineWords } from '../protocol/resp-parser.ts';
 import type { RespServer } from '../resp-server.ts';
-import { shown } from '../test-connection.ts';
-import { startTestServer } from '../test-resp-server.ts';
 import type { HttpSessionOptions } from './http-session.ts';
 
 const BYTES_MAX = 10_000;

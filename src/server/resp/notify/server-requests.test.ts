@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
-import { mutants, readOrExpectedError } from '../../../base/test-fuzz.ts';
-import { casesOf } from '../../../base/test-repeats.ts';
+import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import type { Reply } from '../protocol/reply.ts';
 import { Channels, type Listener, type Scope } from './channels.ts';
 import {

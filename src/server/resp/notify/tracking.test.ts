@@ -1,11 +1,11 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { testAccess } from '../../../../test/support/server/test-access.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { nodeClock } from '../../../host/node-clock.ts';
 import { nodeRandom } from '../../../host/node-random.ts';
 import { ServerLink } from '../../../node/server-link.ts';
 import type { CopyChange } from '../../../node/store.ts';
-import { testAccess } from '../../access/test-access.ts';
 import { newSession } from '../session/session.ts';
 import { WAITING_CHANGES_MAX } from './broadcast-batches.ts';
 import { Tracking } from './tracking.ts';

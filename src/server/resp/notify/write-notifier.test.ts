@@ -1,10 +1,10 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
+import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { ByteReader } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { mutants, readOrExpectedError } from '../../../base/test-fuzz.ts';
-import { casesOf } from '../../../base/test-repeats.ts';
 import type { Clock } from '../../../host/host.ts';
 import { nodeRandom } from '../../../host/node-random.ts';
 import type { CopyChange, ServerLink } from '../../../node/store.ts';

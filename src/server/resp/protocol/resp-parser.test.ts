@@ -1,9 +1,9 @@
 import { strict as assert } from 'node:assert';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
+import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { ByteSpan } from '../../../base/bytes.ts';
-import { mutants } from '../../../base/test-fuzz.ts';
-import { casesOf } from '../../../base/test-repeats.ts';
 import { CommandNameCache, RespParser, splitInlineWords } from './resp-parser.ts';
 
 const LIMITS = {

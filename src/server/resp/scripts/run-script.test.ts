@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, it } from 'node:test';
+import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { silentLog } from '../../../host/node-log.ts';
 import { RespWriter } from '../protocol/resp-writer.ts';
-import { shown, TestConnection } from '../test-connection.ts';
-import { NodeStore } from '../test-node-store.ts';
 import { sha1Of } from './script-cache.ts';
 import { Scripts } from './scripts.ts';
 

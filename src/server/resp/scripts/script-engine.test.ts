@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
-import { casesOf } from '../../../base/test-repeats.ts';
+import { evaluate, PLAIN_HOST } from '../../../../test/differential/test-redis-comparison.ts';
+import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import type { Reply } from '../protocol/reply.ts';
 import { sha1Of } from './script-cache.ts';
 import { CompiledScripts } from './script-engine.ts';
 import type { ScriptHost } from './script-host.ts';
 import { toReply, toScriptValue } from './script-values.ts';
-import { evaluate, PLAIN_HOST } from './test-redis-comparison.ts';
 
 /** Runs a script whose commands all get this reply. */
 function run(source: string, reply: Reply = null): Reply {

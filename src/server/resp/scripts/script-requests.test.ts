@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
+import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { ByteWriter } from '../../../base/bytes.ts';
-import { mutants, readOrExpectedError } from '../../../base/test-fuzz.ts';
-import { casesOf } from '../../../base/test-repeats.ts';
 import { nodeClock } from '../../../host/node-clock.ts';
 import { silentLog } from '../../../host/node-log.ts';
 import type { Store } from '../../../node/store.ts';

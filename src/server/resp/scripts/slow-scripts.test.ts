@@ -1,8 +1,8 @@
 import { equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
+import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { TestStore } from '../../../../test/support/server/test-store.ts';
 import { nodeClock } from '../../../host/node-clock.ts';
-import { shown, TestConnection } from '../test-connection.ts';
-import { TestStore } from '../test-store.ts';
 import { ScriptAborted } from './script-aborted.ts';
 import { type RunningJob, SlowScripts } from './slow-scripts.ts';
 

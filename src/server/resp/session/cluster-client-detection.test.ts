@@ -2,12 +2,12 @@ import { deepEqual, equal, match } from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { type TestContext, test } from 'node:test';
+import { startTestServer } from '../../../../test/support/server/test-resp-server.ts';
+import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { splitAddress } from '../../../base/ids.ts';
 import { nodeClock } from '../../../host/node-clock.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { startTestServer } from '../test-resp-server.ts';
-import { TEST_MEMBERS, TestStore } from '../test-store.ts';
 import { ClusterClientDetector, OwnSlots } from './cluster-client-detection.ts';
 
 /** Keys in this node's slots: up to slot 5460, a third of the ring. */

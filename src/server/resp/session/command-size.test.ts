@@ -1,8 +1,8 @@
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
+import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { TestStore } from '../../../../test/support/server/test-store.ts';
 import { findCommand } from '../command-table.ts';
-import { shown, TestConnection } from '../test-connection.ts';
-import { TestStore } from '../test-store.ts';
 import { checkCommandSize } from './command-size.ts';
 
 const WORD = Buffer.from('1');

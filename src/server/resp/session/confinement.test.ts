@@ -2,13 +2,13 @@
 
 import { deepEqual, doesNotMatch, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { ServerLink } from '../../../node/server-link.ts';
 import type { CopyChange } from '../../../node/store.ts';
 import { COMMANDS } from '../command-table.ts';
 import { Tracking } from '../notify/tracking.ts';
-import { shown, TestConnection } from '../test-connection.ts';
-import { NodeStore } from '../test-node-store.ts';
 import { findDenial } from './denials.ts';
 
 const RULES = ['on', 'nopass', '~*', '&*', '+@all', 'db=1'];

@@ -2,9 +2,9 @@ import { strict as assert } from 'node:assert';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { test } from 'node:test';
+import { testAccess } from '../../../../test/support/server/test-access.ts';
+import { startTestServer } from '../../../../test/support/server/test-resp-server.ts';
 import { nodeClock } from '../../../host/node-clock.ts';
-import { testAccess } from '../../access/test-access.ts';
-import { startTestServer } from '../test-resp-server.ts';
 
 test('a subscriber that loses its permission is disconnected', async () => {
   const access = testAccess({ clock: nodeClock() });

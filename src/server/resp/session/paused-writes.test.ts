@@ -1,9 +1,9 @@
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { sha1Of } from '../scripts/script-cache.ts';
-import { TestConnection } from '../test-connection.ts';
-import { NodeStore } from '../test-node-store.ts';
 
 const READER = '#!lua flags=no-writes\\nreturn 1';
 const LIBRARY =

@@ -4,9 +4,9 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { connect } from 'node:net';
 import { type TestContext, test } from 'node:test';
+import { startTestServer } from '../../../../test/support/server/test-resp-server.ts';
 import type { Clock } from '../../../host/host.ts';
 import { nodeClock } from '../../../host/node-clock.ts';
-import { startTestServer } from '../test-resp-server.ts';
 import { SLICE_MS, TickWorkQuota, TimeSlices } from './time-slices.ts';
 
 function tickingClock(t: TestContext): Clock {

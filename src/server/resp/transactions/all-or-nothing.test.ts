@@ -3,13 +3,13 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { COMMANDS } from '../command-table.ts';
 import { isError, type Reply } from '../protocol/reply.ts';
 import { sha1Of } from '../scripts/script-cache.ts';
 import type { CommandEntry } from '../session/command.ts';
 import { usesKeys } from '../session/command-keys.ts';
-import { shown, TestConnection } from '../test-connection.ts';
-import { NodeStore } from '../test-node-store.ts';
 
 const store = new NodeStore();
 const shared = new TestConnection(store);

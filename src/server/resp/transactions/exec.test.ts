@@ -1,12 +1,12 @@
 import { equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
+import { TestStore } from '../../../../test/support/server/test-store.ts';
 import type { Store } from '../../../node/store.ts';
 import { SharedBudget } from '../protocol/limits.ts';
 import { sha1Of } from '../scripts/script-cache.ts';
 import { forgetTransaction, QUEUED_WORDS_MAX } from '../session/open-transaction.ts';
-import { shown, TestConnection } from '../test-connection.ts';
-import { NodeStore } from '../test-node-store.ts';
-import { TestStore } from '../test-store.ts';
 
 function connect(store: Store = new TestStore()) {
   const client = new TestConnection(store);

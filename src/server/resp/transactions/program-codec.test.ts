@@ -1,8 +1,8 @@
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import type { Slot } from '../../../base/ids.ts';
-import { mutants, readOrExpectedError } from '../../../base/test-fuzz.ts';
 import { errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
 import { CommandList, readCommands } from '../session/command-list.ts';
 import {

@@ -1,10 +1,10 @@
 import { equal, match, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { GetOutcome } from '../../../node/store.ts';
-import { shown, TestConnection } from '../test-connection.ts';
-import { NodeStore } from '../test-node-store.ts';
 import { versionOf } from './key-version.ts';
 
 function found(text: string, counter: number) {

@@ -2,10 +2,10 @@
 
 import { deepEqual, equal, match, notEqual } from 'node:assert/strict';
 import { test } from 'node:test';
+import { shown, TestConnection } from '../../../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../../../test/support/server/test-node-store.ts';
 import { finish } from '../../../../datatypes/steps.ts';
 import { dumpOfCollection } from '../../../../rdb/dump.ts';
-import { shown, TestConnection } from '../../test-connection.ts';
-import { NodeStore } from '../../test-node-store.ts';
 
 const client = new TestConnection(new NodeStore());
 const run = async (line: string) => shown(await client.run(line));

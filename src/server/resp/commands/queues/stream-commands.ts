@@ -1,5 +1,5 @@
-// The commands that add, remove and list the entries of a stream. datatypes/streams/streams.ts has their
-// semantics.
+// The commands that add, remove and list the entries of a stream. datatypes/streams/streams.ts has
+// their semantics.
 
 import {
   formatId,

@@ -1,8 +1,8 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
+import { TestConnection } from '../../../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../../../test/support/server/test-node-store.ts';
 import { fitCommandsToMemory } from '../../../../datatypes/command-memory.ts';
-import { TestConnection } from '../../test-connection.ts';
-import { NodeStore } from '../../test-node-store.ts';
 
 const MIB = 1024 * 1024;
 

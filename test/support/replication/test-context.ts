@@ -1,0 +1,45 @@
+// A replication context for unit tests of single components.
+
+import { SlotSet } from '../../../src/base/slot-set.ts';
+import type { Clock } from '../../../src/host/host.ts';
+import { nodeClock } from '../../../src/host/node-clock.ts';
+import { silentLog } from '../../../src/host/node-log.ts';
+import { nodeRandom } from '../../../src/host/node-random.ts';
+import type { ClusterView } from '../../../src/protocol/cluster-view.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+import { Admission } from '../../../src/replication/load/admission.ts';
+import { SlotTraffic } from '../../../src/replication/load/slot-traffic.ts';
+import { WriteStalls } from '../../../src/replication/load/write-stalls.ts';
+import type { ReplicationContext } from '../../../src/replication/replica/context.ts';
+
+/**
+ * Fields that are not in `overrides` and have no default are undefined, so the component under test
+ * must not use them.
+ */
+export function testContext(
+  overrides: {
+    readonly [Name in keyof ReplicationContext]?: Partial<ReplicationContext[Name]>;
+  },
+): ReplicationContext {
+  const clock = (overrides.clock ?? nodeClock()) as Clock;
+  const counters = { admission: new Admission(clock), traffic: new SlotTraffic() };
+  const machine = { clock, log: silentLog, random: nodeRandom(), ...counters };
+  const settings = { requestMs: 1_000, digestSeed: 7 };
+  const view = overrides.view ?? {};
+  if (view.keyspaces === undefined) Object.assign(view, { keyspaces: [DEFAULT_KEYSPACE] });
+  const context = { ...machine, ...settings, ...overrides, view } as ReplicationContext;
+  return { ...context, stalls: new WriteStalls(context) };
+}
+
+/** Builds the slot queries of a ClusterView from a function that returns the replicas of a slot. */
+export function createSlotQueries(
+  holders: ClusterView['holders'],
+): Pick<ClusterView, 'holders' | 'heldBy' | 'slotsWhere'> {
+  const slotsWhere: ClusterView['slotsWhere'] = (predicate) =>
+    SlotSet.of([...SlotSet.ALL].filter(predicate));
+  return {
+    holders,
+    slotsWhere,
+    heldBy: (keyspace, member) => slotsWhere((slot) => holders(keyspace, slot).includes(member)),
+  };
+}

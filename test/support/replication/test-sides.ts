@@ -1,0 +1,198 @@
+// Two replicas of one keyspace that share all slots and run anti-entropy with each other, for tests
+// and the benchmark. Each side has an engine, a replica and a comparison. Their messages are
+// counted, and encoded and decoded as on the wire, but use no socket.
+
+import { ByteReader, ByteWriter } from '../../../src/base/bytes.ts';
+import type { NodeId } from '../../../src/base/ids.ts';
+import { SlotSet } from '../../../src/base/slot-set.ts';
+import type { Clock } from '../../../src/host/host.ts';
+import type { MemberIndex } from '../../../src/protocol/addressing.ts';
+import type { ClusterView, PeerCall, RequestSender } from '../../../src/protocol/cluster-view.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+import {
+  readReply,
+  readRequest,
+  writeReply,
+  writeRequest,
+} from '../../../src/protocol/message-codec.ts';
+import type { Reply, Request } from '../../../src/protocol/messages.ts';
+import { Comparison } from '../../../src/replication/repair/comparison.ts';
+import { handleCopySlots } from '../../../src/replication/repair/slot-copier.ts';
+import type { ReplicationContext } from '../../../src/replication/replica/context.ts';
+import { DeadSlots } from '../../../src/replication/replica/dead-slots.ts';
+import { ExpiringKeys } from '../../../src/replication/replica/expiring-keys.ts';
+import { HintStore } from '../../../src/replication/replica/hint-store.ts';
+import { countLocalKeys, listLocalKeys } from '../../../src/replication/replica/local-keys.ts';
+import { OwnActor } from '../../../src/replication/replica/own-actor.ts';
+import { PurgeWatermarks } from '../../../src/replication/replica/purge-watermarks.ts';
+import { RebuildState } from '../../../src/replication/replica/rebuild-state.ts';
+import { Replica } from '../../../src/replication/replica/replica.ts';
+import { objectReply, refusal, watermarksIn } from '../../../src/replication/responder.ts';
+import type { Engine } from '../../../src/storage/engine.ts';
+import { createSlotQueries, testContext } from './test-context.ts';
+
+const KEYSPACE = DEFAULT_KEYSPACE;
+/** Size of the header and checksum if each message travels in its own frame. */
+export const FRAME_BYTES = 30;
+const REQUEST_MS = 60_000;
+
+/** Counts the messages exchanged between two sides in both directions, by request kind. */
+export class Traffic {
+  readonly bytesByKind = new Map<Request['kind'], number>();
+  messages = 0;
+
+  add(kind: Request['kind'], bytes: number): void {
+    this.messages += 1;
+    this.bytesByKind.set(kind, this.bytesOf(kind) + bytes + FRAME_BYTES);
+  }
+
+  bytesOf(...kinds: readonly Request['kind'][]): number {
+    return kinds.reduce((sum, kind) => sum + (this.bytesByKind.get(kind) ?? 0), 0);
+  }
+
+  get bytes(): number {
+    return this.bytesOf(...this.bytesByKind.keys());
+  }
+}
+
+export class Side {
+  readonly context: ReplicationContext;
+  readonly engine: Engine;
+  readonly replica: Replica;
+  /** Totals over all requests of this side. */
+  traffic = new Traffic();
+  #other: Side | undefined;
+  #comparison: Comparison | undefined;
+
+  constructor(self: MemberIndex, engine: Engine, clock: Clock) {
+    const view = viewOf(self, clock);
+    const sendRequest: RequestSender['sendRequest'] = (members, call) =>
+      this.#sendRequest(members, call);
+    const peers = { sendRequest, supports: () => true };
+    const base = testContext({ engine, clock, view, requestMs: REQUEST_MS, peers });
+    const dead = new DeadSlots(base);
+    const rebuild = new RebuildState(base);
+    const loaded = {
+      ...base,
+      ...{ dead, rebuild },
+      actor: new OwnActor(engine, self + 1, rebuild),
+      hints: new HintStore(base),
+      watermarks: new PurgeWatermarks(engine, () => undefined, new Set()),
+      expiring: new ExpiringKeys(base, dead),
+    };
+    this.engine = engine;
+    this.replica = new Replica(loaded);
+    this.context = { ...loaded, replica: this.replica };
+  }
+
+  /** Begins a comparison with `other`, which must call meet() with this side as well. */
+  meet(other: Side): Comparison {
+    this.#other = other;
+    this.#comparison = new Comparison(this.context);
+    return this.#comparison;
+  }
+
+  get comparison(): Comparison {
+    if (this.#comparison === undefined) throw new Error('meet() has not been called on this side');
+    return this.#comparison;
+  }
+
+  async #sendRequest(members: readonly MemberIndex[], { request, onResponse }: PeerCall) {
+    const other = this.#other as Side;
+    const { kind } = request;
+    const received = this.#transmit(kind, request, writeRequest, readRequest);
+    const reply = await other.#handleRequest(received).catch(refusal);
+    for (const member of members) {
+      onResponse(member, this.#transmit(kind, reply, writeReply, readReply));
+    }
+  }
+
+  #transmit<T>(
+    kind: Request['kind'],
+    value: T,
+    write: (w: ByteWriter, value: T) => void,
+    read: (r: ByteReader) => T,
+  ): T {
+    const w = new ByteWriter();
+    write(w, value);
+    this.traffic.add(kind, w.length);
+    return read(new ByteReader(w.copy()));
+  }
+
+  async #handleRequest(request: Request): Promise<Reply> {
+    const { comparison, replica } = this;
+    switch (request.kind) {
+      case 'compare-digests':
+        return comparison.digestsFor(request);
+      case 'compare-buckets':
+        return comparison.bucketsFor(request);
+      case 'compare-keys':
+        return comparison.keysFor(request);
+      case 'snapshot-digests':
+      case 'list-changes':
+      case 'digest-keys':
+        return comparison.snapshots.respond(request);
+      case 'list-slots':
+        return listLocalKeys(this.context, request);
+      case 'count-keys':
+        return {
+          kind: 'count',
+          count: countLocalKeys(this.context, request.keyspace, SlotSet.ofBits(request.slots)),
+        };
+      case 'read-watermarks':
+        return watermarksIn(this.context, request);
+      case 'copy-slots':
+        return handleCopySlots(this.context, request);
+      case 'read-object':
+        return objectReply(
+          await replica.read(KEYSPACE, request),
+          replica.objectOf(request, undefined),
+        );
+      case 'store-copy': {
+        const merged = await replica.merge(KEYSPACE, request, request.object);
+        await replica.whenKept(KEYSPACE, merged);
+        return { kind: 'stored', context: merged.context };
+      }
+      default:
+        throw new Error(`unexpected request kind: ${request.kind}`);
+    }
+  }
+}
+
+function viewOf(self: MemberIndex, clock: Clock): ClusterView {
+  return {
+    ...{ self, epoch: 1, memberCount: 2, otherSide: () => undefined },
+    ...{
+      isFilling: () => false,
+      movesAsOne: () => false,
+      ledSince: () => 1,
+      isPresent: () => true,
+      isMigrating: false,
+      keyspaces: [DEFAULT_KEYSPACE],
+      isSettled: true,
+      isChanging: false,
+    },
+    isUnreachable: () => false,
+    isOverruled: () => false,
+    refuseOverruled: () => {},
+    keyspace: () => KEYSPACE,
+    twinOf: (number) => number,
+    ...createSlotQueries(() => [0, 1]),
+    primaries: () => [0, 1],
+    fallbacks: () => [],
+    isAlive: () => true,
+    startedTogether: () => false,
+    hasClients: () => false,
+    isUnknown: () => false,
+    isSlow: () => false,
+    isDiskFull: () => false,
+    isRebuilding: () => false,
+    wallMs: () => clock.wallMs(),
+    erasableMs: () => clock.wallMs(),
+    leader: () => 0,
+    dataCenterOf: () => 'dc1',
+    nodeId: (member) => `a${member}`.repeat(20) as NodeId,
+    nodeNumber: (member) => member + 1,
+    memberNumbered: (number) => number - 1,
+  };
+}

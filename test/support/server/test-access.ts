@@ -1,0 +1,33 @@
+// Access control for tests, backed by a fake one-node cluster that accepts every change.
+
+import type { User, UserRecord } from '../../../src/access/user.ts';
+import type { Clock, Log } from '../../../src/host/host.ts';
+import { silentLog } from '../../../src/host/node-log.ts';
+import { AccessControl } from '../../../src/server/access/access-control.ts';
+import { Passwords } from '../../../src/server/access/passwords.ts';
+import { fixedSettings } from '../../../src/server/access/user-settings.ts';
+import { CATALOG } from '../../../src/server/resp/command-table.ts';
+
+interface TestDependencies {
+  readonly clock: Clock;
+  readonly configured?: readonly User[];
+  readonly log?: Log;
+}
+
+export function testAccess({
+  clock,
+  configured = [],
+  log = silentLog,
+}: TestDependencies): AccessControl {
+  let users: readonly UserRecord[] = [];
+  const access: AccessControl = new AccessControl({
+    ...{ catalog: CATALOG, passwords: new Passwords(), clock, log },
+    ...fixedSettings(configured),
+    async changeUsers(change) {
+      users = change(users);
+      access.follow(users);
+      return { kind: 'decided', topology: Buffer.alloc(0) };
+    },
+  });
+  return access;
+}

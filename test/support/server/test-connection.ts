@@ -1,0 +1,127 @@
+// A connection without a socket for unit tests of commands. It accepts lines such as `SET k "a b"`
+// and returns reply values. Like the real connection, it finds the command, checks the number of
+// arguments and runs it.
+
+import { nodeClock } from '../../../src/host/node-clock.ts';
+import { silentLog } from '../../../src/host/node-log.ts';
+import { nodeRandom } from '../../../src/host/node-random.ts';
+import type { Store } from '../../../src/node/store.ts';
+import { findCommand } from '../../../src/server/resp/command-table.ts';
+import { findRejection } from '../../../src/server/resp/connection/refusal.ts';
+import { runCommand } from '../../../src/server/resp/connection/run-command.ts';
+import { Channels } from '../../../src/server/resp/notify/channels.ts';
+import { KeyspaceEvents } from '../../../src/server/resp/notify/keyspace-events.ts';
+import { Tracking } from '../../../src/server/resp/notify/tracking.ts';
+import { replyOfThrown } from '../../../src/server/resp/protocol/error-replies.ts';
+import { DEFAULT_RESP_LIMITS } from '../../../src/server/resp/protocol/limits.ts';
+import type { Reply } from '../../../src/server/resp/protocol/reply.ts';
+import { ReplySize } from '../../../src/server/resp/protocol/reply-size.ts';
+import { splitInlineWords } from '../../../src/server/resp/protocol/resp-parser.ts';
+import { Scripts } from '../../../src/server/resp/scripts/scripts.ts';
+import { BlockedClients } from '../../../src/server/resp/session/blocked-clients.ts';
+import { OwnSlots } from '../../../src/server/resp/session/cluster-client-detection.ts';
+import { freshCounters } from '../../../src/server/resp/session/counters.ts';
+import { Diagnostics } from '../../../src/server/resp/session/diagnostics.ts';
+import { recordRejection } from '../../../src/server/resp/session/open-transaction.ts';
+import type { RespServerInfo } from '../../../src/server/resp/session/server-state.ts';
+import { newSession, type Session } from '../../../src/server/resp/session/session.ts';
+import { SharedSettings } from '../../../src/server/resp/session/shared-settings.ts';
+import { TransactionQueues } from '../../../src/server/resp/session/transaction-queues.ts';
+import { leaderRunner } from '../../../src/server/resp/transactions/leader-runner.ts';
+import { testAccess } from './test-access.ts';
+import { NodeStore } from './test-node-store.ts';
+import { TestStore } from './test-store.ts';
+
+type Writable<T> = { -readonly [Name in keyof T]: T[Name] };
+
+export function testServer(
+  sessions: readonly Session[],
+  access = testAccess({ clock: nodeClock() }),
+): Writable<RespServerInfo> {
+  const channels = new Channels();
+  const store = new TestStore();
+  const host = { clock: nodeClock(), random: nodeRandom() };
+  const parts = {
+    events: new KeyspaceEvents(channels, store.servers, host.clock),
+    tracking: new Tracking(store, host),
+    diagnostics: new Diagnostics(store),
+    scripts: new Scripts(nodeClock(), silentLog),
+  };
+  return {
+    ...parts,
+    settings: new SharedSettings(parts, store, host.clock),
+    access,
+    clock: nodeClock(),
+    random: nodeRandom(),
+    startedAtMs: nodeClock().monotonicMs(),
+    port: 7001,
+    redirect: 'auto',
+    limits: DEFAULT_RESP_LIMITS,
+    channels,
+    counters: { ...freshCounters(), connectionsAccepted: 1 },
+    blockedClients: new BlockedClients(store.servers, host.clock),
+    transactions: new TransactionQueues(),
+    ownSlots: new OwnSlots(store),
+    isReady: () => true,
+    sessions: () => sessions,
+    connectionCount: () => sessions.length,
+    disconnect: () => undefined,
+    sendPush: () => undefined,
+  };
+}
+
+export class TestConnection {
+  readonly store: Store;
+  readonly access = testAccess({ clock: nodeClock() });
+  readonly session = newSession({
+    account: this.access.initialAccount,
+    id: 1,
+    remoteAddress: '127.0.0.1:50001',
+    localAddress: '127.0.0.1:7001',
+    connectedAtMs: nodeClock().monotonicMs(),
+  });
+  readonly server = testServer([this.session], this.access);
+
+  constructor(store: Store) {
+    this.store = store;
+    this.server.clock = { ...nodeClock(), wallMs: () => store.wallMs() };
+    this.server.ownSlots = new OwnSlots(store);
+    const { server } = this;
+    store.programs.setRunner(leaderRunner({ server, store, find: findCommand, log: silentLog }));
+  }
+
+  /** Runs one line with the quoting rules of inline commands. */
+  run(line: string): Promise<Reply> {
+    return this.runWords(splitInlineWords(Buffer.from(line, 'latin1')) ?? []);
+  }
+
+  async runWords(args: readonly Buffer[]): Promise<Reply> {
+    if (this.store instanceof NodeStore) await this.store.open();
+    const found = findCommand(args);
+    const refused = findRejection(found, args, true);
+    const { session, store, server } = this;
+    if (refused !== undefined || found.kind !== 'command') {
+      recordRejection(session, refused);
+      return refused ?? null;
+    }
+    try {
+      return await new ReplySize().collect(
+        runCommand(found.command, { args, session, store, server }),
+      );
+    } catch (thrown) {
+      const reply = replyOfThrown(thrown);
+      if (reply === undefined) throw thrown;
+      return reply;
+    }
+  }
+}
+
+/** Converts a reply to the notation of redis-cli. */
+export function shown(reply: Reply): unknown {
+  if (Buffer.isBuffer(reply)) return reply.toString();
+  if (Array.isArray(reply)) return reply.map(shown);
+  if (reply === null || typeof reply !== 'object') return reply;
+  if ('kind' in reply && reply.kind === 'simple') return `+${reply.text}`;
+  if ('kind' in reply && reply.kind === 'error') return `-${reply.text}`;
+  return reply;
+}

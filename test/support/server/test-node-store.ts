@@ -1,0 +1,176 @@
+// A real node as the store of a command test: a cluster of one on a simulated machine, so it needs
+// no files and no ports. The node starts with the first request. Virtual time runs only while a
+// request is in flight, and the wall clock stands still unless the test moves it.
+
+import { SimCluster } from '../../../sim/cluster/cluster.ts';
+import { SimWorld } from '../../../sim/world/sim-host.ts';
+import type { KeyspaceNumber } from '../../../src/base/ids.ts';
+import type { MaybePromise } from '../../../src/base/maybe-promise.ts';
+import { StartingStore } from '../../../src/daemon/starting-store.ts';
+import type { Clock, Host } from '../../../src/host/host.ts';
+import type { Node } from '../../../src/node/node.ts';
+import {
+  type ChangeLibraries,
+  type GetOutcome,
+  type GetRequest,
+  type Keyspace,
+  type ListRequest,
+  NO_FAST_PATH,
+  NO_LIMITS,
+  type ProgramOutcome,
+  type Store,
+  type WriteOutcome,
+  type WriteRequest,
+} from '../../../src/node/store.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+import type { ClusterMember } from '../../../src/topology/topology.ts';
+
+const KEYSPACES = [
+  DEFAULT_KEYSPACE,
+  { ...DEFAULT_KEYSPACE, number: 1 as KeyspaceNumber, name: 'second' },
+];
+
+export class NodeStore extends StartingStore {
+  nowMs = 1_700_000_000_000;
+  /** Injected outcomes that a single healthy node never produces. They are returned instead. */
+  nextRead: GetOutcome | undefined;
+  nextWrites: WriteOutcome[] = [];
+  /** Set to false to make flushes fail, as they do while a node is down. */
+  isWhole = true;
+  readonly #world: SimWorld;
+  readonly #cluster: SimCluster;
+  #started: Promise<Node> | undefined;
+  #inFlight = 0;
+  #isRunning = false;
+  /** Settles when the program ends that waits for the server's real timers or threads. */
+  #waitingProgram: Promise<unknown> | undefined;
+
+  /** `settings` apply to both keyspaces. */
+  constructor(settings: Partial<Keyspace> = {}) {
+    const keyspaces = KEYSPACES.map((keyspace) => ({ ...keyspace, ...settings }));
+    const world = new SimWorld(1, { linesKept: 0 });
+    const saboteur = (host: Host) => {
+      return { ...host, clock: withWallTime(host.clock, () => this.nowMs) };
+    };
+    const cluster = new SimCluster(world, 1, { keyspaces, storage: {}, saboteur });
+    super(cluster.topology, cluster.topology.members[0] as ClusterMember, () => this.nowMs);
+    this.#world = world;
+    this.#cluster = cluster;
+    const { setRunner } = this.programs;
+    this.programs.setRunner = (runner) => {
+      setRunner((program, execution) => this.#holdWorldDuring(runner(program, execution)));
+    };
+    this.programs.submit = async (request) => {
+      const injected = this.nextWrites.shift() as ProgramOutcome | undefined;
+      return injected ?? (await this.#runNow((node) => node.programs.submit(request)));
+    };
+    const { wait } = this.programs;
+    // Virtual time runs on, so a wait with a timeout ends at once.
+    this.programs.wait = (request) => {
+      const { outcome, cancel } = wait(request);
+      return { outcome: this.#run(() => outcome), cancel };
+    };
+  }
+
+  /** The fast path is disabled because nothing would run the simulation for it. sim/ tests it. */
+  override get plain() {
+    return NO_FAST_PATH;
+  }
+
+  /**
+   * Eviction is disabled because nothing would run the simulation for it; a change is only stored.
+   */
+  override get limits(): Store['limits'] {
+    return { ...NO_LIMITS, change: (change) => this.#run((node) => node.limits.change(change)) };
+  }
+
+  override get(request: GetRequest) {
+    return this.nextRead ?? this.#runNow((node) => node.get(request));
+  }
+
+  override write(request: WriteRequest) {
+    return this.nextWrites.shift() ?? this.#runNow((node) => node.write(request));
+  }
+
+  override changeLibraries(change: ChangeLibraries) {
+    return this.#run((node) => node.changeLibraries(change));
+  }
+
+  override listKeys(request: ListRequest) {
+    return this.#run((node) => node.listKeys(request));
+  }
+
+  override countKeys(keyspace: KeyspaceNumber) {
+    return this.#run((node) => node.countKeys(keyspace));
+  }
+
+  override async flush(keyspace: KeyspaceNumber) {
+    return this.isWhole && (await this.#run((node) => node.flush(keyspace)));
+  }
+
+  override explain(keyspace: KeyspaceNumber, key: Buffer) {
+    return this.#run((node) => node.explain(keyspace, key));
+  }
+
+  /** Starts the node, for commands that describe the cluster without making a request. */
+  async open(): Promise<this> {
+    await this.#run(() => undefined);
+    return this;
+  }
+
+  /** Like #run(), but as in a real process, the request starts and may even end synchronously. */
+  #runNow<T>(request: (node: Node) => MaybePromise<T>): MaybePromise<T> {
+    if (this.node === undefined) return this.#run(request);
+    const outcome = request(this.node);
+    return outcome instanceof Promise ? this.#run(() => outcome) : outcome;
+  }
+
+  async #run<T>(request: (node: Node) => MaybePromise<T>): Promise<T> {
+    this.#started ??= this.#start();
+    const outcome = request(await this.#started);
+    if (!(outcome instanceof Promise)) return outcome;
+    this.#inFlight += 1;
+    this.#runWorld();
+    try {
+      return await outcome;
+    } finally {
+      this.#inFlight -= 1;
+    }
+  }
+
+  #holdWorldDuring(result: MaybePromise<Buffer>): MaybePromise<Buffer> {
+    if (!(result instanceof Promise)) return result;
+    this.#waitingProgram = Promise.allSettled([result]).then(() => {
+      this.#waitingProgram = undefined;
+    });
+    return result;
+  }
+
+  async #runWorld(): Promise<void> {
+    if (this.#isRunning) return;
+    this.#isRunning = true;
+    while (this.#inFlight > 0) {
+      await this.#world.runUntil(() => this.#inFlight === 0 || this.#waitingProgram !== undefined);
+      await this.#waitingProgram;
+    }
+    this.#isRunning = false;
+  }
+
+  async #start(): Promise<Node> {
+    await this.#world.settle(this.#cluster.start('n1'));
+    this.node = this.#cluster.node('n1') as Node;
+    return this.node;
+  }
+}
+
+function withWallTime(clock: Clock, wallMs: () => number): Clock {
+  return {
+    wallMs,
+    wallUs: () => clock.wallUs(),
+    monotonicMs: () => clock.monotonicMs(),
+    busyMs: () => clock.busyMs(),
+    after: (ms, run) => clock.after(ms, run),
+    about: (ms, run) => clock.about(ms, run),
+    atTickEnd: (run) => clock.atTickEnd(run),
+  };
+}

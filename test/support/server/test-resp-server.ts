@@ -1,0 +1,32 @@
+// Starts a Kvorum Redis server for one test file, on a free loopback port, with a real node on a
+// simulated machine.
+
+import type { Address } from '../../../src/base/ids.ts';
+import { nodeClock } from '../../../src/host/node-clock.ts';
+import { silentLog } from '../../../src/host/node-log.ts';
+import { nodeRandom } from '../../../src/host/node-random.ts';
+import {
+  type RespServer,
+  type RespServerOptions,
+  startRespServer,
+} from '../../../src/server/resp/resp-server.ts';
+import { testAccess } from './test-access.ts';
+import { NodeStore } from './test-node-store.ts';
+
+export async function startTestServer(
+  options: Partial<RespServerOptions> = {},
+): Promise<RespServer> {
+  const address = '127.0.0.1:0' as Address;
+  const clock = nodeClock();
+  const access = testAccess({ clock });
+  const store = options.store ?? (await new NodeStore().open());
+  return await startRespServer({
+    address,
+    store,
+    access,
+    clock,
+    random: nodeRandom(),
+    log: silentLog,
+    ...options,
+  });
+}
