@@ -3,16 +3,16 @@
 
 import type { Mutant } from './mutant.ts';
 
-const CHECK = 'src/replication/log/check.ts';
-const DRAFT = 'src/replication/log/draft.ts';
-const EXECUTOR = 'src/replication/log/executor.ts';
-const FORWARDING = 'src/replication/log/forwarding.ts';
-const GROUP = 'src/replication/log/group.ts';
-const HAND_OVER = 'src/replication/log/hand-over.ts';
-const READS = 'src/replication/log/turn-reads.ts';
-const REPLICATOR = 'src/replication/log/replicator.ts';
-const STORE = 'src/replication/log/log-store.ts';
-const TURN = 'src/replication/log/turn.ts';
+const CHECK = 'src/replication/leader/check.ts';
+const DRAFT = 'src/replication/leader/write-set.ts';
+const EXECUTOR = 'src/replication/leader/executor.ts';
+const FORWARDING = 'src/replication/leader/forwarding.ts';
+const GROUP = 'src/replication/leader/group.ts';
+const HAND_OVER = 'src/replication/leader/hand-over.ts';
+const READS = 'src/replication/leader/batch-reads.ts';
+const REPLICATOR = 'src/replication/leader/replicator.ts';
+const STORE = 'src/replication/leader/log-store.ts';
+const TURN = 'src/replication/leader/batch.ts';
 
 const RAFT: readonly Mutant[] = [
   {
@@ -77,7 +77,7 @@ const RAFT: readonly Mutant[] = [
   },
   {
     name: 'a member with a lost disk counts towards a majority',
-    file: 'src/replication/log/majority.ts',
+    file: 'src/replication/leader/majority.ts',
     text: 'if (trusted >= needed) return true;',
     becomes: 'if (trusted >= 0) return true;',
   },
@@ -203,7 +203,7 @@ const EXECUTION: readonly Mutant[] = [
 const SURROUNDINGS: readonly Mutant[] = [
   {
     name: 'a purge watermark covers positions that are only logged',
-    file: 'src/replication/log/replicated-log.ts',
+    file: 'src/replication/leader/replicated-log.ts',
     text: 'return this.#groups.ofSlot(keyspace, slot).applied;',
     becomes:
       'const g = this.#groups.ofSlot(keyspace, slot);\n' +
@@ -211,7 +211,7 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'a keyspace without a log may elect a leader during a flush',
-    file: 'src/replication/log/replicated-log.ts',
+    file: 'src/replication/leader/replicated-log.ts',
     text: 'this.#leaders.hold(keyspace, FLUSH_HOLD_MS);',
     becomes: 'if (term > 0) this.#leaders.hold(keyspace, FLUSH_HOLD_MS);',
   },
@@ -235,7 +235,7 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'objects that the other side of a migration lacks are trimmed from the log',
-    file: 'src/replication/log/pending-copies.ts',
+    file: 'src/replication/leader/pending-copies.ts',
     text: 'taken.map(({ entry }) => entry.items)',
     becomes: '[]',
   },

@@ -3,7 +3,7 @@
 
 import type { Mutant } from './mutant.ts';
 
-const DRAFT = 'src/replication/log/draft.ts';
+const DRAFT = 'src/replication/leader/write-set.ts';
 const FLUSHED = 'src/replication/pages/flushed-heads.ts';
 const SWEEP = 'src/replication/pages/sweep.ts';
 const SWEEPER = 'src/replication/pages/sweeper.ts';
@@ -12,7 +12,7 @@ const PAGES = 'src/replication/pages/draft-pages.ts';
 export const PAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a leader does not have the pages of earlier terms checked',
-    file: 'src/replication/log/turn-reads.ts',
+    file: 'src/replication/leader/batch-reads.ts',
     text: 'if (!isTrusted || !this.#isOwnWrite(at, object))',
     becomes: 'if (!isPage(at) && (!isTrusted || !this.#isOwnWrite(at, object)))',
   },

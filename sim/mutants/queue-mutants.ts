@@ -3,7 +3,7 @@
 
 import type { Mutant } from './mutant.ts';
 
-const LOG = 'src/replication/log';
+const LOG = 'src/replication/leader';
 
 const MUTANTS: readonly Mutant[] = [
   {
@@ -20,7 +20,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a leader that has restarted claims to remember every reply',
-    file: `${LOG}/recall.ts`,
+    file: `${LOG}/reply-lookup.ts`,
     text: '!wasExecuted && !(isForgotten && job.hasWritten)',
     becomes: '!wasExecuted',
   },
@@ -32,7 +32,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'an element is popped for the waiter of a node that is down',
-    file: `${LOG}/turn.ts`,
+    file: `${LOG}/batch.ts`,
     text: 'if (from !== undefined && !this.#dependencies.context.view.isAlive(from)) job.refuse();',
     becomes: '',
   },

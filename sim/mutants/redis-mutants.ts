@@ -32,7 +32,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a pipelined command overtakes the commands of another replica group',
-    file: 'src/replication/log/router.ts',
+    file: 'src/replication/leader/router.ts',
     text: 'if (lane.isSequential && !isOneGroup && !areReads) {',
     becomes: 'if (false) {',
   },

@@ -40,7 +40,7 @@ export const ROLLBACK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a reply leaves before the disk states of the followers are stored',
-    file: 'src/replication/log/group.ts',
+    file: 'src/replication/leader/group.ts',
     text: 'this.#dependencies.context.rollback.savePeers(this.id.members);',
     becomes: '',
   },
@@ -58,13 +58,13 @@ export const ROLLBACK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a node that has lost its log does not ask an idle group for a leader',
-    file: 'src/replication/log/leaders.ts',
+    file: 'src/replication/leader/leaders.ts',
     text: 'void this.#requestLeader(group);',
     becomes: 'void group;',
   },
   {
     name: 'a rolled-back node still counts in its replica groups',
-    file: 'src/replication/log/replicated-log.ts',
+    file: 'src/replication/leader/replicated-log.ts',
     text: '      recovery.distrust();\n',
     becomes: '',
   },

@@ -1,5 +1,5 @@
-// Positions in the replicated log (replication/log/). A position is term × 2^25 + the number of a
-// write in that term. A logged write has the dot (LOG, position), and in a linearizable keyspace
+// Positions in the replicated log (replication/leader/). A position is term × 2^25 + the number of
+// a write in that term. A logged write has the dot (LOG, position), and in a linearizable keyspace
 // its position is also its hybrid time and its fencing token.
 //
 // All leaders write as the one actor LOG, because the committed log is one sequence. If a leader

@@ -3,8 +3,8 @@
 
 import type { MergeCounters } from '../merge/merger.ts';
 import type { FastPathCounters } from '../protocol/fast-path-counters.ts';
+import type { LogCounters } from '../replication/leader/log-counters.ts';
 import type { Admission } from '../replication/load/admission.ts';
-import type { LogCounters } from '../replication/log/log-counters.ts';
 import type { HedgeCounters } from '../replication/quorum/hedger.ts';
 import type { ReadCounters } from '../replication/quorum/quorum-reader.ts';
 import type { SyncState } from '../replication/repair/anti-entropy.ts';

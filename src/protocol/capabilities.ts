@@ -55,7 +55,7 @@ export const CAPABILITIES = {
   'size-limits': 15,
   /** Topologies with unpartitioned keyspaces (topology/partitions.ts). */
   'unpartitioned-keyspaces': 24,
-  /** The requests of the replicated log (replication/log/). */
+  /** The requests of the replicated log (replication/leader/). */
   'replicated-log': 25,
   /** Objects that are heads or pages of collections, and the commands that free pages. */
   collections: 26,

@@ -1,5 +1,5 @@
-// The interface between the servers and the replicated log (replication/log/). A server submits a
-// program, such as a transaction or a script, as opaque bytes. The leader of the program's slot
+// The interface between the servers and the replicated log (replication/leader/). A server submits
+// a program, such as a transaction or a script, as opaque bytes. The leader of the program's slot
 // passes these bytes to the runner that its own server has registered, and logs the writes.
 //
 // A program may run several times before it is logged, for example because a key was not in memory

@@ -39,7 +39,7 @@ export type Command =
   | PageCommand
   | Barrier;
 
-/** Makes a program wait until its keys are written (replication/log/waiters.ts). */
+/** Makes a program wait until its keys are written (replication/leader/waiters.ts). */
 export interface Wait {
   /** Together these identify the waiter. Lower tickets are served first. */
   readonly sender: number;

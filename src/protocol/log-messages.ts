@@ -1,4 +1,4 @@
-// The messages of the replicated log (replication/log/), with the encoding of their fields.
+// The messages of the replicated log (replication/leader/), with the encoding of their fields.
 // message-codec.ts encodes their kinds. They require the capability `replicated-log`.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
@@ -20,7 +20,7 @@ export interface LogEntry {
   readonly epoch: number;
   /** The written keys with their complete objects, in the format of batch-items.ts. */
   readonly items: Buffer;
-  /** The replies to its commands, in the format of replication/log/remembered-replies.ts. */
+  /** The replies to its commands, in the format of replication/leader/remembered-replies.ts. */
   readonly replies?: Buffer | undefined;
 }
 
@@ -95,7 +95,7 @@ export type LogReply =
 interface MemberReply {
   /** The highest term that the member has promised. */
   readonly term: number;
-  /** False if the member may have lost promises or data; see log/majority.ts. */
+  /** False if the member may have lost promises or data; see replication/leader/majority.ts. */
   readonly isTrusted: boolean;
 }
 

@@ -12,7 +12,9 @@ export interface RetiredRequest {
 
 export const RETIRED: RetiredRequest = { kind: 'retired' };
 
-/** A key of a transaction, in a request or in a stored intent (replication/log/old-intents.ts). */
+/**
+ * A key of a transaction, in a request or in a stored intent (replication/leader/old-intents.ts).
+ */
 export interface TransactionItem {
   readonly key: Buffer;
   /** The context with which the transaction read the key. */

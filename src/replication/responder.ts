@@ -29,8 +29,8 @@ import { coordinateMany, type LocalRequests } from './batch/forward-responder.ts
 import { handleDirectReads } from './batch/read-responder.ts';
 import { storeHints } from './batch/store-hints.ts';
 import type { Coordinator } from './coordinator/coordinator.ts';
+import type { ReplicatedLog } from './leader/replicated-log.ts';
 import { carriedBytesOf } from './load/admission.ts';
-import type { ReplicatedLog } from './log/replicated-log.ts';
 import type { Comparison } from './repair/comparison.ts';
 import { handleCopySlots } from './repair/slot-copier.ts';
 import type { ReplicationContext } from './replica/context.ts';

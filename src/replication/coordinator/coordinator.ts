@@ -7,9 +7,9 @@
 //   GET  quorum read → live values
 //   PUT  new dot, write to the local copy → object to all other primaries → W durable copies
 //
-// A write that depends on the old value goes to the replicated log (log/replicated-log.ts). Without
-// a majority it is a direct write: the first live primary reads whom it can, and continues like
-// PUT.
+// A write that depends on the old value goes to the replicated log
+// (replication/leader/replicated-log.ts). Without a majority it is a direct write: the first live
+// primary reads whom it can, and continues like PUT.
 //
 // This file routes requests. request-placement.ts finds their replicas and quorums, and
 // coordinated-writes.ts runs a write once it has reached its coordinator.
@@ -33,8 +33,8 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from '../../protocol/request.ts';
+import { type LogDependencies, ReplicatedLog, type Routing } from '../leader/replicated-log.ts';
 import { extraMs } from '../load/admission.ts';
-import { type LogDependencies, ReplicatedLog, type Routing } from '../log/replicated-log.ts';
 import { Forwarder, isRequestError } from '../quorum/forwarder.ts';
 import { type Hedger, noHedges } from '../quorum/hedger.ts';
 import { LeaderClocks } from '../quorum/leader-clocks.ts';

@@ -11,7 +11,7 @@ import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import { encodeCursor, TOKEN_COUNT, writeChunk } from '../../protocol/collection-chunks.ts';
 import type { Copy, Load } from '../../protocol/page-commands.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
-import type { Draft } from '../log/draft.ts';
+import type { Draft } from '../leader/write-set.ts';
 import { bytesOfPage, decodeAnchor, encodeAnchor, idOf } from './anchor.ts';
 import { PAGE_MISSING } from './draft-pages.ts';
 import type { Freeze } from './freezes.ts';

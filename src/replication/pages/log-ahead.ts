@@ -4,10 +4,10 @@
 
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import { sleep } from '../../host/host.ts';
-import type { Draft } from '../log/draft.ts';
-import type { Group } from '../log/group.ts';
-import { epochOf } from '../log/log-state.ts';
-import type { Replicator } from '../log/replicator.ts';
+import type { Group } from '../leader/group.ts';
+import { epochOf } from '../leader/log-state.ts';
+import type { Replicator } from '../leader/replicator.ts';
+import type { Draft } from '../leader/write-set.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
 const POLL_MS = 2;

@@ -1,7 +1,7 @@
 // Executes the commands of protocol/page-commands.ts on the leader.
 
 import { type PageCommand, SWEEP_STATES } from '../../protocol/page-commands.ts';
-import type { Draft } from '../log/draft.ts';
+import type { Draft } from '../leader/write-set.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { copyChunk, loadChunk } from './chunks.ts';
 import { sweep } from './sweep.ts';

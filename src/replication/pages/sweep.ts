@@ -5,7 +5,7 @@ import type { Slot } from '../../base/ids.ts';
 import { isLive } from '../../causality/siblings.ts';
 import type { Sweep, SweepState } from '../../protocol/page-commands.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
-import type { Draft } from '../log/draft.ts';
+import type { Draft } from '../leader/write-set.ts';
 import { decodeAnchor, headOf } from './anchor.ts';
 import { DraftPages } from './draft-pages.ts';
 

@@ -1,6 +1,6 @@
 // The base context with the state that a node has loaded from its data directory.
 
-import type { LogStore } from '../log/log-store.ts';
+import type { LogStore } from '../leader/log-store.ts';
 import type { BaseContext } from './base-context.ts';
 import type { DeadSlots } from './dead-slots.ts';
 import type { ExpiringKeys } from './expiring-keys.ts';

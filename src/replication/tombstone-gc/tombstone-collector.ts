@@ -10,7 +10,7 @@ import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import { fallbackCoordinators } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
-import { LogStore } from '../log/log-store.ts';
+import { LogStore } from '../leader/log-store.ts';
 import type { DigestSnapshots } from '../repair/digest-snapshots.ts';
 import { PacedWindow } from '../repair/paced-window.ts';
 import { SlotRepair } from '../repair/slot-repair.ts';

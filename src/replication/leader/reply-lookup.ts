@@ -8,7 +8,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type Barrier, decodeResults, type Result } from '../../protocol/log-commands.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Group } from './group.ts';
-import type { Job, JobResult, Lane } from './job.ts';
+import type { Job, JobResult, Lane } from './proposal.ts';
 import type { Attempt } from './remembered-replies.ts';
 import { hasCopies, requiredCopiesOf } from './required-copies.ts';
 

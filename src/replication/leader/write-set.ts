@@ -47,14 +47,14 @@ import {
   nextObject,
   replacement,
 } from '../replica/next-object.ts';
-import { ITEM_HEAD_BYTES, writeItem, writeObjectItem } from './items.ts';
 import {
   type KeyRead,
   nameOfKey,
   type TurnReads,
   type Writes,
   type Written,
-} from './turn-reads.ts';
+} from './batch-reads.ts';
+import { ITEM_HEAD_BYTES, writeItem, writeObjectItem } from './items.ts';
 
 /** The servers accept shorter keys. This is the limit of the format. */
 const KEY_BYTES_MAX = 2 ** 16 - 1;

@@ -27,21 +27,21 @@ import { countAlive } from '../quorum/located-key.ts';
 import { coverageOf } from '../quorum/read-coverage.ts';
 import type { ReadCoverage } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { nameOfKey, TurnReads, type Writes, type Written } from './batch-reads.ts';
 import type { Checker, CheckFailure } from './check.ts';
-import { Draft } from './draft.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
 import type { HandOver } from './hand-over.ts';
-import { type Job, type Lane, waitOf } from './job.ts';
 import type { LogCounters } from './log-counters.ts';
 import { epochOf, lastOf } from './log-state.ts';
 import { findIntent, finishIntent } from './old-intents.ts';
 import type { PendingCopies } from './pending-copies.ts';
 import { ProgramExecution, type ProgramSetting } from './program-execution.ts';
-import type { Recaller } from './recall.ts';
+import { type Job, type Lane, waitOf } from './proposal.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
-import { nameOfKey, TurnReads, type Writes, type Written } from './turn-reads.ts';
+import type { Recaller } from './reply-lookup.ts';
 import { type Waiters, Wakeups } from './waiters.ts';
+import { Draft } from './write-set.ts';
 
 /** A turn takes no further job once it has written or read this much. */
 const TURN_BYTES = 1024 * 1024;

@@ -50,13 +50,13 @@ import { Forwarding } from './forwarding.ts';
 import type { Group } from './group.ts';
 import { Groups } from './groups.ts';
 import { HandOver } from './hand-over.ts';
-import type { Job, JobOptions, JobResult } from './job.ts';
 import { Leaders } from './leaders.ts';
 import { createLogCounters } from './log-counters.ts';
 import { lastOf } from './log-state.ts';
-import { Recaller } from './recall.ts';
+import type { Job, JobOptions, JobResult } from './proposal.ts';
 import { Recovery } from './recovery.ts';
 import { RememberedReplies } from './remembered-replies.ts';
+import { Recaller } from './reply-lookup.ts';
 import { Router } from './router.ts';
 
 /** Maximum time for which a flush suspends elections. A flush that takes longer is repeated. */

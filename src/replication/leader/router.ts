@@ -15,8 +15,8 @@ import { Executor } from './executor.ts';
 import type { Forwarding } from './forwarding.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
-import { Job, type JobOptions, Lane, waitOf } from './job.ts';
 import type { Destination, Leaders } from './leaders.ts';
+import { Job, type JobOptions, Lane, waitOf } from './proposal.ts';
 import type { Recovery } from './recovery.ts';
 
 /** Pause before refused jobs leave again. */

@@ -11,7 +11,7 @@ import {
 } from '../../protocol/quorum-requirement.ts';
 import { haveSameMembers } from '../../ring/preference-list.ts';
 import type { Group } from './group.ts';
-import type { Job } from './job.ts';
+import type { Job } from './proposal.ts';
 
 /** Returns the copies that the job's client wants, or undefined if a majority must do. */
 export function requiredCopiesOf(

@@ -3,7 +3,7 @@
 import { ByteWriter } from '../../base/bytes.ts';
 import { PROGRAM_BYTES_MAX } from '../../protocol/execution.ts';
 import { encodeResults, type Recall, type Result } from '../../protocol/log-commands.ts';
-import type { Job, Lane } from './job.ts';
+import type { Job, Lane } from './proposal.ts';
 import type { Attempt } from './remembered-replies.ts';
 
 /** The replies of one entry may have this size. Further writes are recorded as `unknown`. */

@@ -5,7 +5,7 @@
 import { type Clock, sleep } from '../../host/host.ts';
 import type { RunningWait, WaitOutcome, WaitRequest } from '../../protocol/execution.ts';
 import type { Wait } from '../../protocol/log-commands.ts';
-import type { Job, JobResult } from './job.ts';
+import type { Job, JobResult } from './proposal.ts';
 
 /** The duration of one job. With many waiters it grows, so that renewals stay cheap. */
 const PERIOD_MS_MIN = 1_000;

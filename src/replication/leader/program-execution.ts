@@ -13,9 +13,9 @@ import type { WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { DraftPages } from '../pages/draft-pages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { Draft } from './draft.ts';
+import type { TurnReads } from './batch-reads.ts';
 import { intentKeyOf } from './old-intents.ts';
-import type { TurnReads } from './turn-reads.ts';
+import type { Draft } from './write-set.ts';
 
 type Partitioning = ReplicationContext['partitioning'];
 

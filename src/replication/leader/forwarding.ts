@@ -21,10 +21,10 @@ import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Group } from './group.ts';
 import type { PassBarrier } from './hand-over.ts';
-import type { Job, Lane } from './job.ts';
 import type { Leaders } from './leaders.ts';
-import type { Recaller } from './recall.ts';
+import type { Job, Lane } from './proposal.ts';
 import { type Attempt, DRIFT_FACTOR, type RememberedReplies } from './remembered-replies.ts';
+import type { Recaller } from './reply-lookup.ts';
 
 /** Results are sent in parts of this size. */
 const PART_BYTES = 8 * 1024 * 1024;

@@ -5,8 +5,8 @@
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import type { Turn } from './batch.ts';
 import type { Group } from './group.ts';
-import type { Turn } from './turn.ts';
 
 /** The period over which the utilization of the event loop is measured. */
 const PERIOD_MS = 100;

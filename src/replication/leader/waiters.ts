@@ -9,7 +9,7 @@
 
 import type { Clock, Timer } from '../../host/host.ts';
 import type { Wait } from '../../protocol/log-commands.ts';
-import { type Job, waitOf } from './job.ts';
+import { type Job, waitOf } from './proposal.ts';
 
 /** How long a waiter keeps its place between two of its jobs. */
 const AWAY_MS = 500;

@@ -20,19 +20,19 @@ import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import { transferMs } from '../load/admission.ts';
 import { Freezes } from '../pages/freezes.ts';
 import { logAhead } from '../pages/log-ahead.ts';
+import { type ExecutedJob, Turn, type TurnDependencies } from './batch.ts';
+import { TurnPacer } from './batch-pacer.ts';
+import type { Writes } from './batch-reads.ts';
 import { Checker } from './check.ts';
-import type { Draft } from './draft.ts';
 import { encodeReplies, highestOf, recallOf } from './entry-replies.ts';
 import type { Group, Leadership } from './group.ts';
-import { Job, Lane, waitOf } from './job.ts';
 import { epochOf, lastOf } from './log-state.ts';
+import { Job, Lane, waitOf } from './proposal.ts';
 import type { Attempt } from './remembered-replies.ts';
 import { Replicator } from './replicator.ts';
 import { hasCopies, requiredCopiesOf } from './required-copies.ts';
-import { type ExecutedJob, Turn, type TurnDependencies } from './turn.ts';
-import { TurnPacer } from './turn-pacer.ts';
-import type { Writes } from './turn-reads.ts';
 import { Waiters } from './waiters.ts';
+import type { Draft } from './write-set.ts';
 
 /** Maximum number of jobs in a turn, which bounds the time for which it blocks the event loop. */
 const TURN_JOBS_MAX = 1_024;

@@ -19,7 +19,7 @@ import { covers, type VersionVector } from '../../causality/version-vector.ts';
 import { readMany } from '../../protocol/field-codec.ts';
 import { readTransactionItem, type TransactionItem } from '../../protocol/retired-requests.ts';
 import { bytesWithCrc, CLOSING_BRACE, slotOf } from '../../ring/slot.ts';
-import type { Draft } from './draft.ts';
+import type { Draft } from './write-set.ts';
 
 const FORMAT = 1;
 const KEY_PREFIX = '\0kvorum:intent:';
