@@ -2,8 +2,7 @@ import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { CATALOG } from '../server/resp/command-table.ts';
 import { Rights } from './rights.ts';
-import { needsNewerParser, newUser, rulesOf } from './user.ts';
-import { toRecord } from './user-precedence.ts';
+import { newUser, rulesOf } from './user.ts';
 import { applyAclRules, parseUserRules } from './user-rules.ts';
 
 const userWith = (rules: string) => applyAclRules(newUser('u'), rules.split(' '), CATALOG);
@@ -33,12 +32,6 @@ test('SELECT rules also restrict requests that name their keyspace', () => {
   deepEqual(selectable('+@read +select|2'), [0, 2]);
   deepEqual(selectable('+@all -select +select'), [0, 1, 2]);
   deepEqual(selectable('+kv.get'), [0, 1, 2]);
-});
-
-test('rules that the previous release cannot parse are recognized', () => {
-  const needs = (rules: string) => needsNewerParser(toRecord(userWith(rules)));
-  deepEqual(['db=1', '(resetdbs)', '~citt\xc3\xa0'].map(needs), [true, true, true]);
-  deepEqual(['alldbs +@all', '~db=1', '+select|0 +hget'].map(needs), [false, false, false]);
 });
 
 test('a user may have tens of thousands of patterns, but only a thousand selectors', () => {

@@ -86,14 +86,6 @@ export function rulesOf({ isOn, isOpen, secrets, rights, selectors }: User): str
   ].join(' ');
 }
 
-/**
- * Returns whether only nodes with the capability `user-rules` can parse a record. That applies to
- * database rules and to byte A0, which earlier releases treat as a space.
- */
-export function needsNewerParser({ rules = '' }: UserRecord): boolean {
-  return / (db=|resetdbs)|\xA0/.test(rules);
-}
-
 function formatSelector(selector: Selector): string {
   const keys = formatKeyRules(selector);
   const channels =

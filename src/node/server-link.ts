@@ -6,7 +6,6 @@
 // disconnected from it themselves.
 
 import type { MemberIndex } from '../protocol/addressing.ts';
-import type { Capability } from '../protocol/capabilities.ts';
 import type { PeerResponse, Peers } from '../protocol/cluster-view.ts';
 import type {
   CopyExpiryListener,
@@ -29,7 +28,7 @@ interface NodeDependencies {
 
 export interface MemberResponse {
   readonly name: string;
-  readonly response: Buffer | 'down' | 'no-response' | 'earlier-release';
+  readonly response: Buffer | 'down' | 'no-response';
 }
 
 export class ServerLink {
@@ -87,12 +86,6 @@ export class ServerLink {
     return map === undefined ? [] : this.#reachable().map((each) => map.nodeNumber(each));
   }
 
-  /** Whether the member is known to have the capability. */
-  supports(number: number, capability: Capability): boolean {
-    const member = this.#node?.map.memberNumbered(number);
-    return member !== undefined && this.#node?.peers.supports(member, capability) === true;
-  }
-
   /**
    * Sends a request to one node. The response is undefined if none arrived, and is valid only
    * during the callback.
@@ -132,17 +125,15 @@ export class ServerLink {
   }
 
   /** Sends a request to the other members. Resolves with each response, or why there is none. */
-  async requestFromMembers(call: Buffer, capability: Capability): Promise<MemberResponse[]> {
+  async requestFromMembers(call: Buffer): Promise<MemberResponse[]> {
     if (this.#node === undefined) return [];
-    const { map, peers } = this.#node;
+    const { map } = this.#node;
     const others = map.present.filter((member) => member !== map.self);
     const responses = others.map((member) => {
       return new Promise<MemberResponse>((resolve) => {
         const name = map.nameOf(member);
         const settle = (response: MemberResponse['response']) => resolve({ name, response });
         if (!map.isAlive(member)) return settle('down');
-        const isSupported = peers.supports(member, capability);
-        if (!isSupported) return settle(isSupported === false ? 'earlier-release' : 'no-response');
         this.requestFromNode(map.nodeNumber(member), call, (response) => {
           settle(response === undefined ? 'no-response' : Buffer.from(response));
         });
@@ -152,11 +143,11 @@ export class ServerLink {
   }
 
   /**
-   * Sends a request to all other live nodes (that have the capability, if one is given), and
-   * resolves with the responses that arrive. Returns undefined if there are no such nodes.
+   * Sends a request to all other live nodes, and resolves with the responses that arrive. Returns
+   * undefined if there are no such nodes.
    */
-  broadcast(call: Buffer, capability?: Capability): Promise<readonly Buffer[]> | undefined {
-    const members = this.#reachable(capability);
+  broadcast(call: Buffer): Promise<readonly Buffer[]> | undefined {
+    const members = this.#reachable();
     if (this.#node === undefined || members.length === 0) return undefined;
     const { peers } = this.#node;
     return new Promise((resolve) => {
@@ -175,34 +166,9 @@ export class ServerLink {
     });
   }
 
-  /**
-   * Returns the names of the live nodes that do not respond to a request, such as earlier releases
-   * that do not know it.
-   */
-  async findUnresponsive(call: Buffer): Promise<readonly string[]> {
-    if (this.#node === undefined) return [];
-    const { map } = this.#node;
-    const alive = map.present.filter((member) => member !== map.self && map.isAlive(member));
-    const results = alive.map((member) => {
-      return new Promise<readonly string[]>((resolve) => {
-        this.requestFromNode(map.nodeNumber(member), call, (response) => {
-          resolve(response === undefined ? [map.members[member]?.name ?? ''] : []);
-        });
-      });
-    });
-    return (await Promise.all(results)).flat();
-  }
-
-  /**
-   * Returns the other live members, or only those with a capability: earlier releases reject frames
-   * with unknown requests.
-   */
-  #reachable(capability?: Capability): readonly MemberIndex[] {
-    if (this.#node === undefined) return [];
-    const { map, peers } = this.#node;
-    return map.present.filter((member) => {
-      if (member === map.self || !map.isAlive(member)) return false;
-      return capability === undefined || peers.supports(member, capability);
-    });
+  /** Returns the other live members. */
+  #reachable(): readonly MemberIndex[] {
+    const map = this.#node?.map;
+    return map?.present.filter((member) => member !== map.self && map.isAlive(member)) ?? [];
   }
 }

@@ -80,7 +80,7 @@ export class ControlPlane {
       addresses && new AddressUpdater({ map, clock, log, controller, addresses, host });
     this.#moves = new MoveProgress(map, clock, engine);
     const progress = this.#moves;
-    this.members = new MemberChanges({ map, identity, peers, reservations, controller, progress });
+    this.members = new MemberChanges({ map, identity, reservations, controller, progress });
     this.#scaler = scaling && new Scaler({ map, clock, log, controller, options: scaling });
   }
 

@@ -6,7 +6,7 @@
 // must be valid on every node. Changes that discard replicas are rejected unless they are confirmed
 // (copy-guard.ts).
 
-import { needsNewerParser, type UserRecord } from '../../access/user.ts';
+import type { UserRecord } from '../../access/user.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { ClusterId, ClusterUuid } from '../../base/ids.ts';
 import { UNKNOWN_DISK_ID } from '../../consensus/acceptor.ts';
@@ -40,7 +40,6 @@ import type { ClusterMap } from '../cluster-map.ts';
 import { copyWarnings } from '../cluster-warnings.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { Standing } from '../status.ts';
-import type { RemotePeers } from '../transport/remote-peers.ts';
 import {
   checkPlacementPossible,
   type ProposedChange,
@@ -97,9 +96,7 @@ export type ChangeOutcome =
   /** The topology that contains the change, as encodeTopology() writes it. */
   | { readonly kind: 'decided'; readonly topology: Buffer }
   /** Fewer than `needed` of these nodes agreed in time. The change may still be decided. */
-  | { readonly kind: 'no-majority'; readonly voters: readonly string[]; readonly needed: number }
-  /** These nodes run a release that does not support the change. Nothing was changed. */
-  | { readonly kind: 'unknown-to'; readonly members: readonly string[] };
+  | { readonly kind: 'no-majority'; readonly voters: readonly string[]; readonly needed: number };
 
 export interface Confirmation {
   /** Whether the operator accepts that replicas of keys are discarded. */
@@ -112,7 +109,6 @@ interface MemberChangesDependencies {
   readonly reservations: StopReservations;
   readonly controller: Controller;
   readonly progress: MoveProgress;
-  readonly peers: Pick<RemotePeers, 'supports'>;
 }
 
 export class MemberChanges {
@@ -121,17 +117,8 @@ export class MemberChanges {
   readonly #controller: Controller;
   readonly #progress: MoveProgress;
   readonly #reservations: StopReservations;
-  readonly #peers: Pick<RemotePeers, 'supports'>;
 
-  constructor({
-    map,
-    identity,
-    reservations,
-    controller,
-    progress,
-    peers,
-  }: MemberChangesDependencies) {
-    this.#peers = peers;
+  constructor({ map, identity, reservations, controller, progress }: MemberChangesDependencies) {
     this.#map = map;
     this.#identity = identity;
     this.#controller = controller;
@@ -303,12 +290,7 @@ export class MemberChanges {
     name: string,
     partition: PartitionChoice['partition'],
   ): Promise<ChangeOutcome> {
-    const change = this.#choose(name, partition);
-    const older = this.#map.present.filter((member) => {
-      return this.#peers.supports(member, 'unpartitioned-keyspaces') !== true;
-    });
-    if (older.length === 0) return await this.#change(change);
-    return { kind: 'unknown-to', members: older.map((member) => this.#nameOf(member)) };
+    return await this.#change(this.#choose(name, partition));
   }
 
   /** Returns the change for an operator's choice. Throws like setPartition(). */
@@ -325,13 +307,6 @@ export class MemberChanges {
   async changeUsers(
     change: (users: readonly UserRecord[]) => readonly UserRecord[],
   ): Promise<ChangeOutcome> {
-    const { present, topology } = this.#map;
-    const older = present.filter((member) => this.#peers.supports(member, 'user-rules') !== true);
-    if (older.length > 0) {
-      const changed = change(topology.users).filter((user) => !topology.users.includes(user));
-      const members = older.map((member) => this.#nameOf(member));
-      if (changed.some(needsNewerParser)) return { kind: 'unknown-to', members };
-    }
     return await this.#change((latest) => withUsers(latest, change));
   }
 
@@ -343,14 +318,6 @@ export class MemberChanges {
     change: (latest: PlacedTopology) => AgreedTopology,
   ): Promise<ChangeOutcome> {
     const map = this.#map;
-    // A member that has sent no frame is trusted if all members were once known to be upgraded.
-    const wereUpgraded = map.topology.definitions !== undefined;
-    const older = map.present.filter((member) => {
-      return !(this.#peers.supports(member, 'keyspace-records') ?? wereUpgraded);
-    });
-    if (older.length > 0) {
-      return { kind: 'unknown-to', members: older.map((member) => this.#nameOf(member)) };
-    }
     return await this.#change(() => {
       const next = change(map.topology);
       // The layouts of a migration in progress must be possible too.

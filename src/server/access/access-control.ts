@@ -188,7 +188,6 @@ export class AccessControl {
       if (this.#settings.changes.length === 0) return await this.#saveSettings(this.#settings);
       const outcome = await this.#changeUsers((records) => records);
       if (outcome.kind === 'no-majority') why = 'no majority of the voters is responding';
-      if (outcome.kind === 'unknown-to') why = `${outcome.members.join(', ')} must be upgraded`;
     } catch (error) {
       why = messageOf(error);
     }

@@ -198,11 +198,4 @@ function formatValue(value: unknown): string {
 
 function requireDecided(outcome: ChangeOutcome): void {
   if (outcome.kind === 'no-majority') throw new ProblemError(indeterminateChange(outcome));
-  if (outcome.kind === 'decided') return;
-  const names = outcome.members.join(', ');
-  throw new ProblemError({
-    ...{ status: 409, code: 'OLDER_RELEASE' },
-    message: `keyspaces can be changed once all nodes run this release, and ${names} may not`,
-    fix: 'Nothing was changed. Upgrade or start these nodes (docs/operating/upgrade.md) first.',
-  });
 }

@@ -17,13 +17,7 @@ import {
   type TopologyReport,
 } from '../../node/store.ts';
 import type { NodeView, RunningNode } from './node-view.ts';
-import {
-  badRequest,
-  indeterminateChange,
-  notReady,
-  olderRelease,
-  ProblemError,
-} from './problem.ts';
+import { badRequest, indeterminateChange, notReady, ProblemError } from './problem.ts';
 import {
   ClusterUuidResponse,
   type Described,
@@ -460,7 +454,6 @@ async function respondToChange(
 /** Returns the topology that was decided; throws if there is none. */
 function requireDecidedTopology(outcome: ChangeOutcome): Buffer {
   if (outcome.kind === 'decided') return outcome.topology;
-  if (outcome.kind === 'unknown-to') throw new ProblemError(olderRelease(outcome.members));
   throw new ProblemError(indeterminateChange(outcome));
 }
 

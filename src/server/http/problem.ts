@@ -248,13 +248,6 @@ export function conditionFailed(): Problem {
   return { status: 412, code: 'CONDITION_FAILED', message, fix };
 }
 
-/** Returns the error for a topology change that the named nodes do not support. */
-export function olderRelease(names: readonly string[]): Problem {
-  const message = `${names.join(', ')}: the running release does not support membership changes`;
-  const fix = 'Upgrade these nodes first (docs/operating/upgrade.md), then retry.';
-  return { status: 409, code: 'OLDER_RELEASE', message, fix };
-}
-
 type Undecided = Extract<ChangeOutcome, { kind: 'no-majority' }>;
 
 export function indeterminateChange({ voters, needed }: Undecided): Problem {

@@ -93,7 +93,7 @@ export class Reporter {
     const { name, store } = this.#view;
     const json = Buffer.from(JSON.stringify([topic, ...argument]));
     const request = Buffer.concat([Buffer.of(REPORT_REQUEST), json]);
-    const pending = store.servers.requestFromMembers(request, 'node-reports');
+    const pending = store.servers.requestFromMembers(request);
     const responses = [{ name, response: this.#respond(request) }, ...(await pending)];
     const reports: Gathered<ReportOf<Topic>>['reports'][number][] = [];
     const missing: Gathered<unknown>['missing'][number][] = [];

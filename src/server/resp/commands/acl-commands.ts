@@ -258,9 +258,7 @@ function fileRows(): Row[] {
         if (!access.hasFiles) return NO_FILE;
         const outcome = await access.reload();
         access.logAdminAction(session, 'ACL LOAD');
-        if (outcome.kind !== 'unknown-to') return changeReply(outcome, 'users');
-        const names = outcome.members.join(', ');
-        return error(`ERR the files apply on this node only until ${names} are upgraded`);
+        return changeReply(outcome, 'users');
       },
     }),
     admin({

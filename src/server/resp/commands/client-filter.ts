@@ -88,7 +88,7 @@ export async function killOnOtherNodes(store: Store, words: readonly Buffer[]): 
   const w = new ByteWriter();
   w.u8(KILL_CLIENTS);
   for (const word of words) w.bytes(word);
-  const responses = (await store.servers.broadcast(w.view(), 'shared-server-state')) ?? [];
+  const responses = (await store.servers.broadcast(w.view())) ?? [];
   return sumOf([0], responses)[0] as number;
 }
 
@@ -101,7 +101,7 @@ export async function nodeOfClient(store: Store, id: number): Promise<string | u
   const w = new ByteWriter();
   w.u8(FIND_CLIENT);
   w.varint(id);
-  const responses = (await store.servers.broadcast(w.view(), 'shared-server-state')) ?? [];
+  const responses = (await store.servers.broadcast(w.view())) ?? [];
   const found = responses.find((response) => response.length > 0);
   return found && new ByteReader(found).bytes().toString();
 }
@@ -122,7 +122,7 @@ export function unblockClient(
   w.u8(UNBLOCK_CLIENT);
   w.varint(request.id);
   w.u8(Number(request.how === 'error'));
-  const asking = store.servers.broadcast(w.view(), 'collections');
+  const asking = store.servers.broadcast(w.view());
   return asking?.then((responses) => sumOf([0], responses)[0] as number) ?? 0;
 }
 

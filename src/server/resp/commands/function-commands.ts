@@ -4,7 +4,7 @@ import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { ChangeLibraries } from '../../../node/store.ts';
 import { dumpOfLibraries, parseDumpedLibraries } from '../../../rdb/dump.ts';
-import { changeReply, replyOf } from '../protocol/error-replies.ts';
+import { changeReply } from '../protocol/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
 import {
   checkTotalBytes,
@@ -13,7 +13,7 @@ import {
   withLibraries,
 } from '../scripts/libraries.ts';
 import { ScriptAborted } from '../scripts/script-aborted.ts';
-import { findNodesWithoutLibraries, killEverywhere } from '../scripts/script-requests.ts';
+import { killEverywhere } from '../scripts/script-requests.ts';
 import type { RunningJob } from '../scripts/slow-scripts.ts';
 import {
   type Call,
@@ -204,12 +204,7 @@ function librariesOf({ server, store }: Call): Promise<readonly Library[]> {
 
 /** Changes the libraries through consensus. Rejects with any error that `next` throws. */
 async function changeLibraries({ store }: Call, next: ChangeLibraries): Promise<Reply> {
-  const oldNodes = await findNodesWithoutLibraries(store);
-  if (oldNodes.length === 0) return changeReply(await store.changeLibraries(next), 'functions');
-  const what =
-    'unreachable, or running an earlier release without function support; nothing was changed';
-  const fix = '(Upgrade these nodes first, or try again.)';
-  return replyOf('BAD_OPTION', `${oldNodes.join(', ')}: ${what} ${fix}`);
+  return changeReply(await store.changeLibraries(next), 'functions');
 }
 
 /**

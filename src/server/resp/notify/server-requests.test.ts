@@ -32,7 +32,7 @@ function listening(
   const listener = new RecordingListener();
   for (const [scope, name] of topics) channels.join(listener, scope, name);
   const news = { respond: () => Buffer.alloc(0) };
-  return [{ channels, settings: { set: () => undefined }, tracking: { news } }, listener];
+  return [{ channels, tracking: { news } }, listener];
 }
 
 const REQUESTS: readonly ServerRequest[] = [
@@ -41,7 +41,6 @@ const REQUESTS: readonly ServerRequest[] = [
   { kind: 'count', scope: 'channels', names: [other, news] },
   { kind: 'names', scope: 'patterns' },
   { kind: 'events', messages: [{ channel: news, message: other }] },
-  { kind: 'notify', classes: 'KEA' },
 ];
 
 it('a message is delivered for each channel and pattern that it matches', () => {
@@ -64,18 +63,10 @@ it('counts are added up, and names are collected', () => {
   assert.deepEqual([...allNames(['news'], [send(3), send(3)])], [news, other, other]);
 });
 
-it('events are delivered, and the event classes are shared between nodes', () => {
+it('events are delivered', () => {
   const [server, listener] = listening(['channels', news]);
-  const changed: string[] = [];
-  const settings = { set: (...words: string[]) => changed.push(...words) };
-  for (const index of [4, 5]) {
-    handleServerRequest(
-      { ...server, settings },
-      encodeServerRequest(REQUESTS[index] as ServerRequest),
-    );
-  }
+  handleServerRequest(server, encodeServerRequest(REQUESTS[4] as ServerRequest));
   assert.deepEqual(listener.received, [['message', news, other]]);
-  assert.deepEqual(changed, ['notify-keyspace-events', 'AKE']);
 });
 
 it('a malformed request is rejected', () => {

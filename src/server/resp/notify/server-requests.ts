@@ -6,7 +6,6 @@
 //   1 count    varint how many │ bytes name*     → varint* listeners of each
 //   2 names                                      → varint how many │ bytes name*
 //   3 events   (bytes channel │ bytes message)*  → nothing: what has happened to keys
-//   4 notify   bytes: classes of events          → nothing: CONFIG SET, with an earlier release
 //   5 and 6 are in notify/write-notifier.ts, 7 to 9 in shared/
 
 import {
@@ -17,7 +16,6 @@ import {
   VARINT_BYTES_MAX,
 } from '../../../base/bytes.ts';
 import type { Channels, Scope } from './channels.ts';
-import { parseEventClasses } from './event-classes.ts';
 import { WATCH, WRITTEN, type WriteNotifier } from './write-notifier.ts';
 
 export interface ChannelMessage {
@@ -34,17 +32,15 @@ export type ServerRequest =
     }
   | { readonly kind: 'count'; readonly scope: Scope; readonly names: readonly Buffer[] }
   | { readonly kind: 'names'; readonly scope: Scope }
-  | { readonly kind: 'events'; readonly messages: readonly ChannelMessage[] }
-  | { readonly kind: 'notify'; readonly classes: string };
+  | { readonly kind: 'events'; readonly messages: readonly ChannelMessage[] };
 
 /** The server state that requests from other nodes access. */
 export interface ServerRequestContext {
   readonly channels: Channels;
-  readonly settings: { set(name: 'notify-keyspace-events', classes: string): void };
   readonly tracking: { readonly news: Pick<WriteNotifier, 'respond'> };
 }
 
-const KINDS = ['publish', 'count', 'names', 'events', 'notify'] as const;
+const KINDS = ['publish', 'count', 'names', 'events'] as const;
 const SCOPES = ['channels', 'patterns', 'shardChannels'] as const;
 
 export function encodeServerRequest(request: ServerRequest): Buffer {
@@ -55,7 +51,6 @@ export function encodeServerRequest(request: ServerRequest): Buffer {
   else if (request.kind === 'count') writeNames(w, request.names);
   else if (request.kind === 'events')
     for (const messages of request.messages) writeMessage(w, messages);
-  else if (request.kind === 'notify') w.bytes(Buffer.from(request.classes));
   return w.view();
 }
 
@@ -64,7 +59,7 @@ export function encodeServerRequest(request: ServerRequest): Buffer {
  * BAD_BYTES.
  */
 export function handleServerRequest(
-  { channels, settings, tracking }: ServerRequestContext,
+  { channels, tracking }: ServerRequestContext,
   request: Buffer,
 ): Buffer {
   const r = new ByteReader(request);
@@ -81,13 +76,7 @@ export function handleServerRequest(
   } else if (kind === 'count') {
     for (const name of readNames(r)) w.varint(channels.count(scope, name));
   } else if (kind === 'names') writeLatin1Names(w, channels.names(scope));
-  else if (kind === 'events') {
-    while (r.left > 0) channels.publish('channels', r.bytes(), r.bytes());
-  } else {
-    const classes = parseEventClasses(r.bytes().toString('latin1'));
-    if (classes === undefined) throw badBytes('an unknown event class');
-    settings.set('notify-keyspace-events', classes);
-  }
+  else while (r.left > 0) channels.publish('channels', r.bytes(), r.bytes());
   return w.view();
 }
 

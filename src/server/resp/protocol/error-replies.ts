@@ -146,11 +146,6 @@ export function abortedReply(cause: Reply): Reply {
 /** Returns the reply for a change made through consensus. `subject` names what changes: "users". */
 export function changeReply(outcome: ChangeOutcome, subject: string): Reply {
   if (outcome.kind === 'decided') return OK;
-  if (outcome.kind === 'unknown-to') {
-    const names = outcome.members.join(', ');
-    const what = `${names}: the running release does not support ${subject}; nothing was changed`;
-    return replyOf('BAD_OPTION', `${what} (Upgrade these nodes first.)`);
-  }
   const { needed, voters } = outcome;
   const what = `fewer than ${needed} of ${voters.join(', ')} agreed in time`;
   return replyOf('INDETERMINATE', `${what} (The command is safe to retry.)`);

@@ -6,7 +6,7 @@
 //   16 find   bytes SHA-1*   → for each: bytes script; empty if it is unknown
 //   17 forget                → nothing
 //   18 kill                  → u8: whether a script was running
-//   19 libraries             → nothing: this node keeps the libraries of functions
+//   19 libraries             → nothing: release 13e39e46 sends it before it changes the libraries
 //   20 load   bytes script   → nothing
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
@@ -79,20 +79,12 @@ export async function loadEverywhere(store: Store, text: Buffer): Promise<void> 
   const w = new ByteWriter();
   w.u8(LOAD);
   w.bytes(text);
-  await store.servers.broadcast(w.view(), 'shared-server-state');
+  await store.servers.broadcast(w.view());
 }
 
 export async function forgetEverywhere(scripts: Scripts, store: Store): Promise<void> {
   scripts.forgetAll();
   await store.servers.broadcast(Buffer.from([FORGET]));
-}
-
-/**
- * Returns the names of live nodes that may run an earlier release. Such a node would drop the
- * libraries from the next topology that it proposes.
- */
-export function findNodesWithoutLibraries(store: Store): Promise<readonly string[]> {
-  return store.servers.findUnresponsive(Buffer.from([LIBRARIES]));
 }
 
 /** Kills the running scripts on all nodes. Returns whether any script was running. */

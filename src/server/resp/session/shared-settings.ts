@@ -18,7 +18,6 @@ import type { Clock, Timer } from '../../../host/host.ts';
 import type { SettingsFile, Store } from '../../../node/store.ts';
 import { parseEventClasses } from '../notify/event-classes.ts';
 import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
-import { encodeServerRequest } from '../notify/server-requests.ts';
 import type { Tracking } from '../notify/tracking.ts';
 import type { Scripts } from '../scripts/scripts.ts';
 import type { Diagnostics } from './diagnostics.ts';
@@ -192,14 +191,9 @@ export class SharedSettings {
   #exchangeWith(number: number): Promise<void> {
     const { servers } = this.#store;
     const inSync = this.#inSync;
-    const classes = this.#registers.get(NOTIFY)?.value;
-    let request: Buffer;
-    if (servers.supports(number, 'shared-server-state')) {
-      const w = new ByteWriter();
-      w.u8(SETTINGS);
-      request = this.#encode(w);
-    } else if (classes !== undefined) request = encodeServerRequest({ kind: 'notify', classes });
-    else return Promise.resolve();
+    const w = new ByteWriter();
+    w.u8(SETTINGS);
+    const request = this.#encode(w);
     return new Promise((resolve) => {
       servers.requestFromNode(number, request, (response) => {
         if (response !== undefined) {
