@@ -23,8 +23,8 @@ export class FakePeer {
   readonly number: number;
   /** The replies that the fake node has received. */
   readonly replies: Reply[] = [];
-  /** The format number of the frame of each reply. */
-  readonly formats: number[] = [];
+  /** For each reply, whether its frame had disk states. */
+  readonly hadDiskStates: boolean[] = [];
   readonly #cluster: SimCluster;
   readonly #opening: Promise<Endpoint>;
 
@@ -48,12 +48,12 @@ export class FakePeer {
 
   #handleFrame(frame: Buffer): void {
     const r = new ByteReader(frame);
-    readHeader(r);
+    const { diskStates } = readHeader(r);
     while (r.left > 0) {
       const message = readMessage(r);
       if (message.kind !== 'reply') continue;
       this.replies.push(message.reply);
-      this.formats.push(frame[0] as number);
+      this.hadDiskStates.push(diskStates !== undefined);
     }
   }
 }

@@ -8,7 +8,7 @@ export const EVICTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'an eviction is ordered by the present time',
     file: 'src/replication/replica/replica.ts',
-    text: "() => 0 },\n        order: mayOrder(keyspace, before, mayDerive) ? 'derived' :",
+    text: "() => 0 },\n        order: mayOrder(keyspace, before, true) ? 'derived' :",
     becomes: '() => this.nextTime() },\n        order:',
   },
   {

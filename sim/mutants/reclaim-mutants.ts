@@ -11,12 +11,6 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     becomes: 'time.wallMs() - graceMs',
   },
   {
-    name: 'values are stripped beside a node of the previous release',
-    file: 'src/node/expiry/expiry-horizon.ts',
-    text: '    if (!isUpgraded) return 0;\n',
-    becomes: '',
-  },
-  {
     name: 'an expired text takes over the expiry of a counter unless it is a stub',
     file: 'src/causality/counter.ts',
     text: '(isStripped || (ownsExpiry && hasOrigins))',

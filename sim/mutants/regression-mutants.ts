@@ -112,9 +112,9 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'forwarded writes are timed by wall clocks',
-    file: 'src/protocol/capabilities.ts',
-    text: 'Object.keys(CAPABILITIES) as Capability[]',
-    becomes: "Object.keys(CAPABILITIES).filter((name) => name !== 'receiver-clock')",
+    file: 'src/node/transport/late-writes.ts',
+    text: 'this.#dependencies.clock.monotonicMs()',
+    becomes: 'this.#dependencies.clock.wallMs()',
   },
   {
     name: 'another primary decides what a busy leader has refused',

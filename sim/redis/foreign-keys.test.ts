@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
-import { RemotePeers } from '../../src/node/transport/remote-peers.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import type { Word } from './redis-client.ts';
 import { ReplyError } from './redis-client.ts';
@@ -64,39 +63,5 @@ test('a node serves keys for which it is not a replica', async (t) => {
     )) {
       assert.match(reply, /MOVED \d+ /);
     }
-  });
-
-  await t.test('with single requests to peers of the previous release', async (previous) => {
-    const { supports, sendRequest } = RemotePeers.prototype;
-    const kinds = new Set<string>();
-    previous.mock.method(
-      RemotePeers.prototype,
-      'supports',
-      function (this: RemotePeers, ...args: Parameters<typeof supports>) {
-        return args[1] !== 'forwarded-batches' && supports.apply(this, args);
-      },
-    );
-    previous.mock.method(
-      RemotePeers.prototype,
-      'sendRequest',
-      function (this: RemotePeers, ...args: Parameters<typeof sendRequest>) {
-        kinds.add(args[1].request.kind);
-        sendRequest.apply(this, args);
-      },
-    );
-    await writeAndRead('third');
-    cluster.crash('n2');
-    await world.runUntil(() => cluster.names.every((name) => !cluster.wouldSendTo(name, 'n2')));
-    assert.deepEqual(
-      await sendAll(KEYS.map((key) => ['SET', key, 'v'])),
-      KEYS.map(() => 'OK'),
-    );
-    await world.runFor(100);
-    const expected = ['coordinate-write', 'coordinate-get', 'store-hint'];
-    const unknown = ['coordinate-many', 'read-many', 'store-hints'];
-    assert.deepEqual(
-      [...expected, ...unknown].filter((kind) => kinds.has(kind)),
-      expected,
-    );
   });
 });

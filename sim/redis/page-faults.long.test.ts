@@ -1,17 +1,9 @@
-// Tests collections where they meet the other mechanisms of a node: full disks, eviction, purging
-// and upgrades.
+// Tests collections where they meet the other mechanisms of a node: full disks, eviction and
+// purging.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
-import {
-  CAPABILITIES,
-  type Capability,
-  CapabilitySet,
-  REQUIRED_CAPABILITIES,
-} from '../../src/protocol/capabilities.ts';
-import { FakePeer } from '../cluster/fake-peer.ts';
 import { loseRequests } from '../cluster/led-group.ts';
-import { ReplyError } from './redis-client.ts';
 import { membersFrom, PageScenario } from './test-page-scenario.ts';
 
 const MEMBERS = membersFrom(0, 300);
@@ -83,35 +75,4 @@ test('purging does not tear a transaction that is logged but not applied', async
     equal(await scenario.send('n2', 'GET', '{t}new'), 'value');
     await scenario.expect('n2', '{t}z', MEMBERS);
   }
-});
-
-test('no collection is written while a member runs a release without them', async () => {
-  const scenario = await PageScenario.begin();
-  const { cluster, world } = scenario;
-  equal(await scenario.send('n1', 'INCR', 'n'), 1);
-  await scenario.crash('n3');
-  const peer = new FakePeer(world, cluster, 'n3');
-  const runRelease = async (capabilities: readonly Capability[]) => {
-    const message = { kind: 'request', requestId: 1, request: { kind: 'read-clock' } } as const;
-    for (const name of ['n1', 'n2']) {
-      await world.settle(peer.send(name, message, CapabilitySet.of(capabilities)));
-    }
-    await world.runFor(100);
-  };
-  const all = Object.keys(CAPABILITIES) as Capability[];
-  await runRelease(all.filter((each) => each !== 'collections'));
-  match(await scenario.errorOf('n2', 'RPUSH', 'q', ...MEMBERS), /Upgrade all nodes/);
-  const reply = await scenario.sendAll('n2', [
-    ['MULTI'],
-    ['INCR', 'n'],
-    ['SADD', 's', 1],
-    ['EXEC'],
-  ]);
-  ok(reply instanceof ReplyError, 'the transaction fails as a whole');
-  equal(await scenario.send('n2', 'INCR', 'n'), 2);
-  await runRelease(REQUIRED_CAPABILITIES);
-  match(await scenario.errorOf('n2', 'RPUSH', 'q', 'job'), /upgrade n3/);
-  deepEqual(await scenario.pagesOn('n1'), { all: 0, freed: 0 });
-  await runRelease(all);
-  equal(await scenario.send('n2', 'RPUSH', 'q', 'job'), 1);
 });

@@ -2,18 +2,14 @@
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import {
-  CapabilitySet,
-  OWN_CAPABILITIES,
-  REQUIRED_CAPABILITIES,
-} from '../../src/protocol/capabilities.ts';
+import { CapabilitySet, OWN_CAPABILITIES } from '../../src/protocol/capabilities.ts';
 import { SimCluster } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
-const PREVIOUS = CapabilitySet.of(REQUIRED_CAPABILITIES);
+const PREVIOUS = CapabilitySet.of([]);
 
-test('a peer gets the frame format of its release, and no reply if that is too old', async () => {
+test('a peer gets the frame header of its release, and no reply if that is too old', async () => {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, 3);
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
@@ -26,11 +22,11 @@ test('a peer gets the frame format of its release, and no reply if that is too o
     await world.settle(peer.send('n1', message, capabilities));
     await world.runFor(500);
   }
-  deepEqual(peer.formats, [13, 14, 13]);
+  deepEqual(peer.hadDiskStates, [false, true, false]);
 
   const message = { kind: 'request', requestId: 3, request: { kind: 'read-clock' } } as const;
-  await world.settle(peer.send('n1', message, CapabilitySet.of([])));
+  await world.settle(peer.send('n1', message, CapabilitySet.decode(Buffer.of(0x1f))));
   await world.runFor(500);
-  deepEqual(peer.formats, [13, 14, 13]);
-  ok(JSON.stringify(world.logLines()).includes('too old to share a cluster'));
+  deepEqual(peer.hadDiskStates, [false, true, false]);
+  ok(JSON.stringify(world.logLines()).includes('upgrade all nodes to 13e39e46 first'));
 });

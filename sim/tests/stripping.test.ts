@@ -5,15 +5,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import type { Change } from '../../src/node/store.ts';
-import { CapabilitySet } from '../../src/protocol/capabilities.ts';
 import { LATEST, SimCluster, TINY_STORAGE } from '../cluster/cluster.ts';
-import { FakePeer } from '../cluster/fake-peer.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const KEYS = Array.from({ length: 12 }, (_, index) => `{a}${index}`);
 const VALUE_BYTES = 600;
 const HOUR_MS = 3_600_000;
-const PREVIOUS = CapabilitySet.of(['long-frames', 'batches', 'decrees', 'edits', 'transactions']);
 
 class Scene {
   readonly world = new SimWorld(1);
@@ -106,23 +103,6 @@ test('a node whose clock is ahead strips nothing, even if it restarts alone', as
   await world.runFor(5_000);
   assert.equal(scene.strippedBytes('n1'), 0);
   assert.deepEqual(await scene.found('n1'), KEYS);
-});
-
-test('no stub exists until every member is known to be upgraded', async () => {
-  const scene = new Scene();
-  const { cluster, world } = scene;
-  await world.settle(Promise.all(['n1', 'n2'].map((name) => cluster.start(name))));
-  await world.runFor(2_000);
-  await scene.putAll('expiring', 100);
-  await world.runFor(12_000);
-  assert.equal(scene.strippedBytes('n1'), 0, 'the release of n3 is unknown');
-  const previous = new FakePeer(world, cluster, 'n3');
-  const message = { kind: 'request', requestId: 1, request: { kind: 'read-clock' } } as const;
-  await world.settle(previous.send('n1', message, PREVIOUS));
-  await world.runFor(3_000);
-  assert.equal(scene.strippedBytes('n1'), 0, 'n3 runs the previous release');
-  await world.settle(previous.send('n1', message));
-  await world.runUntil(() => scene.strippedBytes('n1') > 0, 3_000);
 });
 
 test('a node that restarts while a member is down strips values', async () => {

@@ -276,7 +276,7 @@ export class Node implements Store {
       restMs: options.purgePauseMs ?? PURGE_PAUSE_MS,
     });
     this.#sweeper = new Sweeper(context, runOnPages);
-    startExpiryHorizon(context, { time: map.time, identity }, options.expiryGraceMs);
+    startExpiryHorizon(context, map.time, options.expiryGraceMs);
     rollback.onRollback = () => this.#distrustDirectory(voter);
     this.#gossip = new GossipAgent({
       ...{ map, clock, log },

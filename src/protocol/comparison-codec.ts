@@ -27,8 +27,6 @@ import type {
   FlushRequest,
   KeysRequest,
   KeyVersion,
-  OpenRequest,
-  RaiseRequest,
   Reply,
   TopologyRequest,
   Watermarks,
@@ -253,33 +251,20 @@ function readSlotVectors(r: ByteReader): SlotWatermark[] {
   });
 }
 
-// Flush requests, and the purge-round requests of release 967a4e78, which are decoded only in order
-// to reject them.
+// Codecs for flushes.
 
-export type RoundRequest = OpenRequest | RaiseRequest | BeginFlushRequest | FlushRequest;
+type FlushStep = BeginFlushRequest | FlushRequest;
 
-export function writeRoundRequest(w: ByteWriter, request: RoundRequest): void {
+export function writeFlushRequest(w: ByteWriter, request: FlushStep): void {
   w.u8(request.keyspace);
-  if (request.kind === 'open-round' || request.kind === 'raise-watermark') w.u16(request.slot);
-  if (request.kind !== 'open-round') w.u32(request.token);
-  if (request.kind !== 'begin-flush') writeVector(w, request.watermark);
-  if (request.kind === 'raise-watermark') w.varint(request.nowMs);
+  w.u32(request.token);
+  if (request.kind === 'flush') writeVector(w, request.watermark);
 }
 
-export function readRoundRequest(r: ByteReader, kind: RoundRequest['kind']): RoundRequest {
-  const keyspace = readKeyspace(r);
-  switch (kind) {
-    case 'open-round':
-      return { kind, keyspace, slot: readSlot(r), watermark: readVector(r) };
-    case 'begin-flush':
-      return { kind, keyspace, token: r.u32() };
-    case 'flush':
-      return { kind, keyspace, token: r.u32(), watermark: readVector(r) };
-    case 'raise-watermark': {
-      const [slot, token, watermark] = [readSlot(r), r.u32(), readVector(r)];
-      return { kind, keyspace, slot, token, watermark, nowMs: r.varint() };
-    }
-  }
+export function readFlushRequest(r: ByteReader, kind: FlushStep['kind']): FlushStep {
+  const [keyspace, token] = [readKeyspace(r), r.u32()];
+  if (kind === 'begin-flush') return { kind, keyspace, token };
+  return { kind, keyspace, token, watermark: readVector(r) };
 }
 
 export function writeFlushPosition(w: ByteWriter, reply: FlushPosition): void {

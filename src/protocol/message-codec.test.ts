@@ -121,15 +121,6 @@ const REQUESTS: Request[] = [
   { kind: 'snapshot-digests', keyspace, token: 1, slots: [slot] },
   { kind: 'list-changes', keyspace, token: 1, slots: [] },
   { kind: 'digest-keys', keyspace, token: 1, keys: [{ slot, key }] },
-  { kind: 'open-round', keyspace, slot, watermark: context },
-  {
-    kind: 'raise-watermark',
-    keyspace,
-    slot,
-    token: 2 ** 32 - 1,
-    watermark: context,
-    nowMs: 2 ** 45,
-  },
   {
     kind: 'compare-digests',
     keyspace,
@@ -270,27 +261,6 @@ for (const reply of REPLIES) {
     assert.deepEqual(roundTrip(writeReply, readReply, reply), reply);
   });
 }
-
-/** MSETNX and the requests 25 to 33, as release 967a4e78 encodes them. */
-const RETIRED = [
-  '04010103666f6f0000000000000403666f6f0103666f6f03616e79',
-  '19012f96000000070103666f6f03616e79',
-  '1aac02000000070104656173740203666f6f00010503616e7903666f6f0002',
-  '1b0101012f96ac02',
-  '1c012f96ac0203666f6f',
-  '1d012f96ac020103666f6f03616e79',
-  '1f0103616e79',
-  '200103616e79',
-  '2101ac0203616e79',
-  `1e01${'ff'.repeat(2_048)}`,
-];
-
-test('a retired request is skipped up to the next message of its frame', () => {
-  for (const hex of RETIRED) {
-    const r = new ByteReader(Buffer.from(`${hex}2a`, 'hex'));
-    assert.deepEqual([readRequest(r), r.rest().toString('hex')], [{ kind: 'retired' }, '2a']);
-  }
-});
 
 /** The error codes in the order in which commit 6e9e787 numbers them. */
 const FIRST_CODES =

@@ -2,7 +2,6 @@
 // byte for the kind, then the fields in the order in which they are written here. Decoded buffers
 // are views of the input.
 
-import { assert } from '../base/assert.ts';
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { ERROR_CODES } from '../base/errors.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
@@ -14,19 +13,19 @@ import {
   readCompared,
   readComparison,
   readFlushPosition,
+  readFlushRequest,
   readMoveReply,
   readMoveRequest,
   readPurgeReply,
   readPurgeRequest,
-  readRoundRequest,
   writeCompared,
   writeComparison,
   writeFlushPosition,
+  writeFlushRequest,
   writeMoveReply,
   writeMoveRequest,
   writePurgeReply,
   writePurgeRequest,
-  writeRoundRequest,
 } from './comparison-codec.ts';
 import {
   readConsensusReply,
@@ -55,7 +54,6 @@ import {
   writeWriteOutcome,
 } from './outcome-codec.ts';
 import type { Change, GetRequest, KeyPosition, PutExpiry, WriteRequest } from './request.ts';
-import { RETIRED, skipPutAll, skipRetired } from './retired-requests.ts';
 import {
   readUsageReply,
   readUsageRequest,
@@ -74,8 +72,7 @@ const REQUEST_KINDS = [
   'store-hint',
   'compare-digests',
   'compare-buckets',
-  'open-round',
-  'raise-watermark',
+  ...([undefined, undefined] as const), // Kinds 10 and 11 are unused.
   'begin-flush',
   'flush',
   'compare-keys',
@@ -89,7 +86,7 @@ const REQUEST_KINDS = [
   'exchange-topology',
   'copy-slots',
   'ask-server',
-  // Kinds 25 to 33 are retired (retired-requests.ts).
+  // Kinds 25 to 33 are unused.
   ...([undefined, undefined, undefined, undefined, undefined] as const),
   ...([undefined, undefined, undefined, undefined] as const),
   'read-clock',
@@ -139,7 +136,7 @@ const REPLY_KINDS = [
   'topology',
   'copies',
   'server-says',
-  // Kinds 26 to 29 answered retired requests.
+  // Kinds 26 to 29 are unused.
   ...([undefined, undefined, undefined, undefined] as const),
   'clock',
   'reserved',
@@ -165,7 +162,7 @@ export const BATCH_REPLIES = (['stored-many', 'compared-many'] as const).map((ki
   REPLY_KINDS.indexOf(kind),
 );
 
-const CHANGES = ['put', 'delete', 'expire', 'edit', 'put-all'] as const;
+const CHANGES = ['put', 'delete', 'expire', 'edit'] as const;
 const CONDITIONS = [undefined, 'absent', 'present', 'unchanged'] as const;
 /**
  * Flags a response from a slot that is being rebuilt. Bit 0 indicates whether an optional field
@@ -175,7 +172,6 @@ const REBUILDING_FLAG = 2;
 const PUT_EXPIRIES = ['given', 'keep', 'default'] as const;
 
 export function writeRequest(w: ByteWriter, request: Request): void {
-  assert(request.kind !== 'retired', 'a retired request is never sent');
   w.u8(REQUEST_KINDS.indexOf(request.kind));
   switch (request.kind) {
     case 'store-copy':
@@ -192,11 +188,9 @@ export function writeRequest(w: ByteWriter, request: Request): void {
       w.u32(request.target);
       w.bytes(request.object);
       return;
-    case 'open-round':
-    case 'raise-watermark':
     case 'begin-flush':
     case 'flush':
-      writeRoundRequest(w, request);
+      writeFlushRequest(w, request);
       return;
     case 'open-purge':
     case 'raise-watermarks':
@@ -291,11 +285,10 @@ function writeReservation(
 }
 
 export function readRequest(r: ByteReader): Request {
-  const number = r.u8();
-  const kind = oneOf(REQUEST_KINDS, number, 'request');
+  const kind = oneOf(REQUEST_KINDS, r.u8(), 'request');
   switch (kind) {
     case undefined:
-      return skipRetired(r, number);
+      throw badBytes('unknown request kind');
     case 'store-copy':
       return { kind, ...readKeyAt(r), object: r.bytes() };
     case 'compare-digests':
@@ -304,11 +297,9 @@ export function readRequest(r: ByteReader): Request {
       return readComparison(r, kind);
     case 'store-hint':
       return { kind, ...readKeyAt(r), target: r.u32(), object: r.bytes() };
-    case 'open-round':
-    case 'raise-watermark':
     case 'begin-flush':
     case 'flush':
-      return readRoundRequest(r, kind);
+      return readFlushRequest(r, kind);
     case 'open-purge':
     case 'raise-watermarks':
     case 'snapshot-digests':
@@ -320,10 +311,8 @@ export function readRequest(r: ByteReader): Request {
       return { kind, ...readKeyAt(r) };
     case 'coordinate-get':
       return { kind, ...readGetRequest(r) };
-    case 'coordinate-write': {
-      const [sentMs, write] = [r.varint(), readWriteRequest(r)];
-      return write === undefined ? RETIRED : { kind, sentMs, ...write };
-    }
+    case 'coordinate-write':
+      return { kind, sentMs: r.varint(), ...readWriteRequest(r) };
     case 'list-slots':
       return {
         kind,
@@ -565,7 +554,6 @@ export function writeWriteRequest(w: ByteWriter, request: WriteRequest): void {
   w.u8(request.keyspace);
   w.bytes(request.key);
   w.u8(CONDITIONS.indexOf(request.condition));
-  // Release 967a4e78 reads 2 as 0, which only costs an accurate `new` event.
   w.u8(request.returnPrevious ? (request.replacesAnyType ? 2 : 1) : 0);
   writeLevel(w, request.w);
   w.text(request.home ?? '');
@@ -585,9 +573,8 @@ export function writeWriteRequest(w: ByteWriter, request: WriteRequest): void {
   }
 }
 
-/** Returns undefined for the MSETNX of release 967a4e78. */
-export function readWriteRequest(r: ByteReader): WriteRequest | undefined {
-  const options = {
+export function readWriteRequest(r: ByteReader): WriteRequest {
+  return {
     keyspace: readKeyspace(r),
     key: r.bytes(),
     condition: oneOf(CONDITIONS, r.u8(), 'condition'),
@@ -596,9 +583,8 @@ export function readWriteRequest(r: ByteReader): WriteRequest | undefined {
     home: r.text() || undefined,
     before: r.varint() || undefined,
     context: readOptionalVector(r),
+    change: readChange(r),
   };
-  const change = readChange(r);
-  return change && { ...options, change };
 }
 
 function readReturnPrevious(
@@ -610,7 +596,7 @@ function readReturnPrevious(
     : { returnPrevious: mode === 1 };
 }
 
-function readChange(r: ByteReader): Change | undefined {
+function readChange(r: ByteReader): Change {
   const kind = oneOf(CHANGES, r.u8(), 'change');
   if (kind === 'delete') return { kind };
   if (kind === 'expire') return { kind, expiresAt: r.varint() };
@@ -621,7 +607,6 @@ function readChange(r: ByteReader): Change | undefined {
       words: readMany(r, (each) => each.bytes()),
     };
   }
-  if (kind === 'put-all') return skipPutAll(r);
   return { kind, expiresAt: readPutExpiry(r), value: r.bytes() };
 }
 

@@ -9,7 +9,7 @@ import type { Dot } from '../causality/dot.ts';
 import type { ObjectVersion } from '../causality/siblings.ts';
 import type { VersionVector } from '../causality/version-vector.ts';
 import type { Digest } from '../storage/engine-key.ts';
-import type { KeyAt, SlotAt } from './addressing.ts';
+import type { KeyAt } from './addressing.ts';
 import type { ConsensusReply, ConsensusRequest } from './consensus-messages.ts';
 import type { OtherCopy } from './copies.ts';
 import type { NodeDigests } from './hash-tree.ts';
@@ -24,7 +24,6 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from './request.ts';
-import type { RetiredRequest } from './retired-requests.ts';
 import type { UsageReply, UsageRequest } from './usage-messages.ts';
 
 export type Request =
@@ -43,10 +42,7 @@ export type Request =
   | BucketsRequest
   /** Compares the key fingerprints of some slots, or of parts of them. Reply: `keys`. */
   | KeysRequest
-  /**
-   * Merges several objects into the receiver's copies. This request and `compare-many` require a
-   * receiver that supports batches. Reply: `stored-many`, once all copies are durable.
-   */
+  /** Merges several objects into the receiver's copies. Reply: `stored-many`, once durable. */
   | StoreManyRequest
   /**
    * Requests the indexes of the versions that differ from the receiver's copies. Reply:
@@ -72,9 +68,6 @@ export type Request =
   /** Counts the receiver's live keys in a set of slots. Reply: `count`. */
   | CountRequest
   | PurgeRequest
-  /** Legacy purge round requests of release 967a4e78. Reply: `refused`. */
-  | OpenRequest
-  | RaiseRequest
   /** Begins or continues a flush, which deletes all keys of a keyspace. Reply: `position`. */
   | BeginFlushRequest
   /**
@@ -82,24 +75,15 @@ export type Request =
    * that is durable.
    */
   | FlushRequest
-  /**
-   * Consensus requests for the next topology decision. They require a receiver that supports
-   * topology decisions.
-   */
+  /** Consensus requests for the next topology decision. */
   | ConsensusRequest
   /** Reads the receiver's purge watermarks of some slots. Reply: `watermarks`. */
   | WatermarksRequest
-  /**
-   * Fetches the receiver's copies of all keys in a range of slots. Requires a receiver that
-   * supports topology decisions. Reply: `copies`.
-   */
+  /** Fetches the receiver's copies of all keys in a range of slots. Reply: `copies`. */
   | CopyRequest
   /** Exchanges topology state between the sender and the receiver. Reply: `topology`. */
   | TopologyRequest
-  /**
-   * A request from one node's Redis server to another's. Requires a receiver that supports
-   * read-modify-write operations. Reply: `server-says`.
-   */
+  /** A request from one node's Redis server to another's. Reply: `server-says`. */
   | { readonly kind: 'ask-server'; readonly call: Buffer }
   /**
    * Forwards fast-path requests to a coordinator (forwarded-items.ts). Reply: `coordinated-many`.
@@ -114,9 +98,7 @@ export type Request =
   | UsageRequest
   | LogRequest
   /** Reads the receiver's monotonic clock (quorum/leader-clocks.ts). Reply: `clock`. */
-  | { readonly kind: 'read-clock' }
-  /** Reply: `refused`. */
-  | RetiredRequest;
+  | { readonly kind: 'read-clock' };
 
 /** Records that a node may stop (node/control/stop-reservations.ts). Reply: `reserved`. */
 export interface ReservationRequest {
@@ -177,23 +159,6 @@ export interface HintRequest extends KeyAt {
   readonly kind: 'store-hint';
   readonly target: number;
   readonly object: Buffer;
-}
-
-export interface OpenRequest extends SlotAt {
-  readonly kind: 'open-round';
-  /** The watermark of the sender. */
-  readonly watermark: VersionVector;
-}
-
-export interface RaiseRequest extends SlotAt {
-  readonly kind: 'raise-watermark';
-  readonly token: number;
-  readonly watermark: VersionVector;
-  /**
-   * The expiry cutoff in milliseconds since 1970. All primaries treat values that expire by this
-   * time as expired.
-   */
-  readonly nowMs: number;
 }
 
 export interface CompareRequest {
@@ -299,8 +264,7 @@ export interface TopologyRequest {
 /**
  * `sentMs` is the time at which the client began to wait, on the receiver's monotonic clock
  * (leader-clocks.ts). The receiver uses it to compute how late the request is
- * (node/transport/late-writes.ts). Between nodes without the `receiver-clock` capability it is the
- * sender's wall-clock time, except in a linearizable keyspace.
+ * (node/transport/late-writes.ts).
  */
 export interface Sent {
   readonly sentMs: number;

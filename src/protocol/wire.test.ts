@@ -61,12 +61,10 @@ const MESSAGES: readonly Message[] = [
   { kind: 'relayed', requestId: 7, requester: 2 ** 21 - 1, request: COPY },
 ];
 
-/** The capabilities of a node of release 967a4e78. */
-const PREVIOUS: Capability[] = ['long-frames', 'batches', 'decrees', 'edits', 'transactions'];
-const NAMES = Object.keys(CAPABILITIES) as Capability[];
+const NAMES: Capability[] = ['disk-states', 'counter-overwrites'];
 
 /** The capabilities of a node of release 13e39e46. */
-const WITHOUT_DISK_STATES = CapabilitySet.of(NAMES.filter((name) => name !== 'disk-states'));
+const WITHOUT_DISK_STATES = CapabilitySet.of([]);
 const DISK_STATES: DiskStates = {
   sender: { run: 2 ** 48 - 1, sequence: 2 ** 40 + 3 },
   receiver: { run: 32_774_400_123, sequence: 258 },
@@ -106,7 +104,7 @@ function namesIn(capabilities: CapabilitySet): Capability[] {
   return NAMES.filter((name) => capabilities.has(name));
 }
 
-test('any set of capabilities survives both formats, in any epoch', () => {
+test('any set of capabilities survives a frame, in any epoch', () => {
   const epochs = fc.oneof(fc.nat(2 ** 22), fc.constantFrom(127, 128, 16_384, 2 ** 21, 2 ** 40));
   const property = fc.property(fc.subarray(NAMES), epochs, (names, epoch) => {
     for (const receiver of [undefined, OWN_CAPABILITIES]) {
@@ -122,17 +120,17 @@ test('any set of capabilities survives both formats, in any epoch', () => {
 test('unknown capabilities are ignored, and missing bytes mean no support', () => {
   const namesOf = (hex: string) => namesIn(read(frameEndingIn(14, hex)).header.capabilities);
   deepEqual(namesOf(`0340${'ff'.repeat(64)}`), NAMES);
-  deepEqual(namesOf(`034002${'00'.repeat(62)}ff`), ['batches']);
+  deepEqual(namesOf(`0340000001${'00'.repeat(60)}ff`), ['disk-states']);
   deepEqual(namesOf('0300'), []);
 });
 
 test('each capability has its own number, and its row in docs/internals/wire-protocol.md', () => {
-  equal(new Set(Object.values(CAPABILITIES)).size, NAMES.length);
+  equal(new Set(Object.values(CAPABILITIES)).size, Object.keys(CAPABILITIES).length);
   const page = readFileSync(
     new URL('../../docs/internals/wire-protocol.md', import.meta.url),
     'utf8',
   );
-  for (const [name, number] of Object.entries(CAPABILITIES)) {
+  for (const [name, number] of NAMES.map((each) => [each, CAPABILITIES[each]] as const)) {
     ok(page.includes(`| ${number} \`${name}\``), name);
   }
 });
@@ -143,30 +141,28 @@ test('one member without a capability outweighs members whose support is unknown
   equal(combineSupport([undefined, false, true]), false);
 });
 
-test('a format 13 frame has the padding and a first message that old releases drop', () => {
-  const frame = written(MESSAGES, CapabilitySet.of(PREVIOUS));
-  deepEqual(frame.subarray(0, 23), frameEndingIn(13, '838080808000'));
-  const first = readMessage(new ByteReader(frame, 23));
-  ok(first.kind === 'relayed' && first.requester >= 2 ** 21, 'its requester is not a node number');
-  const r = new ByteReader(frame, 23);
-  const [, second, ...others] = [first, first, ...MESSAGES].map(() => readMessage(r));
-  ok(second?.kind === 'relayed' && second.requester === first.requester, 'the UUID is dropped too');
-  deepEqual(others, MESSAGES);
-  deepEqual(read(frame), { header: HEADER, messages: MESSAGES });
+/** A frame without messages, as release 13e39e46 writes it for a node that it does not know. */
+const FORMAT_13_FRAME = frameEndingIn(
+  13,
+  '838080808000' +
+    '0500000000ffffffff000000000004ffdf0057' +
+    `0500000000ffffffff000000000010${'a7'.repeat(16)}`,
+);
+
+test('a format 13 frame of release 13e39e46 has its capabilities and its UUID', () => {
+  const frame = Buffer.concat([
+    FORMAT_13_FRAME,
+    Buffer.from(MESSAGES.map(bytesOf).join(''), 'hex'),
+  ]);
+  const header = { ...HEADER, capabilities: WITHOUT_DISK_STATES };
+  deepEqual(read(frame), { header, messages: MESSAGES });
+  ok(header.capabilities.isSupportedRelease);
 });
 
-test('only a fully padded epoch stands for the capabilities of release 967a4e78', () => {
-  for (const [epoch, bytes, padding] of [
-    [3, '03', 0],
-    [3, '8380808000', 4],
-    [3, '838080808000', 5],
-    [300, 'ac02', 0],
-    [300, 'ac8280808000', 4],
-    [300, 'ac828080808000', 5],
-    [0, '00', 0],
-  ] as const) {
-    const { header } = read(frameEndingIn(13, bytes));
-    deepEqual([header.epoch, namesIn(header.capabilities)], [epoch, padding === 5 ? PREVIOUS : []]);
+test('the headers of older releases are read, but their releases are not supported', () => {
+  for (const epoch of ['03', '838080808000']) {
+    const { header } = read(frameEndingIn(13, epoch));
+    deepEqual([header.epoch, header.capabilities.isSupportedRelease], [3, false]);
   }
 });
 
@@ -258,7 +254,7 @@ test('only copies to be stored can be relayed', () => {
 
 test('a mutated frame is decoded or rejected with BAD_BYTES', () => {
   const frames = MESSAGES.map((message) => written([message])).concat(written(MESSAGES));
-  frames.push(written(MESSAGES, CapabilitySet.of(PREVIOUS)));
+  frames.push(FORMAT_13_FRAME);
   const property = fc.property(mutants(frames), (bytes) => {
     readOrExpectedError(() => read(bytes), ['BAD_BYTES']);
   });

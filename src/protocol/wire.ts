@@ -16,8 +16,13 @@
 // the relay lists. Each of them replies to the requester directly. Only copies to be stored are
 // relayed.
 //
-// A receiver that is not known to read format 14 gets format 13 (frame-format-13.ts), which differs
-// only in how the epoch, the capabilities and the UUID are written.
+// Format 13 is read but never written. Release 13e39e46 uses it for gossip digests, and for nodes
+// that it has not heard from. After the node number, its header continues:
+//
+//   varint epoch │ FORMAT_13_MARK │ bytes capabilities
+//   FORMAT_13_MARK │ bytes cluster UUID, both only if the sender has one
+//
+// Older releases end the header after the epoch, and so have no capabilities.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { type ClusterId, UUID_BYTES } from '../base/ids.ts';
@@ -32,12 +37,6 @@ import {
 } from './disk-state.ts';
 import { readMany } from './field-codec.ts';
 import {
-  FORMAT_13,
-  FORMAT_13_EXTRA_BYTES,
-  readFormat13,
-  writeFormat13,
-} from './frame-format-13.ts';
-import {
   BATCH_REPLIES,
   BATCH_REQUESTS,
   readReply,
@@ -48,6 +47,8 @@ import {
 import type { RelayableRequest, Reply, Request } from './messages.ts';
 
 const WIRE_FORMAT = 14;
+const FORMAT_13 = 13;
+const FORMAT_13_MARK = Buffer.from('0500000000ffffffff0000000000', 'hex');
 const TIME_OFFSET = 1;
 const REQUEST = 1;
 const REPLY = 2;
@@ -64,8 +65,7 @@ const DIRECTIONS = {
   relayed: RELAYED,
 } as const;
 
-export const FRAME_HEADER_BYTES_MAX =
-  27 + CAPABILITY_BYTES + UUID_BYTES + Math.max(FORMAT_13_EXTRA_BYTES, DISK_STATES_BYTES);
+export const FRAME_HEADER_BYTES_MAX = 27 + CAPABILITY_BYTES + UUID_BYTES + DISK_STATES_BYTES;
 
 /** The part of a header that stays the same for all frames of a sender within an epoch. */
 export interface SenderIdentity {
@@ -115,30 +115,28 @@ export function clusterTagOf(id: ClusterId): number {
 }
 
 /**
- * Starts a frame. Its time is set when it is sent. Without the capabilities of the `receiver`, the
- * frame has format 13, which release 967a4e78 also reads. Returns the offset of the disk states,
- * which are also set when the frame is sent, or undefined if the frame has none.
+ * Starts a frame. Its time is set when it is sent. Without the capabilities of the `receiver`,
+ * every supported release can read the frame. Returns the offset of the disk states, which are also
+ * set when the frame is sent, or undefined if the frame has none.
  */
 export function writeHeader(
   w: ByteWriter,
   senderIdentity: SenderIdentity,
   receiver?: CapabilitySet,
 ): number | undefined {
-  const isCurrent = receiver?.has('frame-format-14') === true;
-  w.u8(isCurrent ? WIRE_FORMAT : FORMAT_13);
+  w.u8(WIRE_FORMAT);
   w.u32(0);
   w.u32(0);
   w.u32(senderIdentity.clusterTag);
   w.u32(senderIdentity.sender);
   const { clusterUuid, epoch, capabilities = OWN_CAPABILITIES } = senderIdentity;
-  if (!isCurrent) return void writeFormat13(w, { epoch, capabilities, clusterUuid });
   w.varint(epoch);
   w.bytes(capabilities.bits);
   if (clusterUuid !== undefined) {
     w.raw(UUID_MARK);
     w.raw(clusterUuid);
   }
-  return receiver.has('disk-states') ? reserveDiskStates(w) : undefined;
+  return receiver?.has('disk-states') ? reserveDiskStates(w) : undefined;
 }
 
 /** Sets the time of the frame that begins at the start of `w`. */
@@ -180,13 +178,23 @@ export function readHeader(r: ByteReader): FrameHeader {
   const time = r.u32() * 2 ** 32 + r.u32();
   if (time > Number.MAX_SAFE_INTEGER) throw badBytes('a hybrid time has more than 53 bits');
   const [clusterTag, sender] = [r.u32(), r.u32()];
-  if (format === FORMAT_13) return { time, clusterTag, sender, ...readFormat13(r) };
   const epoch = r.varint();
+  if (format === FORMAT_13) return { time, clusterTag, sender, epoch, ...readFormat13(r) };
   const capabilities = CapabilitySet.decode(r.bytes());
   const clusterUuid = r.skipIfNext(UUID_MARK) ? r.raw(UUID_BYTES) : undefined;
   const diskStates = readDiskStates(r);
   const header = { time, clusterTag, sender, epoch, capabilities, clusterUuid };
   return diskStates === undefined ? header : Object.assign(header, { diskStates });
+}
+
+function readFormat13(r: ByteReader): Pick<FrameHeader, 'capabilities' | 'clusterUuid'> {
+  const readField = () => (r.skipIfNext(FORMAT_13_MARK) ? r.bytes() : undefined);
+  const capabilities = CapabilitySet.decode(readField() ?? Buffer.alloc(0));
+  const clusterUuid = readField();
+  if (clusterUuid !== undefined && clusterUuid.length !== UUID_BYTES) {
+    throw badBytes(`a cluster UUID has ${UUID_BYTES} bytes, not ${clusterUuid.length}`);
+  }
+  return { capabilities, clusterUuid };
 }
 
 /**

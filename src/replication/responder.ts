@@ -37,7 +37,7 @@ import type { ReplicationContext } from './replica/context.ts';
 import { countLocalKeys, listLocalKeys } from './replica/local-keys.ts';
 import type { MergeResult } from './replica/replica.ts';
 import type { FlushMember } from './tombstone-gc/flush-round.ts';
-import { type RoundMember, refuseSingleSlotRound } from './tombstone-gc/round-member.ts';
+import type { RoundMember } from './tombstone-gc/round-member.ts';
 
 /** The components of this node that serve requests from other nodes. */
 export interface Services {
@@ -146,9 +146,6 @@ export class Responder {
       case 'list-changes':
       case 'digest-keys':
         return comparison.snapshots.respond(request);
-      case 'open-round':
-      case 'raise-watermark':
-        return refuseSingleSlotRound();
       case 'begin-flush':
         return flushes.begin(request);
       case 'flush':
@@ -180,8 +177,6 @@ export class Responder {
         return { kind: 'server-says', response: servers.respond(request.call) };
       case 'read-clock':
         return { kind: 'clock', ms: Math.floor(this.#context.peers.clockMs()) };
-      case 'retired':
-        return retiredReply();
       case 'count-keys':
         return admission.run('scan', 0, () => {
           return {
@@ -285,11 +280,6 @@ function withFixedReceipt(outcome: WriteOutcome): RemoteWriteOutcome {
   if (outcome.kind !== 'ok') return outcome;
   const { nodes, fallbacks, durability, epoch, token } = outcome.receipt;
   return { ...outcome, receipt: { nodes, fallbacks, durability, epoch, token } };
-}
-
-function retiredReply(): Reply {
-  const why = 'this node runs a newer release, with other transactions and linearizable keyspaces';
-  return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Upgrade the remaining nodes.' };
 }
 
 function notPrimaryReply(): Reply {

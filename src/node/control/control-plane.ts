@@ -8,7 +8,6 @@ import type { SendRequest } from '../../replication/tombstone-gc/purge-round.ts'
 import type { ClusterMap } from '../cluster-map.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { NodeOptions } from '../node-options.ts';
-import type { RemotePeers } from '../transport/remote-peers.ts';
 import { AddressUpdater } from './address-updater.ts';
 import { Controller } from './controller.ts';
 import { HotNodeDetector } from './hot-node-detector.ts';
@@ -22,7 +21,6 @@ export interface ControlPlaneDependencies {
   readonly context: ReplicationContext;
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
-  readonly peers: RemotePeers;
   readonly voter: Acceptor;
   readonly follower: TopologyFollower;
   readonly reservations: StopReservations;
@@ -48,8 +46,7 @@ export class ControlPlane {
   readonly #addressUpdater: AddressUpdater | undefined;
 
   constructor(options: NodeOptions, dependencies: ControlPlaneDependencies) {
-    const { context, map, identity, peers, voter, follower, reservations, requestWithin } =
-      dependencies;
+    const { context, map, identity, voter, follower, reservations, requestWithin } = dependencies;
     const { clock, engine, log, random, requestMs, traffic } = context;
     this.#map = map;
     this.proposer = new Proposer({
@@ -60,7 +57,6 @@ export class ControlPlane {
       ...{ map, clock, log, follower },
       ...{ proposer: this.proposer, sendRequest: requestWithin(requestMs) },
       vote: () => voter.vote(),
-      supportsHomes: () => peers.allSupport('unpartitioned-keyspaces') === true,
       slotBytes: () => this.#moves.slotBytes,
     });
     this.controller = controller;

@@ -70,8 +70,6 @@ export interface ControllerDependencies {
   readonly vote: () => Promise<Vote | undefined>;
   /** Returns the average size of a slot on this node; undefined if it has no slots. */
   readonly slotBytes: () => number | undefined;
-  /** Whether all members support unpartitioned keyspaces. */
-  readonly supportsHomes: () => boolean;
   /** Sends a request to any member, including this node. */
   readonly sendRequest: (member: MemberIndex, request: TopologyRequest) => Promise<PeerResponse>;
 }
@@ -235,7 +233,7 @@ export class Controller {
    * because otherwise each new controller of a rolling restart could reverse the migration.
    */
   async #followConfiguration(): Promise<void> {
-    const { map, supportsHomes } = this.#dependencies;
+    const { map } = this.#dependencies;
     const isAgreed = (keyspace: number, member: MemberIndex) =>
       member === map.self ||
       findRecord(map.topology.definitions, keyspace) !== undefined ||
@@ -243,7 +241,7 @@ export class Controller {
     const choice = findConfiguredChoices(map.topology, map.wallMs()).find(({ keyspace }) => {
       return map.present.every((member) => isAgreed(keyspace, member));
     });
-    if (choice === undefined || !supportsHomes()) return;
+    if (choice === undefined) return;
     await this.change((latest) => withChoice(latest, choice, map.topology.configured));
   }
 

@@ -1,7 +1,5 @@
-// Decides one topology as soon as all members are up and support keyspace records. The first
-// decision of a cluster needs all its voters, and a node that has restarted does not know the
-// release of a member that is down. With this decision made early, keyspace commands need only a
-// majority of the voters.
+// Decides one topology as soon as all members are up. The first decision of a cluster needs all its
+// voters. With this decision made early, later changes need only a majority of the voters.
 
 import { messageOf } from '../../base/errors.ts';
 import type { Timer } from '../../host/host.ts';
@@ -30,8 +28,7 @@ export class FirstDecision {
   get isDue(): boolean {
     const map = this.#map;
     if (map.topology.definitions !== undefined || map.present.length === 1) return false;
-    const isSupported = this.#context.peers.allSupport('keyspace-records') === true;
-    return isSupported && map.present.every((member) => map.isAlive(member));
+    return map.present.every((member) => map.isAlive(member));
   }
 
   start(): void {

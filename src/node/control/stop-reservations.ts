@@ -31,7 +31,7 @@ export interface StopReservationsDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly random: Random;
-  readonly peers: Pick<Peers, 'sendRequest' | 'supports'>;
+  readonly peers: Pick<Peers, 'sendRequest'>;
 }
 
 /** Decides whether a member may stop, given the other members that may stop at any moment. */
@@ -99,12 +99,9 @@ export class StopReservations {
   /** Resolves with the reserved nodes of each live member; undefined for a missing reply. */
   #broadcast(request: ReservationRequest): Promise<(readonly number[] | undefined)[]> {
     const { map, peers } = this.#dependencies;
-    const members = map.present.filter((member) => {
-      return map.isAlive(member) && peers.supports(member, 'stop-reservations') !== false;
-    });
+    const members = map.present.filter((member) => map.isAlive(member));
     const replies = members.map(async (member) => {
       if (member === map.self) return this.respond(request).nodes;
-      if (peers.supports(member, 'stop-reservations') === undefined) return undefined;
       const reply = await callPeer(peers, member, request, REPLY_TIMEOUT_MS);
       return reply.kind === 'reserved' ? reply.nodes : undefined;
     });

@@ -87,12 +87,11 @@ export class ClusterIdentity {
   }
 
   /** Learns from the header of a member's frame. Call it for each accepted frame. */
-  observeHeader(member: MemberIndex, { capabilities, clusterUuid, epoch }: FrameHeader): void {
+  observeHeader(member: MemberIndex, { clusterUuid, epoch }: FrameHeader): void {
     if (this.#bytes !== undefined) return;
     if (clusterUuid !== undefined) this.#adopt(Buffer.from(clusterUuid));
     else {
-      // A node of an earlier release sends no UUID even if its directory has one.
-      this.#epochWithoutUuid[member] = capabilities.has('cluster-uuid') ? epoch : 0;
+      this.#epochWithoutUuid[member] = epoch;
       this.#generateIfDue();
     }
   }

@@ -142,7 +142,7 @@ export class ForeignClusters {
     const { clock, identity, map } = this.#dependencies;
     const { bytes } = identity;
     return {
-      // A node without a UUID has members of an earlier release, which would not follow it.
+      // A node without a UUID has members that it has not heard from, which would not follow it.
       isCallerNameTaken: bytes === undefined || map.memberNumbered(sender) !== undefined,
       ownAgeMs: bytes === undefined ? 0 : uuidAgeMs(bytes, clock.wallMs()),
       callerAgeMs: caller.ageMs + (clock.monotonicMs() - caller.lastContactMs),

@@ -71,7 +71,8 @@ const OTHER_CLUSTER =
 const NO_MEMBER = 'the sender is not in the list of members';
 const LOST = 'the sender was declared lost';
 const OLD_RELEASE =
-  'the sender runs a release that is too old to share a cluster with this node: upgrade it';
+  'the sender runs a release before 13e39e46, which is too old to share a cluster with this ' +
+  'node: stop all nodes and start them with this release, or upgrade all nodes to 13e39e46 first';
 
 export interface RemotePeersDependencies {
   readonly map: ClusterMap;
@@ -270,8 +271,8 @@ export class RemotePeers implements Peers, Receiver {
     const nowMs = this.#dependencies.clock.monotonicMs();
     if (message.kind === 'digest')
       this.#silentPeers.beforeGossip(this.#endpoint, to, address, nowMs);
-    // Every release must be able to read a digest, because the member may have restarted with
-    // another.
+    // Every supported release must be able to read a digest, because the member may have restarted
+    // with another release.
     const receiver = message.kind === 'digest' ? undefined : to;
     const frame = this.#frameOf({ kind: 'gossip', requestId: exchange, gossip: message }, receiver);
     this.counters.gossipBytesSent += frame.length;
@@ -292,7 +293,7 @@ export class RemotePeers implements Peers, Receiver {
 
   /**
    * Returns a frame with only this message, valid until the next message is written. Without a
-   * `receiver`, every release can read the frame.
+   * `receiver`, every supported release can read the frame.
    */
   #frameOf(message: Message, receiver?: MemberIndex): Buffer {
     const { replica, rollback } = this.#dependencies;
@@ -399,10 +400,7 @@ export class RemotePeers implements Peers, Receiver {
     // A frame from this node itself was meant for a node that previously had this address.
     if (isSameCluster && member === map.self) return undefined;
     const isLost = member !== undefined && map.isLost(member);
-    // A node without keyspace records would serve the configured keyspaces instead.
-    const needsRecords = (map.topology.definitions?.length ?? 0) > 0;
-    const isOld =
-      !capabilities.isSupportedRelease || (needsRecords && !capabilities.has('keyspace-records'));
+    const isOld = !capabilities.isSupportedRelease;
     if (isSameCluster && member !== undefined && !isLost && !isOld) return member;
     this.counters.framesRefused += 1;
     if (isSameCluster && isLost) map.recordLostMemberContact(member);
@@ -420,11 +418,7 @@ export class RemotePeers implements Peers, Receiver {
     return { member, peer: address, machine };
   }
 
-  #handleMessage(
-    member: MemberIndex,
-    { sender, epoch, capabilities }: FrameHeader,
-    message: Message,
-  ): void {
+  #handleMessage(member: MemberIndex, { sender, epoch }: FrameHeader, message: Message): void {
     const { requestId } = message;
     if (message.kind === 'reply') {
       this.#settle(requestId, member, message.reply);
@@ -440,7 +434,7 @@ export class RemotePeers implements Peers, Receiver {
       if (!this.#isForOtherKeyspace(request, epoch)) this.#relay(message, sender);
     }
     const isWrite = 'sentMs' in request;
-    const arrival = isWrite ? this.#lateWrites.judge(member, request, capabilities) : undefined;
+    const arrival = isWrite ? this.#lateWrites.judge(request) : undefined;
     const lateMs = arrival?.lateMs ?? 0;
     // The reply to a relayed request goes to the original requester, not to the delegate.
     const requester = message.kind === 'relayed' ? map.memberNumbered(message.requester) : member;
@@ -507,7 +501,6 @@ export class RemotePeers implements Peers, Receiver {
   #handleGossip(member: MemberIndex, exchange: number, message: GossipMessage): void {
     const { map } = this.#dependencies;
     if (message.kind === 'digest') {
-      this.#lateWrites.recordDigest(member, message.sentMs);
       map.time.recordReading(member, message.sentMs);
       map.fingerprints.recordDigest(member, message.stamps);
     } else this.#silentPeers.recordResponse(member, 'gossip');

@@ -138,14 +138,13 @@ export class ForwardRoutes {
   }
 
   #assess(member: MemberIndex, tick: number): MemberStatus {
-    const { clock, peers, view } = this.#context;
+    const { clock, view } = this.#context;
     const { memberCount, self } = view;
     const isRemote = view.dataCenterOf(member) !== view.dataCenterOf(self);
     const nowMs = clock.monotonicMs();
     const isUsable =
       member !== self &&
       view.isAlive(member) &&
-      peers.supports(member, 'forwarded-batches') === true &&
       this.#dependencies.coordinator.leaderClocks.at(member, nowMs) !== undefined;
     if (!isUsable)
       return { tick, readRank: UNUSABLE, writeRank: UNUSABLE, isRemote, isLate: false };

@@ -231,15 +231,14 @@ export class PutBatch implements RelayableCall, PendingWrite {
   /** Sends the batch to the other replicas. Called once, at the end of the event-loop tick. */
   send(via: MergedRequests): void {
     const { context, coordinator } = this.#dependencies;
-    const { peers, view } = context;
+    const { view } = context;
     const { absent, holders, keyspace } = this.#options;
     const down = absent.length === 0 ? absent : absent.filter((member) => !view.isAlive(member));
     const others = holders.filter((member) => member !== view.self && !down.includes(member));
     this.request = { kind: 'store-many', keyspace: keyspace.number, items: this.items.view() };
     this.#isSent = true;
     if (others.length === 0) coordinator.ownDisk.add(this);
-    else if (areLocal(view, others) || !peers.allSupport('forwarded-batches'))
-      via.sendRequest(others, this);
+    else if (areLocal(view, others)) via.sendRequest(others, this);
     else sendAcrossDataCenters(context, others, this);
     this.#durable = this.#whenDurable();
     this.#durable.then(
@@ -308,7 +307,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
     const tried = (this.#triedFallbacks ??= []);
     const where = fallbackDataCenter(view, keyspace, holder);
     const fallback = availableFallbacks(view, keyspace, slot, where).find((member) => {
-      return !tried.includes(member) && peers.supports(member, 'forwarded-batches');
+      return !tried.includes(member);
     });
     const target = view.nodeNumber(holder);
     // Once the outcome is known, no client is waiting, so the fallback gets a full timeout.

@@ -69,9 +69,9 @@ export class RebuildChecks {
   }
 
   readonly #canCompare = (member: MemberIndex): boolean => {
-    const { peers, view } = this.#context;
+    const { view } = this.#context;
     if (member === view.self) return true;
-    return view.isAlive(member) && !view.isSlow(member) && !!peers.supports(member, 'batches');
+    return view.isAlive(member) && !view.isSlow(member);
   };
 
   #checkFor(member: MemberIndex): PeerCheck {

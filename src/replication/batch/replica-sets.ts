@@ -121,23 +121,19 @@ export class ReplicaSets {
 
   /** Determines which members can serve requests in the current tick. */
   refresh(set: ReplicaSet): void {
-    const { peers, view } = this.#context;
-    const { absent, holders, primaries } = set;
-    // An earlier release rejects a batch for a slot that is still migrating to it.
-    const isMigrating = holders !== primaries;
+    const { view } = this.#context;
+    const { absent, holders } = set;
     let hasAbsent = false;
     set.tick = this.#scheduler.tick;
     this.#scheduler.awaitTickEnd();
-    set.isWritable = true;
     set.hasUnknownHolder = false;
     for (const member of holders) {
       const isAbsent = this.#isAbsent(member);
       if (isAbsent !== absent.includes(member)) this.#resetLater();
       if (isAbsent) hasAbsent = true;
       if (!view.isAlive(member)) set.hasUnknownHolder ||= view.isUnknown(member);
-      else if (isMigrating && !peers.supports(member, 'forwarded-batches')) set.isWritable = false;
     }
-    set.isWritable &&= !hasAbsent || this.#isWritableWithoutAbsent(set);
+    set.isWritable = !hasAbsent || this.#isWritableWithoutAbsent(set);
     set.readable = undefined;
   }
 
@@ -228,14 +224,9 @@ export class ReplicaSets {
     return availableFallbacks(view, keyspace, slot, fallbackDataCenter(view, keyspace, member));
   }
 
-  /** Whether the quorum is reachable, and the fallback of each absent replica supports batches. */
+  /** Whether the quorum is reachable without the absent replicas. */
   #isWritableWithoutAbsent({ holders, keyspace, need, primaries, slot }: ReplicaSet): boolean {
-    const { peers, view } = this.#context;
-    for (const member of holders) {
-      if (!this.#isAbsent(member)) continue;
-      const fallback = this.#fallbacksFor(keyspace, slot, member).next().value;
-      if (fallback !== undefined && !peers.supports(fallback, 'forwarded-batches')) return false;
-    }
+    const { view } = this.#context;
     const at = { keyspace: keyspace.number, slot, key: NO_BYTES };
     const located = { keyspace, at, primaries, holders };
     return need.every((share) => availableFor(view, located, share).got >= share.needed);
@@ -285,7 +276,6 @@ export class ReplicaSets {
 
 /** Whether some slots already have another level than `keyspace`, and either level is a name. */
 function changesNamedLevel(view: ClusterView, keyspace: Keyspace): boolean {
-  if (!view.isMigrating) return false;
   const changed = view.slotsWhere((slot) => {
     const own = view.keyspace(keyspace.number, slot);
     const levels = [own.r, own.w, keyspace.r, keyspace.w];

@@ -81,16 +81,6 @@ export class CoordinatedWrites {
   }
 
   /**
-   * Whether writes may carry origins (causality/origin.ts), which release 967a4e78 cannot read. A
-   * member that has sent nothing since this node started counts as supporting origins only if
-   * another node has confirmed that.
-   */
-  #mayDerive(): boolean {
-    const { peers, replica } = this.#context;
-    return peers.allSupport('origins') ?? replica.hasSeenOrigins;
-  }
-
-  /**
    * Runs a write. This method is not async, because most writes do not have to wait before they are
    * replicated.
    */
@@ -263,7 +253,7 @@ export class CoordinatedWrites {
     const isDelete = request.change.kind === 'delete';
     const coverage = isDelete ? coverageOf(this.#context.view, located, need) : undefined;
     const mayMarkOverwrite = this.#context.peers.allSupport('counter-overwrites');
-    const options = { ...baseOptions, coverage, mayDerive: this.#mayDerive(), mayMarkOverwrite };
+    const options = { ...baseOptions, coverage, mayDerive: true, mayMarkOverwrite };
     const isMerged = keyspace.merge !== undefined;
     if (request.condition === 'unchanged' && !isMerged) {
       // The write is ordered after the local copy, so that copy must include the version that the

@@ -36,10 +36,9 @@ export class KeyEvictor {
    * undefined if nothing was written. Throws or rejects with the errors of Engine.write.
    */
   write(victim: Candidate, policy: EvictionPolicy) {
-    const { peers, replica, view } = this.#context;
+    const { replica, view } = this.#context;
     const keyspace = view.keyspace(victim.keyspace, victim.slot);
-    const mayDerive = peers.allSupport('origins') ?? replica.hasSeenOrigins;
-    return replica.evict(keyspace, victim, { mayDerive }, (object) => {
+    return replica.evict(keyspace, victim, (object) => {
       return this.#mayEvict(victim, policy, object);
     });
   }

@@ -220,15 +220,7 @@ export class SizeLimits implements Limits, SizeListener {
   }
 
   async change(change: Partial<SizeLimit>): Promise<void> {
-    const { peers, view } = this.#context;
-    if (peers.allSupport('size-limits') === false) {
-      // Allow a change that has no effect, because applications set the values that they rely on,
-      // even during an upgrade.
-      const { limit } = this.#settings;
-      if (LIMIT_FIELDS.every((field) => (change[field] ?? limit[field]) === limit[field])) return;
-      const why = 'a node runs an older release without size limits, so nothing was changed';
-      throw new KvorumError('BAD_OPTION', why, 'Upgrade all nodes first.');
-    }
+    const { view } = this.#context;
     // Refresh first, because a change must be ordered after any change that this node has missed,
     // regardless of clocks.
     await this.#exchange.refresh();

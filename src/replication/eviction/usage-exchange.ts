@@ -103,7 +103,6 @@ export class UsageExchange {
    */
   async exchangeWith(member: MemberIndex, probe = 0): Promise<UsageReply | undefined> {
     const { peers } = this.#context;
-    if (peers.supports(member, 'size-limits') !== true) return undefined;
     const [registers, accesses] = [this.#listener.registers(), this.takeAccesses(member)];
     const request = { kind: 'exchange-usage', registers, accesses, probe } as const;
     return await new Promise((resolve) => {

@@ -3,12 +3,7 @@ import { test } from 'node:test';
 import { testContext } from '../../../test/support/replication/test-context.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type {
-  ClusterView,
-  PeerResponse,
-  Peers,
-  RequestSender,
-} from '../../protocol/cluster-view.ts';
+import type { ClusterView, PeerResponse, RequestSender } from '../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE, type Keyspace, SIBLINGS_KEYSPACE } from '../../protocol/keyspace.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
 import type { WriteOutcome, WriteRequest } from '../../protocol/request.ts';
@@ -22,6 +17,7 @@ const UNSENT: PeerResponse = { kind: 'lost', wasSent: false };
 const REJECTION = { kind: 'refused', why: 'no', fix: 'Wait.' } as const;
 const REFUSED: PeerResponse = { ...REJECTION, code: 'NOT_ENOUGH_REPLICAS' };
 const CONDITION_FAILED = wrote({ kind: 'condition-failed', previous: undefined });
+const CLOCK: PeerResponse = { kind: 'clock', ms: 5_000_000 };
 const REPLICA = { time: 7 };
 const OPTIONS = { keyspace: DEFAULT_KEYSPACE, need: fromAny(2) };
 const PUT = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
@@ -31,10 +27,13 @@ const NO_QUORUM = wrote({ kind: 'not-applied', needed: 2, got: 1 });
 const WRITTEN = wrote({ ...OK, receipt: { nodes: ['a'], durability: 'fsync', epoch: 1 } });
 const INDETERMINATE = wrote({ kind: 'indeterminate', needed: 2, got: 1 });
 
-/** By default the peers have the capabilities of release 967a4e78. */
-function contextWith(own: Parameters<typeof testContext>[0]) {
-  const supports: Peers['supports'] = (_, capability) => capability !== 'receiver-clock';
-  return testContext({ ...own, peers: { supports, ...own.peers } });
+/** Returns a context whose peers report their clocks, and pass other requests to `own.peers`. */
+function contextWith(own: Parameters<typeof testContext>[0] & { peers: RequestSender }) {
+  const sendRequest: RequestSender['sendRequest'] = (members, call) => {
+    if (call.request.kind !== 'read-clock') return own.peers.sendRequest(members, call);
+    for (const member of members) call.onResponse(member, CLOCK);
+  };
+  return testContext({ ...own, peers: { sendRequest } });
 }
 
 function viewOf(parts: Partial<ClusterView> = {}): ClusterView {
@@ -251,12 +250,6 @@ test('if the leader is overloaded, only blind writes go to another primary', asy
   }
 });
 
-const CLOCK: PeerResponse = { kind: 'clock', ms: 5_000_000 };
-const LATE_BEFORE: PeerResponse = {
-  ...{ kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', fix: 'Send it again.' },
-  why: 'the write came 5001 ms late, when its sender had given up',
-};
-
 /**
  * Each case lists the successive responses of a live leader, starting with the response to
  * `read-clock`, and the outcome.
@@ -264,7 +257,6 @@ const LATE_BEFORE: PeerResponse = {
 const LIVE_LEADERS: readonly (readonly [what: string, PeerResponse[], outcome: string])[] = [
   ['has restarted since its clock was read', [CLOCK, CLOCK, WRITTEN], 'ok'],
   ['rejects the write as late twice', [CLOCK, CLOCK, CLOCK], 'OVERLOADED'],
-  ["rejects it with the previous release's message", [CLOCK, LATE_BEFORE], 'OVERLOADED'],
   ['does not report its clock', [LOST], 'NO_ANSWER'],
 ];
 
@@ -276,9 +268,8 @@ for (const [what, answers, expected] of LIVE_LEADERS) {
         const response = answers[contacted.push(member) - 1] ?? WRITTEN;
         queueMicrotask(() => onResponse(member, response));
       },
-      supports: () => true,
-    } satisfies RequestSender & Pick<Peers, 'supports'>;
-    const context = contextWith({ view: viewOf(), peers, replica: REPLICA, requestMs: 60_000 });
+    } satisfies RequestSender;
+    const context = testContext({ view: viewOf(), peers, replica: REPLICA, requestMs: 60_000 });
     const request = { change: PUT, condition: 'absent' } as unknown as WriteRequest;
     const outcome = await new Forwarder(context, noHedges()).write(OPTIONS, request, [0, 1]);
     assert.equal(outcome.kind === 'not-applied' ? outcome.why?.code : outcome.kind, expected);

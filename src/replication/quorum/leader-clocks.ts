@@ -23,12 +23,6 @@ const DRIFT_RATE_MAX = 500e-6;
 const READ_AGAIN_MS = 10_000;
 const LATENCY_FACTOR = 100;
 
-/**
- * The message with which release 967a4e78 rejects a late write. That rejection has no error code of
- * its own.
- */
-const LATE_IN_PREVIOUS_RELEASE = /its sender had given up/;
-
 const TOO_LATE: Refused = {
   kind: 'refused',
   code: 'OVERLOADED',
@@ -83,17 +77,13 @@ export class LeaderClocks {
     const begunMs = clock.monotonicMs();
     // The first attempt may use a reading from before a restart of the member.
     for (let attempt = 0; attempt < 2; attempt++) {
-      if (!this.#readings.has(member) && peers.supports(member, 'receiver-clock') !== false) {
-        await this.#read(member);
-      }
-      const usesWallClock = peers.supports(member, 'receiver-clock') === false;
-      if (!usesWallClock && !this.#readings.has(member)) return { kind: 'lost', wasSent: false };
-      const sentMs = usesWallClock ? clock.wallMs() : (this.at(member, begunMs) as number);
+      if (!this.#readings.has(member)) await this.#read(member);
+      if (!this.#readings.has(member)) return { kind: 'lost', wasSent: false };
+      const sentMs = this.at(member, begunMs) as number;
       const requestedMs = clock.monotonicMs();
       const leftMs = begunMs + budgetMs - requestedMs;
       if (leftMs <= 0) break;
       const response = await callPeer(peers, member, build(sentMs), leftMs, onBroken);
-      if (response.kind === 'refused' && LATE_IN_PREVIOUS_RELEASE.test(response.why)) break;
       if (response.kind !== 'clock') return response;
       const ownMs = clock.monotonicMs();
       this.#readings.set(member, { theirMs: response.ms, ownMs, tookMs: ownMs - requestedMs });

@@ -143,8 +143,7 @@ export class AntiEntropy {
       if (!view.isAlive(member)) return;
       const differing = await this.#compareIn(keyspace, member);
       // A keyspace that the peer does not know or cannot read must not stop the comparison of the
-      // other keyspaces. A node running an earlier release has no numbered databases, and so no
-      // data in them.
+      // other keyspaces. A peer that does not have a numbered database has no data in it.
       if (differing !== undefined) slotsDiffering += differing;
       else if (!isPlainDatabase(keyspace)) isComplete = false;
     }

@@ -251,7 +251,6 @@ export class Comparison {
   ): Promise<ReadonlySet<Slot>> {
     const context = this.#context;
     const agreed = new Set<Slot>();
-    if (context.peers.supports(member, 'group-purge') !== true) return agreed;
     const slots: Slot[] = [];
     for (const [slot, digests] of differing) {
       const at = { keyspace: keyspace.number, slot };

@@ -21,10 +21,7 @@ import { PacedWindow } from './paced-window.ts';
 
 /** Interval between checks for targets that have come back. */
 const IDLE_INTERVAL_MS = 500;
-/**
- * The check interval when all remaining hints are too large for targets that run an earlier
- * release.
- */
+/** The check interval while a hinted copy is too large for a frame. */
 const TOO_LARGE_RETRY_MS = 10_000;
 /**
  * A slow response to a large copy slows the delivery down. Small copies share a message, so their
@@ -50,9 +47,7 @@ export class HintDelivery {
     this.#batches = new StoreBatches(context);
   }
 
-  /**
-   * Number of remaining hints, excluding hints that their targets can accept only after an upgrade.
-   */
+  /** Number of remaining hints, excluding hints whose copies are too large to send. */
   get deliverable(): number {
     let count = -this.#undeliverable;
     for (const hints of this.#context.hints.pending.values()) count += hints.count;

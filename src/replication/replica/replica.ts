@@ -17,7 +17,7 @@ import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { withClosedContext } from '../../causality/counter.ts';
 import { type Dot, isSameDot } from '../../causality/dot.ts';
 import { type HybridTime, observe, tick } from '../../causality/hybrid-clock.ts';
-import { decodeObject, encodeObject, hasOrigins } from '../../causality/object-format.ts';
+import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import { trimmed } from '../../causality/pruning.ts';
 import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
@@ -91,7 +91,7 @@ export interface Confirmation {
 
 /** The features that a write may use, and the read guarantees that it may rely on. */
 export interface VersionOptions {
-  /** Whether all nodes support counter values. */
+  /** Whether the write may make the value a counter. */
   readonly mayCount?: boolean;
   /** See SuccessorOptions. */
   readonly mayMarkOverwrite?: boolean | undefined;
@@ -157,11 +157,6 @@ export class Replica {
    * watermark.
    */
   onWidened: ((at: KeyAt) => void) | undefined;
-  /**
-   * Whether this node has stored an object with origins since startup, which proves that all
-   * members can read origins.
-   */
-  hasSeenOrigins = false;
   readonly #engine: Engine;
   readonly #clock: Clock;
   readonly #view: ClusterView;
@@ -240,7 +235,6 @@ export class Replica {
     }
     this.#writer.sizes?.recordFastPathWrite(at, before, written);
     const { dotActor: actor, dotCounter: counter } = written;
-    this.hasSeenOrigins ||= written.hasOrigins;
     this.onChange?.({ keyspace: at.keyspace, key: at.view(), actor, counter });
   }
 
@@ -305,7 +299,6 @@ export class Replica {
   evict(
     keyspace: Keyspace,
     at: KeyAt,
-    { mayDerive = false }: VersionOptions,
     mayEvict: (object: StoredObject) => boolean,
   ): MaybePromise<LocallyAppliedWrite | undefined> {
     return this.#withKeyLock(at, (stored) => {
@@ -316,7 +309,7 @@ export class Replica {
       const { dot, object } = nextObject(keyspace, before, replacement(before, undefined), {
         // The successor of a version gets the smallest time that follows it.
         author: { nextDot: this.#author.nextDot, nextTime: () => 0 },
-        order: mayOrder(keyspace, before, mayDerive) ? 'derived' : undefined,
+        order: mayOrder(keyspace, before, true) ? 'derived' : undefined,
         mayCount: false,
         purgedTime: this.#watermarks.coveredTime(at),
         nowMs: this.#view.wallMs(),
@@ -665,7 +658,6 @@ export class Replica {
   #noteStep(keyspace: Keyspace, at: KeyAt, { before, after }: ObjectChange): void {
     this.#writtenSlots.note(at);
     this.#watch.note(keyspace, at, before, after);
-    this.hasSeenOrigins ||= hasOrigins(after);
     if (this.onChange === undefined || isPage(at)) return;
     const [last, ...others] = after.siblings;
     const { actor = 0, counter = 0 } = others.length > 0 ? {} : (last?.dot ?? {});

@@ -227,7 +227,7 @@ export class PurgeRound {
     agreed: ReadonlySet<Slot>,
     watermark: VersionVector,
   ): Promise<Map<Slot, VersionVector>> {
-    const { peers, view } = this.#dependencies.context;
+    const { view } = this.#dependencies.context;
     const seen = new Map<Slot, VersionVector>();
     for (const { slot, watermark: dots } of opened.flatMap(({ outsiders }) => outsiders)) {
       if (agreed.has(slot)) seen.set(slot, mergeVectors(seen.get(slot) ?? EMPTY_VECTOR, dots));
@@ -240,7 +240,7 @@ export class PurgeRound {
     }
     const members = [...new Set([...membersBySlot.values()].flat())].filter((member) => {
       const isOutsider = !this.#task.primaries.includes(member);
-      return isOutsider && view.isAlive(member) && peers.supports(member, 'group-purge') === true;
+      return isOutsider && view.isAlive(member);
     });
     const replies = await this.#openAt(members, [...seen.keys()], watermark);
     const confirmed = new Map<MemberIndex, { last: Dot; slots: ReadonlySet<Slot> }>();

@@ -225,11 +225,6 @@ export class RoundMember {
   }
 }
 
-/** Returns the rejection for the single-slot purge rounds of release 967a4e78. */
-export function refuseSingleSlotRound(): Reply {
-  return refused('the node purges only when all primaries run the same release');
-}
-
 function refused(why: string): Reply {
   const fix = 'No action is needed: another purge round will follow.';
   return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix };

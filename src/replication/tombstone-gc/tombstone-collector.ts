@@ -132,10 +132,7 @@ export class TombstoneCollector {
     this.#window.close();
   }
 
-  /**
-   * Returns the number of slots that are waiting for each member that is down or runs an earlier
-   * release.
-   */
+  /** Returns the number of slots that are waiting for each member that is down. */
   waiting(): Map<MemberIndex, number> {
     const { dead, view } = this.#context;
     const waiting = new Map<MemberIndex, number>();
@@ -156,9 +153,8 @@ export class TombstoneCollector {
   }
 
   #canParticipate(member: MemberIndex): boolean {
-    const { peers, view } = this.#context;
-    if (member === view.self) return true;
-    return view.isAlive(member) && peers.supports(member, 'group-purge') === true;
+    const { view } = this.#context;
+    return member === view.self || view.isAlive(member);
   }
 
   #checkLater(ms: number): void {

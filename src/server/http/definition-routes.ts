@@ -177,7 +177,7 @@ async function restoreUsers(
     }
   });
   if (written.length === 0) return outcomes;
-  return finalizeOutcomes(outcomes, changeReply(await access.replaceUsers(written), 'users'));
+  return finalizeOutcomes(outcomes, changeReply(await access.replaceUsers(written)));
 }
 
 function judgeUser(user: User, access: AccessControl, policy: ExistingPolicy): Verdict {

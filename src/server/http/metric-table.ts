@@ -303,7 +303,7 @@ const NODE_ROWS: readonly MetricRow[] = [
   ),
   gaugeByNode(
     'kvorum_reaping_waits',
-    'Keyspace slots that cannot be purged because a node is down or not upgraded, by node.',
+    'Keyspace slots that cannot be purged because a node is down, by node.',
     ({ purgeWaits }) => purgeWaits,
     (slots) => slots,
   ),
@@ -340,7 +340,7 @@ const NODE_ROWS: readonly MetricRow[] = [
   ),
   counter(
     'kvorum_peer_batches_total',
-    'Batches of fast-path reads and writes sent to other nodes; older releases receive none.',
+    'Batches of fast-path reads and writes sent to other nodes.',
     ofNode((node) => node.peers.batchesSent),
   ),
   counter(

@@ -68,7 +68,7 @@ export class Side {
     const view = viewOf(self, clock);
     const sendRequest: RequestSender['sendRequest'] = (members, call) =>
       this.#sendRequest(members, call);
-    const peers = { sendRequest, supports: () => true };
+    const peers = { sendRequest };
     const base = testContext({ engine, clock, view, requestMs: REQUEST_MS, peers });
     const dead = new DeadSlots(base);
     const rebuild = new RebuildState(base);

@@ -69,7 +69,7 @@ function userRows(): Row[] {
           const outcome = await server.access.setUser(name, words);
           if (outcome.kind === 'decided')
             server.access.logAdminAction(session, `ACL SETUSER ${name}`);
-          return changeReply(outcome, 'users with such rules');
+          return changeReply(outcome);
         } catch (thrown) {
           if (thrown instanceof RuleError) return errorWithBytes(`ERR ${thrown.message}`);
           throw thrown;
@@ -88,7 +88,7 @@ function userRows(): Row[] {
         const known = [...names].filter((name) => server.access.findUser(name) !== undefined);
         if (known.length === 0) return 0;
         const outcome = await server.access.deleteUsers(known);
-        if (outcome.kind !== 'decided') return changeReply(outcome, 'users');
+        if (outcome.kind !== 'decided') return changeReply(outcome);
         server.access.logAdminAction(session, `ACL DELUSER ${known.join(' ')}`);
         return known.length;
       },
@@ -258,7 +258,7 @@ function fileRows(): Row[] {
         if (!access.hasFiles) return NO_FILE;
         const outcome = await access.reload();
         access.logAdminAction(session, 'ACL LOAD');
-        return changeReply(outcome, 'users');
+        return changeReply(outcome);
       },
     }),
     admin({

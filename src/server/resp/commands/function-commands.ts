@@ -204,7 +204,7 @@ function librariesOf({ server, store }: Call): Promise<readonly Library[]> {
 
 /** Changes the libraries through consensus. Rejects with any error that `next` throws. */
 async function changeLibraries({ store }: Call, next: ChangeLibraries): Promise<Reply> {
-  return changeReply(await store.changeLibraries(next), 'functions');
+  return changeReply(await store.changeLibraries(next));
 }
 
 /**

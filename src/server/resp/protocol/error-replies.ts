@@ -143,8 +143,8 @@ export function abortedReply(cause: Reply): Reply {
   return error(`EXECABORT Transaction discarded because of: ${isError(cause) ? cause.text : ''}`);
 }
 
-/** Returns the reply for a change made through consensus. `subject` names what changes: "users". */
-export function changeReply(outcome: ChangeOutcome, subject: string): Reply {
+/** Returns the reply for a change made through consensus. */
+export function changeReply(outcome: ChangeOutcome): Reply {
   if (outcome.kind === 'decided') return OK;
   const { needed, voters } = outcome;
   const what = `fewer than ${needed} of ${voters.join(', ')} agreed in time`;

@@ -52,10 +52,7 @@ export class BlockedClients {
    */
   async awaitCancellations(): Promise<void> {
     for (;;) {
-      const responses = await this.#servers.broadcast(
-        Buffer.of(HAS_REVOKED),
-        'shared-server-state',
-      );
+      const responses = await this.#servers.broadcast(Buffer.of(HAS_REVOKED));
       if (this.#revoked.size === 0 && !responses?.some(([hasRevoked]) => hasRevoked === 1)) return;
       await sleep(this.#clock, POLL_MS);
     }
