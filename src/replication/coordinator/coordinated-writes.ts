@@ -35,7 +35,6 @@ import type { StoreBatches } from '../quorum/store-batches.ts';
 import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { LocallyAppliedWrite, Refusal, TooLate, VersionOptions } from '../replica/replica.ts';
-import { Succession } from './succession.ts';
 
 export interface CoordinatedWriteDependencies {
   readonly merger: Merger;
@@ -67,7 +66,6 @@ export class CoordinatedWrites {
   readonly #reader: QuorumReader;
   readonly #ownDisk: DeadlineSweep;
   readonly #stores: StoreBatches;
-  readonly succession: Succession;
 
   constructor(context: ReplicationContext, dependencies: CoordinatedWriteDependencies) {
     const { ownDisk, reader } = dependencies;
@@ -77,7 +75,6 @@ export class CoordinatedWrites {
     this.#reader = reader;
     this.#ownDisk = ownDisk;
     this.#stores = dependencies.stores;
-    this.succession = new Succession(context);
   }
 
   /**
@@ -238,9 +235,6 @@ export class CoordinatedWrites {
     const { keyspace } = located;
     const { deadlineMs } = baseOptions;
     const { home } = request;
-    if (!(await this.succession.waitForSoleLeadership(keyspace, located.at.slot, deadlineMs))) {
-      return { kind: 'not-applied', ...noProgress(baseOptions.need) };
-    }
     // The read must see every acknowledged write, so its quorum must intersect every write quorum.
     const [r, w] = [
       this.#placement.needOfRead({ home }, located),

@@ -21,6 +21,7 @@ import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { rejectFutureIncarnations } from '../../causality/context.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
 import type { Edit } from '../../datatypes/strings/edit.ts';
+import { sleep } from '../../host/host.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { availableFallbacks, localFirst } from '../../protocol/cluster-view.ts';
@@ -48,7 +49,9 @@ import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { CoordinatedWrites } from './coordinated-writes.ts';
 import { editByTrial } from './edit-by-trial.ts';
-import { isContested, retryIfUnclaimed } from './succession.ts';
+
+/** Delay before retrying a request that no node accepted. */
+const RETRY_DELAY_MS = 20;
 
 export class Coordinator {
   readonly reader: QuorumReader;
@@ -68,19 +71,15 @@ export class Coordinator {
     this.#context = context;
     this.#merger = merger;
     this.reader = new QuorumReader(context, this.hedges);
-    this.#forwarder = new Forwarder(context, this.hedges);
-    this.#placement = new RequestPlacement(context);
     this.leaderClocks = new LeaderClocks(context);
+    this.#forwarder = new Forwarder(context, this.hedges, this.leaderClocks);
+    this.#placement = new RequestPlacement(context);
     this.log = new ReplicatedLog(context, { merger, nameOf, clocks: this.leaderClocks });
     this.ownDisk = new DeadlineSweep(context.clock);
     this.stores = new StoreBatches(context);
     const { ownDisk, reader, stores } = this;
     const dependencies = { merger, placement: this.#placement, reader, ownDisk, stores };
     this.#writer = new CoordinatedWrites(context, dependencies);
-  }
-
-  get succession(): CoordinatedWrites['succession'] {
-    return this.#writer.succession;
   }
 
   get forwardHedger(): Hedger {
@@ -109,12 +108,7 @@ export class Coordinator {
     if (this.#placement.mayCoordinate(located)) return this.#getLocally(request, located, need);
     const near = localFirst(this.#context.view, this.#placement.coordinators(located));
     const forwarded = this.#forwarder.get(need, { home: this.#placement.home, ...request }, near);
-    return retryIfUnclaimed(
-      this.#context,
-      forwarded,
-      (untilMs) => this.get(request, untilMs),
-      endMs,
-    );
+    return this.#retryIfMoved(forwarded, (untilMs) => this.get(request, untilMs), endMs);
   }
 
   /**
@@ -222,7 +216,8 @@ export class Coordinator {
 
   /**
    * Writes a key without the log. A write that depends on the old value then runs on the first live
-   * primary, so that SET NX succeeds once among the nodes that agree on which of them are alive.
+   * primary, so that SET NX succeeds once among the nodes that agree on the topology and on which
+   * of them are alive.
    */
   #writeDirectly(
     request: WriteRequest,
@@ -239,13 +234,10 @@ export class Coordinator {
       this.#placement.belongsToLeader(request, located)
     ) {
       const forwarded = this.#forward(request, located, need);
-      const led = needsRead(request)
-        ? { keyspace: located.keyspace, slot: located.at.slot }
-        : undefined;
       const again = (untilMs: number) => {
         return this.#writeDirectly(request, this.#placement.locate(request), untilMs);
       };
-      return retryIfUnclaimed(this.#context, forwarded, again, endMs, led);
+      return this.#retryIfMoved(forwarded, again, endMs);
     }
     try {
       const outcome = this.#writer.write(request, located, need);
@@ -281,10 +273,6 @@ export class Coordinator {
       return this.#writeLogged(request, located, { lateMs });
     }
     if (keyspace.isLinearizable) return undefined;
-    // The sender may consider this node the leader based on a topology that only one of the two
-    // nodes has adopted.
-    const isOpen = isContested(this.#context.view, keyspace, at.slot);
-    if (isOpen && this.#placement.belongsToLeader(request, located)) return undefined;
     return this.#placement.acceptsForwarded(located)
       ? this.#writer.write(request, located, need)
       : undefined;
@@ -293,6 +281,27 @@ export class Coordinator {
   resumePut: CoordinatedWrites['resumePut'] = (...put) => this.#writer.resumePut(...put);
 
   learn: CoordinatedWrites['learn'] = (keyspace, at) => this.#writer.learn(keyspace, at);
+
+  /**
+   * Returns the outcome of a forwarded request, or that of `retry` if no node accepted the request
+   * because the topology is changing. `retry` receives the deadline.
+   */
+  async #retryIfMoved<Outcome extends GetOutcome | WriteOutcome>(
+    forwarded: Promise<Outcome>,
+    retry: (endMs: number) => MaybePromise<Outcome>,
+    endMs = this.#placement.deadline(),
+  ): Promise<Outcome> {
+    const { clock, view } = this.#context;
+    const { epoch } = view;
+    const outcome = await forwarded;
+    const isUnhandled = outcome.kind === 'no-answer' || outcome.kind === 'not-applied';
+    if (!isUnhandled || clock.monotonicMs() >= endMs) return outcome;
+    if (view.epoch === epoch) {
+      if (!view.isChanging || outcome.got > 0) return outcome;
+      await sleep(clock, RETRY_DELAY_MS);
+    }
+    return retry(endMs);
+  }
 
   async #forward(
     request: WriteRequest,

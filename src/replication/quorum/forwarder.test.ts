@@ -9,6 +9,7 @@ import { fromAny } from '../../protocol/quorum-requirement.ts';
 import type { WriteOutcome, WriteRequest } from '../../protocol/request.ts';
 import { Forwarder } from './forwarder.ts';
 import { noHedges } from './hedger.ts';
+import { LeaderClocks } from './leader-clocks.ts';
 
 const OK = { kind: 'ok', dot: { actor: 1, counter: 1 }, context: [], previous: undefined };
 const wrote = (outcome: object) => ({ kind: 'wrote', outcome }) as unknown as PeerResponse;
@@ -34,6 +35,10 @@ function contextWith(own: Parameters<typeof testContext>[0] & { peers: RequestSe
     for (const member of members) call.onResponse(member, CLOCK);
   };
   return testContext({ ...own, peers: { sendRequest } });
+}
+
+function forwarderOf(context: ReturnType<typeof testContext>): Forwarder {
+  return new Forwarder(context, noHedges(), new LeaderClocks(context));
 }
 
 function viewOf(parts: Partial<ClusterView> = {}): ClusterView {
@@ -71,7 +76,7 @@ for (const [what, answers, asked, kind] of WRITES) {
       },
     };
     const view = viewOf();
-    const forwarder = new Forwarder(contextWith({ view, peers, replica: REPLICA }), noHedges());
+    const forwarder = forwarderOf(contextWith({ view, peers, replica: REPLICA }));
     const request: WriteRequest = {
       keyspace: 0 as KeyspaceNumber,
       key: Buffer.from('a'),
@@ -150,7 +155,7 @@ for (const [what, keyspace, wanted, second, kind, asked] of SECOND_ATTEMPTS) {
       },
     };
     const view = viewOf();
-    const forwarder = new Forwarder(contextWith({ view, peers, replica: REPLICA }), noHedges());
+    const forwarder = forwarderOf(contextWith({ view, peers, replica: REPLICA }));
     const request = { keyspace: keyspace.number, key: Buffer.from('a'), ...wanted };
     const outcome = await forwarder.write({ ...OPTIONS, keyspace }, request, [0, 1]);
     assert.equal(outcome.kind, kind);
@@ -169,7 +174,7 @@ test('a write that was not applied reports the full disk', async () => {
       queueMicrotask(() => onResponse(member, answers[member] as PeerResponse)),
   };
   const view = viewOf();
-  const forwarder = new Forwarder(contextWith({ view, peers, replica: REPLICA }), noHedges());
+  const forwarder = forwarderOf(contextWith({ view, peers, replica: REPLICA }));
   const request = { change: { kind: 'delete' } } as unknown as WriteRequest;
   const why = { code: 'DISK_FULL', message: 'no (Wait.)' };
   const outcome = await forwarder.write(OPTIONS, request, [0, 1]);
@@ -181,7 +186,7 @@ test("a write that was not applied reports the last node's missing quorum", asyn
     sendRequest: (_, { onResponse }) => queueMicrotask(() => onResponse(0, NO_QUORUM)),
   };
   const view = viewOf();
-  const forwarder = new Forwarder(contextWith({ view, peers, replica: REPLICA }), noHedges());
+  const forwarder = forwarderOf(contextWith({ view, peers, replica: REPLICA }));
   const request = { change: { kind: 'delete' } } as unknown as WriteRequest;
   assert.deepEqual(await forwarder.write(OPTIONS, request, [0]), {
     kind: 'not-applied',
@@ -221,10 +226,7 @@ for (const [what, unfit, request, asked] of ORDERS) {
         queueMicrotask(() => onResponse(member, REFUSED));
       },
     };
-    const forwarder = new Forwarder(
-      contextWith({ view: viewOf(unfit), peers, replica: REPLICA }),
-      noHedges(),
-    );
+    const forwarder = forwarderOf(contextWith({ view: viewOf(unfit), peers, replica: REPLICA }));
     await forwarder.write(OPTIONS, request as WriteRequest, [0, 1, 2]);
     assert.deepEqual(contacted, asked);
   });
@@ -245,7 +247,7 @@ test('if the leader is overloaded, only blind writes go to another primary', asy
     };
     const context = contextWith({ view: viewOf(), peers, replica: REPLICA });
     const request = { change: PUT, condition } as unknown as WriteRequest;
-    await new Forwarder(context, noHedges()).write(OPTIONS, request, [0, 1]);
+    await forwarderOf(context).write(OPTIONS, request, [0, 1]);
     assert.deepEqual(contacted, asked);
   }
 });
@@ -271,7 +273,7 @@ for (const [what, answers, expected] of LIVE_LEADERS) {
     } satisfies RequestSender;
     const context = testContext({ view: viewOf(), peers, replica: REPLICA, requestMs: 60_000 });
     const request = { change: PUT, condition: 'absent' } as unknown as WriteRequest;
-    const outcome = await new Forwarder(context, noHedges()).write(OPTIONS, request, [0, 1]);
+    const outcome = await forwarderOf(context).write(OPTIONS, request, [0, 1]);
     assert.equal(outcome.kind === 'not-applied' ? outcome.why?.code : outcome.kind, expected);
     assert.deepEqual(contacted, Array(answers.length).fill(0));
   });

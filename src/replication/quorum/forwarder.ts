@@ -26,7 +26,7 @@ import { extraMs } from '../load/admission.ts';
 import { needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { type HedgeCounters, Hedger, type PendingRead } from './hedger.ts';
-import { LeaderClocks } from './leader-clocks.ts';
+import type { LeaderClocks } from './leader-clocks.ts';
 
 export interface ForwardedOptions {
   readonly keyspace: Keyspace;
@@ -47,9 +47,9 @@ export class Forwarder {
   /** Measures the response times of forwarded reads. */
   readonly hedger: Hedger;
 
-  constructor(context: ReplicationContext, hedges: HedgeCounters) {
+  constructor(context: ReplicationContext, hedges: HedgeCounters, clocks: LeaderClocks) {
     this.#context = context;
-    this.#clocks = new LeaderClocks(context);
+    this.#clocks = clocks;
     this.hedger = new Hedger(context, hedges);
   }
 
@@ -102,9 +102,6 @@ export class Forwarder {
         // this write.
         if (error.code === 'OVERLOADED' && needsRead(request)) return unwritten;
       }
-      // The next primary may not know the slot leader either, and could decide concurrently with
-      // the leader.
-      if (response.kind === 'refused' && needsRead(request) && view.isChanging) return unwritten;
       if (response.kind !== 'wrote') continue;
       if (response.outcome.kind !== 'not-applied') return this.#localOutcome(response.outcome);
       unwritten = response.outcome;
