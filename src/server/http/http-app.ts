@@ -33,6 +33,7 @@ import { rejectUnsupportedHeaders } from './keys/key-request.ts';
 import { addKeyRoutes } from './keys/key-routes.ts';
 import { addListRoutes } from './keys/list-routes.ts';
 import { addKeyspaceRoutes } from './keyspace-routes.ts';
+import { createLazyCompilers } from './lazy-schemas.ts';
 import { addMemberRoutes } from './member-routes.ts';
 import type { MetricsPage } from './metric-table.ts';
 import type { NodeView } from './node-view.ts';
@@ -106,6 +107,7 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
     routerOptions: { maxParamLength: HEADER_BYTES_MAX },
     // Reject misspelled parameters instead of dropping them.
     ajv: { customOptions: { removeAdditional: false, verbose: true } },
+    schemaController: { compilersFactory: createLazyCompilers() },
     rewriteUrl: ({ url = '' }) => routableUrl(url),
     schemaErrorFormatter: validationProblem,
     frameworkErrors: (error, _, reply) => sendProblem(reply, malformedPath(error.message)),
