@@ -8,7 +8,7 @@ import { tlsFault } from '../base/tls-fault.ts';
 import { openRedisTunnel, type TlsTrust } from '../client/open-socket.ts';
 import { badOption } from '../config/bad-option.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
-import type { StatusPage } from '../server/http/readiness.ts';
+import type { StatusPage } from '../server/http/status-routes.ts';
 import { type Login, loginFrom, parseLogin } from './login.ts';
 import { NodeError } from './node-refusal.ts';
 import {

@@ -3,16 +3,12 @@
 import { createInterface } from 'node:readline/promises';
 import { type Command, Option } from 'commander';
 import { deleteJson, fetchJson, type HttpFlags, queryOf, sendJson } from '../admin/http-request.ts';
+import type { ChangeResponse, DropResponse, ReportResponse } from '../api/keyspaces.ts';
 import { KvorumError } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import { badOption } from '../config/bad-option.ts';
 import { PARTITION_SETTINGS, PRESETS } from '../protocol/keyspace.ts';
 import { EVICTION_POLICIES } from '../protocol/size-limit.ts';
-import type {
-  ChangeResponse,
-  DropResponse,
-  ReportResponse,
-} from '../server/http/keyspace-schemas.ts';
 import { addHttpOptions } from './http-options.ts';
 import { formatDurationMs } from './migration-format.ts';
 import { addWaitOptions, CHANGE_TIMEOUT, pollWithProgress } from './migration-wait.ts';

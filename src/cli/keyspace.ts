@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
+import type { ListResponse } from '../api/keyspaces.ts';
 import { connect } from '../client/kvorum-client.ts';
 import { badOption } from '../config/bad-option.ts';
 import { resolveMergeRule } from '../config/keyspace-list.ts';
@@ -14,7 +15,6 @@ import {
 } from '../daemon/merge-candidates.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import { isPlainDatabase, type Keyspace } from '../node/store.ts';
-import type { ListResponse } from '../server/http/keyspace-schemas.ts';
 import { addHttpOptions, addUrlOption } from './http-options.ts';
 import { resolveDestination } from './key-command.ts';
 import { defineChangeCommands, formatAwaited, formatChange } from './keyspace-change.ts';

@@ -1,9 +1,9 @@
 // The table of nodes that `kvorum status` prints, in words that need no legend.
 
+import type { NodeReport } from '../api/reports.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import type { MemberStatus } from '../node/store.ts';
-import type { NodeReport } from '../server/http/reports/node-report.ts';
 import { type Column, textTable } from './output.ts';
 
 type Figures = Pick<NodeReport, 'release' | 'uptimeMs' | 'keys' | 'dataBytes' | 'memoryBytes'>;

@@ -2,10 +2,10 @@
 
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
+import type { NodesResponse } from '../api/reports.ts';
 import { KvorumError } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
-import type { StatusPage } from '../server/http/readiness.ts';
-import type { NodesPage } from '../server/http/reports/node-report.ts';
+import type { StatusPage } from '../server/http/status-routes.ts';
 import { EXIT } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';
 import {
@@ -62,16 +62,16 @@ export function defineStatus(command: Command): void {
 }
 
 /** Fetches the figures of the nodes. The status is useful without them, so a failure is ignored. */
-async function fetchNodes(flags: HttpFlags): Promise<NodesPage['nodes']> {
+async function fetchNodes(flags: HttpFlags): Promise<NodesResponse['nodes']> {
   try {
-    return ((await fetchJson(flags, '/v1/nodes')) as NodesPage).nodes;
+    return ((await fetchJson(flags, '/v1/nodes')) as NodesResponse).nodes;
   } catch (error) {
     if (error instanceof KvorumError) return [];
     throw error;
   }
 }
 
-function withFigures(page: StatusPage, nodes: NodesPage['nodes']): StatusPage {
+function withFigures(page: StatusPage, nodes: NodesResponse['nodes']): StatusPage {
   const members = page.members.map((member): MemberRow => {
     const report = nodes.find(({ name }) => name === member.name)?.report;
     if (report === undefined) return member;

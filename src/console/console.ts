@@ -1,7 +1,7 @@
 // The web console, a page that every node serves. It uses only the public HTTP API of that node,
 // which gathers what the other nodes know. If the node fails, the page continues through another.
 //
-//   api/      requests, and the types of their responses      shell/    navigation, login, pages
+//   api/      requests; ../api/ has their types               shell/    navigation, login, pages
 //   text/     parsing and formatting, without the DOM         cluster/  health, charts, the ring
 //   ui/       components, dialogs, hooks                      keys/     the key browser and editors
 //   styles/   CSS                                             tools/    the remaining pages
@@ -15,9 +15,11 @@ import {
   useRef,
   useState,
 } from 'preact/hooks';
+import type { NodesResponse } from '../api/reports.ts';
+import type { SessionResponse } from '../api/session.ts';
+import type { StatusResponse } from '../api/status.ts';
 import { isLoggedIn, isRefused, NodeError, requestJson, setFallbacks } from './api/node-api.ts';
 import { setFirstKeyspace } from './api/redis.ts';
-import type { NodeEntry, Session, Status } from './api/reports.ts';
 import { verdictOf } from './cluster/advice.ts';
 import { parseRoute } from './shell/addresses.ts';
 import { type Cluster, ClusterContext, type CurrentUser, UserContext } from './shell/contexts.ts';
@@ -41,7 +43,7 @@ const DEFAULT_CLUSTER_NAME = 'kvorum';
 
 function Console(): Child {
   const [wantsLogin, setWantsLogin] = useState(false);
-  const session = useReport<Session>('/v1/session', SESSION_MS);
+  const session = useReport<SessionResponse>('/v1/session', SESSION_MS);
   const { data, error, reload } = session;
   const user = useMemo((): CurrentUser | undefined => {
     if (data === undefined) return undefined;
@@ -84,11 +86,13 @@ function useClusterState(user: CurrentUser) {
   const mayInfo = user.may('info');
   const loadStatus = async () => {
     if (!mayInfo) return undefined;
-    const status = await requestJson<Status>('/v1/status', { timeoutMs: STATUS_TIMEOUT_MS });
+    const status = await requestJson<StatusResponse>('/v1/status', {
+      timeoutMs: STATUS_TIMEOUT_MS,
+    });
     return { status, atMs: performance.now() };
   };
   const { data, error } = useLoaded(loadStatus, [mayInfo], STATUS_MS);
-  const reports = useReport<{ nodes: NodeEntry[] }>(mayInfo ? '/v1/nodes' : undefined, NODES_MS);
+  const reports = useReport<NodesResponse>(mayInfo ? '/v1/nodes' : undefined, NODES_MS);
   useEffect(() => (isRefused(error) ? user.reload() : undefined), [error]);
   if (data === undefined) return { cluster: undefined, error, ageMs: 0 };
   const { status } = data;

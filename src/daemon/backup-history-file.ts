@@ -1,13 +1,10 @@
 // The file `backup-history` in the data directory: a JSON array of the latest reported backups. A
 // file that cannot be read counts as empty, because the list is only a reminder.
 
+import type { BackupRecord } from '../api/reports.ts';
 import { messageOf } from '../base/errors.ts';
 import type { Disk, Log } from '../host/host.ts';
-import {
-  type BackupHistory,
-  type BackupRecord,
-  mergeBackups,
-} from '../server/http/reports/backup-history.ts';
+import { type BackupHistory, mergeBackups } from '../server/http/reports/backup-history.ts';
 import { readWhole, replaceWhole } from '../storage/whole-file.ts';
 
 const NAME = 'backup-history';

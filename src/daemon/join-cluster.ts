@@ -20,7 +20,7 @@ import { readAuthorities, readTlsFile } from '../host/tls-files.ts';
 import { readIntactRecord } from '../node/identity/cluster-identity.ts';
 import type { Node } from '../node/node.ts';
 import { copiesOf, type TopologyReport } from '../node/store.ts';
-import type { StatusPage } from '../server/http/readiness.ts';
+import type { StatusPage } from '../server/http/status-routes.ts';
 import { readIdentity } from '../storage/open-engine.ts';
 import { type AgreedTopology, isPresent, type Topology } from '../topology/topology.ts';
 import { decodeTopology } from '../topology/topology-codec.ts';

@@ -313,7 +313,6 @@ export class NodeProcess {
       metricsAddress: this.#config.metricsBind,
       names,
       view,
-      access,
       log,
       acceptRedis: (socket) => resp.accept(socket),
       guard: (server) => {

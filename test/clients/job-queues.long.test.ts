@@ -20,7 +20,7 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import type { StatusPage } from '../../src/server/http/readiness.ts';
+import type { StatusPage } from '../../src/server/http/status-routes.ts';
 import {
   type RunningCluster,
   type RunningNode,

@@ -54,6 +54,7 @@ const BELOW_PROCESS = [
   'src/topology/topology.ts', // Allowed because a configuration names the cluster members.
   // Allowed because a joining node starts with an encoded topology.
   'src/topology/topology-codec.ts',
+  'src/api/',
   'src/server/',
   'src/client/',
   'src/rdb/',
@@ -137,6 +138,7 @@ export const LAYERS: readonly Layer[] = [
     may: [
       'src/base/',
       'src/access/',
+      'src/api/',
       'src/rdb/',
       'src/datatypes/', // Command handlers run the pure operations on collections.
       'src/node/store.ts', // The narrow interface of a node, which names the types of lower layers.
@@ -155,7 +157,8 @@ export const LAYERS: readonly Layer[] = [
     may: ['src/base/', 'src/ring/slot.ts'],
     why: 'it runs in other people’s programs',
   },
-  { folder: 'src/console/', may: [], why: 'it runs in browsers, and uses only the HTTP API' },
+  { folder: 'src/api/', may: [], why: 'it is shared with the console, which runs in browsers' },
+  { folder: 'src/console/', may: ['src/api/'], why: 'it uses only the HTTP API' },
   ...PROCESS_FOLDERS.map((folder, index) => ({
     folder,
     may: [...BELOW_PROCESS, ...PROCESS_FOLDERS.slice(0, index)],
@@ -172,6 +175,7 @@ const PACKAGE_USERS: readonly { readonly folder: string; readonly only?: readonl
   { folder: 'src/server/' },
   ...PROCESS_FOLDERS.map((folder) => ({ folder })),
   { folder: 'src/console/', only: ['preact', 'preact/hooks', 'uplot/dist/uPlot.esm.js'] },
+  { folder: 'src/api/', only: ['typebox'] },
   { folder: 'src/host/', only: ['pino'] },
   // rolldown is used by build.js, which runs after all dependencies are installed.
   { folder: 'scripts/', only: ['rolldown'] },

@@ -6,7 +6,7 @@ import { lstatSync, readFileSync } from 'node:fs';
 import { posix } from 'node:path';
 import { test } from 'node:test';
 import { ERROR_CODES } from '../../src/base/errors.ts';
-import { HISTOGRAM_ROWS, METRIC_ROWS } from '../../src/server/http/metric-table.ts';
+import { HISTOGRAM_ROWS, METRIC_ROWS } from '../../src/server/http/metrics/metric-table.ts';
 import * as documents from './document-rules.ts';
 import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
 import { layerFindings, undeclaredPackages } from './layer-rules.ts';
@@ -79,7 +79,7 @@ test('the error codes match the headings of docs/reference/errors.md', () => {
 });
 
 test('docs/reference/metrics.md lists exactly the existing metrics', () => {
-  const histograms = HISTOGRAM_ROWS.map(({ name }) => `${name} histogram`);
+  const histograms = HISTOGRAM_ROWS.map(([name]) => `${name} histogram`);
   const shown = [...METRIC_ROWS.map(({ name, type }) => `${name} ${type}`), ...histograms];
   const lines = read('docs/reference/metrics.md').matchAll(/^\| `(kvorum_\w+)\S* +\| (\w+)/gm);
   const described = [...lines].map(([, name, type]) => `${name} ${type}`);

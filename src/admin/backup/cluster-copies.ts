@@ -4,17 +4,13 @@
 import { Readable } from 'node:stream';
 import { buffer, json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ChangeResponse } from '../../api/keyspaces.ts';
+import type { DefinitionOutcomes, Definitions, ExistingPolicy } from '../../api/maintenance.ts';
 import { type ErrorCode, hasCode, KvorumError } from '../../base/errors.ts';
 import { splitAddress } from '../../base/ids.ts';
 import type { KeyspaceOptions } from '../../config/keyspace-options.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
 import type { ChunkPage, Keyspace, RestoreExtent } from '../../node/store.ts';
-import type {
-  DefinitionOutcomes,
-  Definitions,
-  ExistingPolicy,
-} from '../../server/http/definition-routes.ts';
-import type { ChangeResponse } from '../../server/http/keyspace-schemas.ts';
 import { otherClusterError, requireCluster } from '../cluster-check.ts';
 import {
   fetchJson,

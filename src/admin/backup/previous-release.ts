@@ -2,8 +2,8 @@
 // Redis commands over HTTP. This makes a backup taken before an upgrade as complete as any other.
 
 import { DEFAULT_USER, OPEN_USER, rulesOf } from '../../access/user.ts';
+import type { Definitions } from '../../api/maintenance.ts';
 import { KvorumError } from '../../base/errors.ts';
-import type { Definitions } from '../../server/http/definition-routes.ts';
 import { requestJson } from '../http-request.ts';
 import { loginFrom, parseLogin } from '../login.ts';
 

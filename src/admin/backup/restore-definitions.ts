@@ -3,14 +3,14 @@
 // own access.
 
 import { DEFAULT_USER } from '../../access/user.ts';
-import { printable } from '../../base/byte-text.ts';
-import { messageOf } from '../../base/errors.ts';
 import type {
   DefinitionOutcome,
   DefinitionOutcomes,
   Definitions,
   ExistingPolicy,
-} from '../../server/http/definition-routes.ts';
+} from '../../api/maintenance.ts';
+import { printable } from '../../base/byte-text.ts';
+import { messageOf } from '../../base/errors.ts';
 import { libraryName } from '../../server/resp/scripts/library-name.ts';
 import type { SavedDefinitions } from './backup-directory.ts';
 import type { ClusterCopies } from './cluster-copies.ts';

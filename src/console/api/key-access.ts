@@ -1,6 +1,7 @@
 // Reads and writes keys and values for the console, over the HTTP API. Keys are sent as base64url,
 // because a URL path cannot carry every key.
 
+import type { ExplanationResponse, KeysResponse, SiblingsResponse } from '../../api/keys.ts';
 import { base64Of, bytesOfBase64, bytesOfText, textOfBytes } from '../text/value-text.ts';
 import { NodeError, requestCluster, requestJson } from './node-api.ts';
 
@@ -27,26 +28,6 @@ export interface LoadedKey {
   readonly context: string | undefined;
   /** Set if the key holds a collection instead of values. */
   readonly collectionType?: string;
-}
-
-export interface Explanation {
-  readonly slot: number;
-  readonly replicas: readonly ReplicaState[];
-  readonly standIns: readonly ReplicaState[];
-  readonly hintsFor: readonly string[];
-  readonly writes: readonly {
-    readonly dot: string;
-    readonly fate: 'answered' | 'deleted' | 'expired' | 'replaced' | 'older';
-    readonly writtenMs: number;
-    readonly nodes: readonly string[];
-  }[];
-  readonly isAgreed: boolean;
-}
-
-export interface ReplicaState {
-  readonly node: string;
-  readonly isAlive: boolean;
-  readonly state: 'has' | 'has-nothing' | 'silent' | 'refuses';
 }
 
 /**
@@ -119,14 +100,6 @@ export async function fetchWholeValue(keyspace: string, code: string): Promise<B
   return response.blob();
 }
 
-interface SiblingsResponse {
-  readonly siblings: readonly {
-    readonly value: string;
-    readonly encoding: 'utf8' | 'base64';
-    readonly expiresAt: number | null;
-  }[];
-}
-
 function parseSiblings({ siblings }: SiblingsResponse): LoadedValue[] {
   return siblings.map(({ value, encoding, expiresAt }) => {
     const bytes = encoding === 'utf8' ? bytesOfText(value) : bytesOfBase64(value);
@@ -174,21 +147,15 @@ export async function deleteValue(
   await sendConditionalWrite(path, { method: 'DELETE', headers: preconditionHeaders(before) });
 }
 
-export function explainKey(keyspace: string, code: string): Promise<Explanation> {
+export function explainKey(keyspace: string, code: string): Promise<ExplanationResponse> {
   return requestJson(pathOf(keyspace, code, '/explanation?encoding=base64url'));
-}
-
-export interface KeysPage {
-  readonly keys: readonly KeyName[];
-  /** The cursor of the next page; null after the last page. */
-  readonly next: string | null;
 }
 
 /** Scans the next keys on the server, and returns those that match and that the user may access. */
 export function listKeys(
   keyspace: string,
   { match, cursor, signal }: { match: string; cursor: string | undefined; signal: AbortSignal },
-): Promise<KeysPage> {
+): Promise<KeysResponse> {
   const query = new URLSearchParams({ count: String(SCANNED_KEYS), match, permitted: 'true' });
   if (cursor !== undefined) query.set('cursor', cursor);
   return requestJson(`/v1/keyspaces/${encodeURIComponent(keyspace)}/keys?${query}`, { signal });

@@ -1,6 +1,6 @@
 // Judges the health of the cluster, and says what to do about each problem.
 
-import type { Member, Status } from '../api/reports.ts';
+import type { Member, StatusResponse } from '../../api/status.ts';
 import type { Cluster } from '../shell/contexts.ts';
 import { formatCount, formatDuration, formatList } from '../text/formatting.ts';
 
@@ -21,7 +21,7 @@ export function isDown({ isAlive, state }: Member): boolean {
 }
 
 /** Returns the problems that an operator should know about, worst first. */
-export function collectAdvice(status: Status): readonly Advice[] {
+export function collectAdvice(status: StatusResponse): readonly Advice[] {
   const { members, moves, reads, writes } = status;
   const advice: Advice[] = [];
   const refused = [reads === 'all' ? [] : 'reads', writes === 'all' ? [] : 'writes'].flat();
@@ -82,7 +82,7 @@ export function collectAdvice(status: Status): readonly Advice[] {
     const done = moves.slotsTotal - moves.slotsLeft;
     const total = formatCount(moves.slotsTotal);
     const what = `Slot migration in progress: ${formatCount(done)} of ${total} slots are done`;
-    const { slotsWaiting = 0, waitsFor = [] } = moves;
+    const { slotsWaiting, waitsFor } = moves;
     const remedy =
       slotsWaiting === 0
         ? 'No action is needed. The Ring page shows the progress.'

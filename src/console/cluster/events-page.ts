@@ -1,7 +1,7 @@
 // The recent events of all nodes, as a page and as a card for other pages.
 
 import { useState } from 'preact/hooks';
-import type { ClusterEvent, Gathered } from '../api/reports.ts';
+import type { ClusterEvent, EventsResponse } from '../../api/reports.ts';
 import { capitalize, compareNames, formatDateTime } from '../text/formatting.ts';
 import {
   card,
@@ -23,7 +23,7 @@ const RECENT_EVENTS = 6;
 const TONES = { info: 'neutral', warning: 'warning', error: 'bad' } as const;
 
 function useEvents() {
-  return useReport<Gathered & { readonly events: readonly ClusterEvent[] }>('/v1/events', POLL_MS);
+  return useReport<EventsResponse>('/v1/events', POLL_MS);
 }
 
 /** Shows the latest events, or only those that `node` reported or that name it. */

@@ -1,7 +1,7 @@
 // Loads the history that the nodes keep, and turns it into charts and headline figures.
 
 import { useState } from 'preact/hooks';
-import type { History, NodeReport, Point, Series } from '../api/reports.ts';
+import type { HistoryPoint, HistoryResponse, NodeReport, Series } from '../../api/reports.ts';
 import type { Cluster } from '../shell/contexts.ts';
 import {
   compareNames,
@@ -25,13 +25,13 @@ const POLL_MS = 5_000;
 const INTERVALS_MIN = 6;
 
 type Range = keyof typeof RANGES;
-type Figure = (point: Point) => number | undefined;
+type Figure = (point: HistoryPoint) => number | undefined;
 
 /** Returns the history of the chosen range, that of the last minutes, and the range's buttons. */
 export function useHistory() {
   const [range, setRange] = useState((sessionStorage.getItem(SAVED_RANGE) ?? '10m') as Range);
-  const recent = useReport<History>('/v1/history?range=10m', POLL_MS);
-  const longer = useReport<History>(
+  const recent = useReport<HistoryResponse>('/v1/history?range=10m', POLL_MS);
+  const longer = useReport<HistoryResponse>(
     range === '10m' ? undefined : `/v1/history?range=${range}`,
     3 * POLL_MS,
   );
@@ -44,13 +44,13 @@ export function useHistory() {
 }
 
 /** Returns the series of one node, or that of the cluster if `node` is undefined. */
-export function seriesOf(history: History | undefined, node?: string): Series {
+export function seriesOf(history: HistoryResponse | undefined, node?: string): Series {
   const series = node === undefined ? history : history?.nodes.find(({ name }) => name === node);
   return series ?? { points: [], commands: {} };
 }
 
 /** Returns the times of a chart. The time before the first sample is left out. */
-function timesOf(history: History | undefined): number[] {
+function timesOf(history: HistoryResponse | undefined): number[] {
   if (history === undefined) return [];
   const { points, toMs, everyMs } = history;
   const firstMs = Math.min(points[0]?.atMs ?? toMs, toMs - INTERVALS_MIN * everyMs);
@@ -63,7 +63,7 @@ function valuesOf({ points }: Series, times: readonly number[], figure: Figure):
 }
 
 /** Renders the charts of requests and latency, for the cluster or for one node. */
-export function trafficCharts(history: History | undefined, node?: string): Child {
+export function trafficCharts(history: HistoryResponse | undefined, node?: string): Child {
   const times = timesOf(history);
   const series = seriesOf(history, node);
   const line = (name: string, color: string, figure: Figure, isDashed = false): Line => {
@@ -106,7 +106,7 @@ const NODE_CHARTS = {
 /** Renders charts with one line for each node, or only for `node`. */
 export function nodeCharts(
   cluster: Cluster,
-  history: History | undefined,
+  history: HistoryResponse | undefined,
   charts: readonly (keyof typeof NODE_CHARTS)[],
   node?: string,
 ): Child {
@@ -148,7 +148,7 @@ export function headlineTiles(
     return section({ class: 'card tile' }, h2(title), b(value), small(note), sparkline(values));
   };
   const latency = (ms: number | undefined) => (ms === undefined ? '–' : formatMillis(ms));
-  const rate = ({ reads, writes }: Point) => reads + writes;
+  const rate = ({ reads, writes }: HistoryPoint) => reads + writes;
   const large = (count: number) => (count < 1e7 ? formatCount(count) : formatCompact(count));
   const expiring = total(
     ({ keyspaces }) => sum(keyspaces.map((each) => each.expiring)),

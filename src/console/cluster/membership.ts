@@ -2,8 +2,9 @@
 // Nothing migrates until its size has been shown and confirmed.
 
 import { useState } from 'preact/hooks';
+import type { PlanResponse } from '../../api/members.ts';
+import type { Member, StatusResponse } from '../../api/status.ts';
 import { NodeError, requestCluster, sendJson } from '../api/node-api.ts';
-import type { Member, Status } from '../api/reports.ts';
 import {
   formatAmount,
   formatCount,
@@ -16,14 +17,6 @@ import { confirm, dialog, openDialog, openForm } from '../ui/dialog.ts';
 import { useLoaded } from '../ui/hooks.ts';
 import { type Child, input, p } from '../ui/tags.ts';
 import { isDown } from './advice.ts';
-
-/** The response of POST /v1/plan. */
-interface Preview {
-  readonly slots: number;
-  readonly bytes?: number;
-  /** The replicas that would be given up. */
-  readonly copyLoss?: readonly string[];
-}
 
 interface Change {
   readonly name: string;
@@ -81,7 +74,7 @@ function askForShare({ name, capacity: current }: Member): void {
 }
 
 function ChangeDialog({ name, title, warning, plan, request, query }: Change): Child {
-  const preview = useLoaded(() => sendJson<Preview>('POST', '/v1/plan', plan), []);
+  const preview = useLoaded(() => sendJson<PlanResponse>('POST', '/v1/plan', plan), []);
   const [lateLoss, setLateLoss] = useState<readonly string[]>();
   const copyLoss = lateLoss ?? preview.data?.copyLoss ?? [];
   const submit = async () => {
@@ -109,16 +102,16 @@ function ChangeDialog({ name, title, warning, plan, request, query }: Change): C
   });
 }
 
-export function describeMigration({ slots, bytes }: Preview): string {
+export function describeMigration({ slots, bytes }: Pick<PlanResponse, 'slots' | 'bytes'>): string {
   if (slots === 0) return 'No slots would move.';
   if (bytes === 0) return `${formatAmount(slots, 'slot')} would move without copying any data.`;
   const size = bytes === undefined ? '' : `, about ${formatSize(bytes)}`;
   return `${formatAmount(slots, 'slot')} would move${size}.`;
 }
 
-export function migrationCard({ moves }: Status, isAdmin: boolean): Child {
+export function migrationCard({ moves }: StatusResponse, isAdmin: boolean): Child {
   if (moves === undefined) return null;
-  const { slotsTotal, slotsLeft, bytesLeft, leftMs, slotsWaiting = 0, waitsFor = [] } = moves;
+  const { slotsTotal, slotsLeft, bytesLeft, leftMs, slotsWaiting, waitsFor } = moves;
   const progress = [
     `${formatCount(slotsTotal - slotsLeft)} of ${formatCount(slotsTotal)} slots have moved`,
     bytesLeft === undefined ? [] : `${formatSize(bytesLeft)} left`,
@@ -147,7 +140,7 @@ export function migrationCard({ moves }: Status, isAdmin: boolean): Child {
   );
 }
 
-export function joinCommand({ members }: Status): string {
+export function joinCommand({ members }: StatusResponse): string {
   const alive = members.filter(({ isAlive }) => isAlive).map((each) => each.clientAddress);
   const [, port = '7001'] = /:(\d+)$/.exec(alive[0] ?? '') ?? [];
   const taken = members.map(({ name }) => name);

@@ -1,7 +1,7 @@
 // The Metrics page: all charts of the cluster or of one node, and the Redis commands by name.
 
 import { useState } from 'preact/hooks';
-import type { Series } from '../api/reports.ts';
+import type { Series } from '../../api/reports.ts';
 import { useCluster } from '../shell/contexts.ts';
 import { formatCommand, formatPercent, sum } from '../text/formatting.ts';
 import { card, dropdown, empty, meter, page, renderMissing } from '../ui/components.ts';

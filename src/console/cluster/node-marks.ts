@@ -1,7 +1,8 @@
 // How a node appears on every page: its colour, its link and its state. The colours are blues and
 // purples, because green, amber and red mean states.
 
-import type { Member, NodeReport } from '../api/reports.ts';
+import type { NodeReport } from '../../api/reports.ts';
+import type { Member } from '../../api/status.ts';
 import { nodeAddress } from '../shell/addresses.ts';
 import type { Cluster } from '../shell/contexts.ts';
 import { pill } from '../ui/components.ts';

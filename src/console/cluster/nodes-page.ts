@@ -1,6 +1,7 @@
 // The list of nodes, and the page of one node.
 
-import type { History, Member, NodeReport, Point } from '../api/reports.ts';
+import type { HistoryPoint, HistoryResponse, NodeReport } from '../../api/reports.ts';
+import type { Member } from '../../api/status.ts';
 import { type Cluster, useCluster, useUser } from '../shell/contexts.ts';
 import { formatCount, formatDuration, formatPercent, formatSize } from '../text/formatting.ts';
 import {
@@ -50,7 +51,7 @@ export function NodesPage({ route: [name] }: { readonly route: readonly string[]
   );
 }
 
-export function nodeTable(cluster: Cluster, recent: History | undefined): Child {
+export function nodeTable(cluster: Cluster, recent: HistoryResponse | undefined): Child {
   const rows = cluster.members.map((member) => {
     const { report, missing } = cluster.nodes.find(({ name }) => name === member.name) ?? {};
     return { member, report, missing, point: seriesOf(recent, member.name).points.at(-1) };
@@ -58,7 +59,7 @@ export function nodeTable(cluster: Cluster, recent: History | undefined): Child 
   type Row = (typeof rows)[number];
   const figure = (
     title: string,
-    of: (report: NodeReport, point: Point | undefined) => number | undefined,
+    of: (report: NodeReport, point: HistoryPoint | undefined) => number | undefined,
     format: (value: number) => string,
     from?: Column<Row>['from'],
   ): Column<Row> => {

@@ -2,8 +2,9 @@
 // verification of files, and repairs.
 
 import { useState } from 'preact/hooks';
+import type { RepairResponse } from '../../api/maintenance.ts';
+import type { NodeReport } from '../../api/reports.ts';
 import { currentOrigin, requestNode } from '../api/node-api.ts';
-import type { NodeReport } from '../api/reports.ts';
 import { type Cluster, useCluster, useUser } from '../shell/contexts.ts';
 import {
   compareNames,
@@ -30,17 +31,6 @@ import { table } from '../ui/table.ts';
 import { type Child, div, p, small, use } from '../ui/tags.ts';
 import { isDown } from './advice.ts';
 import { nodeLink } from './node-marks.ts';
-
-interface Repair {
-  readonly id: number;
-  readonly isRunning: boolean;
-  readonly slotsTotal: number;
-  readonly slotsDone: number;
-  readonly keys: number;
-  readonly bytes: number;
-  readonly leftMs?: number;
-  readonly missed: readonly string[];
-}
 
 type NamedReport = NodeReport & { readonly name: string };
 
@@ -129,13 +119,13 @@ function scrubTable(cluster: Cluster, reports: readonly NamedReport[]): Child {
 }
 
 function RepairCard({ node }: { readonly node: string }): Child {
-  const [repair, setRepair] = useState<Repair>();
+  const [repair, setRepair] = useState<RepairResponse>();
   const task = useTask();
   const start = () =>
     task.run(async (signal) => {
       // Keep polling the same node, because only that node knows the repair.
       const origin = currentOrigin();
-      let latest: Repair = await (
+      let latest: RepairResponse = await (
         await requestNode(origin, '/v1/repairs', { method: 'POST' })
       ).json();
       setRepair(latest);
@@ -164,7 +154,7 @@ function RepairCard({ node }: { readonly node: string }): Child {
   );
 }
 
-function renderResult({ keys, bytes, missed }: Repair): Child {
+function renderResult({ keys, bytes, missed }: RepairResponse): Child {
   const found =
     keys === 0 ? 'No key differed' : `${formatAmount(keys, 'key')} differed (${formatSize(bytes)})`;
   const unseen = missed.length > 0 ? ` ${formatList(missed)} could not be compared.` : '';

@@ -1,14 +1,9 @@
 // The Ring page: which node serves which slots, where the requests go, and where a given key lives.
 
 import { useState } from 'preact/hooks';
-import {
-  decodeKeyName,
-  type Explanation,
-  encodeKeyName,
-  explainKey,
-  SLOTS,
-} from '../api/key-access.ts';
-import type { Load } from '../api/reports.ts';
+import type { ExplanationResponse } from '../../api/keys.ts';
+import type { LoadResponse } from '../../api/reports.ts';
+import { decodeKeyName, encodeKeyName, explainKey, SLOTS } from '../api/key-access.ts';
 import { keyAddress, ringAddress } from '../shell/addresses.ts';
 import { type Cluster, useCluster, useUser } from '../shell/contexts.ts';
 import { formatCount, formatPercent, sum } from '../text/formatting.ts';
@@ -61,7 +56,7 @@ export function RingPage({
   const cluster = useCluster();
   const user = useUser();
   const { epoch } = cluster.status;
-  const load = useReport<Load>('/v1/load', POLL_MS).data;
+  const load = useReport<LoadResponse>('/v1/load', POLL_MS).data;
   const locate = async () =>
     keyspace && keyCode !== undefined ? explainKey(keyspace, keyCode) : undefined;
   const located = useLoaded(locate, [keyspace, keyCode, epoch]);
@@ -135,7 +130,7 @@ function LocateForm(props: {
 
 function replicaList(
   cluster: Cluster,
-  { slot, replicas, standIns }: Explanation,
+  { slot, replicas, standIns }: ExplanationResponse,
   href: string,
 ): Child {
   const rows = [
@@ -185,7 +180,7 @@ function shareTable(cluster: Cluster, sectors: readonly number[]): Child {
   ]);
 }
 
-function hotKeyTable(load: Load | undefined): Child {
+function hotKeyTable(load: LoadResponse | undefined): Child {
   const keys = load?.keys.slice(0, HOT_KEYS_SHOWN) ?? [];
   if (keys.length === 0) return empty('key', 'No requests in the last minute');
   return table(keys, [

@@ -1,10 +1,10 @@
 // One key: its type, size and expiry, the editor for its type, and its replicas.
 
 import { useEffect, useState } from 'preact/hooks';
+import type { SessionResponse } from '../../api/session.ts';
 import { bytesOfKey, deleteValue, type KeyName, loadKey } from '../api/key-access.ts';
 import { clusterMs, requestJson } from '../api/node-api.ts';
 import { runCommand } from '../api/redis.ts';
-import type { Session } from '../api/reports.ts';
 import { keyAddress } from '../shell/addresses.ts';
 import { formatDateTime, formatDuration, formatSize } from '../text/formatting.ts';
 import {
@@ -39,7 +39,7 @@ interface KeyPageProps {
 /** Loads what the user may do with the key, its summary, and its values if it is a string. */
 async function loadState(keyspace: string, keyCode: string, name: KeyName) {
   const query = new URLSearchParams({ keyspace, key: keyCode });
-  const commands = new Set((await requestJson<Session>(`/v1/session?${query}`)).commands);
+  const commands = new Set((await requestJson<SessionResponse>(`/v1/session?${query}`)).commands);
   const may = (command: string) => commands.has(command);
   const [[known], loaded] = await Promise.all([
     loadSummaries(keyspace, [name], may),

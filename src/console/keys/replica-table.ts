@@ -1,6 +1,7 @@
 // Shows which node stores which write of a key: one column per node, one row per write.
 
-import { type Explanation, explainKey, type ReplicaState } from '../api/key-access.ts';
+import type { ExplanationResponse } from '../../api/keys.ts';
+import { explainKey } from '../api/key-access.ts';
 import { ringAddress } from '../shell/addresses.ts';
 import { useUser } from '../shell/contexts.ts';
 import { formatCount, formatList } from '../text/formatting.ts';
@@ -9,7 +10,8 @@ import { useLoaded } from '../ui/hooks.ts';
 import { type Column, table } from '../ui/table.ts';
 import { a, type Child, p, small } from '../ui/tags.ts';
 
-type Write = Explanation['writes'][number];
+type ReplicaState = ExplanationResponse['replicas'][number];
+type Write = ExplanationResponse['writes'][number];
 
 const OUTCOMES = {
   answered: 'Current',
@@ -49,7 +51,7 @@ export function Replicas({ keyspace, keyCode, version }: ReplicasProps): Child {
   );
 }
 
-function renderWrites({ replicas, standIns, writes }: Explanation): Child {
+function renderWrites({ replicas, standIns, writes }: ExplanationResponse): Child {
   if (writes.length === 0) return p('No node stores any version of this key.');
   const nodes = [...replicas, ...standIns].map((replica): Column<Write> => {
     return { title: replica.node, cell: (write) => renderMark(replica, write) };
@@ -75,7 +77,7 @@ function renderMark({ node, state }: ReplicaState, { nodes }: Write): Child {
 }
 
 /** Describes whether the replicas that responded agree. */
-function describeAgreement({ replicas, writes, isAgreed }: Explanation): string {
+function describeAgreement({ replicas, writes, isAgreed }: ExplanationResponse): string {
   if (isAgreed) return 'All replicas agree.';
   const [silent, answered] = [true, false].map((wanted) => {
     return replicas

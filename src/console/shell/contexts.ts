@@ -2,9 +2,11 @@
 
 import { createContext } from 'preact';
 import { useContext } from 'preact/hooks';
-import type { Member, NodeEntry, Session, Status } from '../api/reports.ts';
+import type { NodeEntry } from '../../api/reports.ts';
+import type { SessionResponse } from '../../api/session.ts';
+import type { Member, StatusResponse } from '../../api/status.ts';
 
-export interface CurrentUser extends Session {
+export interface CurrentUser extends SessionResponse {
   /** Whether the user may run the command, such as `client|list`, at least on some keys. */
   readonly may: (command: string) => boolean;
   /** Loads the session again, after a change of users or keyspaces. */
@@ -13,7 +15,7 @@ export interface CurrentUser extends Session {
 
 export interface Cluster {
   readonly name: string;
-  readonly status: Status;
+  readonly status: StatusResponse;
   /** The current members, in the order of their names. */
   readonly members: readonly Member[];
   /** The reports of the members; empty until they have arrived. */

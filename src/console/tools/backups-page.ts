@@ -1,7 +1,7 @@
 // The Backups page: when the last backups were taken, and how to take and restore a backup.
 
+import type { BackupRecord, BackupsResponse } from '../../api/reports.ts';
 import { clusterMs } from '../api/node-api.ts';
-import type { Gathered } from '../api/reports.ts';
 import { useUser } from '../shell/contexts.ts';
 import { formatCount, formatDateTime, formatMillis, formatSize } from '../text/formatting.ts';
 import {
@@ -18,22 +18,13 @@ import { useReport } from '../ui/hooks.ts';
 import { table } from '../ui/table.ts';
 import { b, type Child, code, div, use } from '../ui/tags.ts';
 
-interface Backup {
-  readonly number: number;
-  readonly location: string;
-  readonly keys: number;
-  readonly bytes: number;
-  readonly tookMs: number;
-  readonly atMs: number;
-}
-
 const POLL_MS = 10_000;
 /** A nightly backup is overdue after this time. */
 const OVERDUE_MS = 26 * 3_600_000;
 
 export function BackupsPage(): Child {
   const { isOpen } = useUser();
-  const loaded = useReport<Gathered & { backups: Backup[] }>('/v1/backups', POLL_MS);
+  const loaded = useReport<BackupsResponse>('/v1/backups', POLL_MS);
   const snippet = (...commands: string[]) => {
     const login = isOpen ? [] : ['export KVORUM_USER=USER KVORUM_PASSWORD_FILE=FILE'];
     const lines = commands.map((command) => `npx kvorum ${command} --url ${location.origin}`);
@@ -64,7 +55,7 @@ export function BackupsPage(): Child {
   );
 }
 
-function renderBackups(backups: readonly Backup[]): Child {
+function renderBackups(backups: readonly BackupRecord[]): Child {
   const [last] = backups;
   if (last === undefined)
     return notice(

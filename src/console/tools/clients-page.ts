@@ -1,8 +1,8 @@
 // The Redis connections of all nodes.
 
 import { useState } from 'preact/hooks';
+import type { ClientsResponse } from '../../api/reports.ts';
 import { runCommand } from '../api/redis.ts';
-import type { Gathered } from '../api/reports.ts';
 import { useUser } from '../shell/contexts.ts';
 import { formatAmount, formatCommand, formatCount, formatDuration } from '../text/formatting.ts';
 import { empty, iconButton, page, pill, renderMissing, whenLoaded } from '../ui/components.ts';
@@ -11,27 +11,14 @@ import { onText, useReport } from '../ui/hooks.ts';
 import { numberColumn, table } from '../ui/table.ts';
 import { type Child, code, input, section, small } from '../ui/tags.ts';
 
-interface Client {
-  readonly node: string;
-  readonly id: number;
-  readonly address: string;
-  readonly clientName: string;
-  readonly user: string;
-  readonly library: string;
-  readonly ageMs: number;
-  readonly idleMs: number;
-  readonly lastCommand: string;
-  readonly commands: number;
-  readonly subscriptions: number;
-  readonly isBlocked: boolean;
-}
+type Client = ClientsResponse['clients'][number];
 
 const POLL_MS = 3_000;
 
 export function ClientsPage(): Child {
   const { may } = useUser();
   const [filter, setFilter] = useState('');
-  const loaded = useReport<Gathered & { total: number; clients: Client[] }>('/v1/clients', POLL_MS);
+  const loaded = useReport<ClientsResponse>('/v1/clients', POLL_MS);
   const { total, clients: listed = [] } = loaded.data ?? {};
   const disconnect = ({ id, address, node }: Client) => {
     const question = {

@@ -2,6 +2,7 @@
 // so this page holds the state that a connection would: the keyspace, and an open transaction.
 
 import { useEffect, useRef, useState } from 'preact/hooks';
+import type { CommandsResponse } from '../../api/session.ts';
 import { NodeError } from '../api/node-api.ts';
 import { type Command, runPipeline } from '../api/redis.ts';
 import { type CurrentUser, useUser } from '../shell/contexts.ts';
@@ -13,11 +14,7 @@ import { confirm } from '../ui/dialog.ts';
 import { onSubmit, onText, useReport, useTask } from '../ui/hooks.ts';
 import { b, button, type Child, div, form, input, p, pre, section, span } from '../ui/tags.ts';
 
-interface CommandHelp {
-  readonly name: string;
-  readonly syntax: string;
-  readonly summary: string;
-}
+type CommandHelp = CommandsResponse['commands'][number];
 
 interface Exchange {
   readonly prompt: string;
@@ -87,7 +84,7 @@ async function execute(
 
 export function CommandLinePage(): Child {
   const user = useUser();
-  const commands = useReport<{ commands: CommandHelp[] }>('/v1/commands').data?.commands ?? [];
+  const commands = useReport<CommandsResponse>('/v1/commands').data?.commands ?? [];
   const [line, setLine] = useState('');
   const [, update] = useState<unknown>();
   const task = useTask();

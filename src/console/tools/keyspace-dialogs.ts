@@ -1,6 +1,11 @@
 // The dialogs that create, alter and drop a keyspace. An alteration shows its plan first.
 
 import { useState } from 'preact/hooks';
+import type {
+  ChangeResponse,
+  DropResponse,
+  ReportResponse as Keyspace,
+} from '../../api/keyspaces.ts';
 import { sendJson } from '../api/node-api.ts';
 import { describeMigration } from '../cluster/membership.ts';
 import { capitalize, formatAmount, formatDuration, formatList } from '../text/formatting.ts';
@@ -10,43 +15,7 @@ import { onText, useLoaded } from '../ui/hooks.ts';
 import { table } from '../ui/table.ts';
 import { type Child, code, div, input, p, tag } from '../ui/tags.ts';
 
-interface Quorums {
-  readonly n: number;
-  readonly r: number | string;
-  readonly w: number | string;
-}
-
-export interface Keyspace extends Quorums {
-  readonly name: string;
-  readonly number: number;
-  readonly isLinearizable: boolean;
-  readonly conflictRule: string;
-  readonly merge?: { readonly name: string };
-  readonly durability: string;
-  readonly ttlMs: number;
-  readonly options: Readonly<Record<string, unknown>>;
-  readonly change?: {
-    readonly to: Quorums;
-    readonly state: 'waiting' | 'moving';
-    readonly slotsTotal: number;
-    readonly slotsLeft: number;
-    readonly waitsFor: readonly string[];
-  };
-}
-
-interface Plan {
-  readonly changes: readonly {
-    readonly option: string;
-    readonly from: string;
-    readonly to: string;
-  }[];
-  readonly slots: number;
-  readonly bytes?: number;
-  readonly durationMs?: number;
-  readonly waitsFor: readonly string[];
-  readonly warnings: readonly string[];
-  readonly copyLoss: readonly string[];
-}
+type Plan = ChangeResponse['plan'];
 
 /** An option of a keyspace, its label, and either its choices or an example. */
 type OptionField = readonly [option: string, label: string, choices: readonly string[] | string];
@@ -139,7 +108,7 @@ export function KeyspaceDialog({ keyspace, onChange }: KeyspaceDialogProps): Chi
     if (keyspace === undefined) await sendJson('POST', '/v1/keyspaces', { name, ...options });
     else if (plan === undefined) {
       setPlan(
-        (await sendJson<{ plan: Plan }>('PATCH', `${pathOf(keyspace.name)}?dryRun=true`, options))
+        (await sendJson<ChangeResponse>('PATCH', `${pathOf(keyspace.name)}?dryRun=true`, options))
           .plan,
       );
       return undefined;
@@ -203,10 +172,10 @@ export function DropDialog({
 }): Child {
   const [typed, setTyped] = useState('');
   const preview = useLoaded(
-    () => sendJson<{ keys?: number }>('DELETE', `${pathOf(name)}?dryRun=true`),
+    () => sendJson<DropResponse>('DELETE', `${pathOf(name)}?dryRun=true`),
     [],
   );
-  const describe = ({ keys }: { keys?: number }) => {
+  const describe = ({ keys }: DropResponse) => {
     const lost = keys === undefined ? 'all its keys' : `its ${formatAmount(keys, 'key')}`;
     return notice(
       'warning',

@@ -1,6 +1,11 @@
 // The keyspaces with their definitions and running changes, and the settings of the whole cluster.
 
 import { useState } from 'preact/hooks';
+import type {
+  ReportResponse as Keyspace,
+  ListResponse,
+  SettingsResponse,
+} from '../../api/keyspaces.ts';
 import { sendJson } from '../api/node-api.ts';
 import { keyAddress } from '../shell/addresses.ts';
 import { useCluster, useUser } from '../shell/contexts.ts';
@@ -20,19 +25,9 @@ import { openDialog, openForm } from '../ui/dialog.ts';
 import { useReport } from '../ui/hooks.ts';
 import { numberColumn, table } from '../ui/table.ts';
 import { a, b, type Child, code, div, input, section, small, use } from '../ui/tags.ts';
-import { DropDialog, type Keyspace, KeyspaceDialog } from './keyspace-dialogs.ts';
+import { DropDialog, KeyspaceDialog } from './keyspace-dialogs.ts';
 
-interface KeyspaceList {
-  readonly keyspaces: readonly Keyspace[];
-  readonly dropping?: readonly { readonly name: string; readonly waitsFor: readonly string[] }[];
-}
-
-interface Setting {
-  readonly name: string;
-  readonly value: string;
-  readonly source: 'cluster' | 'node';
-  readonly description: string;
-}
+type Setting = SettingsResponse['settings'][number];
 
 const POLL_MS = 2_000;
 
@@ -40,7 +35,7 @@ export function KeyspacesPage(): Child {
   const user = useUser();
   const { nodes } = useCluster();
   const [showsAll, setShowsAll] = useState(false);
-  const loaded = useReport<KeyspaceList>('/v1/keyspaces', POLL_MS);
+  const loaded = useReport<ListResponse>('/v1/keyspaces', POLL_MS);
   const onChange = () => {
     loaded.reload();
     user.reload();
@@ -66,7 +61,7 @@ export function KeyspacesPage(): Child {
         openDialog(DropDialog, { name: keyspace.name, onChange }),
       ),
   ];
-  const render = ({ keyspaces, dropping = [] }: KeyspaceList) => {
+  const render = ({ keyspaces, dropping = [] }: ListResponse) => {
     const shown = keyspaces.filter((each) => showsAll || !isDatabase(each) || keysOf(each) > 0);
     const hidden = keyspaces.length - shown.length;
     return [
@@ -141,7 +136,7 @@ function renderChange({ name, change }: Keyspace): Child {
 }
 
 function Settings(): Child {
-  const loaded = useReport<{ settings: Setting[] }>('/v1/settings');
+  const loaded = useReport<SettingsResponse>('/v1/settings');
   const edit = ({ name, value, description }: Setting) =>
     openForm({
       title: 'Change a setting on all nodes',

@@ -1,7 +1,7 @@
 // The slow logs of all nodes in one table.
 
+import type { SlowCommandsResponse } from '../../api/reports.ts';
 import { runCommand } from '../api/redis.ts';
-import type { Gathered } from '../api/reports.ts';
 import { useUser } from '../shell/contexts.ts';
 import { joinWords } from '../text/command-words.ts';
 import { formatMillis } from '../text/formatting.ts';
@@ -20,26 +20,13 @@ import { useReport } from '../ui/hooks.ts';
 import { numberColumn, table } from '../ui/table.ts';
 import { type Child, code, input, section } from '../ui/tags.ts';
 
-interface SlowCommand {
-  readonly node: string;
-  readonly atMs: number;
-  readonly tookMs: number;
-  /** In base64. */
-  readonly words: readonly string[];
-  readonly address: string;
-  readonly clientName: string;
-}
-
-type SlowLog = Gathered & {
-  readonly commands: readonly SlowCommand[];
-  readonly slowerThanMs: number;
-};
+type SlowCommand = SlowCommandsResponse['commands'][number];
 
 const POLL_MS = 5_000;
 
 export function SlowLogPage(): Child {
   const { may } = useUser();
-  const loaded = useReport<SlowLog>('/v1/slow-commands', POLL_MS);
+  const loaded = useReport<SlowCommandsResponse>('/v1/slow-commands', POLL_MS);
   const thresholdMs = loaded.data?.slowerThanMs;
   const note =
     (thresholdMs ?? 0) < 0

@@ -1,9 +1,9 @@
 // Small building blocks that several pages of the console share.
 
 import { useState } from 'preact/hooks';
+import type { Absence, Gathered } from '../../api/reports.ts';
 import { bytesOfKey, type KeyName } from '../api/key-access.ts';
 import { clusterMs, NodeError } from '../api/node-api.ts';
-import type { Absence, Gathered } from '../api/reports.ts';
 import { quoteWord } from '../text/command-words.ts';
 import { capitalize, formatDateTime, formatDuration, formatList } from '../text/formatting.ts';
 import { visiblePieces } from '../text/value-text.ts';

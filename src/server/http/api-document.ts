@@ -6,7 +6,7 @@
 import swagger from '@fastify/swagger';
 import type { FastifyInstance } from 'fastify';
 import { KVORUM_VERSION } from '../resp/protocol/versions.ts';
-import { ProblemResponse } from './response-schemas.ts';
+import { HIDDEN_AND_OPEN, ProblemResponse } from './route.ts';
 
 const ABOUT =
   'Every key belongs to a keyspace. Reads return a context, in the X-Kvorum-Context header and ' +
@@ -42,10 +42,9 @@ export async function collectRoutes(app: FastifyInstance): Promise<void> {
 
 /** Adds /v1/openapi.json and /v1/docs. */
 export function addDocument(app: FastifyInstance): void {
-  const schema = { hide: true };
   let page: string | undefined;
-  app.get('/v1/openapi.json', { schema, config: { right: 'open' } }, async () => app.swagger());
-  app.get('/v1/docs', { schema, config: { right: 'open' } }, async (_, reply) => {
+  app.get('/v1/openapi.json', HIDDEN_AND_OPEN, async () => app.swagger());
+  app.get('/v1/docs', HIDDEN_AND_OPEN, async (_, reply) => {
     page ??= apiPage(app.swagger() as unknown as ApiDocument);
     return reply
       .type('text/html; charset=utf-8')

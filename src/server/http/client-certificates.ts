@@ -4,7 +4,7 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Server, Socket } from 'node:net';
-import { problemBody } from './problem.ts';
+import { Problem, problemBody } from './problem.ts';
 
 const PROBE = /^\/(healthz|readyz)(\?|$)/;
 const FIX =
@@ -40,7 +40,8 @@ export function requireClientCertificates(
 function sendRefusal(output: ServerResponse | Socket, why: string): void {
   const refusal = `port requires a client certificate, and rejects this client: ${why}`;
   if ('writeHead' in output) {
-    const problem = { status: 403, code: 'NOT_PERMITTED', message: `this ${refusal}`, fix: FIX };
+    const message = `this ${refusal}`;
+    const problem = new Problem({ status: 403, code: 'NOT_PERMITTED', message, fix: FIX });
     const headers = { 'content-type': 'application/json', connection: 'close' };
     output.writeHead(problem.status, headers).end(JSON.stringify(problemBody(problem)));
     return;

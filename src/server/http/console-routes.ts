@@ -6,10 +6,11 @@
 import { readFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import type { FastifyInstance, FastifyReply } from 'fastify';
 import { stripTypes } from '../../host/strip-types.ts';
 import type { NodeView } from './node-view.ts';
-import { noSuchPath, ProblemError } from './problem.ts';
+import { noSuchPath } from './problem.ts';
+import { HIDDEN_AND_OPEN } from './route.ts';
 
 const PAGE = new URL('../../console/console.html', import.meta.url);
 const STYLES = [
@@ -35,26 +36,20 @@ const FILE_NAME = /^(?:[a-z]+\/)?[a-z][a-z-]*\.js$/;
 export const SCRIPT_ROUTE = '/console/*';
 
 export function addConsole(app: FastifyInstance, view: NodeView): void {
-  const hidden = { schema: { hide: true }, config: { right: 'open' } };
-  app.get('/', hidden, async (request, reply) => {
+  app.get('/', HIDDEN_AND_OPEN, async (_, reply) => {
     reply.header('content-security-policy', securityPolicy(view));
     const nodes = `<meta name="nodes" content="${httpAddresses(view).join(' ')}">`;
     const page = await readFile(PAGE, 'utf8');
-    return send(
-      request,
-      reply,
-      'text/html',
-      page.replace(NODES_PLACEHOLDER, () => nodes),
-    );
+    return send(reply, 'text/html', page.split(NODES_PLACEHOLDER).join(nodes));
   });
-  app.get('/console/console.css', hidden, async (request, reply) => {
+  app.get('/console/console.css', HIDDEN_AND_OPEN, async (_, reply) => {
     const styles = await Promise.all(STYLES.map((file) => readFile(file, 'utf8')));
-    return send(request, reply, 'text/css', styles.join(''));
+    return send(reply, 'text/css', styles.join(''));
   });
-  app.get<{ Params: { '*': string } }>(SCRIPT_ROUTE, hidden, async (request, reply) => {
+  app.get<{ Params: { '*': string } }>(SCRIPT_ROUTE, HIDDEN_AND_OPEN, async (request, reply) => {
     const text = await loadScript(request.params['*']);
-    if (text === undefined) throw new ProblemError(noSuchPath('GET', request.url));
-    return send(request, reply, 'text/javascript', text);
+    if (text === undefined) throw noSuchPath('GET', request.url);
+    return send(reply, 'text/javascript', text);
   });
 }
 
@@ -80,14 +75,9 @@ function asBrowserModule(code: string): string {
   });
 }
 
-async function send(
-  { headers }: FastifyRequest,
-  reply: FastifyReply,
-  type: string,
-  text: string,
-): Promise<FastifyReply> {
+async function send(reply: FastifyReply, type: string, text: string): Promise<FastifyReply> {
   reply.type(`${type}; charset=utf-8`).header('vary', 'accept-encoding');
-  if (!headers['accept-encoding']?.includes('gzip')) return reply.send(text);
+  if (!reply.request.headers['accept-encoding']?.includes('gzip')) return reply.send(text);
   return reply.header('content-encoding', 'gzip').send(await promisify(gzip)(text));
 }
 

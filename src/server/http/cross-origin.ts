@@ -24,7 +24,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { FastifyInstance, FastifyReply } from 'fastify';
 import { httpAddresses, SCRIPT_ROUTE } from './console-routes.ts';
 import type { NodeView } from './node-view.ts';
-import { ProblemError } from './problem.ts';
+import { Problem } from './problem.ts';
 
 /**
  * These headers are a second line of defence, and they keep a stored value from running as a page.
@@ -103,8 +103,8 @@ function allowCors(reply: FastifyReply, origin: string | undefined): void {
   reply.header('access-control-allow-methods', 'GET, PUT, POST, PATCH, DELETE');
 }
 
-function foreignOriginError(): ProblemError {
-  return new ProblemError({
+function foreignOriginError(): Problem {
+  return new Problem({
     status: 403,
     code: 'FOREIGN_ORIGIN',
     message: 'a web page of another origin may have sent this request',

@@ -1,133 +1,73 @@
 // Routes through which `kvorum backup` saves and `kvorum restore` restores the cluster's users,
-// function libraries and settings. Names, rules and code are byte strings, with one character per
-// byte.
+// function libraries and settings.
 
-import type { FastifyInstance, FastifyRequest } from 'fastify';
-import Type, { type Static } from 'typebox';
 import { Value } from 'typebox/value';
 import { DEFAULT_USER, OPEN_USER, rulesOf, type User } from '../../access/user.ts';
 import { hasSpace, parseUserRules, RuleError } from '../../access/user-rules.ts';
+import {
+  type DefinitionOutcome,
+  DefinitionOutcomes,
+  Definitions,
+  ExistingPolicy,
+} from '../../api/maintenance.ts';
+import { exactObject } from '../../api/schema.ts';
 import { messageOf } from '../../base/errors.ts';
 import { dumpOfLibraries } from '../../rdb/dump.ts';
 import type { AccessControl } from '../access/access-control.ts';
 import { changeReply } from '../resp/protocol/error-replies.ts';
 import { isError, type Reply } from '../resp/protocol/reply.ts';
 import { libraryName } from '../resp/scripts/library-name.ts';
-import type { NodeView } from './node-view.ts';
-import { badRequest, notReady, ProblemError } from './problem.ts';
-import { problems, SERIALIZE_UNCHANGED } from './response-schemas.ts';
-import { runAsCaller } from './run-as-caller.ts';
-import { changeSettings, currentSettings } from './setting-routes.ts';
+import { badRequest } from './problem.ts';
+import { type Call, route, unparsedJson } from './route.ts';
+import { changeSettings, currentSettings, runAsCaller } from './setting-routes.ts';
 
-const PATH = '/v1/definitions';
-const TAGS = ['backup'];
 /** Users and libraries take at most 256 KiB each, and JSON may need six characters per byte. */
 const BODY_BYTES_MAX = 4 * 1024 * 1024;
 
-const Bytes = Type.String({ pattern: '^[\\u0000-\\u00ff]*$' });
-const Definitions = Type.Object({
-  users: Type.Array(Type.Object({ name: Bytes, rules: Bytes }), {
-    description:
-      'Users with their rules, as in ACL LIST. The built-in passwordless user is ' + 'omitted.',
-  }),
-  libraries: Type.Array(Bytes, { description: 'The code of each function library.' }),
-  settings: Type.Optional(
-    Type.Record(Type.String(), Type.String(), {
-      description: 'The settings that commands have changed.',
-    }),
-  ),
-});
-
-const RestoreQuery = Type.Object(
-  {
-    existing: Type.Enum(['refuse', 'keep', 'replace'], {
-      description: 'What happens if the cluster defines the same name differently.',
-    }),
-  },
-  { additionalProperties: false },
-);
-
-const Outcome = Type.Object({
-  name: Type.String(),
-  result: Type.Enum(['written', 'identical', 'kept', 'refused']),
-  why: Type.Optional(Type.String({ description: 'Why the definition was kept or refused.' })),
-});
-const Outcomes = Type.Object({
-  users: Type.Array(Outcome),
-  libraries: Type.Array(Outcome),
-  settings: Type.Optional(Type.Array(Outcome)),
-});
-
-export type Definitions = Static<typeof Definitions>;
-export type DefinitionOutcome = Static<typeof Outcome>;
-export type DefinitionOutcomes = Static<typeof Outcomes>;
-export type ExistingPolicy = Static<typeof RestoreQuery>['existing'];
-
 type Verdict = Omit<DefinitionOutcome, 'name'>;
 
-export function addDefinitionRoutes(app: FastifyInstance, view: NodeView): void {
-  const { access } = view.resp.info;
-  const read = {
-    operationId: 'getDefinitions',
+export const DEFINITION_ROUTES = [
+  route('GET /v1/definitions', {
+    id: 'getDefinitions',
     summary: 'Get the users, function libraries and settings for a backup',
-    tags: TAGS,
-    response: {
-      200: { description: 'The definitions, with password hashes.', ...Definitions },
-      ...problems({}),
-    },
-  };
-  app.get(PATH, { schema: read, config: { isLogged: true } }, async (): Promise<Definitions> => {
-    rejectWhileStarting(view);
-    const users = access.users.filter((user) => !isBuiltIn(user));
-    const changed = currentSettings(view).filter(({ source }) => source === 'cluster');
-    return {
-      users: users.map((user) => ({ name: user.name, rules: rulesOf(user) })),
-      libraries: [...view.store.libraries],
-      settings: Object.fromEntries(changed.map(({ name, value }) => [name, value])),
-    };
-  });
-
-  const write = {
-    operationId: 'restoreDefinitions',
-    summary: 'Restore users, function libraries and settings from a backup',
-    description: 'Nothing is deleted. The request is safe to retry.',
-    tags: TAGS,
-    querystring: RestoreQuery,
-    body: { content: { 'application/json': { schema: Definitions } } },
-    response: {
-      200: { description: 'The outcome for each definition.', ...Outcomes },
-      ...problems({ 403: 'The request came from a web page.' }),
-    },
-  };
-  const options = { schema: write, bodyLimit: BODY_BYTES_MAX, ...SERIALIZE_UNCHANGED };
-  app.post<{ Querystring: Static<typeof RestoreQuery> }>(
-    PATH,
-    options,
-    async (request): Promise<DefinitionOutcomes> => {
-      rejectWhileStarting(view);
-      const { query } = request;
-      const wanted = parseDefinitions(request.body);
-      const run = (words: readonly Buffer[]) => runAsCaller(request, view, words);
-      const current = view.store.libraries;
-      // Users are restored last, because that may revoke the caller's permissions.
-      const libraries = await restoreLibraries(wanted.libraries, current, query.existing, run);
-      const settings = await restoreSettings(request, view, wanted.settings ?? {}, query.existing);
+    isLogged: true,
+    returns: ['The definitions, with password hashes.', Definitions],
+    run(call) {
+      const changed = currentSettings(call).filter(({ source }) => source === 'cluster');
+      const users = call.view.resp.info.access.users.filter((user) => !isBuiltIn(user));
       return {
-        libraries,
-        settings,
-        users: await restoreUsers(wanted.users, access, query.existing),
+        users: users.map((user) => ({ name: user.name, rules: rulesOf(user) })),
+        libraries: call.view.store.libraries,
+        settings: Object.fromEntries(changed.map(({ name, value }) => [name, value])),
       };
     },
-  );
-}
-
-function rejectWhileStarting(view: NodeView): void {
-  if (view.running() === undefined) throw new ProblemError(notReady(view.stage()));
-}
+  }),
+  route('POST /v1/definitions', {
+    id: 'restoreDefinitions',
+    summary: 'Restore users, function libraries and settings from a backup',
+    description: 'Nothing is deleted. The request is safe to retry.',
+    query: exactObject({ existing: ExistingPolicy }),
+    body: unparsedJson(Definitions),
+    bodyLimit: BODY_BYTES_MAX,
+    returns: ['The outcome for each definition.', DefinitionOutcomes],
+    problems: { 403: 'The request came from a web page.' },
+    isVerbatim: true,
+    async run(call) {
+      call.requireNode();
+      const { existing } = call.query;
+      const wanted = parseDefinitions(call.body);
+      const libraries = await restoreLibraries(call, wanted.libraries, existing);
+      const settings = await restoreSettings(call, wanted.settings ?? {}, existing);
+      // Users are restored last, because that may revoke the caller's permissions.
+      const users = await restoreUsers(wanted.users, call.view.resp.info.access, existing);
+      return { libraries, settings, users };
+    },
+  }),
+];
 
 /** Parses the request body. Throws BAD_REQUEST if it is invalid. */
 function parseDefinitions(body: unknown): Definitions {
-  const fix = `Send the response body of GET ${PATH}.`;
+  const fix = `Send the response body of GET /v1/definitions.`;
   let parsed: unknown;
   try {
     parsed = JSON.parse(String(body));
@@ -202,20 +142,19 @@ function judgeUser(user: User, access: AccessControl, policy: ExistingPolicy): V
 }
 
 async function restoreSettings(
-  request: FastifyRequest,
-  view: NodeView,
+  call: Call,
   wanted: Readonly<Record<string, string>>,
   policy: ExistingPolicy,
 ): Promise<DefinitionOutcome[]> {
   const outcomes: DefinitionOutcome[] = [];
   for (const [name, value] of Object.entries(wanted)) {
-    const known = currentSettings(view).find((each) => each.name === name);
+    const known = currentSettings(call).find((each) => each.name === name);
     let verdict: Verdict = { result: 'written' };
     if (known?.source === 'cluster') {
       verdict = known.value === value ? { result: 'identical' } : judgeConflict(policy);
     }
     try {
-      if (verdict.result === 'written') await changeSettings(request, view, { [name]: value });
+      if (verdict.result === 'written') await changeSettings(call, { [name]: value });
     } catch (error) {
       verdict = { result: 'refused', why: messageOf(error) };
     }
@@ -225,12 +164,11 @@ async function restoreSettings(
 }
 
 async function restoreLibraries(
+  call: Call,
   wanted: readonly string[],
-  current: readonly string[],
   policy: ExistingPolicy,
-  run: (words: readonly Buffer[]) => Promise<Reply>,
 ): Promise<DefinitionOutcome[]> {
-  const currentByName = new Map(current.map((code) => [libraryName(code), code]));
+  const currentByName = new Map(call.view.store.libraries.map((code) => [libraryName(code), code]));
   const written: Buffer[] = [];
   const outcomes = wanted.map((code): DefinitionOutcome => {
     const name = libraryName(code);
@@ -242,5 +180,5 @@ async function restoreLibraries(
   });
   if (written.length === 0) return outcomes;
   const words = ['FUNCTION', 'RESTORE', dumpOfLibraries(written), 'REPLACE'];
-  return finalizeOutcomes(outcomes, await run(words.map((word) => Buffer.from(word))));
+  return finalizeOutcomes(outcomes, await runAsCaller(call, words));
 }

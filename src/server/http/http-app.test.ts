@@ -44,9 +44,9 @@ test('names that others could register are rejected, and the error says what to 
     '*.kvorum.shop.svc@evil.example',
     'evil.example,localhost',
   ]) {
-    equal(checkHost(host, ALLOWED_NAMES)?.problem.status, 421, host);
+    equal(checkHost(host, ALLOWED_NAMES)?.status, 421, host);
   }
-  equal(checkHost('a.'.repeat(30_000), ALLOWED_NAMES)?.problem.status, 400);
-  const fix = checkHost('shop.example:8001', ALLOWED_NAMES)?.problem.fix;
+  equal(checkHost('a.'.repeat(30_000), ALLOWED_NAMES)?.status, 400);
+  const fix = checkHost('shop.example:8001', ALLOWED_NAMES)?.fix;
   match(fix ?? '', /--http-names shop\.example,/);
 });

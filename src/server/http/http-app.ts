@@ -1,41 +1,28 @@
 // The HTTP API of one node. http-server.ts does the listening.
 //
-//   GET /healthz     200 as long as the event loop turns
-//   GET /readyz      200 if client requests are served, otherwise 503: readiness.ts
-//   GET /metrics     Prometheus text
-//   GET /v1/status   the cluster as this node sees it
-//       /v1/keyspaces/…            keys: keys/
-//       /v1/topology, /v1/members, /v1/plan   member-routes.ts
-//       /v1/repairs                repair-routes.ts
-//       /v1/keyspaces/…/copies     backup-routes.ts, with /digests and /chunks
-//       /redis/…     Redis commands: redis/
-//   GET /v1/nodes, /v1/history, /v1/events, …   reports of all nodes: reports/
-//   GET /v1/session  what the user may do: session-routes.ts
-//   GET /v1/openapi.json, /v1/docs the API description for programs and for people: api-document.ts
-//   GET /            the console: console-routes.ts
-//
-// Web pages of other origins cannot reach a node through their visitor's browser: cross-origin.ts.
+// addRoutes() lists all routes, and route.ts shows how a route is declared. Before its handler, a
+// request passes the limit on pipelining, the check of its Host header, the check for web pages of
+// other origins (cross-origin.ts) and the check of its user's permission (route-rights.ts).
 
 import { isIP, type Socket } from 'node:net';
 import { domainToASCII } from 'node:url';
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
-import Type from 'typebox';
 import { assert } from '../../base/assert.ts';
 import { messageOf } from '../../base/errors.ts';
 import type { Log } from '../../host/host.ts';
-import type { AccessControl } from '../access/access-control.ts';
 import { SharedTimeSlice } from '../shared-time-slice.ts';
 import { addDocument, collectRoutes } from './api-document.ts';
-import { addBackupRoutes } from './backup-routes.ts';
+import { BACKUP_ROUTES } from './backup-routes.ts';
 import { addConsole } from './console-routes.ts';
 import { guardOrigins } from './cross-origin.ts';
+import { DEFINITION_ROUTES } from './definition-routes.ts';
 import { rejectUnsupportedHeaders } from './keys/key-request.ts';
-import { addKeyRoutes } from './keys/key-routes.ts';
-import { addListRoutes } from './keys/list-routes.ts';
-import { addKeyspaceRoutes } from './keyspace-routes.ts';
+import { KEY_ROUTES } from './keys/key-routes.ts';
+import { LIST_ROUTES } from './keys/list-routes.ts';
+import { keyspaceRoutes } from './keyspace-routes.ts';
 import { createLazyCompilers } from './lazy-schemas.ts';
-import { addMemberRoutes } from './member-routes.ts';
-import type { MetricsPage } from './metric-table.ts';
+import { MEMBER_ROUTES } from './member-routes.ts';
+import type { MetricsPage } from './metrics/metrics-page.ts';
 import type { NodeView } from './node-view.ts';
 import { limitPipelining } from './pipelined-requests.ts';
 import {
@@ -44,64 +31,57 @@ import {
   methodNotAllowed,
   noSuchPath,
   notReady,
-  type Problem,
-  ProblemError,
+  Problem,
   problemBody,
   problemOf,
   unknownMethod,
   validationProblem,
 } from './problem.ts';
-import { REQUEST_KINDS, type RequestKind, readinessOf, statusPage } from './readiness.ts';
 import { addRedisRoutes, isRedisUrl, redisProblemBody, routableUrl } from './redis/redis-routes.ts';
-import { addRepairRoutes } from './repair-routes.ts';
-import { addReportRoutes } from './reports/report-routes.ts';
+import { REPAIR_ROUTES } from './repair-routes.ts';
+import { activityRoutes, ownTrafficRoutes, stateRoutes } from './reports/report-routes.ts';
+import { Reporter } from './reports/reporter.ts';
 import { RequestMemory } from './request-memory.ts';
-import type { SharedResources } from './response-body.ts';
-import {
-  HealthResponse,
-  problems,
-  ReadinessResponse,
-  SERIALIZE_UNCHANGED,
-  StatusResponse,
-} from './response-schemas.ts';
+import { HIDDEN_AND_OPEN, type Route, type RouteDependencies } from './route.ts';
 import { guardRoutes, READ_METHODS } from './route-rights.ts';
-import { addSessionRoutes } from './session-routes.ts';
-import { addSettingRoutes } from './setting-routes.ts';
+import { COMMANDS_ROUTE, SESSION_ROUTE } from './session-routes.ts';
+import { SETTING_ROUTES } from './setting-routes.ts';
+import { metricsRoute, PROBE_ROUTES, STATUS_ROUTE } from './status-routes.ts';
 
+const HEADERS_TIMEOUT_MS = 5_000;
+/** Request timeout: enough for a 16 MiB value at 300 KB/s. */
+const REQUEST_TIMEOUT_MS = 60_000;
+/**
+ * Interval at which Node.js checks the header and request timeouts. Its timer wakes up an idle
+ * node.
+ */
+const TIMEOUT_CHECK_INTERVAL_MS = 5_000;
 /** Maximum body size for requests that need no body. Writes have their own limit. */
 const BODY_BYTES_MAX = 64 * 1024;
 /** Maximum header size: enough for a 16 KiB key with every byte encoded as %XX, plus a context. */
 const HEADER_BYTES_MAX = 64 * 1024;
 /** A name in DNS has at most 253 characters; a dot and a port may follow. */
 const HOST_CHARACTERS_MAX = 260;
-const UNAUTHENTICATED_ROUTE = { config: { right: 'open' } };
 
 export interface HttpAppOptions {
   readonly names: readonly string[];
   readonly view: NodeView;
-  readonly access: AccessControl;
   readonly log: Log;
   readonly metricsPage: () => Promise<MetricsPage>;
-  /** Request and header timeouts, and the interval at which they are checked, in milliseconds. */
-  readonly times: {
-    readonly requestMs: number;
-    readonly headersMs: number;
-    readonly checkMs: number;
-  };
   /** Handles input that could not be parsed as a request. */
   readonly onUnreadable: (code: string | undefined, socket: Socket) => void;
 }
 
 export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstance> {
-  const { view, log, metricsPage, times, onUnreadable } = options;
+  const { view, log, metricsPage, onUnreadable } = options;
   const allowedNames = new AllowedHostNames(options.names);
   const app = fastify({
     bodyLimit: BODY_BYTES_MAX,
-    requestTimeout: times.requestMs,
+    requestTimeout: REQUEST_TIMEOUT_MS,
     forceCloseConnections: 'idle',
     http: {
-      headersTimeout: times.headersMs,
-      connectionsCheckingInterval: times.checkMs,
+      headersTimeout: HEADERS_TIMEOUT_MS,
+      connectionsCheckingInterval: TIMEOUT_CHECK_INTERVAL_MS,
       maxHeaderSize: HEADER_BYTES_MAX,
     },
     routerOptions: { maxParamLength: HEADER_BYTES_MAX },
@@ -114,7 +94,8 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
     return503OnClosing: false,
     clientErrorHandler: (error, socket) => onUnreadable(error.code, socket),
   });
-  const shared = { memory: new RequestMemory(), slice: new SharedTimeSlice(view.resp.info.clock) };
+  const { access, clock } = view.resp.info;
+  const shared = { view, log, memory: new RequestMemory(), slice: new SharedTimeSlice(clock) };
   limitPipelining(app, shared);
   handleErrors(app, log);
   const methods = methodsByPath(app);
@@ -127,19 +108,71 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
     if (stopError !== undefined) throw stopError;
   });
   guardOrigins(app, view);
-  guardRoutes(app, options.access, view.store);
+  guardRoutes(app, access, view.store);
   acceptAnyBody(app, shared.memory);
   await collectRoutes(app);
   addConsole(app, view);
-  addHealth(app, view);
-  addMetrics(app, metricsPage);
-  addReportRoutes(app, view, log);
-  addSessionRoutes(app, view, options.access);
-  addRedisRoutes(app, { view, access: options.access, shared });
-  await app.register(async (api) => addApi(api, view, shared));
+  await addRoutes(app, shared, metricsPage);
   addDocument(app);
   handleOtherMethods(app, methods);
   return app;
+}
+
+/** Adds the routes of the API under their tags, in the order in which /v1/docs shows them. */
+async function addRoutes(
+  app: FastifyInstance,
+  shared: RouteDependencies,
+  metricsPage: HttpAppOptions['metricsPage'],
+): Promise<void> {
+  const { view } = shared;
+  const add = (
+    tag: string,
+    routes: readonly Route[],
+    prepare?: (scope: FastifyInstance) => void,
+  ) => {
+    app.register(async (scope) => {
+      prepare?.(scope);
+      for (const addTo of routes) addTo(scope, tag, shared);
+    });
+  };
+  const reporter = new Reporter(view);
+  reporter.history.start();
+  app.addHook('onClose', async () => reporter.history.close());
+  add('cluster', [...PROBE_ROUTES, metricsRoute(metricsPage), ...ownTrafficRoutes(reporter)]);
+  add(
+    'cluster',
+    [SESSION_ROUTE, ...stateRoutes(reporter), ...activityRoutes(reporter)],
+    acceptJson,
+  );
+  add('cluster', [STATUS_ROUTE, ...SETTING_ROUTES], acceptJson);
+  add('redis', [COMMANDS_ROUTE]);
+  app.register(async (scope) => addRedisRoutes(scope, shared));
+  add('members', MEMBER_ROUTES, acceptJson);
+  add('keyspaces', keyspaceRoutes(view.keyspaceFormat), acceptJson);
+  add('repair', REPAIR_ROUTES);
+  add('backup', [...BACKUP_ROUTES, ...DEFINITION_ROUTES]);
+  add('keys', [...KEY_ROUTES, ...LIST_ROUTES], (scope) => {
+    scope.addHook('onRequest', async ({ headers }) => {
+      if (view.stage() === 'starting') throw notReady('starting');
+      rejectUnsupportedHeaders(headers);
+    });
+  });
+  await app.after();
+}
+
+/** Parses the bodies of the routes of `app` as JSON, regardless of their Content-Type. */
+function acceptJson(app: FastifyInstance): void {
+  app.removeAllContentTypeParsers();
+  app.addContentTypeParser('*', { parseAs: 'string' }, async (_: FastifyRequest, body: string) => {
+    try {
+      return body === '' ? undefined : JSON.parse(body);
+    } catch (error) {
+      throw badRequest(
+        `the body is not valid JSON: ${error}`,
+        'See GET /v1/docs for the expected body.',
+      );
+    }
+  });
 }
 
 /** Accepts any Content-Type, or none, because values are opaque bytes. */
@@ -178,8 +211,7 @@ function handleOtherMethods(app: FastifyInstance, methods: ReadonlyMap<string, s
       method: app.supportedMethods.filter((method) => !routeMethods.includes(method)),
       url,
       exposeHeadRoute: false,
-      schema: { hide: true },
-      ...UNAUTHENTICATED_ROUTE,
+      ...HIDDEN_AND_OPEN,
       async handler(request, reply) {
         reply.header('allow', allowed);
         if (request.method === 'OPTIONS') return reply.code(204).send();
@@ -198,7 +230,7 @@ function handleErrors(app: FastifyInstance, log: Log): void {
     const problem = problemOf(error);
     // fastify closes the connection after a parser error. A client that is still sending would then
     // lose the response.
-    reply.removeHeader('connection');
+    if (reply.hasHeader('connection')) reply.removeHeader('connection');
     if (problem.status === 500) {
       // The URL of a Redis command may hold a token, or the arguments of AUTH.
       const path = isRedisUrl(request.url) ? request.routeOptions.url : request.url;
@@ -221,94 +253,6 @@ function sendProblem(reply: FastifyReply, problem: Problem): FastifyReply {
   return reply
     .code(problem.status)
     .send((isRedisRequest ? redisProblemBody : problemBody)(problem));
-}
-
-function addHealth(app: FastifyInstance, view: NodeView): void {
-  const tags = ['cluster'];
-  const health = {
-    operationId: 'getHealth',
-    summary: 'Check that the process is alive and its event loop is running',
-    tags,
-    response: { 200: { description: 'The process is alive.', ...HealthResponse } },
-  };
-  app.get('/healthz', { schema: health, ...UNAUTHENTICATED_ROUTE }, async () => ({
-    isAlive: true,
-    node: view.name,
-  }));
-  const ready = {
-    operationId: 'getReadiness',
-    summary: 'Check whether the node serves client requests',
-    tags,
-    querystring: Type.Object(
-      {
-        for: Type.Optional(Type.Enum([...REQUEST_KINDS], { description: 'Check only this kind.' })),
-      },
-      { additionalProperties: false },
-    ),
-    response: {
-      ...problems(),
-      200: { description: 'The node is ready.', ...ReadinessResponse },
-      503: { description: 'The node is not ready; `reason` says why.', ...ReadinessResponse },
-    },
-  };
-  app.get<{ Querystring: { for?: RequestKind } }>(
-    '/readyz',
-    { schema: ready, ...UNAUTHENTICATED_ROUTE, ...SERIALIZE_UNCHANGED },
-    async ({ query }, reply) => {
-      const readiness = readinessOf(view, query.for && [query.for]);
-      return reply.code(readiness.isReady ? 200 : 503).send(readiness);
-    },
-  );
-}
-
-function addMetrics(app: FastifyInstance, metricsPage: HttpAppOptions['metricsPage']): void {
-  const text = { 'text/plain': { schema: { type: 'string' } } };
-  const schema = {
-    operationId: 'getMetrics',
-    summary: 'Get the metrics of this node, for Prometheus',
-    tags: ['cluster'],
-    response: { 200: { description: 'Prometheus text format.', content: text } },
-  };
-  app.get('/metrics', { schema, config: { right: 'info' } }, async (_, reply) => {
-    const page = await metricsPage();
-    return reply.type(page.contentType).send(await page.text());
-  });
-}
-
-/** Adds the routes that need a running node. */
-function addApi(api: FastifyInstance, view: NodeView, shared: SharedResources): void {
-  const schema = {
-    operationId: 'getStatus',
-    summary: 'Get the cluster status as this node sees it',
-    tags: ['cluster'],
-    response: {
-      200: { description: 'All members, including this node.', ...StatusResponse },
-      ...problems(),
-    },
-  };
-  api.get(
-    '/v1/status',
-    { schema, config: { right: 'info' }, ...SERIALIZE_UNCHANGED },
-    (_, reply) => {
-      const node = view.running();
-      if (node !== undefined) return reply.send(statusPage(node, view));
-      return sendProblem(reply, notReady(view.stage()));
-    },
-  );
-  addMemberRoutes(api, view);
-  addKeyspaceRoutes(api, view);
-  addSettingRoutes(api, view);
-  addRepairRoutes(api, view);
-  addBackupRoutes(api, view);
-  api.register(async (keys) => {
-    keys.addHook('onRequest', async (_, reply) => {
-      if (view.stage() !== 'starting') return;
-      await sendProblem(reply, notReady('starting'));
-    });
-    keys.addHook('onRequest', async ({ headers }) => rejectUnsupportedHeaders(headers));
-    addKeyRoutes(keys, { store: view.store, events: view.resp.info.events }, shared);
-    addListRoutes(keys, view.store, shared);
-  });
 }
 
 /** The host names with dots that this node accepts. */
@@ -342,7 +286,7 @@ export class AllowedHostNames {
 export function checkHost(
   header: string | undefined,
   allowedNames: AllowedHostNames,
-): ProblemError | undefined {
+): Problem | undefined {
   if (header === undefined || header === '') return undefined;
   if (header.length > HOST_CHARACTERS_MAX) {
     return badRequest('the Host header is longer than any host name', 'Send the name of the node.');
@@ -351,7 +295,7 @@ export function checkHost(
   if (isIP(host) !== 0) return undefined;
   const name = normalizeHostName(host);
   if (name !== '' && (!name.includes('.') || allowedNames.has(name))) return undefined;
-  return new ProblemError({
+  return new Problem({
     status: 421,
     code: 'FOREIGN_HOST',
     message: `"${header}" is not a known host name of this node`,

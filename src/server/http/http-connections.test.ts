@@ -5,13 +5,13 @@ import { type TestContext, test } from 'node:test';
 import fastify from 'fastify';
 import { DEFAULT_HTTP_CONNECTION_LIMITS, type HttpConnectionLimits } from './http-connections.ts';
 import { limitConnections } from './http-server.ts';
-import { ProblemError } from './problem.ts';
+import { Problem } from './problem.ts';
 
 /** Starts a server with a probe and three routes: immediate, never-ending and large. */
 async function startServer(t: TestContext, limits: Partial<HttpConnectionLimits>) {
   const app = fastify({ forceCloseConnections: true });
   app.setErrorHandler((error, _, reply) => {
-    reply.code(error instanceof ProblemError ? error.problem.status : 500).send('');
+    reply.code(error instanceof Problem ? error.status : 500).send('');
   });
   app.get('/healthz', async () => 'alive');
   app.get('/quick', async () => 'done');

@@ -41,7 +41,7 @@ before(async () => {
   };
   const address = '127.0.0.1:0' as Address;
   const log = { ...silentLog, error: (...line: unknown[]) => void loggedErrors.push(line) };
-  http = await startHttpServer({ address, names: [], view, access, log });
+  http = await startHttpServer({ address, names: [], view, log });
 });
 after(() => Promise.all([http.close(), resp.close()]));
 

@@ -1,11 +1,10 @@
-// The HTTP server of one node: listening, timeouts and shutdown. http-app.ts has the routes.
+// The HTTP server of one node: listening, limits and shutdown. http-app.ts has the routes.
 
 import { STATUS_CODES } from 'node:http';
 import type { Server, Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import type { Log } from '../../host/host.ts';
-import type { AccessControl } from '../access/access-control.ts';
 import { listenError } from '../listen-error.ts';
 import { newHttpApp } from './http-app.ts';
 import {
@@ -13,19 +12,11 @@ import {
   type HttpConnectionLimits,
   HttpConnections,
 } from './http-connections.ts';
-import type { MetricsPage } from './metric-table.ts';
-import { startMetricsServer } from './metrics-server.ts';
+import type { MetricsPage } from './metrics/metrics-page.ts';
+import { startMetricsServer } from './metrics/metrics-server.ts';
 import type { NodeView } from './node-view.ts';
-import { malformedRequest, ProblemError, problemBody } from './problem.ts';
+import { malformedRequest, Problem, problemBody } from './problem.ts';
 
-const HEADERS_TIMEOUT_MS = 5_000;
-/** Request timeout: enough for a 16 MiB value at 300 KB/s. */
-const REQUEST_TIMEOUT_MS = 60_000;
-/**
- * Interval at which Node.js checks the header and request timeouts. Its timer wakes up an idle
- * node.
- */
-const TIMEOUT_CHECK_INTERVAL_MS = 5_000;
 /** How long a client has to read the error response after its input was rejected. */
 const LINGER_MS = 1_000;
 /** These routes are served however many requests are in progress. */
@@ -43,7 +34,6 @@ export interface HttpServerOptions {
   /** Host names with which requests may address this node. */
   readonly names: readonly string[];
   readonly view: NodeView;
-  readonly access: AccessControl;
   readonly log: Log;
   /** Inserts TLS between the server's connections and its connection listener. */
   guard?(server: Server): void;
@@ -63,17 +53,13 @@ export interface HttpServer {
 
 /** Starts the server. Rejects with PORT_IN_USE, or with BAD_OPTION if the address is not local. */
 export async function startHttpServer(options: HttpServerOptions): Promise<HttpServer> {
-  const metrics = new LazyMetrics(options.view);
-  const app = await newHttpApp({
-    ...options,
-    metricsPage: () => metrics.page(),
-    times: {
-      requestMs: REQUEST_TIMEOUT_MS,
-      headersMs: HEADERS_TIMEOUT_MS,
-      checkMs: TIMEOUT_CHECK_INTERVAL_MS,
-    },
-    onUnreadable: rejectMalformedRequest,
-  });
+  // The metrics library is loaded when it is first needed, because it would delay the start.
+  let page: Promise<MetricsPage> | undefined;
+  const metricsPage = () => {
+    page ??= import('./metrics/metrics-page.ts').then((each) => each.metricsPage(options.view));
+    return page;
+  };
+  const app = await newHttpApp({ ...options, metricsPage, onUnreadable: rejectMalformedRequest });
   const connections = limitConnections(app, DEFAULT_HTTP_CONNECTION_LIMITS);
   // A socket may not switch back and forth, because each switch takes the place of a connection.
   const fromRedis = new WeakSet<Socket>();
@@ -100,14 +86,12 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   const { metricsAddress, names } = options;
   const metricsServer =
     metricsAddress &&
-    (await startMetricsServer({
-      address: metricsAddress,
-      names,
-      metricsPage: () => metrics.page(),
-    }).catch(async (error) => {
-      await app.close();
-      throw error;
-    }));
+    (await startMetricsServer({ address: metricsAddress, names, metricsPage }).catch(
+      async (error) => {
+        await app.close();
+        throw error;
+      },
+    ));
   const bound = app.server.address();
   const boundPort = bound !== null && typeof bound === 'object' ? bound.port : port;
   return {
@@ -117,7 +101,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
       for (const listener of listenersBehindTls) listener.call(app.server, socket);
     },
     async measure() {
-      await metrics.page();
+      await metricsPage();
     },
     async close() {
       metricsServer?.close().closeAllConnections();
@@ -140,26 +124,9 @@ export function limitConnections(
     if (PROBES.includes(request.routeOptions.url ?? '')) return done();
     const message = `${limits.activeMax} HTTP connections have a request in progress on this node`;
     const fix = 'The request was not executed. Retry it, or send it to another node.';
-    done(new ProblemError({ status: 503, code: 'OVERLOADED', message, fix }));
+    done(new Problem({ status: 503, code: 'OVERLOADED', message, fix }));
   });
   return connections;
-}
-
-/**
- * Loads the metrics library when it is first needed, because it would delay the start of the node.
- */
-class LazyMetrics {
-  readonly #view: NodeView;
-  #page: Promise<MetricsPage> | undefined;
-
-  constructor(view: NodeView) {
-    this.#view = view;
-  }
-
-  page(): Promise<MetricsPage> {
-    this.#page ??= import('./metric-table.ts').then(({ metricsPage }) => metricsPage(this.#view));
-    return this.#page;
-  }
 }
 
 function rejectMalformedRequest(code: string | undefined, socket: Socket): void {

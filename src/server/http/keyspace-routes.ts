@@ -1,161 +1,114 @@
 // Routes that list, create, alter and drop keyspaces. Any node accepts these requests on behalf of
 // the whole cluster.
 
-import type { FastifyInstance } from 'fastify';
-import Type, { type Static } from 'typebox';
+import Type from 'typebox';
+import { ChangeResponse, DropResponse, ListResponse, ReportResponse } from '../../api/keyspaces.ts';
+import { boolean, exactObject, optional, text } from '../../api/schema.ts';
 import { KvorumError } from '../../base/errors.ts';
 import {
-  type ChangeOutcome,
   findKeyspace,
   KEYSPACE_NUMBER_MAX,
   type KeyspaceChange,
   type KeyspaceReport,
 } from '../../node/store.ts';
-import { KeyspaceParams } from './keys/key-schemas.ts';
-import type { Options } from './keyspace-format.ts';
-import {
-  ChangeQuery,
-  ChangeResponse,
-  DropQuery,
-  DropResponse,
-  ListResponse,
-  ReportResponse,
-} from './keyspace-schemas.ts';
-import { acceptJson, requireRunningNode } from './member-routes.ts';
+import type { KeyspaceFormat, Options } from './keyspace-format.ts';
 import type { NodeView } from './node-view.ts';
-import { indeterminateChange, ProblemError } from './problem.ts';
-import { problems } from './response-schemas.ts';
+import { requireDecided } from './problem.ts';
+import { KeyspaceParams, NO_KEYSPACE, type Route, route } from './route.ts';
 
-const ALL = '/v1/keyspaces';
-const ONE = '/v1/keyspaces/:keyspace';
-const tags = ['keyspaces'];
-const UNKNOWN = { 404: 'There is no such keyspace.' };
 const FAILURES = {
   403: 'The user does not have permission, or the request came from a web page.',
-  409:
-    'The change was not confirmed, the name or number is taken, or a node runs an earlier ' +
-    'release. Nothing was changed.',
+  409: 'The change was not confirmed, or the name or number is taken. Nothing was changed.',
   504: 'Too few voters agreed in time; the change may still take effect.',
 };
 
 const Name = Type.String({ maxLength: 64 });
+const NewNumber = Type.Integer({
+  minimum: 1,
+  maximum: KEYSPACE_NUMBER_MAX,
+  description: 'The database number; by default the first free number from 16.',
+});
+const dryRun = optional(boolean('Only returns what would happen.'));
+const ChangeQuery = exactObject({ dryRun, force: optional(boolean('Accepts fewer copies.')) });
 
-type Named = { Params: { keyspace: string } };
-type Changing = { Querystring: Static<typeof ChangeQuery> };
-
-export function addKeyspaceRoutes(app: FastifyInstance, view: NodeView): void {
-  addReports(app, view);
-  app.register(async (api) => {
-    acceptJson(api);
-    addCreate(api, view);
-    addAlter(api, view);
-    addDrop(api, view);
-  });
+export function keyspaceRoutes(format: KeyspaceFormat): Route[] {
+  // The options are checked by their schemas, but their types are known only to `format`.
+  const options: object = format.schema.properties;
+  return [
+    route('GET /v1/keyspaces', {
+      id: 'listKeyspaces',
+      summary: 'List all keyspaces',
+      right: 'info',
+      returns: ['All keyspaces.', ListResponse],
+      run: ({ node: { keyspaceChanges } }) => ({
+        keyspaces: keyspaceChanges.report().map((each) => withOptions(format, each)),
+        dropping: keyspaceChanges.reportDropped(),
+      }),
+    }),
+    route('GET /v1/keyspaces/:keyspace', {
+      id: 'getKeyspace',
+      summary: 'Get one keyspace',
+      right: 'info',
+      params: KeyspaceParams,
+      returns: ['The keyspace.', ReportResponse],
+      problems: NO_KEYSPACE,
+      run({ node, params }) {
+        const reports = node.keyspaceChanges.report();
+        return withOptions(format, findKeyspace(reports, params.keyspace) as KeyspaceReport);
+      },
+    }),
+    route('POST /v1/keyspaces', {
+      id: 'createKeyspace',
+      summary: 'Create a keyspace on all nodes',
+      query: ChangeQuery,
+      body: exactObject({ name: Name, number: optional(NewNumber), ...options }),
+      returns: ['A dry run, or the keyspace exists as requested.', ChangeResponse],
+      alsoReturns: { 201: ['The keyspace can be used.', ChangeResponse] },
+      problems: FAILURES,
+      async run({ view, node, body: { name, number, ...chosen }, query, reply }) {
+        const change = await node.keyspaceChanges.create(
+          {
+            name,
+            number,
+            define: (number, first) => format.create({ name, number }, chosen, first),
+          },
+          { isDryRun: query.dryRun, isConfirmed: query.force === true },
+        );
+        const existed = change.before !== undefined;
+        if (!query.dryRun && !existed) reply.code(201);
+        return { ...describeChange(view, change), existed };
+      },
+    }),
+    route('PATCH /v1/keyspaces/:keyspace', {
+      id: 'alterKeyspace',
+      summary: 'Change some options of a keyspace',
+      description: 'N, R and W change through a slot migration, whose progress the keyspace shows.',
+      params: KeyspaceParams,
+      query: ChangeQuery,
+      body: exactObject({ name: optional(Name), ...options }),
+      returns: ['The change is decided, unless it was a dry run.', ChangeResponse],
+      problems: { ...FAILURES, ...NO_KEYSPACE },
+      async run({ view, node, body, params, query }) {
+        const change = await node.keyspaceChanges.alter(
+          params.keyspace,
+          (current) => format.alter(current, body),
+          { isDryRun: query.dryRun, isConfirmed: query.force === true },
+        );
+        return describeChange(view, change);
+      },
+    }),
+    DROP_ROUTE,
+  ];
 }
 
-function addReports(app: FastifyInstance, view: NodeView): void {
-  const config = { right: 'info' };
-  const all = {
-    operationId: 'listKeyspaces',
-    summary: 'List all keyspaces',
-    tags,
-    response: { 200: { description: 'All keyspaces.', ...ListResponse }, ...problems() },
-  };
-  app.get(ALL, { schema: all, config }, async () => {
-    const { keyspaceChanges } = requireRunningNode(view);
-    const keyspaces = keyspaceChanges.report().map((each) => withOptions(view, each));
-    return { keyspaces, dropping: keyspaceChanges.reportDropped() };
-  });
-
-  const one = {
-    operationId: 'getKeyspace',
-    summary: 'Get one keyspace',
-    tags,
-    params: KeyspaceParams,
-    response: { 200: { description: 'The keyspace.', ...ReportResponse }, ...problems(UNKNOWN) },
-  };
-  app.get<Named>(ONE, { schema: one, config }, async ({ params }) => {
-    const reports = requireRunningNode(view).keyspaceChanges.report();
-    return withOptions(view, findKeyspace(reports, params.keyspace) as KeyspaceReport);
-  });
-}
-
-function addCreate(app: FastifyInstance, view: NodeView): void {
-  const format = view.keyspaceFormat;
-  const description = 'The database number; by default the first free number from 16.';
-  const id = {
-    name: Name,
-    number: Type.Optional(Type.Integer({ minimum: 1, maximum: KEYSPACE_NUMBER_MAX, description })),
-  };
-  const schema = {
-    operationId: 'createKeyspace',
-    summary: 'Create a keyspace on all nodes',
-    tags,
-    querystring: ChangeQuery,
-    body: Type.Object({ ...id, ...format.schema.properties }, { additionalProperties: false }),
-    response: {
-      200: { description: 'A dry run, or the keyspace exists as requested.', ...ChangeResponse },
-      201: { description: 'The keyspace can be used.', ...ChangeResponse },
-      ...problems(FAILURES),
-    },
-  };
-  type Route = Changing & { Body: Options & { name: string; number?: number } };
-  app.post<Route>(ALL, { schema }, async ({ body, query }, reply) => {
-    const { name, number, ...options } = body;
-    const change = await requireRunningNode(view).keyspaceChanges.create(
-      { name, number, define: (number, first) => format.create({ name, number }, options, first) },
-      { isDryRun: query.dryRun, isConfirmed: query.force === true },
-    );
-    const existed = change.before !== undefined;
-    const response = { ...describeChange(view, change), existed };
-    return reply.code(query.dryRun || existed ? 200 : 201).send(response);
-  });
-}
-
-function addAlter(app: FastifyInstance, view: NodeView): void {
-  const format = view.keyspaceFormat;
-  const schema = {
-    operationId: 'alterKeyspace',
-    summary: 'Change some options of a keyspace',
-    description: 'N, R and W change through a slot migration, whose progress the keyspace shows.',
-    tags,
-    params: KeyspaceParams,
-    querystring: ChangeQuery,
-    body: Type.Object(
-      { name: Type.Optional(Name), ...format.schema.properties },
-      { additionalProperties: false },
-    ),
-    response: {
-      200: { description: 'The change is decided, unless it was a dry run.', ...ChangeResponse },
-      ...problems({ ...FAILURES, ...UNKNOWN }),
-    },
-  };
-  app.patch<Named & Changing & { Body: Options }>(ONE, { schema }, async (request) => {
-    const { body, params, query } = request;
-    const change = await requireRunningNode(view).keyspaceChanges.alter(
-      params.keyspace,
-      (current) => format.alter(current, body),
-      { isDryRun: query.dryRun, isConfirmed: query.force === true },
-    );
-    return describeChange(view, change);
-  });
-}
-
-function addDrop(app: FastifyInstance, view: NodeView): void {
-  const schema = {
-    operationId: 'dropKeyspace',
-    summary: 'Drop a keyspace with all its keys',
-    tags,
-    params: KeyspaceParams,
-    querystring: DropQuery,
-    response: {
-      200: { description: 'The keyspace is dropped, unless it was a dry run.', ...DropResponse },
-      ...problems({ ...FAILURES, ...UNKNOWN }),
-    },
-  };
-  type Route = Named & { Querystring: Static<typeof DropQuery> };
-  app.delete<Route>(ONE, { schema }, async ({ params, query }): Promise<DropResponse> => {
-    const { keyspaceChanges } = requireRunningNode(view);
+const DROP_ROUTE = route('DELETE /v1/keyspaces/:keyspace', {
+  id: 'dropKeyspace',
+  summary: 'Drop a keyspace with all its keys',
+  params: KeyspaceParams,
+  query: exactObject({ dryRun, confirm: optional(text('The name of the keyspace.')) }),
+  returns: ['The keyspace is dropped, unless it was a dry run.', DropResponse],
+  problems: { ...FAILURES, ...NO_KEYSPACE },
+  async run({ view, node: { keyspaceChanges }, params, query }) {
     const { name, number } = keyspaceChanges.findDroppable(params.keyspace);
     const keys = await view.store.countKeys(number).catch((error) => {
       if (!(error instanceof KvorumError)) throw error;
@@ -168,16 +121,16 @@ function addDrop(app: FastifyInstance, view: NodeView): void {
     }
     if (!query.dryRun) requireDecided(await keyspaceChanges.drop(name));
     return keys === undefined ? response : { ...response, keys };
-  });
-}
+  },
+});
 
-function withOptions({ keyspaceFormat }: NodeView, { definition, ...report }: KeyspaceReport) {
-  return { ...report, options: keyspaceFormat.optionsOf(definition) };
+function withOptions(format: KeyspaceFormat, { definition, ...report }: KeyspaceReport) {
+  return { ...report, options: format.optionsOf(definition) };
 }
 
 function describeChange(view: NodeView, { before, keyspace, outcome, plan }: KeyspaceChange) {
   if (outcome !== undefined) requireDecided(outcome);
-  const reports = outcome && requireRunningNode(view).keyspaceChanges.report();
+  const reports = outcome && view.running()?.keyspaceChanges.report();
   const planned = { ...keyspace, definition: keyspace, definedBy: 'cluster' } as const;
   const report = reports?.find(({ name }) => name === keyspace.name) ?? planned;
   const [from, to] = [before ?? keyspace, keyspace].map((each): Options => {
@@ -186,7 +139,7 @@ function describeChange(view: NodeView, { before, keyspace, outcome, plan }: Key
   const changes = Object.keys({ ...from, ...to })
     .map((option) => ({ option, from: formatValue(from[option]), to: formatValue(to[option]) }))
     .filter((change) => change.from !== change.to);
-  return { keyspace: withOptions(view, report), plan: { changes, ...plan } };
+  return { keyspace: withOptions(view.keyspaceFormat, report), plan: { changes, ...plan } };
 }
 
 function formatValue(value: unknown): string {
@@ -194,8 +147,4 @@ function formatValue(value: unknown): string {
   return Object.entries(value)
     .map(([dataCenter, copies]) => `${dataCenter}=${copies}`)
     .join(',');
-}
-
-function requireDecided(outcome: ChangeOutcome): void {
-  if (outcome.kind === 'no-majority') throw new ProblemError(indeterminateChange(outcome));
 }

@@ -1,4 +1,4 @@
-// HTTP errors. Each has the same body, { code, message, cause?, fix, docs }, with a code from
+// HTTP errors. Each has the same body, { code, message, fix, docs }, with a code from
 // docs/reference/errors.md, so that programs can react to it and people know what to do.
 //
 // The status tells whether a retry is safe: after 503 nothing was written, after 504
@@ -9,17 +9,33 @@ import type { ChangeOutcome, NoResponse } from '../../node/store.ts';
 import { formatDataCenter } from '../explanation-text.ts';
 import { type FailedWrite, findCause } from '../write-failure.ts';
 
-export interface Problem {
+/** An HTTP error. A handler or a hook throws it, and http-app.ts sends it. */
+export class Problem extends Error {
   /** HTTP status. */
   readonly status: number;
   readonly code: string;
-  readonly message: string;
-  readonly cause?: string;
   readonly fix: string;
+
+  constructor({
+    status,
+    code,
+    message,
+    fix,
+  }: Pick<Problem, 'status' | 'code' | 'message' | 'fix'>) {
+    // A stack trace would cost more than the rest of a response such as "no such key".
+    const { stackTraceLimit } = Error;
+    Error.stackTraceLimit = 0;
+    super(message);
+    Error.stackTraceLimit = stackTraceLimit;
+    this.status = status;
+    this.code = code;
+    this.fix = fix;
+  }
 }
 
 const INTERNAL = 500;
 const UNAVAILABLE = 503;
+const SEE_DOCS = 'Correct the request; see GET /v1/docs.';
 
 export const STATUSES: Readonly<Record<ErrorCode, number>> = {
   BAD_BYTES: INTERNAL,
@@ -62,21 +78,11 @@ export const STATUSES: Readonly<Record<ErrorCode, number>> = {
   VALUE_TOO_LARGE: 413,
 };
 
-export function problemBody({ code, message, cause, fix }: Problem): Record<string, unknown> {
+export function problemBody({ code, message, fix }: Problem): Record<string, unknown> {
   const isKvorumCode = ERROR_CODES.some((each) => each === code);
   // Errors that exist only over HTTP share one heading in the error reference.
   const heading = isKvorumCode ? code.toLowerCase() : 'over-http';
-  return { code, message, cause, fix, docs: `docs/reference/errors.md#${heading}` };
-}
-
-/** An error that exists only over HTTP, thrown by a handler. */
-export class ProblemError extends Error {
-  readonly problem: Problem;
-
-  constructor(problem: Problem) {
-    super(problem.message);
-    this.problem = problem;
-  }
+  return { code, message, fix, docs: `docs/reference/errors.md#${heading}` };
 }
 
 export function noSuchPath(method: string, path: string): Problem {
@@ -85,19 +91,24 @@ export function noSuchPath(method: string, path: string): Problem {
     key === undefined
       ? 'GET /v1/docs lists the available routes, in addition to /healthz, /readyz and /metrics.'
       : `Encode a slash in a key as %2F: ${keys}${key.replaceAll('/', '%2F')}`;
-  return { status: 404, code: 'NO_SUCH_PATH', message: `there is no ${method} ${path}`, fix };
+  return new Problem({
+    status: 404,
+    code: 'NO_SUCH_PATH',
+    message: `there is no ${method} ${path}`,
+    fix,
+  });
 }
 
 export function methodNotAllowed(method: string, path: string, allowed: string): Problem {
   const message = `${path} does not support ${method}`;
-  return { status: 405, code: 'METHOD_NOT_ALLOWED', message, fix: `Use ${allowed}.` };
+  return new Problem({ status: 405, code: 'METHOD_NOT_ALLOWED', message, fix: `Use ${allowed}.` });
 }
 
 /** Returns the error for a method that no path supports. */
 export function unknownMethod(method: string): Problem {
   const message = `no path supports ${method}`;
   const fix = 'Send OPTIONS to list the methods that a path supports.';
-  return { status: 501, code: 'METHOD_NOT_ALLOWED', message, fix };
+  return new Problem({ status: 501, code: 'METHOD_NOT_ALLOWED', message, fix });
 }
 
 /**
@@ -107,20 +118,16 @@ export function unknownMethod(method: string): Problem {
 export function malformedRequest(code: string | undefined): Problem {
   if (code === 'ERR_HTTP_REQUEST_TIMEOUT') {
     const message = 'the request did not arrive in time';
-    return {
-      status: 408,
-      code: 'REQUEST_TIMEOUT',
-      message,
-      fix: 'Send the whole request promptly.',
-    };
+    const fix = 'Send the whole request promptly.';
+    return new Problem({ status: 408, code: 'REQUEST_TIMEOUT', message, fix });
   }
   if (code === 'HPE_HEADER_OVERFLOW') {
     const message = 'the request headers are too large';
     const fix = 'A key may have at most 16 KiB, and a context at most 8,192 characters.';
-    return { status: 431, code: 'HEADERS_TOO_LARGE', message, fix };
+    return new Problem({ status: 431, code: 'HEADERS_TOO_LARGE', message, fix });
   }
   const message = `this is not a valid HTTP request (${code})`;
-  return { status: 400, code: 'BAD_REQUEST', message, fix: 'Use HTTP/1.1 on this port.' };
+  return badRequest(message, 'Use HTTP/1.1 on this port.');
 }
 
 /** The error for a path whose percent-encoding is not valid UTF-8. */
@@ -128,7 +135,7 @@ export function malformedPath(message: string): Problem {
   const fix =
     'Percent-encode the key as UTF-8, or send a binary key as base64url to ' +
     '/v1/keyspaces/NAME/keys/KEY?encoding=base64url.';
-  return { status: 400, code: 'BAD_REQUEST', message, fix };
+  return badRequest(message, fix);
 }
 
 export function notReady(stage: string): Problem {
@@ -137,26 +144,26 @@ export function notReady(stage: string): Problem {
     stage === 'suspended'
       ? 'Use another node; kvorum status shows the reason.'
       : 'Retry in a second.';
-  return { status: 503, code: 'NOT_READY', message, fix };
+  return new Problem({ status: 503, code: 'NOT_READY', message, fix });
 }
 
 /** Converts anything that fastify, a handler or the HTTP parser threw into a Problem. */
 export function problemOf(error: unknown): Problem {
-  if (error instanceof ProblemError) return error.problem;
+  if (error instanceof Problem) return error;
   const message = messageOf(error);
   if (error instanceof KvorumError) {
-    return { status: STATUSES[error.code], code: error.code, message, fix: error.fix };
+    return new Problem({ status: STATUSES[error.code], code: error.code, message, fix: error.fix });
   }
   const status = statusOf(error);
   if (status === 413) {
     const fix = 'Send a smaller body; the documentation of the path gives the limit.';
-    return { status, code: 'BODY_TOO_LARGE', message, fix };
+    return new Problem({ status, code: 'BODY_TOO_LARGE', message, fix });
   }
   if (status >= 400 && status < 500) {
-    return { status, code: 'BAD_REQUEST', message, fix: 'Correct the request; see GET /v1/docs.' };
+    return new Problem({ status, code: 'BAD_REQUEST', message, fix: SEE_DOCS });
   }
   const fix = 'This is a bug in Kvorum. Please report it and attach the log of the node.';
-  return { status: 500, code: 'BUG', message, fix };
+  return new Problem({ status: 500, code: 'BUG', message, fix });
 }
 
 function statusOf(error: unknown): number {
@@ -177,7 +184,7 @@ interface ValidationError {
  * Returns the error for parameters or a body that fail validation. `part` is fastify's name for the
  * invalid part of the request.
  */
-export function validationProblem(errors: readonly ValidationError[], part: string): ProblemError {
+export function validationProblem(errors: readonly ValidationError[], part: string): Problem {
   const unknown = errors.find(({ keyword }) => keyword === 'additionalProperties');
   if (unknown !== undefined) {
     const what = part === 'body' ? 'field' : 'parameter';
@@ -191,7 +198,7 @@ export function validationProblem(errors: readonly ValidationError[], part: stri
     return `${instancePath.slice(1) || part} ${rule}`;
   });
   const description = errors[0]?.parentSchema?.description;
-  return badRequest(texts.join(', '), description ?? 'Correct the request; see GET /v1/docs.');
+  return badRequest(texts.join(', '), description ?? SEE_DOCS);
 }
 
 export function readFailed(outcome: NoResponse): Problem {
@@ -202,7 +209,7 @@ export function readFailed(outcome: NoResponse): Problem {
   if (isBehind) message = `${got} replicas answered, but they are behind the context that was sent`;
   if (isRebuilding) message += '; replicas that are being rebuilt do not count';
   const fix = 'Try again; reads are safe to retry. kvorum status shows which nodes are down.';
-  return { status: 503, code: 'NO_ANSWER', message, fix };
+  return new Problem({ status: 503, code: 'NO_ANSWER', message, fix });
 }
 
 export function writeFailed(outcome: FailedWrite): Problem {
@@ -212,11 +219,11 @@ export function writeFailed(outcome: FailedWrite): Problem {
   if (kind === 'not-applied') {
     const tooFew = { code: 'NOT_ENOUGH_REPLICAS', message: `${replicas} are reachable` } as const;
     const { code, message } = outcome.why ?? findCause(outcome) ?? tooFew;
-    return { status: STATUSES[code], code, message, fix: adviseOnRefusal(code) };
+    return new Problem({ status: STATUSES[code], code, message, fix: adviseOnRefusal(code) });
   }
   const message = findCause(outcome)?.message ?? `${replicas} confirmed it in time`;
   const fix = 'The write may or may not take effect. Read the key back before you write it again.';
-  return { status: 504, code: 'INDETERMINATE', message, fix };
+  return new Problem({ status: 504, code: 'INDETERMINATE', message, fix });
 }
 
 function adviseOnRefusal(code: ErrorCode): string {
@@ -229,28 +236,39 @@ function adviseOnRefusal(code: ErrorCode): string {
 
 export function noSuchKey(): Problem {
   const fix = 'Write the key first; this response carries the context for that write.';
-  return { status: 404, code: 'NO_SUCH_KEY', message: 'there is no such key', fix };
+  return new Problem({ status: 404, code: 'NO_SUCH_KEY', message: 'there is no such key', fix });
 }
 
 export function wrongType(type: string): Problem {
   const fix = 'Read it with Redis commands, which /redis accepts too.';
-  return { status: 409, code: 'WRONG_TYPE', message: `the key holds a ${type}, not a string`, fix };
+  return new Problem({
+    status: 409,
+    code: 'WRONG_TYPE',
+    message: `the key holds a ${type}, not a string`,
+    fix,
+  });
 }
 
 export function rangeNotSatisfiable(size: number): Problem {
   const message = `the range starts beyond the end of the value, which has ${size} bytes`;
-  return { status: 416, code: 'NO_SUCH_PART', message, fix: 'Request a range within the value.' };
+  return new Problem({
+    status: 416,
+    code: 'NO_SUCH_PART',
+    message,
+    fix: 'Request a range within the value.',
+  });
 }
 
 export function conditionFailed(): Problem {
   const message = 'the key does not meet the condition of the request';
   const fix = 'Nothing was changed. Read the current state of the key and decide again.';
-  return { status: 412, code: 'CONDITION_FAILED', message, fix };
+  return new Problem({ status: 412, code: 'CONDITION_FAILED', message, fix });
 }
 
-type Undecided = Extract<ChangeOutcome, { kind: 'no-majority' }>;
-
-export function indeterminateChange({ voters, needed }: Undecided): Problem {
+/** Returns the encoded topology that a change has led to. Throws INDETERMINATE if there is none. */
+export function requireDecided(outcome: ChangeOutcome): Buffer {
+  if (outcome.kind === 'decided') return outcome.topology;
+  const { voters, needed } = outcome;
   const names = voters.join(', ');
   const enough =
     needed === voters.length ? `not all of ${names}` : `fewer than ${needed} of ${names}`;
@@ -260,9 +278,9 @@ export function indeterminateChange({ voters, needed }: Undecided): Problem {
   const fix =
     `${again} If a majority of the voters is dead or has lost its disks, see kvorum ` +
     'recover --help.';
-  return { status: 504, code: 'INDETERMINATE', message, fix };
+  throw new Problem({ status: 504, code: 'INDETERMINATE', message, fix });
 }
 
-export function badRequest(message: string, fix: string): ProblemError {
-  return new ProblemError({ status: 400, code: 'BAD_REQUEST', message, fix });
+export function badRequest(message: string, fix: string): Problem {
+  return new Problem({ status: 400, code: 'BAD_REQUEST', message, fix });
 }

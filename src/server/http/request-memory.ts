@@ -6,7 +6,7 @@ import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { SharedBudget } from '../resp/protocol/limits.ts';
-import { badRequest, ProblemError } from './problem.ts';
+import { badRequest, Problem } from './problem.ts';
 
 /** Total budget: enough for sixteen values of the maximum size. */
 const IN_FLIGHT_BYTES_MAX = 256 * 1024 ** 2;
@@ -126,14 +126,14 @@ export function onResponseFinished({ raw, request }: FastifyReply, run: () => vo
   raw.setMaxListeners(0).once('close', finish);
 }
 
-export function memoryExhausted(): ProblemError {
+export function memoryExhausted(): Problem {
   const message = "this node's memory budget for large requests and responses is exhausted";
   const fix = 'Retry in a second, or use another node; nothing was written.';
-  return new ProblemError({ status: 503, code: 'OVERLOADED', message, fix });
+  return new Problem({ status: 503, code: 'OVERLOADED', message, fix });
 }
 
-function bodyTooLarge(bytesMax: number): ProblemError {
+function bodyTooLarge(bytesMax: number): Problem {
   const message = `the body is larger than ${bytesMax} bytes`;
   const fix = 'Split it into several requests; nothing was executed.';
-  return new ProblemError({ status: 413, code: 'BODY_TOO_LARGE', message, fix });
+  return new Problem({ status: 413, code: 'BODY_TOO_LARGE', message, fix });
 }

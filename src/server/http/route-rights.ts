@@ -1,9 +1,8 @@
-// Authorization for HTTP routes. Each route names its required permission in `config`, next to its
-// schema:
+// Authorization for HTTP routes. Each route names its required permission (route.ts):
 //
-//   { config: { right: 'kv.get' } }    the equivalent command, on the key in the path
-//   { config: { right: 'login' } }     any user
-//   { config: { right: 'open' } }      anyone, without a password
+//   right: 'kv.get'    the equivalent command, on the key in the path
+//   right: 'login'     any user
+//   right: 'open'      anyone, without a password
 //
 // A route that names no permission requires all commands of the category @admin, which a user that
 // is confined to some keyspaces never has.
@@ -20,7 +19,7 @@ import type { Denied } from '../access/access-log.ts';
 import { clientLine } from '../resp/session/client-line.ts';
 import { newSession } from '../resp/session/session.ts';
 import { parseKey } from './keys/key-request.ts';
-import { ProblemError } from './problem.ts';
+import { Problem } from './problem.ts';
 
 declare module 'fastify' {
   interface FastifyContextConfig {
@@ -178,20 +177,20 @@ export function addressesOf(request: FastifyRequest) {
   return { remoteAddress: clientOf(request), localAddress: joinAddress(localAddress, localPort) };
 }
 
-function loginRefused(hasTried: boolean): ProblemError {
+function loginRefused(hasTried: boolean): Problem {
   const message = hasTried
     ? 'the user or the password is wrong'
     : 'this request requires a password';
   const fix =
     'Send a user name and password (Authorization: Basic …); see docs/operating/access.md.';
-  return new ProblemError({ status: 401, code: 'LOGIN_REFUSED', message, fix });
+  return new Problem({ status: 401, code: 'LOGIN_REFUSED', message, fix });
 }
 
 function recordDenial(
   request: FastifyRequest,
   access: AccessControl,
   { account, reason, object }: Pick<Denied, 'reason' | 'object'> & { readonly account: Account },
-): ProblemError {
+): Problem {
   const { name } = account;
   const client = describeClient(request, account);
   access.denials.add({ reason, context: 'toplevel', object, name, client });
@@ -199,5 +198,5 @@ function recordDenial(
   const deniedObject = { key: 'this key', database: 'this keyspace' }[reason as string] ?? command;
   const message = `the user "${printable(name)}" has no permission for ${deniedObject}`;
   const fix = 'Ask the cluster administrator to grant the permission (ACL SETUSER).';
-  return new ProblemError({ status: 403, code: 'NOT_PERMITTED', message, fix });
+  return new Problem({ status: 403, code: 'NOT_PERMITTED', message, fix });
 }

@@ -1,74 +1,51 @@
 // Routes that show and change the settings of the cluster. They are the parameters of CONFIG SET
 // (resp/session/shared-settings.ts), so a change runs that command with the caller's rights.
 
-import type { FastifyInstance, FastifyRequest } from 'fastify';
-import Type, { type Static } from 'typebox';
+import Type from 'typebox';
+import { SettingsResponse } from '../../api/keyspaces.ts';
+import { text } from '../../api/schema.ts';
 import { printable } from '../../base/byte-text.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { listSettings } from '../resp/commands/config-commands.ts';
-import { isError } from '../resp/protocol/reply.ts';
-import { acceptJson, requireRunningNode } from './member-routes.ts';
-import type { NodeView } from './node-view.ts';
-import { problems } from './response-schemas.ts';
-import { runAsCaller } from './run-as-caller.ts';
+import { replyOf } from '../resp/protocol/error-replies.ts';
+import { isError, type Reply } from '../resp/protocol/reply.ts';
+import { type Call, route } from './route.ts';
+import { accountOf, addressesOf } from './route-rights.ts';
 
-const PATH = '/v1/settings';
-const tags = ['cluster'];
-
-const SettingsResponse = Type.Object({
-  settings: Type.Array(
-    Type.Object({
-      name: Type.String(),
-      value: Type.String(),
-      source: Type.Enum(['cluster', 'node'], {
-        description: '`node`: the default or the configuration of this node, which nobody changed.',
-      }),
-      description: Type.String(),
-    }),
-  ),
-});
-
-export type SettingsResponse = Static<typeof SettingsResponse>;
-
-export function addSettingRoutes(app: FastifyInstance, view: NodeView): void {
-  const response = { 200: { description: 'The settings.', ...SettingsResponse } };
-  const read = {
-    ...{ operationId: 'listSettings', summary: 'List the settings of the cluster', tags },
-    response: { ...response, ...problems({}) },
-  };
-  app.get(PATH, { schema: read }, async () => ({ settings: currentSettings(view) }));
-
-  const write = {
-    ...{ operationId: 'changeSettings', summary: 'Change settings on all nodes', tags },
+export const SETTING_ROUTES = [
+  route('GET /v1/settings', {
+    id: 'listSettings',
+    summary: 'List the settings of the cluster',
+    returns: ['The settings.', SettingsResponse],
+    run: (call) => ({ settings: currentSettings(call) }),
+  }),
+  route('PATCH /v1/settings', {
+    id: 'changeSettings',
+    summary: 'Change settings on all nodes',
     description: 'Nothing is changed if any value is invalid. A node that is down follows later.',
-    body: Type.Record(Type.String(), Type.String({ maxLength: 1_000 }), { minProperties: 1 }),
-    response: { ...response, ...problems({ 403: 'The user does not have permission.' }) },
-  };
-  app.register(async (api) => {
-    acceptJson(api);
-    api.patch<{ Body: Record<string, string> }>(PATH, { schema: write }, async (request) => {
-      await changeSettings(request, view, request.body);
-      return { settings: currentSettings(view) };
-    });
-  });
-}
+    body: Type.Record(text(), Type.String({ maxLength: 1_000 }), { minProperties: 1 }),
+    returns: ['The settings.', SettingsResponse],
+    problems: { 403: 'The user does not have permission.' },
+    async run(call) {
+      await changeSettings(call, call.body);
+      return { settings: currentSettings(call) };
+    },
+  }),
+];
 
-export function currentSettings(view: NodeView): SettingsResponse['settings'] {
-  requireRunningNode(view);
-  return listSettings({ server: view.resp.info, store: view.store });
+export function currentSettings(call: Call): SettingsResponse['settings'] {
+  call.requireNode();
+  return listSettings({ server: call.view.resp.info, store: call.view.store });
 }
 
 /** Rejects with BAD_OPTION or NOT_PERMITTED. */
 export async function changeSettings(
-  request: FastifyRequest,
-  view: NodeView,
+  call: Call,
   values: Readonly<Record<string, string>>,
 ): Promise<void> {
   const fix = 'Nothing was changed. kvorum settings lists the settings and their values.';
-  const known = currentSettings(view).map(({ name }) => name);
-  const reply = await runAsCaller(request, view, [
-    ...['CONFIG', 'SET', ...Object.entries(values).flat()].map((word) => Buffer.from(word)),
-  ]);
+  const known = currentSettings(call).map(({ name }) => name);
+  const reply = await runAsCaller(call, ['CONFIG', 'SET', ...Object.entries(values).flat()]);
   if (!isError(reply)) return;
   const unknown = Object.keys(values).find((name) => !known.includes(name));
   if (reply.text.startsWith('NOPERM')) throw new KvorumError('NOT_PERMITTED', reply.text, fix);
@@ -80,4 +57,21 @@ export async function changeSettings(
           '$2',
         );
   throw new KvorumError('BAD_OPTION', why, fix);
+}
+
+/** Runs a Redis command with the rights of the caller. */
+export async function runAsCaller(
+  { request, view }: Call,
+  words: readonly (string | Buffer)[],
+): Promise<Reply> {
+  const session = view.resp.openHttpSession({
+    account: accountOf(request),
+    ...addressesOf(request),
+  });
+  try {
+    const [reply] = await session.run([words.map((word) => Buffer.from(word))]);
+    return reply ?? replyOf('CLOSED', 'the command was not run');
+  } finally {
+    session.end();
+  }
 }

@@ -5,7 +5,7 @@ import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { encodeContext } from '../../../causality/context.ts';
 import { actorOf } from '../../../causality/dot.ts';
 import { DEFAULT_KEYSPACE } from '../../../protocol/keyspace.ts';
-import { ProblemError } from '../problem.ts';
+import { Problem } from '../problem.ts';
 import {
   parseKey,
   parseWriteGuard,
@@ -16,8 +16,7 @@ import {
 
 const VECTOR = [{ actor: actorOf(7, 1), counter: 3 }];
 const TEXT = encodeContext(VECTOR, DEFAULT_KEYSPACE.number);
-const isBadRequest = (error: unknown) =>
-  error instanceof ProblemError && error.problem.code === 'BAD_REQUEST';
+const isBadRequest = (error: unknown) => error instanceof Problem && error.code === 'BAD_REQUEST';
 
 test('the context and condition of a write are parsed from its headers', () => {
   const nothing = { context: undefined, condition: undefined };

@@ -10,13 +10,15 @@
 // merge failed and all siblings are returned (mergeFailed).
 
 import type { OutgoingHttpHeaders } from 'node:http';
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import Type from 'typebox';
+import { ExplanationResponse, SiblingsResponse } from '../../../api/keys.ts';
+import { text } from '../../../api/schema.ts';
 import { typeOfValue } from '../../../datatypes/envelope.ts';
 import {
   BatchedRequests,
   type Change,
   encodeContext,
-  findKeyspace,
   type LiveValue,
   type MergeReport,
   type Receipt,
@@ -25,27 +27,20 @@ import {
   type WriteOutcome,
 } from '../../../node/store.ts';
 import { dataCenterCounts } from '../../explanation-text.ts';
-import { type EventSink, publishWrite } from '../../resp/notify/keyspace-events.ts';
+import { publishWrite } from '../../resp/notify/keyspace-events.ts';
 import { DEFAULT_RESP_LIMITS } from '../../resp/protocol/limits.ts';
 import {
   conditionFailed,
   noSuchKey,
-  type Problem,
-  ProblemError,
-  problemBody,
+  Problem,
   problemOf,
   rangeNotSatisfiable,
   readFailed,
   writeFailed,
   wrongType,
 } from '../problem.ts';
-import {
-  JSON_TYPE,
-  type ResponseBody,
-  type SharedResources,
-  sendPieces,
-} from '../response-body.ts';
-import { problems, SERIALIZE_UNCHANGED } from '../response-schemas.ts';
+import { JSON_TYPE, type ResponseBody, sendPieces } from '../response-body.ts';
+import { BYTES, type Call, NO_KEYSPACE, route } from '../route.ts';
 import {
   headerOf,
   type KeyAddress,
@@ -60,37 +55,22 @@ import {
 import {
   DeleteQuery,
   ExplainQuery,
-  ExplanationResponse,
   KEY_HEADERS,
   KeyParams,
   multipartOf,
-  type ParsedKeyParams,
-  type ParsedReadQuery,
-  type ParsedWriteQuery,
   ReadHeaders,
   ReadQuery,
   randomBoundary,
-  SiblingsResponse,
   siblingsJson,
   VALUE_HEADERS,
-  ValueBody,
   WriteHeaders,
   WriteQuery,
 } from './key-schemas.ts';
 
-interface ReadRoute {
-  Params: ParsedKeyParams;
-  Querystring: ParsedReadQuery;
-}
-
-interface WriteRoute {
-  Params: ParsedKeyParams;
-  Querystring: ParsedWriteQuery;
-}
+type KeyCall<Query = unknown> = Call<{ key: string }, Query & { encoding?: 'utf8' | 'base64url' }>;
 
 const PATH = '/v1/keyspaces/:keyspace/keys/:key';
-const RETRY_SECONDS = 1;
-const NO_KEYSPACE = 'There is no such keyspace.';
+const NO_KEY = 'There is no such key, or no such keyspace.';
 const FAILURES = {
   412: 'The key does not meet the If-Match or If-None-Match condition.',
   414: 'The key is longer than 16 KiB.',
@@ -103,125 +83,125 @@ const WRITE_FAILURES = {
   507: 'The disks of too many replicas are full. Nothing was written.',
 };
 const LARGE_VALUE_FIX = 'Compress it, or split it over several keys.';
-const EMPTY_BODY_SCHEMA = { type: 'null' } as const;
 const PART_HEADERS = {
   ...VALUE_HEADERS,
-  'Content-Range': {
-    type: 'string',
-    description: 'The returned range and the total size: `bytes 0-99/70000`.',
-  },
-} as const;
+  'Content-Range': text('The returned range and the total size: `bytes 0-99/70000`.'),
+};
 
-/** Adds the key routes. Writes are published to `events`, like the writes of Redis clients. */
-export function addKeyRoutes(
-  app: FastifyInstance,
-  dependencies: WriteDependencies,
-  shared: SharedResources,
-): void {
-  const { store } = dependencies;
-  addRead(app, store, shared);
-  addWrites(app, dependencies);
-  addExplanation(app, store);
-}
-
-/**
- * Adds the route of `kvorum explain`. A replica that does not respond is reported in the
- * explanation and is not an error.
- */
-function addExplanation(app: FastifyInstance, store: Store): void {
-  const schema = {
-    operationId: 'explainKey',
-    summary: 'Show the state of a key on each replica and explain the result of a read',
-    tags: ['keys'],
-    params: KeyParams,
-    querystring: ExplainQuery,
-    response: {
-      200: {
-        description: 'The explanation, even if the key does not exist.',
-        ...ExplanationResponse,
-      },
-      ...problems({ 404: NO_KEYSPACE, 414: FAILURES[414] }),
-    },
-  };
-  app.get<ReadRoute>(
-    `${PATH}/explanation`,
-    { schema, config: { right: 'kv.explain' }, ...SERIALIZE_UNCHANGED },
-    async (request) => {
-      const { keyspace, key } = parseKeyAddress(store, request);
-      return store.explain(keyspace.number, key);
-    },
-  );
-}
-
-function addRead(app: FastifyInstance, store: Store, shared: SharedResources): void {
-  const schema = {
-    operationId: 'getKey',
+export const KEY_ROUTES = [
+  route(`GET ${PATH}`, {
+    id: 'getKey',
     summary: 'Get the value of a key, or all of its siblings',
-    tags: ['keys'],
+    right: 'kv.get',
     params: KeyParams,
-    querystring: ReadQuery,
+    query: ReadQuery,
     headers: ReadHeaders,
-    response: {
-      200: { description: 'The value.', headers: VALUE_HEADERS, ...ValueBody },
-      206: { description: 'The requested range.', headers: PART_HEADERS, ...ValueBody },
-      300: {
-        description: 'Unresolved siblings. Also available as multipart/mixed through Accept.',
-        headers: KEY_HEADERS,
-        ...SiblingsResponse,
-      },
-      304: {
-        description: 'The value has not changed.',
-        headers: KEY_HEADERS,
-        ...EMPTY_BODY_SCHEMA,
-      },
-      ...problems({
-        ...FAILURES,
-        404: {
-          description: 'There is no such key, or no such keyspace.',
-          headers: KEY_HEADERS,
-        },
-        409: { description: 'The key holds a collection.', headers: KEY_HEADERS },
-        412: { description: 'The ETag of the key does not match.', headers: KEY_HEADERS },
-        416: {
-          description: 'The range starts beyond the end of the value.',
-          headers: PART_HEADERS,
-        },
-      }),
+    returns: ['The value.', BYTES, VALUE_HEADERS],
+    alsoReturns: {
+      206: ['The requested range.', BYTES, PART_HEADERS],
+      300: [
+        'Unresolved siblings. Also available as multipart/mixed through Accept.',
+        SiblingsResponse,
+        KEY_HEADERS,
+      ],
+      304: ['The value has not changed.', Type.Null(), KEY_HEADERS],
     },
-  };
-  app.get<ReadRoute>(PATH, { schema, config: { right: 'kv.get' } }, async (request, reply) => {
-    const at = parseKeyAddress(store, request);
-    const r = parseLevelParameter('r', request.query.r);
-    const after = parseReadContext(request.headers, at.keyspace);
-    store.limits.touch(at.keyspace.number, { bytes: at.key, from: 0, length: at.key.length });
-    const isPlain = r === undefined && after === undefined;
-    const keyed = { keyspace: at.keyspace.number, key: at.key };
-    const alone = () => store.get({ ...keyed, r, after });
-    const outcome = await (isPlain ? fastPathFor(store, at).getOr(at.key, alone) : alone());
-    if (outcome.kind === 'no-answer') throw retryable(reply, readFailed(outcome));
-    const tag = setContextHeaders(reply, at, outcome.context);
-    // Only a response with siblings depends on Accept, but caches need the header on every
-    // response.
-    reply.header('vary', 'accept');
-    const merge = outcome.kind === 'found' ? mergeFields(outcome.merge) : {};
-    reply.header('x-kvorum-receipt', formatReceipt(store, outcome.receipt, merge));
-    if (outcome.kind === 'missing') return sendProblem(reply, noSuchKey());
-    const newest = outcome.values[0] as LiveValue;
-    if (newest.isCollection) return sendProblem(reply, wrongType(typeOfValue(newest)));
-    const values = outcome.values.filter(({ isCollection }) => !isCollection);
-    const condition = readCondition(request.headers, tag);
-    if (condition === 'failed') return sendProblem(reply, conditionFailed());
-    if (condition === 'known') return sendNotModified(reply);
-    const [only, ...others] = values as [LiveValue, ...LiveValue[]];
-    const bytes = values.reduce((sum, { value }) => sum + value.length, 0);
-    shared.memory.reserve(reply, bytes);
-    if (others.length > 0) {
-      const context = encodeContext(outcome.context, at.keyspace.number);
-      return sendPieces(reply.code(300), siblings(request, values, context), shared);
-    }
-    if (only.expiresAt !== 0) reply.header('x-kvorum-expires', String(only.expiresAt));
-    return sendValue(request, reply, only.value, tag);
-  });
+    problems: {
+      ...FAILURES,
+      404: { description: NO_KEY, headers: KEY_HEADERS },
+      409: { description: 'The key holds a collection.', headers: KEY_HEADERS },
+      412: { description: 'The ETag of the key does not match.', headers: KEY_HEADERS },
+      416: { description: 'The range starts beyond the end of the value.', headers: PART_HEADERS },
+    },
+    run: read,
+  }),
+  route(`PUT ${PATH}`, {
+    id: 'putKey',
+    summary: 'Store the body under a key',
+    description: 'The bytes are stored unchanged, regardless of Content-Type.',
+    right: 'kv.put',
+    params: KeyParams,
+    query: WriteQuery,
+    headers: WriteHeaders,
+    body: BYTES,
+    bodyLimit: DEFAULT_RESP_LIMITS.valueBytesMax,
+    errorHandler: rejectLargeValue,
+    status: 204,
+    returns: ['Written, whether or not the key existed.', Type.Null(), KEY_HEADERS],
+    problems: {
+      ...WRITE_FAILURES,
+      ...NO_KEYSPACE,
+      413: 'The value is larger than 16 MiB, or the object exceeds the limit of the keyspace.',
+    },
+    run(call) {
+      const { ttl } = call.query;
+      const expiresAt = ttl === undefined ? 'default' : call.view.store.wallMs() + ttl;
+      return write(call, { kind: 'put', value: call.bytes, expiresAt });
+    },
+  }),
+  route(`DELETE ${PATH}`, {
+    id: 'deleteKey',
+    summary: 'Delete a key',
+    right: 'kv.del',
+    params: KeyParams,
+    query: DeleteQuery,
+    headers: WriteHeaders,
+    status: 204,
+    returns: ['Deleted.', Type.Null(), KEY_HEADERS],
+    problems: { ...WRITE_FAILURES, 404: NO_KEY },
+    run: (call) => write(call, { kind: 'delete' }),
+  }),
+  // A replica that does not respond is reported in the explanation and is not an error.
+  route(`GET ${PATH}/explanation`, {
+    id: 'explainKey',
+    summary: 'Show the state of a key on each replica and explain the result of a read',
+    right: 'kv.explain',
+    params: KeyParams,
+    query: ExplainQuery,
+    returns: ['The explanation, even if the key does not exist.', ExplanationResponse],
+    problems: { ...NO_KEYSPACE, 414: FAILURES[414] },
+    isVerbatim: true,
+    run(call) {
+      const { keyspace, key } = parseKeyAddress(call);
+      return call.view.store.explain(keyspace.number, key);
+    },
+  }),
+];
+
+async function read(call: KeyCall<{ r?: string }>): Promise<FastifyReply> {
+  const { request, reply, query, shared } = call;
+  const { store } = call.view;
+  const at = parseKeyAddress(call);
+  const r = parseLevelParameter('r', query.r);
+  const after = parseReadContext(request.headers, at.keyspace);
+  store.limits.touch(at.keyspace.number, { bytes: at.key, from: 0, length: at.key.length });
+  const isPlain = r === undefined && after === undefined;
+  const keyed = { keyspace: at.keyspace.number, key: at.key };
+  const alone = () => store.get({ ...keyed, r, after });
+  const outcome = await (isPlain ? fastPathFor(store, at).getOr(at.key, alone) : alone());
+  if (outcome.kind === 'no-answer') throw readFailed(outcome);
+  const tag = setContextHeaders(reply, at, outcome.context);
+  // Only a response with siblings depends on Accept, but caches need the header on every
+  // response.
+  reply.header('vary', 'accept');
+  const merge = outcome.kind === 'found' ? mergeFields(outcome.merge) : {};
+  reply.header('x-kvorum-receipt', formatReceipt(store, outcome.receipt, merge));
+  if (outcome.kind === 'missing') throw noSuchKey();
+  const newest = outcome.values[0] as LiveValue;
+  if (newest.isCollection) throw wrongType(typeOfValue(newest));
+  const values = outcome.values.filter(({ isCollection }) => !isCollection);
+  const condition = readCondition(request.headers, tag);
+  if (condition === 'failed') throw conditionFailed();
+  if (condition === 'known') return sendNotModified(reply);
+  const [only, ...others] = values as [LiveValue, ...LiveValue[]];
+  const bytes = values.reduce((sum, { value }) => sum + value.length, 0);
+  shared.memory.reserve(reply, bytes);
+  if (others.length > 0) {
+    const context = encodeContext(outcome.context, at.keyspace.number);
+    return sendPieces(reply.code(300), siblings(request, values, context), shared);
+  }
+  if (only.expiresAt !== 0) reply.header('x-kvorum-expires', String(only.expiresAt));
+  return sendValue(request, reply, only.value, tag);
 }
 
 /**
@@ -235,7 +215,7 @@ function sendNotModified(reply: FastifyReply): FastifyReply {
 }
 
 function sendValue(
-  { method, headers }: FastifyRequest<ReadRoute>,
+  { method, headers }: FastifyRequest,
   reply: FastifyReply,
   value: Buffer,
   tag: string,
@@ -243,7 +223,7 @@ function sendValue(
   const part = method === 'GET' ? parseRange(headers, tag, value.length) : undefined;
   if (part === 'unsatisfiable') {
     reply.header('content-range', `bytes */${value.length}`);
-    return sendProblem(reply, rangeNotSatisfiable(value.length));
+    throw rangeNotSatisfiable(value.length);
   }
   reply.type('application/octet-stream').header('accept-ranges', 'bytes');
   if (part === undefined) return reply.send(value);
@@ -252,85 +232,21 @@ function sendValue(
   return reply.send(value.subarray(from, end));
 }
 
-interface WriteDependencies {
-  readonly store: Store;
-  readonly events: EventSink;
-}
-
-function addWrites(app: FastifyInstance, dependencies: WriteDependencies): void {
-  const { store } = dependencies;
-  const about = { tags: ['keys'], params: KeyParams, headers: WriteHeaders };
-  const done = (description: string) => ({
-    description,
-    headers: KEY_HEADERS,
-    ...EMPTY_BODY_SCHEMA,
-  });
-  const put = {
-    ...about,
-    operationId: 'putKey',
-    summary: 'Store the body under a key',
-    description: 'The bytes are stored unchanged, regardless of Content-Type.',
-    body: ValueBody,
-    querystring: WriteQuery,
-    response: {
-      204: done('Written, whether or not the key existed.'),
-      ...problems({
-        ...WRITE_FAILURES,
-        404: NO_KEYSPACE,
-        413: 'The value is larger than 16 MiB, or the object exceeds the limit of the keyspace.',
-      }),
-    },
-  };
-  const bodyLimit = DEFAULT_RESP_LIMITS.valueBytesMax;
-  app.put<WriteRoute>(
-    PATH,
-    {
-      ...{ schema: put, config: { right: 'kv.put' } },
-      ...{ bodyLimit, errorHandler: rejectLargeValue },
-    },
-    async (request, reply) => {
-      const { ttl } = request.query;
-      const expiresAt = ttl === undefined ? 'default' : store.wallMs() + ttl;
-      const value = Buffer.isBuffer(request.body) ? request.body : Buffer.alloc(0);
-      return write(dependencies, request, reply, { kind: 'put', value, expiresAt });
-    },
-  );
-  const remove = {
-    ...about,
-    operationId: 'deleteKey',
-    summary: 'Delete a key',
-    querystring: DeleteQuery,
-    response: {
-      204: done('Deleted.'),
-      ...problems({ ...WRITE_FAILURES, 404: 'There is no such key, or no such keyspace.' }),
-    },
-  };
-  app.delete<WriteRoute>(
-    PATH,
-    { schema: remove, config: { right: 'kv.del' } },
-    async (request, reply) => {
-      return write(dependencies, request, reply, { kind: 'delete' });
-    },
-  );
-}
-
 /** Converts a body-too-large error into VALUE_TOO_LARGE and rethrows all other errors. */
 function rejectLargeValue(error: unknown): never {
   if (problemOf(error).code !== 'BODY_TOO_LARGE') throw error;
   const { valueBytesMax } = DEFAULT_RESP_LIMITS;
   const message = `the value is larger than ${valueBytesMax} bytes`;
-  throw new ProblemError({ status: 413, code: 'VALUE_TOO_LARGE', message, fix: LARGE_VALUE_FIX });
+  throw new Problem({ status: 413, code: 'VALUE_TOO_LARGE', message, fix: LARGE_VALUE_FIX });
 }
 
-async function write(
-  { store, events }: WriteDependencies,
-  request: FastifyRequest<WriteRoute>,
-  reply: FastifyReply,
-  change: Change,
-): Promise<FastifyReply> {
-  const at = parseKeyAddress(store, request);
+async function write(call: KeyCall<{ w?: string }>, change: Change): Promise<FastifyReply> {
+  const { request, reply, query, view } = call;
+  const { store } = view;
+  const { events } = view.resp.info;
+  const at = parseKeyAddress(call);
   const seen = parseWriteGuard(request.headers, at.keyspace);
-  const w = parseLevelParameter('w', request.query.w);
+  const w = parseLevelParameter('w', query.w);
   const keyed = { keyspace: at.keyspace.number, key: at.key };
   const { context, condition } = seen;
   const isPlain = w === undefined && context === undefined && condition === undefined;
@@ -342,11 +258,11 @@ async function write(
   const outcome = await (change.kind === 'put'
     ? store.limits.withRoom(keyed.keyspace, change.value.length, run)
     : run());
-  if (outcome.kind !== 'ok') throw retryable(reply, failure(outcome, change));
+  if (outcome.kind !== 'ok') throw failure(outcome, change);
   if (events.isOn) publishWrite(events, { ...keyed, change }, outcome);
   setContextHeaders(reply, at, outcome.context);
   reply.header('x-kvorum-receipt', formatReceipt(store, outcome.receipt));
-  return reply.code(204).send();
+  return reply.send();
 }
 
 /** Returns the API for fast-path requests, which are batched with the requests of other clients. */
@@ -361,7 +277,7 @@ function failure(outcome: Exclude<WriteOutcome, { kind: 'ok' }>, change: Change)
 }
 
 function siblings(
-  { headers }: FastifyRequest<ReadRoute>,
+  { headers }: FastifyRequest,
   values: readonly LiveValue[],
   context: string,
 ): ResponseBody {
@@ -378,17 +294,13 @@ function siblings(
 /**
  * Parses the keyspace and key of a request. Throws NO_SUCH_KEYSPACE, KEY_TOO_LONG or BAD_REQUEST.
  */
-function parseKeyAddress(
-  store: Store,
-  { params, query }: { params: ParsedKeyParams; query: { encoding?: 'utf8' | 'base64url' } },
-): KeyAddress {
-  const keyspace = findKeyspace(store.keyspaces, params.keyspace);
+function parseKeyAddress({ keyspace, params, query }: KeyCall): KeyAddress {
   const key = parseKey(params.key, query.encoding);
   const { keyBytesMax } = DEFAULT_RESP_LIMITS;
   if (key.length <= keyBytesMax) return { keyspace, key };
   const message = `the key has ${key.length} bytes; the maximum is ${keyBytesMax}`;
   const fix = 'Use a hash of the key instead.';
-  throw new ProblemError({ status: 414, code: 'KEY_TOO_LONG', message, fix });
+  throw new Problem({ status: 414, code: 'KEY_TOO_LONG', message, fix });
 }
 
 /** Sets the context headers and returns the entity tag. */
@@ -427,15 +339,6 @@ function asciiJson(value: unknown): string {
     return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
   };
   return JSON.stringify(value).replace(/[^ -~]/g, escaped);
-}
-
-function sendProblem(reply: FastifyReply, what: Problem): FastifyReply {
-  return reply.code(what.status).send(problemBody(what));
-}
-
-function retryable(reply: FastifyReply, what: Problem): ProblemError {
-  if (what.status === 503) reply.header('retry-after', String(RETRY_SECONDS));
-  return new ProblemError(what);
 }
 
 export interface ByteRange {

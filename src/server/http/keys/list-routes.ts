@@ -3,12 +3,15 @@
 // it. Keys that exist during the whole listing are listed exactly once; other keys may or may not
 // appear.
 
-import type { FastifyInstance, FastifyReply } from 'fastify';
+import type { FastifyReply } from 'fastify';
+import Type from 'typebox';
+import { CountResponse, KeysResponse } from '../../../api/keys.ts';
+import { boolean, exactObject, optional, text } from '../../../api/schema.ts';
 import { parseClientGlob } from '../../../base/glob.ts';
-import type { Slot } from '../../../base/ids.ts';
-import { findKeyspace, type KeyPosition, type Store } from '../../../node/store.ts';
+import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import type { KeyPosition } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { badRequest, ProblemError, readFailed } from '../problem.ts';
+import { badRequest, readFailed } from '../problem.ts';
 import {
   encodedFieldPieces,
   JSON_TYPE,
@@ -16,60 +19,55 @@ import {
   type SharedResources,
   sendPieces,
 } from '../response-body.ts';
-import { problems } from '../response-schemas.ts';
+import { KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
 import { accountOf } from '../route-rights.ts';
-import {
-  CountResponse,
-  KeyspaceParams,
-  KeysResponse,
-  ListQuery,
-  PAGE_KEYS,
-  type ParsedListQuery,
-} from './key-schemas.ts';
-
-interface KeyspaceRoute {
-  Params: { keyspace: string };
-}
 
 const CURSOR = /^(\d{1,5})-([0-9a-f]{8})$/;
-const FAILURES = problems({ 404: 'There is no such keyspace.' });
+/** Approximate number of keys in a page of a listing. */
+const PAGE_KEYS = 100;
 
-export function addListRoutes(app: FastifyInstance, store: Store, shared: SharedResources): void {
-  const count = {
-    operationId: 'countKeys',
-    summary: 'Count the keys of a keyspace',
-    tags: ['keys'],
-    params: KeyspaceParams,
-    response: { 200: { description: 'The cluster-wide count.', ...CountResponse }, ...FAILURES },
-  };
-  app.get<KeyspaceRoute>(
-    '/v1/keyspaces/:keyspace/count',
-    { schema: count, config: { right: 'dbsize' } },
-    async ({ params }) => ({
-      keys: await store.countKeys(findKeyspace(store.keyspaces, params.keyspace).number),
+const ListQuery = exactObject({
+  count: optional(
+    Type.Integer({
+      minimum: 1,
+      maximum: 10_000,
+      default: PAGE_KEYS,
+      description: 'Approximate number of keys; a page may hold more, fewer, or none.',
     }),
-  );
+  ),
+  slot: optional(
+    Type.Integer({ minimum: 0, maximum: SLOT_COUNT - 1, description: 'Only keys of this slot.' }),
+  ),
+  match: optional(text('Only keys that match this glob, as in SCAN: `user:*`.')),
+  permitted: optional(boolean('Only keys that match a key pattern of the user.')),
+  cursor: optional(text('`next` of the previous page.')),
+});
 
-  const list = {
-    operationId: 'listKeys',
-    summary: 'List the keys of a keyspace, one page at a time',
-    tags: ['keys'],
+export const LIST_ROUTES = [
+  route('GET /v1/keyspaces/:keyspace/count', {
+    id: 'countKeys',
+    summary: 'Count the keys of a keyspace',
+    right: 'dbsize',
     params: KeyspaceParams,
-    querystring: ListQuery,
-    response: { 200: { description: 'A page of keys.', ...KeysResponse }, ...FAILURES },
-  };
-  app.get<KeyspaceRoute & { Querystring: ParsedListQuery }>(
-    '/v1/keyspaces/:keyspace/keys',
-    { schema: list, config: { right: 'scan' } },
-    async (request, reply) => {
-      const { params, query } = request;
-      const { number } = findKeyspace(store.keyspaces, params.keyspace);
+    returns: ['The cluster-wide count.', CountResponse],
+    problems: NO_KEYSPACE,
+    run: async ({ view, keyspace }) => ({ keys: await view.store.countKeys(keyspace.number) }),
+  }),
+  route('GET /v1/keyspaces/:keyspace/keys', {
+    id: 'listKeys',
+    summary: 'List the keys of a keyspace, one page at a time',
+    right: 'scan',
+    params: KeyspaceParams,
+    query: ListQuery,
+    returns: ['A page of keys.', KeysResponse],
+    problems: NO_KEYSPACE,
+    async run({ view: { store }, keyspace: { number }, query, request, reply, shared }) {
       const { count = PAGE_KEYS, slot, match, cursor } = query;
       const glob = match === undefined ? undefined : parseClientGlob(Buffer.from(match));
       const start: KeyPosition = { slot: (slot ?? 0) as Slot, hash: 0 };
       const from = cursor === undefined ? start : parseCursor(cursor);
       const page = await store.listKeys({ keyspace: number, from, count });
-      if (page.kind === 'no-answer') throw new ProblemError(readFailed(page));
+      if (page.kind === 'no-answer') throw readFailed(page);
       const { rights } = accountOf(request);
       const isWanted = (key: Buffer) => {
         if (query.permitted && !rights.mayAccess(number, key)) return false;
@@ -79,8 +77,8 @@ export function addListRoutes(app: FastifyInstance, store: Store, shared: Shared
       const next = isLastPage ? null : formatCursor(page.next);
       return sendPage(reply, { keys: page.keys, isWanted, next }, shared);
     },
-  );
-}
+  }),
+];
 
 interface Page {
   readonly keys: readonly Buffer[];
@@ -126,7 +124,7 @@ function formatCursor({ slot, hash }: KeyPosition): string {
 
 function parseCursor(cursor: string): KeyPosition {
   const [, slot = '', hash = ''] = CURSOR.exec(cursor) ?? [];
-  if (slot === '' || Number(slot) > 16_383) {
+  if (slot === '' || Number(slot) >= SLOT_COUNT) {
     throw badRequest(
       `"${cursor}" is not a valid cursor`,
       'Send `next` of the previous page, or omit the cursor.',

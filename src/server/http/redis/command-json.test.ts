@@ -2,11 +2,11 @@ import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
-import { ProblemError } from '../problem.ts';
+import { Problem } from '../problem.ts';
 import { type BodyForm, checkBody, STEP_BYTES, parseCommands as scan } from './command-json.ts';
 
 const isBadRequest = (thrown: unknown) =>
-  thrown instanceof ProblemError && thrown.problem.code === 'BAD_REQUEST';
+  thrown instanceof Problem && thrown.code === 'BAD_REQUEST';
 const texts = (command: readonly Buffer[]) => command.map(String);
 
 function read(body: Buffer, form: BodyForm, wordsMax = 1_000_000) {

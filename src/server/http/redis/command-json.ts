@@ -9,7 +9,7 @@
 // yields `undefined` at short intervals, where the caller may pause.
 
 import { isUtf8 } from 'node:buffer';
-import { badRequest, ProblemError } from '../problem.ts';
+import { badRequest, Problem } from '../problem.ts';
 
 export type Words = readonly Buffer[];
 export type BodyForm = 'command' | 'list';
@@ -220,7 +220,7 @@ class Scanner {
     if (!this.#take(byte)) throw this.#unexpected(what);
   }
 
-  #unexpected(expected: string): ProblemError {
+  #unexpected(expected: string): Problem {
     const at = this.#at;
     const found =
       at < this.#body.length ? JSON.stringify(this.#body.toString('utf8', at, at + 12)) : 'nothing';
@@ -231,8 +231,8 @@ class Scanner {
   }
 }
 
-function tooManyWords(wordsMax: number): ProblemError {
+function tooManyWords(wordsMax: number): Problem {
   const message = `a command has more than ${wordsMax} words`;
   const fix = 'Split it into smaller commands; nothing was executed.';
-  return new ProblemError({ status: 413, code: 'VALUE_TOO_LARGE', message, fix });
+  return new Problem({ status: 413, code: 'VALUE_TOO_LARGE', message, fix });
 }

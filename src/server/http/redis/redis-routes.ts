@@ -13,6 +13,7 @@
 import type { OutgoingHttpHeaders } from 'node:http';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import Type from 'typebox';
+import { boolean, number, optional, text } from '../../../api/schema.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { AccessControl, Account } from '../../access/access-control.ts';
 import { findCommand } from '../../resp/command-table.ts';
@@ -25,10 +26,16 @@ import { abortedReply } from '../../resp/protocol/error-replies.ts';
 import { DEFAULT_RESP_LIMITS } from '../../resp/protocol/limits.ts';
 import { isError, isPushes, type Reply } from '../../resp/protocol/reply.ts';
 import type { NodeView } from '../node-view.ts';
-import { badRequest, type Problem, ProblemError, problemBody, STATUSES } from '../problem.ts';
+import { badRequest, Problem, problemBody, STATUSES } from '../problem.ts';
 import { FREE_BYTES, memoryExhausted, onResponseFinished } from '../request-memory.ts';
 import { type Pieces, type SharedResources, sendPieces } from '../response-body.ts';
-import { SERIALIZE_UNCHANGED } from '../response-schemas.ts';
+import {
+  type Call,
+  HIDDEN_AND_OPEN,
+  type RouteDependencies,
+  route,
+  unparsedJson,
+} from '../route.ts';
 import { addressesOf, authenticate, READ_METHODS } from '../route-rights.ts';
 import { type BodyForm, checkBody, parseCommands, type Words } from './command-json.ts';
 import { parsePathCommand, parseUrlToken } from './command-path.ts';
@@ -48,42 +55,29 @@ const KEEP_ALIVE_MS = 60_000;
 const NO_BODY = Buffer.alloc(0);
 
 const CommandResponse = Type.Object({
-  result: Type.Optional(
+  result: optional(
     Type.Unknown({
       description: 'The reply as in RESP2; bytes that are not valid UTF-8 are replaced.',
     }),
   ),
-  error: Type.Optional(Type.String({ description: 'Present instead of a result.' })),
+  error: optional(text('Present instead of a result.')),
 });
 const FAILURES = {
-  400: { description: 'The command failed or is invalid.', ...CommandResponse },
-  401: { description: 'The token is missing or wrong.', ...CommandResponse },
-  403: { description: 'The user of the token does not have permission.', ...CommandResponse },
-  413: {
-    description: 'The request is larger than 64 MiB, or a command is too long.',
-    ...CommandResponse,
-  },
-  503: { description: 'Temporarily unavailable; nothing was executed.', ...CommandResponse },
-  504: { description: 'A write may or may not take effect.', ...CommandResponse },
-};
-const TAGS = ['redis'];
-const Word = Type.Union([Type.String(), Type.Number(), Type.Boolean()]);
+  400: ['The command failed or is invalid.', CommandResponse],
+  401: ['The token is missing or wrong.', CommandResponse],
+  403: ['The user of the token does not have permission.', CommandResponse],
+  413: ['The request is larger than 64 MiB, or a command is too long.', CommandResponse],
+  503: ['Temporarily unavailable; nothing was executed.', CommandResponse],
+  504: ['A write may or may not take effect.', CommandResponse],
+} as const;
+const Word = Type.Union([text(), number(), boolean()]);
 const Command = Type.Array(Word, { description: 'The name of a command, and its arguments.' });
-const jsonBody = (schema: Type.TSchema) => ({ content: { 'application/json': { schema } } });
 
-export interface RedisRoutesDependencies {
-  readonly view: NodeView;
-  readonly access: AccessControl;
-  readonly shared: SharedResources;
-}
-
-export function addRedisRoutes(app: FastifyInstance, parts: RedisRoutesDependencies): void {
-  app.register(async (scope) => {
-    const routes = new RedisRoutes(parts);
-    scope.addHook('onRequest', (request) => routes.admit(request));
-    addCommands(scope, routes);
-    addStreams(scope, routes);
-  });
+export function addRedisRoutes(scope: FastifyInstance, shared: RouteDependencies): void {
+  const routes = new RedisRoutes(shared);
+  scope.addHook('onRequest', (request) => routes.admit(request));
+  addCommands(scope, routes, shared);
+  addStreams(scope, routes);
 }
 
 /** Whether the URL is under /redis, even if no route matches it. */
@@ -102,51 +96,55 @@ export function routableUrl(url: string): string {
 /** Returns the standard HTTP error body plus the field `error`, which @upstash/redis displays. */
 export function redisProblemBody(problem: Problem): Record<string, unknown> {
   const { code, message, fix } = problem;
-  const text = `${code === 'LOGIN_REFUSED' ? 'NOAUTH' : 'ERR'} ${message}: ${fix}`;
-  return { error: text, ...problemBody(problem) };
+  const error = `${code === 'LOGIN_REFUSED' ? 'NOAUTH' : 'ERR'} ${message}: ${fix}`;
+  return { error, ...problemBody(problem) };
 }
 
-function addCommands(scope: FastifyInstance, routes: RedisRoutes): void {
+function addCommands(scope: FastifyInstance, routes: RedisRoutes, shared: RouteDependencies): void {
   const bodyLimit = DEFAULT_RESP_LIMITS.commandBytesMax;
-  const options = { config: { right: 'open' }, bodyLimit, ...SERIALIZE_UNCHANGED };
-  const add = (url: string, about: { operationId: string }, handler: Handler) => {
-    scope.post(url, { schema: about, ...options }, handler);
-    const put = { ...about, operationId: `${about.operationId}ByPut`, summary: 'The same as POST' };
-    scope.put(url, { schema: put, ...options }, handler);
+  const common = {
+    right: 'open',
+    bodyLimit,
+    isVerbatim: true,
+    alsoReturns: FAILURES,
+    problems: 'none',
+  } as const;
+  const list = {
+    body: unparsedJson(Type.Array(Command)),
+    returns: ['One reply per command.', Type.Array(CommandResponse) as Type.TSchema] as const,
   };
-  const command = {
-    operationId: 'runRedisCommand',
-    summary: 'Run a Redis command',
-    description:
-      'The body is `["SET", "key", "value"]`. A command can also be sent as a path: `GET ' +
-      '/redis/get/key`.',
-    tags: TAGS,
-    body: jsonBody(Command),
-    response: { 200: { description: 'The reply.', ...CommandResponse }, ...FAILURES },
+  const specs = {
+    '': {
+      id: 'runRedisCommand',
+      summary: 'Run a Redis command',
+      description:
+        'The body is `["SET", "key", "value"]`. A command can also be sent as a path: `GET ' +
+        '/redis/get/key`.',
+      body: unparsedJson(Command),
+      returns: ['The reply.', CommandResponse] as const,
+      run: ({ reply }: Call) => routes.runBody(reply, 'command'),
+    },
+    '/pipeline': {
+      id: 'runRedisPipeline',
+      summary: 'Run several independent Redis commands',
+      ...list,
+      run: ({ reply }: Call) => routes.runBody(reply, 'list'),
+    },
+    '/multi-exec': {
+      id: 'runRedisTransaction',
+      summary: 'Run several Redis commands as one transaction',
+      ...list,
+      run: ({ reply }: Call) => routes.runTransaction(reply),
+    },
   };
-  add(PREFIX, command, (_, reply) => routes.runBody(reply, 'command'));
-  const listResponse = {
-    description: 'One reply per command.',
-    type: 'array',
-    items: CommandResponse,
-  };
-  const pipeline = {
-    operationId: 'runRedisPipeline',
-    summary: 'Run several independent Redis commands',
-    tags: TAGS,
-    body: jsonBody(Type.Array(Command)),
-    response: { 200: listResponse, ...FAILURES },
-  };
-  add(`${PREFIX}/pipeline`, pipeline, (_, reply) => routes.runBody(reply, 'list'));
-  const transaction = {
-    ...pipeline,
-    operationId: 'runRedisTransaction',
-    summary: 'Run several Redis commands as one transaction',
-  };
-  add(`${PREFIX}/multi-exec`, transaction, (_, reply) => routes.runTransaction(reply));
-  const byPath = { schema: { hide: true }, ...options };
+  for (const [path, own] of Object.entries(specs)) {
+    const post = { ...common, ...own };
+    const put = { ...post, id: `${post.id}ByPut`, summary: 'The same as POST' };
+    route(`POST ${PREFIX}${path}`, post)(scope, 'redis', shared);
+    route(`PUT ${PREFIX}${path}`, put)(scope, 'redis', shared);
+  }
   scope.route({
-    ...{ method: ['GET', 'POST', 'PUT'], url: `${PREFIX}/*`, ...byPath },
+    ...{ method: ['GET', 'POST', 'PUT'], url: `${PREFIX}/*`, bodyLimit, ...HIDDEN_AND_OPEN },
     handler(request, reply) {
       const path = request.originalUrl.slice(PREFIX.length + 1);
       if (path === '' || path.startsWith('?')) return routes.runBody(reply, 'command');
@@ -155,13 +153,11 @@ function addCommands(scope: FastifyInstance, routes: RedisRoutes): void {
   });
 }
 
-type Handler = (request: FastifyRequest, reply: FastifyReply) => Promise<FastifyReply>;
-
 function addStreams(scope: FastifyInstance, routes: RedisRoutes): void {
   for (const name of ['subscribe', 'psubscribe']) {
     scope.route({
       ...{ method: ['GET', 'POST'], url: `${PREFIX}/${name}/*`, exposeHeadRoute: false },
-      ...{ schema: { hide: true }, config: { right: 'open' } },
+      ...HIDDEN_AND_OPEN,
       handler(request, reply) {
         const path = request.originalUrl.slice(PREFIX.length + 1);
         return routes.subscribe(reply, parsePathCommand(path, undefined));
@@ -181,9 +177,9 @@ class RedisRoutes {
   readonly #streams = new Set<EventStream>();
   readonly #pause = () => this.#shared.slice.pause();
 
-  constructor({ view, access, shared }: RedisRoutesDependencies) {
-    this.#view = view;
-    this.#access = access;
+  constructor(shared: RouteDependencies) {
+    this.#view = shared.view;
+    this.#access = shared.view.resp.info.access;
     this.#shared = shared;
   }
 
@@ -398,7 +394,7 @@ function statusOf(failure: string): number {
   return statuses[code] ?? WORD_STATUSES[word] ?? 400;
 }
 
-function noToken(message: string): ProblemError {
+function noToken(message: string): Problem {
   const fix = 'Send Authorization: Bearer TOKEN (docs/reference/http.md).';
-  return new ProblemError({ status: 401, code: 'LOGIN_REFUSED', message, fix });
+  return new Problem({ status: 401, code: 'LOGIN_REFUSED', message, fix });
 }

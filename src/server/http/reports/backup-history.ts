@@ -2,26 +2,9 @@
 // only a reminder for operators: nothing else depends on it. Every node that is up when a backup
 // finishes saves the record, and readers combine the lists of all nodes.
 
-import Type, { type Static } from 'typebox';
+import type { BackupRecord } from '../../../api/reports.ts';
 
 const RECORDS_MAX = 20;
-const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
-
-export const BackupBody = Type.Object(
-  {
-    number: Count,
-    location: Type.String({ maxLength: 1_024, description: 'A directory or an s3:// URL.' }),
-    keys: Count,
-    bytes: Count,
-    tookMs: Count,
-  },
-  { additionalProperties: false },
-);
-
-export type BackupRecord = Static<typeof BackupBody> & {
-  /** When the backup was reported, in Unix milliseconds. */
-  readonly atMs: number;
-};
 
 export interface BackupHistory {
   readonly records: readonly BackupRecord[];

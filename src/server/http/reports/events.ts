@@ -2,6 +2,7 @@
 // They are kept in memory whatever the log level is. Only administrators see events that name a
 // user.
 
+import type { ClusterEvent } from '../../../api/reports.ts';
 import type { Log, LogFields } from '../../../host/host.ts';
 
 /** Maximum number of events in each list. With two lists, one cannot displace the other. */
@@ -11,16 +12,6 @@ const TEXT_CHARACTERS_MAX = 400;
 const SAME_EVENT_MS = 15_000;
 /** Requests that need an administrator but change nothing. */
 const READING_ACTION = /^(GET |POST \/v1\/(plan|backups)$)|^[A-Z]+ \/\S+ \(dry run\)$/;
-
-export const EVENT_LEVELS = ['info', 'warning', 'error'] as const;
-
-export interface ClusterEvent {
-  readonly atMs: number;
-  readonly level: (typeof EVENT_LEVELS)[number];
-  readonly text: string;
-  /** The nodes that reported the event. */
-  readonly nodes: readonly string[];
-}
 
 type Describe = (fields: LogFields, node: string) => string | undefined;
 

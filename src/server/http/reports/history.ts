@@ -1,13 +1,14 @@
 // The node's own record of its last day, which the console charts without Prometheus. It is kept in
 // memory: one sample every 10 seconds for an hour, and one every 5 minutes for a day.
 
+import { isUtf8 } from 'node:buffer';
+import type { CommandCalls, KeyLoad } from '../../../api/reports.ts';
 import type { NodeMetrics } from '../../../node/metrics.ts';
 import { CALLS_PER_TIMED, type CallCounts } from '../../resp/session/counters.ts';
 import type { HotKey } from '../../resp/session/hot-keys.ts';
-import { jsonTextOf } from '../keys/key-schemas.ts';
 import type { NodeView } from '../node-view.ts';
 import { dataBytesOf, type KeyCounter } from './node-report.ts';
-import { addCounts, type CommandCalls, coarsen, type Sample, sum } from './samples.ts';
+import { addCounts, coarsen, type Sample, sum } from './samples.ts';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
@@ -64,13 +65,6 @@ export class SampleStore {
   }
 }
 
-export interface KeyLoad {
-  readonly keyspace: string;
-  readonly key: string;
-  readonly encoding: 'utf8' | 'base64';
-  readonly perSecond: number;
-}
-
 /** A snapshot of the cumulative counters. */
 type Totals = Pick<Sample, 'reads' | 'writes' | 'failed' | 'cpuMs' | 'commands'> & {
   readonly monotonicMs: number;
@@ -116,8 +110,9 @@ export class History {
     const { keyspaces } = this.#view.store;
     const loads = this.#load
       .flatMap(({ keys }) => keys)
-      .map(({ keyspace, key, count }) => {
-        const { text, encoding } = jsonTextOf(key);
+      .map(({ keyspace, key, count }): KeyLoad => {
+        const encoding = isUtf8(key) ? 'utf8' : 'base64';
+        const text = key.toString(encoding);
         const name = keyspaces.find(({ number }) => number === keyspace)?.name ?? String(keyspace);
         return { keyspace: name, key: text, encoding, perSecond: this.#perSecond(count) };
       });

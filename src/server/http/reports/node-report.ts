@@ -1,8 +1,8 @@
 // What a node reports about itself for GET /v1/nodes: its release, its size and the state of its
 // replicas.
 
+import type { NodeReport } from '../../../api/reports.ts';
 import type { NodeMetrics } from '../../../node/metrics.ts';
-import type { SyncState } from '../../../node/store.ts';
 import { KVORUM_VERSION } from '../../resp/protocol/versions.ts';
 import type { NodeView } from '../node-view.ts';
 import { sum } from './samples.ts';
@@ -10,66 +10,10 @@ import { sum } from './samples.ts';
 /** The history may spend this share of the time on counting keys. */
 const COUNTING_SHARE_MAX = 1 / 200;
 
-/** Why a member has no report. `earlier-release`: it is alive, but does not know the request. */
-export const ABSENCES = ['down', 'no-response', 'earlier-release'] as const;
-
-export type Absence = (typeof ABSENCES)[number];
-
-/** The response of GET /v1/nodes. Each member has either `report` or `missing`. */
-export interface NodesPage {
-  readonly nodes: readonly {
-    readonly name: string;
-    readonly report?: NodeReport;
-    readonly missing?: Absence;
-  }[];
-}
-
-export interface KeyspaceKeys {
-  readonly name: string;
-  readonly keys: number;
-  /** Number of keys that will expire. */
-  readonly expiring: number;
-}
-
-export interface NodeReport {
-  readonly release: string;
-  /** The version of Node.js. */
-  readonly runtime: string;
-  readonly clusterName: string;
-  readonly uptimeMs: number;
-  /** Keys of the slots whose first live primary this node is, so that all nodes add up. */
-  readonly keys: number;
-  readonly keyspaces: readonly KeyspaceKeys[];
-  /** Size of all replicas on this node: its tables, value files and commit log. */
-  readonly dataBytes: number;
-  readonly tableBytes: number;
-  readonly valueFileBytes: number;
-  readonly logBytes: number;
-  /** The file system that holds the data directory. */
-  readonly disk: { readonly freeBytes: number; readonly totalBytes: number } | undefined;
-  /** Resident memory of the process. */
-  readonly memoryBytes: number;
-  /** Number of Redis connections. */
-  readonly clients: number;
-  readonly groupsLed: number;
-  readonly sync: Readonly<Record<string, SyncState>>;
-  /** The writes that this node stores for nodes that missed them. */
-  readonly hints: readonly {
-    readonly target: string;
-    readonly count: number;
-    readonly bytes: number;
-    readonly sinceMs: number;
-  }[];
-  readonly slotsRebuilding: number;
-  /** The time as of which all files were verified; 0 during the first pass. */
-  readonly scrubbedAsOfMs: number;
-  readonly damagedFiles: number;
-}
-
 /** Counts the keys of this node. A count visits every slot, so an idle node does not repeat it. */
 export class KeyCounter {
   readonly #view: Pick<NodeView, 'store'>;
-  #counts: readonly KeyspaceKeys[] = [];
+  #counts: NodeReport['keyspaces'] = [];
   /** Describes everything on which the counts depend, as of the last count. */
   #state = '';
   #nextEstimateMs = 0;
@@ -78,7 +22,7 @@ export class KeyCounter {
     this.#view = view;
   }
 
-  count({ engine }: NodeMetrics): readonly KeyspaceKeys[] {
+  count({ engine }: NodeMetrics): NodeReport['keyspaces'] {
     const { store } = this.#view;
     const owners = store.cluster.ownersTag();
     const state = `${engine.logBytesWritten} ${owners} ${store.keyspaces.length}`;
@@ -96,7 +40,7 @@ export class KeyCounter {
   }
 
   /** Like count(), but returns the previous counts while counting would cost too much. */
-  estimate(metrics: NodeMetrics): readonly KeyspaceKeys[] {
+  estimate(metrics: NodeMetrics): NodeReport['keyspaces'] {
     return performance.now() < this.#nextEstimateMs ? this.#counts : this.count(metrics);
   }
 }

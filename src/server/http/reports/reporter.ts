@@ -5,12 +5,13 @@
 //   request    u8 30 │ JSON [topic, argument]
 //   response   JSON, or nothing if the node is starting or does not know the topic
 
+import type { Absence, BackupRecord } from '../../../api/reports.ts';
 import { printable } from '../../../base/byte-text.ts';
 import type { Session } from '../../resp/session/session.ts';
 import type { NodeView } from '../node-view.ts';
-import type { BackupRecord } from './backup-history.ts';
+import { notReady } from '../problem.ts';
 import { History, type Range } from './history.ts';
-import { type Absence, KeyCounter, reportNode } from './node-report.ts';
+import { KeyCounter, reportNode } from './node-report.ts';
 import { addCalls } from './samples.ts';
 
 const REPORT_REQUEST = 30;
@@ -85,11 +86,15 @@ export class Reporter {
     view.store.servers.setKindHandler(REPORT_REQUEST, (request) => this.#respond(request));
   }
 
-  /** Requests a report from every member. Resolves within the response timeout of the link. */
+  /**
+   * Requests a report from every member. Resolves within the response timeout of the link. Rejects
+   * with NOT_READY while this node is starting.
+   */
   async gather<Topic extends keyof Topics>(
     topic: Topic,
     ...argument: Parameters<Topics[Topic]>
   ): Promise<Gathered<ReportOf<Topic>>> {
+    if (this.#view.running() === undefined) throw notReady(this.#view.stage());
     const { name, store } = this.#view;
     const json = Buffer.from(JSON.stringify([topic, ...argument]));
     const request = Buffer.concat([Buffer.of(REPORT_REQUEST), json]);

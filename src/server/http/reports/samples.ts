@@ -1,10 +1,8 @@
 // Samples of a node's traffic and size. Samples keep whole latency histograms instead of quantiles,
 // so that they can be added up over time and over nodes without distorting the quantiles.
 
+import type { CommandCalls, HistoryPoint } from '../../../api/reports.ts';
 import { LATENCY_BOUNDS_MS } from '../../../node/metrics.ts';
-
-/** Maps the name of a Redis command to its calls. */
-export type CommandCalls = Readonly<Record<string, readonly [calls: number, failed: number]>>;
 
 /** What happened in one interval, and the size of the node at its end. */
 export interface Sample {
@@ -19,25 +17,6 @@ export interface Sample {
   /** Processor time of all threads. */
   readonly cpuMs: number;
   readonly commands: CommandCalls;
-  readonly keys: number;
-  readonly dataBytes: number;
-  readonly memoryBytes: number;
-  readonly clients: number;
-}
-
-/** A sample as it is charted. Rates are per second. */
-export interface HistoryPoint {
-  readonly atMs: number;
-  readonly reads: number;
-  readonly writes: number;
-  readonly failed: number;
-  /** Latencies are absent if there were no such requests. */
-  readonly readP50Ms?: number | undefined;
-  readonly readP99Ms?: number | undefined;
-  readonly writeP50Ms?: number | undefined;
-  readonly writeP99Ms?: number | undefined;
-  /** 100 is one fully used core. */
-  readonly cpuPercent: number;
   readonly keys: number;
   readonly dataBytes: number;
   readonly memoryBytes: number;

@@ -3,12 +3,12 @@
 
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
-import { messageOf } from '../../base/errors.ts';
-import { type Address, splitAddress } from '../../base/ids.ts';
-import { listenError } from '../listen-error.ts';
-import { AllowedHostNames, checkHost } from './http-app.ts';
-import { HttpConnections } from './http-connections.ts';
-import type { MetricsPage } from './metric-table.ts';
+import { messageOf } from '../../../base/errors.ts';
+import { type Address, splitAddress } from '../../../base/ids.ts';
+import { listenError } from '../../listen-error.ts';
+import { AllowedHostNames, checkHost } from '../http-app.ts';
+import { HttpConnections } from '../http-connections.ts';
+import type { MetricsPage } from './metrics-page.ts';
 
 /** A node has a few scrapers. The longest idle connection gives way to a new connection. */
 const LIMITS = { connectionsMax: 64, activeMax: 32, stalledMs: 10_000 };

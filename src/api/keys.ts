@@ -1,0 +1,73 @@
+// The JSON responses about keys: siblings, listings and explanations.
+
+import Type from 'typebox';
+import { boolean, integer, type Json, number, optional, text } from './schema.ts';
+
+export const Encoding = Type.Enum(['utf8', 'base64']);
+
+export const ConflictRule = Type.Enum(['latest', 'siblings', 'merge']);
+
+export const SiblingsResponse = Type.Object({
+  context: text(),
+  siblings: Type.Array(
+    Type.Object({
+      value: text(),
+      encoding: Encoding,
+      expiresAt: Type.Union([integer(), Type.Null()], {
+        description: 'Expiry time (Unix milliseconds); null if the value never expires.',
+      }),
+    }),
+  ),
+});
+
+export const KeysResponse = Type.Object({
+  keys: Type.Array(Type.Object({ key: text(), encoding: Encoding, slot: integer() })),
+  next: Type.Union([text(), Type.Null()], {
+    description: 'Cursor of the next page; null on the last page.',
+  }),
+});
+
+export const CountResponse = Type.Object({
+  keys: integer('Number of keys; may include keys that have just expired.'),
+});
+
+const Replicas = Type.Array(
+  Type.Object({
+    node: text(),
+    dataCenter: text(),
+    isAlive: boolean(),
+    state: Type.Enum(['has', 'has-nothing', 'silent', 'refuses']),
+    why: optional(text('Why the replica rejected the request.')),
+    context: Type.Array(text(), { description: 'The replica has seen all writes up to these.' }),
+    dots: Type.Array(text(), { description: 'Writes that the replica currently stores.' }),
+  }),
+);
+
+export const ExplanationResponse = Type.Object({
+  keyspace: text(),
+  conflictRule: ConflictRule,
+  slot: integer(),
+  replicas: Replicas,
+  standIns: Replicas,
+  hintsFor: Type.Array(text(), { description: 'Nodes with a pending hint for the key.' }),
+  writes: Type.Array(
+    Type.Object({
+      dot: text('The id of the write: node/incarnation:counter.'),
+      fate: Type.Enum(['answered', 'deleted', 'expired', 'replaced', 'older']),
+      writtenMs: number('Since 1970.'),
+      expiresAt: number('Expiry time (Unix milliseconds); 0 means never.'),
+      nodes: Type.Array(text()),
+    }),
+  ),
+  isAgreed: boolean('Whether all replicas responded with the same state.'),
+  collection: optional(
+    Type.Object(
+      { type: text(), elements: integer(), bytes: integer() },
+      { description: 'Set if reads return a collection.' },
+    ),
+  ),
+});
+
+export type SiblingsResponse = Json<typeof SiblingsResponse>;
+export type KeysResponse = Json<typeof KeysResponse>;
+export type ExplanationResponse = Json<typeof ExplanationResponse>;

@@ -1,0 +1,114 @@
+// The topology, and the requests that change it.
+
+import Type from 'typebox';
+import { boolean, exactObject, integer, type Json, optional, text } from './schema.ts';
+import { ClusterUuidResponse, MovesResponse, PartitionsResponse, Standing } from './status.ts';
+
+const Member = {
+  id: text('40 hex digits.'),
+  name: Type.String({ minLength: 1, maxLength: 64 }),
+  host: Type.String({ minLength: 1 }),
+  rack: Type.String({ minLength: 1 }),
+  dataCenter: Type.String({ minLength: 1 }),
+  capacity: Type.Number({ exclusiveMinimum: 0, description: 'Relative share of the keys.' }),
+  clientAddress: text(),
+  httpAddress: text(),
+  peerAddress: text(),
+};
+
+export const TopologyResponse = Type.Object({
+  clusterId: text(),
+  clusterUuid: ClusterUuidResponse,
+  epoch: integer('Version number of the topology.'),
+  members: Type.Array(
+    Type.Object({
+      ...Member,
+      state: Standing,
+      slots: integer('Number of slots for which the node is the first replica.'),
+    }),
+  ),
+  voters: Type.Array(text(), { description: 'The members that decide the next topology.' }),
+  moves: optional(MovesResponse),
+  partitions: PartitionsResponse,
+});
+
+export const ScaleResponse = Type.Object({
+  nodes: integer('Number of members that are not leaving.'),
+  wanted: integer('Target number of nodes; equals `nodes` without autoscaling.'),
+  why: optional(text('Reason for the target; only from the deciding node.')),
+  problem: optional(text('Why machines are failing to start or stop.')),
+});
+
+export const StopResponse = Type.Object({
+  isSafe: boolean(),
+  why: optional(text('Why the node should keep running.')),
+});
+
+const Copies = Type.Union([integer(), Type.Record(text(), integer())]);
+
+export const JoinBody = exactObject({
+  ...Member,
+  clusterId: optional(
+    text('The cluster that the data directory belongs to; absent if it is empty.'),
+  ),
+  keyspaces: Type.Array(
+    Type.Object({
+      number: integer(),
+      name: text(),
+      copies: Copies,
+    }),
+    {
+      description: 'As configured on the joining node; replica placement must match the cluster.',
+    },
+  ),
+  replace: optional(text('The member to replace. It leaves, or is declared lost if it is down.')),
+});
+
+export const JoinResponse = Type.Object({
+  clusterUuid: ClusterUuidResponse,
+  epoch: integer(),
+  topology: Type.Record(text(), Type.Unknown(), {
+    description: 'The topology with which the node starts, in the format that nodes exchange.',
+  }),
+});
+
+export const ChangeBody = exactObject({ capacity: Member.capacity });
+
+export const PartitionBody = exactObject({
+  partition: Type.Enum(['none', 'slots'], {
+    description: '`none` gathers all keys on the same N nodes; `slots` spreads them.',
+  }),
+});
+
+const { name, host, rack, dataCenter, capacity } = Member;
+
+export const PlanBody = Type.Object(
+  {
+    add: optional(Type.Object({ name, host, rack, dataCenter })),
+    remove: optional(text('Name of a node.')),
+    capacity: optional(
+      Type.Record(text(), capacity, { description: 'New capacities, by node name.' }),
+    ),
+    gather: optional(text('A keyspace to make unpartitioned.')),
+    spread: optional(text('A keyspace to make partitioned.')),
+  },
+  { additionalProperties: false, minProperties: 1 },
+);
+
+export const PlanResponse = Type.Object({
+  slots: integer('Number of slots that would migrate.'),
+  bytes: optional(integer('Bytes to transfer, as estimated by this node.')),
+  durationMs: optional(integer('A rough estimate; absent if slots would be blocked.')),
+  slotsWaiting: integer('Slots that would be blocked by nodes that are down.'),
+  waitsFor: Type.Array(text(), {
+    description: 'Names of the nodes that would block the migration.',
+  }),
+  warnings: Type.Array(text(), { description: 'Problems that the change would cause.' }),
+  copyLoss: Type.Array(text(), {
+    description: 'Replicas that would be discarded. If there are any, the change needs force=true.',
+  }),
+  partitions: PartitionsResponse,
+});
+
+export type JoinBody = Json<typeof JoinBody>;
+export type PlanResponse = Json<typeof PlanResponse>;

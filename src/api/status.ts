@@ -1,0 +1,138 @@
+// The state of a node, and of the cluster as that node sees it.
+
+import Type from 'typebox';
+import { boolean, integer, type Json, number, optional, text } from './schema.ts';
+
+const Extent = Type.Enum(['all', 'some', 'none']);
+export const Standing = Type.Enum(['joining', 'in', 'leaving', 'gone', 'lost']);
+const Stage = Type.Enum(['starting', 'serving', 'suspended', 'stopping']);
+
+export const HealthResponse = Type.Object({ isAlive: boolean(), node: text() });
+
+export const ReadinessResponse = Type.Object({
+  isReady: boolean(),
+  stage: Stage,
+  hasQuorum: boolean(),
+  reads: Extent,
+  writes: Extent,
+  reason: optional(text('Why the node is not ready.')),
+});
+
+const Health = Type.Object({
+  state: Type.Enum(['unheard', 'alive', 'suspect', 'down', 'left']),
+  phi: number('Suspicion level; at 8 or more the node counts as down.'),
+  silentMs: optional(number('Time since the node was last seen alive.')),
+  answerMs: optional(number('Typical response time of the node.')),
+  isSlow: boolean(),
+  isDiskFull: boolean('If true, the node rejects writes.'),
+  clockAheadMs: optional(number('Offset of the node clock from cluster time.')),
+  keyspacesDiffering: Type.Array(integer(), {
+    description: 'Keyspaces that the node defines differently.',
+  }),
+  epoch: integer(),
+  load: Type.Object({
+    isDiskFull: boolean(),
+    freePercent: integer('Free disk space; 255 means unknown.'),
+    lateMs: number('How late the timers of the node fire.'),
+    requestsPerSecond: number(),
+    busyPercent: optional(integer('Share of time that the event loop is busy.')),
+    dataPercent: integer('Share of the disk used by stored data.'),
+    refusedPerSecond: number('Reads and writes rejected with OVERLOADED.'),
+    isRebuilding: boolean('Whether the node is rebuilding lost data.'),
+    hints: integer('Writes stored for nodes that missed them.'),
+  }),
+});
+
+export const Member = Type.Object({
+  id: text(),
+  name: text(),
+  host: text(),
+  rack: text(),
+  dataCenter: text(),
+  capacity: number(),
+  clientAddress: text(),
+  httpAddress: text(),
+  peerAddress: text(),
+  isAlive: boolean(),
+  state: Standing,
+  health: Health,
+  slots: integer('Number of slots for which the node is the first replica.'),
+});
+
+const Warning = Type.Object({
+  kind: text(),
+  name: text('The node or keyspace that the warning concerns.'),
+  message: text(),
+});
+
+export const MovesResponse = Type.Object(
+  {
+    slotsTotal: integer(),
+    slotsLeft: integer(),
+    bytesLeft: optional(integer('Bytes left to transfer, as estimated by this node.')),
+    bytesPerSecond: optional(integer('Transfer rate, as estimated by this node.')),
+    leftMs: optional(integer('Time remaining at the current rate.')),
+    slotsWaiting: integer('Slots blocked by nodes that are down.'),
+    waitsFor: Type.Array(text(), { description: 'Names of the nodes that block the migration.' }),
+  },
+  { description: 'Slot migration progress; absent if no slot is migrating.' },
+);
+
+export const PartitionsResponse = Type.Array(
+  Type.Object({
+    keyspace: text(),
+    state: Type.Enum(['partitioned', 'gathering', 'unpartitioned', 'spreading']),
+    by: Type.Enum(['request', 'operator', 'configuration'], { description: 'Who chose the mode.' }),
+    atMs: integer('When the mode was chosen, in Unix milliseconds.'),
+    nodes: Type.Array(text(), {
+      description: 'The nodes that hold the whole keyspace after the current migration.',
+    }),
+  }),
+  { description: 'The keyspaces for which a mode was chosen. All others are partitioned.' },
+);
+
+export const ClusterUuidResponse = optional(
+  text('Unique to the cluster; absent until all members have connected once.'),
+);
+
+export const SyncState = Type.Object({
+  inSyncMs: number(),
+  slotsDiffering: integer(),
+  oldestSlotMs: number(),
+});
+
+const SlotOwner = Type.Unsafe<[from: number, to: number, name: string]>(
+  Type.Array(Type.Union([integer(), text()])),
+);
+
+export const StatusResponse = Type.Object({
+  clusterId: text('A digest of the initial configuration.'),
+  clusterUuid: ClusterUuidResponse,
+  epoch: integer(),
+  self: Type.Object(
+    { id: text(), name: text(), stage: Stage },
+    { description: 'The responding node.' },
+  ),
+  isServing: boolean('Whether every slot has a live replica.'),
+  hasQuorum: boolean('Whether every slot has enough live replicas for its read and write quorums.'),
+  reads: Extent,
+  writes: Extent,
+  warnings: Type.Array(Warning, { description: 'Conditions that an operator should know about.' }),
+  members: Type.Array(Member),
+  owners: Type.Array(SlotOwner, {
+    description: 'Slot ranges and the node to contact for each: [from, to, name].',
+  }),
+  engine: Type.Record(text(), Type.Unknown(), {
+    description: 'Storage engine statistics; /metrics describes them.',
+  }),
+  sync: Type.Record(text(), SyncState, {
+    description: 'For each node, the time at which its replicas were in sync (Unix milliseconds).',
+  }),
+  slotsRefilling: integer(),
+  moves: optional(MovesResponse),
+  partitions: PartitionsResponse,
+});
+
+export type ReadinessResponse = Json<typeof ReadinessResponse>;
+export type Member = Json<typeof Member>;
+export type StatusResponse = Json<typeof StatusResponse>;
