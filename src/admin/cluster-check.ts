@@ -4,7 +4,7 @@
 //
 // The check prevents accidents. The UUID is no secret, so only TLS exposes an impostor.
 
-import { KvorumError, messageOf } from '../base/errors.ts';
+import { KvorumError } from '../base/errors.ts';
 import type { Address } from '../base/ids.ts';
 import type { SocketOptions } from '../client/open-socket.ts';
 import { ReplyError } from '../client/reply-parser.ts';
@@ -18,15 +18,9 @@ export async function readClusterUuid(
   address: Address,
   { timeoutMs, tls }: SocketOptions,
 ): Promise<string | undefined> {
-  try {
-    const connection = await RespConnection.open(address, { timeoutMs, tls, mayBeHttp: true });
-    const reply = await connection.send('KV.CLUSTER').finally(() => connection.close());
-    return reply === null || reply instanceof ReplyError ? undefined : String(reply);
-  } catch (error) {
-    // The HTTP port of release 967a4e78 cannot switch to the Redis protocol.
-    if (messageOf(error).endsWith('it closed the connection')) return undefined;
-    throw error;
-  }
+  const connection = await RespConnection.open(address, { timeoutMs, tls, mayBeHttp: true });
+  const reply = await connection.send('KV.CLUSTER').finally(() => connection.close());
+  return reply === null || reply instanceof ReplyError ? undefined : String(reply);
 }
 
 /** Rejects with UNREACHABLE unless the node at `address` reports this UUID. */

@@ -8,7 +8,6 @@ import { tlsFault } from '../base/tls-fault.ts';
 import { openRedisTunnel, type TlsTrust } from '../client/open-socket.ts';
 import { badOption } from '../config/bad-option.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
-import type { StatusPage } from '../server/http/status-routes.ts';
 import { type Login, loginFrom, parseLogin } from './login.ts';
 import { NodeError } from './node-refusal.ts';
 import {
@@ -18,7 +17,6 @@ import {
   originOf,
   parseNodeUrl,
   protocolOf,
-  redisUrlOf,
   tlsFor,
   withProtocol,
 } from './node-urls.ts';
@@ -39,8 +37,6 @@ export interface NodeRequest {
   readonly timeoutMs: number;
   /** The request body. A stream is sent unchanged, and anything else as JSON. */
   readonly body?: unknown;
-  /** Additional request headers. An `authorization` header replaces the login. */
-  readonly headers?: Readonly<Record<string, string>>;
   /** The TLS settings for https://, instead of those from --ca and --cert. */
   readonly tls?: TlsTrust | undefined;
   /**
@@ -139,14 +135,9 @@ export async function resolveRedisUrl(flags: HttpFlags): Promise<URL> {
     (await openRedisTunnel(addressOf(url), { timeoutMs, tls: await tlsFor(url) })).destroy();
     return url;
   } catch (error) {
-    // The Redis port rejects HTTP with an error reply, and release 967a4e78 closes the connection.
-    if (/"-(ERR|NOAUTH) /.test(messageOf(error))) return withProtocol(url, 'redis');
-    if (!messageOf(error).endsWith('it closed the connection')) throw error;
-    const call = { url: new URL('/v1/status', url), method: 'GET', timeoutMs } as const;
-    const { self, members } = (await requestJson(call)) as StatusPage;
-    const member = members.find(({ id }) => id === self.id);
-    if (member === undefined) throw error;
-    return redisUrlOf(member, url);
+    // The Redis port rejects HTTP with an error reply.
+    if (!/"-(ERR|NOAUTH) /.test(messageOf(error))) throw error;
+    return withProtocol(url, 'redis');
   }
 }
 
@@ -183,7 +174,7 @@ async function sendRequest(call: NodeRequest): Promise<IncomingMessage> {
   const { send, url, ...connection } = await chooseTransport(call, login);
   return new Promise((resolve, reject) => {
     let answer: IncomingMessage | undefined;
-    const options = { method, timeout: timeoutMs, auth, headers: call.headers, ...connection };
+    const options = { method, timeout: timeoutMs, auth, ...connection };
     const sent = send(url, options, (response) => {
       answer = response;
       resolve(response);

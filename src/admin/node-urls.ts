@@ -3,8 +3,8 @@
 // a single forwarded port is enough, and no command guesses at a port that may belong to another
 // cluster.
 //
-// A node of release 967a4e78 cannot switch protocols, and a user may lack the permission to. The
-// command then uses the other port that the node advertises, unless the given port is forwarded.
+// A user may lack the permission to switch the Redis port to HTTP. The command then uses the HTTP
+// port that the node advertises, unless the given port is forwarded.
 
 import type { Socket } from 'node:net';
 import { hasCode, KvorumError } from '../base/errors.ts';
@@ -13,7 +13,6 @@ import { parseDestination } from '../client/node-url.ts';
 import { probePort, type TlsTrust } from '../client/open-socket.ts';
 import { ReplyError } from '../client/reply-parser.ts';
 import { isLoginError, loginRefused, RespConnection } from '../client/resp-connection.ts';
-import { badOption } from '../config/bad-option.ts';
 import { HTTP_OFFSET } from '../config/member-list.ts';
 import { readClusterUuid, requireCluster } from './cluster-check.ts';
 import { type Login, loginFrom, parseLogin } from './login.ts';
@@ -143,18 +142,6 @@ async function verifiedHttpUrl(redis: URL, port: number, timeoutMs: number): Pro
   const options = { timeoutMs, tls: await tlsFor(redis) };
   await requireCluster(addressOf(http), await readClusterUuid(addressOf(redis), options), options);
   return http;
-}
-
-/** Returns the URL of the Redis port of a member that was reached at its own HTTP port. */
-export function redisUrlOf(
-  member: { readonly clientAddress: string; readonly httpAddress: string },
-  url: URL,
-): URL {
-  if (splitAddress(member.httpAddress).port !== splitAddress(addressOf(url)).port) {
-    const why = `${originOf(url)} does not forward the Redis protocol`;
-    throw badOption(why, 'Give the Redis address of a node with --url or KVORUM_URL.');
-  }
-  return withProtocol(url, 'redis', `${url.hostname}:${splitAddress(member.clientAddress).port}`);
 }
 
 async function openRedis(url: URL, options: TunnelOptions): Promise<RespConnection> {

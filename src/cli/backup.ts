@@ -75,7 +75,7 @@ export function defineBackup(command: Command): void {
         else printData(`${formatReport(report, tookMs)}\n`);
         const where = isLocal ? resolve(location) : store.location;
         const summary = { number: report.number, location: where, ...totalsOf(report), tookMs };
-        // The console shows the latest backup. Older nodes lack the route, which is no failure.
+        // The console shows the latest backup. The backup is complete even if this fails.
         await sendJson(flags, 'POST', '/v1/backups', summary).catch(() => undefined);
       } finally {
         await writer.release();

@@ -88,8 +88,8 @@ export function keyspaceTable(keyspaces: readonly Keyspace[]): string {
     : `${table}\nRedis databases with the defaults: ${formatRanges(plain)}`;
 }
 
-/** Returns a line for each change in progress. Nodes of earlier releases report none. */
-function describeProgress({ dropping = [], keyspaces }: ListResponse): string[] {
+/** Returns a line for each change in progress. */
+function describeProgress({ dropping, keyspaces }: ListResponse): string[] {
   const named = keyspaces.filter(({ name, number }) => name !== String(number));
   return [
     ...named.flatMap((keyspace) => formatChange(keyspace) ?? []),
@@ -144,7 +144,6 @@ function formatConflictRule({
     : `${CONFLICTS[conflictRule]} ${merge.name}, within ${merge.limitMs} ms`;
 }
 
-/** Returns the quorum mode. Nodes of earlier releases do not report `isLinearizable`. */
 function quorumModeOf({ isLinearizable, isSloppy }: Pick<Keyspace, 'isLinearizable' | 'isSloppy'>) {
   if (isLinearizable) return 'linearizable';
   return isSloppy ? 'sloppy' : 'strict';

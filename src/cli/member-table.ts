@@ -8,7 +8,7 @@ import { type Column, textTable } from './output.ts';
 
 type Figures = Pick<NodeReport, 'release' | 'uptimeMs' | 'keys' | 'dataBytes' | 'memoryBytes'>;
 
-/** A member with the figures that it reports, unless it is down or runs an earlier release. */
+/** A member with the figures that it reports, unless it is down. */
 export type MemberRow = MemberStatus & Partial<Figures>;
 
 const UNKNOWN = '–';

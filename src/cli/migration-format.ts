@@ -24,11 +24,10 @@ export function formatDurationMs(ms: number): string {
 
 /**
  * Returns a line for each dead node that blocks the migration, with what an operator can do.
- * `sinceOf` returns a node's downtime, as ` for 14min`. Nodes of older releases do not report
- * blocking nodes.
+ * `sinceOf` returns a node's downtime, as ` for 14min`.
  */
 export function formatBlockingNodes(
-  { slotsWaiting = 0, waitsFor = [] }: Partial<MigrationProgress>,
+  { slotsWaiting, waitsFor }: MigrationProgress,
   sinceOf: (name: string) => string = () => '',
 ): string[] {
   return waitsFor.map((name) => {

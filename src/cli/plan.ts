@@ -145,11 +145,10 @@ async function applyChange(
 }
 
 function formatPreview(preview: MovePreview, isApplied: boolean): string {
-  // Nodes of older releases report neither blocking nodes nor warnings.
-  const { slots, bytes, durationMs, slotsWaiting = 0, waitsFor = [], warnings = [] } = preview;
-  const needsForce = !isApplied && preview.copyLoss?.length > 0;
+  const { slots, bytes, durationMs, slotsWaiting, waitsFor, warnings } = preview;
+  const needsForce = !isApplied && preview.copyLoss.length > 0;
   const problems = [
-    ...formatPlannedPartitions(preview.partitions ?? []).map((line) => `\n${line}`),
+    ...formatPlannedPartitions(preview.partitions).map((line) => `\n${line}`),
     ...warnings.map((warning) => `\nafterwards ${warning}`),
     ...(needsForce ? [`\n${preview.copyLoss.join('; ')}: this requires --force`] : []),
   ].join('');

@@ -54,7 +54,7 @@ export function defineStatus(command: Command): void {
         fetchJson(flags, '/v1/status'),
         fetchNodes(flags),
       ]);
-      const page = withFigures(withDefaults(status as StatusPage), nodes);
+      const page = withFigures(status as StatusPage, nodes);
       if (flags.json) printJson(page);
       else printData(`${formatStatus(page)}\n`);
       if (!areAllServed(page)) process.exitCode = EXIT.unhealthy;
@@ -89,9 +89,7 @@ function formatStatus(page: StatusPage): string {
     `${cluster}, as ${self.name} sees it${stage}`,
     memberTable(members),
     healthLine(page),
-    ...(page.moves === undefined
-      ? []
-      : [`Moving: ${formatMigration(page.moves)}`, ...formatBlockedMigration(page)]),
+    ...migrationLines(page),
     ...page.warnings.map(({ message }) => styled('yellow', `  ${message}`, process.stdout)),
     ...formatPartitions(page.partitions),
     ...totalLines(members),
@@ -101,15 +99,16 @@ function formatStatus(page: StatusPage): string {
   ].join('\n');
 }
 
-/** Returns lines on the dead nodes that block the slot migration, with their downtime. */
-function formatBlockedMigration({ members, moves }: StatusPage): string[] {
+/** Returns lines on the slot migration, and on the dead nodes that block it. */
+function migrationLines({ members, moves }: StatusPage): string[] {
+  if (moves === undefined) return [];
   const sinceOf = (name: string) => {
     const silentMs = members.find((member) => member.name === name)?.health.silentMs;
     return silentMs === undefined ? '' : ` for ${formatSilence(silentMs)}`;
   };
-  return formatBlockingNodes(moves ?? {}, sinceOf).map((line) =>
-    styled('yellow', line, process.stdout),
-  );
+  const blocking = formatBlockingNodes(moves, sinceOf);
+  const warnings = blocking.map((line) => styled('yellow', line, process.stdout));
+  return [`Moving: ${formatMigration(moves)}`, ...warnings];
 }
 
 /**
@@ -128,18 +127,6 @@ function formatDataCenters(members: StatusPage['members']): string {
 
 function areAllServed({ isServing, reads, writes }: StatusPage): boolean {
   return isServing && reads === 'all' && writes === 'all';
-}
-
-const IN = { state: 'in' } as const;
-
-/**
- * Fills in fields that older nodes do not report: `state`, because their members never change, and
- * `reads` and `writes`, because without a quorum they serve only some slots.
- */
-function withDefaults(page: StatusPage): StatusPage {
-  const known = page.hasQuorum ? 'all' : 'some';
-  const members = page.members.map((member) => ({ ...IN, ...member }));
-  return { ...{ reads: known, writes: known, warnings: [], partitions: [] }, ...page, members };
 }
 
 function healthLine(page: StatusPage): string {

@@ -20,12 +20,11 @@ import {
   resolveHttpUrl,
 } from '../http-request.ts';
 import { addressOf, tlsFor, withProtocol } from '../node-urls.ts';
-import { readDefinitionsByCommands } from './previous-release.ts';
 
 /** A keyspace as the HTTP API describes it. */
 export interface ClusterKeyspace extends Omit<Keyspace, 'merge'> {
   readonly merge?: { readonly name: string; readonly limitMs: number } | undefined;
-  /** This field and the next are absent in responses and backups of earlier releases. */
+  /** This field and the next are absent in backups of earlier releases. */
   readonly options?: KeyspaceOptions | undefined;
   readonly definedBy?: 'configuration' | 'cluster' | undefined;
 }
@@ -123,15 +122,7 @@ export class ClusterCopies {
   }
 
   async definitions(): Promise<Definitions> {
-    try {
-      return (await this.#request('GET', DEFINITIONS, async (response) =>
-        json(response),
-      )) as Definitions;
-    } catch (error) {
-      // A node of release 967a4e78 does not have the route.
-      if (!hasCode(error, 'BAD_OPTION')) throw error;
-      return await readDefinitionsByCommands(this.#urls[this.#urlIndex] as URL, this.#timeoutMs);
-    }
+    return (await this.#request('GET', DEFINITIONS, json)) as Definitions;
   }
 
   async restoreDefinitions(

@@ -61,7 +61,7 @@ function toTable(keyspace: ClusterKeyspace): KeyspaceTable {
 }
 
 /**
- * Earlier releases report no options, and report the copies of a single data center by its name.
+ * A backup without options has the copies of a single data center under the name of that center.
  */
 export function savedOptionsOf({ merge, options, ...keyspace }: ClusterKeyspace): KeyspaceOptions {
   if (options !== undefined) return options;

@@ -194,27 +194,14 @@ export class EntryWriter {
     const isOurs = includesAll(wanted, before.values);
     if (isOurs && includesAll(before.values, wanted) && !this.#overwrites) return 'same';
     if (!isOurs && !this.#overwrites) return 'kept';
-    for (const moved of values.toReversed()) await this.#putSibling(entry, moved, before.context);
+    for (const { value, expiresAt } of values.toReversed()) {
+      const expiry = expiresAt === 0 ? [] : ['PXAT', expiresAt];
+      const words = ['KV.PUT', entry.key, value, 'CONTEXT', before.context, ...expiry];
+      parseWritten(await this.#send(entry, words));
+    }
     const after = (await this.#readSiblings(entry)) as Read;
     const areAllThere = after.mergedFrom !== undefined || includesAll(after.values, wanted);
     return areAllThere ? 'written' : SIBLINGS_DROPPED;
-  }
-
-  async #putSibling(
-    entry: Entry,
-    { value, expiresAt }: MovedValue,
-    context: string,
-  ): Promise<void> {
-    const put = async (...expiry: (string | number)[]) => {
-      const words = ['KV.PUT', entry.key, value, 'CONTEXT', context, ...expiry];
-      parseWritten(await this.#send(entry, words));
-    };
-    if (expiresAt === 0) return put();
-    await put('PXAT', expiresAt).catch((error) => {
-      // Nodes of an earlier release support only TTL, not PXAT.
-      if (!hasCode(error, 'BAD_OPTION') || !error.message.includes('PXAT')) throw error;
-      return put('TTL', Math.max(1, expiresAt - Date.now()));
-    });
   }
 
   /** Reads the siblings of a key. Returns undefined if the target is a Redis server. */
