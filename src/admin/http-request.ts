@@ -3,10 +3,9 @@
 import { type IncomingMessage, request } from 'node:http';
 import { pipeline, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import { ERROR_CODES, KvorumError, messageOf } from '../base/errors.ts';
+import { badOption, ERROR_CODES, KvorumError, messageOf } from '../base/errors.ts';
 import { tlsFault } from '../base/tls-fault.ts';
 import { openRedisTunnel, type TlsTrust } from '../client/open-socket.ts';
-import { badOption } from '../config/bad-option.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
 import { type Login, loginFrom, parseLogin } from './login.ts';
 import { NodeError } from './node-refusal.ts';

@@ -3,8 +3,7 @@
 
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join, resolve, sep } from 'node:path';
-import { ERROR_CODES } from '../base/errors.ts';
-import { badOption } from '../config/bad-option.ts';
+import { badOption, ERROR_CODES } from '../base/errors.ts';
 
 export interface Found {
   /** The path within the package. */

@@ -4,8 +4,7 @@
 
 import { createSecureContext } from 'node:tls';
 import type { Command } from 'commander';
-import { messageOf } from '../base/errors.ts';
-import { badOption } from '../config/bad-option.ts';
+import { badOption, messageOf } from '../base/errors.ts';
 import { readAuthorities, readTlsFile, type TlsPath, tlsFileError } from '../host/tls-files.ts';
 
 function fromEnvironment(...names: readonly string[]): TlsPath | undefined {

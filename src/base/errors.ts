@@ -65,6 +65,11 @@ export class KvorumError extends Error {
   }
 }
 
+/** Creates the error for an invalid setting, flag, argument or input file. */
+export function badOption(message: string, fix: string, cause?: unknown): KvorumError {
+  return new KvorumError('BAD_OPTION', message, fix, cause);
+}
+
 /** Whether `error` is a KvorumError with this code. */
 export function hasCode(error: unknown, code: ErrorCode): error is KvorumError {
   return error instanceof KvorumError && error.code === code;

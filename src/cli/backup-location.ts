@@ -6,7 +6,7 @@ import { DirectoryStore } from '../admin/backup/directory-store.ts';
 import type { HttpFlags } from '../admin/http-request.ts';
 import { resolveS3Settings, type S3Flags } from '../admin/s3/s3-settings.ts';
 import { escapeControlsInLines } from '../base/byte-text.ts';
-import { badOption } from '../config/bad-option.ts';
+import { badOption } from '../base/errors.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
 import { printNote } from './output.ts';
 

@@ -2,7 +2,7 @@
 
 import { stat } from 'node:fs/promises';
 import type { Command } from 'commander';
-import { badOption } from '../config/bad-option.ts';
+import { badOption } from '../base/errors.ts';
 import type { Log } from '../host/host.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
 import {

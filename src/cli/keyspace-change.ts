@@ -3,10 +3,8 @@
 import { createInterface } from 'node:readline/promises';
 import { type Command, Option } from 'commander';
 import { deleteJson, fetchJson, type HttpFlags, queryOf, sendJson } from '../admin/http-request.ts';
-import type { ChangeResponse, DropResponse, ReportResponse } from '../api/keyspaces.ts';
-import { KvorumError } from '../base/errors.ts';
+import { badOption } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
-import { badOption } from '../config/bad-option.ts';
 import { PARTITION_SETTINGS, PRESETS } from '../protocol/keyspace.ts';
 import { EVICTION_POLICIES } from '../protocol/size-limit.ts';
 import { addHttpOptions } from './http-options.ts';
@@ -183,11 +181,7 @@ async function finish(change: ChangeResponse, flags: ChangeFlags): Promise<void>
     const quorums = (each: typeof options) => JSON.stringify([each.n, each.r, each.w]);
     if (quorums(keyspace.options) !== quorums(options)) {
       const why = `the change of keyspace ${name} was cancelled or replaced by another request`;
-      throw new KvorumError(
-        'BAD_OPTION',
-        why,
-        'See kvorum keyspace list; repeat it if you want it.',
-      );
+      throw badOption(why, 'See kvorum keyspace list; repeat it if you want it.');
     }
   }
   if (flags.json) printJson({ ...change, keyspace });

@@ -3,7 +3,7 @@
 
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags, sendJson } from '../admin/http-request.ts';
-import { KvorumError } from '../base/errors.ts';
+import { badOption } from '../base/errors.ts';
 import type { Keyspace, PartitionReport, TopologyReport } from '../node/store.ts';
 import { addHttpOptions } from './http-options.ts';
 import {
@@ -73,7 +73,7 @@ async function changePartition(
   const isTogether = report?.state === 'gathering' || report?.state === 'unpartitioned';
   if (report === undefined || isTogether !== (partition === 'none')) {
     const why = `the change of keyspace ${name} was cancelled or reversed by another request`;
-    throw new KvorumError('BAD_OPTION', why, 'See kvorum status, and repeat it if you want it.');
+    throw badOption(why, 'See kvorum status, and repeat it if you want it.');
   }
   if (flags.json) return printJson(topology);
   printData(`${formatPartition(report)}\n`);

@@ -3,9 +3,8 @@
 import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
-import type { ListResponse } from '../api/keyspaces.ts';
+import { badOption } from '../base/errors.ts';
 import { connect } from '../client/kvorum-client.ts';
-import { badOption } from '../config/bad-option.ts';
 import { resolveMergeRule } from '../config/keyspace-list.ts';
 import { mergesOf, nodeConfigs, readConfiguration } from '../config/node-config.ts';
 import {

@@ -7,8 +7,7 @@
 import { enableCompileCache } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { Command, CommanderError } from 'commander';
-import { KvorumError } from '../base/errors.ts';
-import { badOption } from '../config/bad-option.ts';
+import { badOption, KvorumError } from '../base/errors.ts';
 import { adviseOnRedisSetting } from '../config/redis-settings.ts';
 import { KVORUM_VERSION } from '../server/resp/protocol/versions.ts';
 import { EXIT, EXIT_CODES_HELP, exitCodeOf } from './exit-code.ts';

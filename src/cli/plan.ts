@@ -3,8 +3,8 @@
 
 import type { Command } from 'commander';
 import { deleteJson, fetchJson, type HttpFlags, queryOf, sendJson } from '../admin/http-request.ts';
+import { badOption } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
-import { badOption } from '../config/bad-option.ts';
 import type { MemberReport, MovePreview, ProposedChange, TopologyReport } from '../node/store.ts';
 import { addHttpOptions } from './http-options.ts';
 import { setPartition } from './keyspace-partition.ts';

@@ -22,8 +22,8 @@ import {
   restore,
 } from '../admin/backup/restore-run.ts';
 import { printKeyspaces } from '../admin/backup/saved-keyspaces.ts';
+import { badOption } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
-import { badOption } from '../config/bad-option.ts';
 import { addLocationOptions, type LocationFlags, openStore, S3_HELP } from './backup-location.ts';
 import { EXIT } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';

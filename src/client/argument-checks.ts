@@ -2,7 +2,7 @@
 // JavaScript programs: an object would be stored as "[object Object]", and a misspelt option such
 // as `condtion` would be ignored, so data would be lost silently.
 
-import { KvorumError } from '../base/errors.ts';
+import { badOption } from '../base/errors.ts';
 
 /**
  * Returns the bytes of a key or a value; a string is encoded as UTF-8. Throws BAD_OPTION for other
@@ -83,8 +83,4 @@ function kindOf(argument: unknown): string {
   return Array.isArray(argument)
     ? 'an array'
     : `a ${argument.constructor?.name ?? 'null-prototype object'}`;
-}
-
-export function badOption(message: string, fix: string): KvorumError {
-  return new KvorumError('BAD_OPTION', message, fix);
 }

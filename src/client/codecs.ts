@@ -1,7 +1,7 @@
 // Codecs convert between an application's values and the bytes that are stored.
 
-import { KvorumError, messageOf } from '../base/errors.ts';
-import { badOption, checkBytes, checkText } from './argument-checks.ts';
+import { badOption, KvorumError, messageOf } from '../base/errors.ts';
+import { checkBytes, checkText } from './argument-checks.ts';
 import type { Bytes } from './kv-reply.ts';
 
 /** Converts values of type T to stored bytes, and back. */
@@ -38,7 +38,7 @@ function encodeJson(value: unknown): string {
   try {
     text = JSON.stringify(value);
   } catch (cause) {
-    throw new KvorumError('BAD_OPTION', `the value is not JSON: ${messageOf(cause)}`, fix, cause);
+    throw badOption(`the value is not JSON: ${messageOf(cause)}`, fix, cause);
   }
   if (text === undefined) throw badOption(`JSON cannot represent ${typeof value}`, fix);
   return text;

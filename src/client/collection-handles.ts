@@ -1,7 +1,7 @@
 // Typed views of hashes, sets, sorted sets and lists. Each method names its Redis command.
 
+import { badOption } from '../base/errors.ts';
 import {
-  badOption,
   checkArray,
   checkBytes,
   checkInteger,

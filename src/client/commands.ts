@@ -2,14 +2,8 @@
 // only in their executor.
 
 import { createHash } from 'node:crypto';
-import { hasCode } from '../base/errors.ts';
-import {
-  badOption,
-  checkArray,
-  checkBytes,
-  checkText,
-  rejectUnknownOptions,
-} from './argument-checks.ts';
+import { badOption, hasCode } from '../base/errors.ts';
+import { checkArray, checkBytes, checkText, rejectUnknownOptions } from './argument-checks.ts';
 import { type Codec, checkCodec, codecs, encodeWith } from './codecs.ts';
 import { HashHandle, ListHandle, SetHandle, SortedSetHandle } from './collection-handles.ts';
 import type { Executor, Word } from './executor.ts';

@@ -1,12 +1,7 @@
 // What all typed views of a key have in common: the key, its expiry, and the building of commands.
 
-import {
-  badOption,
-  checkBytes,
-  checkInteger,
-  checkWaitMs,
-  rejectUnknownOptions,
-} from './argument-checks.ts';
+import { badOption } from '../base/errors.ts';
+import { checkBytes, checkInteger, checkWaitMs, rejectUnknownOptions } from './argument-checks.ts';
 import type { Executor, Word } from './executor.ts';
 import type { CancelSignal } from './kv-reply.ts';
 import type { RespValue } from './reply-parser.ts';

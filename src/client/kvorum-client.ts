@@ -7,10 +7,9 @@
 //   const { value } = await kv.get('greeting');
 //   await kv.close();
 
-import { hasCode, KvorumError } from '../base/errors.ts';
+import { badOption, hasCode, KvorumError } from '../base/errors.ts';
 import { fanOut } from '../base/fan-out.ts';
 import {
-  badOption,
   checkArray,
   checkBytes,
   checkPairs,

@@ -3,7 +3,7 @@
 // same forms. A URL with unsupported parts is rejected, because ignoring them could send writes to
 // the wrong destination.
 
-import { KvorumError } from '../base/errors.ts';
+import { badOption } from '../base/errors.ts';
 import { type Address, asAddress } from '../base/ids.ts';
 
 export interface Destination {
@@ -132,8 +132,4 @@ export function decodeUrlPart(text: string): string {
       'Encode % as %25, and percent-encode all other reserved characters in the password.';
     throw badOption('the user or the password in the URL is not percent-encoded', fix);
   }
-}
-
-function badOption(message: string, fix: string): KvorumError {
-  return new KvorumError('BAD_OPTION', message, fix);
 }

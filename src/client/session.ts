@@ -7,7 +7,7 @@
 // node with an older version queries other replicas, or replies that it cannot serve the read.
 // Requests for the same key are serialized, because a late response would have an older context.
 
-import { KvorumError } from '../base/errors.ts';
+import { badOption } from '../base/errors.ts';
 import { checkBytes } from './argument-checks.ts';
 import type { Context, Read, Written } from './kv-reply.ts';
 import type { Key, PutOptions, ReadOptions, WriteOptions } from './request-options.ts';
@@ -113,7 +113,7 @@ function checkToken(token: unknown): SessionToken {
     });
   if (isToken) return token as unknown as SessionToken;
   const fix = 'Pass a value of session.token, or nothing to start a new session.';
-  throw new KvorumError('BAD_OPTION', 'invalid session token', fix);
+  throw badOption('invalid session token', fix);
 }
 
 function isText(part: unknown): boolean {

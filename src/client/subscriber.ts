@@ -2,8 +2,8 @@
 // that is published on any node reaches the subscribers of every node. When that connection fails
 // or stops responding, the client subscribes again through another node.
 
-import { KvorumError } from '../base/errors.ts';
-import { badOption, checkText, rejectUnknownOptions } from './argument-checks.ts';
+import { badOption, KvorumError } from '../base/errors.ts';
+import { checkText, rejectUnknownOptions } from './argument-checks.ts';
 import { abortable, type Cluster } from './cluster.ts';
 import { type Codec, checkCodec } from './codecs.ts';
 import { createDeferred, pause } from './executor.ts';

@@ -3,14 +3,8 @@
 // The function of a transaction only queues commands, so that they can be sent in one piece on a
 // shared connection. WATCH is state of a connection, so watch() takes a connection for itself.
 
-import { KvorumError } from '../base/errors.ts';
-import {
-  badOption,
-  checkArray,
-  checkBytes,
-  checkInteger,
-  rejectUnknownOptions,
-} from './argument-checks.ts';
+import { badOption, KvorumError } from '../base/errors.ts';
+import { checkArray, checkBytes, checkInteger, rejectUnknownOptions } from './argument-checks.ts';
 import { abortable, type Cluster } from './cluster.ts';
 import { checkTransactionsAllowed, sendTransaction } from './cluster-executor.ts';
 import { Commands } from './commands.ts';

@@ -1,7 +1,7 @@
 // Typed views of keys that hold one value: any value with a codec, or a counter.
 
-import { KvorumError } from '../base/errors.ts';
-import { badOption, checkInteger, rejectUnknownOptions } from './argument-checks.ts';
+import { badOption, KvorumError } from '../base/errors.ts';
+import { checkInteger, rejectUnknownOptions } from './argument-checks.ts';
 import { type Codec, encodeWith } from './codecs.ts';
 import { conflictError } from './contention-error.ts';
 import { ATTEMPTS_MAX, backOff, type Executor, type Word } from './executor.ts';

@@ -5,9 +5,9 @@ import { isUtf8 } from 'node:buffer';
 import { newUser, type User } from '../access/user.ts';
 import { applyAclRules, RuleError } from '../access/user-rules.ts';
 import { printable, toByteString } from '../base/byte-text.ts';
+import { badOption } from '../base/errors.ts';
 import { utf16Form } from '../base/utf16.ts';
 import { CATALOG } from '../server/resp/command-table.ts';
-import { badOption } from './bad-option.ts';
 import { decodeText, findMisleadingCharacter } from './text-file.ts';
 
 /** Replaces the passwords in the rules of a user with their hashes. */

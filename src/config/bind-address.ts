@@ -4,8 +4,8 @@
 // kernel without IPv6 cannot open such a socket, and gets `0.0.0.0` instead.
 
 import { networkInterfaces } from 'node:os';
+import { badOption } from '../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
-import { badOption } from './bad-option.ts';
 import { parseAddressSetting, type Setting } from './node-setting.ts';
 
 /** Throws BAD_OPTION. */

@@ -7,8 +7,7 @@
 
 import { parse, TomlError } from 'smol-toml';
 import { Value } from 'typebox/value';
-import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
-import { badOption } from './bad-option.ts';
+import { badOption, hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { didYouMean, nearestName, throwIfAny, unwrapErrors } from './config-errors.ts';
 import { type ConfigFile, ConfigSchema } from './config-schema.ts';
 import { NODE_SETTINGS, parseName, parsePath, suggestSetting } from './node-setting.ts';

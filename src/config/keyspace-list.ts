@@ -3,6 +3,7 @@
 
 import { dirname, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { badOption } from '../base/errors.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
 import { BUILT_IN_FUNCTIONS } from '../merge/built-in-functions.ts';
 import { LIMIT_MS_DEFAULT, type MergeRule } from '../merge/merge-function.ts';
@@ -18,7 +19,6 @@ import {
   SIBLINGS_KEYSPACE,
 } from '../protocol/keyspace.ts';
 import type { SizeLimit } from '../protocol/size-limit.ts';
-import { badOption } from './bad-option.ts';
 import { allOf, didYouMean, eachOf } from './config-errors.ts';
 import type { ReadConfig } from './config-file.ts';
 import type { KeyspaceTable } from './config-schema.ts';

@@ -2,11 +2,11 @@
 // of a [[keyspaces]] table, so every definition passes the same checks (keyspace-list.ts).
 
 import Type from 'typebox';
+import { badOption } from '../base/errors.ts';
 import { BUILT_IN_FUNCTIONS } from '../merge/built-in-functions.ts';
 import { type Keyspace, PRESETS, type Quorums } from '../protocol/keyspace.ts';
 import { parseRedisSize } from '../protocol/size-limit.ts';
 import type { KeyspaceFormat } from '../server/http/keyspace-format.ts';
-import { badOption } from './bad-option.ts';
 import { KeyspaceSchema, type KeyspaceTable } from './config-schema.ts';
 import { parseKeyspace } from './keyspace-list.ts';
 import { SIZE_LIMIT_SETTINGS } from './size-limit-config.ts';

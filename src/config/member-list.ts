@@ -6,6 +6,7 @@
 // nodes. The cluster keeps its id when members join and leave.
 
 import { createHash } from 'node:crypto';
+import { badOption } from '../base/errors.ts';
 import {
   type Address,
   asClusterId,
@@ -17,7 +18,6 @@ import {
 } from '../base/ids.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { ClusterMember, Topology } from '../topology/topology.ts';
-import { badOption } from './bad-option.ts';
 import { allOf, eachOf } from './config-errors.ts';
 import type { MemberTable } from './config-schema.ts';
 import { addressWithPort, parseName, type Setting } from './node-setting.ts';

@@ -9,6 +9,7 @@
 import { totalmem } from 'node:os';
 import { join } from 'node:path';
 import type { KvorumError } from '../base/errors.ts';
+import { badOption } from '../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
 import type { LogLevel } from '../host/node-log.ts';
 import type { SecurityOptions } from '../host/security.ts';
@@ -18,7 +19,6 @@ import type { SizeLimit } from '../protocol/size-limit.ts';
 import { parseEventClasses } from '../server/resp/notify/event-classes.ts';
 import type { Redirect } from '../server/resp/session/server-state.ts';
 import type { ClusterMember, Topology } from '../topology/topology.ts';
-import { badOption } from './bad-option.ts';
 import { bindAddress } from './bind-address.ts';
 import {
   allOf,

@@ -8,9 +8,9 @@
 import { existsSync } from 'node:fs';
 import { isIPv4, isIPv6 } from 'node:net';
 import { type Command, Option } from 'commander';
+import { badOption } from '../base/errors.ts';
 import { type Address, asAddress, splitAddress } from '../base/ids.ts';
 import { EVICTION_POLICIES } from '../protocol/size-limit.ts';
-import { badOption } from './bad-option.ts';
 import { didYouMean, nearestName } from './config-errors.ts';
 import { adviseOnRedisSetting } from './redis-settings.ts';
 import { findMisleadingCharacter, isSameKey } from './text-file.ts';

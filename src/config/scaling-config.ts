@@ -5,8 +5,8 @@ import { commandProvider } from '../autoscale/command-provider.ts';
 import { kubernetesProvider } from '../autoscale/kubernetes-provider.ts';
 import type { MachineProvider } from '../autoscale/machine-driver.ts';
 import { webhookProvider } from '../autoscale/webhook-provider.ts';
+import { badOption } from '../base/errors.ts';
 import { DEFAULT_SCALE_DELAYS, type ScalingOptions } from '../node/control/machines.ts';
-import { badOption } from './bad-option.ts';
 import { durationMs, type Setting, type SettingName, type Settings } from './node-setting.ts';
 
 export interface ScalingConfig extends Pick<ScalingOptions, 'rules'> {

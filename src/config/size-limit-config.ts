@@ -1,5 +1,6 @@
 // Reads `maxmemory`, `maxmemory-policy` and `maxmemory-samples`, of the node or of one keyspace.
 
+import { badOption } from '../base/errors.ts';
 import {
   EVICTION_POLICIES,
   NO_SIZE_LIMIT,
@@ -7,7 +8,6 @@ import {
   SAMPLES_MAX,
   type SizeLimit,
 } from '../protocol/size-limit.ts';
-import { badOption } from './bad-option.ts';
 import { allOf } from './config-errors.ts';
 import { byteSize, oneOf, type Setting, type Settings } from './node-setting.ts';
 

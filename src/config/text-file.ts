@@ -5,8 +5,8 @@
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { badOption } from '../base/errors.ts';
 import { type Utf16Form, utf16Form } from '../base/utf16.ts';
-import { badOption } from './bad-option.ts';
 
 export interface TextFile {
   /** The text without a byte-order mark, with lines that end in "\n". */

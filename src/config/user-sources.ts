@@ -6,11 +6,10 @@ import { resolve } from 'node:path';
 import { DEFAULT_USER, OPEN_USER, type User, type UserRecord } from '../access/user.ts';
 import { applyAclRules, parseUserRules } from '../access/user-rules.ts';
 import { toByteString } from '../base/byte-text.ts';
-import { messageOf } from '../base/errors.ts';
+import { badOption, messageOf } from '../base/errors.ts';
 import { hashPasswordRules, type Passwords } from '../server/access/passwords.ts';
 import { CATALOG } from '../server/resp/command-table.ts';
 import { parseAclFile } from './acl-file.ts';
-import { badOption } from './bad-option.ts';
 import type { Settings } from './node-setting.ts';
 import { decodeText } from './text-file.ts';
 

@@ -9,7 +9,7 @@ import { DEFAULT_USER } from '../access/user.ts';
 import { readClusterUuid, requireCluster } from '../admin/cluster-check.ts';
 import { requestJson } from '../admin/http-request.ts';
 import type { Login } from '../admin/login.ts';
-import { type ErrorCode, hasCode, KvorumError, messageOf } from '../base/errors.ts';
+import { badOption, type ErrorCode, hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { type Address, asAddress, asClusterUuid, type ClusterUuid } from '../base/ids.ts';
 import type { TlsTrust } from '../client/open-socket.ts';
 import { RespConnection } from '../client/resp-connection.ts';
@@ -258,11 +258,7 @@ async function resolveHttpAddress(target: TimedEndpoint): Promise<Address> {
     return advertised;
   }
   const fix = 'Give the HTTP address of a node, such as 10.0.0.1:8001.';
-  throw new KvorumError(
-    'BAD_OPTION',
-    `${address} does not report the HTTP address of its node`,
-    fix,
-  );
+  throw badOption(`${address} does not report the HTTP address of its node`, fix);
 }
 
 /** Whether the server responded in a protocol other than HTTP. */

@@ -3,8 +3,7 @@
 
 import { type FileHandle, open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { messageOf } from '../../base/errors.ts';
-import { badOption } from '../../config/bad-option.ts';
+import { badOption, messageOf } from '../../base/errors.ts';
 import type { Disk } from '../../host/host.ts';
 import { openNodeDisk } from '../../host/node-disk.ts';
 import {

@@ -7,9 +7,8 @@
 
 import { printable } from '../../base/byte-text.ts';
 import { ByteWriter } from '../../base/bytes.ts';
-import { KvorumError } from '../../base/errors.ts';
+import { badOption, KvorumError } from '../../base/errors.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import { badOption } from '../../config/bad-option.ts';
 import { countValues, type RestoreExtent, readCopies, writePart } from '../../node/store.ts';
 import { Progress } from '../progress.ts';
 import {

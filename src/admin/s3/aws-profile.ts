@@ -13,8 +13,7 @@
 
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { messageOf } from '../../base/errors.ts';
-import { badOption } from '../../config/bad-option.ts';
+import { badOption, messageOf } from '../../base/errors.ts';
 import { readTextFile } from '../../config/text-file.ts';
 import { errnoOf } from '../../host/node-disk-file.ts';
 

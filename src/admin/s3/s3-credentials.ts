@@ -5,7 +5,7 @@
 // No metadata service is asked, and there is no flag for credentials, because other users of a
 // machine can read a command line.
 
-import { badOption } from '../../config/bad-option.ts';
+import { badOption } from '../../base/errors.ts';
 import { type Environment, readAwsProfile, type Section } from './aws-profile.ts';
 
 export interface S3Credentials {

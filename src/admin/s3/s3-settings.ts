@@ -1,7 +1,7 @@
 // Determines how to reach S3-compatible storage, by the rules of the AWS command line. Flags
 // override the AWS_… variables, which override the profile in the shared files.
 
-import { badOption } from '../../config/bad-option.ts';
+import { badOption } from '../../base/errors.ts';
 import type { TlsPath } from '../../host/tls-files.ts';
 import { type AwsProfile, type Environment, readAwsProfile } from './aws-profile.ts';
 import { loadS3Credentials, type S3Credentials } from './s3-credentials.ts';

@@ -9,8 +9,7 @@
 
 import { readdir, readFile, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { KvorumError } from '../../base/errors.ts';
-import { badOption } from '../../config/bad-option.ts';
+import { badOption, KvorumError } from '../../base/errors.ts';
 import { splitInlineWords } from '../../server/resp/protocol/resp-parser.ts';
 
 /** Maximum manifest size, enough for ten thousand files. */

@@ -1,7 +1,7 @@
 // Replays the commands of append-only files in order, as a server does at startup. A command with
 // an unknown effect aborts the import, because any key could be wrong after it.
 
-import { badOption } from '../../config/bad-option.ts';
+import { badOption } from '../../base/errors.ts';
 import { parseDumpedLibraries } from '../../rdb/dump.ts';
 import { findCollectionHandler } from './aof-collection-commands.ts';
 import { KEY_COMMANDS } from './aof-key-commands.ts';

@@ -6,8 +6,7 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
-import { KvorumError, messageOf } from '../../base/errors.ts';
-import { badOption } from '../../config/bad-option.ts';
+import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
 import { formatInteger } from '../progress.ts';
 import {
   type AofDirectory,

@@ -1,8 +1,7 @@
 // Decides, before the first write, where each key of a source goes and which keys are left out.
 
-import { hasCode, KvorumError } from '../../base/errors.ts';
+import { badOption, hasCode, KvorumError } from '../../base/errors.ts';
 import { hasExpired } from '../../base/expiry.ts';
-import { badOption } from '../../config/bad-option.ts';
 import { formatInteger } from '../progress.ts';
 import type { ListedKeyspace } from './cluster-reader.ts';
 import { isEntry, isUnsupportedKey, KEY_BYTES_MAX, LONG_KEY, type SourceItem } from './entry.ts';

@@ -1,10 +1,9 @@
 // The target of an import, a Kvorum cluster or a Redis server, with clients for each of its
 // keyspaces.
 
-import { hasCode } from '../../base/errors.ts';
+import { badOption, hasCode } from '../../base/errors.ts';
 import { Cluster, type ClusterOptions, type ClusterRequest } from '../../client/cluster.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
-import { badOption } from '../../config/bad-option.ts';
 import { type ListedKeyspace, listKeyspaces } from './cluster-reader.ts';
 
 export type TargetOptions = Omit<ClusterOptions, 'keyspace'>;

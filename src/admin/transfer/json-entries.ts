@@ -9,8 +9,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { escapeControls } from '../../base/byte-text.ts';
-import { messageOf } from '../../base/errors.ts';
-import { badOption } from '../../config/bad-option.ts';
+import { badOption, messageOf } from '../../base/errors.ts';
 import { COLLECTION_TYPES } from '../../datatypes/head.ts';
 import {
   type CollectionPiece,

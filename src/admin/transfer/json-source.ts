@@ -1,6 +1,6 @@
 // Reads a JSON file of entries, in UTF-8 or UTF-16.
 
-import { badOption } from '../../config/bad-option.ts';
+import { badOption } from '../../base/errors.ts';
 import { ContentDigest } from '../../server/resp/commands/collections/content-digest.ts';
 import { isEntry, isUnsupportedKey, type SourceItem } from './entry.ts';
 import { formatEntryLine, parseEntry } from './json-entries.ts';

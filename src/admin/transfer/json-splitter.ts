@@ -4,7 +4,7 @@
 //
 // The splitter limits the size, depth and number of values of an object before JSON.parse sees it.
 
-import { badOption } from '../../config/bad-option.ts';
+import { badOption } from '../../base/errors.ts';
 import { excerpt } from './omissions.ts';
 
 export interface RawJsonObject {

@@ -1,8 +1,7 @@
 // Joins the lines of a JSON file that hold the pieces of one collection. The pieces of different
 // keys may alternate, because an export reads several keys at once.
 
-import { hasCode } from '../../base/errors.ts';
-import { badOption } from '../../config/bad-option.ts';
+import { badOption, hasCode } from '../../base/errors.ts';
 import { stringsOf } from '../../datatypes/collection-part.ts';
 import { ARGUMENT_BYTES_MAX, type CollectionPiece, OBSTACLES, type SourceItem } from './entry.ts';
 import { excerpt } from './omissions.ts';

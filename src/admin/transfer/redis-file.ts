@@ -6,8 +6,7 @@
 // `redis-cli --rdb -` also copies the 40 hexadecimal digits that end a diskless transfer.
 
 import { badBytes } from '../../base/bytes.ts';
-import { hasCode } from '../../base/errors.ts';
-import { badOption } from '../../config/bad-option.ts';
+import { badOption, hasCode } from '../../base/errors.ts';
 import { ByteInput, type Reading } from '../../rdb/byte-input.ts';
 import { type AofReplay, ARGUMENT_OVERHEAD_BYTES } from './aof-replay.ts';
 import { excerpt } from './omissions.ts';

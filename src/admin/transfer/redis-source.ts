@@ -4,10 +4,10 @@
 // A key that moves from a primary that is scanned later to one that was scanned earlier escapes
 // both scans. So a cluster whose slots moved is scanned again, for the keys that are still missing.
 
+import { badOption } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
 import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
 import type { TlsTrust } from '../../client/resp-connection.ts';
-import { badOption } from '../../config/bad-option.ts';
 import { COLLECTION_TYPES, type CollectionType } from '../../datatypes/head.ts';
 import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
 import { CollectionReader, DumpBudget, isWrongType } from './collection-reader.ts';

@@ -3,11 +3,10 @@
 // is safe because all requests are reads.
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { hasCode, KvorumError } from '../../base/errors.ts';
+import { badOption, hasCode, KvorumError } from '../../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
 import { isLoginError, RespConnection, type TlsTrust } from '../../client/resp-connection.ts';
-import { badOption } from '../../config/bad-option.ts';
 
 export type Command = readonly (string | Buffer | number)[];
 

@@ -4,8 +4,8 @@
 // may contain `/`, `?`, `#` and `@`. `%` with two hexadecimal digits encodes a byte; any other `%`
 // is literal. Error messages never include the login.
 
+import { badOption } from '../../base/errors.ts';
 import { type Address, joinAddress } from '../../base/ids.ts';
-import { badOption } from '../../config/bad-option.ts';
 
 const SCHEME = /^(?:redis|valkey)(s?):\/\//i;
 const LOCATION =

@@ -9,8 +9,7 @@
 import { createHash } from 'node:crypto';
 import { DatabaseSync, type SQLInputValue, type StatementSync } from 'node:sqlite';
 import { deserialize, serialize } from 'node:v8';
-import { KvorumError } from '../../base/errors.ts';
-import { badOption } from '../../config/bad-option.ts';
+import { badOption, KvorumError } from '../../base/errors.ts';
 import {
   type CollectionId,
   decodeEnvelope,

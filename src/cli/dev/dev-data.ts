@@ -9,9 +9,8 @@
 // addresses are replaced in the directories before the nodes start.
 
 import { existsSync } from 'node:fs';
-import { hasCode } from '../../base/errors.ts';
+import { badOption, hasCode } from '../../base/errors.ts';
 import type { ClusterId } from '../../base/ids.ts';
-import { badOption } from '../../config/bad-option.ts';
 import { openNodeDisk } from '../../host/node-disk.ts';
 import { readIdentity, writeIdentity } from '../../storage/open-engine.ts';
 import { type AgreedTopology, type ClusterMember, isPresent } from '../../topology/topology.ts';

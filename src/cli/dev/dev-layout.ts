@@ -7,9 +7,8 @@
 import { mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
-import { KvorumError } from '../../base/errors.ts';
+import { badOption, KvorumError } from '../../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
-import { badOption } from '../../config/bad-option.ts';
 import { HTTP_OFFSET, PEER_OFFSET } from '../../config/member-list.ts';
 import { PRIVATE_DIRECTORY_MODE } from '../../host/node-disk.ts';
 
