@@ -1,12 +1,12 @@
 // Sends the HTTP requests of commands to a node, and turns failures into errors for the user.
 
 import { type IncomingMessage, request } from 'node:http';
-import { pipeline, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { badOption, ERROR_CODES, KvorumError, messageOf } from '../base/errors.ts';
 import { tlsFault } from '../base/tls-fault.ts';
 import { openRedisTunnel, type TlsTrust } from '../client/open-socket.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
+import { errnoOf } from '../host/node-disk-file.ts';
 import { type Login, loginFrom, parseLogin } from './login.ts';
 import { NodeError } from './node-refusal.ts';
 import {
@@ -26,7 +26,7 @@ export interface HttpFlags {
   readonly json?: boolean;
 }
 
-type Method = 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
+export type Method = 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
 
 export interface NodeRequest {
   /** With the scheme redis or rediss, the request goes through the Redis port of the node. */
@@ -34,7 +34,7 @@ export interface NodeRequest {
   readonly method: Method;
   /** Maximum time without any data from the node. */
   readonly timeoutMs: number;
-  /** The request body. A stream is sent unchanged, and anything else as JSON. */
+  /** The request body. A buffer is sent unchanged, and anything else as JSON. */
   readonly body?: unknown;
   /** The TLS settings for https://, instead of those from --ca and --cert. */
   readonly tls?: TlsTrust | undefined;
@@ -48,8 +48,16 @@ export interface NodeRequest {
 /**
  * Sends a GET. Rejects with UNREACHABLE, NO_ANSWER, BAD_OPTION, or the error that the node returns.
  */
-export function fetchJson(flags: HttpFlags, path: string): Promise<unknown> {
+export function fetchJson<Body>(flags: HttpFlags, path: string): Promise<Body> {
   return sendJson(flags, 'GET', path);
+}
+
+export function keyspacePath(nameOrNumber: string): string {
+  return `/v1/keyspaces/${encodeURIComponent(nameOrNumber)}`;
+}
+
+export function memberPath(name: string): string {
+  return `/v1/members/${encodeURIComponent(name)}`;
 }
 
 /** Builds the query string from the parameters that are set; it is empty if none is set. */
@@ -61,23 +69,13 @@ export function queryOf(parameters: Record<string, string | boolean | undefined>
   return query.size === 0 ? '' : `?${query}`;
 }
 
-/** Sends a POST. Rejects as fetchJson() does. */
-export function postJson(flags: HttpFlags, path: string): Promise<unknown> {
-  return sendJson(flags, 'POST', path);
-}
-
-/** Sends a DELETE. Rejects as fetchJson() does. */
-export function deleteJson(flags: HttpFlags, path: string): Promise<unknown> {
-  return sendJson(flags, 'DELETE', path);
-}
-
 /** Sends a request with an optional JSON body. Rejects as fetchJson() does. */
-export async function sendJson(
+export async function sendJson<Body>(
   flags: HttpFlags,
   method: Method,
   path: string,
   body?: unknown,
-): Promise<unknown> {
+): Promise<Body> {
   const url = new URL(path, await resolveHttpUrl(flags));
   return await requestJson({ url, method, timeoutMs: parseTimeoutMs(flags.timeout), body });
 }
@@ -118,8 +116,8 @@ async function findHttpUrl(flags: HttpFlags): Promise<URL> {
 }
 
 /** Whether the HTTP parser of Node.js rejected the response. */
-function isOtherProtocol(error: unknown): boolean {
-  return error instanceof Error && 'code' in error && String(error.code).startsWith('HPE_');
+export function isOtherProtocol(error: unknown): boolean {
+  return errnoOf(error)?.startsWith('HPE_') === true;
 }
 
 /**
@@ -141,7 +139,7 @@ export async function resolveRedisUrl(flags: HttpFlags): Promise<URL> {
 }
 
 /** Sends a request and parses the JSON response. Rejects as fetchJson() does. */
-export async function requestJson(call: NodeRequest): Promise<unknown> {
+export async function requestJson<Body>(call: NodeRequest): Promise<Body> {
   const response = await openResponse(call);
   try {
     return JSON.parse(await text(response));
@@ -151,8 +149,8 @@ export async function requestJson(call: NodeRequest): Promise<unknown> {
 }
 
 /**
- * Sends a request and resolves with the response stream. Rejects as fetchJson() does. Pass later
- * stream errors to toRequestError(). All HTTP requests of the command line use this function.
+ * Sends a request and resolves with the response stream. Rejects as fetchJson() does. All HTTP
+ * requests of the command line use this function.
  */
 export async function openResponse(call: NodeRequest): Promise<IncomingMessage> {
   const response = await sendRequest(call).catch((error) => {
@@ -180,8 +178,7 @@ async function sendRequest(call: NodeRequest): Promise<IncomingMessage> {
     });
     sent.on('error', reject);
     sent.on('timeout', () => (answer ?? sent).destroy(new SocketTimeout()));
-    if (body instanceof Readable) pipeline(body, sent, (error) => error && reject(error));
-    else sent.end(body === undefined ? undefined : JSON.stringify(body));
+    sent.end(body === undefined || Buffer.isBuffer(body) ? body : JSON.stringify(body));
   });
 }
 
@@ -240,13 +237,13 @@ function parseProblem(body: string): Readonly<Record<string, string | undefined>
 }
 
 /** Returns the error for a request or response stream that failed because of `cause`. */
-export function toRequestError({ url, timeoutMs }: NodeRequest, cause: unknown): KvorumError {
+function toRequestError({ url, timeoutMs }: NodeRequest, cause: unknown): KvorumError {
   if (cause instanceof KvorumError) return cause;
   if (cause instanceof SocketTimeout) {
     const message = `${originOf(url)} did not answer within ${timeoutMs} ms`;
     return new KvorumError('NO_ANSWER', message, 'Check whether the node is overloaded.', cause);
   }
-  const fault = tlsFault(cause instanceof Error && 'code' in cause && cause.code);
+  const fault = tlsFault(errnoOf(cause));
   const fix =
     fault === undefined
       ? 'Start a cluster with kvorum dev, or give the address of a node with --url or KVORUM_URL.'

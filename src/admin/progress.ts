@@ -103,3 +103,14 @@ export function formatSeconds(seconds: number): string {
   const minutes = Math.round(whole / 60);
   return minutes < 100 ? `${minutes} min` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
 }
+
+/** Formats ascending numbers as ranges, such as `0-99` and `105`. */
+export function formatRanges(numbers: readonly number[]): string[] {
+  const ranges: [from: number, to: number][] = [];
+  for (const number of numbers) {
+    const last = ranges.at(-1);
+    if (last?.[1] === number - 1) last[1] = number;
+    else ranges.push([number, number]);
+  }
+  return ranges.map(([from, to]) => (from === to ? `${from}` : `${from}-${to}`));
+}

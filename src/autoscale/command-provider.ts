@@ -121,10 +121,10 @@ function signalGroup(pid: number, signal: NodeJS.Signals): boolean {
 }
 
 /**
- * Removes the KVORUM_ variables. Otherwise a `kvorum start` in the program would use this node's
- * name and data directory.
+ * Removes the KVORUM_ variables. Otherwise a `kvorum start` in a child process would use the
+ * name and data directory that are meant for a single node.
  */
-function withoutSettings(environment: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+export function withoutSettings(environment: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const kept = Object.entries(environment).filter(([name]) => !name.startsWith('KVORUM_'));
   return Object.fromEntries(kept);
 }

@@ -17,9 +17,9 @@ import { restrictAccess } from '../daemon/private-directory.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
 import { addLocationOptions, type LocationFlags, openStore, S3_HELP } from './backup-location.ts';
-import { exitCodeOfSignal } from './exit-code.ts';
+import { exitBySignal } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';
-import { printData, printJson, printNote } from './output.ts';
+import { printNote, printOutput } from './output.ts';
 
 const HELP = `
 Examples:
@@ -70,8 +70,7 @@ export function defineBackup(command: Command): void {
         });
         for (const warning of listWarnings(report)) printNote(`warning: ${warning}`);
         const tookMs = Math.round(performance.now() - startMs);
-        if (flags.json) printJson(withoutSecrets(report));
-        else printData(`${formatReport(report, tookMs)}\n`);
+        printOutput(flags, withoutSecrets(report), () => formatReport(report, tookMs));
         const where = isLocal ? resolve(location) : store.location;
         const summary = { number: report.number, location: where, ...totalsOf(report), tookMs };
         // The console shows the latest backup. The backup is complete even if this fails.
@@ -85,10 +84,9 @@ export function defineBackup(command: Command): void {
 
 /** Unlike the lock of a directory, a lock in object storage outlives its process for a while. */
 function releaseOnSignal(writer: StoreWriter): () => void {
-  const exit = (signal: NodeJS.Signals) => process.exit(exitCodeOfSignal(signal));
   return onStopSignals({
-    onStop: (signal) => void writer.release().finally(() => exit(signal)),
-    onSecond: exit,
+    onStop: (signal) => void writer.release().finally(() => exitBySignal(signal)),
+    onSecond: exitBySignal,
   });
 }
 

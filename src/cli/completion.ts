@@ -34,7 +34,7 @@ export function defineCompletion(command: Command, wholeProgram: () => Promise<C
 }
 
 /** Collects the completions of a command and of all its subcommands. */
-export function collectCompletions(command: Command, path = ''): CommandCompletions[] {
+function collectCompletions(command: Command, path = ''): CommandCompletions[] {
   const help = command.createHelp();
   const options = help.visibleOptions(command).map((option) => ({
     names: [option.short, option.long].filter((name) => name !== undefined),

@@ -10,12 +10,7 @@ import {
   refuseOpenClients,
 } from '../config/node-config.ts';
 import { addSettingFlags, type Setting } from '../config/node-setting.ts';
-import {
-  checkMergeFunctions,
-  createUserModuleJobs,
-  formatCheckResult,
-  type MergeCheckResult,
-} from '../daemon/merge-candidates.ts';
+import { checkMergeFunctionsAlone, formatCheckResult } from '../daemon/merge-candidates.ts';
 import { createAccessControl } from '../daemon/node-access.ts';
 import { nodeClock } from '../host/node-clock.ts';
 import { silentLog } from '../host/node-log.ts';
@@ -43,20 +38,7 @@ Flags and KVORUM_… variables apply as they do for kvorum start. No port or dat
 opened. Exit code 0: the configuration is valid; 2: the message says what is invalid;
 1: a merge function breaks its laws, or the file cannot be read.`;
 
-/** The settings with which a node would start. */
-interface PlannedNode {
-  readonly name: string;
-  readonly listen: string;
-  readonly http: string;
-  readonly peer: string;
-  readonly dc: string;
-  readonly rack: string;
-  readonly host: string;
-  readonly capacity: number;
-  readonly data: string;
-}
-
-const NODE_COLUMNS: readonly Column<PlannedNode>[] = [
+const NODE_COLUMNS: readonly Column<ReturnType<typeof plannedNode>>[] = [
   { title: 'Node', text: ({ name }) => name },
   { title: 'Redis protocol', text: ({ listen }) => listen },
   { title: 'HTTP', text: ({ http }) => http },
@@ -90,25 +72,21 @@ export function defineConfig(command: Command): void {
       const settings = [...configuration.settings].map(([name, { value, from }]) => {
         return { name, value, from: from.replace(`${name} in `, '') };
       });
-      const merges = await checkMerges(configs[0]);
+      const merges = await checkMergeFunctionsAlone(mergesOf(configs[0].topology));
       await checkFiles(configs);
-      if (flags.json) printJson({ file, clusterId, nodes, keyspaces, settings, merges });
-      else {
-        const verdict = [
-          ...merges.map(formatCheckResult),
-          `${file}: the configuration is valid`,
-        ].join('\n');
-        const tables = [
-          textTable(NODE_COLUMNS, nodes),
-          keyspaceTable(keyspaces),
-          ...(settings.length === 0 ? [] : [textTable(SETTING_COLUMNS, settings)]),
-        ];
-        printData(`${[...tables, verdict].join('\n\n')}\n`);
-      }
+      if (flags.json) return printJson({ file, clusterId, nodes, keyspaces, settings, merges });
+      const verdict = [...merges.map(formatCheckResult), `${file}: the configuration is valid`];
+      const tables = [
+        textTable(NODE_COLUMNS, nodes),
+        keyspaceTable(keyspaces),
+        ...(settings.length === 0 ? [] : [textTable(SETTING_COLUMNS, settings)]),
+      ];
+      printData(`${[...tables, verdict.join('\n')].join('\n\n')}\n`);
     });
 }
 
-function plannedNode(config: NodeConfig): PlannedNode {
+/** Returns the settings with which a node would start. */
+function plannedNode(config: NodeConfig) {
   const { member, clientBind, httpBind, peerBind, dataDirectory } = config;
   return {
     name: member.name,
@@ -130,13 +108,4 @@ async function checkFiles(configs: readonly [NodeConfig, ...NodeConfig[]]): Prom
   opened.close();
   const access = await createAccessControl(configs[0], { ...parts, running: () => undefined });
   for (const config of configs) refuseOpenClients(config, access.initialAccount.mayAll);
-}
-
-async function checkMerges({ topology }: NodeConfig): Promise<MergeCheckResult[]> {
-  const guests = createUserModuleJobs();
-  try {
-    return await checkMergeFunctions(guests, mergesOf(topology));
-  } finally {
-    await guests.close();
-  }
 }

@@ -3,14 +3,8 @@
 import type { Command } from 'commander';
 import { parseWritten } from '../client/kv-reply.ts';
 import { EXIT } from './exit-code.ts';
-import {
-  addKeyOptions,
-  type KeyFlags,
-  levelOption,
-  sendCommand,
-  sendKvCommand,
-} from './key-command.ts';
-import { printData, printJson } from './output.ts';
+import { addKeyOptions, type KeyFlags, levelOption, sendCommand } from './key-command.ts';
+import { printOutput } from './output.ts';
 
 const HELP = `
 Examples:
@@ -36,8 +30,7 @@ export function defineDel(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (keys: readonly string[], flags: DelFlags) => {
       const deleted = await deleteKeys(flags, keys);
-      if (flags.json) printJson({ keys, deleted });
-      else printData(`${deleted}\n`);
+      printOutput(flags, { keys, deleted }, () => String(deleted));
       if (deleted === 0) process.exitCode = EXIT.notFound;
     });
 }
@@ -47,7 +40,7 @@ async function deleteKeys(flags: DelFlags, keys: readonly string[]): Promise<num
   if (flags.w === undefined) return Number(await sendCommand(flags, ['DEL', ...keys]));
   let deleted = 0;
   for (const key of keys) {
-    const written = parseWritten(await sendKvCommand(flags, ['KV.DEL', key, 'W', flags.w]));
+    const written = parseWritten(await sendCommand(flags, ['KV.DEL', key, 'W', flags.w]));
     if (written.isApplied) deleted += 1;
   }
   return deleted;

@@ -5,7 +5,7 @@
 
 import type { Command } from 'commander';
 import { defaultMemoryFor, memoryAvailable, parseMemory } from '../config/node-config.ts';
-import { checkSettings, DevCluster } from './dev/dev-cluster.ts';
+import { checkSettings, DevCluster, type DevOptions } from './dev/dev-cluster.ts';
 import { checkClusterId, type FoundNodes, findNodes, withDeletedNodes } from './dev/dev-data.ts';
 import {
   checkPorts,
@@ -16,7 +16,7 @@ import {
   makeDirectories,
   numberOfNode,
 } from './dev/dev-layout.ts';
-import { type Column, printData, printJson, styled, textTable } from './output.ts';
+import { type Column, printOutput, styled, textTable } from './output.ts';
 
 const HELP = `
 Examples:
@@ -93,18 +93,19 @@ export function defineDev(command: Command): void {
       const layoutFor = (count: number) => devLayout({ ...flags, nodes: String(count) });
       devLayout({ ...flags, nodes: nodes ?? DEFAULT_NODE_COUNT });
       if (memory !== undefined) parseMemory({ value: memory, from: '--memory' });
-      const settings = {
+      const optionsWith = (nodeMemory: string | undefined): DevOptions => ({
         isVerbose: flags.verbose === true,
-        config: flags.config,
-        scale: flags.scale,
-        sizeLimit: {
+        flags: {
+          memory: nodeMemory,
+          config: flags.config,
+          scale: flags.scale,
           maxmemory: flags.maxmemory,
           'maxmemory-policy': flags.maxmemoryPolicy,
           'maxmemory-samples': flags.maxmemorySamples,
         },
-      };
+      });
       const clusterIdOf = (listed: readonly DevNode[]) => {
-        return checkSettings({ ...NONE, nodes: listed }, { ...settings, memory });
+        return checkSettings({ ...NONE, nodes: listed }, optionsWith(memory));
       };
       const existing = fresh ? NONE : await findNodes(data, layoutFor);
       const found = await withDeletedNodes(existing, layoutFor, clusterIdOf);
@@ -112,28 +113,19 @@ export function defineDev(command: Command): void {
       const layout = layoutFor(count);
       const first = found.nodes.length === 0 ? { ...NONE, nodes: layout.nodes } : found;
       const all = listAllNodes(first, layout.nodes);
-      const options = { ...settings, memory: memory ?? memoryPerNode(all.length) };
+      const options = optionsWith(memory ?? memoryPerNode(all.length));
       const clusterId = await checkSettings(first, options);
       if (!found.haveTopology) await checkClusterId(found.nodes, clusterId);
       await checkPorts(all);
-      eraseOthers(
-        data,
-        found.nodes.map(({ name }) => name),
-      );
+      eraseOthers(data, found.nodes);
       makeDirectories(data, first.nodes);
       const cluster = new DevCluster(layout, first, options);
       const staying = all
         .slice(0, count)
         .map((node) => ({ ...node, pid: cluster.pidOf(node.name) }));
-      if (flags.json) printJson({ event: 'nodes', nodes: staying });
-      else printData(`${textTable(COLUMNS, staying)}\n`);
-      const onReady = () => {
-        if (flags.json) printJson({ event: 'ready' });
-        else
-          printData(
-            `${formatHints(staying)}\n${styled(['green', 'bold'], 'ready', process.stdout)}\n`,
-          );
-      };
+      printOutput(flags, { event: 'nodes', nodes: staying }, () => textTable(COLUMNS, staying));
+      const ready = `${formatHints(staying)}\n${styled(['green', 'bold'], 'ready', process.stdout)}`;
+      const onReady = () => printOutput(flags, { event: 'ready' }, () => ready);
       process.exitCode = await cluster.run(count, onReady);
     });
 }

@@ -3,15 +3,15 @@
 import { stat } from 'node:fs/promises';
 import type { Command } from 'commander';
 import { badOption } from '../base/errors.ts';
-import type { Log } from '../host/host.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
+import { silentLog } from '../host/node-log.ts';
 import {
   checkDirectory,
   type DirectoryFinding,
   type DirectoryReport,
 } from '../storage/directory-check.ts';
 import { EXIT } from './exit-code.ts';
-import { printData, printJson, styled } from './output.ts';
+import { printOutput, styled } from './output.ts';
 
 const HELP = `
 Examples:
@@ -38,8 +38,7 @@ export function defineDoctor(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (directory: string, flags: DoctorFlags) => {
       const report = await examine(directory);
-      if (flags.json) printJson(report);
-      else printData(`${formatReport(report)}\n`);
+      printOutput(flags, report, formatReport);
       if (!report.isSound) process.exitCode = EXIT.failed;
     });
 }
@@ -49,22 +48,16 @@ export function defineDoctor(command: Command): void {
  * not created.
  */
 async function examine(directory: string): Promise<DirectoryReport> {
-  const exists = await stat(directory).then(
-    (found) => found.isDirectory(),
-    () => false,
-  );
-  if (!exists) {
+  const status = await stat(directory).catch(() => undefined);
+  if (!status?.isDirectory()) {
     throw badOption(
       `${directory} is not a directory`,
       'Name the data directory of a node (--data).',
     );
   }
-  return checkDirectory({ disk: await openNodeDisk(directory), log: SILENT });
+  // The report contains what the recovery would log.
+  return checkDirectory({ disk: await openNodeDisk(directory), log: silentLog });
 }
-
-/** Discards log lines, because the report contains what the recovery would log. */
-const nothing = () => undefined;
-const SILENT: Log = { error: nothing, warn: nothing, info: nothing, debug: nothing };
 
 function formatReport({ findings, isSound }: DirectoryReport): string {
   const width = Math.max(0, ...findings.map(({ file }) => file.length));

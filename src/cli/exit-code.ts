@@ -22,9 +22,9 @@ export const EXIT_CODES_HELP = `Exit codes:
   0 ok · 1 failed · 2 usage · 3 cluster unhealthy · 4 not found · 5 conflict · 6 partial
   124 timeout`;
 
-/** The exit code with which shells and containers report a process that was ended by a signal. */
-export function exitCodeOfSignal(signal: NodeJS.Signals): number {
-  return 128 + constants.signals[signal];
+/** Exits with the code by which shells and containers report a process that a signal has ended. */
+export function exitBySignal(signal: NodeJS.Signals): never {
+  process.exit(128 + constants.signals[signal]);
 }
 
 const USAGE: readonly ErrorCode[] = ['BAD_OPTION', 'LEVEL_IMPOSSIBLE', 'NO_SUCH_KEYSPACE'];

@@ -2,12 +2,12 @@
 // does.
 
 import type { Command } from 'commander';
-import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
+import { fetchJson, type HttpFlags, keyspacePath } from '../admin/http-request.ts';
 import { parseDestination } from '../client/node-url.ts';
 import type { Explanation } from '../node/store.ts';
 import { formatExplanation } from '../server/explanation-text.ts';
 import { addHttpOptions } from './http-options.ts';
-import { printData, printJson } from './output.ts';
+import { printOutput } from './output.ts';
 
 const HELP = `
 Examples:
@@ -35,10 +35,9 @@ export function defineExplain(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (key: string, flags: ExplainFlags) => {
       const { keyspace = 'default' } = parseDestination([flags.url], flags.keyspace);
-      const path = `/v1/keyspaces/${encodeURIComponent(keyspace)}/keys`;
+      const path = `${keyspacePath(keyspace)}/keys`;
       const url = `${path}/${encodeURIComponent(key)}/explanation`;
-      const explanation = (await fetchJson(flags, url)) as Explanation;
-      if (flags.json) printJson(explanation);
-      else printData(`${formatExplanation(explanation)}\n`);
+      const explanation = await fetchJson<Explanation>(flags, url);
+      printOutput(flags, explanation, formatExplanation);
     });
 }

@@ -8,7 +8,7 @@ import { ExportOutput } from '../admin/transfer/export-output.ts';
 import { formatEntryLine } from '../admin/transfer/json-entries.ts';
 import { assert } from '../base/assert.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
-import { exitCodeOfSignal } from './exit-code.ts';
+import { exitBySignal } from './exit-code.ts';
 import { addKeyOptions, type KeyFlags, resolveDestination } from './key-command.ts';
 import { printJson, printNote } from './output.ts';
 
@@ -31,14 +31,13 @@ export function defineExport(command: Command): void {
       const output = await ExportOutput.open(file);
       // For other commands a closed pipe is no failure, but here it leaves a partial copy.
       process.stdout.prependListener('error', (error: NodeJS.ErrnoException) => {
-        if (error.code === 'EPIPE') process.exit(exitCodeOfSignal('SIGPIPE'));
+        if (error.code === 'EPIPE') exitBySignal('SIGPIPE');
       });
       const discard = async (signal: NodeJS.Signals) => {
         await output.discard();
-        exit(signal);
+        exitBySignal(signal);
       };
-      const exit = (signal: NodeJS.Signals) => process.exit(exitCodeOfSignal(signal));
-      const ignoreSignals = onStopSignals({ onStop: discard, onSecond: exit });
+      const ignoreSignals = onStopSignals({ onStop: discard, onSecond: exitBySignal });
       try {
         const { keys, seconds } = await exportTo(output, flags);
         // An import rejects an empty file, because a failed copy leaves such a file.

@@ -7,13 +7,7 @@ import { KvorumError } from '../base/errors.ts';
 import { parseRead } from '../client/kv-reply.ts';
 import type { RespValue } from '../client/reply-parser.ts';
 import { EXIT } from './exit-code.ts';
-import {
-  addKeyOptions,
-  type KeyFlags,
-  levelOption,
-  sendCommand,
-  sendKvCommand,
-} from './key-command.ts';
+import { addKeyOptions, type KeyFlags, levelOption, sendCommand } from './key-command.ts';
 import { printData, printJson, printNote } from './output.ts';
 
 const HELP = `
@@ -54,9 +48,7 @@ export function defineGet(command: Command): void {
 
 async function readValue(flags: GetFlags, key: string): Promise<RespValue | undefined> {
   if (flags.r === undefined) return sendCommand(flags, ['GET', key]);
-  const { value, mergeFailed } = parseRead(
-    await sendKvCommand(flags, ['KV.GET', key, 'R', flags.r]),
-  );
+  const { value, mergeFailed } = parseRead(await sendCommand(flags, ['KV.GET', key, 'R', flags.r]));
   if (mergeFailed === undefined) return value;
   const fix = 'KV.GET shows all siblings; write one value with its context.';
   throw new KvorumError('MERGE_FAILED', mergeFailed, fix);

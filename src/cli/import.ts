@@ -24,7 +24,7 @@ import type { TlsTrust } from '../client/resp-connection.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
 import { readAuthorities, readTlsFile } from '../host/tls-files.ts';
-import { EXIT, exitCodeOfSignal } from './exit-code.ts';
+import { EXIT, exitBySignal } from './exit-code.ts';
 import { printDryRun, printResult } from './import-summary.ts';
 import { addKeyOptions, type KeyFlags, resolveDestination } from './key-command.ts';
 import { printNote } from './output.ts';
@@ -171,9 +171,9 @@ async function write(job: Job): Promise<void> {
       printNote(
         `Stopped after ${formatInteger(report.done)} keys. Repeat the command to continue.`,
       );
-      process.exit(exitCodeOfSignal(signal));
+      exitBySignal(signal);
     },
-    onSecond: (signal) => process.exit(exitCodeOfSignal(signal)),
+    onSecond: exitBySignal,
   });
   try {
     await writeKeys(job, report, progress);

@@ -3,12 +3,13 @@
 
 import { type Command, Option } from 'commander';
 import { readClusterUuid, requireCluster } from '../admin/cluster-check.ts';
-import { resolveRedisUrl } from '../admin/http-request.ts';
+import { type HttpFlags, resolveRedisUrl } from '../admin/http-request.ts';
 import { loginFrom } from '../admin/login.ts';
 import { NodeError } from '../admin/node-refusal.ts';
 import { tlsFor } from '../admin/node-urls.ts';
 import { ERROR_CODES, type ErrorCode, KvorumError } from '../base/errors.ts';
 import { type Address, asAddress } from '../base/ids.ts';
+import type { Word } from '../client/executor.ts';
 import { parseDestination } from '../client/node-url.ts';
 import { ReplyError, type RespValue } from '../client/reply-parser.ts';
 import { isLoginError, loginRefused, RespConnection } from '../client/resp-connection.ts';
@@ -16,11 +17,8 @@ import { parseTimeoutMs } from '../config/node-setting.ts';
 import { LEVEL_NAMES } from '../node/store.ts';
 import { addUrlOption } from './http-options.ts';
 
-export interface KeyFlags {
-  readonly url: string;
-  readonly timeout: string;
+export interface KeyFlags extends HttpFlags {
   readonly keyspace?: string;
-  readonly json?: boolean;
 }
 
 const REDIRECTS_MAX = 3;
@@ -55,11 +53,9 @@ export async function resolveDestination(flags: KeyFlags) {
  * Sends a command and follows redirections. Rejects with UNREACHABLE, NO_ANSWER, or the node's
  * error reply.
  */
-export async function sendCommand(
-  flags: KeyFlags,
-  words: readonly (string | Buffer | number)[],
-  protocol: 2 | 3 = 2,
-): Promise<RespValue> {
+export async function sendCommand(flags: KeyFlags, words: readonly Word[]): Promise<RespValue> {
+  // KV.GET, KV.PUT and KV.DEL reply with maps, which need RESP3.
+  const protocol: 2 | 3 = String(words[0]).startsWith('KV.') ? 3 : 2;
   const { addresses, keyspace, login, tls, timeoutMs } = await resolveDestination(flags);
   let [address] = addresses as [Address];
   for (let redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
@@ -78,14 +74,6 @@ export async function sendCommand(
   throw new KvorumError('UNREACHABLE', why, 'Check that kvorum status is the same on all nodes.');
 }
 
-/** Like `sendCommand`, but uses RESP3, because KV.GET, KV.PUT and KV.DEL reply with maps. */
-export function sendKvCommand(
-  flags: KeyFlags,
-  words: readonly (string | Buffer | number)[],
-): Promise<RespValue> {
-  return sendCommand(flags, words, 3);
-}
-
 /**
  * Selects the keyspace and sends the command. Returns the error reply if the keyspace does not
  * exist.
@@ -93,7 +81,7 @@ export function sendKvCommand(
 async function sendInKeyspace(
   keyspace: string | undefined,
   connection: RespConnection,
-  words: readonly (string | Buffer | number)[],
+  words: readonly Word[],
 ): Promise<RespValue> {
   const selected = keyspace === undefined ? 'OK' : await connection.send('SELECT', keyspace);
   return selected instanceof ReplyError ? selected : connection.send(...words);

@@ -2,7 +2,13 @@
 
 import { createInterface } from 'node:readline/promises';
 import { type Command, Option } from 'commander';
-import { deleteJson, fetchJson, type HttpFlags, queryOf, sendJson } from '../admin/http-request.ts';
+import {
+  fetchJson,
+  type HttpFlags,
+  keyspacePath,
+  queryOf,
+  sendJson,
+} from '../admin/http-request.ts';
 import { badOption } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import { PARTITION_SETTINGS, PRESETS } from '../protocol/keyspace.ts';
@@ -11,8 +17,6 @@ import { addHttpOptions } from './http-options.ts';
 import { formatDurationMs } from './migration-format.ts';
 import { addWaitOptions, CHANGE_TIMEOUT, pollWithProgress } from './migration-wait.ts';
 import { printData, printJson, printNote } from './output.ts';
-
-const PATH = '/v1/keyspaces';
 
 /** Each flag is the key of a [[keyspaces]] table, except that `--copies` is the key `n`. */
 const OPTIONS: readonly (readonly [string, string, string, (readonly string[])?])[] = [
@@ -117,8 +121,8 @@ function parseCopies(text: string): number | Record<string, number> {
 async function create(name: string, flags: ChangeFlags, command: Command): Promise<void> {
   const { dryRun, force, number } = flags;
   const body = { name, number, ...readOptions(command) };
-  const path = `${PATH}${queryOf({ dryRun, force })}`;
-  const change = (await sendJson(flags, 'POST', path, body)) as ChangeResponse;
+  const path = `/v1/keyspaces${queryOf({ dryRun, force })}`;
+  const change = await sendJson<ChangeResponse>(flags, 'POST', path, body);
   if (!flags.json) {
     const { number } = change.keyspace;
     const use = dryRun ? '' : ` In Redis: SELECT ${number}, or SELECT ${name}.`;
@@ -138,8 +142,8 @@ async function alter(name: string, flags: ChangeFlags, command: Command): Promis
     );
   }
   const send = (query: Parameters<typeof queryOf>[0]) => {
-    const path = `${pathOf(name)}${queryOf(query)}`;
-    return sendJson(flags, 'PATCH', path, options) as Promise<ChangeResponse>;
+    const path = `${keyspacePath(name)}${queryOf(query)}`;
+    return sendJson<ChangeResponse>(flags, 'PATCH', path, options);
   };
   const planned = await send({ dryRun: true });
   if (!flags.json) {
@@ -174,7 +178,7 @@ async function finish(change: ChangeResponse, flags: ChangeFlags): Promise<void>
   const { name, options } = keyspace;
   if (flags.wait && !flags.dryRun) {
     keyspace = await pollWithProgress(flags, keyspace, {
-      fetch: () => fetchJson(flags, pathOf(name)) as Promise<ReportResponse>,
+      fetch: () => fetchJson<ReportResponse>(flags, keyspacePath(name)),
       isFinished: (latest) => latest.change === undefined,
       describe: formatChange,
     });
@@ -208,7 +212,11 @@ export function formatAwaited(names: readonly string[]): string {
 
 async function drop(nameOrNumber: string, flags: ChangeFlags): Promise<void> {
   const send = (query: Parameters<typeof queryOf>[0]) => {
-    return deleteJson(flags, `${pathOf(nameOrNumber)}${queryOf(query)}`) as Promise<DropResponse>;
+    return sendJson<DropResponse>(
+      flags,
+      'DELETE',
+      `${keyspacePath(nameOrNumber)}${queryOf(query)}`,
+    );
   };
   let dropped = await send({ dryRun: true });
   const { name, keys } = dropped;
@@ -233,8 +241,4 @@ async function askForName(what: string): Promise<string | undefined> {
   } finally {
     terminal.close();
   }
-}
-
-function pathOf(name: string): string {
-  return `${PATH}/${encodeURIComponent(name)}`;
 }

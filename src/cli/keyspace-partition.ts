@@ -2,7 +2,7 @@
 // ordinary slot migration.
 
 import type { Command } from 'commander';
-import { fetchJson, type HttpFlags, sendJson } from '../admin/http-request.ts';
+import { fetchJson, type HttpFlags, keyspacePath, sendJson } from '../admin/http-request.ts';
 import { badOption } from '../base/errors.ts';
 import type { Keyspace, PartitionReport, TopologyReport } from '../node/store.ts';
 import { addHttpOptions } from './http-options.ts';
@@ -53,8 +53,8 @@ export function definePartitionCommands(parent: Command): void {
 
 /** Chooses the mode of a keyspace. Rejects like sendJson(). */
 export async function setPartition(flags: HttpFlags, name: string, partition: 'none' | 'slots') {
-  const path = `/v1/keyspaces/${encodeURIComponent(name)}/partition`;
-  return (await sendJson(flags, 'PUT', path, { partition })) as TopologyReport;
+  const path = `${keyspacePath(name)}/partition`;
+  return await sendJson<TopologyReport>(flags, 'PUT', path, { partition });
 }
 
 async function changePartition(
@@ -62,8 +62,7 @@ async function changePartition(
   nameOrNumber: string,
   partition: 'none' | 'slots',
 ): Promise<void> {
-  const path = `/v1/keyspaces/${encodeURIComponent(nameOrNumber)}`;
-  const { name } = (await fetchJson(flags, path)) as Keyspace;
+  const { name } = await fetchJson<Keyspace>(flags, keyspacePath(nameOrNumber));
   const reportIn = ({ partitions }: TopologyReport) =>
     partitions.find(({ keyspace }) => keyspace === name);
   const isFinished = (topology: TopologyReport) => !isMoving(reportIn(topology));

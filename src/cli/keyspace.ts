@@ -2,23 +2,20 @@
 
 import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
-import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
+import { fetchJson, type HttpFlags, keyspacePath } from '../admin/http-request.ts';
+import { formatRanges } from '../admin/progress.ts';
 import { badOption } from '../base/errors.ts';
 import { connect } from '../client/kvorum-client.ts';
 import { resolveMergeRule } from '../config/keyspace-list.ts';
 import { mergesOf, nodeConfigs, readConfiguration } from '../config/node-config.ts';
-import {
-  checkMergeFunctions,
-  createUserModuleJobs,
-  formatCheckResult,
-} from '../daemon/merge-candidates.ts';
+import { checkMergeFunctionsAlone, formatCheckResult } from '../daemon/merge-candidates.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import { isPlainDatabase, type Keyspace } from '../node/store.ts';
 import { addHttpOptions, addUrlOption } from './http-options.ts';
-import { resolveDestination } from './key-command.ts';
+import { type KeyFlags, resolveDestination } from './key-command.ts';
 import { defineChangeCommands, formatAwaited, formatChange } from './keyspace-change.ts';
 import { definePartitionCommands } from './keyspace-partition.ts';
-import { type Column, printData, printJson, textTable } from './output.ts';
+import { type Column, printData, printJson, printOutput, textTable } from './output.ts';
 
 const HELP = `
 Examples:
@@ -36,8 +33,6 @@ Examples:
 Redis clients use a keyspace with SELECT and its name or number. A configuration file can define
 keyspaces too, until a command changes them. KVORUM_URL is the default for --url.`;
 
-const PATH = '/v1/keyspaces';
-
 const COLUMNS: readonly Column<Keyspace>[] = [
   { title: 'Number', align: 'right', text: ({ number }) => String(number) },
   { title: 'Name', text: ({ name }) => name },
@@ -53,7 +48,7 @@ export function defineKeyspace(command: Command): void {
   command.addHelpText('after', HELP);
   addHttpOptions(command.command('list').description('list all keyspaces, one per line')).action(
     async (flags: HttpFlags) => {
-      const list = (await fetchJson(flags, PATH)) as ListResponse;
+      const list = await fetchJson<ListResponse>(flags, '/v1/keyspaces');
       if (flags.json) return printJson(list.keyspaces);
       const table = keyspaceTable(list.keyspaces as readonly object[] as Keyspace[]);
       printData(`${[table, ...describeProgress(list)].join('\n')}\n`);
@@ -62,10 +57,8 @@ export function defineKeyspace(command: Command): void {
   addHttpOptions(command.command('describe').description('show all settings of one keyspace'))
     .argument('<name>', 'keyspace name or number')
     .action(async (nameOrNumber: string, flags: HttpFlags) => {
-      const path = `${PATH}/${encodeURIComponent(nameOrNumber)}`;
-      const keyspace = (await fetchJson(flags, path)) as Keyspace;
-      if (flags.json) printJson(keyspace);
-      else printData(`${describe(keyspace)}\n`);
+      const keyspace = await fetchJson<Keyspace>(flags, keyspacePath(nameOrNumber));
+      printOutput(flags, keyspace, describe);
     });
   defineChangeCommands(command);
   definePartitionCommands(command);
@@ -84,7 +77,7 @@ export function keyspaceTable(keyspaces: readonly Keyspace[]): string {
   const table = textTable(COLUMNS, named);
   return plain.length === 0
     ? table
-    : `${table}\nRedis databases with the defaults: ${formatRanges(plain)}`;
+    : `${table}\nRedis databases with the defaults: ${formatRanges(plain).join(', ')}`;
 }
 
 /** Returns a line for each change in progress. */
@@ -96,17 +89,6 @@ function describeProgress({ dropping, keyspaces }: ListResponse): string[] {
       return `${name} is dropped, and number ${number} is being erased${formatAwaited(waitsFor)}`;
     }),
   ];
-}
-
-/** Formats numbers as ranges: `2-6, 8-15`. */
-function formatRanges(numbers: readonly number[]): string {
-  const found: [from: number, to: number][] = [];
-  for (const number of numbers) {
-    const last = found.at(-1);
-    if (last?.[1] === number - 1) last[1] = number;
-    else found.push([number, number]);
-  }
-  return found.map(([from, to]) => (from === to ? `${from}` : `${from}-${to}`)).join(', ');
 }
 
 function describe(keyspace: Keyspace): string {
@@ -183,43 +165,26 @@ Or try it on what a running cluster holds, before one of its keyspaces names it:
   $ kvorum keyspace check ./cart-merge.ts --keyspace carts
 KVORUM_URL is the default for --url.`;
 
-interface CheckFlags extends Omit<StoredFlags, 'keyspace'> {
-  readonly keyspace?: string;
-  readonly json?: boolean;
-}
-
 /**
  * `kvorum keyspace check FILE` checks the keyspaces in a configuration and the laws of their merge
  * functions, or the laws of a single merge module.
  */
-export function defineKeyspaceCheck(command: Command): void {
+function defineKeyspaceCheck(command: Command): void {
   addUrlOption(command, 'redis')
     .argument('<file>', 'a configuration file (.toml), or the module of a merge function')
     .option('--keyspace <name>', 'also test the module on the values of this keyspace')
     .option('--timeout <duration>', 'how long to wait for a reply', '5s')
     .option('--json', 'print JSON')
     .addHelpText('after', CHECK_HELP)
-    .action(async (file: string, flags: CheckFlags) => {
-      const guests = createUserModuleJobs();
-      try {
-        const rules = await loadMergeRules(file);
-        const results = await checkMergeFunctions(
-          guests,
-          rules,
-          await loadStoredSample(file, flags),
-        );
-        if (flags.json) printJson(results);
-        else
-          printData(
-            `${results.map(formatCheckResult).join('\n') || 'no keyspace merges siblings'}\n`,
-          );
-      } finally {
-        await guests.close();
-      }
+    .action(async (file: string, flags: KeyFlags) => {
+      const rules = await loadMergeRules(file);
+      const results = await checkMergeFunctionsAlone(rules, await loadStoredSample(file, flags));
+      const lines = results.map(formatCheckResult);
+      printOutput(flags, results, () => lines.join('\n') || 'no keyspace merges siblings');
     });
 }
 
-async function loadStoredSample(file: string, { keyspace, ...flags }: CheckFlags) {
+async function loadStoredSample(file: string, { keyspace, ...flags }: KeyFlags) {
   if (keyspace === undefined) return undefined;
   if (isConfiguration(file)) {
     throw badOption('--keyspace requires a merge module', `Pass a module instead of ${file}.`);
@@ -245,13 +210,6 @@ function isConfiguration(file: string): boolean {
   return /\.toml$/i.test(file) || (!/\.[cm]?[jt]s$/i.test(file) && existsSync(file));
 }
 
-export interface StoredFlags {
-  /** Name or number of the keyspace. */
-  readonly keyspace: string;
-  readonly url: string;
-  readonly timeout: string;
-}
-
 /** Maximum number of values to sample, because all pairs of them are tested (see laws.ts). */
 const VALUES_MAX = 60;
 
@@ -259,7 +217,7 @@ const VALUES_MAX = 60;
  * Reads values, siblings included, from a keyspace of a running cluster, to test a merge function
  * on real data. Rejects with the client's errors.
  */
-export async function readStoredValues(flags: StoredFlags): Promise<Buffer[]> {
+async function readStoredValues(flags: KeyFlags): Promise<Buffer[]> {
   const { addresses, keyspace, login, tls, timeoutMs } = await resolveDestination(flags);
   const nodes = addresses.map((address) => `${tls ? 'rediss' : 'redis'}://${address}`);
   const client = await connect({ nodes, keyspace, timeoutMs, tls, ...login });

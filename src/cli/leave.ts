@@ -2,7 +2,7 @@
 // it may be stopped.
 
 import type { Command } from 'commander';
-import { deleteJson, queryOf } from '../admin/http-request.ts';
+import { memberPath, queryOf, sendJson } from '../admin/http-request.ts';
 import type { MemberReport, TopologyReport } from '../node/store.ts';
 import { addHttpOptions } from './http-options.ts';
 import {
@@ -11,7 +11,7 @@ import {
   type WaitFlags,
   waitForMigration,
 } from './migration-wait.ts';
-import { printData, printJson } from './output.ts';
+import { printOutput } from './output.ts';
 
 const HELP = `
 Examples:
@@ -38,12 +38,11 @@ export function defineLeave(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (name: string, flags: LeaveFlags) => {
       const query = queryOf({ lost: flags.lost, force: flags.force });
-      const path = `/v1/members/${encodeURIComponent(name)}${query}`;
-      let topology = (await deleteJson(flags, path)) as TopologyReport;
+      const path = `${memberPath(name)}${query}`;
+      let topology = await sendJson<TopologyReport>(flags, 'DELETE', path);
       const isFinished = (each: TopologyReport) => isRemovalFinished(findMember(name, each), each);
       if (flags.wait) topology = await waitForMigration(flags, topology, isFinished);
-      if (flags.json) printJson(topology);
-      else printData(`${formatOutcome(name, topology)}\n`);
+      printOutput(flags, topology, () => formatOutcome(name, topology));
     });
 }
 

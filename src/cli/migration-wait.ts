@@ -1,5 +1,6 @@
 // The `--wait` of commands: its options, its time limit, and the progress of a slot migration.
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
 import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
 import { KvorumError } from '../base/errors.ts';
@@ -47,7 +48,7 @@ export function beginWait({ waitTimeout = Infinity }: WaitFlags) {
       const fix = 'Nothing was cancelled. Wait longer; kvorum status shows what holds it up.';
       throw new KvorumError('NO_ANSWER', why, fix);
     }
-    await new Promise((resolve) => setTimeout(resolve, Math.min(POLL_MS, leftMs)));
+    await sleep(Math.min(POLL_MS, leftMs));
   };
 }
 
@@ -58,7 +59,7 @@ export async function waitForMigration(
   isFinished: (topology: TopologyReport) => boolean,
 ): Promise<TopologyReport> {
   return await pollWithProgress(flags, initial, {
-    fetch: () => fetchJson(flags, '/v1/topology') as Promise<TopologyReport>,
+    fetch: () => fetchJson<TopologyReport>(flags, '/v1/topology'),
     isFinished,
     describe: ({ moves }) =>
       moves && [formatMigration(moves), ...formatBlockingNodes(moves)].join('\n'),
@@ -83,7 +84,8 @@ export async function pollWithProgress<State>(
   const pause = beginWait(flags);
   while (!isFinished(state)) {
     await pause(describe(state));
-    state = await retryOnce(fetch);
+    // A failed request is retried once, because the node may be overloaded or restarting.
+    state = await fetch().catch(() => sleep(RETRY_MS).then(fetch));
     const message = describe(state);
     if (flags.json || message === undefined) continue;
     if (performance.now() - printedMs < PROGRESS_PERIOD_MS) continue;
@@ -91,14 +93,4 @@ export async function pollWithProgress<State>(
     printNote(message);
   }
   return state;
-}
-
-/** Retries a failed request once, because the node may be overloaded or restarting. */
-async function retryOnce<Answer>(request: () => Promise<Answer>): Promise<Answer> {
-  try {
-    return await request();
-  } catch {
-    await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
-    return await request();
-  }
 }

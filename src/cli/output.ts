@@ -15,6 +15,16 @@ export function printJson(value: unknown): void {
   process.stdout.write(`${escapeControlsInJson(JSON.stringify(value))}\n`);
 }
 
+/** Prints the result of a command: as JSON with `--json`, and otherwise as lines of text. */
+export function printOutput<Result>(
+  { json }: { readonly json?: boolean },
+  result: Result,
+  format: (result: Result) => string,
+): void {
+  if (json) printJson(result);
+  else printData(`${format(result)}\n`);
+}
+
 /** Prints human-readable advice and progress to standard error. */
 export function printNote(text: string): void {
   process.stderr.write(`${text}\n`);
@@ -30,8 +40,8 @@ export function printError(error: unknown, asJson: boolean): void {
   process.stderr.write(`${text}\n`);
 }
 
-/** Returns the fields of an error for `--json` output and HTTP responses. */
-export function errorFields(error: unknown): Record<string, string | undefined> {
+/** Returns the fields of an error for `--json` output. */
+function errorFields(error: unknown): Record<string, string | undefined> {
   const cause = error instanceof Error && error.cause !== undefined ? error.cause : undefined;
   const why = cause === undefined ? undefined : messageOf(cause);
   if (!(error instanceof KvorumError))

@@ -2,7 +2,7 @@
 // change with --yes. With --cancel it reverts a change whose migration is still in progress.
 
 import type { Command } from 'commander';
-import { deleteJson, fetchJson, type HttpFlags, queryOf, sendJson } from '../admin/http-request.ts';
+import { fetchJson, type HttpFlags, memberPath, queryOf, sendJson } from '../admin/http-request.ts';
 import { badOption } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import type { MemberReport, MovePreview, ProposedChange, TopologyReport } from '../node/store.ts';
@@ -69,7 +69,7 @@ export function definePlan(command: Command): void {
       if (flags.cancel) return await cancel(flags);
       const old = await memberToReplace(flags);
       const change = parseChange(flags, old);
-      const preview = (await sendJson(flags, 'POST', '/v1/plan', change)) as MovePreview;
+      const preview = await sendJson<MovePreview>(flags, 'POST', '/v1/plan', change);
       const isApplied = flags.yes === true && change.add === undefined;
       if (isApplied) await applyChange(flags, change);
       if (flags.json) return printJson(preview);
@@ -84,7 +84,7 @@ async function cancel(flags: PlanFlags): Promise<void> {
   if ([add, remove, capacity, gather, spread].some((change) => change !== undefined)) {
     throw badOption('--cancel cannot be combined with a new change', 'Use it alone.');
   }
-  const topology = await deleteJson(flags, '/v1/plan');
+  const topology = await sendJson(flags, 'DELETE', '/v1/plan');
   if (flags.json) printJson(topology);
   else printData('the slot migration is being reverted: kvorum status shows the progress\n');
 }
@@ -98,7 +98,7 @@ async function memberToReplace(flags: PlanFlags): Promise<MemberReport | undefin
       '--replace needs a new node',
       'Specify the new node with --add, as in --add n7.',
     );
-  const { members } = (await fetchJson(flags, '/v1/topology')) as TopologyReport;
+  const { members } = await fetchJson<TopologyReport>(flags, '/v1/topology');
   return members.find(({ name }) => name === replace);
 }
 
@@ -136,11 +136,10 @@ async function applyChange(
 ): Promise<void> {
   if (gather !== undefined) await setPartition(flags, gather, 'none');
   if (spread !== undefined) await setPartition(flags, spread, 'slots');
-  const pathOf = (name: string) => `/v1/members/${encodeURIComponent(name)}`;
   if (remove !== undefined)
-    await deleteJson(flags, `${pathOf(remove)}${queryOf({ force: flags.force })}`);
+    await sendJson(flags, 'DELETE', `${memberPath(remove)}${queryOf({ force: flags.force })}`);
   for (const [name, share] of Object.entries(capacity)) {
-    await sendJson(flags, 'PATCH', pathOf(name), { capacity: share });
+    await sendJson(flags, 'PATCH', memberPath(name), { capacity: share });
   }
 }
 
@@ -169,7 +168,7 @@ function formatPreview(preview: MovePreview, isApplied: boolean): string {
 }
 
 async function buildStartCommand(flags: PlanFlags, old: MemberReport | undefined): Promise<string> {
-  const { members } = (await fetchJson(flags, '/v1/topology')) as TopologyReport;
+  const { members } = await fetchJson<TopologyReport>(flags, '/v1/topology');
   const known = members.find(({ state, name }) => state === 'in' && name !== old?.name);
   const flagValues = {
     rack: flags.rack ?? old?.rack,

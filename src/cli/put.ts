@@ -6,13 +6,7 @@ import { escapeControls } from '../base/byte-text.ts';
 import { parseWritten } from '../client/kv-reply.ts';
 import { durationMs } from '../config/node-setting.ts';
 import { EXIT } from './exit-code.ts';
-import {
-  addKeyOptions,
-  type KeyFlags,
-  levelOption,
-  sendCommand,
-  sendKvCommand,
-} from './key-command.ts';
+import { addKeyOptions, type KeyFlags, levelOption, sendCommand } from './key-command.ts';
 import { printData, printJson, printNote } from './output.ts';
 
 const HELP = `
@@ -88,7 +82,7 @@ async function store(
   if (w !== undefined) words.push('W', w);
   if (condition !== undefined) words.push('IF', condition);
   if (ttlMs !== undefined) words.push('TTL', String(ttlMs));
-  const written = parseWritten(await sendKvCommand(flags, words));
+  const written = parseWritten(await sendCommand(flags, words));
   if (!written.isApplied) return undefined;
   const { dataCenters, nodes, token } = written;
   return { nodes, dataCenters, token };

@@ -2,10 +2,10 @@
 // its voters.
 
 import type { Command } from 'commander';
-import { type HttpFlags, postJson, queryOf } from '../admin/http-request.ts';
+import { type HttpFlags, queryOf, sendJson } from '../admin/http-request.ts';
 import type { TopologyReport } from '../node/store.ts';
 import { addHttpOptions } from './http-options.ts';
-import { printData, printJson } from './output.ts';
+import { printOutput } from './output.ts';
 
 const HELP = `
 Examples:
@@ -35,9 +35,8 @@ export function defineRecover(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (flags: RecoverFlags) => {
       const query = queryOf({ lost: flags.lost, force: flags.force });
-      const topology = (await postJson(flags, `/v1/recovery${query}`)) as TopologyReport;
-      if (flags.json) printJson(topology);
-      else printData(`${formatOutcome(topology)}\n`);
+      const topology = await sendJson<TopologyReport>(flags, 'POST', `/v1/recovery${query}`);
+      printOutput(flags, topology, formatOutcome);
     });
 }
 

@@ -2,13 +2,13 @@
 // background.
 
 import type { Command } from 'commander';
-import { fetchJson, postJson } from '../admin/http-request.ts';
+import { fetchJson, sendJson } from '../admin/http-request.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import type { NamedRepair } from '../node/store.ts';
 import { EXIT } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';
-import { addWaitOptions, beginWait, type WaitFlags } from './migration-wait.ts';
-import { printData, printJson, printNote } from './output.ts';
+import { addWaitOptions, pollWithProgress, type WaitFlags } from './migration-wait.ts';
+import { printOutput } from './output.ts';
 
 const HELP = `
 Examples:
@@ -27,9 +27,6 @@ interface RepairFlags extends WaitFlags {
   readonly keyspace?: string;
 }
 
-/** Interval between progress messages. */
-const PROGRESS_PERIOD_MS = 2_000;
-
 export function defineRepair(command: Command): void {
   addWaitOptions(addHttpOptions(command), 'wait until the repair has finished, showing progress')
     .option('--slots <first-last>', 'repair only these slots (default: all)')
@@ -38,26 +35,19 @@ export function defineRepair(command: Command): void {
     .action(async (flags: RepairFlags) => {
       const { slots, keyspace } = flags;
       const query = new URLSearchParams({ ...(slots && { slots }), ...(keyspace && { keyspace }) });
-      let repair = (await postJson(flags, `/v1/repairs?${query}`)) as NamedRepair;
+      let repair = await sendJson<NamedRepair>(flags, 'POST', `/v1/repairs?${query}`);
       if (flags.wait) repair = await waitForRepair(flags, repair);
-      if (flags.json) printJson(repair);
-      else printData(`${formatRepair(repair)}\n`);
+      printOutput(flags, repair, formatRepair);
       if (!repair.isRunning && repair.missed.length > 0) process.exitCode = EXIT.unhealthy;
     });
 }
 
-async function waitForRepair(flags: RepairFlags, initial: NamedRepair): Promise<NamedRepair> {
-  let repair = initial;
-  let printedMs = 0;
-  const pause = beginWait(flags);
-  while (repair.isRunning) {
-    await pause(formatRepair(repair));
-    repair = (await fetchJson(flags, `/v1/repairs/${initial.id}`)) as NamedRepair;
-    if (flags.json || !repair.isRunning || repair.tookMs - printedMs < PROGRESS_PERIOD_MS) continue;
-    printedMs = repair.tookMs;
-    printNote(formatRepair(repair));
-  }
-  return repair;
+function waitForRepair(flags: RepairFlags, initial: NamedRepair): Promise<NamedRepair> {
+  return pollWithProgress(flags, initial, {
+    fetch: () => fetchJson<NamedRepair>(flags, `/v1/repairs/${initial.id}`),
+    isFinished: ({ isRunning }) => !isRunning,
+    describe: (repair) => (repair.isRunning ? formatRepair(repair) : undefined),
+  });
 }
 
 function formatRepair(repair: NamedRepair): string {

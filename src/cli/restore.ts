@@ -27,7 +27,7 @@ import { formatByteSize } from '../base/size-text.ts';
 import { addLocationOptions, type LocationFlags, openStore, S3_HELP } from './backup-location.ts';
 import { EXIT } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';
-import { type Column, printData, printJson, printNote, textTable } from './output.ts';
+import { type Column, printData, printJson, printNote, printOutput, textTable } from './output.ts';
 
 const HELP = `
 Examples:
@@ -174,9 +174,8 @@ function selectBackup(
   );
 }
 
-function list(manifests: readonly Manifest[], { json }: RestoreFlags): void {
-  if (json) printJson(manifests.map(withoutSecrets));
-  else printData(`${textTable(COLUMNS, manifests)}\n`);
+function list(manifests: readonly Manifest[], flags: RestoreFlags): void {
+  printOutput(flags, manifests.map(withoutSecrets), () => textTable(COLUMNS, manifests));
 }
 
 function printCheckResult({ number, files }: Manifest, { json }: RestoreFlags): void {

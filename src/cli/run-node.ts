@@ -19,7 +19,7 @@ import { nodeClock } from '../host/node-clock.ts';
 import { nodeLog } from '../host/node-log.ts';
 import { openSecurity } from '../host/security.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
-import { EXIT, exitCodeOfSignal } from './exit-code.ts';
+import { EXIT, exitBySignal } from './exit-code.ts';
 import { printData, printJson } from './output.ts';
 
 export interface RunOptions {
@@ -79,7 +79,7 @@ function untilStopped(log: Log, stopsWithParent: boolean): Promise<false> {
     };
     onStopSignals({
       onStop: (signal) => stop({ signal }),
-      onSecond: (signal) => process.exit(exitCodeOfSignal(signal)),
+      onSecond: exitBySignal,
     });
     if (!stopsWithParent) return;
     const orphaned = () => stop({ why: 'the parent process is gone' });

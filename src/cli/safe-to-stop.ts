@@ -2,12 +2,12 @@
 // meant for scripts.
 
 import type { Command } from 'commander';
-import { fetchJson, queryOf } from '../admin/http-request.ts';
+import { fetchJson, memberPath, queryOf } from '../admin/http-request.ts';
 import type { StopAdvice } from '../node/store.ts';
 import { EXIT } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';
 import { addWaitOptions, beginWait, type WaitFlags } from './migration-wait.ts';
-import { printData, printJson, printNote } from './output.ts';
+import { printNote, printOutput } from './output.ts';
 
 const HELP = `
 Examples:
@@ -38,8 +38,8 @@ export function defineSafeToStop(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (name: string, flags: StopFlags) => {
       const query = queryOf({ dryRun: flags.dryRun });
-      const path = `/v1/members/${encodeURIComponent(name)}/safe-to-stop${query}`;
-      const fetchAdvice = async () => (await fetchJson(flags, path)) as StopAdvice;
+      const path = `${memberPath(name)}/safe-to-stop${query}`;
+      const fetchAdvice = async () => await fetchJson<StopAdvice>(flags, path);
       const formatAdvice = ({ why }: StopAdvice) => {
         return why === undefined ? `${name} may stop` : `${name} must stay: ${why}`;
       };
@@ -52,8 +52,7 @@ export function defineSafeToStop(command: Command): void {
         await pause(formatAdvice(advice));
         advice = await fetchAdvice();
       }
-      if (flags.json) printJson(advice);
-      else printData(`${formatAdvice(advice)}\n`);
+      printOutput(flags, advice, formatAdvice);
       if (!advice.isSafe) process.exitCode = EXIT.failed;
     });
 }

@@ -6,7 +6,7 @@ import { fetchJson, type HttpFlags, sendJson } from '../admin/http-request.ts';
 import { badOption } from '../base/errors.ts';
 import type { SettingsResponse } from '../server/http/setting-routes.ts';
 import { addHttpOptions } from './http-options.ts';
-import { type Column, printData, printJson, textTable } from './output.ts';
+import { type Column, printOutput, textTable } from './output.ts';
 
 const HELP = `
 Examples:
@@ -33,7 +33,7 @@ export function defineSettings(command: Command): void {
   addHttpOptions(list)
     .addHelpText('after', HELP)
     .action(async (flags: HttpFlags) => {
-      print(((await fetchJson(flags, PATH)) as SettingsResponse).settings, flags);
+      print((await fetchJson<SettingsResponse>(flags, PATH)).settings, flags);
     });
   addHttpOptions(command.command('set').description('change settings on all nodes'))
     .argument('<pairs...>', 'names and values, alternating')
@@ -44,7 +44,7 @@ export function defineSettings(command: Command): void {
       }
       const pairs = words.flatMap((word, at) => (at % 2 === 0 ? [[word, words[at + 1]]] : []));
       const values = Object.fromEntries(pairs);
-      const { settings } = (await sendJson(flags, 'PATCH', PATH, values)) as SettingsResponse;
+      const { settings } = await sendJson<SettingsResponse>(flags, 'PATCH', PATH, values);
       print(
         settings.filter(({ name }) => Object.hasOwn(values, name)),
         flags,
@@ -52,7 +52,6 @@ export function defineSettings(command: Command): void {
     });
 }
 
-function print(settings: readonly Setting[], { json }: HttpFlags): void {
-  if (json) printJson(settings);
-  else printData(`${textTable(COLUMNS, settings)}\n`);
+function print(settings: readonly Setting[], flags: HttpFlags): void {
+  printOutput(flags, settings, () => textTable(COLUMNS, settings));
 }

@@ -16,7 +16,7 @@ import {
   totalLines,
 } from './member-table.ts';
 import { formatBlockingNodes, formatMigration } from './migration-format.ts';
-import { printData, printJson, styled } from './output.ts';
+import { printOutput, styled } from './output.ts';
 import { formatPartitions } from './partition-format.ts';
 
 const HELP = `
@@ -51,12 +51,11 @@ export function defineStatus(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (flags: HttpFlags) => {
       const [status, nodes] = await Promise.all([
-        fetchJson(flags, '/v1/status'),
+        fetchJson<StatusPage>(flags, '/v1/status'),
         fetchNodes(flags),
       ]);
-      const page = withFigures(status as StatusPage, nodes);
-      if (flags.json) printJson(page);
-      else printData(`${formatStatus(page)}\n`);
+      const page = withFigures(status, nodes);
+      printOutput(flags, page, formatStatus);
       if (!areAllServed(page)) process.exitCode = EXIT.unhealthy;
     });
 }
@@ -64,7 +63,7 @@ export function defineStatus(command: Command): void {
 /** Fetches the figures of the nodes. The status is useful without them, so a failure is ignored. */
 async function fetchNodes(flags: HttpFlags): Promise<NodesResponse['nodes']> {
   try {
-    return ((await fetchJson(flags, '/v1/nodes')) as NodesResponse).nodes;
+    return (await fetchJson<NodesPage>(flags, '/v1/nodes')).nodes;
   } catch (error) {
     if (error instanceof KvorumError) return [];
     throw error;

@@ -7,7 +7,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DEFAULT_USER } from '../access/user.ts';
 import { readClusterUuid, requireCluster } from '../admin/cluster-check.ts';
-import { requestJson } from '../admin/http-request.ts';
+import { isOtherProtocol, requestJson } from '../admin/http-request.ts';
 import type { Login } from '../admin/login.ts';
 import { badOption, type ErrorCode, hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { type Address, asAddress, asClusterUuid, type ClusterUuid } from '../base/ids.ts';
@@ -109,9 +109,8 @@ function newFounderCheck({ hostName, foundersWithoutHost, replace }: NodeConfig)
   let endMs: number | undefined;
   return async (endpoints: readonly Endpoint[]): Promise<void> => {
     if (hostName === undefined || replace !== undefined || foundersWithoutHost.length === 0) return;
-    const { epoch, members } = await firstResponse(endpoints, async (endpoint) => {
-      return (await getJson(endpoint, '/v1/status')) as StatusPage;
-    });
+    const getStatus = (endpoint: Endpoint) => getJson<StatusPage>(endpoint, '/v1/status');
+    const { epoch, members } = await firstResponse(endpoints, getStatus);
     const founders = members.filter(({ name }) => foundersWithoutHost.includes(name));
     // No founder can announce anything before all founders have started.
     if (epoch > 1 || founders.every(({ isAlive }) => isAlive)) {
@@ -137,7 +136,10 @@ export async function findMembers(config: NodeConfig, node: Node, isClosed: () =
   // The files are read for each search, because the certificate may have been renewed.
   const search = async () => {
     const endpoints = await listEndpoints(addresses, config);
-    await Promise.allSettled(endpoints.map((endpoint) => learnFrom(endpoint, node)));
+    const learnFrom = async (endpoint: Endpoint) => {
+      node.members.learnAddresses(await getJson<TopologyReport>(endpoint, '/v1/topology'));
+    };
+    await Promise.allSettled(endpoints.map(learnFrom));
   };
   for (let pauseMs = SEARCH_MS; ; pauseMs = Math.min(2 * pauseMs, SEARCH_MS_MAX)) {
     await sleep(pauseMs, undefined, { ref: false });
@@ -147,11 +149,7 @@ export async function findMembers(config: NodeConfig, node: Node, isClosed: () =
   }
 }
 
-async function learnFrom(endpoint: Endpoint, node: Node): Promise<void> {
-  node.members.learnAddresses((await getJson(endpoint, '/v1/topology')) as TopologyReport);
-}
-
-async function getJson(endpoint: Endpoint, path: string): Promise<unknown> {
+async function getJson<Body>(endpoint: Endpoint, path: string): Promise<Body> {
   const target = { ...endpoint, timeoutMs: SHORT_REQUEST_TIMEOUT_MS };
   const http = await resolveHttpAddress(target);
   return await requestJson({ ...buildRequest(http, path, target), method: 'GET' });
@@ -245,7 +243,7 @@ async function resolveHttpAddress(target: TimedEndpoint): Promise<Address> {
     await requestJson({ ...buildRequest(address, '/healthz', target), method: 'GET' });
     return address;
   } catch (error) {
-    if (!isOtherProtocol(error)) throw error;
+    if (!(error instanceof Error && isOtherProtocol(error.cause))) throw error;
   }
   const connection = await RespConnection.open(address, { timeoutMs, tls, login: target.login });
   const info = String(await connection.send('INFO', 'kvorum'));
@@ -259,10 +257,4 @@ async function resolveHttpAddress(target: TimedEndpoint): Promise<Address> {
   }
   const fix = 'Give the HTTP address of a node, such as 10.0.0.1:8001.';
   throw badOption(`${address} does not report the HTTP address of its node`, fix);
-}
-
-/** Whether the server responded in a protocol other than HTTP. */
-function isOtherProtocol(error: unknown): boolean {
-  const cause = error instanceof Error ? error.cause : undefined;
-  return cause instanceof Error && 'code' in cause && String(cause.code).startsWith('HPE_');
 }

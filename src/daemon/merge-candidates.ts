@@ -8,6 +8,7 @@ import { hasCode, messageOf } from '../base/errors.ts';
 import { readTextFile } from '../config/text-file.ts';
 import type { Jobs } from '../host/host.ts';
 import { nodeClock } from '../host/node-clock.ts';
+import { errnoOf } from '../host/node-disk-file.ts';
 import { nodeJobs } from '../host/node-jobs.ts';
 import { type Candidate, validateMergeFunction } from '../merge/laws.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
@@ -75,6 +76,12 @@ export async function checkMergeFunctions(
   return results;
 }
 
+/** Like checkMergeFunctions(), for a command that has no worker threads of a node. */
+export function checkMergeFunctionsAlone(rules: readonly MergeRule[], stored?: StoredSample) {
+  const guests = createUserModuleJobs();
+  return checkMergeFunctions(guests, rules, stored).finally(() => guests.close());
+}
+
 function candidatesOf(name: string, module: string, stored: StoredSample | undefined): Candidate[] {
   const candidate = candidateOf(name, module);
   if (stored === undefined || stored.values.length === 0) return [candidate];
@@ -110,7 +117,7 @@ function readTextIfExists(path: string): string | undefined {
     return readTextFile(path).text;
   } catch (error) {
     if (hasCode(error, 'BAD_OPTION')) throw error;
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
+    if (errnoOf(error) === 'ENOENT') return undefined;
     throw badMerge(`cannot read ${path}: ${messageOf(error)}`, 'Check the path.', error);
   }
 }

@@ -113,7 +113,11 @@ export type { CopyChange } from '../replication/replica/replica.ts';
 export { type ChunkPage, withCollections } from '../replication/scan/collection-parts.ts';
 export type { KeyStatistics } from '../replication/scan/key-listing.ts';
 export { countValues, readCopies } from '../replication/scan/part-contents.ts';
-export { RESTORE_EXTENTS, type RestoreExtent } from '../replication/scan/restorer.ts';
+export {
+  RESTORE_EXTENTS,
+  type RestoreCounts,
+  type RestoreExtent,
+} from '../replication/scan/restorer.ts';
 export { readPart, type SlotPart, writePart } from '../replication/scan/slot-part.ts';
 export { copiesOf, type KeyspaceCopies } from '../topology/keyspace-copies.ts';
 export { PARTITION_STATES } from '../topology/partitions.ts';

@@ -5,7 +5,7 @@ import { hasCode, messageOf } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { withCollections } from '../../node/store.ts';
 import { KVORUM_VERSION } from '../../server/resp/protocol/versions.ts';
-import type { Progress } from '../progress.ts';
+import { formatRanges, type Progress } from '../progress.ts';
 import {
   type BackupDirectory,
   dataFileName,
@@ -216,7 +216,7 @@ class SlotFetcher {
     const fetched = this.#fetched;
     let from: string | undefined;
     do {
-      const page = await cluster.copies(name, formatSlotRanges(slots), from);
+      const page = await cluster.copies(name, formatRanges(slots).join(','), from);
       const writer = await this.#nextWriter();
       const fetchChunk = (cursor: Buffer) => cluster.chunk(name, cursor);
       for await (const parts of withCollections(number, page.parts, fetchChunk)) {
@@ -254,15 +254,4 @@ class SlotFetcher {
     this.#writer = undefined;
     this.#saved.add(writer.parts);
   }
-}
-
-/** Formats ascending slots as `0-99,105`. */
-export function formatSlotRanges(slots: readonly Slot[]): string {
-  const runs: [Slot, Slot][] = [];
-  for (const slot of slots) {
-    const run = runs.at(-1);
-    if (run !== undefined && run[1] === slot - 1) run[1] = slot;
-    else runs.push([slot, slot]);
-  }
-  return runs.map(([from, to]) => (from === to ? from : `${from}-${to}`)).join(',');
 }

@@ -1,21 +1,29 @@
 // The CLI's client for the backup routes of the HTTP API. Any node can serve them, so a failed
 // request is retried on the next node. A backup thus survives the restart or loss of a node.
 
-import { Readable } from 'node:stream';
+import type { IncomingMessage } from 'node:http';
 import { buffer, json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ChangeResponse } from '../../api/keyspaces.ts';
-import type { DefinitionOutcomes, Definitions, ExistingPolicy } from '../../api/maintenance.ts';
-import { type ErrorCode, hasCode, KvorumError } from '../../base/errors.ts';
+import { type ErrorCode, KvorumError } from '../../base/errors.ts';
 import { splitAddress } from '../../base/ids.ts';
 import type { KeyspaceOptions } from '../../config/keyspace-options.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
-import type { ChunkPage, Keyspace, RestoreExtent } from '../../node/store.ts';
+import type { ChunkPage, Keyspace, RestoreCounts, RestoreExtent } from '../../node/store.ts';
+import type {
+  DefinitionOutcomes,
+  Definitions,
+  ExistingPolicy,
+} from '../../server/http/definition-routes.ts';
+import type { ChangeResponse } from '../../server/http/keyspace-schemas.ts';
+import type { StatusPage } from '../../server/http/readiness.ts';
 import { otherClusterError, requireCluster } from '../cluster-check.ts';
 import {
   fetchJson,
   type HttpFlags,
+  keyspacePath,
+  type Method,
   openResponse,
+  queryOf,
   requestJson,
   resolveHttpUrl,
 } from '../http-request.ts';
@@ -27,12 +35,6 @@ export interface ClusterKeyspace extends Omit<Keyspace, 'merge'> {
   /** This field and the next are absent in backups of earlier releases. */
   readonly options?: KeyspaceOptions | undefined;
   readonly definedBy?: 'configuration' | 'cluster' | undefined;
-}
-
-interface ClusterIdentity {
-  readonly clusterId: string;
-  /** The cluster UUID; absent until all members have run a release that supports cluster UUIDs. */
-  readonly clusterUuid?: string | undefined;
 }
 
 export interface Digests {
@@ -47,13 +49,7 @@ export interface Page {
   readonly next: string | undefined;
 }
 
-export interface RestoredKeys {
-  readonly written: number;
-  readonly deleted: number;
-  readonly left: number;
-  /** Number of keys in `left` that have expired. Absent if zero. */
-  readonly expired?: number;
-}
+type KeyPage = { readonly keys: readonly unknown[]; readonly next: string | null };
 
 /** How long a request is retried before it fails. */
 const RETRY_TIMEOUT_MS = 60_000;
@@ -71,6 +67,7 @@ const TRANSIENT_ERRORS: readonly ErrorCode[] = [
 
 export class ClusterCopies {
   readonly clusterId: string;
+  /** Undefined until the members have agreed on a UUID. */
   readonly clusterUuid: string | undefined;
   readonly #urls: readonly URL[];
   readonly #timeoutMs: number;
@@ -79,7 +76,7 @@ export class ClusterCopies {
   /** Index of the URL that was verified last. A failure resets it, because addresses are reused. */
   #verifiedIndex = 0;
 
-  private constructor(identity: ClusterIdentity, urls: readonly URL[], timeoutMs: number) {
+  private constructor(identity: StatusPage, urls: readonly URL[], timeoutMs: number) {
     this.clusterId = identity.clusterId;
     this.clusterUuid = identity.clusterUuid;
     this.#urls = urls;
@@ -88,9 +85,7 @@ export class ClusterCopies {
 
   /** Discovers the cluster's members. Rejects like fetchJson(). */
   static async open(flags: HttpFlags): Promise<ClusterCopies> {
-    const status = (await fetchJson(flags, '/v1/status')) as ClusterIdentity & {
-      readonly members: readonly { readonly clientAddress: string; readonly httpAddress: string }[];
-    };
+    const status = await fetchJson<StatusPage>(flags, '/v1/status');
     const own = await resolveHttpUrl(flags);
     const others = status.members.map(({ httpAddress }) => withProtocol(own, 'http', httpAddress));
     // Without a UUID an address cannot be checked, so a forwarded port gets no alternatives.
@@ -104,43 +99,30 @@ export class ClusterCopies {
   }
 
   async keyspaces(): Promise<readonly ClusterKeyspace[]> {
-    const response = await this.#request('GET', '/v1/keyspaces', async (stream) => json(stream));
-    return (response as { readonly keyspaces: readonly ClusterKeyspace[] }).keyspaces;
+    return (await this.#json<{ keyspaces: ClusterKeyspace[] }>('GET', '/v1/keyspaces')).keyspaces;
   }
 
   /** Alters the keyspace `target`, or creates a keyspace if that is undefined. */
-  async defineKeyspace(
+  defineKeyspace(
     target: string | undefined,
     definition: object,
     isDryRun: boolean,
   ): Promise<ChangeResponse> {
-    const body = Buffer.from(JSON.stringify(definition));
     const query = `?force=true&dryRun=${isDryRun}`;
-    const path = `${target === undefined ? '/v1/keyspaces' : pathOf(target)}${query}`;
-    const method = target === undefined ? 'POST' : 'PATCH';
-    return (await this.#request(method, path, async (each) => json(each), body)) as ChangeResponse;
+    if (target === undefined) return this.#json('POST', `/v1/keyspaces${query}`, definition);
+    return this.#json('PATCH', `${keyspacePath(target)}${query}`, definition);
   }
 
-  async definitions(): Promise<Definitions> {
-    return (await this.#request('GET', DEFINITIONS, json)) as Definitions;
+  definitions(): Promise<Definitions> {
+    return this.#json('GET', DEFINITIONS);
   }
 
-  async restoreDefinitions(
-    definitions: Definitions,
-    existing: ExistingPolicy,
-  ): Promise<DefinitionOutcomes> {
-    const body = Buffer.from(JSON.stringify(definitions));
-    const path = `${DEFINITIONS}?${new URLSearchParams({ existing })}`;
-    return (await this.#request(
-      'POST',
-      path,
-      async (response) => json(response),
-      body,
-    )) as DefinitionOutcomes;
+  restoreDefinitions(all: Definitions, existing: ExistingPolicy): Promise<DefinitionOutcomes> {
+    return this.#json('POST', `${DEFINITIONS}${queryOf({ existing })}`, all);
   }
 
   digests(keyspace: string): Promise<Digests> {
-    return this.#request('GET', `${pathOf(keyspace)}/digests`, async (response) => {
+    return this.#request('GET', `${keyspacePath(keyspace)}/digests`, async (response) => {
       const time = String(response.headers['x-kvorum-time']);
       return { digests: await buffer(response), time };
     });
@@ -151,46 +133,38 @@ export class ClusterCopies {
    * page's `next`.
    */
   copies(keyspace: string, slots: string, from?: string): Promise<Page> {
-    const query = new URLSearchParams({ slots, ...(from && { from }) });
-    return this.#request('GET', `${pathOf(keyspace)}/copies?${query}`, async (response) => {
-      const next = response.headers['x-kvorum-next'];
-      return { parts: await buffer(response), next: next === undefined ? undefined : String(next) };
-    });
+    return this.#request(
+      'GET',
+      `${keyspacePath(keyspace)}/copies${queryOf({ slots, from })}`,
+      readPage,
+    );
   }
 
   /** Fetches one chunk of a large collection. */
-  chunk(keyspace: string, cursor: Buffer): Promise<ChunkPage> {
-    const path = `${pathOf(keyspace)}/chunks?from=${cursor.toString('base64url')}`;
-    return this.#request('GET', path, async (response) => {
-      const header = response.headers['x-kvorum-next'];
-      const next = header === undefined ? undefined : Buffer.from(String(header), 'base64url');
-      return { parts: await buffer(response), next };
-    });
+  async chunk(keyspace: string, cursor: Buffer): Promise<ChunkPage> {
+    const path = `${keyspacePath(keyspace)}/chunks?from=${cursor.toString('base64url')}`;
+    const { parts, next } = await this.#request('GET', path, readPage);
+    return { parts, next: next === undefined ? undefined : Buffer.from(next, 'base64url') };
   }
 
   async isEmpty(keyspace: string): Promise<boolean> {
     let cursor: string | null = '';
     while (cursor !== null) {
       const query = new URLSearchParams({ count: '1', ...(cursor && { cursor }) });
-      const path = `${pathOf(keyspace)}/keys?${query}`;
-      const page = (await this.#request('GET', path, async (response) => json(response))) as {
-        readonly keys: readonly unknown[];
-        readonly next: string | null;
-      };
+      const path = `${keyspacePath(keyspace)}/keys?${query}`;
+      const page: KeyPage = await this.#json('GET', path);
       if (page.keys.length > 0) return false;
       cursor = page.next;
     }
     return true;
   }
 
-  async restore(
+  restore(
     keyspace: string,
     options: { readonly extent: RestoreExtent; readonly time: string },
     parts: Buffer,
-  ): Promise<RestoredKeys> {
-    const path = `${pathOf(keyspace)}/copies?${new URLSearchParams(options)}`;
-    const response = await this.#request('POST', path, async (stream) => json(stream), parts);
-    return response as RestoredKeys;
+  ): Promise<RestoreCounts> {
+    return this.#json('POST', `${keyspacePath(keyspace)}/copies${queryOf(options)}`, parts);
   }
 
   /** Rejects with UNREACHABLE if the URL leads to another cluster. The user has named URL 0. */
@@ -200,32 +174,33 @@ export class ClusterCopies {
     const timeoutMs = this.#timeoutMs;
     await requireCluster(addressOf(url), this.clusterUuid, { timeoutMs, tls: await tlsFor(url) });
     if (this.clusterUuid === undefined) {
-      const status = (await requestJson({ url, method: 'GET', timeoutMs })) as ClusterIdentity;
+      const status = await requestJson<StatusPage>({ url, method: 'GET', timeoutMs });
       if (status.clusterId !== this.clusterId) throw otherClusterError(addressOf(url));
     }
     this.#verifiedIndex = index;
   }
 
+  #json<Body>(method: Method, path: string, body?: unknown): Promise<Body> {
+    return this.#request(method, path, json, body) as Promise<Body>;
+  }
+
   /** Sends a request to one node after another until it succeeds. */
   async #request<T>(
-    method: 'GET' | 'POST' | 'PATCH',
+    method: Method,
     path: string,
-    read: (response: Awaited<ReturnType<typeof openResponse>>) => Promise<T>,
-    body?: Buffer,
+    read: (response: IncomingMessage) => Promise<T>,
+    body?: unknown,
   ): Promise<T> {
     const endMs = performance.now() + RETRY_TIMEOUT_MS;
     for (;;) {
       const urlIndex = this.#urlIndex;
       const url = new URL(path, this.#urls[urlIndex]);
-      const stream = body === undefined ? undefined : Readable.from([body]);
       try {
         await this.#verify(urlIndex);
-        return await read(
-          await openResponse({ url, method, timeoutMs: this.#timeoutMs, body: stream }),
-        );
+        return await read(await openResponse({ url, method, timeoutMs: this.#timeoutMs, body }));
       } catch (error) {
         const isTransient =
-          !(error instanceof KvorumError) || TRANSIENT_ERRORS.some((c) => hasCode(error, c));
+          !(error instanceof KvorumError) || TRANSIENT_ERRORS.includes(error.code);
         if (!isTransient || performance.now() > endMs) throw error;
         // Advances only once if several concurrent requests failed, so that they all retry on the
         // same node.
@@ -237,6 +212,6 @@ export class ClusterCopies {
   }
 }
 
-function pathOf(keyspace: string): string {
-  return `/v1/keyspaces/${encodeURIComponent(keyspace)}`;
+async function readPage(response: IncomingMessage): Promise<Page> {
+  return { parts: await buffer(response), next: response.headers['x-kvorum-next']?.toString() };
 }

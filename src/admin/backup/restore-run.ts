@@ -8,8 +8,15 @@
 import { printable } from '../../base/byte-text.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { badOption, KvorumError } from '../../base/errors.ts';
+import { fanOut } from '../../base/fan-out.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import { countValues, type RestoreExtent, readCopies, writePart } from '../../node/store.ts';
+import {
+  countValues,
+  type RestoreCounts,
+  type RestoreExtent,
+  readCopies,
+  writePart,
+} from '../../node/store.ts';
 import { Progress } from '../progress.ts';
 import {
   hashDefinitions,
@@ -20,7 +27,7 @@ import {
 } from './backup-directory.ts';
 import { hasSameUuid } from './backup-origin.ts';
 import { type BackupStore, corruptionError, readAhead } from './backup-store.ts';
-import type { ClusterCopies, ClusterKeyspace, Digests, RestoredKeys } from './cluster-copies.ts';
+import type { ClusterCopies, ClusterKeyspace, Digests } from './cluster-copies.ts';
 import { checkFile, type PartRun, readParts, type StoredPart } from './slot-file.ts';
 
 export interface RestoreRequest {
@@ -35,7 +42,7 @@ export interface RestoreRequest {
   readonly mayDropSiblings: boolean;
 }
 
-export interface RestoredKeyspace extends RestoredKeys {
+export interface RestoredKeyspace extends RestoreCounts {
   readonly name: string;
   /** The siblings that the restore dropped; absent if there were none. */
   readonly dropped?: DroppedSiblings;
@@ -113,24 +120,20 @@ export async function restore(checked: CheckedRestore): Promise<RestoredKeyspace
       const sum = { written: 0, deleted: 0, left: 0 };
       let expired = 0;
       let previous: Promise<unknown> = Promise.resolve();
-      const sender = async () => {
-        for (let piece = own.shift(); piece !== undefined; piece = own.shift()) {
-          const next = piece;
-          const turn = mayBeginWithChunk(piece) ? previous : Promise.resolve();
-          const sending = turn.then(() => send(request, plan, next));
-          previous = sending;
-          const { keys, ...sent } = await sending;
-          sum.written += keys.written;
-          sum.deleted += keys.deleted;
-          sum.left += keys.left;
-          expired += keys.expired ?? 0;
-          done.pieces += 1;
-          done.bytes += sent.bytes;
-          done.keys += keys.written + keys.deleted + keys.left;
-          progress.show({ share: done.pieces / total, keys: done.keys, bytes: done.bytes });
-        }
-      };
-      await Promise.all(Array.from({ length: CONCURRENT_PAGES }, sender));
+      await fanOut(own, CONCURRENT_PAGES, async (piece) => {
+        const ready = mayBeginWithChunk(piece) ? previous : Promise.resolve();
+        const sending = ready.then(() => send(request, plan, piece));
+        previous = sending;
+        const { keys, bytes } = await sending;
+        sum.written += keys.written;
+        sum.deleted += keys.deleted;
+        sum.left += keys.left;
+        expired += keys.expired ?? 0;
+        done.pieces += 1;
+        done.bytes += bytes;
+        done.keys += keys.written + keys.deleted + keys.left;
+        progress.show({ share: done.pieces / total, keys: done.keys, bytes: done.bytes });
+      });
       const { dropped } = plan;
       const losses = { ...(expired > 0 && { expired }), ...(dropped && { dropped }) };
       results.push({ name: plan.saved.name, ...sum, ...losses });

@@ -35,14 +35,8 @@ const SCALE_POLL_MS = 1_000;
 
 export interface DevOptions {
   readonly isVerbose: boolean;
-  /** Value of --memory for each node, if any. */
-  readonly memory: string | undefined;
-  /** Value of --config for each node, if any. */
-  readonly config: string | undefined;
-  /** Value of --scale for each node, if autoscaling is on. */
-  readonly scale: string | undefined;
-  /** Values of --maxmemory and its related flags, by the name of the flag. */
-  readonly sizeLimit?: Readonly<Record<string, string | undefined>>;
+  /** The values of the flags that every node gets, by the name of the flag. */
+  readonly flags: Readonly<Record<string, string | undefined>>;
 }
 
 interface NodeProcess {
@@ -97,7 +91,7 @@ export class DevCluster {
     onReady();
     const names = [...this.#started.keys()].sort((a, b) => numberOfNode(a) - numberOfNode(b));
     await Promise.all(names.slice(count).map((name) => this.remove(name, { isConfirmed: true })));
-    if (this.#options.scale !== undefined) await this.#autoscale();
+    if (this.#options.flags.scale !== undefined) await this.#autoscale();
   }
 
   /**
@@ -107,7 +101,7 @@ export class DevCluster {
     while (!this.#isStopping) {
       await sleep(SCALE_POLL_MS);
       try {
-        const { wanted } = (await this.#request('GET', '/v1/scale')) as ScaleReport;
+        const { wanted } = await this.#request<ScaleReport>('GET', '/v1/scale');
         const names = [...this.#started.keys()].sort((a, b) => numberOfNode(a) - numberOfNode(b));
         if (wanted > names.length)
           printNote(`${await this.add()} has joined; the target is ${wanted} nodes`);
@@ -148,7 +142,7 @@ export class DevCluster {
     printNote(`${name} ${isLost ? 'is declared lost' : 'leaves: its keys move to the others'}`);
     const leave = (force: boolean) => {
       const query = queryOf({ lost: isLost, force });
-      return this.#requestAbout(name, 'DELETE', `/v1/members/${name}${query}`);
+      return this.#request<TopologyReport>('DELETE', `/v1/members/${name}${query}`, name);
     };
     let topology = await leave(false).catch((error) => {
       if (!isConfirmed || !hasCode(error, 'CONFIRMATION_REQUIRED')) throw error;
@@ -161,7 +155,7 @@ export class DevCluster {
     };
     while (!hasLeft() && !this.#isStopping) {
       await sleep(POLL_MS);
-      topology = await this.#requestAbout(name, 'GET', '/v1/topology');
+      topology = await this.#request<TopologyReport>('GET', '/v1/topology', name);
     }
     if (this.#isStopping) return;
     this.#started.delete(name);
@@ -171,17 +165,8 @@ export class DevCluster {
     printNote(`${name} has left`);
   }
 
-  /** Sends a request about the node `name` to another node. */
-  async #requestAbout(
-    name: string,
-    method: 'GET' | 'DELETE',
-    path: string,
-  ): Promise<TopologyReport> {
-    return (await this.#request(method, path, name)) as TopologyReport;
-  }
-
   /** Sends a request to a running node, preferably not to `except`. */
-  async #request(method: 'GET' | 'DELETE', path: string, except?: string): Promise<unknown> {
+  async #request<Body>(method: 'GET' | 'DELETE', path: string, except?: string): Promise<Body> {
     const others = [...this.#started.values()].filter(({ node, child }) => {
       return node.name !== except && !child.hasEnded;
     });
@@ -256,15 +241,12 @@ export async function checkSettings(found: FoundNodes, options: DevOptions): Pro
 function startFlags(
   { name, directory }: DevNode,
   membership: readonly string[],
-  { config, memory, scale, sizeLimit = {} }: DevOptions,
+  { flags }: DevOptions,
 ): string[] {
   return [
     ...['--node-id', name, '--data', directory, '--cluster-name', DEV_CLUSTER_NAME, ...membership],
-    ...(memory === undefined ? [] : ['--memory', memory]),
-    ...(config === undefined ? [] : ['--config', config]),
-    ...(scale === undefined ? [] : ['--scale', scale]),
-    ...Object.entries(sizeLimit).flatMap(([name, value]) =>
-      value === undefined ? [] : [`--${name}`, value],
+    ...Object.entries(flags).flatMap(([flag, value]) =>
+      value === undefined ? [] : [`--${flag}`, value],
     ),
   ];
 }

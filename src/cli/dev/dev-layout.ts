@@ -11,6 +11,7 @@ import { badOption, KvorumError } from '../../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import { HTTP_OFFSET, PEER_OFFSET } from '../../config/member-list.ts';
 import { PRIVATE_DIRECTORY_MODE } from '../../host/node-disk.ts';
+import { errnoOf } from '../../host/node-disk-file.ts';
 
 export interface DevLayout {
   readonly directory: string;
@@ -142,10 +143,11 @@ export function makeDirectories(directory: string, nodes: readonly DevNode[]): v
 }
 
 /** Removes the directories of all nodes except `kept`. Other files are left alone. */
-export function eraseOthers(directory: string, kept: readonly string[] = []): void {
+export function eraseOthers(directory: string, kept: readonly DevNode[]): void {
   for (const number of listNodeNumbers(directory)) {
     const name = `n${number}`;
-    if (!kept.includes(name)) rmSync(join(directory, name), { recursive: true });
+    if (!kept.some((node) => node.name === name))
+      rmSync(join(directory, name), { recursive: true });
   }
 }
 
@@ -155,7 +157,7 @@ export function listNodeNumbers(directory: string): number[] {
     const names = readdirSync(directory).filter((name) => /^n[1-9]\d*$/.test(name));
     return names.map(numberOfNode).sort((a, b) => a - b);
   } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return [];
+    if (errnoOf(error) === 'ENOENT') return [];
     const fix = 'Give a directory that you may read and write with --data.';
     throw new KvorumError('IO_ERROR', `cannot read ${directory}`, fix, error);
   }
@@ -173,11 +175,11 @@ function parseIntegerOption(text: string, option: string, min: number, max: numb
 }
 
 /** Whether a port is free, which is tested by binding it for a moment. */
-export function isPortFree(port: number, host = '127.0.0.1'): Promise<boolean> {
+function isPortFree(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const server = createServer();
     server.once('error', () => resolve(false));
-    server.listen({ port, host, exclusive: true }, () => server.close(() => resolve(true)));
+    server.listen({ port, host: HOST, exclusive: true }, () => server.close(() => resolve(true)));
   });
 }
 

@@ -3,6 +3,7 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
+import { withoutSettings } from '../../autoscale/command-provider.ts';
 
 /** Number of output lines kept to show why a node exited. */
 const LAST_LINES = 15;
@@ -40,7 +41,7 @@ export class NodeChild {
     const program = [...process.execArgv, process.argv[1] as string, 'start'];
     const child = spawn(process.execPath, [...program, ...flags, '--stop-with-parent', '--json'], {
       detached: true,
-      env: environmentWithoutSettings(),
+      env: withoutSettings(process.env),
       stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
     });
     this.#process = child;
@@ -68,13 +69,4 @@ export class NodeChild {
   signal(signal: NodeJS.Signals): void {
     if (!this.hasEnded) this.#process.kill(signal);
   }
-}
-
-/**
- * Returns the environment without KVORUM_ variables, because they are meant for a single node, not
- * for each of several.
- */
-function environmentWithoutSettings(): NodeJS.ProcessEnv {
-  const entries = Object.entries(process.env).filter(([name]) => !name.startsWith('KVORUM_'));
-  return Object.fromEntries(entries);
 }
