@@ -4,10 +4,11 @@ import { type IncomingMessage, request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { badOption, ERROR_CODES, KvorumError, messageOf } from '../base/errors.ts';
 import { tlsFault } from '../base/tls-fault.ts';
+import { type Login, parseLogin } from '../client/node-url.ts';
 import { openRedisTunnel, type TlsTrust } from '../client/open-socket.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
 import { errnoOf } from '../host/node-disk-file.ts';
-import { type Login, loginFrom, parseLogin } from './login.ts';
+import { loginFrom } from './login.ts';
 import { NodeError } from './node-refusal.ts';
 import {
   addressOf,

@@ -3,10 +3,8 @@
 // the machine could read it.
 
 import { DEFAULT_USER } from '../access/user.ts';
-import { decodeUrlPart, type Login } from '../client/node-url.ts';
+import type { Login } from '../client/node-url.ts';
 import { readPassword, userSources } from '../config/user-sources.ts';
-
-export type { Login };
 
 /** Reads the credentials from the environment. Throws BAD_OPTION. */
 export function loginFrom(environment: NodeJS.ProcessEnv): Login | undefined {
@@ -17,15 +15,4 @@ export function loginFrom(environment: NodeJS.ProcessEnv): Login | undefined {
   );
   const found = readPassword(userSources({ settings, password }));
   return found === undefined ? undefined : { user: KVORUM_USER ?? DEFAULT_USER, password: found };
-}
-
-/** Returns the credentials in a URL, or undefined if it has none. Throws BAD_OPTION. */
-export function parseLogin({ username, password }: URL): Login | undefined {
-  if (username === '' && password === '') return undefined;
-  return { user: decodeUrlPart(username) || DEFAULT_USER, password: decodeUrlPart(password) };
-}
-
-/** Returns the URL with its user and password masked, for display. */
-export function withoutLogin(url: string): string {
-  return url.replace(/^([a-z]+:\/\/)?.*@/is, '$1…@');
 }

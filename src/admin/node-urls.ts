@@ -9,13 +9,13 @@
 import type { Socket } from 'node:net';
 import { hasCode, KvorumError } from '../base/errors.ts';
 import { type Address, splitAddress } from '../base/ids.ts';
-import { parseDestination } from '../client/node-url.ts';
+import { type Login, parseDestination, parseLogin } from '../client/node-url.ts';
 import { probePort, type TlsTrust } from '../client/open-socket.ts';
 import { ReplyError } from '../client/reply-parser.ts';
 import { isLoginError, loginRefused, RespConnection } from '../client/resp-connection.ts';
 import { HTTP_OFFSET } from '../config/member-list.ts';
 import { readClusterUuid, requireCluster } from './cluster-check.ts';
-import { type Login, loginFrom, parseLogin } from './login.ts';
+import { loginFrom } from './login.ts';
 import { loadClientCertificate, loadTrustedAuthorities } from './trusted-certificates.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;

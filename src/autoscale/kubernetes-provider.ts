@@ -16,7 +16,7 @@ import type { MachineTarget } from '../node/control/machines.ts';
 import { callJson, type JsonCall, type JsonResponse } from './json-call.ts';
 import { type MachineProvider, scalingFailed } from './machine-driver.ts';
 
-export const SERVICE_ACCOUNT = '/var/run/secrets/kubernetes.io/serviceaccount';
+const SERVICE_ACCOUNT = '/var/run/secrets/kubernetes.io/serviceaccount';
 
 const MERGE_PATCH = 'application/merge-patch+json';
 const FORBIDDEN = 403;

@@ -1,9 +1,9 @@
 // The options with which commands address a cluster.
 
 import { type Command, Option } from 'commander';
-import { withoutLogin } from '../admin/login.ts';
 import { defaultUrl, type Protocol } from '../admin/node-urls.ts';
 import { addCaOption } from '../admin/trusted-certificates.ts';
+import { withoutLogin } from '../client/node-url.ts';
 
 /** Adds --url and --ca to a command that speaks this protocol. */
 export function addUrlOption(command: Command, protocol: Protocol): Command {

@@ -20,7 +20,7 @@ import { isUrl, parseSourceUrl } from '../admin/transfer/source-url.ts';
 import { findSurplusKeys, type Surplus } from '../admin/transfer/surplus-keys.ts';
 import { loadTrustedAuthorities } from '../admin/trusted-certificates.ts';
 import { badOption, messageOf } from '../base/errors.ts';
-import type { TlsTrust } from '../client/resp-connection.ts';
+import type { TlsTrust } from '../client/open-socket.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
 import { readAuthorities, readTlsFile } from '../host/tls-files.ts';

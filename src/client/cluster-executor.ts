@@ -125,7 +125,7 @@ export function checkTransactionsAllowed(cluster: Cluster): Promise<unknown> {
     lease.release();
     return reply;
   };
-  const request = { key: undefined, words: ['EXEC'], isRead: true, signal: undefined };
+  const request = { key: undefined, words: ['EXEC'], isRead: true };
   const check = cluster.send({ ...request, exchangeAlone });
   transactionChecks.set(cluster, check);
   check.catch(() => transactionChecks.delete(cluster));

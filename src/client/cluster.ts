@@ -24,7 +24,7 @@ export interface ClusterRequest {
   readonly isRead: boolean;
   /** Whether any replica serves the request as well as the owner does; false by default. */
   readonly isPlain?: boolean;
-  readonly signal: AbortSignal | undefined;
+  readonly signal?: AbortSignal | undefined;
   /** Whether the request runs a script, whose errors must not be taken for those of the node. */
   readonly isScript?: boolean;
   /** Replaces the sending of `words`, for a request that consists of several commands. */
@@ -89,7 +89,7 @@ export class Cluster {
 
   /** Connects and reads the slot map. Rejects if no node responds. */
   async open(): Promise<void> {
-    await this.send({ key: undefined, words: ['PING'], isRead: true, signal: undefined });
+    await this.send({ key: undefined, words: ['PING'], isRead: true });
     await this.#refresh();
   }
 

@@ -8,11 +8,10 @@ import {
   checkText,
   rejectUnknownOptions,
 } from './argument-checks.ts';
-import { type Codec, encodeWith } from './codecs.ts';
-import type { Executor, Word } from './executor.ts';
+import type { Word } from './executor.ts';
 import {
+  CodecHandle,
   isPositive,
-  KeyHandle,
   noWords,
   type ScanOptions,
   toPairs,
@@ -22,43 +21,8 @@ import type { RespValue } from './reply-parser.ts';
 import type { Key } from './request-options.ts';
 import { parseCount } from './value-handles.ts';
 
-/** A view of a key whose elements have type T. */
-export class CollectionHandle<T> extends KeyHandle {
-  readonly #codec: Codec<T>;
-
-  /** @internal */
-  constructor(executor: Executor, key: Key, codec: Codec<T>) {
-    super(executor, key);
-    this.#codec = codec;
-  }
-
-  /** @internal */
-  protected readonly encode = (value: T): Buffer => encodeWith(this.#codec, value);
-
-  /** @internal */
-  protected readonly decode = (reply: RespValue): T => this.#codec.decode(reply as Buffer);
-
-  /** @internal */
-  protected readonly decodeOptional = (reply: RespValue): T | undefined => {
-    return reply === null ? undefined : this.decode(reply);
-  };
-
-  /** @internal */
-  protected readonly decodeAll = (reply: RespValue): T[] => {
-    return Array.from(reply as Iterable<RespValue>, this.decode);
-  };
-
-  /** @internal */
-  protected encodeFields(fields: Readonly<Record<string, T>>): Word[] {
-    const isRecord = typeof fields === 'object' && fields !== null && !(Symbol.iterator in fields);
-    const entries = isRecord ? Object.entries(fields) : [];
-    if (entries.length === 0) throw badOption('there are no fields', 'Pass { field: value, … }.');
-    return entries.flatMap(([field, value]) => [field, this.encode(value)]);
-  }
-}
-
 /** A hash, whose fields have values of type T. */
-export class HashHandle<T> extends CollectionHandle<T> {
+export class HashHandle<T> extends CodecHandle<T> {
   /** HGET */
   get(field: string): Promise<T | undefined> {
     return this.query('HGET', () => [checkField(field)], this.decodeOptional);
@@ -113,7 +77,7 @@ export class HashHandle<T> extends CollectionHandle<T> {
 }
 
 /** A set. Members are equal if their encoded bytes are. */
-export class SetHandle<T> extends CollectionHandle<T> {
+export class SetHandle<T> extends CodecHandle<T> {
   /** Resolves with the number of new members (SADD). */
   add(...members: T[]): Promise<number> {
     return this.modify('SADD', () => members.map(this.encode), Number);
@@ -175,7 +139,7 @@ export interface SortedRangeOptions extends ScoreRange, RankOptions {
 }
 
 /** A set whose members are ordered by their scores. */
-export class SortedSetHandle<T> extends CollectionHandle<T> {
+export class SortedSetHandle<T> extends CodecHandle<T> {
   /** Adds a member or changes its score (ZADD). Resolves with whether the member is new. */
   add(member: T, score: number): Promise<boolean> {
     return this.modify('ZADD', () => [formatScore(score), this.encode(member)], isPositive);
@@ -272,7 +236,7 @@ export class SortedSetHandle<T> extends CollectionHandle<T> {
 }
 
 /** A list. As a queue, it is filled with pushBack() and emptied with popFront(). */
-export class ListHandle<T> extends CollectionHandle<T> {
+export class ListHandle<T> extends CodecHandle<T> {
   /** Appends elements, and resolves with the new length (RPUSH). */
   pushBack(...elements: T[]): Promise<number> {
     return this.modify('RPUSH', () => elements.map(this.encode), Number);

@@ -2,6 +2,7 @@
 
 import { badOption } from '../base/errors.ts';
 import { checkBytes, checkInteger, checkWaitMs, rejectUnknownOptions } from './argument-checks.ts';
+import { type Codec, encodeWith } from './codecs.ts';
 import type { Executor, Word } from './executor.ts';
 import type { CancelSignal } from './kv-reply.ts';
 import type { RespValue } from './reply-parser.ts';
@@ -149,6 +150,41 @@ export class KeyHandle {
   }
 }
 
+/** A view of a key whose value or elements have type T. */
+export class CodecHandle<T> extends KeyHandle {
+  readonly #codec: Codec<T>;
+
+  /** @internal */
+  constructor(executor: Executor, key: Key, codec: Codec<T>) {
+    super(executor, key);
+    this.#codec = codec;
+  }
+
+  /** @internal */
+  protected readonly encode = (value: T): Buffer => encodeWith(this.#codec, value);
+
+  /** @internal */
+  protected readonly decode = (reply: RespValue): T => this.#codec.decode(reply as Buffer);
+
+  /** @internal */
+  protected readonly decodeOptional = (reply: RespValue): T | undefined => {
+    return reply === null ? undefined : this.decode(reply);
+  };
+
+  /** @internal */
+  protected readonly decodeAll = (reply: RespValue): T[] => {
+    return Array.from(reply as Iterable<RespValue>, this.decode);
+  };
+
+  /** @internal */
+  protected encodeFields(fields: Readonly<Record<string, T>>): Word[] {
+    const isRecord = typeof fields === 'object' && fields !== null && !(Symbol.iterator in fields);
+    const entries = isRecord ? Object.entries(fields) : [];
+    if (entries.length === 0) throw badOption('there are no fields', 'Pass { field: value, … }.');
+    return entries.flatMap(([field, value]) => [field, this.encode(value)]);
+  }
+}
+
 function isNothing(reply: RespValue): boolean {
   return reply === null || (Array.isArray(reply) && reply.length === 0);
 }
@@ -168,8 +204,8 @@ export function isPositive(reply: RespValue): boolean {
  *
  * @internal
  */
-export function toPairs(flat: readonly Buffer[]): [Buffer, Buffer][] {
+export function toPairs<Item>(flat: readonly Item[]): [Item, Item][] {
   return Array.from({ length: flat.length / 2 }, (_, index) => {
-    return [flat[2 * index] as Buffer, flat[2 * index + 1] as Buffer];
+    return [flat[2 * index] as Item, flat[2 * index + 1] as Item];
   });
 }

@@ -159,11 +159,7 @@ export async function connect(options: ConnectOptions): Promise<KvorumClient> {
     throw badOption('there are no nodes to connect to', fix);
   }
   const { nodes, password, tls, user } = options;
-  const credentials = {
-    ...(user !== undefined && { user }),
-    ...(password !== undefined && { password }),
-  };
-  const found = parseDestination(nodes, options.keyspace, credentials);
+  const found = parseDestination(nodes, options.keyspace, { user, password });
   const { addresses, keyspace = '0', isEncrypted, login } = found;
   if (tls !== undefined && !isEncrypted) {
     const fix = `Use rediss://${addresses[0]}.`;

@@ -121,7 +121,7 @@ class LockKey {
   }
 
   #send(words: readonly Word[]) {
-    return this.cluster.send({ key: this.name, words, isRead: true, signal: undefined });
+    return this.cluster.send({ key: this.name, words, isRead: true });
   }
 }
 

@@ -96,14 +96,17 @@ function parseNode(text: string): ParsedNode {
   if (!/[@/]/.test(text)) return { address: asAddress(text), isEncrypted: false };
   const whole = text.includes('://') ? text : `redis://${text}`;
   const url = URL.canParse(whole) ? new URL(whole) : undefined;
-  const shown = text.replace(/^([a-z]+:\/\/)?.*@/is, '$1…@');
+  const shown = withoutLogin(text);
   if (url === undefined || !DEFAULT_PORTS.has(url.protocol) || url.hostname === '') {
     throw badOption(
       `"${shown}" is not the URL of a node`,
       'Use a URL such as redis://127.0.0.1:7001.',
     );
   }
-  const login = parseUrlLogin(url, shown);
+  if (url.username !== '' && url.password === '') {
+    throw badOption(`"${shown}" has a user without a password`, 'Use redis://user:password@host.');
+  }
+  const login = parseLogin(url);
   if (!/^(\/[^/]*)?$/.test(url.pathname) || url.search !== '' || url.hash !== '') {
     const fix = 'Use redis://host:port or redis://host:port/keyspace.';
     throw badOption(`"${shown}" contains more than a node address and a keyspace`, fix);
@@ -114,17 +117,19 @@ function parseNode(text: string): ParsedNode {
   return keyspace === '' ? node : { ...node, keyspace };
 }
 
-function parseUrlLogin({ username, password }: URL, shown: string): Login | undefined {
+/** Returns the credentials in a URL, or undefined if it has none. Throws BAD_OPTION. */
+export function parseLogin({ username, password }: URL): Login | undefined {
   if (username === '' && password === '') return undefined;
-  if (password === '') {
-    const fix = 'Use redis://user:password@host.';
-    throw badOption(`"${shown}" has a user without a password`, fix);
-  }
   return { user: decodeUrlPart(username) || DEFAULT_USER, password: decodeUrlPart(password) };
 }
 
+/** Returns the URL with its user and password masked, for display. */
+export function withoutLogin(url: string): string {
+  return url.replace(/^([a-z]+:\/\/)?.*@/is, '$1…@');
+}
+
 /** Percent-decodes a user or password from a URL. Throws BAD_OPTION. */
-export function decodeUrlPart(text: string): string {
+function decodeUrlPart(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {

@@ -19,8 +19,6 @@ import {
 } from './open-socket.ts';
 import { ReplyError, ReplyParser, type RespValue } from './reply-parser.ts';
 
-export type { TlsTrust };
-
 export interface ConnectionOptions {
   /** Timeout for connecting, and for the server's silence while a reply is pending. */
   readonly timeoutMs?: number;
@@ -207,9 +205,8 @@ export class RespConnection {
       'Open a new connection.',
     );
     if (this.#socket.closed) return;
-    const closed = new Promise<void>((resolve) => this.#socket.once('close', () => resolve()));
     this.#socket.destroy();
-    await closed;
+    await this.closed;
   }
 
   #handleReply(reply: RespValue): void {

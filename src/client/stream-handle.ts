@@ -2,9 +2,8 @@
 
 import { hasCode } from '../base/errors.ts';
 import { checkInteger, checkText, rejectUnknownOptions } from './argument-checks.ts';
-import { CollectionHandle } from './collection-handles.ts';
 import type { Word } from './executor.ts';
-import { noWords, toPairs, type WaitOptions } from './key-handle.ts';
+import { CodecHandle, noWords, toPairs, type WaitOptions } from './key-handle.ts';
 import type { CancelSignal } from './kv-reply.ts';
 import type { RespValue } from './reply-parser.ts';
 
@@ -77,7 +76,7 @@ const GROUP_ENTRIES = 10;
 const CLAIM_AFTER_MS = 60_000;
 
 /** An append-only log, whose entries have fields with values of type T. */
-export class StreamHandle<T> extends CollectionHandle<T> {
+export class StreamHandle<T> extends CodecHandle<T> {
   /** Appends an entry, and resolves with its id (XADD). */
   add(fields: Readonly<Record<string, T>>, options: StreamAddOptions = {}): Promise<string> {
     const rest = () => {

@@ -242,7 +242,7 @@ export class Subscriber {
     };
     // A random key spreads the subscribers over the nodes.
     const key = Buffer.from(String(Math.random()));
-    await this.#cluster.send({ key, words: [], isRead: true, signal: undefined, exchangeAlone });
+    await this.#cluster.send({ key, words: [], isRead: true, exchangeAlone });
     const connection = opened as RespConnection;
     this.#connection = connection;
     const heartbeat = setInterval(() => connection.send('PING').catch(() => null), HEARTBEAT_MS);

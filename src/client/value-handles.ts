@@ -2,13 +2,11 @@
 
 import { badOption, KvorumError } from '../base/errors.ts';
 import { checkInteger, rejectUnknownOptions } from './argument-checks.ts';
-import { type Codec, encodeWith } from './codecs.ts';
 import { conflictError } from './contention-error.ts';
-import { ATTEMPTS_MAX, backOff, type Executor, type Word } from './executor.ts';
-import { KeyHandle, noWords } from './key-handle.ts';
+import { ATTEMPTS_MAX, backOff, type Word } from './executor.ts';
+import { CodecHandle, KeyHandle, noWords } from './key-handle.ts';
 import { parseRead, parseWritten } from './kv-reply.ts';
 import type { RespValue } from './reply-parser.ts';
-import type { Key } from './request-options.ts';
 
 /** A transaction would set the expiry even if the key holds no integer. */
 const ADD_AND_EXPIRE = `local count = redis.pcall(ARGV[1], KEYS[1], ARGV[2])
@@ -37,18 +35,10 @@ const CONDITION_WORDS = new Map([
 ]);
 
 /** A key that holds one value of type T. */
-export class ValueHandle<T> extends KeyHandle {
-  readonly #codec: Codec<T>;
-
-  /** @internal */
-  constructor(executor: Executor, key: Key, codec: Codec<T>) {
-    super(executor, key);
-    this.#codec = codec;
-  }
-
+export class ValueHandle<T> extends CodecHandle<T> {
   /** Returns the value, or undefined if there is none (GET). */
   get(): Promise<T | undefined> {
-    return this.query('GET', noWords, (reply) => this.#decode(reply));
+    return this.query('GET', noWords, this.decodeOptional);
   }
 
   /** Replaces the value and its expiry (SET). Resolves with false if the condition did not hold. */
@@ -59,14 +49,14 @@ export class ValueHandle<T> extends KeyHandle {
       if (condition === undefined) {
         throw badOption(`unknown condition "${options.condition}"`, 'Use "absent" or "present".');
       }
-      return [encodeWith(this.#codec, value), ...condition, ...expiryWords('PX', options)];
+      return [this.encode(value), ...condition, ...expiryWords('PX', options)];
     };
     return this.modify('SET', rest, (reply) => reply !== null);
   }
 
   /** Returns the value and deletes the key, so that only one client gets it (GETDEL). */
   getAndDelete(): Promise<T | undefined> {
-    return this.modify('GETDEL', noWords, (reply) => this.#decode(reply));
+    return this.modify('GETDEL', noWords, this.decodeOptional);
   }
 
   /**
@@ -85,18 +75,14 @@ export class ValueHandle<T> extends KeyHandle {
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       if (attempt > 0) await backOff(attempt, undefined);
       const { values, context, expiresAt } = await this.query('KV.GET', noWords, parseRead);
-      const siblings = values.map((bytes) => this.#codec.decode(bytes));
+      const siblings = values.map(this.decode);
       const value = await change(siblings[0], siblings);
       const expiry = newExpiry.length > 0 || !expiresAt ? newExpiry : ['PXAT', expiresAt];
       const condition = ['CONTEXT', context, 'IF', 'unchanged'];
-      const rest = () => [encodeWith(this.#codec, value), ...condition, ...expiry];
+      const rest = () => [this.encode(value), ...condition, ...expiry];
       if ((await this.modify('KV.PUT', rest, parseWritten)).isApplied) return value;
     }
     throw conflictError(attemptsMax);
-  }
-
-  #decode(reply: RespValue): T | undefined {
-    return reply === null ? undefined : this.#codec.decode(reply as Buffer);
   }
 }
 

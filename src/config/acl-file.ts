@@ -61,7 +61,7 @@ function splitLines(bytes: Buffer, path: string): string[] {
     const isExact = (line: string) => SAVED_LINE.test(line) || isUtf8(Buffer.from(line, 'latin1'));
     if (lines.every(isExact)) return lines;
   }
-  return toByteString(decodeText(bytes, path).text).split('\n');
+  return toByteString(decodeText(bytes, path)).split('\n');
 }
 
 async function parseUser(words: readonly string[], hashPasswords: HashPasswords): Promise<User> {

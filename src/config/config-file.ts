@@ -69,7 +69,7 @@ const NO_KEYSPACE = { number: -1, name: '' };
 
 function readConfigText(path: string): string {
   try {
-    return readTextFile(path).text;
+    return readTextFile(path);
   } catch (error) {
     if (hasCode(error, 'BAD_OPTION')) throw error;
     const why = `cannot read the configuration file ${path}: ${messageOf(error)}`;
@@ -166,7 +166,7 @@ function describeForm({ keyword, message, params }: SchemaError): string {
 }
 
 /** Formats a TOML path as `members[2].capacity`. */
-export function formatPath(path: TomlPath): string {
+function formatPath(path: TomlPath): string {
   return path.reduce<string>((location, key) => {
     if (typeof key === 'number') return `${location}[${key}]`;
     return location === '' ? key : `${location}.${key}`;
@@ -201,11 +201,7 @@ const NUMBER = /^\s*[+-]?\d+(\.\d+)?\s*$/;
  * fast-write, "3" to 3. Ambiguous values are left for the schema to reject. Unknown and repeated
  * keys, and names with invisible or misleading characters, are reported as errors.
  */
-export function normalizeValue(
-  value: unknown,
-  schema: SchemaNode,
-  location: ValueLocation,
-): unknown {
+function normalizeValue(value: unknown, schema: SchemaNode, location: ValueLocation): unknown {
   if (Array.isArray(value)) {
     const { items } = schema;
     if (items === undefined) return value;
@@ -312,7 +308,7 @@ const NO_EQUALS = /^\s*([a-z][\w-]*)(?:\s*:\s*|\s+(?![\s=]))(.*?)\s*$/i;
  * Converts a TOML parser error into a BAD_OPTION that requires no knowledge of TOML: it names the
  * line, the problem and the corrected line.
  */
-export function tomlError(path: string, text: string, error: unknown) {
+function tomlError(path: string, text: string, error: unknown) {
   const [parserMessage = ''] = messageOf(error).split('\n');
   const { line = 0, column = 0 } = error as { readonly line?: number; readonly column?: number };
   const content = text.split('\n')[line - 1] ?? '';

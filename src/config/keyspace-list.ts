@@ -9,7 +9,6 @@ import { BUILT_IN_FUNCTIONS } from '../merge/built-in-functions.ts';
 import { LIMIT_MS_DEFAULT, type MergeRule } from '../merge/merge-function.ts';
 import {
   COPIES_MAX,
-  type ConflictRule,
   type Copies,
   DATABASES,
   DEFAULT_KEYSPACE,
@@ -186,7 +185,7 @@ function parseReplication(
 ): Pick<Keyspace, 'n' | 'copies' | 'r' | 'w'> {
   const { n = DEFAULT_KEYSPACE.n } = table;
   const copies = typeof n === 'number' ? undefined : n;
-  const defaults = PRESETS[table.preset ?? 'quorum'](typeof n === 'number' ? n : sumOf(n));
+  const defaults = PRESETS[table.preset ?? 'quorum'](countCopies(n));
   const levels = { n: defaults.n, r: table.r ?? defaults.r, w: table.w ?? defaults.w };
   if (levels.n < 1 || levels.n > COPIES_MAX) {
     const why = `${where('n')} has ${levels.n} copies in all its data centers together`;
@@ -201,7 +200,8 @@ function parseReplication(
   return { ...levels, copies };
 }
 
-function sumOf(copies: Copies): number {
+export function countCopies(copies: number | Copies): number {
+  if (typeof copies === 'number') return copies;
   return Object.values(copies).reduce((sum, count) => sum + count, 0);
 }
 
@@ -234,15 +234,6 @@ function parseLimits(table: KeyspaceTable, n: number, where: Where): ObjectLimit
 }
 
 /**
- * How a keyspace resolves siblings. `merge = "set-union"` names a built-in function, and `merge =
- * "./cart-merge.ts"` a module relative to the configuration file.
- */
-export interface Conflicts {
-  readonly conflictRule: ConflictRule;
-  readonly merge?: MergeRule;
-}
-
-/**
  * Maximum merge time limit. With a higher limit, a read with siblings could delay its client longer
  * than a node failure does.
  */
@@ -250,13 +241,14 @@ const LIMIT_MS_MAX = 1_000;
 const MODULE = /[\\/]|\.[cm]?[jt]s$/;
 
 /**
- * Parses the conflict rule of a keyspace. Module paths are relative to `file`. Throws BAD_OPTION.
+ * Parses the conflict rule of a keyspace. `merge = "set-union"` names a built-in function, and
+ * `merge = "./cart-merge.ts"` a module relative to `file`. Throws BAD_OPTION.
  */
-export function parseConflictRule(
+function parseConflictRule(
   table: KeyspaceTable,
-  where: (key: keyof KeyspaceTable) => string,
+  where: Where,
   file: string,
-): Conflicts {
+): Pick<Keyspace, 'conflictRule' | 'merge'> {
   const rule = table['conflict-rule'];
   const name = table.merge;
   if (name === undefined) {

@@ -8,7 +8,7 @@ import { type Keyspace, PRESETS, type Quorums } from '../protocol/keyspace.ts';
 import { parseRedisSize } from '../protocol/size-limit.ts';
 import type { KeyspaceFormat } from '../server/http/keyspace-format.ts';
 import { KeyspaceSchema, type KeyspaceTable } from './config-schema.ts';
-import { parseKeyspace } from './keyspace-list.ts';
+import { countCopies, parseKeyspace } from './keyspace-list.ts';
 import { SIZE_LIMIT_SETTINGS } from './size-limit-config.ts';
 
 export type KeyspaceOptions = Omit<KeyspaceTable, 'name' | 'number'>;
@@ -97,8 +97,7 @@ function keptOptions(current: Keyspace, changes: KeyspaceOptions): KeyspaceOptio
  * majority stays a majority. Throws BAD_OPTION if other levels would stop overlapping.
  */
 function scaledLevels(current: Keyspace, changes: KeyspaceOptions): Pick<Quorums, 'r' | 'w'> {
-  const { n: copies = current.n } = changes;
-  const n = typeof copies === 'number' ? copies : Object.values(copies).reduce((a, b) => a + b, 0);
+  const n = countCopies(changes.n ?? current.n);
   const preset = Object.values(PRESETS).find((levelsFor) => {
     const { r, w } = levelsFor(current.n);
     return r === current.r && w === current.w;

@@ -42,17 +42,19 @@ import {
   addressWithPort,
   byteSize,
   durationMs,
-  mergedSettings,
+  ifSet,
   NODE_SETTINGS,
   oneOf,
   parseAddressList,
+  parseDuration,
   parseHostNames,
+  parsePositiveNumber,
+  parseSetting,
   SETTING_CHOICES,
   type Setting,
   type SettingName,
   type Settings,
   settingsFromEnvironment,
-  settingsFromFile,
   settingsFromFlags,
 } from './node-setting.ts';
 import { parseScalingConfig, type ScalingConfig } from './scaling-config.ts';
@@ -173,13 +175,17 @@ export async function readConfiguration(
       return new Map();
     }
   };
-  const settings = mergedSettings(
+  const fromFile = (name: SettingName): Settings => {
+    return new Map([[name, parseSetting(name, String(config[name]), `${name} in ${at(name)}`)]]);
+  };
+  const inFile = NODE_SETTINGS.filter((name) => config[name] !== undefined);
+  const sources = [
     readOrReport(() => settingsFromFlags(flags)),
     readOrReport(() => settingsFromEnvironment(environment)),
-    ...NODE_SETTINGS.map((name) =>
-      readOrReport(() => settingsFromFile({ [name]: config[name] }, at)),
-    ),
-  );
+    ...inFile.map((name) => readOrReport(() => fromFile(name))),
+  ];
+  // Earlier sources override later sources.
+  const settings = new Map(sources.toReversed().flatMap((source) => [...source]));
   const password = environment.KVORUM_PASSWORD;
   return { settings, file: config, path, at, password, faults };
 }
@@ -239,15 +245,12 @@ function sharedConfig(configuration: Configuration) {
     httpBind: () => bindAddress(settings.get('http')),
     peerBind: () => bindAddress(settings.get('peer')),
     metricsBind: () => bindAddress(settings.get('metrics-listen')),
-    httpNames: () => httpNames(settings.get('http-names')),
+    httpNames: () => ifSet(settings, 'http-names', parseHostNames) ?? [],
     storage: () => storageOptions(settings),
     sizeLimit: () => parseSizeLimit(settings),
-    antiEntropyMs: () => antiEntropyMs(settings.get('anti-entropy')),
-    moveBytesPerSecond: () => moveRate(settings.get('move-rate')),
-    relieveAfterMs: () => {
-      const setting = settings.get('relieve-after');
-      return setting && parsePeriod(setting);
-    },
+    antiEntropyMs: () => ifSet(settings, 'anti-entropy', parseDuration),
+    moveBytesPerSecond: () => ifSet(settings, 'move-rate', (rate) => byteSize(rate, MOVE_RATE_MIN)),
+    relieveAfterMs: () => ifSet(settings, 'relieve-after', parsePeriod),
     redirect: () => oneOf<Redirect>(settings, 'redirect', SETTING_CHOICES.redirect) ?? 'auto',
     notifyKeyspaceEvents: () => eventClasses(settings.get('notify-keyspace-events')),
     logLevel: () => oneOf<LogLevel>(settings, 'log-level', SETTING_CHOICES['log-level']) ?? 'info',
@@ -346,10 +349,6 @@ function advertisedMember(member: ClusterMember, advertised: Setting | undefined
   };
 }
 
-function httpNames(setting: Setting | undefined): string[] {
-  return setting === undefined ? [] : parseHostNames(setting);
-}
-
 /** Parses the keyspace event classes. Throws BAD_OPTION. */
 function eventClasses(setting: Setting | undefined): string {
   const classes = parseEventClasses(setting?.value ?? '');
@@ -357,15 +356,6 @@ function eventClasses(setting: Setting | undefined): string {
   if (classes !== undefined && hasChannelClass) return classes;
   const fix = 'Use KEA for all events; docs/reference/redis.md lists the classes.';
   throw badOption(`${setting?.from} cannot be "${setting?.value}"`, fix);
-}
-
-function antiEntropyMs(setting: Setting | undefined): number | undefined {
-  return setting && durationMs(setting.value, setting.from);
-}
-
-/** Parses the move rate; undefined means no limit. Throws BAD_OPTION. */
-function moveRate(setting: Setting | undefined): number | undefined {
-  return setting && byteSize(setting, MOVE_RATE_MIN);
 }
 
 function memberTables(configuration: Configuration): MemberTables {
@@ -435,17 +425,8 @@ function standaloneMember(settings: Settings): MemberTable {
     host: text('host'),
     rack: text('rack'),
     dc: text('dc'),
-    capacity: capacity === undefined ? undefined : parseCapacity(capacity),
+    capacity: capacity && parsePositiveNumber(capacity, 'Use 1 for a server of ordinary size.'),
   };
-}
-
-function parseCapacity({ value, from }: Setting): number {
-  const capacity = Number(value);
-  if (capacity > 0 && Number.isFinite(capacity)) return capacity;
-  throw badOption(
-    `${from} is "${value}", not a number above 0`,
-    'Use 1 for a server of ordinary size.',
-  );
 }
 
 function ownMember(members: readonly ClusterMember[], id: Setting | undefined): ClusterMember {
@@ -565,7 +546,7 @@ const PERIOD_MS_MAX = 365 * 86_400_000;
  * Parses the storage engine settings: memory, disk reserve and scrub period. Missing settings get
  * the engine's defaults. Throws BAD_OPTION.
  */
-export function storageOptions(settings: Settings): StorageOptions {
+function storageOptions(settings: Settings): StorageOptions {
   const memory = settings.get('memory');
   const reserve = settings.get('disk-reserve');
   const period = settings.get('scrub-period');

@@ -164,23 +164,10 @@ export function suggestSetting(typed: string): string | undefined {
 }
 
 /** Settings that are used exactly as written: paths, and names that identify the cluster. */
-const PATHS: readonly SettingName[] = [
-  'data',
-  'scale-command',
-  'scale-token-file',
-  'scale-ca-file',
-  'tls-cert',
-  'tls-key',
-  'tls-ca',
-  'tls-client-ca',
-  'cluster-secret-file',
-  'password-file',
-  'acl-file',
-];
-const NAMES: readonly SettingName[] = [
-  ...(['node-id', 'cluster-name', 'host', 'rack', 'dc'] as const),
-  'replace',
-];
+const PATHS: readonly SettingName[] = SETTING_TABLE.flatMap(([name, placeholder]) => {
+  return ['<path>', '<directory>', '<program>'].includes(placeholder) ? name : [];
+});
+const NAMES: readonly SettingName[] = ['node-id', 'cluster-name', 'host', 'rack', 'dc', 'replace'];
 /**
  * Matches paths that rely on shell expansion, which does not happen here: `~/data`, `$HOME/data`.
  */
@@ -205,7 +192,7 @@ export function parseName(setting: Setting): string {
 }
 
 /** Validates and normalizes the value of a setting. Throws BAD_OPTION. */
-function parseSetting(name: SettingName, value: string, from: string): Setting {
+export function parseSetting(name: SettingName, value: string, from: string): Setting {
   if (PATHS.includes(name)) {
     const isLiteral = !SHELL_EXPANSION.test(value) || existsSync(value);
     if (isLiteral) return { value: parsePath({ value, from }), from };
@@ -247,22 +234,6 @@ export function settingsFromFlags(flags: Readonly<Record<string, unknown>>): Set
   return settings;
 }
 
-/**
- * Reads settings from a configuration file; `at` returns the location of a key. Throws BAD_OPTION.
- */
-export function settingsFromFile(
-  file: Partial<Record<SettingName, string | number | boolean | readonly string[]>>,
-  at: (name: SettingName) => string,
-): Settings {
-  const settings = new Map<SettingName, Setting>();
-  for (const name of NODE_SETTINGS) {
-    const value = file[name];
-    if (value === undefined) continue;
-    settings.set(name, parseSetting(name, String(value), `${name} in ${at(name)}`));
-  }
-  return settings;
-}
-
 /** Reads settings from the environment. Throws BAD_OPTION for an unknown KVORUM_ variable. */
 export function settingsFromEnvironment(environment: NodeJS.ProcessEnv): Settings {
   const settings = new Map<SettingName, Setting>();
@@ -284,9 +255,25 @@ export function settingsFromEnvironment(environment: NodeJS.ProcessEnv): Setting
   return settings;
 }
 
-/** Combines settings; earlier sources override later ones. */
-export function mergedSettings(...sources: readonly Settings[]): Settings {
-  return new Map(sources.toReversed().flatMap((source) => [...source]));
+/** Parses a setting, and returns undefined if it is not set. */
+export function ifSet<Value>(
+  settings: Settings,
+  name: SettingName,
+  parse: (setting: Setting) => Value,
+): Value | undefined {
+  const setting = settings.get(name);
+  return setting && parse(setting);
+}
+
+export function parseDuration({ value, from }: Setting): number {
+  return durationMs(value, from);
+}
+
+/** Throws BAD_OPTION with the given fix. */
+export function parsePositiveNumber({ value, from }: Setting, fix: string): number {
+  const number = Number(value);
+  if (number > 0 && Number.isFinite(number)) return number;
+  throw badOption(`${from} is "${value}", not a number above 0`, fix);
 }
 
 /**

@@ -7,7 +7,14 @@ import type { MachineProvider } from '../autoscale/machine-driver.ts';
 import { webhookProvider } from '../autoscale/webhook-provider.ts';
 import { badOption } from '../base/errors.ts';
 import { DEFAULT_SCALE_DELAYS, type ScalingOptions } from '../node/control/machines.ts';
-import { durationMs, type Setting, type SettingName, type Settings } from './node-setting.ts';
+import {
+  ifSet,
+  parseDuration,
+  parsePositiveNumber,
+  type Setting,
+  type SettingName,
+  type Settings,
+} from './node-setting.ts';
 
 export interface ScalingConfig extends Pick<ScalingOptions, 'rules'> {
   /** The machine provider; undefined if an external autoscaler polls the wanted node count. */
@@ -16,6 +23,7 @@ export interface ScalingConfig extends Pick<ScalingOptions, 'rules'> {
 
 /** Maximum node count. A higher number is probably a typo, which would start machines. */
 const NODES_MAX = 1_000;
+const RATE_FIX = 'Give the requests per second at which a node is overloaded, such as 20000.';
 const PROVIDERS = ['scale-command', 'scale-webhook', 'scale-statefulset'] as const;
 const DEPENDENT_SETTINGS: readonly SettingName[] = [
   ...PROVIDERS,
@@ -42,9 +50,10 @@ export function parseScalingConfig(
   }
   const rules = {
     ...parseRange(range),
-    upAfterMs: parseDelay(settings.get('scale-up-after')) ?? DEFAULT_SCALE_DELAYS.upAfterMs,
-    downAfterMs: parseDelay(settings.get('scale-down-after')) ?? DEFAULT_SCALE_DELAYS.downAfterMs,
-    requestsMax: parseRequestRate(settings.get('scale-requests')),
+    upAfterMs: ifSet(settings, 'scale-up-after', parseDuration) ?? DEFAULT_SCALE_DELAYS.upAfterMs,
+    downAfterMs:
+      ifSet(settings, 'scale-down-after', parseDuration) ?? DEFAULT_SCALE_DELAYS.downAfterMs,
+    requestsMax: ifSet(settings, 'scale-requests', (rate) => parsePositiveNumber(rate, RATE_FIX)),
   };
   return { rules, provider: createProvider(settings, environment) };
 }
@@ -56,21 +65,6 @@ export function parseRange({ value, from }: Setting): { min: number; max: number
   if (least !== '' && min >= 1 && min <= max && max <= NODES_MAX) return { min, max };
   const why = `${from} is "${value}", not a range of 1 to ${NODES_MAX} nodes`;
   throw badOption(why, 'Write the minimum and the maximum: 3..12.');
-}
-
-function parseDelay(setting: Setting | undefined): number | undefined {
-  return setting && durationMs(setting.value, setting.from);
-}
-
-function parseRequestRate(setting: Setting | undefined): number | undefined {
-  if (setting === undefined) return undefined;
-  const requests = Number(setting.value);
-  if (requests > 0 && Number.isFinite(requests)) return requests;
-  const why = `${setting.from} is "${setting.value}", not a number above 0`;
-  throw badOption(
-    why,
-    'Give the requests per second at which a node is overloaded, such as 20000.',
-  );
 }
 
 function createProvider(

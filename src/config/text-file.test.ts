@@ -12,19 +12,18 @@ function utf16be(text: string): Buffer {
 
 test('every encoding and line ending decodes to the same text', () => {
   const windows = TEXT.replaceAll('\n', '\r\n');
-  const forms: readonly (readonly [Buffer, 'UTF-8' | 'UTF-16'])[] = [
-    [Buffer.from(TEXT), 'UTF-8'],
-    [Buffer.from(MARK + TEXT), 'UTF-8'],
-    [Buffer.from(windows), 'UTF-8'],
-    [Buffer.from(TEXT.replaceAll('\n', '\r')), 'UTF-8'],
-    [Buffer.from(MARK + windows, 'utf16le'), 'UTF-16'],
-    [utf16be(MARK + TEXT), 'UTF-16'],
-    [Buffer.from(TEXT, 'utf16le'), 'UTF-16'],
-    [utf16be(TEXT), 'UTF-16'],
+  const forms = [
+    Buffer.from(TEXT),
+    Buffer.from(MARK + TEXT),
+    Buffer.from(windows),
+    Buffer.from(TEXT.replaceAll('\n', '\r')),
+    Buffer.from(MARK + windows, 'utf16le'),
+    utf16be(MARK + TEXT),
+    Buffer.from(TEXT, 'utf16le'),
+    utf16be(TEXT),
   ];
-  for (const [bytes, encoding] of forms)
-    deepEqual(decodeText(bytes, 'a'), { text: TEXT, encoding });
-  deepEqual(decodeText(Buffer.alloc(0), 'a').text, '');
+  for (const bytes of forms) deepEqual(decodeText(bytes, 'a'), TEXT);
+  deepEqual(decodeText(Buffer.alloc(0), 'a'), '');
 });
 
 test('bytes of an unknown encoding are rejected with their line', () => {

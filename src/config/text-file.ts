@@ -8,14 +8,6 @@ import { resolve } from 'node:path';
 import { badOption } from '../base/errors.ts';
 import { type Utf16Form, utf16Form } from '../base/utf16.ts';
 
-export interface TextFile {
-  /** The text without a byte-order mark, with lines that end in "\n". */
-  readonly text: string;
-  readonly encoding: Encoding;
-}
-
-type Encoding = 'UTF-8' | 'UTF-16';
-
 const BYTE_ORDER_MARK = '\uFEFF';
 const SHOWN_MAX = 80;
 
@@ -23,12 +15,15 @@ const SHOWN_MAX = 80;
  * Reads and decodes a text file. Throws BAD_OPTION if it is not text. File system errors name the
  * absolute path.
  */
-export function readTextFile(path: string): TextFile {
+export function readTextFile(path: string): string {
   return decodeText(readFileSync(resolve(path)), path);
 }
 
-/** Decodes the bytes of a file; `name` is used in error messages. Throws BAD_OPTION. */
-export function decodeText(bytes: Buffer, name: string): TextFile {
+/**
+ * Returns the text without a byte-order mark, and with lines that end in LF. `name` is used in
+ * error messages. Throws BAD_OPTION.
+ */
+export function decodeText(bytes: Buffer, name: string): string {
   const form = utf16Form(bytes);
   const text = form === undefined ? decodeUtf8(bytes, name) : decodeUtf16(bytes, form, name);
   const content = text.startsWith(BYTE_ORDER_MARK) ? text.slice(1) : text;
@@ -37,8 +32,7 @@ export function decodeText(bytes: Buffer, name: string): TextFile {
     const why = `${name}:${lineAt(content, nul)} contains a NUL byte, so it is not a text file`;
     throw badOption(why, 'Check that the path is right, and that the file was saved whole.');
   }
-  const encoding = form === undefined ? 'UTF-8' : 'UTF-16';
-  return { text: content.replaceAll(/\r\n?/g, '\n'), encoding };
+  return content.replaceAll(/\r\n?/g, '\n');
 }
 
 function decodeUtf16(bytes: Buffer, form: Utf16Form, name: string): string {

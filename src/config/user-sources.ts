@@ -43,7 +43,7 @@ export function readPassword({ password, passwordFile }: UserSources): string | 
 
 /** Returns the only non-blank line of a password file. Throws BAD_OPTION. */
 export function readPasswordFile(path: string): string {
-  const { text } = decodeText(readBytes(path), path);
+  const text = decodeText(readBytes(path), path);
   const lines = text.split('\n').filter((line) => !/^[ \t]*$/.test(line));
   const [password] = lines;
   if (password !== undefined && lines.length === 1) return password;

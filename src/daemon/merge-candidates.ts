@@ -114,7 +114,7 @@ function parseCorpusLine(line: string): Buffer {
  */
 function readTextIfExists(path: string): string | undefined {
   try {
-    return readTextFile(path).text;
+    return readTextFile(path);
   } catch (error) {
     if (hasCode(error, 'BAD_OPTION')) throw error;
     if (errnoOf(error) === 'ENOENT') return undefined;

@@ -18,8 +18,6 @@ import { CATALOG } from '../server/resp/command-table.ts';
 import { readIdentity } from '../storage/open-engine.ts';
 import { decodeTopology } from '../topology/topology-codec.ts';
 
-export type NodeAccess = AccessControl;
-
 interface Dependencies {
   readonly clock: Clock;
   readonly log: Log;

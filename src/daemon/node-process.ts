@@ -9,7 +9,7 @@ import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { splitAddress } from '../base/ids.ts';
 import { createKeyspaceFormat } from '../config/keyspace-options.ts';
 import { DEFAULT_CLUSTER_NAME, DEV_CLUSTER_NAME, nodeIdOf } from '../config/member-list.ts';
-import type { NodeConfig } from '../config/node-config.ts';
+import { mergesOf, type NodeConfig } from '../config/node-config.ts';
 import { type Disk, type Host, sleep } from '../host/host.ts';
 import { nodeClock } from '../host/node-clock.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
@@ -23,6 +23,7 @@ import { FILTERED_JOBS } from '../node/expiry/filtered-jobs.ts';
 import { beginRejoin, finishRejoin, type Rejoin } from '../node/identity/rejoin.ts';
 import { type Node, startNode } from '../node/node.ts';
 import type { ClusterWarning } from '../node/store.ts';
+import type { AccessControl } from '../server/access/access-control.ts';
 import { requireClientCertificates } from '../server/http/client-certificates.ts';
 import { type HttpServer, startHttpServer } from '../server/http/http-server.ts';
 import type { Stage } from '../server/http/node-view.ts';
@@ -34,7 +35,7 @@ import { BackupHistoryFile } from './backup-history-file.ts';
 import { keepSettings } from './cluster-settings.ts';
 import { findMembers, type JoinedCluster, joinCluster } from './join-cluster.ts';
 import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
-import { applyUserSettings, type NodeAccess, openAccessControl } from './node-access.ts';
+import { applyUserSettings, openAccessControl } from './node-access.ts';
 import { makePrivate } from './private-directory.ts';
 import { firstTopology, warnOfOverriddenKeyspaces } from './recorded-keyspaces.ts';
 import { fileMoverFor, nameSetAsideFolder, watchSetAside } from './set-aside.ts';
@@ -119,8 +120,7 @@ export class NodeProcess {
     const { topology, dataDirectory } = this.#config;
     const { antiEntropyMs, moveBytesPerSecond, relieveAfterMs } = this.#config;
     const { gossip, peerBind, storage } = this.#config;
-    const merges = topology.keyspaces.flatMap(({ merge }) => merge ?? []);
-    await checkMergeFunctions(this.#host.guests, merges);
+    await checkMergeFunctions(this.#host.guests, mergesOf(topology));
     const access = await openAccessControl(this.#config, {
       clock: this.#host.clock,
       log: this.#log,
@@ -272,7 +272,7 @@ export class NodeProcess {
     return true;
   }
 
-  async #startServers(access: NodeAccess): Promise<void> {
+  async #startServers(access: AccessControl): Promise<void> {
     const { clientBind, httpBind, member, redirect, notifyKeyspaceEvents } = this.#config;
     const { clock, random } = this.#host;
     const log = this.#log;

@@ -12,6 +12,7 @@ const INTEGER_FORMS = [
   { bytes: 2, mark: 0xc1 },
   { bytes: 4, mark: 0xc2 },
 ] as const;
+const LZF_MARK = 0xc3;
 
 /** The encoding of a string in an RDB file. */
 type StringForm =
@@ -22,20 +23,11 @@ type StringForm =
 function* readForm(input: ByteInput): Reading<StringForm> {
   const first = yield* input.u8();
   if (first >> 6 !== 3) return { kind: 'plain', length: yield* lengthAfter(input, first) };
-  switch (first & 63) {
-    case 0:
-      return { kind: 'integer', bytes: 1 };
-    case 1:
-      return { kind: 'integer', bytes: 2 };
-    case 2:
-      return { kind: 'integer', bytes: 4 };
-    case 3: {
-      const compressed = yield* readLength(input);
-      return { kind: 'lzf', compressed, length: yield* readLength(input) };
-    }
-    default:
-      throw badBytes(`unknown string encoding ${first & 63}`);
-  }
+  const integer = INTEGER_FORMS.find(({ mark }) => mark === first);
+  if (integer !== undefined) return { kind: 'integer', bytes: integer.bytes };
+  if (first !== LZF_MARK) throw badBytes(`unknown string encoding ${first & 63}`);
+  const compressed = yield* readLength(input);
+  return { kind: 'lzf', compressed, length: yield* readLength(input) };
 }
 
 /** Reads the next string. If it has more than `bytesMax` bytes, skips it and returns undefined. */

@@ -27,23 +27,20 @@ export interface BackupStore {
 }
 
 export interface StoreWriter {
-  create(name: string): Promise<FileDraft>;
+  create(name: string): Promise<PendingFile>;
   /** Removes the files. They are durably gone when this resolves. */
   remove(names: readonly string[]): Promise<void>;
   release(): Promise<void>;
 }
 
 /** A file that is being written, and that readers do not see yet. */
-export interface FileDraft {
+export interface PendingFile {
   /** The caller must not change `bytes` afterwards. */
   append(bytes: Buffer): Promise<void>;
   /** Publishes the file, and returns its tag if the store has tags. */
   commit(): Promise<string | undefined>;
   abandon(): Promise<void>;
 }
-
-/** Prints a remark on something that does not prevent the backup. */
-export type Notify = (text: string) => void;
 
 /** Number of files that are read at once, which hides the latency of remote storage. */
 const CONCURRENT_READS = 8;
@@ -56,7 +53,7 @@ export async function* readAhead<Item, Result>(
   const pending: Promise<Result>[] = [];
   for (const item of items) {
     const result = read(item);
-    // A failure is reported when its turn comes.
+    // A failure is reported when its result is yielded.
     result.catch(() => undefined);
     if (pending.push(result) === CONCURRENT_READS) yield await (pending.shift() as Promise<Result>);
   }

@@ -9,8 +9,8 @@ import { openNodeDisk } from '../../host/node-disk.ts';
 import {
   type BackupStore,
   corruptionError,
-  type FileDraft,
   type ListedFile,
+  type PendingFile,
   type StoreWriter,
 } from './backup-store.ts';
 
@@ -51,7 +51,7 @@ export class DirectoryStore implements BackupStore {
       await disk.syncDirectory();
     };
     await remove((await disk.list()).filter((name) => name.endsWith(TEMPORARY)));
-    return { create: (name) => createDraft(disk, name), remove, release: () => lock.release() };
+    return { create: (name) => createFile(disk, name), remove, release: () => lock.release() };
   }
 
   async #withFile<T>(name: string, read: (file: FileHandle) => Promise<T>): Promise<T> {
@@ -67,7 +67,7 @@ export class DirectoryStore implements BackupStore {
   }
 }
 
-async function createDraft(disk: Disk, name: string): Promise<FileDraft> {
+async function createFile(disk: Disk, name: string): Promise<PendingFile> {
   const temporary = `${name}${TEMPORARY}`;
   const file = await disk.create(temporary);
   return {

@@ -11,14 +11,14 @@ import { isBackupFile } from './backup-directory.ts';
 import {
   type BackupStore,
   corruptionError,
-  type FileDraft,
   type ListedFile,
-  type Notify,
+  type PendingFile,
   type StoreWriter,
 } from './backup-store.ts';
 
 export interface S3StoreOptions {
-  readonly notify: Notify;
+  /** Prints a remark on something that does not prevent the backup. */
+  readonly notify: (text: string) => void;
   /** The age at which the lock of a killed backup expires. */
   readonly lockExpiryMs?: number;
 }
@@ -71,7 +71,7 @@ export class S3Store implements BackupStore {
       }
     });
     return {
-      create: async (name) => this.#createDraft(name, lease),
+      create: async (name) => this.#createFile(name, lease),
       async remove(names) {
         for (const name of names) {
           await lease.confirm();
@@ -82,7 +82,7 @@ export class S3Store implements BackupStore {
     };
   }
 
-  #createDraft(name: string, lease: S3Lease): FileDraft {
+  #createFile(name: string, lease: S3Lease): PendingFile {
     const upload = new S3Upload(this.#client, name);
     return {
       append: (bytes) => upload.append(bytes),

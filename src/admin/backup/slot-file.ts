@@ -16,7 +16,7 @@ import { readPart, type SlotPart } from '../../node/store.ts';
 import {
   type BackupStore,
   corruptionError,
-  type FileDraft,
+  type PendingFile,
   readAhead,
   type StoreWriter,
 } from './backup-store.ts';
@@ -54,13 +54,13 @@ const CHUNK_BYTES = 4 * 1024 * 1024;
 export class SlotFileWriter {
   readonly parts: StoredPart[] = [];
   readonly #name: string;
-  readonly #file: FileDraft;
+  readonly #file: PendingFile;
   readonly #hash = createHash('sha256');
   /** Whether the last slot is complete. The file may only be finished while this is true. */
   isSlotComplete = true;
   bytes = 0;
 
-  private constructor(name: string, file: FileDraft) {
+  private constructor(name: string, file: PendingFile) {
     this.#name = name;
     this.#file = file;
   }

@@ -94,7 +94,7 @@ function expandPath(path: string, env: Environment): string {
 /** Returns undefined if the file does not exist. */
 function readSections(path: string): Sections | undefined {
   try {
-    return parseSections(readTextFile(path).text);
+    return parseSections(readTextFile(path));
   } catch (error) {
     const errno = errnoOf(error);
     if (errno === 'ENOENT' || errno === 'ENOTDIR') return undefined;

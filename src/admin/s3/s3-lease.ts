@@ -14,13 +14,6 @@ import type { S3Client } from './s3-client.ts';
 import { type ListedObject, listObjects } from './s3-listing.ts';
 import { deleteObject } from './s3-upload.ts';
 
-export interface LeaseOptions {
-  /** The age at which a lock expires. */
-  readonly expiryMs?: number;
-  /** Called once if there is a lock, and it is not yet known whether its process is alive. */
-  readonly onWait?: (secondsMax: number) => void;
-}
-
 const LOCK = 'lock.';
 const EXPIRY_MS = 30_000;
 const RENEWALS_PER_EXPIRY = 6;
@@ -38,8 +31,11 @@ export class S3Lease {
     this.#expiryMs = expiryMs;
   }
 
-  /** Rejects with DIRECTORY_LOCKED if a live process holds the lease. */
-  async acquire(onWait: LeaseOptions['onWait']): Promise<void> {
+  /**
+   * Rejects with DIRECTORY_LOCKED if a live process holds the lease. `onWait` is called once if
+   * there is a lock, and it is not yet known whether its process is alive.
+   */
+  async acquire(onWait: (secondsMax: number) => void): Promise<void> {
     const intervalMs = this.#expiryMs / RENEWALS_PER_EXPIRY;
     const firstSeen = new Map<string, number>();
     for (;;) {
@@ -50,7 +46,7 @@ export class S3Lease {
         await deleteObject(this.#client, this.#name);
       }
       for (const { name, modifiedMs, ageMs } of others) {
-        if (firstSeen.size === 0) onWait?.(Math.ceil((this.#expiryMs - ageMs) / 1_000));
+        if (firstSeen.size === 0) onWait(Math.ceil((this.#expiryMs - ageMs) / 1_000));
         if (!firstSeen.has(name)) firstSeen.set(name, modifiedMs);
         if (firstSeen.get(name) !== modifiedMs) throw this.#lockedError('is in use by');
       }

@@ -36,7 +36,7 @@ export async function listKeyspaces(options: ClusterOptions): Promise<ListedKeys
   const cluster = new Cluster(options);
   try {
     const words = ['KV.KEYSPACES'];
-    const reply = await cluster.send({ key: undefined, words, isRead: true, signal: undefined });
+    const reply = await cluster.send({ key: undefined, words, isRead: true });
     const rows = reply as readonly (readonly [number, Buffer, number])[];
     return rows.map(([number, name, keys]) => ({ number, name: name.toString('utf8'), keys }));
   } finally {
@@ -51,7 +51,7 @@ export async function listKeyspaces(options: ClusterOptions): Promise<ListedKeys
 export async function readKeyspace(
   { name, keys }: ListedKeyspace,
   clusterOptions: Omit<ClusterOptions, 'keyspace'>,
-  onEntries: (entries: readonly (Entry | CollectionPiece)[]) => Promise<void>,
+  onEntries: OnEntries,
 ): Promise<void> {
   const options = { ...clusterOptions, keyspace: name };
   const count = Math.min(WORKERS_MAX, 1 + Math.floor(keys / KEYS_PER_WORKER));
@@ -61,9 +61,8 @@ export async function readKeyspace(
     try {
       await cluster.open();
       const slots = [index * width, Math.min((index + 1) * width, SLOT_COUNT) - 1] as const;
-      await readSlots(cluster, slots, async (entries) => {
-        await onEntries(entries.map((entry) => ({ ...entry, keyspace: name })));
-      });
+      const budget = new DumpBudget(KVORUM_DUMP_BYTES_MAX);
+      await readSlots({ cluster, keyspace: name, budget, onEntries }, slots);
     } finally {
       await cluster.close();
     }
@@ -71,30 +70,28 @@ export async function readKeyspace(
   await Promise.all(workers);
 }
 
-type Values = Omit<Entry, 'keyspace'>;
-type OnEntries = (
-  entries: readonly (Values | Omit<CollectionPiece, 'keyspace'>)[],
-) => Promise<void>;
+type OnEntries = (entries: readonly (Entry | CollectionPiece)[]) => Promise<void>;
 
-async function readSlots(
-  cluster: Cluster,
-  slots: readonly [number, number],
-  onEntries: OnEntries,
-): Promise<void> {
-  const budget = new DumpBudget(KVORUM_DUMP_BYTES_MAX);
+interface Worker {
+  readonly cluster: Cluster;
+  readonly keyspace: string;
+  readonly budget: DumpBudget;
+  readonly onEntries: OnEntries;
+}
+
+async function readSlots(worker: Worker, slots: readonly [number, number]): Promise<void> {
+  const { cluster, onEntries } = worker;
   let concurrency = CONCURRENCY_MIN;
   let cursor = '0';
   do {
     const words = ['KV.SCAN', cursor, 'SLOTS', ...slots];
-    const page = await cluster.send({ key: undefined, words, isRead: true, signal: undefined });
+    const page = await cluster.send({ key: undefined, words, isRead: true });
     const [next, keys] = page as readonly [Buffer, readonly Buffer[]];
     cursor = next.toString('latin1');
     for (let at = 0; at < keys.length; ) {
       const batch = keys.slice(at, at + concurrency);
       at += batch.length;
-      const entries = await Promise.all(
-        batch.map((key) => readKey({ cluster, budget, onEntries }, key)),
-      );
+      const entries = await Promise.all(batch.map((key) => readKey(worker, key)));
       // A collection, or a key that was deleted after it was listed, has no values.
       await onEntries(entries.filter(({ values }) => values.length > 0));
       const fitting = Math.floor(CONCURRENT_BYTES / (1 + bytesOf(entries) / batch.length));
@@ -103,33 +100,28 @@ async function readSlots(
   } while (cursor !== '0');
 }
 
-interface KeyReading {
-  readonly cluster: Cluster;
-  readonly budget: DumpBudget;
-  readonly onEntries: OnEntries;
-}
-
 /** Returns the values of a string. A collection is passed to `onEntries` instead. */
-async function readKey(reading: KeyReading, key: Buffer): Promise<Values> {
+async function readKey(worker: Worker, key: Buffer): Promise<Entry> {
   try {
-    return await readEntry(reading.cluster, key);
+    return await readEntry(worker, key);
   } catch (error) {
     if (!isWrongType(error)) throw error;
   }
-  return (await readCollection(reading, key)) ? { key, values: [] } : readKey(reading, key);
+  if (await readCollection(worker, key)) return { keyspace: worker.keyspace, key, values: [] };
+  return readKey(worker, key);
 }
 
 /** Returns false if the key is no collection any more. */
-async function readCollection({ cluster, budget, onEntries }: KeyReading, key: Buffer) {
+async function readCollection({ cluster, keyspace, budget, onEntries }: Worker, key: Buffer) {
   const send = (...words: (string | number | Buffer)[]) => {
-    return cluster.send({ key, words, isRead: true, signal: undefined });
+    return cluster.send({ key, words, isRead: true });
   };
   const [name, time] = await Promise.all([send('TYPE', key), send('PEXPIRETIME', key)]);
   const type = COLLECTION_TYPES.find((each) => each === name);
   if (type === undefined) return false;
-  const about = { key, type, expiresAt: Math.max(0, Number(time)) };
+  const about = { keyspace, key, type, expiresAt: Math.max(0, Number(time)) };
   // Each piece waits for the next one, which shows that it is not the last.
-  let held: Omit<CollectionPiece, 'keyspace'> | undefined;
+  let held: CollectionPiece | undefined;
   const onParts = async (parts: CollectionPiece['parts']) => {
     if (held !== undefined) await onEntries([{ ...held, hasMore: true }]);
     held = { ...about, parts, number: (held?.number ?? 0) + 1, hasMore: false };
@@ -144,17 +136,17 @@ async function readCollection({ cluster, budget, onEntries }: KeyReading, key: B
   return true;
 }
 
-async function readEntry(cluster: Cluster, key: Buffer): Promise<Values> {
-  const request = { key, words: ['KV.GET', key], isRead: true, isPlain: true, signal: undefined };
+async function readEntry({ cluster, keyspace }: Worker, key: Buffer): Promise<Entry> {
+  const request = { key, words: ['KV.GET', key], isRead: true, isPlain: true };
   const reply = (await cluster.send(request)) as ReadonlyMap<RespValue, RespValue>;
   const expiries = reply.get('expiries') as readonly number[];
   const values = (reply.get('values') as readonly Buffer[]).map((value, index) => {
     return { value, expiresAt: expiries[index] ?? 0 };
   });
-  return { key, values };
+  return { keyspace, key, values };
 }
 
-function bytesOf(entries: readonly Values[]): number {
+function bytesOf(entries: readonly Entry[]): number {
   let sum = 0;
   for (const { values } of entries) for (const { value } of values) sum += value.length;
   return sum;

@@ -3,6 +3,7 @@
 // collection is read in pages, and changes that other clients make meanwhile may be seen in part.
 
 import { hasCode, KvorumError } from '../../base/errors.ts';
+import { toPairs } from '../../client/key-handle.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
 import {
   batchesOf,
@@ -148,14 +149,7 @@ export class CollectionReader {
       const [next, items] = reply as [Buffer, Buffer[]];
       cursor = String(next);
       if (this.#type === 'set') yield items.map((value) => ({ kind: 'element', value }));
-      else if (this.#type === 'hash')
-        yield pairsOf(items).map(([field, value]) => ({ kind: 'field', field, value }));
-      else
-        yield pairsOf(items).map(([member, score]) => ({
-          kind: 'member',
-          member,
-          score: parseScore(score),
-        }));
+      else yield toPairs(items).map(this.#type === 'hash' ? toField : toMember);
     } while (cursor !== '0');
   }
 
@@ -223,14 +217,18 @@ export class CollectionReader {
   }
 }
 
-function pairsOf<Item>(items: readonly Item[]): [Item, Item][] {
-  return items.flatMap((item, at) => (at % 2 === 0 ? [[item, items[at + 1]] as [Item, Item]] : []));
+function toField([field, value]: [Buffer, Buffer]): CollectionPart {
+  return { kind: 'field', field, value };
+}
+
+function toMember([member, score]: [Buffer, Buffer]): CollectionPart {
+  return { kind: 'member', member, score: parseScore(score) };
 }
 
 /** Converts a map, which RESP2 sends as an array of names and values. */
 function fieldsOf(reply: RespValue): ReadonlyMap<RespValue, RespValue> {
   if (reply instanceof Map) return reply;
-  return new Map(pairsOf(reply as RespValue[]).map(([name, value]) => [String(name), value]));
+  return new Map(toPairs(reply as RespValue[]).map(([name, value]) => [String(name), value]));
 }
 
 /** Servers before Redis 7 do not report all ids. */

@@ -6,12 +6,13 @@
 
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import { hasExpired } from '../../base/expiry.ts';
+import type { Word } from '../../client/executor.ts';
 import { parseRead, parseWritten, type Read } from '../../client/kv-reply.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
 import { isWrongType } from './collection-reader.ts';
 import { type ReadyCollection, writeCollection } from './collection-writer.ts';
 import { ARGUMENT_BYTES_MAX, type Entry, type MovedValue } from './entry.ts';
-import { type ImportTarget, isUnknownCommand, type TargetRequest } from './import-target.ts';
+import { type ImportTarget, isUnknownCommand } from './import-target.ts';
 
 /**
  * The outcome of writing one entry. `same`: the key existed with this value and expiry. `kept`: it
@@ -219,7 +220,7 @@ export class EntryWriter {
 
   #send(
     { keyspace, key }: KeyName,
-    words: TargetRequest['words'],
+    words: readonly Word[],
     { isRead = false, isPlain = false } = {},
   ): Promise<RespValue> {
     return this.#target.send(keyspace, { key, words, isRead, isPlain });

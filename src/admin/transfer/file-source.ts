@@ -4,9 +4,8 @@
 import { fstatSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { Readable } from 'node:stream';
-import { createGunzip } from 'node:zlib';
-import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
+import type { Readable } from 'node:stream';
+import { badOption } from '../../base/errors.ts';
 import { formatInteger } from '../progress.ts';
 import {
   type AofDirectory,
@@ -17,12 +16,10 @@ import {
 } from './aof-manifest.ts';
 import { AofReplay } from './aof-replay.ts';
 import { readJson } from './json-source.ts';
-import type { OpenInput } from './open-input.ts';
+import { type OpenInput, openInput, PIECE_BYTES } from './open-input.ts';
 import { isRedisFile, type RedisFileEnd, RedisFileReader } from './redis-file.ts';
 import type { SourceContent } from './source-content.ts';
 
-const PIECE_BYTES = 1024 * 1024;
-const HEAD_BYTES = 16;
 const FORMATS =
   'Import reads JSON lines as kvorum export writes them, RDB files and append-only files.';
 
@@ -142,50 +139,4 @@ function recordTruncation(name: string, { truncatedBytes }: RedisFileEnd, conten
 
 function streamOf(file: FileHandle): Readable {
   return file.createReadStream({ highWaterMark: PIECE_BYTES, autoClose: false });
-}
-
-async function openInput(stream: Readable, name: string): Promise<OpenInput> {
-  const raw = await readHead(reportingErrors(stream, name), name);
-  return raw.head.startsWith('\x1f\x8b') ? readHead(gunzip(raw), name) : raw;
-}
-
-async function* reportingErrors(stream: Readable, name: string): AsyncGenerator<Buffer, void> {
-  try {
-    yield* stream;
-  } catch (error) {
-    throw new KvorumError('IO_ERROR', `cannot read ${name}`, 'Check the path.', error);
-  }
-}
-
-/** Accumulates the first bytes of the input, because a pipe may deliver them one by one. */
-async function readHead(rest: AsyncGenerator<Buffer, void>, name: string): Promise<OpenInput> {
-  let first: Buffer = Buffer.alloc(0);
-  while (first.length < HEAD_BYTES) {
-    const { done, value } = await rest.next();
-    if (done) break;
-    first = Buffer.concat([first, value]);
-  }
-  async function* pieces(): AsyncGenerator<Buffer, void> {
-    try {
-      yield first;
-      yield* rest;
-    } finally {
-      await rest.return();
-    }
-  }
-  return { name, head: first.toString('latin1', 0, HEAD_BYTES), pieces: pieces() };
-}
-
-async function* gunzip({ name, pieces }: OpenInput): AsyncGenerator<Buffer, void> {
-  const unpacked = createGunzip({ chunkSize: PIECE_BYTES });
-  const packed = Readable.from(pieces);
-  packed.on('error', (error) => unpacked.destroy(error));
-  try {
-    yield* packed.pipe(unpacked);
-  } catch (error) {
-    const fix = 'Copy the complete file again.';
-    throw badOption(`${name} cannot be unpacked: ${messageOf(error)}`, fix, error);
-  } finally {
-    packed.destroy();
-  }
 }

@@ -7,7 +7,6 @@ import type { RespValue } from '../../client/reply-parser.ts';
 import { type ListedKeyspace, listKeyspaces } from './cluster-reader.ts';
 
 export type TargetOptions = Omit<ClusterOptions, 'keyspace'>;
-export type TargetRequest = Omit<ClusterRequest, 'signal'>;
 
 /** Number of clients per keyspace. Each client has a connection to every node. */
 const CLIENTS_PER_KEYSPACE = 3;
@@ -47,14 +46,14 @@ export class ImportTarget {
   }
 
   /** Sends a command to a keyspace, which must be open. Rejects with the target's error reply. */
-  send(keyspace: string, request: TargetRequest): Promise<RespValue> {
+  send(keyspace: string, request: ClusterRequest): Promise<RespValue> {
     const clients = this.#clients.get(keyspace) as readonly Cluster[];
     this.#next = (this.#next + 1) % CLIENTS_PER_KEYSPACE;
-    return (clients[this.#next] as Cluster).send({ ...request, signal: undefined });
+    return (clients[this.#next] as Cluster).send(request);
   }
 
   /** Sends a command that is not specific to a keyspace. At least one keyspace must be open. */
-  sendToAny(request: Omit<TargetRequest, 'key'>): Promise<RespValue> {
+  sendToAny(request: Omit<ClusterRequest, 'key'>): Promise<RespValue> {
     return this.send(this.#anyKeyspace(), { ...request, key: undefined });
   }
 

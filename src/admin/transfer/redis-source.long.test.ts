@@ -15,7 +15,7 @@ import {
   TestSource,
 } from '../../../test/support/transfer/test-source-server.ts';
 import { until } from '../../../test/support/until.ts';
-import type { TlsTrust } from '../../client/resp-connection.ts';
+import type { TlsTrust } from '../../client/open-socket.ts';
 import { readLiveSource } from './redis-source.ts';
 import { SourceContent } from './source-content.ts';
 import { parseSourceUrl } from './source-url.ts';

@@ -6,8 +6,8 @@
 
 import { badOption } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
+import type { TlsTrust } from '../../client/open-socket.ts';
 import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
-import type { TlsTrust } from '../../client/resp-connection.ts';
 import { COLLECTION_TYPES, type CollectionType } from '../../datatypes/head.ts';
 import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
 import { CollectionReader, DumpBudget, isWrongType } from './collection-reader.ts';

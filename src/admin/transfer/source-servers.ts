@@ -5,8 +5,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { badOption, hasCode, KvorumError } from '../../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
+import type { TlsTrust } from '../../client/open-socket.ts';
 import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
-import { isLoginError, RespConnection, type TlsTrust } from '../../client/resp-connection.ts';
+import { isLoginError, RespConnection } from '../../client/resp-connection.ts';
 
 export type Command = readonly (string | Buffer | number)[];
 
