@@ -4,6 +4,8 @@ import fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { foundInJson, piecesOf } from '../../../test/support/transfer/test-found.ts';
+import { batchesOf } from '../../datatypes/collection-part.ts';
+import { BATCH_LIMITS } from './collection-reader.ts';
 import type { CollectionPiece, Entry } from './entry.ts';
 import { formatEntryLine } from './json-entries.ts';
 
@@ -64,6 +66,17 @@ const PIECES = PARTS.map(([type, ...parts], at): CollectionPiece => {
 
 it('the items of collections read back unchanged', () => {
   assert.deepEqual(foundInJson([Buffer.from(PIECES.map(formatEntryLine).join(''))]), PIECES);
+});
+
+it('a piece of a stream with many short fields reads back', () => {
+  const fields = Array.from({ length: 202 }, () => A);
+  const entries = Array.from({ length: BATCH_LIMITS.count }, (_, at) => {
+    return { kind: 'entry', id: BigInt(at + 1), fields } as const;
+  });
+  const [parts = []] = batchesOf(entries, BATCH_LIMITS);
+  const line = formatEntryLine({ ...(PIECES.at(-1) as CollectionPiece), parts });
+  const [found] = foundInJson([Buffer.from(line)]) as CollectionPiece[];
+  assert.equal(found?.parts.length, entries.length);
 });
 
 describe('common JSON layouts', () => {

@@ -34,8 +34,11 @@ const OBJECT_BYTES_MAX = 128 * 1024 * 1024;
  * name the wrong field.
  */
 const DEPTH_MAX = 32;
-/** Maximum number of commas in an object, enough for a hundred thousand siblings. */
-const COMMAS_MAX = 200_000;
+/**
+ * Maximum number of commas in an object. A piece of an export has at most a million strings, and
+ * then one more stream entry, which a command of up to 600,000 arguments has added.
+ */
+const COMMAS_MAX = 2_000_000;
 
 export class JsonSplitter {
   readonly #name: string;
