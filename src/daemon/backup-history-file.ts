@@ -7,7 +7,7 @@ import type { Disk, Log } from '../host/host.ts';
 import { type BackupHistory, mergeBackups } from '../server/http/reports/backup-history.ts';
 import { readWhole, replaceWhole } from '../storage/whole-file.ts';
 
-const NAME = 'backup-history';
+export const BACKUP_HISTORY_NAME = 'backup-history';
 
 export class BackupHistoryFile implements BackupHistory {
   records: readonly BackupRecord[] = [];
@@ -22,7 +22,9 @@ export class BackupHistoryFile implements BackupHistory {
 
   async open(disk: Disk): Promise<void> {
     try {
-      const stored: BackupRecord[] = JSON.parse(String((await readWhole(disk, NAME)) ?? '[]'));
+      const stored: BackupRecord[] = JSON.parse(
+        String((await readWhole(disk, BACKUP_HISTORY_NAME)) ?? '[]'),
+      );
       this.records = mergeBackups([...stored, ...this.records]);
     } catch (error) {
       this.#log.warn('backup history not read', { why: messageOf(error) });
@@ -35,7 +37,9 @@ export class BackupHistoryFile implements BackupHistory {
     const disk = this.#disk;
     if (disk === undefined) return;
     this.saved = this.saved
-      .then(() => replaceWhole(disk, NAME, Buffer.from(JSON.stringify(this.records))))
+      .then(() =>
+        replaceWhole(disk, BACKUP_HISTORY_NAME, Buffer.from(JSON.stringify(this.records))),
+      )
       .catch((error) => this.#log.warn('backup history not saved', { why: messageOf(error) }));
   }
 }

@@ -6,7 +6,14 @@ import { type TestContext, test } from 'node:test';
 import { openNodeDisk } from '../host/node-disk.ts';
 import { makePrivate } from './private-directory.ts';
 
-const NODE_FILES = ['identity', 'lock.db', 'log-0000000001.kvlog', 'manifest.new', 'users'];
+const NODE_FILES = [
+  'backup-history',
+  'identity',
+  'lock.db',
+  'log-0000000001.kvlog',
+  'manifest.new',
+  'users',
+];
 
 async function temporaryDirectory(t: TestContext): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-private-'));

@@ -13,6 +13,8 @@ import type { Log } from '../host/host.ts';
 import { LOCK_NAME_PREFIX, readSharedGroupMode } from '../host/node-disk.ts';
 import { errnoOf } from '../host/node-disk-file.ts';
 import { isNodeFile } from '../storage/open-engine.ts';
+import { temporaryNameOf } from '../storage/whole-file.ts';
+import { BACKUP_HISTORY_NAME } from './backup-history-file.ts';
 import { isSetAsideFolder } from './set-aside.ts';
 
 const GROUP_AND_OTHERS = 0o077;
@@ -37,8 +39,10 @@ export async function makePrivate(directory: string, log: Pick<Log, 'warn'>): Pr
 }
 
 function isOwnFile(name: string): boolean {
-  const isSavedUsers = name === SAVED_USERS_NAME || name === `${SAVED_USERS_NAME}.new`;
-  return isNodeFile(name) || isSavedUsers || name.startsWith(LOCK_NAME_PREFIX);
+  const isProcessFile = [SAVED_USERS_NAME, BACKUP_HISTORY_NAME].some((own) => {
+    return name === own || name === temporaryNameOf(own);
+  });
+  return isNodeFile(name) || isProcessFile || name.startsWith(LOCK_NAME_PREFIX);
 }
 
 /**
