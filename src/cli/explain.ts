@@ -35,8 +35,9 @@ export function defineExplain(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (key: string, flags: ExplainFlags) => {
       const { keyspace = 'default' } = parseDestination([flags.url], flags.keyspace);
-      const path = `${keyspacePath(keyspace)}/keys`;
-      const url = `${path}/${encodeURIComponent(key)}/explanation`;
+      // In a URL, the keys `.` and `..` would be resolved like a relative path.
+      const name = Buffer.from(key).toString('base64url');
+      const url = `${keyspacePath(keyspace)}/keys/${name}/explanation?encoding=base64url`;
       const explanation = await fetchJson<Explanation>(flags, url);
       printOutput(flags, explanation, formatExplanation);
     });

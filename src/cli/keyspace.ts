@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import { fetchJson, type HttpFlags, keyspacePath } from '../admin/http-request.ts';
 import { formatRanges } from '../admin/progress.ts';
 import { badOption } from '../base/errors.ts';
+import { isWrongType } from '../client/failure.ts';
 import { connect } from '../client/kvorum-client.ts';
 import { resolveMergeRule } from '../config/keyspace-list.ts';
 import { mergesOf, nodeConfigs, readConfiguration } from '../config/node-config.ts';
@@ -224,7 +225,11 @@ async function readStoredValues(flags: KeyFlags): Promise<Buffer[]> {
   const values: Buffer[] = [];
   try {
     for await (const key of client.keys()) {
-      values.push(...(await client.get(key)).values);
+      const read = await client.get(key).catch((error): undefined => {
+        // A merge function never sees a collection.
+        if (!isWrongType(error)) throw error;
+      });
+      values.push(...(read?.values ?? []));
       if (values.length >= VALUES_MAX) break;
     }
   } finally {

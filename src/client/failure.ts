@@ -1,6 +1,6 @@
 // Classifies failed requests: whether they may have been executed, and whether a retry is safe.
 
-import { ERROR_CODES, type ErrorCode, KvorumError } from '../base/errors.ts';
+import { ERROR_CODES, type ErrorCode, hasCode, KvorumError } from '../base/errors.ts';
 import type { ReplyError } from './reply-parser.ts';
 import { isLoginError, loginRefused } from './resp-connection.ts';
 
@@ -24,6 +24,11 @@ const INDETERMINATE_FIX = 'Read the key back before you write it again.';
 /** Whether an error of a connection would recur on any other connection. */
 export function isPermanent(error: unknown): boolean {
   return !(error instanceof KvorumError) || PERMANENT_CODES.has(error.code);
+}
+
+/** Whether an error is the reply to a command for another type of key. */
+export function isWrongType(error: unknown): error is KvorumError {
+  return hasCode(error, 'BAD_OPTION') && error.message.startsWith('WRONGTYPE');
 }
 
 /**

@@ -120,6 +120,14 @@ test('three nodes merge the values of two concurrent writers', async (t) => {
     equal(String(await redis.send('GET', 't')), '["d"]');
   });
 
+  await t.test('a key is explained even if its name is a relative path', async () => {
+    for (const key of ['.', '..']) {
+      await phone.put(key, '{}', { w: 3 });
+      match(await explainKey(url, 'carts', key), /a read answers with it/);
+      await phone.delete(key);
+    }
+  });
+
   await t.test('a module can be checked against values from the cluster', async () => {
     const check = ['keyspace', 'check', EXAMPLE, '--url', `redis://${addresses[0]}`, '--keyspace'];
     const carts = await runKvorum([...check, 'carts']);
@@ -131,6 +139,9 @@ test('three nodes merge the values of two concurrent writers', async (t) => {
     deepEqual([others.code, others.stdout], [1, '']);
     match(others.stderr, /BAD_MERGE.* throws on a value of keyspace "tags": .*\(for \["d"\]\)/);
     equal((await runKvorum([...check, 'nowhere'])).code, 2);
+    equal(await redis.send('HSET', 'collection', 'field', 'value'), 1);
+    const mixed = await runKvorum([...check, 'default']);
+    deepEqual([mixed.code, mixed.stderr], [0, ''], 'a collection is skipped');
   });
 
   await t.test(

@@ -3,14 +3,10 @@
 
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
+import { isWrongType } from '../../client/failure.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
 import { COLLECTION_TYPES } from '../../datatypes/head.ts';
-import {
-  CollectionReader,
-  DumpBudget,
-  isWrongType,
-  KVORUM_DUMP_BYTES_MAX,
-} from './collection-reader.ts';
+import { CollectionReader, DumpBudget, KVORUM_DUMP_BYTES_MAX } from './collection-reader.ts';
 import type { CollectionPiece, Entry } from './entry.ts';
 
 const WORKERS_MAX = 4;

@@ -2,7 +2,8 @@
 // is used whenever the collection is small enough and the server allows it. Otherwise the
 // collection is read in pages, and changes that other clients make meanwhile may be seen in part.
 
-import { hasCode, KvorumError } from '../../base/errors.ts';
+import { KvorumError } from '../../base/errors.ts';
+import { isWrongType } from '../../client/failure.ts';
 import { toPairs } from '../../client/key-handle.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
 import {
@@ -27,10 +28,6 @@ export const BATCH_LIMITS = { count: 1_000, bytes: 1024 * 1024 } as const;
 /** The size of the elements is unknown until the first page has arrived. */
 const FIRST_PAGE_COUNT = 4;
 const REFUSALS: readonly string[] = ['BAD_OPTION', 'NOT_PERMITTED', 'VALUE_TOO_LARGE'];
-
-export function isWrongType(error: unknown): error is KvorumError {
-  return hasCode(error, 'BAD_OPTION') && error.message.startsWith('WRONGTYPE');
-}
 
 /** Limits the total size of the collections that are being read. */
 export class DumpBudget {

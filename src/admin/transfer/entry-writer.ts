@@ -7,9 +7,9 @@
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import { hasExpired } from '../../base/expiry.ts';
 import type { Word } from '../../client/executor.ts';
+import { isWrongType } from '../../client/failure.ts';
 import { parseRead, parseWritten, type Read } from '../../client/kv-reply.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
-import { isWrongType } from './collection-reader.ts';
 import { type ReadyCollection, writeCollection } from './collection-writer.ts';
 import { ARGUMENT_BYTES_MAX, type Entry, type MovedValue } from './entry.ts';
 import { type ImportTarget, isUnknownCommand } from './import-target.ts';

@@ -6,11 +6,12 @@
 
 import { badOption } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
+import { isWrongType } from '../../client/failure.ts';
 import type { TlsTrust } from '../../client/open-socket.ts';
 import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
 import { COLLECTION_TYPES, type CollectionType } from '../../datatypes/head.ts';
 import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
-import { CollectionReader, DumpBudget, isWrongType } from './collection-reader.ts';
+import { CollectionReader, DumpBudget } from './collection-reader.ts';
 import { clampExpiry, LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
 import { readLayout } from './source-cluster.ts';
 import type { SourceContent } from './source-content.ts';
