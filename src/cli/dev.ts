@@ -124,8 +124,8 @@ export function defineDev(command: Command): void {
         .slice(0, count)
         .map((node) => ({ ...node, pid: cluster.pidOf(node.name) }));
       printOutput(flags, { event: 'nodes', nodes: staying }, () => textTable(COLUMNS, staying));
-      const ready = `${formatHints(staying)}\n${styled(['green', 'bold'], 'ready', process.stdout)}`;
-      const onReady = () => printOutput(flags, { event: 'ready' }, () => ready);
+      const ready = [formatHints(staying), styled(['green', 'bold'], 'ready', process.stdout)];
+      const onReady = () => printOutput(flags, { event: 'ready' }, () => ready.join('\n'));
       process.exitCode = await cluster.run(count, onReady);
     });
 }

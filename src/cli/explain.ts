@@ -16,7 +16,7 @@ Examples:
   n1: has n1/28383045:4; knows writes up to n1/28383045:4
   n2: has n1/28383045:4; knows writes up to n1/28383045:4
   n3 (down): does not respond
-  n1/28383045:4: a read answers with it (written 2026-11-25T12:10:46.105Z; on n1, n2)
+  n1/28383045:4: returned by reads (written 2026-11-25T12:10:46.105Z; on n1, n2)
   hints: the queried node will deliver the key to n3 once reachable
   the replicas differ: they are being repaired
 

@@ -123,7 +123,7 @@ test('three nodes merge the values of two concurrent writers', async (t) => {
   await t.test('a key is explained even if its name is a relative path', async () => {
     for (const key of ['.', '..']) {
       await phone.put(key, '{}', { w: 3 });
-      match(await explainKey(url, 'carts', key), /a read answers with it/);
+      match(await explainKey(url, 'carts', key), /returned by reads/);
       await phone.delete(key);
     }
   });
@@ -139,7 +139,7 @@ test('three nodes merge the values of two concurrent writers', async (t) => {
     deepEqual([others.code, others.stdout], [1, '']);
     match(others.stderr, /BAD_MERGE.* throws on a value of keyspace "tags": .*\(for \["d"\]\)/);
     equal((await runKvorum([...check, 'nowhere'])).code, 2);
-    equal(await redis.send('HSET', 'collection', 'field', 'value'), 1);
+    await (await clientOf('default', 0)).hash('collection').put({ field: 'value' });
     const mixed = await runKvorum([...check, 'default']);
     deepEqual([mixed.code, mixed.stderr], [0, ''], 'a collection is skipped');
   });
