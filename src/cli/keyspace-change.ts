@@ -9,6 +9,7 @@ import {
   queryOf,
   sendJson,
 } from '../admin/http-request.ts';
+import type { ChangeResponse, DropResponse, ReportResponse } from '../api/keyspaces.ts';
 import { badOption } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import { PARTITION_SETTINGS, PRESETS } from '../protocol/keyspace.ts';
@@ -212,11 +213,8 @@ export function formatAwaited(names: readonly string[]): string {
 
 async function drop(nameOrNumber: string, flags: ChangeFlags): Promise<void> {
   const send = (query: Parameters<typeof queryOf>[0]) => {
-    return sendJson<DropResponse>(
-      flags,
-      'DELETE',
-      `${keyspacePath(nameOrNumber)}${queryOf(query)}`,
-    );
+    const path = `${keyspacePath(nameOrNumber)}${queryOf(query)}`;
+    return sendJson<DropResponse>(flags, 'DELETE', path);
   };
   let dropped = await send({ dryRun: true });
   const { name, keys } = dropped;

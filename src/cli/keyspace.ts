@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags, keyspacePath } from '../admin/http-request.ts';
 import { formatRanges } from '../admin/progress.ts';
+import type { ListResponse } from '../api/keyspaces.ts';
 import { badOption } from '../base/errors.ts';
 import { isWrongType } from '../client/failure.ts';
 import { connect } from '../client/kvorum-client.ts';

@@ -3,8 +3,8 @@
 
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags, sendJson } from '../admin/http-request.ts';
+import type { SettingsResponse } from '../api/keyspaces.ts';
 import { badOption } from '../base/errors.ts';
-import type { SettingsResponse } from '../server/http/setting-routes.ts';
 import { addHttpOptions } from './http-options.ts';
 import { type Column, printOutput, textTable } from './output.ts';
 

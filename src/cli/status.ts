@@ -63,7 +63,7 @@ export function defineStatus(command: Command): void {
 /** Fetches the figures of the nodes. The status is useful without them, so a failure is ignored. */
 async function fetchNodes(flags: HttpFlags): Promise<NodesResponse['nodes']> {
   try {
-    return (await fetchJson<NodesPage>(flags, '/v1/nodes')).nodes;
+    return (await fetchJson<NodesResponse>(flags, '/v1/nodes')).nodes;
   } catch (error) {
     if (error instanceof KvorumError) return [];
     throw error;

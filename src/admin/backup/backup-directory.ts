@@ -9,9 +9,9 @@
 // wins.
 
 import { createHash } from 'node:crypto';
+import type { Definitions } from '../../api/maintenance.ts';
 import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import type { Definitions } from '../../server/http/definition-routes.ts';
 import { libraryName } from '../../server/resp/scripts/library-name.ts';
 import {
   type BackupStore,

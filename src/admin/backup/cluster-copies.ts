@@ -4,18 +4,14 @@
 import type { IncomingMessage } from 'node:http';
 import { buffer, json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ChangeResponse } from '../../api/keyspaces.ts';
+import type { DefinitionOutcomes, Definitions, ExistingPolicy } from '../../api/maintenance.ts';
 import { type ErrorCode, KvorumError } from '../../base/errors.ts';
 import { splitAddress } from '../../base/ids.ts';
 import type { KeyspaceOptions } from '../../config/keyspace-options.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
 import type { ChunkPage, Keyspace, RestoreCounts, RestoreExtent } from '../../node/store.ts';
-import type {
-  DefinitionOutcomes,
-  Definitions,
-  ExistingPolicy,
-} from '../../server/http/definition-routes.ts';
-import type { ChangeResponse } from '../../server/http/keyspace-schemas.ts';
-import type { StatusPage } from '../../server/http/readiness.ts';
+import type { StatusPage } from '../../server/http/status-routes.ts';
 import { otherClusterError, requireCluster } from '../cluster-check.ts';
 import {
   fetchJson,
