@@ -77,7 +77,7 @@ const RAFT: readonly Mutant[] = [
   },
   {
     name: 'a member with a lost disk counts towards a majority',
-    file: 'src/replication/leader/majority.ts',
+    file: 'src/raft/majority.ts',
     text: 'if (trusted >= needed) return true;',
     becomes: 'if (trusted >= 0) return true;',
   },

@@ -95,7 +95,7 @@ export type LogReply =
 interface MemberReply {
   /** The highest term that the member has promised. */
   readonly term: number;
-  /** False if the member may have lost promises or data; see replication/leader/majority.ts. */
+  /** False if the member may have lost promises or data; see raft/majority.ts. */
   readonly isTrusted: boolean;
 }
 

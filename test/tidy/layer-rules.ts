@@ -118,8 +118,19 @@ export const LAYERS: readonly Layer[] = [
   },
   { folder: 'src/protocol/', may: BELOW_PROTOCOL, why: 'it defines messages, not their senders' },
   {
+    folder: 'src/raft/',
+    may: [
+      'src/base/',
+      'src/causality/position.ts',
+      'src/protocol/addressing.ts',
+      'src/protocol/consistency-level.ts',
+      'src/protocol/log-messages.ts',
+    ],
+    why: 'it is pure, and only consumes and produces messages',
+  },
+  {
     folder: 'src/replication/',
-    may: BELOW_REPLICATION,
+    may: [...BELOW_REPLICATION, 'src/raft/'],
     why: 'it uses storage only through its API',
   },
   {

@@ -13,6 +13,7 @@ const PURE: readonly string[] = [
   'src/causality/',
   'src/lua/',
   'src/membership/',
+  'src/raft/',
   'src/ring/',
   'src/base/lz4.ts',
   'src/base/size-text.ts',

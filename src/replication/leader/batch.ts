@@ -21,6 +21,7 @@ import {
   intersects,
   type QuorumRequirement,
 } from '../../protocol/quorum-requirement.ts';
+import { epochOf, lastOf } from '../../raft/log-state.ts';
 import type { Freezes } from '../pages/freezes.ts';
 import { runPageTask } from '../pages/page-tasks.ts';
 import { countAlive } from '../quorum/located-key.ts';
@@ -33,7 +34,6 @@ import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
 import type { HandOver } from './hand-over.ts';
 import type { LogCounters } from './log-counters.ts';
-import { epochOf, lastOf } from './log-state.ts';
 import { findIntent, finishIntent } from './old-intents.ts';
 import type { PendingCopies } from './pending-copies.ts';
 import { ProgramExecution, type ProgramSetting } from './program-execution.ts';

@@ -12,9 +12,9 @@ import { termAt } from '../../causality/position.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { VoteReply } from '../../protocol/log-messages.ts';
+import { lastOf, withTerm } from '../../raft/log-state.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Group } from './group.ts';
-import { lastOf, withTerm } from './log-state.ts';
 
 export type ElectionResult =
   | { readonly kind: 'won'; readonly term: number }

@@ -17,6 +17,7 @@ import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../causality/pos
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { LogEntry } from '../../protocol/log-messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
+import { epochOf, lastOf } from '../../raft/log-state.ts';
 import { transferMs } from '../load/admission.ts';
 import { Freezes } from '../pages/freezes.ts';
 import { logAhead } from '../pages/log-ahead.ts';
@@ -26,7 +27,6 @@ import type { Writes } from './batch-reads.ts';
 import { Checker } from './check.ts';
 import { encodeReplies, highestOf, recallOf } from './entry-replies.ts';
 import type { Group, Leadership } from './group.ts';
-import { epochOf, lastOf } from './log-state.ts';
 import { Job, Lane, waitOf } from './proposal.ts';
 import type { Attempt } from './remembered-replies.ts';
 import { Replicator } from './replicator.ts';

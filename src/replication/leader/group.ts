@@ -18,9 +18,6 @@ import {
   type VoteReply,
   type VoteRequest,
 } from '../../protocol/log-messages.ts';
-import type { SpaceUse } from '../../storage/engine-key.ts';
-import type { ReplicationContext } from '../replica/context.ts';
-import type { Applier } from './apply.ts';
 import {
   isUpToDate,
   type LogState,
@@ -28,9 +25,12 @@ import {
   trimmedTo,
   withLeadersEntries,
   withTerm,
-} from './log-state.ts';
+} from '../../raft/log-state.ts';
+import { isMajority, majorityOf, type Responses } from '../../raft/majority.ts';
+import type { SpaceUse } from '../../storage/engine-key.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { Applier } from './apply.ts';
 import type { StoredLog } from './log-store.ts';
-import { isMajority, majorityOf, type Responses } from './majority.ts';
 import type { Recovery } from './recovery.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
 

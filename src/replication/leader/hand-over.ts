@@ -19,13 +19,13 @@ import { ItemReader } from '../../protocol/batch-items.ts';
 import type { Barrier } from '../../protocol/log-commands.ts';
 import type { LogEntry } from '../../protocol/log-messages.ts';
 import { countsTowardShare, defaultRequirement } from '../../protocol/quorum-requirement.ts';
+import { EMPTY_LOG } from '../../raft/log-state.ts';
 import { transferMs } from '../load/admission.ts';
 import { countAlive } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
 import { writeItem } from './items.ts';
-import { EMPTY_LOG } from './log-state.ts';
 
 /** Resolves with the position at which the group passed the barrier, or undefined if it did not. */
 export type PassBarrier = (group: Group, barrier: Barrier) => Promise<number | undefined>;

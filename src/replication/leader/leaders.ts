@@ -5,11 +5,11 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { sleep, type Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { localFirst } from '../../protocol/cluster-view.ts';
+import { lastOf } from '../../raft/log-state.ts';
 import type { TurnDependencies } from './batch.ts';
 import { campaign } from './election.ts';
 import { Executor } from './executor.ts';
 import { type Group, LOYALTY_MS } from './group.ts';
-import { lastOf } from './log-state.ts';
 import type { Recovery } from './recovery.ts';
 
 /** Upper bound of the random pause after an election without a result. */

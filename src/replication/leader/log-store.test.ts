@@ -3,9 +3,9 @@ import { test } from 'node:test';
 import { TestServer } from '../../../test/support/storage/test-engine.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
+import { EMPTY_LOG, trimmedTo } from '../../raft/log-state.ts';
 import type { Engine } from '../../storage/engine.ts';
 import { readableEntries } from '../replica/readable-entries.ts';
-import { EMPTY_LOG, trimmedTo } from './log-state.ts';
 import { LOG_SLOT, LogStore } from './log-store.ts';
 
 const keyspace = 3 as KeyspaceNumber;

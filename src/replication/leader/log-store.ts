@@ -20,9 +20,9 @@ import {
   writeEntry,
   writeGroupId,
 } from '../../protocol/log-messages.ts';
+import { EMPTY_LOG, type LogState } from '../../raft/log-state.ts';
 import type { Engine, Entry } from '../../storage/engine.ts';
 import type { Change, Put, SpaceUse } from '../../storage/engine-key.ts';
-import { EMPTY_LOG, type LogState } from './log-state.ts';
 import { Retention } from './retention.ts';
 
 /** The term that release 967a4e78 promised for a slot of a linearizable keyspace. */

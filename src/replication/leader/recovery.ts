@@ -15,8 +15,8 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
 import type { GroupState } from '../../protocol/log-messages.ts';
 import type { Reply } from '../../protocol/messages.ts';
+import { EMPTY_LOG, lastOf, withTerm } from '../../raft/log-state.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { EMPTY_LOG, lastOf, withTerm } from './log-state.ts';
 
 /** Interval between checks while the log is not enabled or a member has not been heard. */
 const CHECK_MS = 100;

@@ -39,6 +39,7 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from '../../protocol/request.ts';
+import { lastOf } from '../../raft/log-state.ts';
 import { extraMs, transferMs } from '../load/admission.ts';
 import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive } from '../quorum/located-key.ts';
@@ -52,7 +53,6 @@ import { Groups } from './groups.ts';
 import { HandOver } from './hand-over.ts';
 import { Leaders } from './leaders.ts';
 import { createLogCounters } from './log-counters.ts';
-import { lastOf } from './log-state.ts';
 import type { Job, JobOptions, JobResult } from './proposal.ts';
 import { Recovery } from './recovery.ts';
 import { RememberedReplies } from './remembered-replies.ts';

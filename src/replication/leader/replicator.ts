@@ -18,12 +18,12 @@ import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import { type AppendRequest, bytesOfEntry, type LogEntry } from '../../protocol/log-messages.ts';
+import { epochOf, lastOf, withEntry } from '../../raft/log-state.ts';
 import type { SpaceUse } from '../../storage/engine-key.ts';
 import { transferMs } from '../load/admission.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { type Group, LOG_BYTES_MAX } from './group.ts';
 import type { HandOver } from './hand-over.ts';
-import { epochOf, lastOf, withEntry } from './log-state.ts';
 import { PendingCopies } from './pending-copies.ts';
 
 /** Maximum number of unanswered requests to one follower. */

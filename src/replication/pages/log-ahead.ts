@@ -4,8 +4,8 @@
 
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import { sleep } from '../../host/host.ts';
+import { epochOf } from '../../raft/log-state.ts';
 import type { Group } from '../leader/group.ts';
-import { epochOf } from '../leader/log-state.ts';
 import type { Replicator } from '../leader/replicator.ts';
 import type { Draft } from '../leader/write-set.ts';
 import type { ReplicationContext } from '../replica/context.ts';

@@ -5,9 +5,9 @@ import { OWNER, put, TestServer } from '../../../test/support/storage/test-engin
 import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { DEFAULT_KEYSPACE, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
+import { EMPTY_LOG } from '../../raft/log-state.ts';
 import type { Engine, Entry } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
-import { EMPTY_LOG } from '../leader/log-state.ts';
 import { LOG_SLOT, LogStore } from '../leader/log-store.ts';
 import type { RoundMember } from '../tombstone-gc/round-member.ts';
 import { loadPurgeState } from '../tombstone-gc/tombstone-collector.ts';

@@ -5,8 +5,8 @@
 // Its response counts only if nothing more can be learned: all members have responded, or a
 // majority is untrusted, as in a new cluster, and all live members have responded.
 
-import type { MemberIndex } from '../../protocol/addressing.ts';
-import { majority } from '../../protocol/consistency-level.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
+import { majority } from '../protocol/consistency-level.ts';
 
 export interface Membership {
   isPresent(member: MemberIndex): boolean;

@@ -1,6 +1,6 @@
 import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import { firstPositionOf } from '../../causality/position.ts';
+import { firstPositionOf } from '../causality/position.ts';
 import {
   EMPTY_LOG,
   epochOf,

@@ -10,9 +10,9 @@
 // Source: Ongaro, Ousterhout: "In Search of an Understandable Consensus Algorithm" (ATC 2014).
 // A position contains its term and is never used twice, so it replaces Raft's pair (term, index).
 
-import { assert } from '../../base/assert.ts';
-import { termOf } from '../../causality/position.ts';
-import type { AppendRequest, LogEntry } from '../../protocol/log-messages.ts';
+import { assert } from '../base/assert.ts';
+import { termOf } from '../causality/position.ts';
+import type { AppendRequest, LogEntry } from '../protocol/log-messages.ts';
 
 export interface LogState {
   /** The highest term that this member has promised. It rejects the leaders of earlier terms. */
@@ -29,6 +29,11 @@ export interface LogState {
 
 type SentEntries = Pick<AppendRequest, 'previous' | 'entries' | 'maySkip' | 'epoch' | 'settled'>;
 
+/** Size of the unsettled entries beyond which a leader waits. A follower takes twice as much. */
+export const LOG_BYTES_MAX = 64 * 1024 * 1024;
+/** A request takes no further entry once it has this size. */
+const REQUEST_BYTES = 1024 * 1024;
+
 export const EMPTY_LOG: LogState = { term: 0, base: 0, baseEpoch: 0, entries: [], lost: 0 };
 
 export function lastOf({ base, entries }: LogState): number {
@@ -37,6 +42,22 @@ export function lastOf({ base, entries }: LogState): number {
 
 export function epochOf({ baseEpoch, entries }: LogState): number {
   return Math.max(entries.at(-1)?.epoch ?? 0, baseEpoch);
+}
+
+export function bytesOfEntry({ items, replies }: LogEntry): number {
+  return items.length + (replies?.length ?? 0);
+}
+
+export function bytesOf(entries: readonly LogEntry[]): number {
+  return entries.reduce((sum, entry) => sum + bytesOfEntry(entry), 0);
+}
+
+/** Returns as many of the entries after `position` as one request takes. */
+export function entriesAfter(entries: readonly LogEntry[], position: number): LogEntry[] {
+  const from = entries.findLastIndex((entry) => entry.position <= position) + 1;
+  let [to, bytes] = [from, 0];
+  while (to < entries.length && bytes < REQUEST_BYTES) bytes += bytesOfEntry(entries[to++]!);
+  return entries.slice(from, to);
 }
 
 /** Whether a log that ends at `last` has every entry that this member may have helped to commit. */

@@ -1,0 +1,232 @@
+// The leader's side of replication: it appends entries, sends them to the followers, and decides
+// when an entry is committed, visible and settled (state.ts).
+//
+// Clients get their replies only when an entry is visible. That costs a second round trip, which
+// shares its messages and syncs with the next entry. In return, plain reads and writes need to know
+// nothing about the log.
+
+import { assert } from '../base/assert.ts';
+import { firstPositionOf, termOf } from '../causality/position.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
+import type { AppendReply, AppendRequest, LogEntry } from '../protocol/log-messages.ts';
+import { entriesAfter, epochOf, lastOf, withEntry } from './log-state.ts';
+import { isMajority, majorityOf } from './majority.ts';
+import { applyCommitted, changeLog, liveOthersOf, stepDown } from './member.ts';
+import type { Backlog, Follower, Leader, Pace, Raft, Send, Step, Synced, View } from './state.ts';
+import { isTrusted } from './trust.ts';
+
+/** Maximum number of unanswered requests to one follower. */
+const REQUESTS_MAX = 4;
+const NO_ITEMS = Buffer.alloc(0);
+
+/** Begins the term with an empty entry, whose commit also commits those of earlier leaders. */
+export function becomeLeader(step: Step): void {
+  const { actions, raft, view } = step;
+  const { id, log, self, settled } = raft;
+  const followerOf = (member: MemberIndex): Follower => ({
+    ...{ member, matched: 0, applied: 0, isTrusted: false, settled: 0 },
+    ...{ sent: lastOf(log), sentCommitted: 0, sentSettled: 0 },
+    ...{ requests: 0, attempt: 0, isFailing: false, pause: undefined },
+  });
+  const followers = id.members.filter((member) => member !== self).map(followerOf);
+  raft.leader = { visible: settled, own: { member: self, matched: 0, applied: 0 }, followers };
+  actions.push({ kind: 'elected', term: log.term });
+  const epoch = Math.max(view.epoch, epochOf(log));
+  changeLog(step, withEntry(log, { position: firstPositionOf(log.term), epoch, items: NO_ITEMS }));
+  syncOwn(step);
+}
+
+/** Whether this member leads, and has applied an entry of its term and thus all earlier entries. */
+export function mayExecute({ applied, leader, log }: Raft): boolean {
+  return leader !== undefined && termOf(applied) === log.term;
+}
+
+export function propose(step: Step, entry: LogEntry): void {
+  assert(mayExecute(step.raft), 'a leader executes after it has applied an entry of its own term');
+  changeLog(step, withEntry(step.raft.log, entry));
+  syncOwn(step);
+}
+
+/** A candidate or leader counts itself like any other member: when its disk has confirmed. */
+export function syncOwn({ actions, raft: { applied, log } }: Step): void {
+  const input = { kind: 'synced', term: log.term, last: lastOf(log), applied } as const;
+  actions.push({ kind: 'sync', input });
+}
+
+export function noteSynced(step: Step, synced: Extract<Synced, { kind: 'synced' }>): void {
+  const { leader, log } = step.raft;
+  if (leader === undefined || synced.term !== log.term) return;
+  leader.own.matched = Math.max(leader.own.matched, synced.last);
+  leader.own.applied = Math.max(leader.own.applied, synced.applied);
+  advance(step);
+}
+
+export function noteAppended(step: Step, sent: Send, reply: AppendReply | undefined): void {
+  const { raft } = step;
+  const { entries, previous, settled, term } = sent.request as AppendRequest;
+  const follower = raft.leader?.followers.find(({ member }) => member === sent.to);
+  if (follower === undefined || term !== raft.log.term) return;
+  follower.requests = Math.max(0, follower.requests - 1);
+  if (reply !== undefined && reply.term > term) {
+    raft.seenTerm = Math.max(raft.seenTerm, reply.term);
+    stepDown(step, 'a follower has promised a later term');
+    return;
+  }
+  if (reply?.isMatched) {
+    const matched = entries.at(-1)?.position ?? previous;
+    follower.matched = Math.max(follower.matched, matched);
+    follower.applied = Math.max(follower.applied, reply.applied);
+    follower.settled = Math.max(follower.settled, Math.min(settled, matched, reply.applied));
+    follower.isTrusted = reply.isTrusted;
+    follower.isFailing = false;
+    follower.pause = undefined;
+  } else if (sent.attempt === follower.attempt) restart(follower, previous, reply);
+  advance(step);
+}
+
+function restart(follower: Follower, previous: number, reply: AppendReply | undefined): void {
+  follower.attempt += 1;
+  follower.sentCommitted = 0;
+  follower.sentSettled = 0;
+  if (reply === undefined) {
+    follower.sent = Math.min(previous, follower.matched || previous);
+    follower.pause = follower.isFailing ? 'slow' : 'fast';
+    follower.isFailing = true;
+  } else {
+    // What a follower has applied is committed, so the leader's log continues from there.
+    follower.sent = reply.applied;
+    follower.matched = Math.min(follower.matched, reply.applied);
+  }
+}
+
+export function resync({ raft }: Step, member: MemberIndex): void {
+  const follower = raft.leader?.followers.find((each) => each.member === member);
+  if (follower === undefined) return;
+  Object.assign(follower, { sentCommitted: 0, sentSettled: 0, settled: 0 });
+  Object.assign(follower, { isFailing: false, pause: undefined });
+}
+
+/** Moves the committed and visible positions as far as the members' progress allows. */
+export function advance(step: Step): void {
+  const { actions, raft, view } = step;
+  const { id, leader, log } = raft;
+  if (leader === undefined) return;
+  const last = log.entries.findLast(({ position }) => {
+    return position <= raft.committed || isCommittable(step, leader, position);
+  });
+  if (last !== undefined && last.position > raft.committed) {
+    raft.committed = last.position;
+    applyCommitted(step);
+  }
+  const applied = [leader.own, ...leader.followers].map((each) => each.applied);
+  const byMajority = applied.sort((a, b) => b - a)[majorityOf(id.members, view) - 1] as number;
+  leader.visible = Math.max(leader.visible, Math.min(byMajority, raft.committed));
+  actions.push({ kind: 'progress' });
+}
+
+function isCommittable({ raft, view }: Step, leader: Leader, position: number): boolean {
+  // An entry of an earlier term is committed only together with an entry of this term.
+  if (termOf(position) !== raft.log.term) return false;
+  const holders = new Map<MemberIndex, boolean>();
+  if (leader.own.matched >= position) holders.set(raft.self, isTrusted(raft, view));
+  for (const follower of leader.followers) {
+    if (follower.matched >= position) holders.set(follower.member, follower.isTrusted);
+  }
+  return isMajority(raft.id.members, holders, view);
+}
+
+export function settle({ raft }: Step, released: number): void {
+  if (raft.leader === undefined) return;
+  const until = Math.min(raft.leader.visible, released);
+  const last = raft.log.entries.findLast(({ position }) => position <= until);
+  raft.settled = Math.max(raft.settled, last?.position ?? 0);
+}
+
+/** Returns the members that have durably applied the entry at `position`. */
+export function membersWith({ followers, own }: Leader, position: number): MemberIndex[] {
+  return [own, ...followers].filter((each) => each.applied >= position).map((each) => each.member);
+}
+
+/** Whether no further member is going to apply the entry at `position` soon. */
+export function isEverywhere(raft: Raft, position: number, view: View): boolean {
+  const { followers, own } = raft.leader as Leader;
+  if (own.applied < position) return false;
+  return followers.every(({ applied, isFailing, member }) => {
+    return applied >= position || isFailing || !isWorthSending(raft, member, view);
+  });
+}
+
+/** Whether the follower has yet to confirm that the whole log is settled. */
+export function isBehind({ log }: Raft, { member, settled }: Follower, view: View): boolean {
+  return settled < lastOf(log) && view.isPresent(member);
+}
+
+/** Whether a `flush` would send anything. */
+export function hasNews(raft: Raft, view: View): boolean {
+  const followers = raft.leader?.followers ?? [];
+  return followers.some((each) => hasNewsFor(raft, each) && isReceptive(raft, each, view));
+}
+
+/** A new settled position alone waits for the next entry or tick. */
+function hasNewsFor({ committed, log }: Raft, follower: Follower): boolean {
+  return follower.sent < lastOf(log) || follower.sentCommitted < committed;
+}
+
+function isReceptive(raft: Raft, { member, pause, requests }: Follower, view: View): boolean {
+  return requests < REQUESTS_MAX && pause === undefined && isWorthSending(raft, member, view);
+}
+
+/** A follower with a full disk gets entries only if the group needs it, to spare its reserve. */
+function isWorthSending(raft: Raft, member: MemberIndex, view: View): boolean {
+  if (!view.isAlive(member)) return false;
+  if (!view.isDiskFull(member)) return true;
+  const roomy = liveOthersOf(raft, view).filter((other) => !view.isDiskFull(other));
+  return 1 + roomy.length < majorityOf(raft.id.members, view);
+}
+
+export function flush(step: Step): void {
+  const { raft, view } = step;
+  for (const follower of raft.leader?.followers ?? []) {
+    while (hasNewsFor(raft, follower) && isReceptive(raft, follower, view)) send(step, follower);
+  }
+}
+
+export function retry(step: Step, pace: Pace): void {
+  const { raft, view } = step;
+  for (const follower of raft.leader?.followers ?? []) {
+    if (pace === 'slow' || follower.pause === 'fast') follower.pause = undefined;
+    if (!isBehind(raft, follower, view) || !isReceptive(raft, follower, view)) continue;
+    // The follower may have failed to apply an entry, or may have become trusted since.
+    if (follower.requests === 0 || follower.sentSettled < raft.settled) send(step, follower);
+  }
+}
+
+function send({ actions, raft, view }: Step, follower: Follower): void {
+  const { committed, id, log, settled } = raft;
+  const { previous, entries } = backlogOf(raft, follower, view);
+  const maySkip = previous > follower.sent;
+  assert(!maySkip || previous <= settled, 'only settled entries are skipped');
+  const request: AppendRequest = {
+    kind: 'log-append',
+    keyspace: id.keyspace,
+    members: id.members,
+    term: log.term,
+    previous,
+    maySkip,
+    epoch: epochOf(log),
+    committed,
+    settled,
+    entries,
+  };
+  follower.sent = entries.at(-1)?.position ?? previous;
+  follower.sentCommitted = committed;
+  follower.sentSettled = settled;
+  follower.requests += 1;
+  actions.push({ kind: 'send', to: follower.member, request, attempt: follower.attempt });
+}
+
+function backlogOf({ log, settled }: Raft, { member, sent }: Follower, view: View): Backlog {
+  const retained = sent < settled ? view.retainedAfter(sent, member) : undefined;
+  const previous = Math.max(sent, settled);
+  return retained ?? { previous, entries: entriesAfter(log.entries, previous) };
+}

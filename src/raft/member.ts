@@ -1,0 +1,37 @@
+// What a member does in every role: it changes its log, applies committed entries, and steps down.
+
+import type { MemberIndex } from '../protocol/addressing.ts';
+import { type LogState, trimmedTo } from './log-state.ts';
+import type { Raft, Step, View } from './state.ts';
+
+/** Returns the highest term in which this member cannot help to elect a leader. */
+export function promisedBy({ log }: Raft, { fence }: View): number {
+  return Math.max(log.term, fence);
+}
+
+/** Returns the other members that seem alive. */
+export function liveOthersOf({ id, self }: Raft, view: View): MemberIndex[] {
+  return id.members.filter((member) => member !== self && view.isAlive(member));
+}
+
+/** Replaces the log, without the entries that are settled and applied. */
+export function changeLog(step: Step, next: LogState): void {
+  const { raft } = step;
+  if (next.term > raft.log.term) stepDown(step, 'a later term has begun');
+  raft.log = trimmedTo(next, Math.min(raft.settled, raft.applied));
+}
+
+export function stepDown({ actions, raft }: Step, why: string): void {
+  if (raft.leader === undefined) return;
+  raft.leader = undefined;
+  actions.push({ kind: 'stepped-down', why });
+}
+
+export function applyCommitted({ actions, raft }: Step): void {
+  const { applied, committed, isApplying, log } = raft;
+  if (isApplying) return;
+  const entries = log.entries.filter(({ position }) => position > applied && position <= committed);
+  if (entries.length === 0) return;
+  raft.isApplying = true;
+  actions.push({ kind: 'apply', entries });
+}

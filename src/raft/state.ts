@@ -1,0 +1,239 @@
+// What one member knows about one replica group, what it is told, and what it asks its driver to
+// do. The state is plain data, and a step never changes it in place (raft.ts).
+//
+//   base ≤ applied ≤ committed ≤ last          base ≤ settled ≤ visible ≤ committed
+//
+//   committed   a majority has the entry durably in its log; every member then applies it
+//   visible     a majority has durably applied it, so that every read quorum finds its objects
+//   settled     it is visible, and the leader needs it for nothing else, so it may be trimmed
+
+import type { MemberIndex } from '../protocol/addressing.ts';
+import type {
+  AppendReply,
+  AppendRequest,
+  GroupId,
+  LogEntry,
+  VoteReply,
+  VoteRequest,
+} from '../protocol/log-messages.ts';
+import type { LogState } from './log-state.ts';
+import type { Membership } from './majority.ts';
+
+export interface Raft {
+  readonly id: GroupId;
+  readonly self: MemberIndex;
+  /** The only part of the state that is stored. Its latest changes may not be durable yet. */
+  log: LogState;
+  committed: number;
+  /** The entries up to here are in the local copies, or were skipped. */
+  applied: number;
+  settled: number;
+  /** The highest term that another member has reported. */
+  seenTerm: number;
+  /** The members whose reports this member needs before it is trusted again (trust.ts). */
+  unheard: readonly MemberIndex[];
+  /** Whether an `apply` action has not been answered yet. */
+  isApplying: boolean;
+  /** The append requests whose replies wait for that answer. */
+  unanswered: readonly Unanswered[];
+  /** Number of ballots that this member has begun. It tells their responses apart. */
+  ballots: number;
+  /** Defined while this member is a candidate. */
+  ballot: Ballot | undefined;
+  /** Defined while this member leads, in the term of its log. */
+  leader: Leader | undefined;
+}
+
+/** Identifies a request towards the driver. The core only hands it back. */
+export type Ticket = unknown;
+
+export interface Unanswered {
+  readonly ticket: Ticket;
+  readonly isMatched: boolean;
+  readonly isTrusted: boolean;
+}
+
+/** The agreement of a member, which counts fully only if the member is trusted (majority.ts). */
+export interface Grant {
+  readonly member: MemberIndex;
+  readonly isTrusted: boolean;
+}
+
+/** One round of pre-votes or votes. */
+export interface Ballot {
+  readonly isPreVote: boolean;
+  /** The term of the candidate's log when the round began. */
+  readonly term: number;
+  /** The lowest term in which the candidate wants to lead. */
+  readonly termMin: number;
+  granted: readonly Grant[];
+  pending: readonly MemberIndex[];
+  /** The members that somebody takes for the leader. A pre-vote waits for their responses. */
+  suspected: readonly MemberIndex[];
+  /** The first member that has refused. */
+  refuser: MemberIndex | undefined;
+}
+
+export interface Leader {
+  visible: number;
+  readonly own: Progress;
+  readonly followers: readonly Follower[];
+}
+
+/** The positions up to which a member has durably logged and applied the leader's entries. */
+export interface Progress {
+  readonly member: MemberIndex;
+  matched: number;
+  applied: number;
+}
+
+export interface Follower extends Progress {
+  isTrusted: boolean;
+  /** The positions that were sent last. */
+  sent: number;
+  sentCommitted: number;
+  sentSettled: number;
+  /** The settled position that the follower has confirmed. */
+  settled: number;
+  /** Number of requests without a response. */
+  requests: number;
+  /** Counts the restarts after failures, so that earlier requests do not cause further restarts. */
+  attempt: number;
+  /** Whether a request has failed since the last success. */
+  isFailing: boolean;
+  /** After a failure, nothing is sent before the next tick of this kind. */
+  pause: Pace | undefined;
+}
+
+/** Every slow tick also counts as a fast tick. */
+export type Pace = 'fast' | 'slow';
+
+/** What a step may read about the world around the group. It does not change during the step. */
+export interface View extends Membership {
+  isDiskFull(member: MemberIndex): boolean;
+  /** The epoch of this node's topology. */
+  readonly epoch: number;
+  /** This node has durably promised to elect no leader in the terms up to this one. */
+  readonly fence: number;
+  /** Whether this node is willing to lead. */
+  readonly mayLead: boolean;
+  /** Another member that seems alive and is taken for the leader. */
+  readonly leader: MemberIndex | undefined;
+  /** Whether this node has heard from `leader` so recently that it refuses pre-votes. */
+  readonly isLoyal: boolean;
+  /**
+   * Returns the entries that the leader has kept in memory for a follower that has been sent only
+   * those up to `position`, which is below the settled position. There is at least one entry, and
+   * `previous` is from `position` to the settled position. Undefined makes the follower skip all
+   * settled entries.
+   */
+  retainedAfter(position: number, follower: MemberIndex): Backlog | undefined;
+}
+
+/** Consecutive entries of the leader's log, and the position that precedes them. */
+export interface Backlog {
+  readonly previous: number;
+  readonly entries: readonly LogEntry[];
+}
+
+export type Request = VoteRequest | AppendRequest;
+export type Reply = VoteReply | AppendReply;
+
+/** The end of a member's log and its term, as it reports them to a member that is untrusted. */
+export interface Report {
+  readonly term: number;
+  readonly last: number;
+}
+
+export type Input =
+  /** A request has arrived. It gets one `reply` action, unless a sync fails. */
+  | {
+      readonly kind: 'request';
+      readonly from: MemberIndex;
+      readonly request: Request;
+      readonly ticket: Ticket;
+    }
+  /** Ends a `send` action. The reply is undefined if the request has failed or timed out. */
+  | { readonly kind: 'response'; readonly sent: Send; readonly reply: Reply | undefined }
+  /** Another kind of request, such as a check, has arrived from the leader of `term`. */
+  | { readonly kind: 'leader-heard'; readonly from: MemberIndex; readonly term: number }
+  /** Another kind of message, or the data, shows that this term exists. */
+  | { readonly kind: 'term-seen'; readonly term: number }
+  /** Begins an election, which ends with the action `elected` or `defeated`. */
+  | { readonly kind: 'campaign'; readonly termMin: number }
+  /** The time for the current ballot is up. */
+  | { readonly kind: 'timeout' }
+  /** Appends an entry. It requires mayExecute(). */
+  | { readonly kind: 'propose'; readonly entry: LogEntry }
+  /** Ends a leadership or an election. That is always safe. */
+  | { readonly kind: 'resign'; readonly why: string }
+  /** Ends an `apply` action. The position is that of the last applied entry, or 0 for none. */
+  | { readonly kind: 'applied'; readonly position: number }
+  /** The leader's driver needs no entry up to this position, so the visible ones are settled. */
+  | { readonly kind: 'release'; readonly position: number }
+  /** Removes the entries that are settled and applied. Every other change of the log does, too. */
+  | { readonly kind: 'trim' }
+  /** Sends new entries and commits. It is due when hasNews() holds. */
+  | { readonly kind: 'flush' }
+  /** Retries what has failed, and spreads the settled position. See paceOf(). */
+  | { readonly kind: 'tick'; readonly pace: Pace }
+  /** The member may have restarted, so the leader brings it up to date. */
+  | { readonly kind: 'resync'; readonly member: MemberIndex }
+  /** The disk of this node has turned out to be an old copy. */
+  | { readonly kind: 'distrust' }
+  /** A member has answered a question that was asked after the last start or `distrust`. */
+  | { readonly kind: 'report'; readonly from: MemberIndex; readonly report: Report }
+  | Synced;
+
+/** The inputs that end a `sync` action. */
+export type Synced =
+  /** This member's own vote, entries and applied objects are durable. */
+  | {
+      readonly kind: 'synced';
+      readonly term: number;
+      readonly last: number;
+      readonly applied: number;
+    }
+  /** What the reply promises is durable. */
+  | { readonly kind: 'reply-synced'; readonly ticket: Ticket; readonly reply: Reply };
+
+export interface Send {
+  readonly kind: 'send';
+  readonly to: MemberIndex;
+  readonly request: Request;
+  /** The number of the ballot, or Follower.attempt. */
+  readonly attempt: number;
+}
+
+export type Action =
+  /**
+   * Writes the log atomically, without waiting for a sync. It is always the first action. If the
+   * disk refuses the write, the driver discards the whole step, as if its input had been lost.
+   */
+  | { readonly kind: 'persist'; readonly log: LogState }
+  /** Feeds `input` back once all earlier writes, of the log and of applied objects, are durable. */
+  | { readonly kind: 'sync'; readonly input: Synced }
+  | Send
+  /** Answers a request. The reply is undefined if this member is too far behind to take more. */
+  | { readonly kind: 'reply'; readonly ticket: Ticket; readonly reply: Reply | undefined }
+  /** Applies these committed entries in order, or the first few. The answer is `applied`. */
+  | { readonly kind: 'apply'; readonly entries: readonly LogEntry[] }
+  /** This member has skipped entries that it will never apply. */
+  | { readonly kind: 'skipped' }
+  /** This member has heard from a leader, or has voted for it. */
+  | { readonly kind: 'follow'; readonly leader: MemberIndex }
+  /** A ballot has begun, and needs a `timeout` if it does not end in time. */
+  | { readonly kind: 'ballot'; readonly isPreVote: boolean }
+  | { readonly kind: 'elected'; readonly term: number }
+  /** `next` leads the group, can reach its leader, or is a better candidate. */
+  | { readonly kind: 'defeated'; readonly next: MemberIndex | undefined }
+  /** On the leader, the committed or visible position, or that of a member, may have advanced. */
+  | { readonly kind: 'progress' }
+  | { readonly kind: 'stepped-down'; readonly why: string };
+
+/** A step while it runs: its own copy of the state, and the actions so far. */
+export interface Step {
+  readonly raft: Raft;
+  readonly view: View;
+  readonly actions: Action[];
+}
