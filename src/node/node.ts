@@ -206,7 +206,7 @@ export class Node implements Store {
     this.#gets = new RequestMeter(context, 'read', { ...NO_GETS });
     this.#writes = new RequestMeter(context, 'write', { ...NO_WRITES });
     this.#merger = new Merger(host);
-    this.#coordinator = new Coordinator(context, this.#merger, (member) => map.nameOf(member));
+    this.#coordinator = new Coordinator(context, this.#merger);
     const replicatedLog = this.#coordinator.log;
     this.programs = {
       setRunner: (runner) => replicatedLog.setRunner(runner),
@@ -503,7 +503,7 @@ export class Node implements Store {
   async #flushOnAll(keyspace: KeyspaceNumber, sendRequest: SendRequest): Promise<boolean> {
     const members = this.#map.present;
     if (!members.every((member) => this.#map.isAlive(member))) return false;
-    const writers = { former: this.#map.formerWrites(), hasLog: this.#coordinator.log.isEnabled };
+    const writers = { former: this.#map.formerWrites() };
     return await flushKeyspace(sendRequest, members, keyspace, writers);
   }
 

@@ -1,5 +1,5 @@
 // The messages of the replicated log (replication/leader/), with the encoding of their fields.
-// message-codec.ts encodes their kinds. They require the capability `replicated-log`.
+// message-codec.ts encodes their kinds.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
@@ -281,10 +281,6 @@ export function readEntry(r: ByteReader): LogEntry {
   const [position, epoch, items] = [r.varint(), r.varint(), r.bytes()];
   if (epoch < HAS_REPLIES) return { position, epoch, items };
   return { position, epoch: epoch - HAS_REPLIES, items, replies: r.bytes() };
-}
-
-export function bytesOfEntry({ items, replies }: LogEntry): number {
-  return items.length + (replies?.length ?? 0);
 }
 
 function writeMember(w: ByteWriter, member: MemberIndex | undefined): void {

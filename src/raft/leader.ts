@@ -23,12 +23,12 @@ const NO_ITEMS = Buffer.alloc(0);
 export function becomeLeader(step: Step): void {
   const { actions, raft, view } = step;
   const { id, log, self, settled } = raft;
-  const followerOf = (member: MemberIndex): Follower => ({
-    ...{ member, matched: 0, applied: 0, isTrusted: false, settled: 0 },
+  const createFollower = (member: MemberIndex): Follower => ({
+    ...{ member, matched: 0, trustedMatched: 0, applied: 0, settled: 0 },
     ...{ sent: lastOf(log), sentCommitted: 0, sentSettled: 0 },
-    ...{ requests: 0, attempt: 0, isFailing: false, pause: undefined },
+    ...{ requests: 0, attempt: 0, attemptMin: 0, isFailing: false, pause: undefined },
   });
-  const followers = id.members.filter((member) => member !== self).map(followerOf);
+  const followers = id.members.filter((member) => member !== self).map(createFollower);
   raft.leader = { visible: settled, own: { member: self, matched: 0, applied: 0 }, followers };
   actions.push({ kind: 'elected', term: log.term });
   const epoch = Math.max(view.epoch, epochOf(log));
@@ -64,7 +64,7 @@ export function noteSynced(step: Step, synced: Extract<Synced, { kind: 'synced' 
 export function noteAppended(step: Step, sent: Send, reply: AppendReply | undefined): void {
   const { raft } = step;
   const { entries, previous, settled, term } = sent.request as AppendRequest;
-  const follower = raft.leader?.followers.find(({ member }) => member === sent.to);
+  const follower = followerOf(raft, sent.to);
   if (follower === undefined || term !== raft.log.term) return;
   follower.requests = Math.max(0, follower.requests - 1);
   if (reply !== undefined && reply.term > term) {
@@ -72,12 +72,13 @@ export function noteAppended(step: Step, sent: Send, reply: AppendReply | undefi
     stepDown(step, 'a follower has promised a later term');
     return;
   }
+  if (sent.attempt < follower.attemptMin) return;
   if (reply?.isMatched) {
     const matched = entries.at(-1)?.position ?? previous;
     follower.matched = Math.max(follower.matched, matched);
     follower.applied = Math.max(follower.applied, reply.applied);
     follower.settled = Math.max(follower.settled, Math.min(settled, matched, reply.applied));
-    follower.isTrusted = reply.isTrusted;
+    if (reply.isTrusted) follower.trustedMatched = Math.max(follower.trustedMatched, matched);
     follower.isFailing = false;
     follower.pause = undefined;
   } else if (sent.attempt === follower.attempt) restart(follower, previous, reply);
@@ -96,14 +97,30 @@ function restart(follower: Follower, previous: number, reply: AppendReply | unde
     // What a follower has applied is committed, so the leader's log continues from there.
     follower.sent = reply.applied;
     follower.matched = Math.min(follower.matched, reply.applied);
+    follower.trustedMatched = Math.min(follower.trustedMatched, reply.applied);
   }
 }
 
-export function resync({ raft }: Step, member: MemberIndex): void {
-  const follower = raft.leader?.followers.find((each) => each.member === member);
+/** Brings a member up to date that looks for a leader, because it may have restarted. */
+export function resend({ raft }: Step, member: MemberIndex): void {
+  const follower = followerOf(raft, member);
   if (follower === undefined) return;
   Object.assign(follower, { sentCommitted: 0, sentSettled: 0, settled: 0 });
   Object.assign(follower, { isFailing: false, pause: undefined });
+}
+
+/** Forgets what a member has confirmed, because it may have lost that together with its disk. */
+export function resync(step: Step, member: MemberIndex): void {
+  const follower = followerOf(step.raft, member);
+  if (follower === undefined) return;
+  const attempt = follower.attempt + 1;
+  Object.assign(follower, { matched: 0, trustedMatched: 0, applied: 0 });
+  Object.assign(follower, { attempt, attemptMin: attempt });
+  resend(step, member);
+}
+
+function followerOf({ leader }: Raft, member: MemberIndex): Follower | undefined {
+  return leader?.followers.find((follower) => follower.member === member);
 }
 
 /** Moves the committed and visible positions as far as the members' progress allows. */
@@ -129,8 +146,8 @@ function isCommittable({ raft, view }: Step, leader: Leader, position: number): 
   if (termOf(position) !== raft.log.term) return false;
   const holders = new Map<MemberIndex, boolean>();
   if (leader.own.matched >= position) holders.set(raft.self, isTrusted(raft, view));
-  for (const follower of leader.followers) {
-    if (follower.matched >= position) holders.set(follower.member, follower.isTrusted);
+  for (const { matched, member, trustedMatched } of leader.followers) {
+    if (matched >= position) holders.set(member, trustedMatched >= position);
   }
   return isMajority(raft.id.members, holders, view);
 }

@@ -24,6 +24,7 @@ import {
   noteAppended,
   noteSynced,
   propose,
+  resend,
   resync,
   retry,
   settle,
@@ -79,7 +80,7 @@ function handle(step: Step, input: Input): unknown {
     case 'request': {
       const { from, request, ticket } = input;
       if (request.kind === 'log-append') return append(step, request, { from, ticket });
-      resync(step, from);
+      resend(step, from);
       return vote(step, request, { from, ticket });
     }
     case 'response': {

@@ -88,7 +88,8 @@ export interface Progress {
 }
 
 export interface Follower extends Progress {
-  isTrusted: boolean;
+  /** Like `matched`, but from the replies that the follower gave while it was trusted. */
+  trustedMatched: number;
   /** The positions that were sent last. */
   sent: number;
   sentCommitted: number;
@@ -99,6 +100,8 @@ export interface Follower extends Progress {
   requests: number;
   /** Counts the restarts after failures, so that earlier requests do not cause further restarts. */
   attempt: number;
+  /** The responses to earlier attempts may come from a disk that the follower has lost. */
+  attemptMin: number;
   /** Whether a request has failed since the last success. */
   isFailing: boolean;
   /** After a failure, nothing is sent before the next tick of this kind. */
@@ -139,7 +142,7 @@ export interface Backlog {
 export type Request = VoteRequest | AppendRequest;
 export type Reply = VoteReply | AppendReply;
 
-/** The end of a member's log and its term, as it reports them to a member that is untrusted. */
+/** The end of a member's log and its term, which it reports once they are durable. */
 export interface Report {
   readonly term: number;
   readonly last: number;
@@ -177,7 +180,7 @@ export type Input =
   | { readonly kind: 'flush' }
   /** Retries what has failed, and spreads the settled position. See paceOf(). */
   | { readonly kind: 'tick'; readonly pace: Pace }
-  /** The member may have restarted, so the leader brings it up to date. */
+  /** The member asks for a report, so it may have lost what it has confirmed to this leader. */
   | { readonly kind: 'resync'; readonly member: MemberIndex }
   /** The disk of this node has turned out to be an old copy. */
   | { readonly kind: 'distrust' }

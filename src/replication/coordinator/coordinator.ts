@@ -34,7 +34,7 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from '../../protocol/request.ts';
-import { type LogDependencies, ReplicatedLog, type Routing } from '../leader/replicated-log.ts';
+import { ReplicatedLog, type Routing } from '../leader/replicated-log.ts';
 import { extraMs } from '../load/admission.ts';
 import { Forwarder, isRequestError } from '../quorum/forwarder.ts';
 import { type Hedger, noHedges } from '../quorum/hedger.ts';
@@ -67,14 +67,14 @@ export class Coordinator {
   readonly stores: StoreBatches;
   readonly log: ReplicatedLog;
 
-  constructor(context: ReplicationContext, merger: Merger, nameOf: LogDependencies['nameOf']) {
+  constructor(context: ReplicationContext, merger: Merger) {
     this.#context = context;
     this.#merger = merger;
     this.reader = new QuorumReader(context, this.hedges);
     this.leaderClocks = new LeaderClocks(context);
     this.#forwarder = new Forwarder(context, this.hedges, this.leaderClocks);
     this.#placement = new RequestPlacement(context);
-    this.log = new ReplicatedLog(context, { merger, nameOf, clocks: this.leaderClocks });
+    this.log = new ReplicatedLog(context, { merger, clocks: this.leaderClocks });
     this.ownDisk = new DeadlineSweep(context.clock);
     this.stores = new StoreBatches(context);
     const { ownDisk, reader, stores } = this;
@@ -205,7 +205,7 @@ export class Coordinator {
     const need = this.#placement.needOfSide(request, keyspace);
     const short = need.find((share) => countAlive(view, primaries, share) < share.needed);
     const [fallback] = short ? availableFallbacks(view, keyspace, at.slot, short.dataCenter) : [];
-    const mayOffer = this.log.isEnabled && needsRead(request) && this.#placement.isPrimary(located);
+    const mayOffer = needsRead(request) && this.#placement.isPrimary(located);
     if (fallback === undefined || !mayOffer) return await this.#writeDirectly(request, located);
     const offer = this.#placement.withHome(request);
     const outcome = await this.#forwarder.write({ keyspace, need }, offer, [fallback]);

@@ -30,6 +30,7 @@ import type { ReadCoverage } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { nameOfKey, TurnReads, type Writes, type Written } from './batch-reads.ts';
 import type { Checker, CheckFailure } from './check.ts';
+import type { Driver } from './driver.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
 import type { HandOver } from './hand-over.ts';
@@ -62,6 +63,7 @@ const TURN_WAITERS_MAX = 1_024;
 export interface TurnDependencies {
   readonly context: ReplicationContext;
   readonly counters: LogCounters;
+  readonly driver: Driver;
   readonly merger: Merger;
   readonly groups: Groups;
   readonly handOver: HandOver;

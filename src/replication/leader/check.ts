@@ -22,6 +22,7 @@ import { StoredSpan } from '../../storage/engine.ts';
 import type { Stored } from '../../storage/engine-key.ts';
 import { transferMs } from '../load/admission.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import type { Driver } from './driver.ts';
 import type { Group } from './group.ts';
 import { writeItem } from './items.ts';
 
@@ -53,15 +54,22 @@ export interface Checked {
  */
 export type CheckFailure = 'unconfirmed' | 'untrusted';
 
+interface CheckDependencies {
+  readonly context: ReplicationContext;
+  readonly driver: Driver;
+}
+
 /** The leader's side. */
 export class Checker {
   readonly #context: ReplicationContext;
+  readonly #driver: Driver;
   readonly #group: Group;
   readonly #term: number;
   /** The followers that completed the last check. They are asked first. */
   #preferred: readonly MemberIndex[] = [];
 
-  constructor(context: ReplicationContext, group: Group, term: number) {
+  constructor({ context, driver }: CheckDependencies, group: Group, term: number) {
+    this.#driver = driver;
     this.#context = context;
     this.#group = group;
     this.#term = term;
@@ -93,7 +101,7 @@ export class Checker {
     const timer = clock.after(HEDGE_MS, () => ask(unasked));
     const decide = () => {
       const members = isEnough() ? [...responses.keys()] : undefined;
-      const isOpen = members === undefined && this.#group.seenTerm <= this.#term;
+      const isOpen = members === undefined && this.#group.raft.seenTerm <= this.#term;
       if (isOpen && pending === 0) ask(unasked);
       if (isOpen && pending > 0) return;
       isOver = true;
@@ -109,7 +117,7 @@ export class Checker {
   #failureOf(responses: ReadonlyMap<MemberIndex, boolean>): CheckFailure {
     const { view } = this.#context;
     const group = this.#group;
-    const isConfirmed = responses.size >= group.majority && group.seenTerm <= this.#term;
+    const isConfirmed = responses.size >= group.majority && group.raft.seenTerm <= this.#term;
     const areOthersDown = group.id.members.every((member) => {
       return responses.has(member) || !(view.isAlive(member) || view.isUnknown(member));
     });
@@ -144,7 +152,7 @@ export class Checker {
         const reply = await callPeer(peers, member, request, budgetMs);
         if (reply.kind !== 'log-checked') return undefined;
         if (reply.term > this.#term) {
-          this.#group.seenTerm = Math.max(this.#group.seenTerm, reply.term);
+          this.#driver.noteTerm(this.#group, reply.term);
           return undefined;
         }
         result.isTrusted &&= reply.isTrusted;
@@ -174,7 +182,7 @@ interface Difference {
 
 /** The follower's side. Rejects with the errors of Engine.write. */
 export function respondToCheck(
-  context: ReplicationContext,
+  { context, driver }: CheckDependencies,
   group: Group,
   { keyspace, items, term }: CheckRequest,
   leader: MemberIndex,
@@ -182,7 +190,8 @@ export function respondToCheck(
   const { engine, rebuild, watermarks } = context;
   let { isTrusted } = group;
   const differences: Difference[] = [];
-  const reader = new ItemReader(keyspace, group.acceptsLeader(term, leader) ? items : NOTHING);
+  driver.step(group, { kind: 'leader-heard', from: leader, term });
+  const reader = new ItemReader(keyspace, term >= group.log.term ? items : NOTHING);
   while (reader.next()) {
     const { index, key, value } = reader;
     isTrusted &&= !rebuild.isRebuilding(key);

@@ -8,16 +8,17 @@
 // - Nothing is executed before this node has applied an entry of its own term, and thereby all
 //   entries of earlier leaders.
 // - No result leaves, not even that of a read or an error, before all entries that it may have seen
-//   are visible (replicator.ts).
+//   are visible (raft/state.ts).
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../causality/position.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { LogEntry } from '../../protocol/log-messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
-import { epochOf, lastOf } from '../../raft/log-state.ts';
+import { isEverywhere, mayExecute, membersWith } from '../../raft/leader.ts';
+import { bytesOf, epochOf, lastOf } from '../../raft/log-state.ts';
+import type { Backlog } from '../../raft/state.ts';
 import { transferMs } from '../load/admission.ts';
 import { Freezes } from '../pages/freezes.ts';
 import { logAhead } from '../pages/log-ahead.ts';
@@ -27,9 +28,9 @@ import type { Writes } from './batch-reads.ts';
 import { Checker } from './check.ts';
 import { encodeReplies, highestOf, recallOf } from './entry-replies.ts';
 import type { Group, Leadership } from './group.ts';
+import { LeaderLog } from './leader-log.ts';
 import { Job, Lane, waitOf } from './proposal.ts';
 import type { Attempt } from './remembered-replies.ts';
-import { Replicator } from './replicator.ts';
 import { hasCopies, requiredCopiesOf } from './required-copies.ts';
 import { Waiters } from './waiters.ts';
 import type { Draft } from './write-set.ts';
@@ -38,7 +39,6 @@ import type { Draft } from './write-set.ts';
 const TURN_JOBS_MAX = 1_024;
 /** A turn begins only while fewer entries than this are uncommitted. Meanwhile the queue grows. */
 const UNCOMMITTED_MAX = 2;
-const NO_ITEMS = Buffer.alloc(0);
 const UNTRUSTED = {
   kind: 'failed',
   error: new KvorumError(
@@ -53,7 +53,7 @@ interface LoggedTurn {
   readonly turn: Turn;
   /** The last position that the turn may have seen. */
   readonly position: number;
-  readonly entry: LogEntry | undefined;
+  readonly hasEntry: boolean;
   /** The attempt by which a recall finds out whether the entry was committed. */
   readonly marker: Attempt | undefined;
   waiting: readonly ExecutedJob[];
@@ -69,7 +69,7 @@ export class Executor implements Leadership {
   isHung = false;
   readonly #dependencies: TurnDependencies;
   readonly #group: Group;
-  readonly #replicator: Replicator;
+  readonly #leaderLog: LeaderLog;
   readonly #checker: Checker;
   readonly #pacer: TurnPacer;
   readonly #waiters: Waiters;
@@ -87,32 +87,20 @@ export class Executor implements Leadership {
   /** Why the leadership ends as soon as its entries are settled. */
   #retirement: string | undefined;
 
-  /** Begins the leadership. Throws the errors of Engine.write. */
+  /** Begins the leadership, in the step in which the core has won the election. */
   constructor(dependencies: TurnDependencies, group: Group, term: number) {
-    const { context, handOver } = dependencies;
+    const { context } = dependencies;
     assert(group.leadership === undefined && group.log.term === term, 'a term has one leader');
     this.term = term;
     this.ended = this.#end.promise;
     this.#dependencies = dependencies;
     this.#group = group;
     this.#freezes = new Freezes(context.clock);
-    this.#checker = new Checker(context, group, term);
+    this.#checker = new Checker(dependencies, group, term);
     this.#pacer = new TurnPacer(context, group);
     const { clock, requestMs } = context;
     this.#waiters = new Waiters({ clock, requestMs, wake: (job) => this.#wake(job) });
-    this.#replicator = new Replicator(
-      context,
-      { group, term, handOver },
-      {
-        onProgress: () => this.#onProgress(),
-        resign: (why) => this.resign(why),
-        awaitedPosition: () => {
-          return this.#logged.find(({ waiting }) => waiting.length > 0)?.position ?? Infinity;
-        },
-      },
-    );
-    const epoch = Math.max(context.view.epoch, epochOf(group.log));
-    this.#replicator.append({ position: firstPositionOf(term), epoch, items: NO_ITEMS }, 'drop');
+    this.#leaderLog = new LeaderLog(dependencies, group, () => this.onProgress());
     dependencies.counters.electionsWon += 1;
     group.leadership = this;
     group.leader = context.view.self;
@@ -143,9 +131,10 @@ export class Executor implements Leadership {
     const group = this.#group;
     const limitMs = clock.monotonicMs() - requestMs;
     const isTurnStuck = this.#turn !== undefined && this.#turn.waitingSinceMs < limitMs;
-    const { applyingSinceMs, syncingSinceMs } = this.#replicator;
+    const { applyingSinceMs, syncingSinceMs } = group;
     const isApplyStuck =
-      applyingSinceMs < limitMs && applyingSinceMs + transferMs(group.logBytes) < limitMs;
+      applyingSinceMs < limitMs &&
+      applyingSinceMs + transferMs(bytesOf(group.log.entries)) < limitMs;
     if (!isTurnStuck && !isApplyStuck && syncingSinceMs >= limitMs) return;
     if (group.liveOthers().length < group.majority) return;
     this.isHung = true;
@@ -159,15 +148,40 @@ export class Executor implements Leadership {
     this.#schedule();
   }
 
-  /** See Replicator.resync(). */
-  resync(member: MemberIndex): void {
-    this.#replicator.resync(member);
+  onProgress(): void {
+    if (!this.isLeading) return;
+    this.#leaderLog.settle();
+    this.#proceed();
+    const { leader, settled } = this.#group.raft;
+    if (leader === undefined) return;
+    let matched = Number.POSITIVE_INFINITY;
+    for (const follower of leader.followers) {
+      if (this.#group.view.isPresent(follower.member))
+        matched = Math.min(matched, follower.matched);
+    }
+    this.#leaderLog.retained.release({ matched, settled: Math.min(settled, this.#awaited - 1) });
+  }
+
+  /** The position of the oldest entry whose replies wait for more members. It is not skipped. */
+  get #awaited(): number {
+    return this.#logged.find(({ waiting }) => waiting.length > 0)?.position ?? Infinity;
+  }
+
+  retainedAfter(position: number, follower: MemberIndex): Backlog | undefined {
+    const { raft, view } = this.#group;
+    // A backlog could fill the reserve of a full disk, which then has no room to flush it.
+    const skipsBacklog = view.isDiskFull(follower) && this.#awaited > raft.settled;
+    return skipsBacklog ? undefined : this.#leaderLog.retained.after(position);
   }
 
   onApplied(): void {
-    this.#overlay = this.#overlay.filter(({ position }) => position > this.#group.applied);
-    this.#replicator.onApplied();
+    this.#overlay = this.#overlay.filter(({ position }) => position > this.#group.raft.applied);
     this.#schedule();
+  }
+
+  onTick(): void {
+    if (this.#leaderLog.isStalled) this.resign('no majority applies its entries');
+    else this.#leaderLog.copies.retry();
   }
 
   /** Ends the leadership in order, so that no outcome becomes unknown. */
@@ -177,18 +191,22 @@ export class Executor implements Leadership {
       this.#retirement = why;
       const timer = clock.after(requestMs, () => this.resign(why));
       void this.ended.then(() => timer.cancel());
-      this.#onProgress();
+      this.#proceed();
     }
     return this.ended;
   }
 
+  /** Ends the leadership at once. */
   resign(why: string): void {
-    if (!this.isLeading) return;
+    if (this.isLeading) this.#dependencies.driver.step(this.#group, { kind: 'resign', why });
+  }
+
+  onSteppedDown(why: string): void {
     const { log, view } = this.#dependencies.context;
     const group = this.#group;
     group.leadership = undefined;
     if (group.leader === view.self) group.leader = undefined;
-    this.#replicator.close();
+    this.#leaderLog.retained.close();
     log.debug('leadership ended', { keyspace: group.id.keyspace, term: this.term, why });
     this.#waiters.close();
     this.#giveUp(this.#logged.splice(0));
@@ -228,11 +246,11 @@ export class Executor implements Leadership {
 
   #mayBeginTurn(): boolean {
     if (this.#queue.length === 0 || this.#turn !== undefined) return false;
-    const { applied, committed, log } = this.#group;
+    const { raft } = this.#group;
+    const { committed, log } = raft;
     if (!this.isLeading || this.#retirement !== undefined) return false;
-    if (termOf(applied) !== this.term) return false;
-    if (this.#replicator.isFull) return false;
-    if (!this.#pacer.mayOverlap) return this.#replicator.visible >= lastOf(log);
+    if (!mayExecute(raft) || this.#leaderLog.isFull) return false;
+    if (!this.#pacer.mayOverlap) return this.#leaderLog.visible >= lastOf(log);
     return (log.entries.at(-UNCOMMITTED_MAX)?.position ?? 0) <= committed;
   }
 
@@ -248,7 +266,7 @@ export class Executor implements Leadership {
       term: this.term,
       checker: this.#checker,
       cleanSlots: this.#cleanSlots,
-      copies: this.#replicator.copies,
+      copies: this.#leaderLog.copies,
       freezes: this.#freezes,
       logAhead: this.#logAhead,
       overlay: this.#overlay.map(({ writes }) => writes),
@@ -275,15 +293,15 @@ export class Executor implements Leadership {
     if (end === 'logged') for (const key of turn.unservedKeys) this.#waiters.wakeKey(key);
     if (end === 'unconfirmed') this.resign('no majority confirms its term');
     if (end === 'outranked') {
-      group.seenTerm = Math.max(group.seenTerm, termOf(turn.requiredPosition));
+      this.#dependencies.driver.noteTerm(group, termOf(turn.requiredPosition));
       void this.retire('its data has later positions than its log');
     }
-    if (this.isLeading) this.#onProgress();
+    if (this.isLeading) this.#proceed();
     else this.#refuseQueue();
   }
 
   readonly #logAhead = (draft: Draft): Promise<boolean> => {
-    const leading = { group: this.#group, replicator: this.#replicator, term: this.term };
+    const leading = { group: this.#group, log: this.#leaderLog, term: this.term };
     return logAhead(this.#dependencies.context, leading, draft);
   };
 
@@ -300,10 +318,8 @@ export class Executor implements Leadership {
   }
 
   #log(turn: Turn, draft: Draft, executed: readonly ExecutedJob[]): void {
-    const { context, counters, replies } = this.#dependencies;
-    const { view } = context;
+    const { counters, replies } = this.#dependencies;
     const group = this.#group;
-    let entry: LogEntry | undefined;
     let marker: Attempt | undefined;
     for (const { job } of executed) {
       this.#waiters.remove(job);
@@ -315,15 +331,15 @@ export class Executor implements Leadership {
       if (command.kind !== 'barrier') return false;
       return command.epoch > epochOf(group.log) || command.recall !== undefined;
     });
-    if (draft.writes.size > 0 || hasBarrier) {
+    const hasEntry = draft.writes.size > 0 || hasBarrier;
+    if (hasEntry) {
       const position = Math.max(draft.position, lastOf(group.log) + 1);
-      const [epoch, items] = [Math.max(view.epoch, epochOf(group.log)), draft.encode()];
+      const items = draft.encode();
       marker = replies.newAttempt();
       const encoded = encodeReplies(executed, { itemBytes: items.length, marker });
-      entry = { position, epoch, items, replies: encoded };
       try {
         // Whether there is room for the data was decided before the turn.
-        this.#replicator.append(entry, 'upkeep');
+        this.#leaderLog.append({ position, items, replies: encoded }, 'upkeep');
       } catch (error) {
         if (!(error instanceof KvorumError)) throw error;
         // After a write stall, the jobs come back until a flush has made room or their time is up.
@@ -345,51 +361,52 @@ export class Executor implements Leadership {
       job.hasWritten = hasWritten;
       if (result.kind === 'executed' && result.isDeclined) job.lane.decline(job);
     }
-    this.#logged.push({ turn, position: lastOf(group.log), entry, marker, waiting: executed });
+    this.#logged.push({ turn, position: lastOf(group.log), hasEntry, marker, waiting: executed });
   }
 
-  #onProgress(): void {
+  /** Replies, begins the next turn, or completes the retirement, as far as the log allows. */
+  #proceed(): void {
     if (!this.isLeading) return;
     if (this.#logged.length > 0) this.#logged = this.#logged.filter((each) => !this.#reply(each));
     if (this.#turn === undefined && this.#retirement === undefined) {
-      this.#replicator.repeatFailedCopies();
+      this.#leaderLog.repeatFailedCopies();
     }
     this.#schedule();
     if (this.#retirement === undefined || this.#turn !== undefined) return;
     const isWaiting = this.#logged.some(({ waiting }) => waiting.length > 0);
-    if (!isWaiting && this.#group.settled === lastOf(this.#group.log))
+    if (!isWaiting && this.#group.raft.settled === lastOf(this.#group.log))
       this.resign(this.#retirement);
   }
 
   /** Delivers the results that are due. Returns whether nothing is left to do for the turn. */
   #reply(logged: LoggedTurn): boolean {
     const { view } = this.#dependencies.context;
-    const replicator = this.#replicator;
-    const { entry, position, turn } = logged;
-    if (replicator.visible < position) return false;
-    const isCopied = entry === undefined || replicator.copies.isCopied(position);
-    const members = replicator.membersWith(position);
+    const { raft } = this.#group;
+    const { copies, visible } = this.#leaderLog;
+    const { hasEntry, position, turn } = logged;
+    if (raft.leader === undefined || visible < position) return false;
+    const isCopied = !hasEntry || copies.isCopied(position);
+    const members = membersWith(raft.leader, position);
     if (members.length !== turn.appliedBy.length) {
       turn.appliedBy.splice(0, Infinity, ...members.map((member) => view.nodeId(member)));
     }
-    const isEverywhere = members.length === this.#group.id.members.length;
+    const hasAll = members.length === this.#group.id.members.length;
     let [lastNeed, isLastMet]: [QuorumRequirement | undefined, boolean] = [undefined, false];
     logged.waiting = logged.waiting.filter(({ hasWritten, job, result, slots }) => {
       if (!isCopied && hasWritten && this.#mayBeMoving(slots)) return !job.isDone;
       if (result.kind === 'passed') {
-        const isSettled = this.#group.settled >= position;
-        if (isSettled && replicator.copies.isCopiedUpTo(position))
-          this.#pass(job, position, members);
+        const isSettled = this.#group.raft.settled >= position;
+        if (isSettled && copies.isCopiedUpTo(position)) this.#pass(job, position, members);
         return !job.isDone;
       }
-      const need =
-        hasWritten && !isEverywhere ? requiredCopiesOf(view, this.#group, job) : undefined;
+      const need = hasWritten && !hasAll ? requiredCopiesOf(view, this.#group, job) : undefined;
       if (need !== undefined && need !== lastNeed)
         [lastNeed, isLastMet] = [need, hasCopies(view, need, members)];
       if (need === undefined || isLastMet) job.finish(result);
       return !job.isDone;
     });
-    if (logged.waiting.length > 0 || (entry && !replicator.isEverywhere(position))) return false;
+    if (logged.waiting.length > 0) return false;
+    if (hasEntry && !isEverywhere(raft, position, this.#group.view)) return false;
     turn.settled.resolve();
     return true;
   }
@@ -404,7 +421,7 @@ export class Executor implements Leadership {
     const { replies } = this.#dependencies;
     const recall = recallOf(job);
     if (recall === undefined) job.finish({ kind: 'passed', position });
-    else if (this.#group.applied >= position) {
+    else if (this.#group.raft.applied >= position) {
       const recalled = { results: replies.find(recall), completeMs: replies.completeMs, members };
       job.finish({ kind: 'passed', position, recalled });
     }

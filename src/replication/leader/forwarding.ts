@@ -19,6 +19,7 @@ import { transferMs } from '../load/admission.ts';
 import { GRACE_MS } from '../quorum/forwarder.ts';
 import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import type { Driver } from './driver.ts';
 import type { Group } from './group.ts';
 import type { PassBarrier } from './hand-over.ts';
 import type { Leaders } from './leaders.ts';
@@ -34,6 +35,7 @@ const FAREWELL_MS = 500;
 interface ForwardingDependencies {
   readonly context: ReplicationContext;
   readonly clocks: LeaderClocks;
+  readonly driver: Driver;
   readonly leaders: Leaders;
   readonly pass: PassBarrier;
   readonly recaller: Recaller;
@@ -73,7 +75,7 @@ export class Forwarding {
   async send(group: Group, member: MemberIndex, jobs: readonly Job[]): Promise<void> {
     const { context, leaders, recaller, replies } = this.#dependencies;
     const { isLinearizable } = context.view.keyspace(group.id.keyspace);
-    const termMax = isLinearizable ? Math.max(group.seenTerm, group.log.term) : Infinity;
+    const termMax = isLinearizable ? group.term : Infinity;
     for (const job of jobs) job.state = 'sent';
     const sent = jobs.map((job) => ({ job, attempt: job.options.attempt ?? replies.newAttempt() }));
     const response = await this.#request(group, member, sent, termMax);
@@ -165,9 +167,9 @@ export class Forwarding {
   }
 
   #learn(group: Group, member: MemberIndex, { leader, term }: ExecuteReply): void {
-    const { context, leaders } = this.#dependencies;
+    const { context, driver, leaders } = this.#dependencies;
     const { view } = context;
-    group.seenTerm = Math.max(group.seenTerm, term);
+    driver.noteTerm(group, term);
     if (group.leadership !== undefined) return;
     if (leader === undefined || leader === view.self) leaders.forget(group, member);
     // If the leader cannot be reached from here, the member goes on relaying.
@@ -199,7 +201,7 @@ export class Forwarding {
   reply(group: Group, results: readonly Result[]): Reply {
     const { view } = this.#dependencies.context;
     const leader = group.leadership === undefined ? group.liveLeader() : view.self;
-    const term = group.leadership?.term ?? Math.max(group.seenTerm, group.log.term);
+    const term = group.leadership?.term ?? group.term;
     return { kind: 'log-executed', leader, term, ...this.#firstPartOf(encodeResults(results)) };
   }
 

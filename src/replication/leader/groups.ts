@@ -4,19 +4,19 @@ import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { GroupId } from '../../protocol/log-messages.ts';
-import { Group, type GroupDependencies } from './group.ts';
+import type { Group } from './group.ts';
 import { nameOfGroup } from './log-store.ts';
 
 export class Groups {
-  readonly #dependencies: GroupDependencies;
+  readonly #create: (id: GroupId) => Group;
   readonly #view: ClusterView;
   readonly #byName = new Map<string, Group>();
   /** By keyspace number and the array of primaries, which many slots share. */
   readonly #byPrimaries: WeakMap<readonly MemberIndex[], Group>[] = [];
 
-  constructor(dependencies: GroupDependencies) {
-    this.#dependencies = dependencies;
-    this.#view = dependencies.context.view;
+  constructor(view: ClusterView, create: (id: GroupId) => Group) {
+    this.#view = view;
+    this.#create = create;
   }
 
   /** The groups that this node has used since it started. */
@@ -35,7 +35,7 @@ export class Groups {
     const name = nameOfGroup(id);
     let group = this.#byName.get(name);
     if (group === undefined) {
-      group = new Group(this.#dependencies, id);
+      group = this.#create(id);
       this.#byName.set(name, group);
     }
     return group;

@@ -1,13 +1,10 @@
 // Finds the leader of a group, and makes this node the leader if there is none.
 
-import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { sleep, type Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { localFirst } from '../../protocol/cluster-view.ts';
-import { lastOf } from '../../raft/log-state.ts';
 import type { TurnDependencies } from './batch.ts';
-import { campaign } from './election.ts';
 import { Executor } from './executor.ts';
 import { type Group, LOYALTY_MS } from './group.ts';
 import type { Recovery } from './recovery.ts';
@@ -110,7 +107,7 @@ export class Leaders {
       group.isMember &&
       !this.isStopping &&
       !hasFailed &&
-      group.isElectable(lastOf(group.log)) &&
+      !group.hasLostLog &&
       (engine.condition().state === 'open' || roomy.length < group.majority);
     // A member of which gossip has only relayed news may be unreachable from here.
     if (isFit && !this.#hasHeardMembers(group)) {
@@ -131,37 +128,37 @@ export class Leaders {
   }
 
   async #campaign(group: Group): Promise<Destination> {
-    const { clock, random, requestMs } = this.#dependencies.context;
+    const { context, driver } = this.#dependencies;
+    const { clock, random, requestMs } = context;
     const fromMs = clock.monotonicMs();
-    this.#recovery.hurry(group.id.members);
-    const result = await campaign(this.#dependencies.context, group);
-    const mayLead = result.kind === 'won' && result.term === group.log.term && this.#mayLead(group);
-    if (mayLead) return this.#lead(group, result.term);
+    this.#recovery.hurry(group);
+    const next = await new Promise<Destination>((resolve) => {
+      driver.campaign(group, {
+        mayLead: () => this.#mayLead(group),
+        onElected: (term) => resolve(this.#lead(group, term)),
+        onDefeated: resolve,
+      });
+    });
+    if (next instanceof Executor) return next;
     // An election that times out suggests that the local disk hangs.
     if (clock.monotonicMs() - fromMs >= requestMs) this.#failedMs.set(group, clock.monotonicMs());
-    if (result.kind === 'lost' && result.next !== undefined) {
-      group.leader = result.next;
-      return result.next;
+    if (next !== undefined) {
+      group.leader = next;
+      return next;
     }
     await sleep(clock, random.u32() % BACKOFF_MS);
     return group.liveLeader();
   }
 
-  #lead(group: Group, term: number): Destination {
+  #lead(group: Group, term: number): Executor {
     const { clock } = this.#dependencies.context;
     this.#ledTerms.set(group.id.keyspace, Math.max(term, this.lastTermLed(group.id.keyspace)));
-    try {
-      const executor = new Executor(this.#dependencies, group, term);
-      void executor.ended.then(() => {
-        if (executor.isHung) this.#failedMs.set(group, clock.monotonicMs());
-        this.watch(group);
-      });
-      return executor;
-    } catch (error) {
-      if (!(error instanceof KvorumError)) throw error;
-      this.#failedMs.set(group, clock.monotonicMs());
-      return undefined;
-    }
+    const executor = new Executor(this.#dependencies, group, term);
+    void executor.ended.then(() => {
+      if (executor.isHung) this.#failedMs.set(group, clock.monotonicMs());
+      this.watch(group);
+    });
+    return executor;
   }
 
   /**
@@ -173,16 +170,16 @@ export class Leaders {
    */
   watch(group: Group): void {
     if (this.isStopping || this.#watched.has(group)) return;
-    const isBehind = () => group.isMember && !group.isElectable(lastOf(group.log));
+    const isBehind = () => group.isMember && group.hasLostLog;
     if (group.log.entries.length === 0 && !isBehind()) return;
     const { clock } = this.#dependencies.context;
     const timer = clock.about(ORPHAN_MS, () => {
       this.#watched.delete(group);
       if (group.leadership !== undefined) return;
-      void group.apply();
+      this.#dependencies.driver.step(group, { kind: 'tick', pace: 'slow' });
       const isOrphaned = clock.monotonicMs() - group.heardMs >= ORPHAN_MS;
       const hasMajority = 1 + group.liveOthers().length >= group.majority;
-      const isUseful = group.log.entries.length > 0 && hasMajority && this.#recovery.isEnabled;
+      const isUseful = group.log.entries.length > 0 && hasMajority;
       if (isBehind()) {
         if (isOrphaned && group.liveOthers().length >= group.majority)
           void this.#requestLeader(group);
@@ -199,5 +196,6 @@ export class Leaders {
     this.isStopping = true;
     for (const timer of this.#watched.values()) timer.cancel();
     await Promise.all([...groups].map((group) => this.executorOf(group)?.retire('it is stopping')));
+    this.#dependencies.driver.stop();
   }
 }

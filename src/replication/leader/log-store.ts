@@ -30,6 +30,7 @@ const SLOT_TERM = 6;
 const NODE = 7;
 const HEADER = 8;
 const ENTRY = 9;
+/** This flag is always set. Only release 13e39e46 reads it. */
 const IS_ENABLED = 1;
 const IS_RECOVERING = 2;
 
@@ -46,8 +47,6 @@ export interface StoredLog {
 }
 
 export class LogStore {
-  /** Whether all members were once known to support the log. */
-  isEnabled = false;
   /** Whether this node may have lost promises or entries (recovery.ts). */
   isRecovering: boolean;
   readonly retention: Retention;
@@ -170,14 +169,13 @@ export class LogStore {
   #loadNode(r: ByteReader): void {
     const flags = r.u8();
     this.#hasNodeRecord = true;
-    this.isEnabled = (flags & IS_ENABLED) !== 0;
     this.isRecovering = (flags & IS_RECOVERING) !== 0;
     readMany(r, () => this.raiseFence(readKeyspace(r), r.varint()));
   }
 
   #nodePut(isFirst: boolean): Put {
     const w = new ByteWriter(32);
-    w.u8((this.isEnabled ? IS_ENABLED : 0) | (this.isRecovering ? IS_RECOVERING : 0));
+    w.u8(IS_ENABLED | (this.isRecovering ? IS_RECOVERING : 0));
     w.varint(this.#fences.size);
     for (const [keyspace, term] of this.#fences) {
       w.u8(keyspace);

@@ -88,7 +88,7 @@ export class PendingCopies {
    * position of the first entry that the log must keep; Infinity if there is none.
    */
   advance(): number {
-    const { committed, log, settled } = this.#group;
+    const { committed, log, settled } = this.#group.raft;
     for (const entry of log.entries) {
       const { position } = entry;
       if (position <= Math.max(this.#sent, settled)) continue;

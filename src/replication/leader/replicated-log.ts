@@ -2,8 +2,8 @@
 // as counters, conditions, deletes, transactions and scripts, and for all requests in linearizable
 // keyspaces. docs/internals/replicated-log.md explains it.
 //
-//   router ──► leader: execute ──► check ──► log ──► commit ──► apply ──► reply
-//   router.ts  turn.ts, draft.ts   check.ts  replicator.ts      apply.ts  executor.ts
+//   router ──► leader: execute ──────► check ──► commit ──► apply ──► reply
+//   router.ts  batch.ts, write-set.ts  check.ts  driver.ts  apply.ts  executor.ts
 //
 // This file assembles the parts, and translates between client requests and jobs.
 
@@ -44,11 +44,11 @@ import { extraMs, transferMs } from '../load/admission.ts';
 import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { Applier } from './apply.ts';
 import { BlockedPrograms } from './blocked-programs.ts';
 import { respondToCheck } from './check.ts';
+import { Driver } from './driver.ts';
 import { Forwarding } from './forwarding.ts';
-import type { Group } from './group.ts';
+import { Group } from './group.ts';
 import { Groups } from './groups.ts';
 import { HandOver } from './hand-over.ts';
 import { Leaders } from './leaders.ts';
@@ -62,10 +62,14 @@ import { Router } from './router.ts';
 /** Maximum time for which a flush suspends elections. A flush that takes longer is repeated. */
 const FLUSH_HOLD_MS = 1_000;
 
+const NO_LEADER: NonNullable<NotApplied['why']> = {
+  code: 'NOT_ENOUGH_REPLICAS',
+  message: 'no leader executed the request in time; it is safe to retry',
+};
+
 export interface LogDependencies {
   readonly merger: Merger;
   readonly clocks: LeaderClocks;
-  readonly nameOf: (member: MemberIndex) => string;
 }
 
 /** How a single-key request runs. */
@@ -91,7 +95,7 @@ type Submission = Pick<
 export class ReplicatedLog implements Programs {
   readonly counters = createLogCounters();
   readonly #context: ReplicationContext;
-  readonly #nameOf: LogDependencies['nameOf'];
+  readonly #driver: Driver;
   readonly #recovery: Recovery;
   readonly #groups: Groups;
   readonly #handOver: HandOver;
@@ -101,41 +105,53 @@ export class ReplicatedLog implements Programs {
   readonly #blocked: BlockedPrograms;
   #runner: ProgramRunner | undefined;
 
-  constructor(context: ReplicationContext, { clocks, merger, nameOf }: LogDependencies) {
-    const recovery = new Recovery(context, () => this.followTopology());
+  constructor(context: ReplicationContext, { clocks, merger }: LogDependencies) {
     // The origin of this clock is random, and differs after each start.
     const replies = new RememberedReplies(context.clock, Math.floor(context.peers.clockMs()));
     const recaller = new Recaller(context, (group, command) => {
       return this.#run({ command, keyspace: group.id.keyspace, group });
     });
-    const groups = new Groups({ context, recovery, replies, applier: new Applier(context) });
+    const driver = new Driver(context, replies);
+    const groups = new Groups(context.view, (id) => {
+      const group = new Group(context, id, recovery.unheardAmong(id.members));
+      if (group.log.base > 0) replies.noteMissed('before-start');
+      return group;
+    });
+    const onAdopted = () => this.followTopology();
+    const recovery: Recovery = new Recovery({ context, driver, groups, onAdopted });
     const pass = (group: Group, barrier: Barrier) => this.#pass(group, barrier);
     const handOver = new HandOver(context, groups, pass);
     const runner = () => this.#runner;
+    const { counters } = this;
     const leaders = new Leaders(
-      { context, counters: this.counters, merger, groups, handOver, runner, replies, recaller },
+      { context, counters, driver, merger, groups, handOver, runner, replies, recaller },
       recovery,
       (group) => pass(group, { kind: 'barrier', epoch: 0, above: 0 }),
     );
-    const forwarding = new Forwarding({ context, clocks, leaders, pass, replies, recaller });
+    const forwarding = new Forwarding({
+      context,
+      clocks,
+      driver,
+      leaders,
+      pass,
+      replies,
+      recaller,
+    });
     this.#router = new Router({
-      ...{ context, groups, leaders, forwarding, recovery },
+      ...{ context, groups, leaders, forwarding },
       isAvailable: ({ command, options }, group) => {
         return this.#shortage(group, command, options.home) === undefined;
       },
     });
     this.#blocked = this.#createBlockedPrograms(context, replies.sender);
     this.#context = context;
-    this.#nameOf = nameOf;
+    this.#driver = driver;
     this.#recovery = recovery;
     this.#groups = groups;
     this.#handOver = handOver;
     this.#leaders = leaders;
     this.#forwarding = forwarding;
-    context.rebuild.onDistrust = () => {
-      recovery.distrust();
-      for (const group of groups.all) group.leadership?.resign('its disk was rolled back');
-    };
+    context.rebuild.onDistrust = () => recovery.distrust();
   }
 
   start(): void {
@@ -158,13 +174,13 @@ export class ReplicatedLog implements Programs {
   }
 
   /** See HandOver.passBarriers(). */
-  async passBarriers(): Promise<boolean> {
-    return !this.#recovery.isEnabled || (await this.#handOver.passBarriers());
+  passBarriers(): Promise<boolean> {
+    return this.#handOver.passBarriers();
   }
 
   /** Returns the position up to which this node has applied or skipped the log of the slot. */
   appliedIn({ keyspace, slot }: SlotAt): number {
-    return this.#groups.ofSlot(keyspace, slot).applied;
+    return this.#groups.ofSlot(keyspace, slot).raft.applied;
   }
 
   /** See Router.isBusy. */
@@ -176,17 +192,12 @@ export class ReplicatedLog implements Programs {
     return [...this.#groups.all].filter(({ leadership }) => leadership !== undefined).length;
   }
 
-  /** Whether all members take part in the log, as far as this node knows. */
-  get isEnabled(): boolean {
-    return this.#recovery.isEnabled;
-  }
-
   /** Whether enough members seem alive to log the write. */
   isAvailableFor(request: WriteRequest, slot: Slot): boolean {
     const { view } = this.#context;
     const group = this.#groups.ofSlot(request.keyspace, slot);
     const home = request.home ?? view.dataCenterOf(view.self);
-    return this.isEnabled && !this.#shortage(group, { kind: 'write', slot, request }, home);
+    return !this.#shortage(group, { kind: 'write', slot, request }, home);
   }
 
   setRunner(runner: ProgramRunner): void {
@@ -319,28 +330,12 @@ export class ReplicatedLog implements Programs {
       return { kind: 'indeterminate', needed: progress.needed, got: 0 };
     if (result.kind === 'skipped') return { kind: 'not-applied', ...progress, isSkipped: true };
     if (result.kind !== 'failed') {
-      const why = shortage === undefined ? this.#whyUnavailable() : undefined;
-      return { kind: 'not-applied', ...progress, ...(why && { why }) };
+      return { kind: 'not-applied', ...progress, ...(shortage ? {} : { why: NO_LEADER }) };
     }
     const { error } = result;
     if (!NODE_FAILURES.includes(error.code)) throw error;
     const why = { code: error.code, message: formatErrorWithFix(error) };
     return { kind: 'not-applied', ...progress, why };
-  }
-
-  #whyUnavailable(): NotApplied['why'] {
-    const { peers, view } = this.#context;
-    const code = 'NOT_ENOUGH_REPLICAS';
-    if (this.#recovery.isEnabled) {
-      return { code, message: 'no leader executed the request in time; it is safe to retry' };
-    }
-    const members = Array.from({ length: view.memberCount }, (_, member) => member);
-    const old = members.filter((member) => {
-      return view.isPresent(member) && peers.supports(member, 'replicated-log') !== true;
-    });
-    const names = old.map(this.#nameOf).join(', ');
-    const what = 'collections, transactions, scripts and linearizable keyspaces';
-    return { code, message: `${what} wait until all nodes run this release: upgrade ${names}` };
   }
 
   /**
@@ -380,15 +375,12 @@ export class ReplicatedLog implements Programs {
 
   /** Handles a request from the member `sender`. Throws or rejects with a KvorumError. */
   respond(request: LogRequest, sender: MemberIndex, lateMs: number): MaybePromise<Reply> {
-    if (request.kind === 'log-state') {
-      for (const group of this.#groups.all) this.#leaders.executorOf(group)?.resync(sender);
-      return this.#recovery.report(sender);
-    }
+    const driver = this.#driver;
+    if (request.kind === 'log-state') return this.#recovery.report(sender);
     if (request.kind === 'log-results') return this.#forwarding.nextPart(request.token);
     if (request.kind === 'log-fence') return this.#fence(request.keyspace, request.term);
-    const isRefused = this.#context.peers.allSupport('replicated-log') === false;
     const group = this.#groups.isKnown(request) ? this.#groups.named(request) : undefined;
-    if (isRefused || !group?.isMember || this.#context.view.isOverruled(request.keyspace)) {
+    if (!group?.isMember || this.#context.view.isOverruled(request.keyspace)) {
       const why = 'this node does not take part in the replica group yet';
       return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Retry the request.' };
     }
@@ -397,15 +389,14 @@ export class ReplicatedLog implements Programs {
     if (hearing !== undefined) return hearing.then(() => this.respond(request, sender, lateMs));
     switch (request.kind) {
       case 'log-check':
-        return respondToCheck(this.#context, group, request, sender);
+        return respondToCheck({ context: this.#context, driver }, group, request, sender);
       case 'log-vote':
-        this.#recovery.hurry(group.id.members);
-        this.#leaders.executorOf(group)?.resync(sender);
-        return group.vote(request, sender);
+        this.#recovery.hurry(group);
+        return driver.respond(group, request, sender);
       case 'log-append': {
         const bytes = request.entries.reduce((sum, { items }) => sum + items.length, 0);
         return this.#context.stalls.run(bytes, () => {
-          const reply = group.append(request, sender);
+          const reply = driver.respond(group, request, sender);
           this.#leaders.watch(group);
           return reply;
         });

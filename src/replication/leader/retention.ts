@@ -1,6 +1,10 @@
-// Limits the memory of the entries that a leader keeps for followers that are behind. All groups of
-// a node share the limit. A follower that needs older entries skips them (replicator.ts).
+// The entries that a leader keeps in memory for followers that are behind. All groups of a node
+// share a limit. A follower that needs older entries skips them (raft/log-state.ts).
 
+import { Slabs } from '../../base/slabs.ts';
+import type { LogEntry } from '../../protocol/log-messages.ts';
+import { bytesOf, bytesOfEntry, entriesAfter, type LogState } from '../../raft/log-state.ts';
+import type { Backlog } from '../../raft/state.ts';
 import type { MemoryBudget } from '../../storage/engine.ts';
 
 const MIB = 1024 * 1024;
@@ -9,6 +13,10 @@ const MEMORY_SHARE = 1 / 8;
 const BYTES = { min: 8 * MIB, max: 64 * MIB };
 /** The budget learns of changes in steps of this size. */
 const REPORTED_STEP_BYTES = MIB;
+/** Maximum number of entries that one leader keeps. */
+const ENTRIES_MAX = 16_384;
+/** More entries than this are copied, since each may keep blocks of the buffer pool alive. */
+const UNCOPIED_MAX = 32;
 
 type Budget = Pick<MemoryBudget, 'totalBytes' | 'setUsage'>;
 
@@ -41,5 +49,70 @@ export class Retention {
     const reported = kept - (kept % REPORTED_STEP_BYTES);
     if (reported !== this.#reportedBytes) this.#memory.setUsage('log', reported);
     this.#reportedBytes = reported;
+  }
+}
+
+/** The end of one leader's log, which may reach further back than the stored log. */
+export class RetainedEntries {
+  readonly #retention: Retention;
+  readonly #entries: LogEntry[];
+  /** The position that precedes the entries. */
+  #base: number;
+  #bytes: number;
+  /** The entries up to this position have been copied into slabs. */
+  #compacted = 0;
+  readonly #slabs = new Slabs();
+
+  constructor(retention: Retention, { base, entries }: LogState) {
+    this.#retention = retention;
+    this.#entries = [...entries];
+    this.#base = base;
+    this.#bytes = bytesOf(entries);
+  }
+
+  close(): void {
+    this.#retention.setUsage(this, 0);
+  }
+
+  add(entry: LogEntry): void {
+    this.#entries.push(entry);
+    this.#bytes += bytesOfEntry(entry);
+  }
+
+  /** Returns the first entries after `position`, or undefined if there are none. */
+  after(position: number): Backlog | undefined {
+    const previous = Math.max(position, this.#base);
+    const entries = entriesAfter(this.#entries, previous);
+    return entries.length === 0 ? undefined : { previous, entries };
+  }
+
+  /**
+   * Forgets entries up to `settled`: those up to `matched`, which all followers have, and those
+   * that exceed the limits.
+   */
+  release({ matched, settled }: { readonly matched: number; readonly settled: number }): void {
+    const entries = this.#entries;
+    for (let entry = entries[0]; entry && entry.position <= settled; entry = entries[0]) {
+      const isKept = entry.position > matched && entries.length <= ENTRIES_MAX;
+      if (isKept && this.#retention.allows(this, this.#bytes)) break;
+      entries.shift();
+      this.#base = entry.position;
+      this.#bytes -= bytesOfEntry(entry);
+    }
+    this.#retention.setUsage(this, this.#bytes);
+    if (entries.length > UNCOPIED_MAX) this.#compact(settled);
+  }
+
+  /** Copies the settled entries, which the log itself does not need. */
+  #compact(settled: number): void {
+    const entries = this.#entries;
+    const from = entries.findLastIndex(({ position }) => position <= this.#compacted) + 1;
+    for (let at = from; at < entries.length; at++) {
+      const entry = entries[at] as LogEntry;
+      if (entry.position > settled) return;
+      const items = this.#slabs.keep(entry.items);
+      entries[at] = { ...entry, items, replies: entry.replies && this.#slabs.keep(entry.replies) };
+      this.#compacted = entry.position;
+    }
   }
 }

@@ -17,7 +17,6 @@ import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
 import type { Destination, Leaders } from './leaders.ts';
 import { Job, type JobOptions, Lane, waitOf } from './proposal.ts';
-import type { Recovery } from './recovery.ts';
 
 /** Pause before refused jobs leave again. */
 const RETRY_MS = 10;
@@ -32,7 +31,6 @@ export interface RouterDependencies {
   readonly groups: Groups;
   readonly leaders: Leaders;
   readonly forwarding: Forwarding;
-  readonly recovery: Recovery;
   /** Returns whether enough members seem alive for the log to execute the job. */
   readonly isAvailable: (job: Job, group: Group) => boolean;
 }
@@ -140,10 +138,9 @@ export class Router {
     const lanes = this.#ready;
     this.#ready = new Set();
     const batches = new Map<Group, Batch>();
-    const { isEnabled } = this.#dependencies.recovery;
     let takenBytes = 0;
     for (const lane of lanes) {
-      if (!this.#pausing.has(lane)) takenBytes += this.#takeFrom(lane, batches, isEnabled);
+      if (!this.#pausing.has(lane)) takenBytes += this.#takeFrom(lane, batches);
       if (takenBytes < BATCH_BYTES) continue;
       for (const [group, { bytes, jobs }] of batches) {
         if (bytes < BATCH_BYTES) continue;
@@ -155,7 +152,7 @@ export class Router {
   };
 
   /** Adds the jobs that may leave the lane to the batches of their groups. Returns their size. */
-  #takeFrom(lane: Lane, batches: Map<Group, Batch>, isEnabled: boolean): number {
+  #takeFrom(lane: Lane, batches: Map<Group, Batch>): number {
     const { context, isAvailable, leaders } = this.#dependencies;
     const { waiting } = lane;
     const isFollowing = !lane.isIdle;
@@ -180,7 +177,7 @@ export class Router {
         break;
       }
       const executor = leaders.executorOf(group);
-      const isLogged = isEnabled && !job.options.isDirect && isAvailable(job, group);
+      const isLogged = !job.options.isDirect && isAvailable(job, group);
       const mayJoin =
         isLogged && executor !== undefined && executor === lane.executor && !lane.hasRefusal;
       if (isFollowing ? !mayJoin : !lane.isIdle && (!isLogged || bytes >= BATCH_BYTES)) break;

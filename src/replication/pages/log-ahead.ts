@@ -4,9 +4,8 @@
 
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import { sleep } from '../../host/host.ts';
-import { epochOf } from '../../raft/log-state.ts';
 import type { Group } from '../leader/group.ts';
-import type { Replicator } from '../leader/replicator.ts';
+import type { LeaderLog } from '../leader/leader-log.ts';
 import type { Draft } from '../leader/write-set.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
@@ -17,17 +16,16 @@ const POLL_MS = 2;
  * false if that has failed. The term must then end, because the draft's ids must not be used again.
  */
 export async function logAhead(
-  { clock, view }: ReplicationContext,
-  { group, replicator, term }: { group: Group; replicator: Replicator; term: number },
+  { clock }: ReplicationContext,
+  { group, log, term }: { group: Group; log: LeaderLog; term: number },
   draft: Draft,
 ): Promise<boolean> {
   for (const { items, position } of draft.takeNewPages()) {
     let isAppended = false;
-    while (!isAppended || Math.min(replicator.visible, group.applied) < position) {
+    while (!isAppended || Math.min(log.visible, group.raft.applied) < position) {
       if (group.leadership?.term !== term) return false;
       try {
-        const epoch = Math.max(view.epoch, epochOf(group.log));
-        if (!isAppended) replicator.append({ position, epoch, items }, 'data');
+        if (!isAppended) log.append({ position, items }, 'data');
         isAppended = true;
       } catch (error) {
         if (!(error instanceof KvorumError)) throw error;

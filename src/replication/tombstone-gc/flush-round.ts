@@ -54,7 +54,6 @@ interface LedTerms {
 interface Writers {
   /** Covers all writes of members that have left permanently. */
   readonly former: VersionVector;
-  readonly hasLog: boolean;
 }
 
 interface StartedFlush {
@@ -178,7 +177,7 @@ async function attemptFlush(
   sendRequest: SendRequest,
   members: readonly MemberIndex[],
   keyspace: KeyspaceNumber,
-  { former, hasLog }: Writers,
+  { former }: Writers,
 ): Promise<'flushed' | 'refused' | 'failed'> {
   const begun = await collectPositions(sendRequest, members, () => ({
     kind: 'begin-flush',
@@ -191,7 +190,7 @@ async function attemptFlush(
     return { kind: 'begin-flush', keyspace, token: token(index) };
   });
   if (reached === undefined) return 'failed';
-  const logged = hasLog ? await fenceLog(sendRequest, members, keyspace) : EMPTY_VECTOR;
+  const logged = await fenceLog(sendRequest, members, keyspace);
   if (logged === undefined) return 'failed';
   const positioned = reached.map(({ last }) => ({ last, watermark: logged }));
   const watermark = mergeVectors(raisedWatermark(positioned), former);
