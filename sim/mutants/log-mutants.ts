@@ -5,27 +5,28 @@ import type { Mutant } from './mutant.ts';
 
 const CHECK = 'src/replication/leader/check.ts';
 const DRAFT = 'src/replication/leader/write-set.ts';
+const ELECTION = 'src/raft/election.ts';
 const EXECUTOR = 'src/replication/leader/executor.ts';
+const FOLLOWER = 'src/raft/follower.ts';
 const FORWARDING = 'src/replication/leader/forwarding.ts';
-const GROUP = 'src/replication/leader/group.ts';
 const HAND_OVER = 'src/replication/leader/hand-over.ts';
+const LEADER = 'src/raft/leader.ts';
 const READS = 'src/replication/leader/batch-reads.ts';
-const REPLICATOR = 'src/replication/leader/replicator.ts';
 const STORE = 'src/replication/leader/log-store.ts';
 const TURN = 'src/replication/leader/batch.ts';
 
 const RAFT: readonly Mutant[] = [
   {
     name: 'an entry is applied before it is committed',
-    file: GROUP,
-    text: 'if (entry.position > this.committed) break;',
+    file: 'src/raft/member.ts',
+    text: ' && position <= committed',
     becomes: '',
   },
   {
     name: 'a term is promised before that is durable',
-    file: GROUP,
-    text: 'return this.whenSaved().then(() => reply(true, candidate));',
-    becomes: 'return reply(true, candidate);',
+    file: ELECTION,
+    text: "{ kind: 'sync', input: { kind: 'reply-synced', ticket, reply } }",
+    becomes: "{ kind: 'reply', ticket, reply }",
   },
   {
     name: 'a restart forgets the terms that were promised',
@@ -35,51 +36,69 @@ const RAFT: readonly Mutant[] = [
   },
   {
     name: 'a member votes twice in a term',
-    file: GROUP,
-    text: 'if (term <= this.promised ||',
-    becomes: 'if (term < this.promised ||',
+    file: ELECTION,
+    text: 'term <= promisedBy(raft, view)',
+    becomes: 'term < promisedBy(raft, view)',
   },
   {
     name: 'a vote goes to an older log',
-    file: GROUP,
-    text: ' || !this.isElectable(last)) return reply(false, undefined);',
-    becomes: ') return reply(false, undefined);',
+    file: ELECTION,
+    text: ' || !isElectable(raft, last, view))',
+    becomes: ')',
   },
   {
     name: 'a follower accepts entries although it has promised a later term',
-    file: GROUP,
-    text: 'if (term < this.log.term) return false;',
+    file: FOLLOWER,
+    text: 'if (term < raft.log.term) return false;',
     becomes: '',
   },
   {
     name: 'a follower confirms an entry before it is durable',
-    file: GROUP,
-    text: 'await engine.whenDurable(engine.lastSequence());',
-    becomes: '',
+    file: FOLLOWER,
+    text: "{ kind: 'sync', input: { kind: 'reply-synced', ticket, reply } }",
+    becomes: "{ kind: 'reply', ticket, reply }",
   },
   {
     name: 'a new leader executes before it has applied an entry of its own term',
-    file: EXECUTOR,
-    text: 'if (termOf(applied) !== this.term) return false;',
+    file: LEADER,
+    text: ' && termOf(applied) === log.term',
     becomes: '',
   },
   {
     name: 'an entry of an earlier term is committed by counting its copies',
-    file: REPLICATOR,
-    text: 'if (termOf(position) !== this.#term) return false;',
+    file: LEADER,
+    text: 'if (termOf(position) !== raft.log.term) return false;',
     becomes: '',
   },
   {
     name: 'an entry is trimmed before a majority has applied it',
-    file: REPLICATOR,
-    text: 'Math.min(this.visible, this.copies.advance() - 1)',
-    becomes: 'Math.min(group.committed, this.copies.advance() - 1)',
+    file: LEADER,
+    text: 'Math.min(raft.leader.visible, released)',
+    becomes: 'Math.min(raft.committed, released)',
   },
   {
     name: 'a member with a lost disk counts towards a majority',
     file: 'src/raft/majority.ts',
     text: 'if (trusted >= needed) return true;',
     becomes: 'if (trusted >= 0) return true;',
+  },
+  {
+    name: 'a late trusted reply vouches for the entries of an untrusted reply',
+    file: LEADER,
+    text: 'holders.set(member, trustedMatched >= position);',
+    becomes: 'holders.set(member, trustedMatched > 0);',
+  },
+  {
+    name: 'a leader counts what a member had applied before it lost its disk',
+    file: LEADER,
+    text: '{ matched: 0, trustedMatched: 0, applied: 0 }',
+    becomes: '{}',
+  },
+  {
+    name: 'a leader counts a reply that was in flight when its sender lost its disk',
+    file: LEADER,
+    text: 'if (sent.attempt < follower.attemptMin) return;',
+    becomes: '',
   },
 ];
 
@@ -122,15 +141,15 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a command is acknowledged when it is committed, before it is applied',
-    file: REPLICATOR,
-    text: 'Math.min(applied[group.majority - 1] as number, group.committed);',
-    becomes: 'group.committed;',
+    file: LEADER,
+    text: 'Math.min(byMajority, raft.committed)',
+    becomes: 'raft.committed',
   },
   {
     name: 'a read does not wait for the write that it shows',
     file: EXECUTOR,
     text: 'this.#logged.push({ turn, position: lastOf(group.log),',
-    becomes: 'this.#logged.push({ turn, position: entry?.position ?? 0,',
+    becomes: 'this.#logged.push({ turn, position: hasEntry ? lastOf(group.log) : 0,',
   },
   {
     name: 'a logged write is ordered by the present time',
@@ -176,9 +195,9 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a lost log prevents elections although no other member remains',
-    file: GROUP,
-    text: 'needsAll ? { ...this.log, lost: 0 } : this.log',
-    becomes: 'this.log',
+    file: 'src/raft/trust.ts',
+    text: 'needsAll ? { ...log, lost: 0 } : log',
+    becomes: 'log',
   },
   {
     name: 'a node with an outdated topology gets votes',
@@ -204,10 +223,10 @@ const SURROUNDINGS: readonly Mutant[] = [
   {
     name: 'a purge watermark covers positions that are only logged',
     file: 'src/replication/leader/replicated-log.ts',
-    text: 'return this.#groups.ofSlot(keyspace, slot).applied;',
+    text: 'return this.#groups.ofSlot(keyspace, slot).raft.applied;',
     becomes:
       'const g = this.#groups.ofSlot(keyspace, slot);\n' +
-      'return g.log.entries.at(-1)?.position ?? g.applied;',
+      'return g.log.entries.at(-1)?.position ?? g.raft.applied;',
   },
   {
     name: 'a keyspace without a log may elect a leader during a flush',
@@ -230,7 +249,7 @@ const SURROUNDINGS: readonly Mutant[] = [
   {
     name: 'a group stops while the other side of a migration is unreachable',
     file: EXECUTOR,
-    text: 'this.#replicator.repeatFailedCopies();',
+    text: 'this.#leaderLog.repeatFailedCopies();',
     becomes: '',
   },
   {
@@ -242,7 +261,7 @@ const SURROUNDINGS: readonly Mutant[] = [
   {
     name: 'a barrier does not wait for objects that were logged again',
     file: EXECUTOR,
-    text: 'replicator.copies.isCopiedUpTo(position)',
+    text: 'copies.isCopiedUpTo(position)',
     becomes: 'true',
   },
   {

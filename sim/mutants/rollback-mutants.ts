@@ -40,8 +40,8 @@ export const ROLLBACK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a reply leaves before the disk states of the followers are stored',
-    file: 'src/replication/leader/group.ts',
-    text: 'this.#dependencies.context.rollback.savePeers(this.id.members);',
+    file: 'src/replication/leader/driver.ts',
+    text: 'rollback.savePeers(group.id.members);',
     becomes: '',
   },
   {
@@ -65,7 +65,7 @@ export const ROLLBACK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a rolled-back node still counts in its replica groups',
     file: 'src/replication/leader/replicated-log.ts',
-    text: '      recovery.distrust();\n',
-    becomes: '',
+    text: '() => recovery.distrust();',
+    becomes: '() => undefined;',
   },
 ];

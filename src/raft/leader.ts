@@ -101,12 +101,11 @@ function restart(follower: Follower, previous: number, reply: AppendReply | unde
   }
 }
 
-/** Brings a member up to date that looks for a leader, because it may have restarted. */
+/** Has the next tick update a member that looks for a leader, because it may have restarted. */
 export function resend({ raft }: Step, member: MemberIndex): void {
   const follower = followerOf(raft, member);
   if (follower === undefined) return;
-  Object.assign(follower, { sentCommitted: 0, sentSettled: 0, settled: 0 });
-  Object.assign(follower, { isFailing: false, pause: undefined });
+  Object.assign(follower, { sentSettled: 0, settled: 0, isFailing: false, pause: undefined });
 }
 
 /** Forgets what a member has confirmed, because it may have lost that together with its disk. */
@@ -115,7 +114,7 @@ export function resync(step: Step, member: MemberIndex): void {
   if (follower === undefined) return;
   const attempt = follower.attempt + 1;
   Object.assign(follower, { matched: 0, trustedMatched: 0, applied: 0 });
-  Object.assign(follower, { attempt, attemptMin: attempt });
+  Object.assign(follower, { attempt, attemptMin: attempt, sentCommitted: 0 });
   resend(step, member);
 }
 
@@ -174,8 +173,18 @@ export function isEverywhere(raft: Raft, position: number, view: View): boolean 
 }
 
 /** Whether the follower has yet to confirm that the whole log is settled. */
-export function isBehind({ log }: Raft, { member, settled }: Follower, view: View): boolean {
+function isBehind({ log }: Raft, { member, settled }: Follower, view: View): boolean {
   return settled < lastOf(log) && view.isPresent(member);
+}
+
+/** Returns which ticks the leader needs. Slow ticks suffice for followers that are away. */
+export function paceOfLeader(raft: Raft, { followers }: Leader, view: View): Pace | undefined {
+  if (raft.log.entries.length > 0) return 'fast';
+  const behind = followers.filter((follower) => isBehind(raft, follower, view));
+  const isDue = (each: Follower) =>
+    each.sentSettled < raft.settled && isReceptive(raft, each, view);
+  if (behind.some(isDue)) return 'fast';
+  return behind.length > 0 ? 'slow' : undefined;
 }
 
 /** Whether a `flush` would send anything. */

@@ -20,9 +20,9 @@ import { acceptLeader, answerAppends, append } from './follower.ts';
 import {
   advance,
   flush,
-  isBehind,
   noteAppended,
   noteSynced,
+  paceOfLeader,
   propose,
   resend,
   resync,
@@ -156,12 +156,9 @@ function releaseReply(
 
 /** Returns which ticks the group needs. An idle group needs none. */
 export function paceOf(raft: Raft, view: View): Pace | undefined {
+  if (raft.leader !== undefined) return paceOfLeader(raft, raft.leader, view);
   const first = raft.log.entries[0];
-  if (raft.leader === undefined) {
-    return first && first.position <= Math.min(raft.settled, raft.applied) ? 'fast' : undefined;
-  }
-  if (first !== undefined) return 'fast';
-  return raft.leader.followers.some((each) => isBehind(raft, each, view)) ? 'slow' : undefined;
+  return first && first.position <= Math.min(raft.settled, raft.applied) ? 'fast' : undefined;
 }
 
 function assertInvariants(before: Raft, raft: Raft): void {

@@ -110,7 +110,6 @@ export class Draft implements Author {
   /** The part of `bytes` that belongs to the pages of collections that this draft creates. */
   #newPageBytes = 0;
   #hasReserved = false;
-  #allowsCollections = false;
   #lastRead: KeyRead | undefined;
   #pageVersion: Pick<Sibling, 'dot' | 'time'> | undefined;
 
@@ -249,7 +248,7 @@ export class Draft implements Author {
     const isReused = request.change.kind === 'put' && !isCollection;
     const value = isReused ? Buffer.from(decision.value) : decision.value;
     const isSame = effect === decision.effect && value === decision.value && !isCollection;
-    if (isCollection && !this.#allowsCollections) this.#checkCollectionsAllowed();
+    if (isCollection) this.#checkCollectionsAllowed();
     const { dot, object } = this.#store(
       read,
       isSame ? decision : { ...decision, effect, value, isCollection },
@@ -264,15 +263,11 @@ export class Draft implements Author {
   }
 
   #checkCollectionsAllowed(): void {
-    const { context, keyspace } = this.#options;
+    const { keyspace } = this.#options;
     if (keyspace.merge !== undefined) {
       const why = `keyspace "${keyspace.name}" has a merge function, so it holds only strings`;
       throw (this.failure = new KvorumError('BAD_OPTION', why, 'Use another keyspace.'));
     }
-    this.#allowsCollections = context.peers.allSupport('collections') !== false;
-    if (this.#allowsCollections) return;
-    const why = 'collections need a release that some nodes do not run yet';
-    throw (this.failure = new KvorumError('BAD_OPTION', why, 'Upgrade all nodes.'));
   }
 
   /** Replaces the value of a key, or deletes it if `put` is undefined. */
