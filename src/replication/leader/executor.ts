@@ -155,9 +155,10 @@ export class Executor implements Leadership {
     const { leader, settled } = this.#group.raft;
     if (leader === undefined) return;
     let matched = Number.POSITIVE_INFINITY;
-    for (const follower of leader.followers) {
-      if (this.#group.view.isPresent(follower.member))
-        matched = Math.min(matched, follower.matched);
+    const { view } = this.#group;
+    for (const { matched: own, member } of leader.followers) {
+      // A disk that has been full may have little room afterwards, so it is spared the backlog.
+      if (view.isPresent(member) && !view.isDiskFull(member)) matched = Math.min(matched, own);
     }
     this.#leaderLog.retained.release({ matched, settled: Math.min(settled, this.#awaited - 1) });
   }
