@@ -3,8 +3,8 @@
 
 import type { Mutant } from './mutant.ts';
 
-const LEADER = 'src/server/resp/transactions/leader-runner.ts';
-const ATOMIC = 'src/server/resp/transactions/run-atomically.ts';
+const LEADER = 'src/commands/transactions/executor.ts';
+const ATOMIC = 'src/server/resp/routing/run-atomically.ts';
 const PUBSUB = 'src/server/resp/commands/pubsub-commands.ts';
 const NEWS = 'src/server/resp/notify/write-notifier.ts';
 const TRACKING = 'src/server/resp/notify/tracking.ts';
@@ -50,13 +50,13 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a transaction goes on after a failure that Redis does not have',
-    file: 'src/server/resp/transactions/run-commands.ts',
+    file: 'src/commands/transactions/run-commands.ts',
     text: 'if (hasErrorCode(reply) && !isScript(command)) throw new TransactionAborted(reply);',
     becomes: '',
   },
   {
     name: 'a script keeps its writes after a change that only Redis could make',
-    file: 'src/server/resp/scripts/script-calls.ts',
+    file: 'src/commands/scripts/script-calls.ts',
     text: 'if (hasErrorCode(reply) && !isOutOfMemory) throw new ScriptAborted(reply);',
     becomes: '',
   },
@@ -81,7 +81,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a transaction undoes its last write',
     oracle: /^torn:/,
-    file: 'src/server/resp/transactions/run-commands.ts',
+    file: 'src/commands/transactions/run-commands.ts',
     text: 'const collect = (reply: Reply) =>',
     becomes:
       'let undo; const collect = (reply: Reply) => {\n' +
@@ -92,7 +92,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a script publishes its messages before its writes are committed',
     oracle: /^published too early:/,
-    file: 'src/server/resp/scripts/script-calls.ts',
+    file: 'src/commands/scripts/script-calls.ts',
     text: "this.#program.journal.add(['message', call.args]);",
     becomes: 'command.run?.(call);',
   },
@@ -119,7 +119,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a refused write has its keyspace event',
     oracle: /^false event:/,
-    file: 'src/server/resp/commands/key-access.ts',
+    file: 'src/commands/access/key-access.ts',
     text: "    if (outcome.kind !== 'ok') return;\n",
     becomes:
       "if (outcome.kind !== 'ok') return this.#events.publish('set', this.#keyspace, " + 'key);',
@@ -157,13 +157,13 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a transaction commits although its reply is too large',
-    file: 'src/server/resp/transactions/run-commands.ts',
+    file: 'src/commands/transactions/run-commands.ts',
     text: ' || thrown instanceof ReplyTooLarge',
     becomes: '',
   },
   {
     name: 'the large replies of a pipeline are produced together',
-    file: 'src/server/resp/transactions/leader-runner.ts',
+    file: 'src/commands/transactions/executor.ts',
     text: 'fitsTimes(1 + laterCommandCount)',
     becomes: 'fitsTimes(1)',
   },

@@ -17,8 +17,8 @@ import { newUser, rulesOf } from '../access/user.ts';
 import { applyAclRules, parseUserRules } from '../access/user-rules.ts';
 import { toByteString } from '../base/byte-text.ts';
 import { KvorumError } from '../base/errors.ts';
+import { findDenial } from '../commands/permissions.ts';
 import { CATALOG, findCommand } from '../server/resp/command-table.ts';
-import { findDenial } from '../server/resp/session/denials.ts';
 import { parseAclFile } from './acl-file.ts';
 import { readPasswordFile } from './user-sources.ts';
 

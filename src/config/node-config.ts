@@ -11,12 +11,12 @@ import { join } from 'node:path';
 import type { KvorumError } from '../base/errors.ts';
 import { badOption } from '../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
+import { parseEventClasses } from '../commands/keyspace-events.ts';
 import type { LogLevel } from '../host/node-log.ts';
 import type { SecurityOptions } from '../host/security.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import type { NodeOptions } from '../node/node-options.ts';
 import type { SizeLimit } from '../protocol/size-limit.ts';
-import { parseEventClasses } from '../server/resp/notify/event-classes.ts';
 import type { Redirect } from '../server/resp/session/server-state.ts';
 import type { ClusterMember, Topology } from '../topology/topology.ts';
 import { bindAddress } from './bind-address.ts';
@@ -103,7 +103,7 @@ export interface NodeConfig {
    */
   readonly relieveAfterMs: number | undefined;
   readonly redirect: Redirect;
-  /** The enabled classes of keyspace events; see server/resp/notify/event-classes.ts. */
+  /** The enabled classes of keyspace events; see commands/keyspace-events.ts. */
   readonly notifyKeyspaceEvents: string;
   readonly logLevel: LogLevel;
   /** Settings for TLS and peer authentication. */

@@ -11,7 +11,7 @@ export interface CommandLimits {
   readonly heldBytesMax: number;
   /** The live memory of a script. Its garbage and its thread take as much again. */
   readonly scriptBytesMax: number;
-  /** The size of a reply, and the number of its values (server/resp/protocol/reply-size.ts). */
+  /** The size of a reply, and the number of its values (commands/replies/reply-size.ts). */
   readonly replyBytesMax: number;
   readonly replyItemsMax: number;
 }

@@ -3,8 +3,8 @@
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
+import { RespWriter } from '../../src/commands/replies/resp-writer.ts';
 import { findCommand } from '../../src/server/resp/command-table.ts';
-import { RespWriter } from '../../src/server/resp/protocol/resp-writer.ts';
 import { seedsFrom } from '../support/inputs/test-repeats.ts';
 import { TestConnection } from '../support/server/test-connection.ts';
 import { NodeStore } from '../support/server/test-node-store.ts';

@@ -6,18 +6,15 @@
 // its last element and does not log that, so such a key is then reported as "possibly empty".
 
 import { KvorumError } from '../../base/errors.ts';
+import type { Command } from '../../commands/command.ts';
+import { keyUses } from '../../commands/permissions.ts';
+import { isError } from '../../commands/replies/reply.ts';
+import { type DetachedKeys, runDetached } from '../../commands/transactions/run-detached.ts';
 import { typeOfValue } from '../../datatypes/envelope.ts';
 import type { CollectionType } from '../../datatypes/head.ts';
 import type { Change } from '../../node/store.ts';
 import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
 import { findCommand } from '../../server/resp/command-table.ts';
-import {
-  type DetachedKeys,
-  runDetached,
-} from '../../server/resp/commands/collections/run-detached.ts';
-import { isError } from '../../server/resp/protocol/reply.ts';
-import type { Command } from '../../server/resp/session/command.ts';
-import { keyUses } from '../../server/resp/session/denials.ts';
 import { stringValue } from './aof-string-commands.ts';
 import { OBSTACLES } from './entry.ts';
 import type { Handler, LoggedCommand } from './logged-command.ts';

@@ -5,7 +5,7 @@
 
 import swagger from '@fastify/swagger';
 import type { FastifyInstance } from 'fastify';
-import { KVORUM_VERSION } from '../resp/protocol/versions.ts';
+import { KVORUM_VERSION } from '../../base/versions.ts';
 import { HIDDEN_AND_OPEN, ProblemResponse } from './route.ts';
 
 const ABOUT =

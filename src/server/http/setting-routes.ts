@@ -2,11 +2,12 @@
 // (resp/session/shared-settings.ts), so a change runs that command with the caller's rights.
 
 import Type from 'typebox';
-import { SettingsResponse } from '../../api/keyspaces.ts';
-import { text } from '../../api/schema.ts';
 import { printable } from '../../base/byte-text.ts';
 import { KvorumError } from '../../base/errors.ts';
+import { isError } from '../../commands/replies/reply.ts';
 import { listSettings } from '../resp/commands/config-commands.ts';
+import { SettingsResponse } from '../../api/keyspaces.ts';
+import { text } from '../../api/schema.ts';
 import { replyOf } from '../resp/protocol/error-replies.ts';
 import { isError, type Reply } from '../resp/protocol/reply.ts';
 import { type Call, route } from './route.ts';

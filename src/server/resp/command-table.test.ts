@@ -5,10 +5,10 @@ import { TestRedisServer } from '../../../test/differential/test-redis-server.ts
 import { TestConnection } from '../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../test/support/server/test-node-store.ts';
 import { requires } from '../../../test/support/tools.ts';
+import type { CommandEntry } from '../../commands/command.ts';
+import { missingHint } from '../../commands/missing-commands.ts';
+import { RespWriter } from '../../commands/replies/resp-writer.ts';
 import { COMMANDS, findCommand } from './command-table.ts';
-import { missingHint } from './protocol/missing-commands.ts';
-import { RespWriter } from './protocol/resp-writer.ts';
-import type { CommandEntry } from './session/command.ts';
 
 const NEEDS = requires('redis7');
 

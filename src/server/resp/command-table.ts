@@ -1,52 +1,52 @@
 // All Redis commands, combined from the tables in commands/.
 
 import type { CommandCatalog } from '../../access/user-rules.ts';
+import type { CommandEntry } from '../../commands/command.ts';
+import { CommandIndex, type FoundCommand } from '../../commands/command-index.ts';
+import { EXPIRY_COMMANDS } from '../../commands/expiry.ts';
+import { HASH_COMMANDS } from '../../commands/hashes.ts';
+import { KEY_COMMANDS } from '../../commands/keys/keys.ts';
+import { OBJECT_COMMANDS } from '../../commands/keys/object.ts';
+import { SORT_COMMANDS } from '../../commands/keys/sort.ts';
+import { TRANSFER_COMMANDS } from '../../commands/keys/transfer.ts';
+import { LIST_POPS } from '../../commands/list-pops.ts';
+import { LIST_COMMANDS } from '../../commands/lists.ts';
+import { MISSING_COMMANDS } from '../../commands/missing-commands.ts';
+import { SET_COMMANDS } from '../../commands/sets.ts';
+import { SORTED_SET_WAITS } from '../../commands/sorted-sets/blocking-pops.ts';
+import { GEO_COMMANDS } from '../../commands/sorted-sets/geo.ts';
+import { SORTED_SET_COMMANDS } from '../../commands/sorted-sets/sorted-sets.ts';
+import { GROUP_COMMANDS } from '../../commands/streams/consumer-groups.ts';
+import { STREAM_INFO } from '../../commands/streams/info.ts';
+import { PENDING_COMMANDS } from '../../commands/streams/pending-entries.ts';
+import { STREAM_READS } from '../../commands/streams/reads.ts';
+import { STREAM_COMMANDS } from '../../commands/streams/streams.ts';
+import { BIT_COMMANDS } from '../../commands/strings/bits.ts';
+import { COUNTER_COMMANDS } from '../../commands/strings/counters.ts';
+import { HYPERLOGLOG_COMMANDS } from '../../commands/strings/hyperloglog.ts';
+import { msetnxCommand } from '../../commands/strings/msetnx.ts';
+import { RANGE_COMMANDS } from '../../commands/strings/ranges.ts';
+import { STRING_COMMANDS } from '../../commands/strings/strings.ts';
+import { VALUE_COMMANDS } from '../../commands/strings/variants.ts';
 import { aclCommands } from './commands/acl-commands.ts';
-import { BIT_COMMANDS } from './commands/bit-commands.ts';
 import { CLIENT_COMMANDS } from './commands/client-commands.ts';
 import { CLUSTER_COMMANDS } from './commands/cluster-commands.ts';
-import { GEO_COMMANDS } from './commands/collections/geo-commands.ts';
-import { HASH_COMMANDS } from './commands/collections/hash-commands.ts';
-import { HYPERLOGLOG_COMMANDS } from './commands/collections/hyperloglog-commands.ts';
-import { SET_COMMANDS } from './commands/collections/set-commands.ts';
-import { SORT_COMMANDS } from './commands/collections/sort-commands.ts';
-import { SORTED_SET_COMMANDS } from './commands/collections/sorted-set-commands.ts';
 import {
   CLIENT_SETUP_COMMANDS,
   CONNECTION_COMMANDS,
   ROUTING_COMMANDS,
 } from './commands/connection-commands.ts';
-import { COUNTER_COMMANDS } from './commands/counter-commands.ts';
 import { DEBUG_COMMANDS } from './commands/debug-command.ts';
 import { DIAGNOSTIC_COMMANDS } from './commands/diagnostic-commands.ts';
-import { EXPIRY_COMMANDS } from './commands/expiry-commands.ts';
 import { functionCommands } from './commands/function-commands.ts';
 import { introspectionCommands } from './commands/introspection-commands.ts';
-import { KEY_COMMANDS } from './commands/keys-commands.ts';
 import { KV_COMMANDS } from './commands/kv-commands.ts';
 import { LISTING_COMMANDS } from './commands/listing-commands.ts';
-import { msetnxCommand } from './commands/msetnx.ts';
-import { OBJECT_COMMANDS } from './commands/object-commands.ts';
 import { PUBSUB_COMMANDS } from './commands/pubsub-commands.ts';
-import { GROUP_COMMANDS } from './commands/queues/group-commands.ts';
-import { LIST_COMMANDS } from './commands/queues/list-commands.ts';
-import { LIST_POPS } from './commands/queues/list-pops.ts';
-import { PENDING_COMMANDS } from './commands/queues/pending-commands.ts';
-import { SORTED_SET_WAITS } from './commands/queues/sorted-set-waits.ts';
-import { STREAM_COMMANDS } from './commands/queues/stream-commands.ts';
-import { STREAM_INFO } from './commands/queues/stream-info.ts';
-import { STREAM_READS } from './commands/queues/stream-reads.ts';
-import { RANGE_COMMANDS } from './commands/range-commands.ts';
 import { SCAN_COMMANDS } from './commands/scan-commands.ts';
 import { scriptCommands } from './commands/script-commands.ts';
 import { SERVER_COMMANDS } from './commands/server-commands.ts';
-import { STRING_COMMANDS } from './commands/string-commands.ts';
 import { transactionCommands } from './commands/transaction-commands.ts';
-import { TRANSFER_COMMANDS } from './commands/transfer-commands.ts';
-import { VALUE_COMMANDS } from './commands/value-commands.ts';
-import { MISSING_COMMANDS } from './protocol/missing-commands.ts';
-import type { CommandEntry } from './session/command.ts';
-import { CommandIndex, type FoundCommand } from './session/command-index.ts';
 
 const index = new CommandIndex([
   ...STRING_COMMANDS,

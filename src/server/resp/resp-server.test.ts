@@ -7,12 +7,12 @@ import { startTestServer } from '../../../test/support/server/test-resp-server.t
 import { TestGate } from '../../../test/support/server/test-store.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
+import type { Call, Command, Found, Handler } from '../../commands/command.ts';
+import { OK, type Reply, simple } from '../../commands/replies/reply.ts';
 import { nodeClock } from '../../host/node-clock.ts';
 import { ServerLink } from '../../node/server-link.ts';
 import type { Store } from '../../node/store.ts';
-import { OK, type Reply, simple } from './protocol/reply.ts';
 import type { RespServer, RespServerOptions } from './resp-server.ts';
-import type { Call, Command, Found, Handler } from './session/command.ts';
 
 const NO_STORE = {
   cluster: {

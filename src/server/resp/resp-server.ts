@@ -8,6 +8,10 @@ import type { Server, Socket } from 'node:net';
 import { getHeapStatistics } from 'node:v8';
 import { type Address, splitAddress } from '../../base/ids.ts';
 import { TickEndQueue } from '../../base/tick-end-queue.ts';
+import { hasForbiddenSubscription } from '../../commands/permissions.ts';
+import type { Reply } from '../../commands/replies/reply.ts';
+import { Scripts } from '../../commands/scripts/scripts.ts';
+import { leaderRunner } from '../../commands/transactions/executor.ts';
 import { type Clock, type Log, type Random, sleep, type Timer } from '../../host/host.ts';
 import type { Store } from '../../node/store.ts';
 import type { AccessControl } from '../access/access-control.ts';
@@ -28,24 +32,20 @@ import { SlotNotices } from './connection/slot-notices.ts';
 import { type Listen, type Listening, tcpListener } from './connection/tcp-listener.ts';
 import { Channels } from './notify/channels.ts';
 import { KeyspaceEvents } from './notify/keyspace-events.ts';
+import { handleScriptRequest } from './notify/script-requests.ts';
 import { handleServerRequest } from './notify/server-requests.ts';
 import { Tracking } from './notify/tracking.ts';
 import { DEFAULT_RESP_LIMITS, type RespLimits, SharedBudget } from './protocol/limits.ts';
-import type { Reply } from './protocol/reply.ts';
 import { CommandNameCache } from './protocol/resp-parser.ts';
-import { handleScriptRequest } from './scripts/script-requests.ts';
-import { Scripts } from './scripts/scripts.ts';
 import { BlockedClients } from './session/blocked-clients.ts';
 import { OwnSlots } from './session/cluster-client-detection.ts';
 import { freshCounters, type RespCounters } from './session/counters.ts';
-import { hasForbiddenSubscription } from './session/denials.ts';
 import { Diagnostics } from './session/diagnostics.ts';
 import { SAMPLE_MS } from './session/rate-meter.ts';
 import type { Redirect, RespServerInfo } from './session/server-state.ts';
 import type { Notices, Session } from './session/session.ts';
 import { SharedSettings } from './session/shared-settings.ts';
 import { TransactionQueues } from './session/transaction-queues.ts';
-import { leaderRunner } from './transactions/leader-runner.ts';
 
 export interface RespServerOptions {
   /** The listening address. Port 0 picks any free port, which RespServer.address reports. */

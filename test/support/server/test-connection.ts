@@ -2,6 +2,11 @@
 // and returns reply values. Like the real connection, it finds the command, checks the number of
 // arguments and runs it.
 
+import { replyOfThrown } from '../../../src/commands/replies/error-replies.ts';
+import type { Reply } from '../../../src/commands/replies/reply.ts';
+import { ReplySize } from '../../../src/commands/replies/reply-size.ts';
+import { Scripts } from '../../../src/commands/scripts/scripts.ts';
+import { leaderRunner } from '../../../src/commands/transactions/executor.ts';
 import { nodeClock } from '../../../src/host/node-clock.ts';
 import { silentLog } from '../../../src/host/node-log.ts';
 import { nodeRandom } from '../../../src/host/node-random.ts';
@@ -12,12 +17,8 @@ import { runCommand } from '../../../src/server/resp/connection/run-command.ts';
 import { Channels } from '../../../src/server/resp/notify/channels.ts';
 import { KeyspaceEvents } from '../../../src/server/resp/notify/keyspace-events.ts';
 import { Tracking } from '../../../src/server/resp/notify/tracking.ts';
-import { replyOfThrown } from '../../../src/server/resp/protocol/error-replies.ts';
 import { DEFAULT_RESP_LIMITS } from '../../../src/server/resp/protocol/limits.ts';
-import type { Reply } from '../../../src/server/resp/protocol/reply.ts';
-import { ReplySize } from '../../../src/server/resp/protocol/reply-size.ts';
 import { splitInlineWords } from '../../../src/server/resp/protocol/resp-parser.ts';
-import { Scripts } from '../../../src/server/resp/scripts/scripts.ts';
 import { BlockedClients } from '../../../src/server/resp/session/blocked-clients.ts';
 import { OwnSlots } from '../../../src/server/resp/session/cluster-client-detection.ts';
 import { freshCounters } from '../../../src/server/resp/session/counters.ts';
@@ -27,7 +28,6 @@ import type { RespServerInfo } from '../../../src/server/resp/session/server-sta
 import { newSession, type Session } from '../../../src/server/resp/session/session.ts';
 import { SharedSettings } from '../../../src/server/resp/session/shared-settings.ts';
 import { TransactionQueues } from '../../../src/server/resp/session/transaction-queues.ts';
-import { leaderRunner } from '../../../src/server/resp/transactions/leader-runner.ts';
 import { testAccess } from './test-access.ts';
 import { NodeStore } from './test-node-store.ts';
 import { TestStore } from './test-store.ts';

@@ -3,8 +3,8 @@
 // behind is disconnected, as it is on the Redis port.
 
 import type { FastifyReply } from 'fastify';
-import { bytesOf, type Reply } from '../../resp/protocol/reply.ts';
-import { COPIED_BYTES_MAX } from '../../resp/protocol/resp-writer.ts';
+import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
+import { COPIED_BYTES_MAX } from '../../../commands/replies/resp-writer.ts';
 import { FREE_BYTES } from '../request-memory.ts';
 import { type SharedResources, textPieces } from '../response-body.ts';
 

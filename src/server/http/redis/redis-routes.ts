@@ -15,6 +15,8 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import Type from 'typebox';
 import { boolean, number, optional, text } from '../../../api/schema.ts';
 import { KvorumError } from '../../../base/errors.ts';
+import { abortedReply } from '../../../commands/replies/error-replies.ts';
+import { isError, isPushes, type Reply } from '../../../commands/replies/reply.ts';
 import type { AccessControl, Account } from '../../access/access-control.ts';
 import { findCommand } from '../../resp/command-table.ts';
 import {
@@ -22,9 +24,7 @@ import {
   type ReplyPart,
   WORDS_IN_FLIGHT_MAX,
 } from '../../resp/connection/http-session.ts';
-import { abortedReply } from '../../resp/protocol/error-replies.ts';
 import { DEFAULT_RESP_LIMITS } from '../../resp/protocol/limits.ts';
-import { isError, isPushes, type Reply } from '../../resp/protocol/reply.ts';
 import type { NodeView } from '../node-view.ts';
 import { badRequest, Problem, problemBody, STATUSES } from '../problem.ts';
 import { FREE_BYTES, memoryExhausted, onResponseFinished } from '../request-memory.ts';

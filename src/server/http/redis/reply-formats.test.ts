@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { error, map, OK, type Reply, simple } from '../../../commands/replies/reply.ts';
+import { RespWriter } from '../../../commands/replies/resp-writer.ts';
 import type { ReplyPart } from '../../resp/connection/http-session.ts';
-import { error, map, OK, type Reply, simple } from '../../resp/protocol/reply.ts';
-import { RespWriter } from '../../resp/protocol/resp-writer.ts';
 import { eventPieces } from './event-stream.ts';
 import { ReplyEncoder, type ReplyFormat } from './reply-formats.ts';
 

@@ -8,8 +8,8 @@
 
 import type { IncomingHttpHeaders } from 'node:http';
 import { assert } from '../../../base/assert.ts';
+import { isError, type Reply } from '../../../commands/replies/reply.ts';
 import type { ReplyPart } from '../../resp/connection/http-session.ts';
-import { isError, type Reply } from '../../resp/protocol/reply.ts';
 import { badRequest } from '../problem.ts';
 import { bytePieces, JSON_TYPE, jsonStringPieces, type Pieces } from '../response-body.ts';
 

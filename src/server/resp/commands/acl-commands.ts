@@ -13,13 +13,13 @@ import {
   type User,
 } from '../../../access/user.ts';
 import { CATEGORIES, hasSpace, RuleError } from '../../../access/user-rules.ts';
+import { integer64, NOT_AN_INTEGER } from '../../../commands/access/key-access.ts';
+import { type Call, type CommandEntry, commandGroup, type Row } from '../../../commands/command.ts';
+import type { CommandIndex } from '../../../commands/command-index.ts';
+import { findDenial } from '../../../commands/permissions.ts';
+import { changeReply } from '../../../commands/replies/error-replies.ts';
+import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
 import type { AccessLogEntry } from '../../access/access-log.ts';
-import { changeReply } from '../protocol/error-replies.ts';
-import { error, errorWithBytes, map, OK, type Reply } from '../protocol/reply.ts';
-import { type Call, type CommandEntry, commandGroup, type Row } from '../session/command.ts';
-import type { CommandIndex } from '../session/command-index.ts';
-import { findDenial } from '../session/denials.ts';
-import { integer64, NOT_AN_INTEGER } from './key-access.ts';
 
 const OPEN_FLAGS = 'noscript loading stale';
 const GENPASS_BITS = 256n;

@@ -1,13 +1,13 @@
 // CLIENT: reads and changes the state of the caller's connection, and lists all connections.
 
-import { error, errorWithBytes, OK, type Reply } from '../protocol/reply.ts';
+import { integer64, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
+import { commandGroup, type Row } from '../../../commands/command.ts';
+import { error, errorWithBytes, OK, type Reply } from '../../../commands/replies/reply.ts';
 import { clientLine, typeOf } from '../session/client-line.ts';
-import { commandGroup, type Row } from '../session/command.ts';
 import { checkClientName, type Session } from '../session/session.ts';
 import { CLIENT_CONTROL } from './client-control-commands.ts';
 import { CLIENT_TYPES } from './client-filter.ts';
 import { CLIENT_TRACKING } from './client-tracking-commands.ts';
-import { integer64, SYNTAX_ERROR } from './key-access.ts';
 
 const SILENCE: Reply = { kind: 'silence' };
 

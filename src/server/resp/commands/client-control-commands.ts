@@ -1,10 +1,10 @@
 // CLIENT KILL, PAUSE, UNPAUSE and UNBLOCK, with which operators control the connections of a node.
 
-import { error, OK, type Reply } from '../protocol/reply.ts';
-import type { Call, Row } from '../session/command.ts';
+import { integer64, NOT_AN_INTEGER } from '../../../commands/access/key-access.ts';
+import type { Call, Row } from '../../../commands/command.ts';
+import { error, OK, type Reply } from '../../../commands/replies/reply.ts';
 import type { Session } from '../session/session.ts';
 import { killOnOtherNodes, parseClientFilter, unblockClient } from './client-filter.ts';
-import { integer64, NOT_AN_INTEGER } from './key-access.ts';
 
 const control = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
   ...row,

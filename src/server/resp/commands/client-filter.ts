@@ -7,14 +7,14 @@
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { integer64, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
+import type { Call } from '../../../commands/command.ts';
+import { error, errorWithBytes, type Reply } from '../../../commands/replies/reply.ts';
 import type { Store } from '../../../node/store.ts';
 import { sumOf } from '../notify/server-requests.ts';
-import { error, errorWithBytes, type Reply } from '../protocol/reply.ts';
 import { typeOf } from '../session/client-line.ts';
-import type { Call } from '../session/command.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import type { Session, Unblocking } from '../session/session.ts';
-import { integer64, SYNTAX_ERROR } from './key-access.ts';
 
 export const CLIENT_TYPES = ['normal', 'master', 'replica', 'slave', 'pubsub'];
 

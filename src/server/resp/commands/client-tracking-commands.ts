@@ -1,11 +1,11 @@
 // CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: the commands for client-side caching
 // (notify/tracking.ts). The errors are those of Redis 7.0.
 
-import { error, errorWithBytes, map, OK, type Reply } from '../protocol/reply.ts';
-import type { Call, Row } from '../session/command.ts';
+import { integer64, NOT_AN_INTEGER, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
+import type { Call, Row } from '../../../commands/command.ts';
+import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
 import type { Tracker } from '../session/session.ts';
 import { nodeOfClient } from './client-filter.ts';
-import { integer64, NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';
 
 const row = (part: Omit<Row, 'flags' | 'categories'>): Row => ({
   ...part,

@@ -2,12 +2,12 @@
 // the slot map routes by it, so it will also understand MOVED.
 
 import { type NodeId, SLOT_COUNT, type Slot, splitAddress } from '../../../base/ids.ts';
+import { integer64, NOT_AN_INTEGER } from '../../../commands/access/key-access.ts';
+import { commandGroup, type Row } from '../../../commands/command.ts';
+import { readFailedReply } from '../../../commands/replies/error-replies.ts';
+import { error, map, type Reply } from '../../../commands/replies/reply.ts';
 import type { ClusterStatus, MemberStatus } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { readFailedReply } from '../protocol/error-replies.ts';
-import { error, map, type Reply } from '../protocol/reply.ts';
-import { commandGroup, type Row } from '../session/command.ts';
-import { integer64, NOT_AN_INTEGER } from './key-access.ts';
 
 const NONDETERMINISTIC = 'nondeterministic_output';
 const PER_NODE = 'O(N) for N nodes';

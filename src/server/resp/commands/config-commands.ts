@@ -5,15 +5,16 @@
 // value that it has, because many programs state what they rely on: `CONFIG SET appendonly yes`.
 
 import { parseClientGlob } from '../../../base/glob.ts';
+import { INT64_MAX, integer64, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
+import type { Call, Row } from '../../../commands/command.ts';
+import { parseEventClasses } from '../../../commands/keyspace-events.ts';
+import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
 import {
   EVICTION_POLICIES,
   parseRedisSize,
   SAMPLES_MAX,
   type SizeLimit,
 } from '../../../node/store.ts';
-import { parseEventClasses } from '../notify/event-classes.ts';
-import { error, errorWithBytes, map, OK, type Reply } from '../protocol/reply.ts';
-import type { Call, Row } from '../session/command.ts';
 import { freshCounters } from '../session/counters.ts';
 import { NOTIFY } from '../session/shared-settings.ts';
 import {
@@ -21,7 +22,6 @@ import {
   SCRIPT_LIMIT,
   TUNING_PARAMETERS,
 } from '../session/tuning-parameters.ts';
-import { INT64_MAX, integer64, SYNTAX_ERROR } from './key-access.ts';
 
 const admin = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
   ...row,

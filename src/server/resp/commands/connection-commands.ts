@@ -4,17 +4,24 @@
 import { DEFAULT_USER } from '../../../access/user.ts';
 import { printable } from '../../../base/byte-text.ts';
 import { type Address, type KeyspaceNumber, splitAddress } from '../../../base/ids.ts';
+import { REDIS_VERSION } from '../../../base/versions.ts';
+import { integer64, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
+import { type Call, commandGroup } from '../../../commands/command.ts';
+import {
+  error,
+  errorWithBytes,
+  map,
+  OK,
+  type Reply,
+  simple,
+} from '../../../commands/replies/reply.ts';
 import type { Keyspace } from '../../../node/store.ts';
 import type { Account, Credentials } from '../../access/access-control.ts';
 import { isListening } from '../notify/channels.ts';
-import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
-import { REDIS_VERSION } from '../protocol/versions.ts';
 import { clientLine } from '../session/client-line.ts';
-import { type Call, commandGroup } from '../session/command.ts';
 import { forgetTransaction } from '../session/open-transaction.ts';
 import { findSelected } from '../session/selected-keyspace.ts';
 import { checkClientName, type Session } from '../session/session.ts';
-import { integer64, SYNTAX_ERROR } from './key-access.ts';
 
 /** The keyspace of a new connection. */
 const DEFAULT_DATABASE = 0 as KeyspaceNumber;

@@ -1,6 +1,21 @@
 // DEBUG, with the subcommands that the test suites of clients and servers use.
 
+import { ContentDigest } from '../../../admin/transfer/content-digest.ts';
 import type { Slot } from '../../../base/ids.ts';
+import { KeyAccess } from '../../../commands/access/key-access.ts';
+import { type Call, commandGroup } from '../../../commands/command.ts';
+import { encodingOf } from '../../../commands/keys/object.ts';
+import { dumpKey } from '../../../commands/keys/transfer.ts';
+import { readFailedReply } from '../../../commands/replies/error-replies.ts';
+import {
+  error,
+  errorWithBytes,
+  isError,
+  map,
+  OK,
+  type Reply,
+  simple,
+} from '../../../commands/replies/reply.ts';
 import { sizeOfValue } from '../../../datatypes/envelope.ts';
 import { finish } from '../../../datatypes/steps.ts';
 import { sleep } from '../../../host/host.ts';
@@ -10,13 +25,6 @@ import {
   parseDumpedCollection,
   parseDumpedValue,
 } from '../../../rdb/dump.ts';
-import { readFailedReply } from '../protocol/error-replies.ts';
-import { error, errorWithBytes, isError, map, OK, type Reply, simple } from '../protocol/reply.ts';
-import { type Call, commandGroup } from '../session/command.ts';
-import { ContentDigest } from './collections/content-digest.ts';
-import { KeyAccess } from './key-access.ts';
-import { encodingOf } from './object-commands.ts';
-import { dumpKey } from './transfer-commands.ts';
 
 interface Subcommand {
   readonly syntax: string;

@@ -1,11 +1,11 @@
 // Commands that monitoring tools use besides INFO: SLOWLOG, LATENCY, MEMORY, MODULE and MONITOR.
 // The replies have the same shape as in Redis, because exporters and consoles parse them.
 
+import { integer64, KeyAccess, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
+import { type Call, commandGroup, oneKey, type Row } from '../../../commands/command.ts';
+import { readFailedReply } from '../../../commands/replies/error-replies.ts';
+import { error, map, OK, type Reply, simple } from '../../../commands/replies/reply.ts';
 import { sizeOfValue } from '../../../datatypes/envelope.ts';
-import { readFailedReply } from '../protocol/error-replies.ts';
-import { error, map, OK, type Reply, simple } from '../protocol/reply.ts';
-import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
-import { integer64, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
 import { LATENCY_SUBCOMMANDS } from './latency-commands.ts';
 
 const ALL_NODES = 'request_policy:all_nodes';

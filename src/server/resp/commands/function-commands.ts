@@ -1,20 +1,8 @@
-// FCALL and FUNCTION. Functions run like scripts; scripts/libraries.ts describes their storage.
+// FCALL and FUNCTION. Functions run like scripts; commands/scripts/libraries.ts describes their storage.
 
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import type { ChangeLibraries } from '../../../node/store.ts';
-import { dumpOfLibraries, parseDumpedLibraries } from '../../../rdb/dump.ts';
-import { changeReply } from '../protocol/error-replies.ts';
-import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
-import {
-  checkTotalBytes,
-  type Library,
-  LibraryError,
-  withLibraries,
-} from '../scripts/libraries.ts';
-import { ScriptAborted } from '../scripts/script-aborted.ts';
-import { killEverywhere } from '../scripts/script-requests.ts';
-import type { RunningJob } from '../scripts/slow-scripts.ts';
+import { integer64 } from '../../../commands/access/key-access.ts';
 import {
   type Call,
   type CommandEntry,
@@ -22,9 +10,28 @@ import {
   type FindCommand,
   type Handler,
   type Row,
-} from '../session/command.ts';
-import { TimeSlices } from '../session/time-slices.ts';
-import { integer64 } from './key-access.ts';
+} from '../../../commands/command.ts';
+import { changeReply, replyOf } from '../../../commands/replies/error-replies.ts';
+import {
+  error,
+  errorWithBytes,
+  map,
+  OK,
+  type Reply,
+  simple,
+} from '../../../commands/replies/reply.ts';
+import {
+  checkTotalBytes,
+  type Library,
+  LibraryError,
+  withLibraries,
+} from '../../../commands/scripts/libraries.ts';
+import { ScriptAborted } from '../../../commands/scripts/script-aborted.ts';
+import type { RunningJob } from '../../../commands/scripts/slow-scripts.ts';
+import { TimeSlices } from '../../../commands/time-slices.ts';
+import type { ChangeLibraries } from '../../../node/store.ts';
+import { dumpOfLibraries, parseDumpedLibraries } from '../../../rdb/dump.ts';
+import { findNodesWithoutLibraries, killEverywhere } from '../notify/script-requests.ts';
 import {
   CATEGORIES,
   FLAGS,
@@ -36,6 +43,8 @@ import {
   runScriptCall,
   TOO_MANY_KEYS,
 } from './script-commands.ts';
+import { changeReply } from '../protocol/error-replies.ts';
+import { killEverywhere } from '../scripts/script-requests.ts';
 
 const NOT_FOUND = error('ERR Function not found');
 const BAD_COUNT = error('ERR Bad number of keys provided');

@@ -2,13 +2,18 @@
 // routing from it.
 
 import { parseClientGlob } from '../../../base/glob.ts';
-import { error, map, type Reply, simple } from '../protocol/reply.ts';
-import { type CommandEntry, commandGroup, type KeySpec, type Row } from '../session/command.ts';
-import type { CommandIndex } from '../session/command-index.ts';
-import { keysOf } from '../session/command-keys.ts';
-import { useOf } from '../session/denials.ts';
+import { SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
+import {
+  type CommandEntry,
+  commandGroup,
+  type KeySpec,
+  type Row,
+} from '../../../commands/command.ts';
+import type { CommandIndex } from '../../../commands/command-index.ts';
+import { keysOf } from '../../../commands/command-keys.ts';
+import { useOf } from '../../../commands/permissions.ts';
+import { error, map, type Reply, simple } from '../../../commands/replies/reply.ts';
 import type { Redirect } from '../session/server-state.ts';
-import { SYNTAX_ERROR } from './key-access.ts';
 
 const NO_POSITIONS = { first: 0, last: 0, step: 0 };
 const UNORDERED = 'nondeterministic_output_order';

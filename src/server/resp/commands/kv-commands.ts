@@ -18,6 +18,20 @@
 import { printable } from '../../../base/byte-text.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import {
+  holdsCollection,
+  integer64,
+  KeyAccess,
+  SYNTAX_ERROR,
+} from '../../../commands/access/key-access.ts';
+import { type Call, commandGroup, oneKey } from '../../../commands/command.ts';
+import {
+  isFailedWrite,
+  readFailedReply,
+  WRONG_TYPE,
+  writeFailedReply,
+} from '../../../commands/replies/error-replies.ts';
+import { error, map, type Reply, type ReplyNode } from '../../../commands/replies/reply.ts';
+import {
   type Change,
   type Condition,
   type ConsistencyLevel,
@@ -32,15 +46,6 @@ import {
   type WriteOutcome,
 } from '../../../node/store.ts';
 import { dataCenterCounts, formatExplanation } from '../../explanation-text.ts';
-import {
-  isFailedWrite,
-  readFailedReply,
-  WRONG_TYPE,
-  writeFailedReply,
-} from '../protocol/error-replies.ts';
-import { error, map, type Reply, type ReplyNode } from '../protocol/reply.ts';
-import { type Call, commandGroup, oneKey } from '../session/command.ts';
-import { holdsCollection, integer64, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
 
 const CONDITIONS: readonly Condition[] = ['absent', 'present', 'unchanged'];
 const NO_CONDITION = error('ERR IF must be absent, present or unchanged [BAD_OPTION]');

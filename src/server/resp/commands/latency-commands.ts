@@ -1,8 +1,8 @@
 // The subcommands of LATENCY. The replies have the same shape as in Redis, because exporters parse
 // them.
 
-import { errorWithBytes, map, type Reply } from '../protocol/reply.ts';
-import type { Call, Row } from '../session/command.ts';
+import type { Call, Row } from '../../../commands/command.ts';
+import { errorWithBytes, map, type Reply } from '../../../commands/replies/reply.ts';
 import type { LatencySample } from '../session/latency-monitor.ts';
 
 const ALL_NODES = 'request_policy:all_nodes';

@@ -8,11 +8,11 @@
 // setting. With SLOTS, several connections can share the work.
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { integer64, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
+import { commandGroup } from '../../../commands/command.ts';
+import { readFailedReply } from '../../../commands/replies/error-replies.ts';
+import { error, type Reply } from '../../../commands/replies/reply.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { readFailedReply } from '../protocol/error-replies.ts';
-import { error, type Reply } from '../protocol/reply.ts';
-import { commandGroup } from '../session/command.ts';
-import { integer64, SYNTAX_ERROR } from './key-access.ts';
 import { COUNT_MAX, cursorOf, keySelector, onlySlotOf, positionOf } from './scan-commands.ts';
 
 const COUNT_DEFAULT = 1_000;

@@ -6,6 +6,10 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
+import { SeenKeys } from '../../../commands/access/many-keys.ts';
+import { allKeys, type Call, commandGroup, oneKey, type Row } from '../../../commands/command.ts';
+import { errorWithBytes, type Reply, streamedArray } from '../../../commands/replies/reply.ts';
+import { TimeSlices } from '../../../commands/time-slices.ts';
 import {
   checkChannelName,
   countOf,
@@ -18,10 +22,6 @@ import {
   type ServerRequest,
   sumOf,
 } from '../notify/server-requests.ts';
-import { errorWithBytes, type Reply, streamedArray } from '../protocol/reply.ts';
-import { allKeys, type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
-import { TimeSlices } from '../session/time-slices.ts';
-import { SeenKeys } from './many-keys.ts';
 
 const LISTENING_FLAGS = 'pubsub noscript loading stale';
 /** Number of names per part of a long reply. */

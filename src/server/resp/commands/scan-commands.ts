@@ -11,23 +11,23 @@ import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import { literalPrefix, parseClientGlob } from '../../../base/glob.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import { typeOfValue } from '../../../datatypes/envelope.ts';
-import { COLLECTION_TYPES } from '../../../datatypes/head.ts';
-import type { KeyPage, KeyPosition, LiveValue, OwnedRange, Store } from '../../../node/store.ts';
-import { slotOf } from '../../../ring/slot.ts';
-import type { FailureCause } from '../../write-failure.ts';
+import { integer64, NOT_AN_INTEGER, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
+import { ManyKeys } from '../../../commands/access/many-keys.ts';
+import { type Call, commandGroup } from '../../../commands/command.ts';
 import {
   describeFailedWrite,
   isFailedWrite,
   readFailedReply,
   replyOf,
-} from '../protocol/error-replies.ts';
-import { error, isError, OK, type Reply, streamedArray } from '../protocol/reply.ts';
-import { checkReplySize } from '../protocol/reply-size.ts';
-import { type Call, commandGroup } from '../session/command.ts';
-import { TimeSlices } from '../session/time-slices.ts';
-import { integer64, NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';
-import { ManyKeys } from './many-keys.ts';
+} from '../../../commands/replies/error-replies.ts';
+import { error, isError, OK, type Reply, streamedArray } from '../../../commands/replies/reply.ts';
+import { checkReplySize } from '../../../commands/replies/reply-size.ts';
+import type { FailureCause } from '../../../commands/replies/write-failure.ts';
+import { TimeSlices } from '../../../commands/time-slices.ts';
+import { typeOfValue } from '../../../datatypes/envelope.ts';
+import { COLLECTION_TYPES } from '../../../datatypes/head.ts';
+import type { KeyPage, KeyPosition, LiveValue, OwnedRange, Store } from '../../../node/store.ts';
+import { slotOf } from '../../../ring/slot.ts';
 import { parseCursor } from './scan-cursor.ts';
 
 const PER_KEY = 'O(N) for N keys in the keyspace';

@@ -2,22 +2,8 @@
 
 import { hasCode, type KvorumError, messageOf } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { OUT_OF_MEMORY } from '../../../node/store.ts';
-import { replyOfRefusal } from '../protocol/error-replies.ts';
-import { findUnsupportedCommand } from '../protocol/missing-commands.ts';
-import { bytesOf, error, isError, OK, type Reply } from '../protocol/reply.ts';
-import { runScript, type ScriptJob } from '../scripts/run-script.ts';
-import { ScriptAborted } from '../scripts/script-aborted.ts';
-import { isLongText, type Script, scriptOf, sha1Of } from '../scripts/script-cache.ts';
-import { unknownCommand } from '../scripts/script-calls.ts';
-import {
-  forgetEverywhere,
-  killEverywhere,
-  learnScripts,
-  loadEverywhere,
-} from '../scripts/script-requests.ts';
-import type { Scripts } from '../scripts/scripts.ts';
-import { checkScript } from '../scripts/source-check.ts';
+import { integer64, NOT_AN_INTEGER } from '../../../commands/access/key-access.ts';
+import { DECLINED, declineUnlessMayWait } from '../../../commands/call.ts';
 import {
   type Call,
   type CommandEntry,
@@ -26,11 +12,30 @@ import {
   type Handler,
   type KeySpec,
   type Row,
-} from '../session/command.ts';
-import { DECLINED, declineUnlessMayWait } from '../session/program-context.ts';
-import { TimeSlices } from '../session/time-slices.ts';
-import { listOfCall, runAtomically } from '../transactions/run-atomically.ts';
-import { integer64, NOT_AN_INTEGER } from './key-access.ts';
+} from '../../../commands/command.ts';
+import { findUnsupportedCommand } from '../../../commands/missing-commands.ts';
+import { replyOfRefusal } from '../../../commands/replies/error-replies.ts';
+import { bytesOf, error, isError, OK, type Reply } from '../../../commands/replies/reply.ts';
+import { runScript, type ScriptJob } from '../../../commands/scripts/run-script.ts';
+import { ScriptAborted } from '../../../commands/scripts/script-aborted.ts';
+import {
+  isLongText,
+  type Script,
+  scriptOf,
+  sha1Of,
+} from '../../../commands/scripts/script-cache.ts';
+import { unknownCommand } from '../../../commands/scripts/script-calls.ts';
+import type { Scripts } from '../../../commands/scripts/scripts.ts';
+import { checkScript } from '../../../commands/scripts/source-check.ts';
+import { TimeSlices } from '../../../commands/time-slices.ts';
+import { OUT_OF_MEMORY } from '../../../node/store.ts';
+import {
+  forgetEverywhere,
+  killEverywhere,
+  learnScripts,
+  loadEverywhere,
+} from '../notify/script-requests.ts';
+import { listOfCall, runAtomically } from '../routing/run-atomically.ts';
 
 export const FLAGS = 'noscript stale skip_monitor no_mandatory_keys movablekeys';
 export const CATEGORIES = '@slow @scripting';

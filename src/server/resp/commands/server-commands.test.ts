@@ -4,8 +4,8 @@ import { describe, it } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
 import type { NodeId } from '../../../base/ids.ts';
+import { KVORUM_VERSION } from '../../../base/versions.ts';
 import type { WriteReceipt } from '../../../node/store.ts';
-import { KVORUM_VERSION } from '../protocol/versions.ts';
 
 const newClient = () => new TestConnection(new TestStore());
 const textOf = (reply: unknown) => (reply as { text: string }).text;

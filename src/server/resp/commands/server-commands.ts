@@ -2,14 +2,14 @@
 
 import { arch, platform, totalmem } from 'node:os';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
+import { KVORUM_VERSION, REDIS_VERSION } from '../../../base/versions.ts';
+import { integer64, NOT_AN_INTEGER } from '../../../commands/access/key-access.ts';
+import { type Call, commandGroup } from '../../../commands/command.ts';
+import { error } from '../../../commands/replies/reply.ts';
 import type { ClusterStatus, KeyStatistics } from '../../../node/store.ts';
-import { error } from '../protocol/reply.ts';
-import { KVORUM_VERSION, REDIS_VERSION } from '../protocol/versions.ts';
-import { type Call, commandGroup } from '../session/command.ts';
 import type { CallCounts } from '../session/counters.ts';
 import { totalCalls } from '../session/rate-meter.ts';
 import { CONFIG_SUBCOMMANDS } from './config-commands.ts';
-import { integer64, NOT_AN_INTEGER } from './key-access.ts';
 
 export const SERVER_COMMANDS = [
   ...commandGroup('server', [

@@ -2,8 +2,6 @@
 // other command. The code in transactions/ executes them.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { readFailedReply, replyOf } from '../protocol/error-replies.ts';
-import { error, OK, type Reply } from '../protocol/reply.ts';
 import {
   allKeys,
   type Call,
@@ -11,16 +9,18 @@ import {
   commandGroup,
   type FindCommand,
   type Row,
-} from '../session/command.ts';
+} from '../../../commands/command.ts';
+import { readFailedReply, replyOf } from '../../../commands/replies/error-replies.ts';
+import { error, OK, type Reply } from '../../../commands/replies/reply.ts';
+import { TimeSlices } from '../../../commands/time-slices.ts';
+import { watchedVersionOf } from '../../../commands/transactions/key-version.ts';
+import { exec } from '../routing/exec.ts';
 import {
   forgetTransaction,
   OpenTransaction,
   unwatchAll,
   watchedBytes,
 } from '../session/open-transaction.ts';
-import { TimeSlices } from '../session/time-slices.ts';
-import { exec } from '../transactions/exec.ts';
-import { watchedVersionOf } from '../transactions/key-version.ts';
 
 const FLAGS = 'noscript loading stale fast allow_busy';
 const CATEGORIES = '@fast @transaction';

@@ -2,7 +2,7 @@
 // (session/command-sequence.ts), instead of waiting for the replies to earlier commands. Apart from
 // programs, such a command makes exactly one request for one key.
 
-import type { Command } from '../session/command.ts';
+import type { Command } from '../../../commands/command.ts';
 
 /**
  * `leader`: the command goes to the leader anyway. `optional`: it needs no leader, but takes that

@@ -29,14 +29,14 @@
 
 import type { Socket } from 'node:net';
 import { joinAddress } from '../../../base/ids.ts';
+import { errorText } from '../../../commands/replies/error-replies.ts';
+import type { Reply } from '../../../commands/replies/reply.ts';
+import { RespWriter } from '../../../commands/replies/resp-writer.ts';
+import { SLICE_MS } from '../../../commands/time-slices.ts';
 import type { Clock } from '../../../host/host.ts';
-import { errorText } from '../protocol/error-replies.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
-import type { Reply } from '../protocol/reply.ts';
 import { type CommandNameCache, RespParser } from '../protocol/resp-parser.ts';
-import { RespWriter } from '../protocol/resp-writer.ts';
 import { newSession, type Session, stopBlocking } from '../session/session.ts';
-import { SLICE_MS } from '../session/time-slices.ts';
 import type { AdmissionQueue, Waiter } from './admission-queue.ts';
 import type { ReceiptEncoder } from './kv-replies.ts';
 import { Pipeline, type PipelineDependencies } from './pipeline.ts';

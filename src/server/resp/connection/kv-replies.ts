@@ -5,6 +5,7 @@
 
 import type { ByteSpan } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { RespWriter } from '../../../commands/replies/resp-writer.ts';
 import {
   encodeContext,
   type FoundCopy,
@@ -13,7 +14,6 @@ import {
   type VersionVector,
 } from '../../../node/store.ts';
 import { receiptFields } from '../commands/kv-commands.ts';
-import { RespWriter } from '../protocol/resp-writer.ts';
 
 /**
  * Maximum number of cached receipts, enough for each pair of nodes in a large cluster. The cache is

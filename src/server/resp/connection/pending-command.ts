@@ -1,8 +1,8 @@
 // A command in the pipeline of a connection (pipeline.ts), from its arrival until its reply is
 // written.
 
-import type { Reply } from '../protocol/reply.ts';
-import type { Command } from '../session/command.ts';
+import type { Command } from '../../../commands/command.ts';
+import type { Reply } from '../../../commands/replies/reply.ts';
 import type { Turn } from '../session/command-sequence.ts';
 
 export interface Pending {

@@ -21,10 +21,14 @@
 // a command that changes the session starts after all earlier commands and before all later ones.
 
 import type { ByteSpan } from '../../../base/bytes.ts';
-import { type Clock, type Log, sleep } from '../../../host/host.ts';
-import type { Store } from '../../../node/store.ts';
-import { isUnserved, replyOf, replyOfFailure, replyOfRefusal } from '../protocol/error-replies.ts';
-import type { SharedBudget } from '../protocol/limits.ts';
+import type { Call, Command, Found } from '../../../commands/command.ts';
+import { isBarrier, keysOf, usesKeys } from '../../../commands/command-keys.ts';
+import {
+  isUnserved,
+  replyOf,
+  replyOfFailure,
+  replyOfRefusal,
+} from '../../../commands/replies/error-replies.ts';
 import {
   bytesOf,
   error,
@@ -33,10 +37,12 @@ import {
   isStreamed,
   type Reply,
   type StreamedArray,
-} from '../protocol/reply.ts';
-import type { RespWriter } from '../protocol/resp-writer.ts';
-import type { Call, Command, Found } from '../session/command.ts';
-import { isBarrier, keysOf, usesKeys } from '../session/command-keys.ts';
+} from '../../../commands/replies/reply.ts';
+import type { RespWriter } from '../../../commands/replies/resp-writer.ts';
+import { SLICE_MS } from '../../../commands/time-slices.ts';
+import { type Clock, type Log, sleep } from '../../../host/host.ts';
+import type { Store } from '../../../node/store.ts';
+import type { SharedBudget } from '../protocol/limits.ts';
 import { CommandSequence } from '../session/command-sequence.ts';
 import { callsOf } from '../session/counters.ts';
 import { forgetTransaction, recordRejection } from '../session/open-transaction.ts';
@@ -44,7 +50,6 @@ import { countsAsWrite } from '../session/paused-writes.ts';
 import { countError } from '../session/recorded-call.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import { type Session, stopBlocking } from '../session/session.ts';
-import { SLICE_MS } from '../session/time-slices.ts';
 import { type Claim, CommandOrder, type Effect, type ScheduledCommand } from './command-order.ts';
 import { orderingOf } from './command-ordering.ts';
 import { canJoin, type Pending, pendingOf } from './pending-command.ts';

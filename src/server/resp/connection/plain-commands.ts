@@ -16,6 +16,12 @@
 // The store declines a key for which this node is not a primary if the client may need a MOVED.
 
 import { ByteSpan } from '../../../base/bytes.ts';
+import { countRead } from '../../../commands/access/key-access.ts';
+import { mayRunOnFastPath } from '../../../commands/permissions.ts';
+import { replyOfFailure } from '../../../commands/replies/error-replies.ts';
+import { bytesOf, isError, OK, type Reply } from '../../../commands/replies/reply.ts';
+import { COPIED_BYTES_MAX, RespWriter } from '../../../commands/replies/resp-writer.ts';
+import { valueReply, writtenCount, writtenReply } from '../../../commands/strings/strings.ts';
 import type { Clock, Log } from '../../../host/host.ts';
 import {
   type Dot,
@@ -31,16 +37,10 @@ import {
   type WriteReceipt,
 } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { countRead } from '../commands/key-access.ts';
 import { readReply, writeReply } from '../commands/kv-commands.ts';
-import { valueReply, writtenCount, writtenReply } from '../commands/string-commands.ts';
-import { replyOfFailure } from '../protocol/error-replies.ts';
 import type { RespLimits } from '../protocol/limits.ts';
-import { bytesOf, isError, OK, type Reply } from '../protocol/reply.ts';
 import { type PlainName, RespParser } from '../protocol/resp-parser.ts';
-import { COPIED_BYTES_MAX, RespWriter } from '../protocol/resp-writer.ts';
 import { type CallCounts, callsOf, countTime, isNextTimed } from '../session/counters.ts';
-import { mayRunOnFastPath } from '../session/denials.ts';
 import { countError } from '../session/recorded-call.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import type { Session } from '../session/session.ts';

@@ -1,10 +1,10 @@
 // Finds the errors with which a command is rejected before it runs: an unknown name, a wrong number
 // of arguments, or a node that is still starting.
 
-import { missingHint } from '../protocol/missing-commands.ts';
-import { error, errorWithBytes, type Reply } from '../protocol/reply.ts';
-import type { Found } from '../session/command.ts';
-import { checkCommandSize } from '../session/command-size.ts';
+import type { Found } from '../../../commands/command.ts';
+import { checkCommandSize } from '../../../commands/command-size.ts';
+import { missingHint } from '../../../commands/missing-commands.ts';
+import { error, errorWithBytes, type Reply } from '../../../commands/replies/reply.ts';
 
 export const LOADING = error('LOADING Kvorum is starting');
 /** Redis echoes at most this many bytes of an unknown name, and of all arguments together. */

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
+import { isBarrier, keysOf } from '../../../commands/command-keys.ts';
 import { findCommand } from '../command-table.ts';
-import { isBarrier, keysOf } from '../session/command-keys.ts';
 import type { Redirect } from '../session/server-state.ts';
 
 // foo is in slot 12182 on the third node; bar is in slot 5061 on the first, which is this node.

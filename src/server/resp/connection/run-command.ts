@@ -4,22 +4,22 @@
 // queues the command.
 
 import { type Slot, splitAddress } from '../../../base/ids.ts';
+import { type Call, type Command, withArgs } from '../../../commands/command.ts';
+import { addsData, isBarrier, keysOf, usesKeys } from '../../../commands/command-keys.ts';
+import { checkPermission, recheckPermission } from '../../../commands/permissions.ts';
+import { replyOfRefusal } from '../../../commands/replies/error-replies.ts';
+import { bytesOf, error, isError, type Reply } from '../../../commands/replies/reply.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { isListening } from '../notify/channels.ts';
 import { isNextTracked, tracksReads } from '../notify/tracking.ts';
-import { replyOfRefusal } from '../protocol/error-replies.ts';
-import { bytesOf, error, isError, type Reply } from '../protocol/reply.ts';
-import { type Call, type Command, withArgs } from '../session/command.ts';
-import { addsData, isBarrier, keysOf, usesKeys } from '../session/command-keys.ts';
+import { placeLocalCommand, recordScriptUse } from '../routing/local-commands.ts';
 import { callsOf } from '../session/counters.ts';
-import { checkPermission, recheckPermission } from '../session/denials.ts';
 import { keyspaceOf, type OpenTransaction, recordRejection } from '../session/open-transaction.ts';
 import { countsAsWrite } from '../session/paused-writes.ts';
 import { runRecorded, sampleKeys } from '../session/recorded-call.ts';
 import { findSelected } from '../session/selected-keyspace.ts';
 import type { Session } from '../session/session.ts';
-import { placeLocalCommand, recordScriptUse } from '../transactions/local-commands.ts';
 
 /** Commands that run immediately even after MULTI. MULTI and WATCH then return their own errors. */
 const RUNS_IN_TRANSACTION = new Set(['exec', 'discard', 'multi', 'watch', 'reset', 'quit']);

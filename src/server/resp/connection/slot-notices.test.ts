@@ -3,8 +3,8 @@ import { test } from 'node:test';
 import { TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
 import { type KeyspaceNumber, SLOT_COUNT } from '../../../base/ids.ts';
+import type { Reply } from '../../../commands/replies/reply.ts';
 import type { MemberStatus, OwnedRange } from '../../../node/store.ts';
-import type { Reply } from '../protocol/reply.ts';
 import { SlotNotices } from './slot-notices.ts';
 
 /** Opens a connection, sends `line`, and collects the notices that the connection receives. */

@@ -10,9 +10,9 @@
 // the time with this node's index in the member list.
 
 import { joinAddress, type NodeId, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import type { Reply } from '../../../commands/replies/reply.ts';
 import type { ClusterStatus, MemberStatus, OwnedRange, Store } from '../../../node/store.ts';
 import { clientEndpoint } from '../commands/cluster-commands.ts';
-import type { Reply } from '../protocol/reply.ts';
 import type { Session } from '../session/session.ts';
 
 /** An upper bound on the number of nodes in a cluster. */

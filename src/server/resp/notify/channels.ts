@@ -8,8 +8,8 @@ import type { Rights } from '../../../access/rights.ts';
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
+import type { Reply } from '../../../commands/replies/reply.ts';
 import { fitToHeap } from '../protocol/limits.ts';
-import type { Reply } from '../protocol/reply.ts';
 
 export type Scope = 'channels' | 'patterns' | 'shardChannels';
 

@@ -7,10 +7,10 @@
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { TickEndQueue } from '../../../base/tick-end-queue.ts';
+import { type EventName, isEventEnabled } from '../../../commands/keyspace-events.ts';
 import type { Clock } from '../../../host/host.ts';
 import type { Change, ServerLink, WriteOk } from '../../../node/store.ts';
 import type { Channels } from './channels.ts';
-import { type EventName, isEventEnabled } from './event-classes.ts';
 import { type ChannelMessage, encodeServerRequest } from './server-requests.ts';
 
 /** The destination of the keyspace events that commands emit. */

@@ -3,7 +3,7 @@ import { it } from 'node:test';
 import fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
-import type { Reply } from '../protocol/reply.ts';
+import type { Reply } from '../../../commands/replies/reply.ts';
 import { Channels, type Listener, type Scope } from './channels.ts';
 import {
   allNames,

@@ -14,10 +14,10 @@
 // invalidation.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import type { Reply } from '../../../commands/replies/reply.ts';
 import type { Clock, Host, Timer } from '../../../host/host.ts';
 import type { CopyChange, Store } from '../../../node/store.ts';
 import { fitToHeap } from '../protocol/limits.ts';
-import type { Reply } from '../protocol/reply.ts';
 import type { CommandSpec } from '../session/command-spec.ts';
 import type { Session, Tracker } from '../session/session.ts';
 import { BroadcastBatches } from './broadcast-batches.ts';

@@ -1,7 +1,7 @@
 import { strict as assert } from 'node:assert';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { KeyGroups, keyHash, type Link } from './command-keys.ts';
+import { KeyGroups, keyHash, type Link } from '../../../commands/command-keys.ts';
 
 interface Group extends Link<Group> {
   readonly name: string;

@@ -2,7 +2,7 @@
 // them. Each such command takes a turn when it arrives. It may send its request as soon as all
 // earlier turns have sent theirs, and the log executes the requests of one stream in that order.
 //
-// A leader may decline a program (transactions/run-atomically.ts), and then skips the requests that
+// A leader may decline a program (server/resp/routing/run-atomically.ts), and then skips the requests that
 // follow it. The sequence recovers by running the turns that are open at that moment one at a time.
 
 import { KvorumError } from '../../../base/errors.ts';

@@ -5,11 +5,11 @@ import { test } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { findDenial } from '../../../commands/permissions.ts';
 import { ServerLink } from '../../../node/server-link.ts';
 import type { CopyChange } from '../../../node/store.ts';
 import { COMMANDS } from '../command-table.ts';
 import { Tracking } from '../notify/tracking.ts';
-import { findDenial } from './denials.ts';
 
 const RULES = ['on', 'nopass', '~*', '&*', '+@all', 'db=1'];
 

@@ -1,12 +1,12 @@
 // The commands between MULTI and EXEC, and the keys that a connection watches.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { keysOf } from '../../../commands/command-keys.ts';
+import { UNSUPPORTED_PREFIX } from '../../../commands/missing-commands.ts';
+import { error, isError, type Reply, simple } from '../../../commands/replies/reply.ts';
+import { CommandList } from '../../../commands/transactions/command-list.ts';
 import type { VersionVector } from '../../../node/store.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
-import { UNSUPPORTED_PREFIX } from '../protocol/missing-commands.ts';
-import { error, isError, type Reply, simple } from '../protocol/reply.ts';
-import { keysOf } from './command-keys.ts';
-import { CommandList } from './command-list.ts';
 import type { CommandSpec } from './command-spec.ts';
 
 export interface QueuedCommand {
@@ -25,7 +25,7 @@ export interface Dependency {
   affects(command: CommandSpec, args: readonly Buffer[]): boolean;
 }
 
-/** Where a command without keys runs; see transactions/local-commands.ts. */
+/** Where a command without keys runs; see server/resp/routing/local-commands.ts. */
 interface LocalPlace extends Pick<QueuedCommand, 'keyspace'> {
   readonly isEarly?: boolean;
   readonly dependencies?: readonly Dependency[];
@@ -35,7 +35,7 @@ interface LocalPlace extends Pick<QueuedCommand, 'keyspace'> {
 export interface WatchedKey {
   readonly keyspace: KeyspaceNumber;
   readonly key: Buffer;
-  /** The key's version; see watchedVersionOf() in transactions/key-version.ts. */
+  /** The key's version; see watchedVersionOf() in commands/transactions/key-version.ts. */
   readonly version: string;
   /**
    * The key's context at the time of WATCH. It reveals a value that was created and deleted since.

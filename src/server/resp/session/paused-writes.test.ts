@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
-import { sha1Of } from '../scripts/script-cache.ts';
+import { sha1Of } from '../../../commands/scripts/script-cache.ts';
 
 const READER = '#!lua flags=no-writes\\nreturn 1';
 const LIBRARY =

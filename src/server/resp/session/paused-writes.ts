@@ -1,10 +1,10 @@
 // Decides which commands CLIENT PAUSE … WRITE delays. As in Redis, these are the commands that a
 // primary may pass on to its replicas.
 
-import { scriptOf } from '../scripts/script-cache.ts';
-import type { Call } from './command.ts';
-import { isScript, mayWrite } from './command-keys.ts';
-import { readCommands } from './command-list.ts';
+import type { Call } from '../../../commands/command.ts';
+import { isScript, mayWrite } from '../../../commands/command-keys.ts';
+import { scriptOf } from '../../../commands/scripts/script-cache.ts';
+import { readCommands } from '../../../commands/transactions/command-list.ts';
 import type { CommandSpec } from './command-spec.ts';
 
 type PausedCall = Pick<Call, 'args' | 'server' | 'session' | 'store'>;

@@ -3,12 +3,12 @@
 // commands that are rejected or only queued do not. Inside a program the record goes into the
 // journal, and reaches the statistics after the commit.
 
-import { isError, type Reply } from '../protocol/reply.ts';
-import type { Call, Command } from './command.ts';
-import { keysOf } from './command-keys.ts';
+import type { Call, Command } from '../../../commands/command.ts';
+import { keysOf } from '../../../commands/command-keys.ts';
+import { isError, type Reply } from '../../../commands/replies/reply.ts';
+import type { Journal } from '../../../commands/transactions/journal.ts';
 import { CALLS_PER_TIMED, callsOf, countTime, isNextTimed, type RespCounters } from './counters.ts';
 import { monitorLine } from './diagnostics.ts';
-import type { Journal } from './journal.ts';
 
 export type Caller = 'client' | 'transaction' | 'script';
 

@@ -2,10 +2,10 @@
 
 import { printable } from '../../../base/byte-text.ts';
 import { integer64 } from '../../../base/integer64.ts';
+import type { Call } from '../../../commands/command.ts';
+import { replyOfThrown } from '../../../commands/replies/error-replies.ts';
+import { error, type Reply } from '../../../commands/replies/reply.ts';
 import { findKeyspace, formatKeyspaceNames, type Keyspace } from '../../../node/store.ts';
-import { replyOfThrown } from '../protocol/error-replies.ts';
-import { error, type Reply } from '../protocol/reply.ts';
-import type { Call } from './command.ts';
 
 const INT32_MAX = 2n ** 31n - 1n;
 const NOT_AN_INTEGER = error('ERR value is not an integer or out of range');

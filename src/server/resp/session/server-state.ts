@@ -1,14 +1,14 @@
 // The state that commands can access besides the store: their connection (Session) and the server
 // (RespServerInfo), with its limits, counters, connections and identity.
 
+import type { Reply } from '../../../commands/replies/reply.ts';
+import type { Scripts } from '../../../commands/scripts/scripts.ts';
 import type { Clock, Random } from '../../../host/host.ts';
 import type { AccessControl } from '../../access/access-control.ts';
 import type { Channels } from '../notify/channels.ts';
 import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
 import type { Tracking } from '../notify/tracking.ts';
 import type { RespLimits } from '../protocol/limits.ts';
-import type { Reply } from '../protocol/reply.ts';
-import type { Scripts } from '../scripts/scripts.ts';
 import type { BlockedClients } from './blocked-clients.ts';
 import type { OwnSlots } from './cluster-client-detection.ts';
 import type { RespCounters } from './counters.ts';

@@ -1,10 +1,10 @@
 // The state of one client connection.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { error, type Reply } from '../../../commands/replies/reply.ts';
 import type { WriteReceipt } from '../../../node/store.ts';
 import type { Account } from '../../access/access-control.ts';
 import type { Listener } from '../notify/channels.ts';
-import { error, type Reply } from '../protocol/reply.ts';
 import { ClusterClientDetector } from './cluster-client-detection.ts';
 import type { TransactionState } from './open-transaction.ts';
 

@@ -10,16 +10,16 @@
 //   7 settings  (bytes name │ bytes value │ varint time)*   → the same, after the merge
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { parseEventClasses } from '../../../commands/keyspace-events.ts';
+import type { Scripts } from '../../../commands/scripts/scripts.ts';
 import {
   DEFAULT_ENCODING_LIMITS,
   type EncodingLimits,
 } from '../../../datatypes/encoding-limits.ts';
 import type { Clock, Timer } from '../../../host/host.ts';
 import type { SettingsFile, Store } from '../../../node/store.ts';
-import { parseEventClasses } from '../notify/event-classes.ts';
 import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
 import type { Tracking } from '../notify/tracking.ts';
-import type { Scripts } from '../scripts/scripts.ts';
 import type { Diagnostics } from './diagnostics.ts';
 import {
   LATENCY_THRESHOLD,

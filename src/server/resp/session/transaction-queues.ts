@@ -1,8 +1,8 @@
 // What the transactions and scripts of all connections share: memory, processor time, and queues
 // for work that must not run concurrently.
 
+import { TickWorkQuota } from '../../../commands/time-slices.ts';
 import { fitToHeap, SharedBudget } from '../protocol/limits.ts';
-import { TickWorkQuota } from './time-slices.ts';
 
 /** Memory limit for the queued commands and watched keys of all connections. */
 const MEMORY_BYTES_MAX = 256 * 1024 * 1024;

@@ -1,0 +1,325 @@
+// The keys of a command on collections. Such a command always runs on the leader, alone or as a
+// part of a transaction or script, and its handler is synchronous:
+//
+//   run: onLeader(({ args }, keys) => (keys.read(args[1], 'list') === undefined ? 0 : 1))
+//
+// A handler that may take long returns steps (datatypes/steps.ts), which run in time slices.
+//
+// Any method, and any use of a collection, may throw to abandon the run, for example because a page
+// is on disk. The log then repeats the run, so a handler catches nothing and changes only keys.
+
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { Collection } from '../../datatypes/collection.ts';
+import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
+import { type CollectionType, pagesOfHead } from '../../datatypes/head.ts';
+import type { Steps } from '../../datatypes/steps.ts';
+import { pagesOfPage } from '../../datatypes/tree/node.ts';
+import type { Change, Execution, LiveValue, PutExpiry, StoredPages } from '../../node/store.ts';
+import { runOnLeader } from '../../server/resp/routing/run-atomically.ts';
+import type { ProgramContext } from '../call.ts';
+import type { Call, Handler } from '../command.ts';
+import type { EventName } from '../keyspace-events.ts';
+import { WRONG_TYPE } from '../replies/error-replies.ts';
+import type { Reply } from '../replies/reply.ts';
+import { ReplyTooLarge } from '../replies/reply-size.ts';
+import { TimeSlices } from '../time-slices.ts';
+import { KeyAccess } from './key-access.ts';
+
+export type CollectionHandler = (call: Call, keys: CollectionKeys) => Reply;
+
+/**
+ * Thrown to end a command with an error reply. It is no Error, whose stack trace is slow to make.
+ */
+class Refusal {
+  readonly reply: Reply;
+
+  constructor(reply: Reply) {
+    this.reply = reply;
+  }
+}
+
+/**
+ * Returns the handler that runs `handler` on the leader. When `handler` returns, also with an error
+ * reply, the collections that it has changed are saved, unless the reply is too large.
+ */
+export function onLeader(
+  handler: (call: Call, keys: CollectionKeys) => Reply | Steps<Reply>,
+): Handler {
+  const runInProgram = (call: Call, program: ProgramContext): MaybePromise<Reply> => {
+    const keys = new CollectionKeys(call, () => program.keys.onLeader());
+    const save = (reply: Reply) => {
+      program.replySize.check(reply);
+      keys.saveAll();
+      return reply;
+    };
+    const undoEvents = program.journal.checkpoint();
+    const refuse = (thrown: unknown): Reply => {
+      if (thrown instanceof Refusal) return thrown.reply;
+      // A script may catch this error and go on.
+      if (thrown instanceof ReplyTooLarge) undoEvents();
+      throw thrown;
+    };
+    program.replySize.beginCommand();
+    try {
+      const result = handler(call, keys);
+      const saved = thenOrNow(isSteps(result) ? runSteps(call, result) : result, save);
+      return saved instanceof Promise ? saved.catch(refuse) : saved;
+    } catch (thrown) {
+      return refuse(thrown);
+    }
+  };
+  const run = (call: Call): MaybePromise<Reply> => {
+    const { program } = call;
+    if (program === undefined) return runOnLeader(call);
+    return thenOrNow(program.keys.prepare(call.args), () => runInProgram(call, program));
+  };
+  return Object.assign(run, { isOnLeader: true });
+}
+
+function isSteps(result: Reply | Steps<Reply>): result is Steps<Reply> {
+  return typeof result === 'object' && result !== null && 'throw' in result;
+}
+
+function runSteps({ server }: Call, steps: Steps<Reply>): MaybePromise<Reply> {
+  let slices: TimeSlices | undefined;
+  const advance = (): MaybePromise<Reply> => {
+    for (;;) {
+      const step = steps.next();
+      if (step.done) return step.value;
+      const tick = (slices ??= new TimeSlices(server.clock)).next();
+      if (tick !== undefined) return tick.then(advance);
+    }
+  };
+  return advance();
+}
+
+/** A collection that the command has opened. */
+interface Opened {
+  readonly key: Buffer;
+  readonly collection: Collection;
+  readonly pages: StoredPages;
+  /** `default` until the collection has replaced the key's previous value. */
+  expiresAt: 'keep' | 'default';
+}
+
+export class CollectionKeys {
+  readonly #call: Call;
+  readonly #onLeader: () => Execution;
+  readonly #access: KeyAccess;
+  /** By key. Most commands have a single key, for which a map would cost more than it saves. */
+  #first: Opened | undefined;
+  #others: Map<string, Opened> | undefined;
+
+  /** `onLeader` is not called for invalid arguments, which may name no key and so no leader. */
+  constructor(call: Call, onLeader: () => Execution) {
+    this.#call = call;
+    this.#onLeader = onLeader;
+    this.#access = new KeyAccess(call);
+  }
+
+  get #execution(): Execution {
+    return this.#onLeader();
+  }
+
+  /** Cluster time in milliseconds since 1970. It does not advance during a program. */
+  get nowMs(): number {
+    return this.#execution.nowMs;
+  }
+
+  /** The protocol of the reply: the client's, or the one that a script has chosen. */
+  get protocol(): 2 | 3 {
+    return this.#call.protocol ?? this.#call.session.protocol;
+  }
+
+  /** Returns a collection for reading, which counts as a hit or miss and is tracked. */
+  read(key: Buffer, type: CollectionType): Collection | undefined {
+    return ofType(this.readAny(key), type);
+  }
+
+  /** Returns a collection that the command may change. Each key has one instance. */
+  update(key: Buffer, type: CollectionType): Collection | undefined {
+    return ofType(this.updateAny(key), type);
+  }
+
+  /** Like update(), but creates a missing collection. If that stays empty, nothing is written. */
+  updateOrCreate(key: Buffer, type: CollectionType): Collection {
+    return this.update(key, type) ?? this.replace(key, type);
+  }
+
+  /**
+   * Returns an empty collection that replaces the key's value of any type, and its expiry. If it
+   * stays empty, the key is deleted. A previous collection of the key remains readable.
+   */
+  replace(key: Buffer, type: CollectionType): Collection {
+    if (this.#access.wants('new') && this.peek(key) === undefined) this.publish('new', key);
+    const pages = this.#execution.pagesOf(key, NO_PAGES);
+    const collection = Collection.create(type, pages);
+    this.#remember({ key, collection, pages, expiresAt: 'default' });
+    return collection;
+  }
+
+  /** Like read(), for a key of any type. A string is returned as its bytes. */
+  readAny(key: Buffer): Collection | Buffer | undefined {
+    const live = this.#access.readNow(this.#execution, key);
+    return this.#find(key)?.collection ?? this.#open(key, live);
+  }
+
+  /** Like update(), for a key of any type. A string is returned as its bytes. */
+  updateAny(key: Buffer): Collection | Buffer | undefined {
+    return this.#find(key)?.collection ?? this.#open(key, this.peek(key));
+  }
+
+  /** Returns the string of a key for reading. */
+  readString(key: Buffer): Buffer | undefined {
+    return asString(this.readAny(key));
+  }
+
+  /** Returns the string of a key that the command may replace with putString(). */
+  updateString(key: Buffer): Buffer | undefined {
+    return asString(this.updateAny(key));
+  }
+
+  /** Returns the key's value as it was last saved, with its expiry. */
+  peek(key: Buffer): LiveValue | undefined {
+    const outcome = this.#execution.get(key);
+    return outcome.kind === 'found' ? outcome.values[0] : undefined;
+  }
+
+  /** Replaces a value of any type. Publishes only `new`. */
+  putString(key: Buffer, value: Buffer, expiresAt: PutExpiry): void {
+    if (this.#access.wants('new') && this.peek(key) === undefined) this.publish('new', key);
+    this.#forget(key);
+    this.#write(key, { kind: 'put', value, expiresAt });
+  }
+
+  /** Deletes a value of any type, and returns whether there was one. Publishes nothing. */
+  delete(key: Buffer): boolean {
+    this.#forget(key);
+    return this.#write(key, { kind: 'delete' });
+  }
+
+  /** Sets the expiry of a value of any type; 0 removes it. Publishes nothing. */
+  setExpiry(key: Buffer, expiresAt: number): void {
+    this.save(key);
+    this.#write(key, { kind: 'expire', expiresAt });
+  }
+
+  /** Copies an existing value of any type, with its expiry, to another key. Publishes nothing. */
+  copy(from: Buffer, to: Buffer): void {
+    this.#transfer(from, to, false);
+  }
+
+  /** Like copy(), but deletes `from`. Within a slot, no page is copied. */
+  rename(from: Buffer, to: Buffer): void {
+    this.#transfer(from, to, true);
+    this.delete(from);
+  }
+
+  publish(event: EventName, key: Buffer): void {
+    this.#access.publish(event, key);
+  }
+
+  /**
+   * Saves a collection before the end of the command. An empty collection is deleted, which
+   * publishes `del`, so this is also how a command puts that event before further events.
+   */
+  save(key: Buffer): void {
+    const opened = this.#find(key);
+    if (opened !== undefined) this.#save(opened);
+  }
+
+  saveAll(): void {
+    if (this.#first !== undefined) this.#save(this.#first);
+    if (this.#others !== undefined) for (const opened of this.#others.values()) this.#save(opened);
+  }
+
+  #save(opened: Opened): void {
+    const { key, collection, pages, expiresAt } = opened;
+    if (!collection.isChanged && expiresAt === 'keep') return;
+    if (collection.isEmpty) {
+      if (this.delete(key)) this.publish('del', key);
+      return;
+    }
+    const head = collection.save();
+    const value = encodeEnvelope({ id: pages.id, head });
+    this.#write(key, { kind: 'put', value, expiresAt, isCollection: true });
+    opened.expiresAt = 'keep';
+  }
+
+  #transfer(from: Buffer, to: Buffer, isMove: boolean): void {
+    this.save(from);
+    this.#forget(to);
+    const { value, expiresAt, isCollection } = this.peek(from) as LiveValue;
+    const copy = isCollection ? this.#envelopeFor(to, { from, value, isMove }) : value;
+    this.#write(to, { kind: 'put', value: copy, expiresAt, isCollection });
+  }
+
+  /** Gives the key `to` the pages of a collection, and returns the value that refers to them. */
+  #envelopeFor(
+    to: Buffer,
+    { from, value, isMove }: { from: Buffer; value: Buffer; isMove: boolean },
+  ): Buffer {
+    const { id, head } = decodeEnvelope(value);
+    const source = this.#execution.pagesOf(from, id);
+    if (isMove && source.moveTo(to)) return value;
+    const target = this.#execution.pagesOf(to, NO_PAGES);
+    for (let level = pagesOfHead(head); level.length > 0; ) {
+      for (const number of level) source.prefetch(number);
+      level = level.flatMap((number) => {
+        const page = source.read(number);
+        target.write(number, page);
+        return pagesOfPage(page);
+      });
+    }
+    return encodeEnvelope({ id: target.id, head });
+  }
+
+  #open(key: Buffer, live: LiveValue | undefined): Collection | Buffer | undefined {
+    if (live?.isCollection !== true) return live?.value;
+    const { id, head } = decodeEnvelope(live.value);
+    const pages = this.#execution.pagesOf(key, id);
+    const collection = Collection.open(head, pages);
+    const { replySize } = this.#call.program as ProgramContext;
+    replySize.elementBytes = Math.max(replySize.elementBytes, collection.averageElementBytes);
+    this.#remember({ key, collection, pages, expiresAt: 'keep' });
+    return collection;
+  }
+
+  #write(key: Buffer, change: Change): boolean {
+    return this.#access.writeNow(this.#execution, key, change);
+  }
+
+  #find(key: Buffer): Opened | undefined {
+    if (this.#first?.key.equals(key)) return this.#first;
+    return this.#others?.get(key.toString('latin1'));
+  }
+
+  #remember(opened: Opened): void {
+    this.#forget(opened.key);
+    if (this.#first === undefined && this.#others === undefined) this.#first = opened;
+    else (this.#others ??= new Map()).set(opened.key.toString('latin1'), opened);
+  }
+
+  #forget(key: Buffer): void {
+    if (this.#first?.key.equals(key)) this.#first = undefined;
+    else this.#others?.delete(key.toString('latin1'));
+  }
+}
+
+/** Abandons the command with an error reply. Its open collections are not saved. */
+export function throwReply(reply: Reply): never {
+  throw new Refusal(reply);
+}
+
+export function throwWrongType(): never {
+  return throwReply(WRONG_TYPE);
+}
+
+function ofType(found: Collection | Buffer | undefined, type: CollectionType) {
+  if (found === undefined) return undefined;
+  return found instanceof Collection && found.type === type ? found : throwWrongType();
+}
+
+function asString(found: Collection | Buffer | undefined): Buffer | undefined {
+  return found instanceof Collection ? throwWrongType() : found;
+}

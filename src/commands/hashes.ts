@@ -1,0 +1,288 @@
+// The commands of hashes. datatypes/hashes.ts has the semantics.
+
+import { integer64, isInteger64 } from '../base/integer64.ts';
+import { Hash } from '../datatypes/hashes.ts';
+import { type Steps, sumOverBatches } from '../datatypes/steps.ts';
+import type { Entry } from '../datatypes/tree/node.ts';
+import { formatLongDouble, parseLongDouble, sumOf } from '../node/store.ts';
+import { type CollectionKeys, onLeader } from './access/collection-keys.ts';
+import { fail, parseBigInteger } from './arguments.ts';
+import { type Call, commandGroup, oneKey } from './command.ts';
+import { scanElements } from './element-scan.ts';
+import { sampleElements } from './random-elements.ts';
+import { elementsReply } from './replies/elements-reply.ts';
+import { OK, type Reply } from './replies/reply.ts';
+
+type Args = readonly [name: Buffer, key: Buffer, field: Buffer, value: Buffer];
+
+const READ = {
+  flags: 'readonly fast',
+  keys: oneKey('RO access'),
+  categories: '@read @hash @fast',
+  since: '2.0.0',
+};
+const READ_MANY = {
+  ...READ,
+  flags: 'readonly',
+  categories: '@read @hash @slow',
+  complexity: 'O(log N + M) for M returned fields',
+};
+const READ_ALL = { ...READ_MANY, arity: 2, syntax: 'key', tips: 'nondeterministic_output_order' };
+const PER_FIELD = 'O(log N) for each field';
+const WRITE = {
+  flags: 'write denyoom fast',
+  categories: '@write @hash @fast',
+  since: '2.0.0',
+  complexity: PER_FIELD,
+};
+const SET_FIELDS = {
+  ...WRITE,
+  arity: -4,
+  keys: oneKey('RW update'),
+  syntax: 'key field value [field value ...]',
+};
+const INCREMENT = {
+  ...WRITE,
+  arity: 4,
+  keys: oneKey('RW access update'),
+  syntax: 'key field increment',
+};
+
+function readHash({ args }: Call, keys: CollectionKeys): Hash | undefined {
+  const collection = keys.read(args[1] as Buffer, 'hash');
+  return collection && new Hash(collection);
+}
+
+function readField(call: Call, keys: CollectionKeys): Buffer | undefined {
+  return readHash(call, keys)?.get(call.args[2] as Buffer);
+}
+
+/** Returns the handler of a command that lists all entries. */
+function listing(shape: 'array' | 'map', replyOf: (entry: Entry) => Reply) {
+  return onLeader((call, keys) => {
+    const hash = readHash(call, keys);
+    const slice = (start: number, end: number) => hash?.slice(start, end).map(replyOf) ?? [];
+    return elementsReply(call, { shape, count: hash?.size ?? 0, slice });
+  });
+}
+
+function openForWriting({ args, server }: Call, keys: CollectionKeys): Hash {
+  return new Hash(keys.updateOrCreate(args[1] as Buffer, 'hash'), server.settings.encodingLimits);
+}
+
+function* setFields(name: 'hset' | 'hmset', call: Call, keys: CollectionKeys): Steps<Reply> {
+  const { args } = call;
+  if (args.length % 2 === 1) fail(`wrong number of arguments for '${name}' command`);
+  const entries: Entry[] = [];
+  for (let at = 2; at < args.length; at += 2)
+    entries.push({ key: args[at]!, value: args[at + 1]! });
+  const hash = openForWriting(call, keys);
+  const added = yield* sumOverBatches(entries, (batch) => hash.setAll(batch));
+  keys.publish('hset', args[1] as Buffer);
+  return name === 'hset' ? added : OK;
+}
+
+function setIfAbsent(call: Call, keys: CollectionKeys): Reply {
+  const [, key, field, value] = call.args as Args;
+  const hash = openForWriting(call, keys);
+  if (hash.get(field) !== undefined) return 0;
+  hash.set(field, value);
+  keys.publish('hset', key);
+  return 1;
+}
+
+function* deleteFields({ args }: Call, keys: CollectionKeys): Steps<Reply> {
+  const key = args[1] as Buffer;
+  const collection = keys.update(key, 'hash');
+  if (collection === undefined) return 0;
+  const hash = new Hash(collection);
+  const deleted = yield* sumOverBatches(args.slice(2), (batch) => hash.deleteAll(batch));
+  if (deleted > 0) keys.publish('hdel', key);
+  return deleted;
+}
+
+function addInteger(call: Call, keys: CollectionKeys): Reply {
+  const [, key, field, increment] = call.args as Args;
+  const added = parseBigInteger(increment);
+  const hash = openForWriting(call, keys);
+  const value = hash.get(field);
+  const old = value === undefined ? 0n : integer64(value);
+  if (old === undefined) fail('hash value is not an integer');
+  const sum = old + added;
+  if (!isInteger64(sum)) fail('increment or decrement would overflow');
+  hash.set(field, Buffer.from(String(sum), 'latin1'));
+  keys.publish('hincrby', key);
+  return sum;
+}
+
+function addFloat(call: Call, keys: CollectionKeys): Reply {
+  const [, key, field, increment] = call.args as Args;
+  const added = parseLongDouble(increment.toString('latin1'));
+  if (added === undefined) fail('value is not a valid float');
+  if (added === 'infinite') fail('value is NaN or Infinity');
+  const hash = openForWriting(call, keys);
+  const old = parseLongDouble(hash.get(field)?.toString('latin1') ?? '0');
+  if (old === undefined) fail('hash value is not a float');
+  const sum = sumOf(old, added);
+  if (sum === 'infinite') fail('increment would produce NaN or Infinity');
+  const value = Buffer.from(formatLongDouble(sum), 'latin1');
+  hash.set(field, value);
+  keys.publish('hincrbyfloat', key);
+  return value;
+}
+
+const fieldOf = ({ key }: Entry) => key;
+const valueIn = ({ value }: Entry) => value;
+
+export const HASH_COMMANDS = commandGroup('hash', [
+  {
+    ...SET_FIELDS,
+    name: 'hset',
+    summary: 'Sets fields of a hash, and returns how many are new.',
+    run: onLeader((call, keys) => setFields('hset', call, keys)),
+  },
+  {
+    ...SET_FIELDS,
+    name: 'hmset',
+    summary: 'Sets fields of a hash.',
+    run: onLeader((call, keys) => setFields('hmset', call, keys)),
+  },
+  {
+    ...WRITE,
+    name: 'hsetnx',
+    arity: 4,
+    keys: oneKey('RW insert'),
+    syntax: 'key field value',
+    summary: 'Sets a field unless it exists.',
+    run: onLeader(setIfAbsent),
+  },
+  {
+    ...WRITE,
+    name: 'hdel',
+    arity: -3,
+    flags: 'write fast',
+    keys: oneKey('RW delete'),
+    syntax: 'key field [field ...]',
+    summary: 'Deletes fields, and the key with its last field.',
+    run: onLeader(deleteFields),
+  },
+  {
+    ...INCREMENT,
+    name: 'hincrby',
+    summary: 'Adds to the integer in a field, and returns the sum.',
+    run: onLeader(addInteger),
+  },
+  {
+    ...INCREMENT,
+    name: 'hincrbyfloat',
+    summary: 'Adds to the float in a field, and returns the sum.',
+    since: '2.6.0',
+    run: onLeader(addFloat),
+  },
+  {
+    ...READ,
+    name: 'hget',
+    arity: 3,
+    syntax: 'key field',
+    summary: 'Returns the value of a field.',
+    complexity: PER_FIELD,
+    run: onLeader((call, keys) => readField(call, keys) ?? null),
+  },
+  {
+    ...READ,
+    name: 'hmget',
+    arity: -3,
+    syntax: 'key field [field ...]',
+    summary: 'Returns the values of several fields.',
+    complexity: PER_FIELD,
+    run: onLeader((call, keys) => {
+      const fields = call.args.slice(2);
+      const hash = readHash(call, keys);
+      const slice = (start: number, end: number) => {
+        const wanted = fields.slice(start, end);
+        const values = hash?.getAll(wanted);
+        return wanted.map((_, index) => values?.[index] ?? null);
+      };
+      return elementsReply(call, { shape: 'array', count: fields.length, slice });
+    }),
+  },
+  {
+    ...READ,
+    name: 'hexists',
+    arity: 3,
+    keys: oneKey('RO'),
+    syntax: 'key field',
+    summary: 'Returns whether a field exists.',
+    complexity: PER_FIELD,
+    run: onLeader((call, keys) => (readField(call, keys) === undefined ? 0 : 1)),
+  },
+  {
+    ...READ,
+    name: 'hstrlen',
+    arity: 3,
+    keys: oneKey('RO'),
+    syntax: 'key field',
+    summary: 'Returns the length of the value of a field.',
+    since: '3.2.0',
+    complexity: PER_FIELD,
+    run: onLeader((call, keys) => readField(call, keys)?.length ?? 0),
+  },
+  {
+    ...READ,
+    name: 'hlen',
+    arity: 2,
+    keys: oneKey('RO'),
+    syntax: 'key',
+    summary: 'Returns the number of fields.',
+    run: onLeader((call, keys) => readHash(call, keys)?.size ?? 0),
+  },
+  {
+    ...READ_ALL,
+    name: 'hgetall',
+    summary: 'Returns all fields with their values.',
+    run: listing('map', ({ key, value }) => [key, value]),
+  },
+  {
+    ...READ_ALL,
+    name: 'hkeys',
+    summary: 'Returns all fields.',
+    run: listing('array', fieldOf),
+  },
+  {
+    ...READ_ALL,
+    name: 'hvals',
+    summary: 'Returns the values of all fields.',
+    run: listing('array', valueIn),
+  },
+  {
+    ...READ_MANY,
+    name: 'hrandfield',
+    arity: -2,
+    tips: 'nondeterministic_output',
+    syntax: 'key [count [WITHVALUES]]',
+    summary: 'Returns random fields, which may repeat if the count is negative.',
+    since: '6.2.0',
+    complexity: PER_FIELD,
+    run: onLeader((call, keys) => {
+      const open = () => readHash(call, keys);
+      const values = { option: 'withvalues', of: valueIn };
+      return sampleElements(call, { open, nameOf: fieldOf, values });
+    }),
+  },
+  {
+    ...READ_MANY,
+    name: 'hscan',
+    arity: -3,
+    tips: 'nondeterministic_output',
+    syntax: 'key cursor [MATCH pattern] [COUNT count] [NOVALUES]',
+    summary: 'Returns the next fields and values of an iteration.',
+    since: '2.8.0',
+    run: onLeader((call, keys) => {
+      return scanElements(call.args, {
+        open: () => readHash(call, keys),
+        nameOf: fieldOf,
+        values: { omittedBy: 'novalues', of: valueIn },
+      });
+    }),
+  },
+]);

@@ -1,0 +1,117 @@
+// OBJECT: reports how Redis would store a value. Redis GUIs show this next to each key.
+
+import { decodeEnvelope } from '../../datatypes/envelope.ts';
+import { decodeHead } from '../../datatypes/head.ts';
+import {
+  type EvictionPolicy,
+  type KeyAccesses,
+  type LiveValue,
+  millisOf,
+} from '../../node/store.ts';
+import { integer64, KeyAccess } from '../access/key-access.ts';
+import { declineUnlessMayWait } from '../call.ts';
+import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
+import { readFailedReply } from '../replies/error-replies.ts';
+import { error, type Reply } from '../replies/reply.ts';
+
+/** Redis embeds strings up to this size in their object. */
+const EMBEDDED_BYTES_MAX = 44;
+const ADJUSTING =
+  'Please note that when switching between policies at runtime LRU and LFU data will take some ' +
+  'time to adjust.';
+const NOT_LFU = error(
+  `ERR An LFU maxmemory policy is not selected, access frequency not tracked. ${ADJUSTING}`,
+);
+const IS_LFU = error(
+  `ERR An LFU maxmemory policy is selected, idle time not tracked. ${ADJUSTING}`,
+);
+
+/** A value that was found, with a function that returns the access statistics of its key. */
+interface Found {
+  readonly live: LiveValue;
+  readonly policy: EvictionPolicy;
+  accesses(): Promise<KeyAccesses>;
+}
+
+const objectRow = (
+  row: Pick<Row, 'name' | 'summary' | 'since'>,
+  toReply: (found: Found) => Reply | Promise<Reply>,
+): Row => ({
+  ...row,
+  arity: 3,
+  flags: 'readonly',
+  keys: { ...oneKey('RO'), first: 2, last: 2 },
+  categories: '@keyspace @read @slow',
+  tips: 'nondeterministic_output',
+  syntax: 'key',
+  async run(call: Call) {
+    const { store } = call;
+    const [keyspace, key] = [call.session.keyspace, call.args[2] as Buffer];
+    const read = await new KeyAccess(call).read(key);
+    if (read.kind === 'missing') return null;
+    if (read.kind !== 'found') return readFailedReply(read);
+    const live = read.values[0] as LiveValue;
+    const { time } = live;
+    // A value written by the current transaction has no timestamp yet.
+    const ageMs = millisOf(time) === 0 ? 0 : Math.max(0, store.wallMs() - millisOf(time));
+    const { policy } = store.limits.limitOf(keyspace);
+    return toReply({
+      live,
+      policy,
+      accesses() {
+        declineUnlessMayWait(call.program);
+        return store.limits.accessesOf(keyspace, key, ageMs);
+      },
+    });
+  },
+});
+
+export function encodingOf({ value, isCollection }: LiveValue): string {
+  if (isCollection) return decodeHead(decodeEnvelope(value).head).encoding;
+  // Redis stores a value as a number if it is a canonical integer.
+  if (integer64(value) !== undefined) return 'int';
+  return value.length <= EMBEDDED_BYTES_MAX ? 'embstr' : 'raw';
+}
+
+export const OBJECT_COMMANDS = commandGroup('generic', [
+  {
+    name: 'object',
+    arity: -2,
+    flags: '',
+    categories: '@slow',
+    summary: 'Inspects how a value is stored.',
+    since: '2.2.3',
+    complexity: 'See each subcommand',
+    subcommands: [
+      objectRow(
+        {
+          name: 'encoding',
+          summary: 'Returns the encoding that Redis would use for the value.',
+          since: '2.2.3',
+        },
+        ({ live }) => encodingOf(live),
+      ),
+      objectRow(
+        {
+          name: 'freq',
+          summary: 'Returns the logarithmic access counter under an LFU policy.',
+          since: '4.0.0',
+        },
+        async ({ policy, accesses }) =>
+          policy.endsWith('lfu') ? (await accesses()).frequency : NOT_LFU,
+      ),
+      objectRow(
+        {
+          name: 'idletime',
+          summary: 'Returns the seconds since the last access under an LRU policy, otherwise 0.',
+          since: '2.2.3',
+        },
+        async ({ policy, accesses }) => {
+          if (policy.endsWith('lfu')) return IS_LFU;
+          return policy.endsWith('lru') ? Math.floor((await accesses()).idleMs / 1000) : 0;
+        },
+      ),
+      objectRow({ name: 'refcount', summary: 'Returns 1.', since: '2.2.3' }, () => 1),
+    ],
+  },
+]);

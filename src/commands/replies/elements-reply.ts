@@ -1,0 +1,92 @@
+// Replies that list the elements of a collection. As objects, ten million elements would take
+// gigabytes on the leader, and again on the client's node. So a long reply is encoded step by step,
+// and travels as bytes. Only scripts and HTTP need its elements as values.
+
+import { STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
+import type { ProgramContext } from '../call.ts';
+import type { Call } from '../command.ts';
+import { map, type Reply } from './reply.ts';
+import { RespWriter } from './resp-writer.ts';
+
+/** In `map` and `pairs` each element is an array of two items. RESP2 flattens both shapes. */
+type Shape = 'array' | 'set' | 'map' | 'pairs';
+
+export interface Elements {
+  readonly shape: Shape;
+  readonly count: number;
+  /** Returns the elements from index `start` to before `end`. */
+  slice(start: number, end: number): readonly Reply[];
+}
+
+const RESP3_TYPES = { array: '*', set: '~', map: '%', pairs: '*' };
+const LINE_FEED = 0x0a;
+/** Large elements are read in shorter steps, so that a refused reply has loaded few more pages. */
+const STEP_BYTES = 4 * 1024 * 1024;
+
+/** Throws ReplyTooLarge. */
+export function* elementsReply(call: Call, elements: Elements): Steps<Reply> {
+  const { shape, count, slice } = elements;
+  const { replySize } = call.program as ProgramContext;
+  const protocol = call.protocol ?? call.session.protocol;
+  const step = Math.min(STEP_ELEMENTS, Math.ceil(STEP_BYTES / (replySize.elementBytes + 1)));
+  const isInScript = call.protocol !== undefined;
+  if (count > STEP_ELEMENTS && !isInScript && !call.session.isHttp) {
+    return yield* encodeElements(call, elements, step);
+  }
+  const all: Reply[] = [];
+  for (let start = 0; start < count; start += step) {
+    if (start > 0) yield;
+    const part = slice(start, Math.min(count, start + step));
+    replySize.add(shaped(shape, part, protocol));
+    if (count <= step) return shaped(shape, part, protocol);
+    all.push(...part);
+  }
+  return shaped(shape, all, protocol);
+}
+
+function* encodeElements(
+  call: Call,
+  { shape, count, slice }: Elements,
+  step: number,
+): Steps<Reply> {
+  const { replySize } = call.program as ProgramContext;
+  const { protocol } = call.session;
+  const itemCount = shape === 'map' || shape === 'pairs' ? 2 * count : count;
+  const header = protocol === 3 ? `${RESP3_TYPES[shape]}${count}` : `*${itemCount}`;
+  const parts: Uint8Array[] = [Buffer.from(`${header}\r\n`)];
+  const partAt = (start: number) => {
+    return shaped(shape, slice(start, Math.min(count, start + step)), protocol);
+  };
+  const encode = (part: Reply) => {
+    const bytes = RespWriter.encode(part, protocol);
+    parts.push(bytes.subarray(bytes.indexOf(LINE_FEED) + 1));
+  };
+  const { bytesLeft } = replySize;
+  let encodedEnd = 0;
+  for (let start = 0; start < count; start += step) {
+    if (start > 0) yield;
+    const part = partAt(start);
+    replySize.addEncoded(part);
+    // A reply that is growing too fast for the limit is measured to its end before it is encoded.
+    const expectedBytes = ((bytesLeft - replySize.bytesLeft) * count) / (start + step);
+    if (encodedEnd < start || expectedBytes > bytesLeft) continue;
+    encode(part);
+    encodedEnd += step;
+  }
+  for (let start = encodedEnd; start < count; start += step) {
+    yield;
+    encode(partAt(start));
+  }
+  return { kind: 'encoded', resp2: parts, resp3: [] };
+}
+
+/** Describes elements that are in memory already. */
+export function elementsOf(shape: Shape, items: readonly Reply[]): Elements {
+  return { shape, count: items.length, slice: (start, end) => items.slice(start, end) };
+}
+
+function shaped(shape: Shape, elements: readonly Reply[], protocol: 2 | 3): Reply {
+  if (shape === 'set') return { kind: 'set', items: elements };
+  if (shape === 'map') return map(elements as readonly (readonly [Reply, Reply])[]);
+  return shape === 'pairs' && protocol === 2 ? elements.flat() : elements;
+}

@@ -1,0 +1,269 @@
+// Runs a script as a part of a program. A short script runs synchronously on the server's thread.
+//
+// If its program may wait, a script is suspended at a command that needs another node or the disk,
+// or that ends a time slice. Inside `pcall` or a coroutine it cannot be suspended. The run is then
+// abandoned, and the script restarts when the reply has arrived. It gets the same replies, random
+// numbers and clock readings as before, so no command runs twice. A script that exceeds its budget
+// between two suspensions restarts in the same way on a worker thread (slow-scripts.ts).
+
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { sleep } from '../../host/host.ts';
+import { declineUnlessMayWait, type ProgramContext, takeSeed } from '../call.ts';
+import type { Call, FindCommand } from '../command.ts';
+import { error, type Reply } from '../replies/reply.ts';
+import { TimeSlices } from '../time-slices.ts';
+import { BudgetExceeded, INLINE_MS_MAX, INLINE_WORK_MAX, InlineBudget } from './inline-budget.ts';
+import { ScriptAborted } from './script-aborted.ts';
+import { isLongText, type Script, syntaxErrorReply } from './script-cache.ts';
+import { ScriptCalls } from './script-calls.ts';
+import {
+  runProgram,
+  type ScriptInput,
+  type ScriptOutcome,
+  type ScriptSource,
+} from './script-engine.ts';
+import type { LogLevel, ScriptHost } from './script-host.ts';
+import {
+  type Protocol,
+  type ScriptValue,
+  sizeOf,
+  toBuffer,
+  toReply,
+  toScriptValue,
+  ValueLimitError,
+} from './script-values.ts';
+import type { SlicedScript, ThreadHost } from './slow-scripts.ts';
+
+export interface ScriptJob {
+  readonly script: Script;
+  readonly keys: readonly Buffer[];
+  readonly args: readonly Buffer[];
+  /** Whether write commands are rejected. */
+  readonly isReadOnly: boolean;
+  /** Whether `maxmemory` was reached when the script began. */
+  readonly isOutOfMemory?: boolean;
+}
+
+/**
+ * Maximum total size of the command replies that are kept while a script runs on the main thread.
+ */
+const REPLIES_BYTES_MAX = 16 * 1024 * 1024;
+
+/** A script that always overruns starts on the main thread in one of 2^6 runs. */
+const BACKOFF_EXPONENT_MAX = 6;
+
+/**
+ * Thrown to abandon a run whose command has to wait. It is not an Error, to avoid capturing a stack
+ * trace.
+ */
+class PendingReply {
+  readonly value: Promise<ScriptValue>;
+
+  constructor(value: Promise<ScriptValue>) {
+    this.value = value;
+  }
+}
+
+/**
+ * Runs a script in the program of `call`. Throws or rejects with ScriptAborted, DECLINED or the
+ * errors of Store.get.
+ */
+export function runScript(call: Call, find: FindCommand, job: ScriptJob): MaybePromise<Reply> {
+  const run = new ScriptRun(call, find, job);
+  const reply = run.attempt();
+  return reply instanceof Promise ? reply.finally(() => run.endSlices()) : reply;
+}
+
+class ScriptRun extends InlineBudget implements ScriptHost {
+  readonly #call: Call;
+  readonly #calls: ScriptCalls;
+  readonly #script: Script;
+  /** The script's input, which is identical for all attempts. */
+  readonly #input: ScriptSource & ScriptInput;
+  /** The replies to the commands of all attempts so far. */
+  readonly #replies: ScriptValue[] = [];
+  readonly #clockReadings: number[] = [];
+  #replyBytes = 0;
+  #loggedLineCount = 0;
+  /** Number of commands, clock readings and log lines that the current attempt has issued. */
+  #commandCount = 0;
+  #clockReadingCount = 0;
+  #logLineCount = 0;
+  /** The reply for which the script is suspended; undefined if it only waits for the next tick. */
+  #awaited: Promise<ScriptValue> | undefined;
+  /** Whether the script repeats the command at which it was suspended. */
+  #isContinuing = false;
+  /** Set when the script has used up its first time slice. */
+  #sliced: SlicedScript | undefined;
+
+  constructor(call: Call, find: FindCommand, job: ScriptJob) {
+    super(call.server.clock);
+    this.#call = call;
+    this.#calls = new ScriptCalls(call, find, job);
+    this.#script = job.script;
+    const { sha, functionName, text, luaFrom } = job.script;
+    const program = call.program as ProgramContext;
+    const randomState = takeSeed(program);
+    const keys = job.keys.map((key) => key.toString('latin1'));
+    const args = job.args.map((arg) => arg.toString('latin1'));
+    this.#input = { sha, functionName, text, luaFrom, keys, args, randomState };
+  }
+
+  attempt(): MaybePromise<Reply> {
+    const { program: context } = this.#call;
+    // `isSlow` is reset only by a run on a thread, so it says nothing about other nodes' calls.
+    const isSlow = context?.mayWait ? this.#script.isSlow : isLongText(this.#script.text);
+    if (isSlow) return this.#runOnThread();
+    this.#commandCount = 0;
+    this.#clockReadingCount = 0;
+    this.#logLineCount = 0;
+    this.#isContinuing = false;
+    return this.#execute(() => {
+      const program = this.compile(this.#call.server.scripts.compiled, this.#input);
+      if (typeof program === 'string') return toScriptValue(syntaxErrorReply(program), 2);
+      return runProgram(program, this.#input, this);
+    });
+  }
+
+  endSlices(): void {
+    this.#sliced?.end();
+  }
+
+  /** Runs the script from its start, or from the command at which it was suspended. */
+  #execute(run: () => ScriptOutcome): MaybePromise<Reply> {
+    try {
+      const outcome = run();
+      if (typeof outcome === 'function') return this.#continueLater(outcome);
+      this.#script.overrunCount = 0;
+      return toReply(outcome);
+    } catch (thrown) {
+      if (thrown instanceof PendingReply) return this.#restartAfter(thrown);
+      if (thrown instanceof ValueLimitError) throw new ScriptAborted(error(thrown.message));
+      if (!(thrown instanceof BudgetExceeded)) throw thrown;
+    }
+    if (this.renew()) {
+      return new TimeSlices(this.#call.server.clock).nextTick().then(() => this.#restart());
+    }
+    declineUnlessMayWait(this.#call.program);
+    this.#script.isSlow = true;
+    this.#script.overrunCount++;
+    return this.#runOnThread();
+  }
+
+  async #continueLater(run: () => ScriptOutcome): Promise<Reply> {
+    const { clock, scripts, transactions } = this.#call.server;
+    const awaited = this.#awaited;
+    this.#awaited = undefined;
+    const isSliceOver = awaited === undefined || this.isSliceOver;
+    this.pause();
+    if (awaited !== undefined) this.#record(await awaited);
+    if (isSliceOver) {
+      this.#sliced ??= scripts.slow.addSliced(this.#input);
+      await sleep(clock, 0);
+      this.reset();
+    }
+    this.#sliced?.check();
+    this.#isContinuing = true;
+    return transactions.quota.run(clock, () => {
+      this.resume();
+      return this.#execute(run);
+    });
+  }
+
+  async #restartAfter({ value }: PendingReply): Promise<Reply> {
+    this.pause();
+    this.#record(await value);
+    return this.#restart();
+  }
+
+  #restart(): MaybePromise<Reply> {
+    const { clock, transactions } = this.#call.server;
+    return transactions.quota.run(clock, () => {
+      this.resume();
+      return this.attempt();
+    });
+  }
+
+  #record(value: ScriptValue): void {
+    this.#replies.push(value);
+    this.#replyBytes += sizeOf(value);
+  }
+
+  async #runOnThread(): Promise<Reply> {
+    declineUnlessMayWait(this.#call.program);
+    this.#sliced?.check();
+    this.endSlices();
+    const { clock, random, scripts } = this.#call.server;
+    const job = {
+      ...this.#input,
+      replies: this.#replies,
+      clockReadings: this.#clockReadings,
+      loggedLineCount: this.#loggedLineCount,
+      // The reply must not be pre-encoded for an HTTP session, because the HTTP API turns replies
+      // into JSON.
+      mayEncode: !this.#call.session.isHttp,
+    };
+    let commandMs = 0;
+    const host: ThreadHost = {
+      call: async (words, protocol) => {
+        const sinceMs = clock.monotonicMs();
+        const pending = this.#runCommand(words, protocol);
+        commandMs += clock.monotonicMs() - sinceMs;
+        const value = await pending;
+        this.#replyBytes += sizeOf(value);
+        return value;
+      },
+      isAllowed: (words) => this.isAllowed(words),
+      log: (level, text) => scripts.log[level]('script-says', { text }),
+    };
+    const { reply, work } = await scripts.slow.run(job, host);
+    // A script that would have fit into the budget starts on the server's thread the next time.
+    const isLong = work > INLINE_WORK_MAX || commandMs > INLINE_MS_MAX;
+    const isLarge = this.#replyBytes > REPLIES_BYTES_MAX || isLongText(this.#script.text);
+    // Work is only an estimate of time, so a script that keeps overrunning is tried on the main
+    // thread less and less often.
+    const exponent = Math.min(Math.max(this.#script.overrunCount - 1, 0), BACKOFF_EXPONENT_MAX);
+    this.#script.isSlow = isLong || isLarge || random.u32() % 2 ** exponent !== 0;
+    return reply;
+  }
+
+  call(words: readonly string[], protocol: Protocol, maySuspend: boolean): ScriptValue | undefined {
+    const suspends = maySuspend && this.#call.program?.mayWait === true;
+    if (this.#commandCount === this.#replies.length) {
+      // A command on a large value takes more time than its cost in the work budget suggests.
+      if (!suspends) this.checkTime();
+      if (this.#replyBytes > REPLIES_BYTES_MAX) throw new BudgetExceeded();
+      const value = this.#runCommand(words, protocol);
+      if (value instanceof Promise) {
+        if (!suspends) throw new PendingReply(value);
+        this.#awaited = value;
+        return undefined;
+      }
+      this.#record(value);
+    }
+    if (suspends && !this.#isContinuing && this.isSliceOver) return undefined;
+    this.#isContinuing = false;
+    return this.#replies[this.#commandCount++] as ScriptValue;
+  }
+
+  #runCommand(words: readonly string[], protocol: Protocol): MaybePromise<ScriptValue> {
+    return thenOrNow(this.#calls.run(words.map(toBuffer), protocol), (reply) => {
+      return toScriptValue(reply, protocol);
+    });
+  }
+
+  isAllowed(words: readonly string[]): boolean | undefined {
+    return this.#calls.isAllowed(words.map(toBuffer));
+  }
+
+  log(level: LogLevel, text: string): void {
+    if (++this.#logLineCount <= this.#loggedLineCount) return;
+    this.#loggedLineCount++;
+    this.#call.server.scripts.log[level]('script-says', { text });
+  }
+
+  seconds(): number {
+    const { clock } = this.#call.server;
+    return (this.#clockReadings[this.#clockReadingCount++] ??= clock.monotonicMs() / 1_000);
+  }
+}

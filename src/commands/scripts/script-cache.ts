@@ -1,0 +1,159 @@
+// The scripts that this node knows by their SHA-1. As in Redis, a node forgets them when it stops,
+// and clients then send them again.
+
+import { hash } from 'node:crypto';
+import { printable } from '../../base/byte-text.ts';
+import { splitInlineWords } from '../../server/resp/protocol/resp-parser.ts';
+import { error, type Reply } from '../replies/reply.ts';
+
+export interface Script {
+  readonly sha: string;
+  /** The text that the client sent. */
+  readonly text: Buffer;
+  /** The offset at which Lua begins, after a first line such as `#!lua flags=no-writes`. */
+  readonly luaFrom: number;
+  readonly flags: readonly string[];
+  /** The function to run if the text is a function library; absent for a script. */
+  readonly functionName?: string;
+  /** Whether the script was added with SCRIPT LOAD, in which case it is never evicted. */
+  isLoaded: boolean;
+  /**
+   * Whether the script's last run was too long for the main thread, so that its next run starts on
+   * a worker.
+   */
+  isSlow: boolean;
+  /** How many runs in a row have exceeded the budget of the main thread. */
+  overrunCount: number;
+  /** Whether a run has used a collection, which only the leader can do. */
+  needsLeader: boolean;
+}
+
+/**
+ * Cache limits for scripts sent with EVAL. As in Redis 7.4, the least recently used script is
+ * evicted.
+ */
+const EVALUATED_MAX = 500;
+const EVALUATED_BYTES_MAX = 16 * 1024 * 1024;
+const LOADED_BYTES_MAX = 64 * 1024 * 1024;
+/** The memory of a loaded script in addition to its text. */
+const ENTRY_OVERHEAD_BYTES = 400;
+const SHEBANG_BYTES_MAX = 1_024;
+const LONG_TEXT_BYTES = 512 * 1024;
+/** The function flags, in the order in which FUNCTION LIST shows them. */
+export const FUNCTION_FLAGS = [
+  ...['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'],
+];
+const FLAGS = [
+  ...FUNCTION_FLAGS,
+  // An Upstash flag that @upstash/ratelimit sends. It has no effect here.
+  'allow-key-locking',
+];
+
+export class ScriptCache {
+  /** Number of EVAL scripts that were evicted from the cache. */
+  evictedCount = 0;
+  readonly #loaded = new Map<string, Script>();
+  readonly #evaluated = new Map<string, Script>();
+  #loadedBytes = 0;
+  #evaluatedBytes = 0;
+
+  get size(): number {
+    return this.#loaded.size + this.#evaluated.size;
+  }
+
+  /** Returns the cached script with this SHA-1, which must be in lower case. */
+  find(sha: string): Script | undefined {
+    const evaluated = this.#evaluated.get(sha);
+    if (evaluated === undefined) return this.#loaded.get(sha);
+    this.#evaluated.delete(sha);
+    this.#evaluated.set(sha, evaluated);
+    return evaluated;
+  }
+
+  /** Adds a script to the cache. Returns false if there is no room for it. */
+  add(script: Script): boolean {
+    const { sha, text } = script;
+    if (this.#loaded.has(sha)) return true;
+    if (script.isLoaded) {
+      const bytes = text.length + ENTRY_OVERHEAD_BYTES;
+      if (this.#loadedBytes + bytes > LOADED_BYTES_MAX) return false;
+      this.#loadedBytes += bytes;
+      this.#forget(sha);
+      this.#loaded.set(sha, script);
+      return true;
+    }
+    this.#forget(sha);
+    this.#evaluated.set(sha, script);
+    this.#evaluatedBytes += text.length;
+    for (const oldest of this.#evaluated.keys()) {
+      const isFull = this.#evaluated.size > EVALUATED_MAX;
+      if (!isFull && this.#evaluatedBytes <= EVALUATED_BYTES_MAX) break;
+      this.#forget(oldest);
+      this.evictedCount++;
+    }
+    return true;
+  }
+
+  remove(sha: string): void {
+    const loaded = this.#loaded.get(sha);
+    if (loaded !== undefined) this.#loadedBytes -= loaded.text.length + ENTRY_OVERHEAD_BYTES;
+    this.#loaded.delete(sha);
+    this.#forget(sha);
+  }
+
+  #forget(sha: string): void {
+    this.#evaluatedBytes -= this.#evaluated.get(sha)?.text.length ?? 0;
+    this.#evaluated.delete(sha);
+  }
+
+  clear(): void {
+    this.#loaded.clear();
+    this.#evaluated.clear();
+    this.#loadedBytes = 0;
+    this.#evaluatedBytes = 0;
+  }
+}
+
+/** The 40 hexadecimal digits that identify a script. */
+export function sha1Of(text: Buffer): string {
+  return hash('sha1', text);
+}
+
+/** Whether a script is too long to be compiled on the main thread. */
+export function isLongText(text: Buffer): boolean {
+  return text.length > LONG_TEXT_BYTES;
+}
+
+/** The reply to a script with a syntax error. */
+export function syntaxErrorReply(message: string): Reply {
+  return error(`ERR Error compiling script (new function): ${message}`);
+}
+
+/** The words of a first line, which may be quoted; undefined if its quotes are not balanced. */
+export function shebangWords(line: Buffer): string[] | undefined {
+  return splitInlineWords(line)?.map((word) => word.toString('latin1'));
+}
+
+/** Parses the shebang line of a script. Returns a message if that line is invalid. */
+export function scriptOf(text: Buffer, isLoaded: boolean, sha = sha1Of(text)): Script | string {
+  const script = {
+    ...{ sha, text, luaFrom: 0, flags: [] },
+    ...{ isLoaded, isSlow: isLongText(text), overrunCount: 0, needsLeader: false },
+  };
+  if (text.subarray(0, 2).toString('latin1') !== '#!') return script;
+  const luaFrom = text.indexOf('\n');
+  if (luaFrom < 0 || luaFrom > SHEBANG_BYTES_MAX) return 'Invalid script shebang';
+  const [engine, ...options] = shebangWords(text.subarray(0, luaFrom)) ?? [];
+  if (engine === undefined) return 'Invalid engine in script shebang';
+  if (engine !== '#!lua') return `Unexpected engine in script shebang: ${printable(engine)}`;
+  const flags: string[] = ['shebang'];
+  for (const option of options) {
+    if (!option.startsWith('flags=')) return `Unknown lua shebang option: ${printable(option)}`;
+    if (option === 'flags=') continue;
+    for (const flag of option.slice('flags='.length).split(',')) {
+      if (!FLAGS.includes(flag)) return `Unexpected flag in script shebang: ${printable(flag)}`;
+      flags.push(flag);
+    }
+  }
+  return { ...script, luaFrom, flags };
+}

@@ -1,0 +1,219 @@
+// Runs the commands that a script calls. They use the same handlers as client commands, as a part
+// of the script's program. Commands that Redis forbids in scripts are rejected with the same errors
+// as in Redis.
+
+import { formatErrorWithFix } from '../../base/errors.ts';
+import { thenOrNow } from '../../base/maybe-promise.ts';
+import { OUT_OF_MEMORY } from '../../node/store.ts';
+import { slotOf } from '../../ring/slot.ts';
+import { checkKeyAndValueSizes, needsRealStore } from '../../server/resp/connection/run-command.ts';
+import { checkChannelName, reachIn } from '../../server/resp/notify/channels.ts';
+import { runRecorded } from '../../server/resp/session/recorded-call.ts';
+import { declineUnlessMayWait, type ProgramContext } from '../call.ts';
+import { type Call, type Command, type FindCommand, withArgs } from '../command.ts';
+import { keysOf } from '../command-keys.ts';
+import { checkCommandSize } from '../command-size.ts';
+import { missingHint } from '../missing-commands.ts';
+import { findAndLogDenial, findDenial } from '../permissions.ts';
+import {
+  errorText,
+  hasErrorCode,
+  replyOf,
+  replyOfRefusal,
+  replyOfThrown,
+} from '../replies/error-replies.ts';
+import { error, isError, type Reply } from '../replies/reply.ts';
+import { ScriptAborted } from './script-aborted.ts';
+
+/**
+ * The commands without keys whose replies do not depend on the node. Any other command, such as
+ * INFO, describes the client's node or asks other nodes.
+ */
+const SAME_ON_ALL_NODES = new Set(['ping', 'echo', 'select', 'time', 'cluster|keyslot', 'publish']);
+/** These commands need the whole store. They see the script's writes, but take no snapshot. */
+const LISTINGS = new Set(['keys', 'scan', 'randomkey', 'dbsize']);
+const WRONG_COUNT = error('ERR Wrong number of args calling Redis command from script');
+const NOT_ALLOWED = error('ERR This Redis command is not allowed from script');
+const READ_ONLY = error('ERR Write commands are not allowed from read-only scripts.');
+/** Published messages are buffered until the script commits, and are then sent all at once. */
+const MESSAGES_MAX = 10_000;
+const MESSAGE_BYTES_MAX = 32 * 1024 * 1024;
+const TOO_MANY_MESSAGES = error(
+  `ERR a script can publish at most ${MESSAGES_MAX} messages with ${MESSAGE_BYTES_MAX} bytes ` +
+    'in total; nothing was done [VALUE_TOO_LARGE]',
+);
+const DENIALS = {
+  command: "can't run this command or subcommand",
+  database: "can't access the database",
+  key: "can't access at least one of the keys mentioned in the command arguments",
+  channel: "can't publish to the channel mentioned in the command",
+};
+
+interface ScriptMode {
+  readonly isReadOnly: boolean;
+  readonly isOutOfMemory?: boolean;
+}
+
+export class ScriptCalls {
+  readonly #call: Call;
+  readonly #program: ProgramContext;
+  readonly #find: FindCommand;
+  readonly #isReadOnly: boolean;
+  /**
+   * As in Redis, commands that add data are rejected for lack of memory only until the script's
+   * first write.
+   */
+  #isOutOfMemory: boolean;
+  readonly #changedKeys: Buffer[] = [];
+  #messages = 0;
+  #messageBytes = 0;
+
+  /** `call` must be a part of a program. */
+  constructor(call: Call, find: FindCommand, { isReadOnly, isOutOfMemory = false }: ScriptMode) {
+    this.#call = call;
+    this.#program = call.program as ProgramContext;
+    this.#find = find;
+    this.#isReadOnly = isReadOnly;
+    this.#isOutOfMemory = isOutOfMemory;
+  }
+
+  /** Whether the user may run the command; undefined if there is no such command. */
+  isAllowed(words: readonly Buffer[]): boolean | undefined {
+    const found = this.#find(words);
+    if (found.kind !== 'command') return undefined;
+    const { rights } = this.#call.session.account;
+    return findDenial(rights, found.command, withArgs(this.#call, words)) === undefined;
+  }
+
+  /** Runs a command for the script. Throws ScriptAborted or DECLINED. */
+  run(words: readonly Buffer[], protocol: 2 | 3 = 2): Reply | Promise<Reply> {
+    const found = this.#find(words);
+    if (found.kind !== 'command') {
+      return this.#reject(unknownCommand(String(words[0])));
+    }
+    const { command } = found;
+    const reply = this.#runCommand(command, words, protocol);
+    const isChange = command.flags.includes('write') || command.name === 'select';
+    return isChange ? thenOrNow(reply, abortIfRefused) : reply;
+  }
+
+  #runCommand(command: Command, words: readonly Buffer[], protocol: 2 | 3): Reply | Promise<Reply> {
+    const call = withArgs(this.#call, words);
+    call.protocol = protocol;
+    call.changedKeys = this.#changedKeys;
+    const refused = this.#findRejection(command, call);
+    if (refused !== undefined) return this.#reject(refused, command);
+    if (command.keys.first === 0 && !SAME_ON_ALL_NODES.has(command.name)) {
+      declineUnlessMayWait(this.#program);
+    }
+    const toRefusal = (thrown: unknown) => this.#reject(toErrorReply(thrown));
+    try {
+      const run = isMessage(command) ? () => this.#publish(command, call) : command.run;
+      const reply = runRecorded(
+        run === command.run ? command : { ...command, run },
+        call,
+        'script',
+      );
+      const { replySize } = this.#program;
+      // A write has been applied by now. Its reply is one value, or was checked before the write.
+      const check = (each: Reply) =>
+        command.flags.includes('write') ? each : replySize.check(each);
+      const complete = thenOrNow(replySize.collect(reply), check);
+      return complete instanceof Promise ? complete.catch(toRefusal) : complete;
+    } catch (thrown) {
+      return toRefusal(thrown);
+    }
+  }
+
+  /** Counts a rejected command for INFO. */
+  #reject(reply: Reply, command?: Command): Reply {
+    const { journal } = this.#program;
+    if (isError(reply)) journal.add(['error', reply.text]);
+    if (command !== undefined) journal.add(['rejected', command.name]);
+    return reply;
+  }
+
+  #findRejection(command: Command, call: Call): Reply | undefined {
+    const { args: words } = call;
+    const { arity, flags, run } = command;
+    const isWrongCount = arity < 0 ? words.length < -arity : words.length !== arity;
+    if (isWrongCount || run === undefined) return WRONG_COUNT;
+    // As in Redis 7.2, a blocking command is allowed, and does not wait.
+    const isExempt = flags.includes('blocking') || isProtocolSample(command, words);
+    if (flags.includes('noscript') && !isExempt) return NOT_ALLOWED;
+    const tooLarge = checkCommandSize(command, words);
+    if (tooLarge !== undefined) return tooLarge;
+    if ((needsRealStore(command) && !LISTINGS.has(command.name)) || command.name === 'swapdb') {
+      const name = command.name.replace('|', ' ').toUpperCase();
+      const why = `${name} is not supported in a script: send it as a separate command`;
+      return replyOf('BAD_OPTION', why);
+    }
+    const denial = call.session.account.mayAll ? undefined : findAndLogDenial(command, call, 'lua');
+    if (denial !== undefined) {
+      return error(`ERR The user executing the script ${DENIALS[denial.kind]}`);
+    }
+    const mayWrite = flags.includes('write') || isMessage(command);
+    if (this.#isReadOnly && mayWrite) return READ_ONLY;
+    if (this.#isOutOfMemory && flags.includes('denyoom'))
+      return error(errorText(OUT_OF_MEMORY.code, formatErrorWithFix(OUT_OF_MEMORY)));
+    if (flags.includes('write')) this.#isOutOfMemory = false;
+    const keys = keysOf(command, words);
+    for (const key of isMessage(command) ? [] : keys) {
+      const refusal = this.#program.keys.refusalOf(slotOf(key));
+      if (refusal !== undefined) throw new ScriptAborted(replyOfRefusal(refusal));
+      if (mayWrite) this.#changedKeys.push(key);
+    }
+    return checkKeyAndValueSizes(command, call, keys);
+  }
+
+  /** The message is sent when the script commits. Returns the number of subscribers. */
+  #publish(command: Command, call: Call): Reply {
+    const [, channel, message] = call.args as readonly [Buffer, Buffer, Buffer];
+    checkChannelName(channel);
+    this.#messages += 1;
+    this.#messageBytes += channel.length + message.length;
+    if (this.#messages > MESSAGES_MAX || this.#messageBytes > MESSAGE_BYTES_MAX) {
+      throw new ScriptAborted(TOO_MANY_MESSAGES);
+    }
+    this.#program.journal.add(['message', call.args]);
+    const scope = command.name === 'publish' ? 'channels' : 'shardChannels';
+    const { subscriptions } = this.#program;
+    if (subscriptions !== undefined) return reachIn(subscriptions, scope, channel);
+    return call.server.channels.reach(scope, channel);
+  }
+}
+
+/**
+ * Returns the error for an unknown command. Unlike in Redis, the error names the command if Redis
+ * has it and Kvorum does not.
+ */
+export function unknownCommand(name: string): Reply {
+  const hint = missingHint(name);
+  const which = hint === '' ? '' : ` '${name}' ${hint}`;
+  return error(`ERR Unknown Redis command called from script${which}`);
+}
+
+/** DEBUG PROTOCOL returns constants, with which test suites check how scripts convert replies. */
+function isProtocolSample({ name }: Command, words: readonly Buffer[]): boolean {
+  return name === 'debug' && /^protocol$/i.test(String(words[1]));
+}
+
+/**
+ * Aborts the script if a change has failed that Redis would have made, because the script would
+ * keep only a part of its writes. As in Redis, a script can handle a lack of memory.
+ */
+function abortIfRefused(reply: Reply): Reply {
+  const isOutOfMemory = isError(reply) && reply.text.startsWith('OOM ');
+  if (hasErrorCode(reply) && !isOutOfMemory) throw new ScriptAborted(reply);
+  return reply;
+}
+
+function isMessage({ name }: Command): boolean {
+  return name === 'publish' || name === 'spublish';
+}
+
+function toErrorReply(thrown: unknown): Reply {
+  const reply = replyOfThrown(thrown);
+  if (reply === undefined) throw thrown;
+  return reply;
+}

@@ -1,0 +1,170 @@
+// XINFO, which describes a stream, its consumer groups and their consumers.
+
+import type { Steps } from '../../datatypes/steps.ts';
+import {
+  ALL_IDS,
+  type ConsumerGroup,
+  findGroup,
+  groupCountOf,
+  groupsOf,
+} from '../../datatypes/streams/consumer-groups.ts';
+import { formatId } from '../../datatypes/streams/stream-id.ts';
+import type { IdRange, Stream } from '../../datatypes/streams/streams.ts';
+import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
+import { fail, optionOf, parseInteger } from '../arguments.ts';
+import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
+import { elementsReply } from '../replies/elements-reply.ts';
+import { map, type Reply } from '../replies/reply.ts';
+import {
+  entriesOf,
+  entryReply,
+  failNoGroup,
+  failSubcommand,
+  readStream,
+} from './stream-arguments.ts';
+
+type Fields = readonly (readonly [name: string, value: Reply])[];
+
+/** Without COUNT, XINFO STREAM FULL lists this many entries of each kind. */
+const LISTED_BY_DEFAULT = 10;
+
+function* describeStream(stream: Stream, call: Call): Steps<Reply> {
+  const { args } = call;
+  const { entriesAdded, lastId, maxDeletedId } = stream.counters;
+  const fields: Fields = [
+    ['length', stream.length],
+    ['radix-tree-keys', stream.blockCount],
+    ['radix-tree-nodes', stream.blockCount + 1],
+    ['last-generated-id', formatId(lastId)],
+    ['max-deleted-entry-id', formatId(maxDeletedId)],
+    ['entries-added', entriesAdded],
+    ['recorded-first-entry-id', formatId(stream.firstId)],
+  ];
+  if (args.length === 3) {
+    const [first = null, last = null] = [false, true].flatMap((isReversed) => {
+      return stream.range({ ...ALL_IDS, count: 1 }, isReversed).map(entryReply);
+    });
+    const groups = groupCountOf(stream);
+    return map([...fields, ['groups', groups], ['first-entry', first], ['last-entry', last]]);
+  }
+  const hasCount = args.length === 6 && optionOf(args[4]) === 'count';
+  if (optionOf(args[3]) !== 'full' || !(args.length === 4 || hasCount)) failSubcommand(call);
+  const wanted = hasCount ? parseInteger(args[5]) : -1;
+  const range = { ...ALL_IDS, count: wanted < 0 ? LISTED_BY_DEFAULT : wanted || ALL_IDS.count };
+  return map([
+    ...fields,
+    ['entries', yield* elementsReply(call, entriesOf(stream, range))],
+    ['groups', groupsOf(stream).map((group) => describeInFull(group, range))],
+  ]);
+}
+
+function progressOf(group: ConsumerGroup): Fields {
+  return [
+    ['last-delivered-id', formatId(group.position.lastId)],
+    ['entries-read', group.position.entriesRead ?? null],
+    ['lag', group.lag ?? null],
+  ];
+}
+
+function describeInFull(group: ConsumerGroup, range: IdRange): Reply {
+  const consumers = group.consumers().map((consumer) => {
+    const pending = group.pending(range, consumer).map(({ id, deliveredMs, deliveries }) => {
+      return [formatId(id), deliveredMs, deliveries];
+    });
+    return map([
+      ['name', consumer.name],
+      ['seen-time', consumer.seenMs],
+      ['active-time', consumer.activeMs || -1],
+      ['pel-count', group.pendingCount(consumer)],
+      ['pending', pending],
+    ]);
+  });
+  const pending = group.pending(range).map(({ id, owner, deliveredMs, deliveries }) => {
+    return [formatId(id), owner.name, deliveredMs, deliveries];
+  });
+  return map([
+    ['name', group.name],
+    ...progressOf(group),
+    ['pel-count', group.pendingCount()],
+    ['pending', pending],
+    ['consumers', consumers],
+  ]);
+}
+
+function describeGroups(stream: Stream): Reply {
+  return groupsOf(stream).map((group) => {
+    return map([
+      ['name', group.name],
+      ['consumers', group.consumerCount],
+      ['pending', group.pendingCount()],
+      ...progressOf(group),
+    ]);
+  });
+}
+
+function describeConsumers(stream: Stream, { args }: Call, keys: CollectionKeys): Reply {
+  const [, , key, name] = args as [Buffer, Buffer, Buffer, Buffer];
+  const group = findGroup(stream, name) ?? failNoGroup({ key, name });
+  return group.consumers().map((consumer) => {
+    return map([
+      ['name', consumer.name],
+      ['pending', group.pendingCount(consumer)],
+      ['idle', Math.max(0, keys.nowMs - consumer.seenMs)],
+      ['inactive', consumer.activeMs === 0 ? -1 : Math.max(0, keys.nowMs - consumer.activeMs)],
+    ]);
+  });
+}
+
+function subcommand(
+  row: Pick<Row, 'name' | 'arity' | 'syntax' | 'summary' | 'tips'>,
+  describe: (stream: Stream, call: Call, keys: CollectionKeys) => Reply | Steps<Reply>,
+): Row {
+  return {
+    ...row,
+    flags: 'readonly',
+    keys: { ...oneKey('RO access'), first: 2, last: 2 },
+    categories: '@read @stream @slow',
+    since: '5.0.0',
+    complexity: 'O(log N) for each described item',
+    run: onLeader((call, keys) => {
+      const stream = readStream(call, keys, call.args[2] as Buffer) ?? fail('no such key');
+      return describe(stream, call, keys);
+    }),
+  };
+}
+
+export const STREAM_INFO = commandGroup('stream', [
+  {
+    name: 'xinfo',
+    arity: -2,
+    flags: '',
+    categories: '@slow',
+    summary: 'Describes a stream, its groups or their consumers.',
+    since: '5.0.0',
+    subcommands: [
+      subcommand(
+        {
+          name: 'stream',
+          arity: -3,
+          syntax: 'key [FULL [COUNT count]]',
+          summary: 'Describes a stream.',
+        },
+        describeStream,
+      ),
+      subcommand(
+        { name: 'groups', arity: 3, syntax: 'key', summary: 'Lists the groups of a stream.' },
+        describeGroups,
+      ),
+      subcommand(
+        {
+          name: 'consumers',
+          arity: 4,
+          tips: 'nondeterministic_output',
+          syntax: 'key group',
+          summary: 'Lists the consumers of a group.',
+        },
+        describeConsumers,
+      ),
+    ],
+  },
+]);

@@ -1,0 +1,29 @@
+import { deepEqual, equal } from 'node:assert/strict';
+import { test } from 'node:test';
+import { TestConnection } from '../../../test/support/server/test-connection.ts';
+import { NodeStore } from '../../../test/support/server/test-node-store.ts';
+import { fitCommandsToMemory } from '../../datatypes/command-memory.ts';
+
+const MIB = 1024 * 1024;
+
+test('XREADGROUP without COUNT reads a backlog of large entries in parts', async (context) => {
+  // With so little memory, a part of a reply has 8 MiB.
+  fitCommandsToMemory(0);
+  context.after(() => fitCommandsToMemory(Number.POSITIVE_INFINITY));
+  const client = new TestConnection(new NodeStore());
+  for (const [index, bytes] of [9 * MIB, 1, 5 * MIB, 4 * MIB, 1].entries()) {
+    const words = ['XADD', 's', `${index + 1}-0`, 'f'].map((word) => Buffer.from(word));
+    await client.runWords([...words, Buffer.alloc(bytes)]);
+  }
+  await client.run('XGROUP CREATE s g 0');
+  const idsAfter = async (id: string) => {
+    const reply = await client.run(`XREADGROUP GROUP g c STREAMS s ${id}`);
+    const [[, entries]] = reply as [[Buffer, [string, Buffer[]][]]];
+    return entries.map(([each]) => String(each)).join();
+  };
+  const parts = ['1-0', '2-0,3-0', '4-0,5-0'];
+  deepEqual([await idsAfter('>'), await idsAfter('>')], parts.slice(0, 2));
+  equal(((await client.run('XPENDING s g')) as [number])[0], 3);
+  equal(await idsAfter('>'), parts[2]);
+  deepEqual([await idsAfter('0'), await idsAfter('1-0'), await idsAfter('3-0')], parts);
+});

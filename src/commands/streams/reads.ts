@@ -1,0 +1,247 @@
+// XREAD and XREADGROUP, which read from several streams and may wait for new entries.
+
+import { commandLimits } from '../../datatypes/command-memory.ts';
+import { STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
+import { type ConsumerGroup, findGroup } from '../../datatypes/streams/consumer-groups.ts';
+import { formatId, MAX_ID, MIN_ID, type StreamId } from '../../datatypes/streams/stream-id.ts';
+import type { Stream, StreamEntry } from '../../datatypes/streams/streams.ts';
+import { block, blocking, NULL_ARRAY, updateOrWait } from '../access/blocking.ts';
+import type { CollectionKeys } from '../access/collection-keys.ts';
+import { fail, failSyntax, optionOf, parseInteger, parseTimeoutMs } from '../arguments.ts';
+import { type Call, commandGroup, type KeySpec } from '../command.ts';
+import { elementsOf, elementsReply } from '../replies/elements-reply.ts';
+import { map, type Reply } from '../replies/reply.ts';
+import { openConsumer, recordAttempt } from './consumer-groups.ts';
+import {
+  entriesOf,
+  entryReply,
+  failNoKeyOrGroup,
+  parseStrictId,
+  readStream,
+  streamOf,
+} from './stream-arguments.ts';
+
+const STREAMS_SYNTAX = 'STREAMS key [key ...] id [id ...]';
+/**
+ * XREADGROUP delivers at most this many entries of a stream, since their pending entries must fit
+ * into one log entry. Without a limit, a consumer that omits COUNT could never read a long backlog.
+ */
+const DELIVERED_MAX = 50_000;
+/** Without COUNT, XREADGROUP stops at an eighth of the largest reply. */
+const PARTS_PER_REPLY_LIMIT = 8;
+
+interface ReadOptions {
+  /** The index of the first key, and the number of keys. The ids follow the keys. */
+  keysAt: number;
+  keyCount: number;
+  count: number;
+  /** Undefined without BLOCK. */
+  timeoutMs: number | undefined;
+  member: { readonly group: Buffer; readonly consumer: Buffer } | undefined;
+  isAcknowledged: boolean;
+}
+
+function parseOptions(args: readonly Buffer[], hasGroup: boolean): ReadOptions {
+  const options: ReadOptions = {
+    ...{ keysAt: 0, keyCount: 0, count: Number.POSITIVE_INFINITY },
+    ...{ timeoutMs: undefined, member: undefined, isAcknowledged: true },
+  };
+  const requireGroup = (option: string) => {
+    if (hasGroup) return;
+    fail(`The ${option} option is only supported by XREADGROUP. You called XREAD instead.`);
+  };
+  for (let at = 1; options.keysAt === 0; at++) {
+    const [option, left] = [optionOf(args[at]), args.length - 1 - at];
+    if (option === 'block' && left > 0) options.timeoutMs = parseTimeoutMs(args[++at]);
+    else if (option === 'count' && left > 0) {
+      options.count = Math.max(0, parseInteger(args[++at])) || Number.POSITIVE_INFINITY;
+    } else if (option === 'streams' && left > 0) {
+      Object.assign(options, { keysAt: at + 1, keyCount: left / 2 });
+    } else if (option === 'group' && left > 1) {
+      requireGroup('GROUP');
+      options.member = { group: args[++at] as Buffer, consumer: args[++at] as Buffer };
+    } else if (option === 'noack') {
+      requireGroup('NOACK');
+      options.isAcknowledged = false;
+    } else failSyntax();
+  }
+  if (!Number.isInteger(options.keyCount)) {
+    const [name, symbol] = hasGroup ? ['xreadgroup', '>'] : ['xread', '$'];
+    const rule = `for each stream key an ID or '${symbol}' must be specified`;
+    fail(`Unbalanced '${name}' list of streams: ${rule}.`);
+  }
+  if (hasGroup && options.member === undefined) fail('Missing GROUP option for XREADGROUP');
+  return options;
+}
+
+/** Returns each key with the word that follows for it. */
+function sourcesOf(args: readonly Buffer[], { keyCount, keysAt }: ReadOptions) {
+  return args.slice(keysAt, keysAt + keyCount).map((key, index) => {
+    return { key, word: args[keysAt + keyCount + index] as Buffer };
+  });
+}
+
+function replyOf(keys: CollectionKeys, found: readonly (readonly [Buffer, Reply])[]): Reply {
+  return keys.protocol === 3 ? map(found) : found;
+}
+
+function* read(call: Call, keys: CollectionKeys): Steps<Reply> {
+  const options = parseOptions(call.args, false);
+  const { count, keyCount, timeoutMs } = options;
+  const sources = sourcesOf(call.args, options).map(({ key, word }) => {
+    const stream = openForRead(call, keys, key);
+    const symbol = word.length === 1 ? optionOf(word) : '';
+    if (symbol === '>') {
+      fail(
+        'The > ID can be specified only when calling XREADGROUP using the GROUP <group> ' +
+          '<consumer> option.',
+      );
+    }
+    if (symbol !== '$' && symbol !== '+') return { key, stream, after: parseStrictId(word) };
+    const isFromLast = symbol === '+' && stream !== undefined && stream.length > 0;
+    const after = isFromLast ? stream.topId - 1n : (stream?.counters.lastId ?? MIN_ID);
+    return { key, stream, after };
+  });
+  const found: [Buffer, Reply][] = [];
+  for (const { after, key, stream } of sources) {
+    const entries = stream && entriesOf(stream, { first: after + 1n, last: MAX_ID, count });
+    if (entries?.count) found.push([key, yield* elementsReply(call, entries)]);
+  }
+  if (found.length > 0) return replyOf(keys, found);
+  if (timeoutMs === undefined) return NULL_ARRAY;
+  const ids = sources.map(({ after }) => formatId(after));
+  // If a key is named twice, its lowest id decides, and the leader keeps the last need of a key.
+  const waited = sources.toSorted((a, b) => Number(b.after - a.after));
+  return block(call, keys, {
+    keys: waited.map(({ after, key }) => ({ key, need: `after ${formatId(after)}` })),
+    timeoutMs,
+    args: [...call.args.slice(0, -keyCount), ...ids.map((id) => Buffer.from(id))],
+  });
+}
+
+function openForRead(call: Call, keys: CollectionKeys, key: Buffer): Stream | undefined {
+  const isWaiting = call.program?.blocking === 'waiting';
+  if (isWaiting && updateOrWait(call, keys, { key, type: 'stream' }) === undefined) return;
+  return readStream(call, keys, key);
+}
+
+function* readGroup(call: Call, keys: CollectionKeys): Steps<Reply> {
+  const options = parseOptions(call.args, true);
+  const { group: name } = options.member as NonNullable<ReadOptions['member']>;
+  // A key that is named twice must have one instance, which sees its own changes.
+  const groups = new Map<object, ConsumerGroup | undefined>();
+  const sources = sourcesOf(call.args, options).map(({ key, word }) => {
+    const collection = keys.read(key, 'stream');
+    if (collection !== undefined && !groups.has(collection)) {
+      groups.set(collection, findGroup(streamOf(call, collection), name));
+    }
+    const group =
+      (collection && groups.get(collection)) ??
+      failNoKeyOrGroup({ key, name }, ' in XREADGROUP with GROUP option');
+    return { key, group, after: parseGroupId(word) };
+  });
+  const found: [Buffer, Reply][] = [];
+  for (const source of sources) {
+    const entries = yield* deliver(keys, source, options);
+    if (entries.length === 0 && source.after === undefined) continue;
+    found.push([source.key, yield* elementsReply(call, elementsOf('array', entries))]);
+  }
+  if (found.length > 0) return replyOf(keys, found);
+  if (options.timeoutMs === undefined) return NULL_ARRAY;
+  const need = `group ${name.toString('latin1')}`;
+  const { timeoutMs } = options;
+  return block(call, keys, { keys: sources.map(({ key }) => ({ key, need })), timeoutMs });
+}
+
+/** Returns undefined for `>`, which asks for new entries. */
+function parseGroupId(word: Buffer): StreamId | undefined {
+  const symbol = word.length === 1 ? optionOf(word) : '';
+  if (symbol !== '$' && symbol !== '+') {
+    const id = symbol === '>' ? MAX_ID : parseStrictId(word);
+    return id === MAX_ID ? undefined : id;
+  }
+  return fail(
+    `The ${symbol} ID is meaningless in the context of XREADGROUP: you want to read the history ` +
+      'of this consumer by specifying a proper ID, or use the > ID to get new messages. ' +
+      `The ${symbol} ID would just return an empty result set.`,
+  );
+}
+
+/** Returns new entries for the consumer, or its pending entries that follow `after`. */
+function* deliver(
+  keys: CollectionKeys,
+  { after, group, key }: { key: Buffer; group: ConsumerGroup; after: StreamId | undefined },
+  { count, isAcknowledged, keyCount, member }: ReadOptions,
+): Steps<Reply[]> {
+  const { nowMs } = keys;
+  const owner = openConsumer(keys, { key, group }, member?.consumer as Buffer);
+  const delivered: Reply[] = [];
+  let first = (after ?? MIN_ID) + 1n;
+  // Without COUNT, the entries of all streams must fit into one reply. At least one is delivered.
+  const bytesMax = Number.isFinite(count)
+    ? Infinity
+    : commandLimits().replyBytesMax / PARTS_PER_REPLY_LIMIT / keyCount;
+  let bytes = 0;
+  const fits = ({ words }: StreamEntry) => {
+    const isFirst = bytes === 0;
+    for (const { length } of words) bytes += length + 1;
+    return isFirst || bytes <= bytesMax;
+  };
+  const averageBytes = Math.max(1, group.stream.bytes) / Math.max(1, group.stream.length);
+  const stepCount = Math.min(STEP_ELEMENTS, Math.ceil(bytesMax / averageBytes));
+  for (let left = Math.min(count, DELIVERED_MAX); left > 0; left -= stepCount) {
+    if (delivered.length > 0) yield;
+    const range = { first, last: MAX_ID, count: Math.min(left, stepCount) };
+    const entries =
+      after === undefined
+        ? group.readNew(range.count, fits)
+        : group.readHistory(owner, { ...range, deliveredMs: nowMs, fits });
+    for (const entry of entries) {
+      const id = typeof entry === 'bigint' ? entry : entry.id;
+      delivered.push(typeof entry === 'bigint' ? [formatId(id), NULL_ARRAY] : entryReply(entry));
+      if (after === undefined && isAcknowledged) {
+        group.setPending({ id, owner, deliveredMs: nowMs, deliveries: 1n });
+      }
+      first = id + 1n;
+    }
+    if (entries.length < range.count) break;
+  }
+  const isActive = after === undefined && isAcknowledged && delivered.length > 0;
+  recordAttempt(group, owner, { nowMs, isActive });
+  return delivered;
+}
+
+function hasBlockOption(args: readonly Buffer[]): boolean {
+  return args.some((word) => word.length === 5 && optionOf(word) === 'block');
+}
+
+function streamKeys(searchedFrom: number): KeySpec {
+  return { first: 1, last: -1, step: 1, streamsFrom: searchedFrom, access: ['RO', 'access'] };
+}
+
+export const STREAM_READS = commandGroup('stream', [
+  {
+    name: 'xread',
+    arity: -4,
+    flags: 'readonly blocking movablekeys',
+    keys: streamKeys(1),
+    categories: '@read @stream @slow @blocking',
+    syntax: `[COUNT count] [BLOCK milliseconds] ${STREAMS_SYNTAX}`,
+    summary: 'Returns the entries of streams that follow given ids, or waits for them.',
+    since: '5.0.0',
+    complexity: 'O(log N + M) for M returned entries of each stream',
+    run: blocking(read, hasBlockOption),
+  },
+  {
+    name: 'xreadgroup',
+    arity: -7,
+    flags: 'write blocking movablekeys',
+    keys: streamKeys(4),
+    categories: '@write @stream @slow @blocking',
+    syntax: `GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] ${STREAMS_SYNTAX}`,
+    summary: 'Delivers new or pending entries to a consumer of a group, or waits for them.',
+    since: '5.0.0',
+    complexity: 'O(log N) for each returned entry',
+    run: blocking(readGroup, hasBlockOption),
+  },
+]);

@@ -1,0 +1,305 @@
+// Bit commands: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP, BITFIELD and BITFIELD_RO.
+
+import { integer64 } from '../../base/integer64.ts';
+import { combineBits, countOnesInRange, firstBit } from '../../datatypes/strings/bits.ts';
+import {
+  type Change,
+  consistentReadLevel,
+  evaluateEdit,
+  findKeyspaceByNumber,
+  type GetOutcome,
+  validateEdit,
+} from '../../node/store.ts';
+import { KeyAccess, NOT_AN_INTEGER, SYNTAX_ERROR } from '../access/key-access.ts';
+import { ManyKeys } from '../access/many-keys.ts';
+import { type Call, commandGroup, oneKey } from '../command.ts';
+import { isFailedWrite, writeFailedReply } from '../replies/error-replies.ts';
+import { error, type Reply } from '../replies/reply.ts';
+import { TOO_BUSY } from './compare-and-set.ts';
+import { isReversed, rangeOf, stringOf } from './ranges.ts';
+
+const FIELD_NOTES = 'The operations decide whether the key is read, written or both';
+const RANGE = '[start end [BYTE | BIT]]';
+const GET = 'GET encoding offset';
+const WRITES = 'SET encoding offset value | INCRBY encoding offset increment';
+const BIT_OFFSET_REFUSED = error('ERR bit offset is not an integer or out of range');
+const STRING_BITS_MAX = 2n ** 32n;
+const OPERATORS = ['and', 'or', 'xor', 'not'] as const;
+
+type Operator = (typeof OPERATORS)[number];
+
+export const BIT_COMMANDS = commandGroup('bitmap', [
+  {
+    name: 'setbit',
+    arity: 4,
+    flags: 'write denyoom',
+    keys: oneKey('RW access update'),
+    categories: '@write @bitmap @slow',
+    syntax: 'key offset value',
+    summary: 'Sets one bit of a value, extending it if needed; returns the previous bit.',
+    since: '2.2.0',
+    run(call) {
+      return new KeyAccess(call).edit(call.args[1] as Buffer, 'set-bit', call.args.slice(2));
+    },
+  },
+  {
+    name: 'getbit',
+    arity: 3,
+    flags: 'readonly fast',
+    keys: oneKey('RO access'),
+    categories: '@read @bitmap @fast',
+    syntax: 'key offset',
+    summary: 'Returns one bit of a value; 0 beyond its end.',
+    since: '2.2.0',
+    run(call) {
+      const offset = integer64(call.args[2]);
+      if (offset === undefined || offset < 0n || offset >= STRING_BITS_MAX) {
+        return BIT_OFFSET_REFUSED;
+      }
+      const [position, bit] = [Number(offset / 8n), Number(offset % 8n)];
+      return readBits(call, (value) => (((value[position] ?? 0) << bit) & 0x80) >> 7);
+    },
+  },
+  {
+    name: 'bitcount',
+    arity: -2,
+    flags: 'readonly',
+    keys: oneKey('RO access'),
+    categories: '@read @bitmap @slow',
+    syntax: `key ${RANGE}`,
+    summary: 'Counts the bits that are 1.',
+    since: '2.6.0',
+    complexity: 'O(N)',
+    run: countBits,
+  },
+  {
+    name: 'bitpos',
+    arity: -3,
+    flags: 'readonly',
+    keys: oneKey('RO access'),
+    categories: '@read @bitmap @slow',
+    syntax: `key bit [start [end [BYTE | BIT]]]`,
+    summary: 'Finds the first bit that is 0 or 1.',
+    since: '2.8.7',
+    complexity: 'O(N)',
+    run: findBit,
+  },
+  {
+    name: 'bitop',
+    arity: -4,
+    flags: 'write denyoom',
+    keys: {
+      ...{ first: 2, last: -1, step: 1, access: [] },
+      parts: [
+        { ...oneKey('OW update'), first: 2, last: 2 },
+        { ...oneKey('RO access'), first: 3, last: -1 },
+      ],
+    },
+    categories: '@write @bitmap @slow',
+    syntax: '<AND | OR | XOR | NOT> destkey key [key ...]',
+    summary: 'Combines the bits of values and stores the result in another key.',
+    since: '2.6.0',
+    complexity: 'O(N)',
+    run: combineValues,
+  },
+  {
+    name: 'bitfield',
+    arity: -2,
+    flags: 'write denyoom',
+    keys: oneKey('RW access update variable_flags', FIELD_NOTES),
+    categories: '@write @bitmap @slow',
+    syntax: `key [${GET} | OVERFLOW <WRAP | SAT | FAIL> | ${WRITES} ...]`,
+    summary: 'Reads and writes integers of any width inside a value.',
+    since: '3.2.0',
+    complexity: 'O(N) for N operations',
+    run(call) {
+      const words = call.args.slice(2);
+      if (onlyReads(words)) return readFields(call);
+      return new KeyAccess(call).edit(call.args[1] as Buffer, 'bit-field', words);
+    },
+  },
+  {
+    name: 'bitfield_ro',
+    arity: -2,
+    flags: 'readonly fast',
+    keys: oneKey('RO access'),
+    categories: '@read @bitmap @fast',
+    syntax: `key [${GET} ...]`,
+    summary: 'Reads integers of any width inside a value.',
+    since: '6.0.0',
+    complexity: 'O(N) for N operations',
+    run(call) {
+      const edit = { kind: 'edit', name: 'bit-field', words: call.args.slice(2) } as const;
+      const refusal = validateEdit(edit);
+      if (refusal !== undefined) return refusal;
+      if (onlyReads(edit.words)) return readFields(call);
+      return error('ERR BITFIELD_RO only supports the GET subcommand');
+    },
+  },
+]);
+
+/** Whether a BITFIELD with these (valid) arguments only reads. */
+function onlyReads(words: readonly Buffer[]): boolean {
+  const { next } = evaluateEdit({ kind: 'edit', name: 'bit-field', words }, undefined);
+  return next === undefined;
+}
+
+function readFields(call: Call): Reply | Promise<Reply> {
+  const edit = { kind: 'edit', name: 'bit-field', words: call.args.slice(2) } as const;
+  return readBits(call, (value) => evaluateEdit(edit, { value, expiresAt: 0 }).answer);
+}
+
+function readBits(call: Call, toReply: (value: Buffer) => Reply): Reply | Promise<Reply> {
+  return new KeyAccess(call).readThen(call.args[1] as Buffer, (outcome) => {
+    const value = stringOf(outcome);
+    return Buffer.isBuffer(value) ? toReply(value) : value;
+  });
+}
+
+/**
+ * Reads a value for a range command. As in Redis, a missing key yields `absent` before the range is
+ * validated.
+ */
+function readRange(
+  call: Call,
+  absent: number,
+  toReply: (value: Buffer) => Reply,
+): Reply | Promise<Reply> {
+  return new KeyAccess(call).readThen(call.args[1] as Buffer, (outcome: GetOutcome) => {
+    const value = stringOf(outcome);
+    if (!Buffer.isBuffer(value)) return value;
+    return outcome.kind === 'missing' ? absent : toReply(value);
+  });
+}
+
+interface BitRange {
+  /** The start of the range. Both bounds are bit offsets and inclusive. */
+  readonly from: number;
+  readonly to: number;
+}
+
+/**
+ * Parses the range in the arguments from `at` on, for a value of `length` bytes. The range is
+ * undefined if it is empty. Without an end it extends to the end of the value.
+ */
+function bitRange(
+  args: readonly Buffer[],
+  at: number,
+  length: number,
+): { readonly range: BitRange | undefined } | { readonly reply: Reply } {
+  if (args.length > at + 3) return { reply: SYNTAX_ERROR };
+  const start = args[at] === undefined ? 0n : integer64(args[at]);
+  if (start === undefined) return { reply: NOT_AN_INTEGER };
+  const unit = args[at + 2]?.toString('latin1').toLowerCase() ?? 'byte';
+  if (unit !== 'byte' && unit !== 'bit') return { reply: SYNTAX_ERROR };
+  const end = args[at + 1] === undefined ? -1n : integer64(args[at + 1]);
+  if (end === undefined) return { reply: NOT_AN_INTEGER };
+  const range = rangeOf(start, end, unit === 'bit' ? 8 * length : length);
+  if (range === undefined || unit === 'bit') return { range };
+  return { range: { from: 8 * range.from, to: 8 * range.to + 7 } };
+}
+
+function countBits(call: Call): Reply | Promise<Reply> {
+  return readRange(call, 0, (value) => {
+    const { args } = call;
+    if (args.length === 3 || args.length > 5) return SYNTAX_ERROR;
+    const [start, end] = [integer64(args[2]), integer64(args[3])];
+    if (args.length > 2 && (start === undefined || end === undefined)) return NOT_AN_INTEGER;
+    if (isReversed(start ?? 0n, end ?? 0n)) return 0;
+    const found = bitRange(args, 2, value.length);
+    if ('reply' in found) return found.reply;
+    return found.range === undefined
+      ? 0
+      : countOnesInRange(value, found.range.from, found.range.to);
+  });
+}
+
+function findBit(call: Call): Reply | Promise<Reply> {
+  const { args } = call;
+  const bit = integer64(args[2]);
+  if (bit === undefined) return NOT_AN_INTEGER;
+  if (bit !== 0n && bit !== 1n) return error('ERR The bit argument must be 1 or 0.');
+  return readRange(call, bit === 1n ? -1 : 0, (value) => {
+    const found = bitRange(args, 3, value.length);
+    if ('reply' in found) return found.reply;
+    if (found.range === undefined) return -1;
+    const { from, to } = found.range;
+    const position = firstBit(value, from, to, bit === 1n ? 1 : 0);
+    // Unless the client gives an end, the value counts as padded with zeros.
+    return position === undefined ? (bit === 0n && args.length < 5 ? to + 1 : -1) : position;
+  });
+}
+
+async function combineValues(call: Call): Promise<Reply> {
+  const { args } = call;
+  const operator = OPERATORS.find((each) => each === args[1]?.toString('latin1').toLowerCase());
+  if (operator === undefined) return SYNTAX_ERROR;
+  if (operator === 'not' && args.length !== 4) {
+    return error('ERR BITOP NOT must be called with a single source key.');
+  }
+  const target = args[2] as Buffer;
+  const sources = args.slice(3).filter((key) => !key.equals(target));
+  let result: Buffer | undefined;
+  let failure: Reply | undefined;
+  // The operators are commutative, so each value is combined when it arrives, and none is kept.
+  await new ManyKeys(call).read(sources, (outcome) => {
+    const value = stringOf(outcome);
+    if (Buffer.isBuffer(value)) result = addOperand(operator, result, value);
+    else failure ??= value;
+    return failure === undefined;
+  });
+  if (failure !== undefined) return failure;
+  const targetCount = args.length - 3 - sources.length;
+  if (targetCount > 0) return combineIntoSource(call, { operator, others: result, targetCount });
+  const value = result as Buffer;
+  return new KeyAccess(call).writeThen(target, changeTo(value), (outcome) => {
+    return isFailedWrite(outcome) ? writeFailedReply(outcome) : value.length;
+  });
+}
+
+interface Combination {
+  readonly operator: Operator;
+  /** The combined values of the sources other than the target. */
+  readonly others: Buffer | undefined;
+  /** How often the target is named as a source. */
+  readonly targetCount: number;
+}
+
+/**
+ * Runs a BITOP whose target is also a source. The target is written only if it is unchanged since
+ * it was read.
+ */
+async function combineIntoSource(call: Call, combination: Combination): Promise<Reply> {
+  const { operator, others, targetCount } = combination;
+  const target = call.args[2] as Buffer;
+  const keys = new KeyAccess(call);
+  const r = consistentReadLevel(findKeyspaceByNumber(call.store.keyspaces, call.session.keyspace));
+  const endMs = call.server.clock.monotonicMs() + call.server.limits.silentWaitMsMax;
+  do {
+    const read = await keys.read(target, { r });
+    const old = stringOf(read);
+    if (!Buffer.isBuffer(old) || read.kind === 'no-answer') return old;
+    let value = addOperand(operator, others && Buffer.from(others), old);
+    // Only the parity of the count matters: two more occurrences change nothing under any operator.
+    if (targetCount % 2 === 0) value = addOperand(operator, value, old);
+    if (value.length === 0 && read.kind === 'missing') return 0;
+    const condition = { condition: 'unchanged', context: read.context } as const;
+    const outcome = await keys.write(target, changeTo(value), condition);
+    if (isFailedWrite(outcome)) return writeFailedReply(outcome);
+    if (outcome.kind === 'ok') return value.length;
+  } while (call.server.clock.monotonicMs() < endMs);
+  return TOO_BUSY;
+}
+
+/**
+ * Combines `value` into `result`, which is undefined before the first operand. May modify and
+ * return `result`.
+ */
+function addOperand(operator: Operator, result: Buffer | undefined, value: Buffer): Buffer {
+  if (operator === 'not') return combineBits('xor', Buffer.alloc(value.length, 255), value);
+  return result === undefined ? Buffer.from(value) : combineBits(operator, result, value);
+}
+
+function changeTo(value: Buffer): Change {
+  return value.length === 0 ? { kind: 'delete' } : { kind: 'put', value, expiresAt: 'default' };
+}

@@ -1,0 +1,230 @@
+// GET, SET, MGET, MSET and STRLEN.
+//
+// A Redis reply has room for one value only. If a key has several siblings, these commands return
+// the newest. In a keyspace with a merge function they return the merged value, or an error if the
+// merge failed, because the owner of such a keyspace relies on every sibling being counted.
+
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import type { Change, GetOutcome, PutExpiry, WriteOutcome } from '../../node/store.ts';
+import {
+  holdsCollection,
+  integer64,
+  KeyAccess,
+  readErrorReply,
+  SYNTAX_ERROR,
+} from '../access/key-access.ts';
+import { ManyKeys } from '../access/many-keys.ts';
+import { allKeys, type Call, commandGroup, oneKey } from '../command.ts';
+import { type ExpiryTime, type ExpiryUnit, expiryTime, invalidExpireTime } from '../expiry.ts';
+import { isFailedWrite, WRONG_TYPE, writeFailedReply } from '../replies/error-replies.ts';
+import { error, OK, type Reply } from '../replies/reply.ts';
+import { setIfEqual } from './compare-and-set.ts';
+
+const SET_NOTES = 'With GET, the previous value is returned, so the key is also read';
+const EXPIRIES = 'EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds';
+
+export const STRING_COMMANDS = commandGroup('string', [
+  {
+    name: 'get',
+    arity: 2,
+    flags: 'readonly fast',
+    keys: oneKey('RO access'),
+    categories: '@read @string @fast',
+    syntax: 'key',
+    summary: 'Returns the value of a key, or the newest of several siblings.',
+    since: '1.0.0',
+    run(call) {
+      return new KeyAccess(call).readThen(call.args[1] as Buffer, valueReply);
+    },
+  },
+  {
+    name: 'set',
+    arity: -3,
+    flags: 'write denyoom',
+    keys: oneKey('RW access update variable_flags', SET_NOTES),
+    categories: '@write @string @slow',
+    syntax: `key value [NX | XX | IFEQ comparison-value] [GET] [${EXPIRIES} | KEEPTTL]`,
+    summary: 'Sets the value of a key; acknowledged once W replicas have it on disk.',
+    since: '1.0.0',
+    run(call) {
+      const { args, store } = call;
+      const [, key, value] = args as readonly [Buffer, Buffer, Buffer];
+      const keys = new KeyAccess(call);
+      if (args.length === 3) {
+        return keys.writeThen(key, { kind: 'put', value, expiresAt: 'default' }, writtenReply);
+      }
+      const options = parseSetOptions(args, store.wallMs());
+      if (options.kind === 'refused') return options.reply;
+      const { expected, expiresAt, condition, returnPrevious } = options;
+      if (expected !== undefined) {
+        return setIfEqual(call, { expected, expiresAt, returnPrevious });
+      }
+      const change: Change = { kind: 'put', value, expiresAt };
+      const toReply = returnPrevious ? previousReply : writtenReply;
+      return keys.writeThen(key, change, toReply, { condition, returnPrevious });
+    },
+  },
+  {
+    name: 'mget',
+    arity: -2,
+    flags: 'readonly fast',
+    keys: allKeys('RO access'),
+    categories: '@read @string @fast',
+    tips: 'request_policy:multi_shard',
+    syntax: 'key [key ...]',
+    summary: 'Returns the values of several keys, read concurrently.',
+    since: '1.0.0',
+    complexity: 'O(N) for N keys',
+    /**
+     * A key that could not be read makes the whole command an error, because a null in its place
+     * would say that the key does not exist.
+     */
+    run(call) {
+      return new ManyKeys(call).streamInOrder(call.args.slice(1), (outcome) => {
+        return holdsCollection(outcome) ? null : valueReply(outcome);
+      });
+    },
+  },
+  {
+    name: 'mset',
+    arity: -3,
+    flags: 'write denyoom',
+    keys: allKeys('OW update', 2),
+    categories: '@write @string @slow',
+    tips: 'request_policy:multi_shard response_policy:all_succeeded',
+    syntax: 'key value [key value ...]',
+    summary: 'Sets several keys independently; this is not a transaction.',
+    since: '1.0.1',
+    complexity: 'O(N) for N keys',
+    /**
+     * MSET is not atomic: each key is written separately, because keys may be on different nodes.
+     */
+    run(call) {
+      const { args } = call;
+      if (args.length % 2 === 0) return error("ERR wrong number of arguments for 'mset' command");
+      return setAll(call, OK);
+    },
+  },
+  {
+    name: 'strlen',
+    arity: 2,
+    flags: 'readonly fast',
+    keys: oneKey('RO'),
+    categories: '@read @string @fast',
+    syntax: 'key',
+    summary: 'Returns the length of a value in bytes, or 0 if the key does not exist.',
+    since: '2.2.0',
+    run(call) {
+      return new KeyAccess(call).readThen(call.args[1] as Buffer, lengthReply);
+    },
+  },
+]);
+
+/** Writes the pairs of keys and values in the arguments, and returns `success` if none fails. */
+export function setAll(call: Call, success: Reply): MaybePromise<Reply> {
+  const putAt = (at: number): Change => {
+    return { kind: 'put', value: call.args[at + 1] as Buffer, expiresAt: 'default' };
+  };
+  return thenOrNow(new ManyKeys(call).write(putAt, 2), (summary) => summary.failure() ?? success);
+}
+
+/** Returns 1 if the write was applied, or 0 if its condition did not hold. */
+export function writtenCount(outcome: WriteOutcome): Reply {
+  if (isFailedWrite(outcome)) return writeFailedReply(outcome);
+  return outcome.kind === 'ok' ? 1 : 0;
+}
+
+/** Builds the reply to GET. */
+export function valueReply(outcome: GetOutcome): Reply {
+  const refusal = readErrorReply(outcome);
+  if (refusal !== undefined) return refusal;
+  return outcome.kind === 'found' ? newestValue(outcome.values) : null;
+}
+
+function lengthReply(outcome: GetOutcome): Reply {
+  const refusal = readErrorReply(outcome);
+  if (refusal !== undefined) return refusal;
+  return outcome.kind === 'found' ? (outcome.values[0]?.value.length ?? 0) : 0;
+}
+
+/** Builds the reply to SET, which is null if the condition (NX or XX) did not hold. */
+export function writtenReply(outcome: WriteOutcome): Reply {
+  if (isFailedWrite(outcome)) return writeFailedReply(outcome);
+  return outcome.kind === 'ok' ? OK : null;
+}
+
+export function previousReply(outcome: WriteOutcome): Reply {
+  if (isFailedWrite(outcome)) return writeFailedReply(outcome);
+  return outcome.previous?.isCollection ? WRONG_TYPE : (outcome.previous?.value ?? null);
+}
+
+function newestValue(values: readonly { readonly value: Buffer }[]): Reply {
+  return values[0]?.value ?? null;
+}
+
+export type SetOptions =
+  | {
+      readonly kind: 'options';
+      readonly expiresAt: PutExpiry;
+      readonly condition: 'absent' | 'present' | undefined;
+      /** The value that the key must currently have (IFEQ). */
+      readonly expected: Buffer | undefined;
+      readonly returnPrevious: boolean;
+    }
+  | { readonly kind: 'refused'; readonly reply: Reply };
+
+export const UNITS: ReadonlyMap<string, ExpiryUnit> = new Map([
+  ['ex', { isSeconds: true, isAbsolute: false }],
+  ['px', { isSeconds: false, isAbsolute: false }],
+  ['exat', { isSeconds: true, isAbsolute: true }],
+  ['pxat', { isSeconds: false, isAbsolute: true }],
+]);
+const SYNTAX: SetOptions = { kind: 'refused', reply: SYNTAX_ERROR };
+
+/**
+ * Parses the options after `SET key value`; `args` is the whole command. As in Redis 7.0, an option
+ * may be repeated and the last occurrence counts, but two different expiry options are a syntax
+ * error.
+ */
+export function parseSetOptions(args: readonly Buffer[], nowMs: number): SetOptions {
+  let condition: 'absent' | 'present' | undefined;
+  let expected: Buffer | undefined;
+  let expiry = 'none';
+  let time: Buffer | undefined;
+  let returnPrevious = false;
+  for (let at = 3; at < args.length; at++) {
+    const word = (args[at] as Buffer).toString('latin1').toLowerCase();
+    const hasNoIfEq = expected === undefined;
+    if (word === 'nx' && hasNoIfEq && condition !== 'present') condition = 'absent';
+    else if (word === 'xx' && hasNoIfEq && condition !== 'absent') condition = 'present';
+    else if (word === 'ifeq' && condition === undefined && args[at + 1]) expected = args[++at];
+    else if (word === 'get') returnPrevious = true;
+    else if (word === 'keepttl' && (expiry === 'none' || expiry === 'keep')) expiry = 'keep';
+    else if (UNITS.has(word) && (expiry === 'none' || expiry === word) && args[at + 1]) {
+      expiry = word;
+      time = args[++at];
+    } else return SYNTAX;
+  }
+  const options = { kind: 'options', condition, expected, returnPrevious } as const;
+  if (time === undefined) return { ...options, expiresAt: expiry === 'keep' ? 'keep' : 'default' };
+  const expiryAt = parseSetExpiry(time, UNITS.get(expiry) as ExpiryUnit, nowMs, 'set');
+  if (expiryAt.kind === 'refused') return expiryAt;
+  return { ...options, expiresAt: expiryAt.wallMs };
+}
+
+/**
+ * Parses the expiry of SET and similar commands, which reject a time of 0 or less. A moment in the
+ * past is accepted: the value has then expired. `command` is the name for the error text.
+ */
+export function parseSetExpiry(
+  time: Buffer,
+  unit: ExpiryUnit,
+  nowMs: number,
+  command: string,
+): ExpiryTime {
+  const amount = integer64(time);
+  if (amount !== undefined && amount <= 0n) {
+    return { kind: 'refused', reply: invalidExpireTime(command) };
+  }
+  return expiryTime(time, unit, nowMs, command);
+}

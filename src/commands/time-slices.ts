@@ -1,0 +1,99 @@
+// Lets a long loop share the event loop: after a few milliseconds of work it waits for the next
+// tick, so that other clients and the heartbeats of other nodes are served in between.
+
+import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { Clock } from '../host/host.ts';
+
+/** Length of a time slice, after which long-running work yields to the event loop. */
+export const SLICE_MS = 4;
+
+export class TimeSlices {
+  readonly #clock: Clock;
+  #sinceMs: number;
+  #tick: Promise<void> | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+    this.#sinceMs = clock.monotonicMs();
+  }
+
+  /** Returns undefined while the time slice lasts, and otherwise a promise for the next tick. */
+  next(): Promise<void> | undefined {
+    if (this.#tick !== undefined) return this.#tick;
+    return this.#clock.monotonicMs() - this.#sinceMs >= SLICE_MS ? this.nextTick() : undefined;
+  }
+
+  /** Ends the current slice. The next slice begins in a later event-loop tick. */
+  nextTick(): Promise<void> {
+    const clock = this.#clock;
+    this.#tick ??= new Promise((resolve) => {
+      clock.after(0, () => {
+        this.#sinceMs = clock.monotonicMs();
+        this.#tick = undefined;
+        resolve();
+      });
+    });
+    return this.#tick;
+  }
+
+  /** Visits the items in order. Returns a promise only if a visit does or a slice is used up. */
+  forEach<Item>(
+    items: Iterable<Item>,
+    visit: (item: Item) => MaybePromise<void>,
+  ): MaybePromise<void> {
+    const iterator = items[Symbol.iterator]();
+    const advance = (): Promise<void> | undefined => {
+      for (let step = iterator.next(); !step.done; step = iterator.next()) {
+        const visiting = visit(step.value);
+        const waiting =
+          visiting instanceof Promise ? visiting.then(() => this.next()) : this.next();
+        if (waiting !== undefined) return waiting;
+      }
+      return undefined;
+    };
+    return advance()?.then(async () => {
+      for (let waiting = advance(); waiting !== undefined; waiting = advance()) await waiting;
+    });
+  }
+
+  /** Like Array.filter, but waits for the next tick whenever the slice is used up. */
+  async filter<Item>(items: Iterable<Item>, isWanted: (item: Item) => boolean): Promise<Item[]> {
+    const wanted: Item[] = [];
+    for (const item of items) {
+      if (isWanted(item)) wanted.push(item);
+      const tick = this.next();
+      if (tick !== undefined) await tick;
+    }
+    return wanted;
+  }
+}
+
+/**
+ * A quota of SLICE_MS shared by many pieces of work that cannot pause, such as scripts. Once it is
+ * used up, further work waits for the end of the tick, in order of arrival.
+ *
+ * Only the time of the work itself is charged. SharedTimeSlice counts all time that passes in a
+ * tick, so with it the fast-path commands of a busy node would delay even the shortest transaction.
+ */
+export class TickWorkQuota {
+  #workedMs = 0;
+  #tickEnd: Promise<void> | undefined;
+
+  /** Runs `work` once quota is available. Only the synchronous part of `work` is charged. */
+  run<Result>(clock: Clock, work: () => MaybePromise<Result>): MaybePromise<Result> {
+    this.#tickEnd ??= new Promise((resolve) => {
+      clock.atTickEnd(() => {
+        this.#workedMs = 0;
+        this.#tickEnd = undefined;
+        resolve();
+      });
+    });
+    if (this.#workedMs >= SLICE_MS) return this.#tickEnd.then(() => this.run(clock, work));
+    const sinceMs = clock.monotonicMs();
+    try {
+      return work();
+    } finally {
+      this.#workedMs += clock.monotonicMs() - sinceMs;
+    }
+  }
+}

@@ -1,0 +1,52 @@
+// The commands of a transaction or script call, in the encoding in which they travel to the leader.
+// A queued SET takes about 30 bytes here, and ten times as much as an array of Buffers.
+//
+//   (varint number of words │ bytes word*)*
+//
+// A command without words stands for a command that the client's own node runs after the commit.
+
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import type { Slot } from '../../base/ids.ts';
+import { slotOf } from '../../ring/slot.ts';
+
+export class CommandList {
+  /** The slot of the first declared key. */
+  slot: Slot | undefined;
+  /** The slot of some declared key that is not in `slot`. */
+  otherSlot: Slot | undefined;
+  wordCount = 0;
+  readonly #writer = new ByteWriter();
+
+  get bytes(): Buffer {
+    return this.#writer.view();
+  }
+
+  /** Appends a copy of a command. */
+  add(args: readonly Buffer[], keys: readonly Buffer[]): void {
+    this.wordCount += args.length;
+    this.#writer.varint(args.length);
+    for (const word of args) this.#writer.bytes(word);
+    for (const key of keys) this.declare(key);
+  }
+
+  /** Notes a key that the commands depend on. */
+  declare(key: Buffer): void {
+    if (this.otherSlot !== undefined) return;
+    const slot = slotOf(key);
+    this.slot ??= slot;
+    if (slot !== this.slot) this.otherSlot = slot;
+  }
+}
+
+/** Yields the words of each command as views of `bytes`. Throws BAD_BYTES. */
+export function* readCommands(bytes: Buffer): Generator<readonly Buffer[], void> {
+  const r = new ByteReader(bytes);
+  while (r.left > 0) yield readCommand(r);
+}
+
+/** Returns the words of the next command. Throws BAD_BYTES. */
+export function readCommand(r: ByteReader): readonly Buffer[] {
+  const args: Buffer[] = [];
+  for (let left = r.varint(); left > 0; left--) args.push(r.bytes());
+  return args;
+}

@@ -1,0 +1,239 @@
+// Runs the programs that reach this node as the leader of their slot (protocol/execution.ts). The
+// log may repeat or discard a run, so a run changes nothing but its execution and its journal.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { Slot } from '../../base/ids.ts';
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import type { Log } from '../../host/host.ts';
+import type { Execution, ProgramRunner, Store, WriteRequest } from '../../node/store.ts';
+import { ProgramStore } from '../../server/resp/routing/program-store.ts';
+import type { RespServerInfo } from '../../server/resp/session/server-state.ts';
+import { newSession } from '../../server/resp/session/session.ts';
+import { DECLINED, type ProgramKeys } from '../call.ts';
+import type { FindCommand } from '../command.ts';
+import { keysOf } from '../command-keys.ts';
+import { replyOfFailure } from '../replies/error-replies.ts';
+import type { Reply } from '../replies/reply.ts';
+import { ReplySize } from '../replies/reply-size.ts';
+import { TimeSlices } from '../time-slices.ts';
+import { Journal, type JournalContent } from './journal.ts';
+import { hasSameValues, isUntouched } from './key-version.ts';
+import { callsFunction, commandOf, declaredKeys, runCommands } from './run-commands.ts';
+import {
+  type CommandsProgram,
+  type CommitProgram,
+  decodeProgram,
+  encodeResult,
+  type Program,
+  type ProgramResult,
+} from './transaction-codec.ts';
+
+export interface LeaderDependencies {
+  readonly server: RespServerInfo;
+  readonly store: Store;
+  readonly find: FindCommand;
+  readonly log: Log;
+}
+
+/** A larger program loads its keys first, because it would take too long to repeat. */
+const REPEATED_WORDS_MAX = 1_000;
+/** Number of keys that are loaded between two checks of the time slice. */
+const LOAD_BATCH_SIZE = 1_000;
+const EMPTY_JOURNAL: JournalContent = { entries: [], keyspaceHits: 0, keyspaceMisses: 0 };
+
+/** The error for a second slot if the server imitates Redis Cluster. */
+export const SINGLE_SLOT_ONLY = new KvorumError(
+  'CROSS_SLOT',
+  'with redirect = "moved", a transaction or script must stay in one slot',
+  'Nothing was done. Give the keys a common hash tag, as in {user1}:a.',
+);
+
+export function leaderRunner(dependencies: LeaderDependencies): ProgramRunner {
+  return (bytes, execution) => {
+    const { clock, transactions } = dependencies.server;
+    return transactions.quota.run(clock, () => new LeaderRun(dependencies, bytes, execution).run());
+  };
+}
+
+class LeaderRun implements ProgramKeys {
+  readonly #dependencies: LeaderDependencies;
+  readonly #program: Program;
+  readonly #execution: Execution;
+  #hasUsedSlot = false;
+
+  constructor(dependencies: LeaderDependencies, bytes: Buffer, execution: Execution) {
+    this.#dependencies = dependencies;
+    this.#program = decodeProgram(bytes);
+    this.#execution = execution;
+  }
+
+  run(): MaybePromise<Buffer> {
+    const { otherSlot, wordCount } = this.#program;
+    const refusal = otherSlot === undefined ? undefined : this.#execution.refusalOf(otherSlot);
+    if (refusal !== undefined) throw refusal;
+    const undo = this.#execution.checkpoint();
+    try {
+      const loading = wordCount > REPEATED_WORDS_MAX ? this.#loadDeclaredKeys() : undefined;
+      const result = thenOrNow(
+        thenOrNow(loading, () => this.#runIfUnchanged()),
+        encodeResult,
+      );
+      return result instanceof Promise ? result.catch((each) => this.#fail(each, undo)) : result;
+    } catch (thrown) {
+      return this.#fail(thrown, undo);
+    }
+  }
+
+  /** Returns the result of a run that has thrown. A bug fails this program, not the whole group. */
+  #fail(thrown: unknown, undo: () => void): Buffer {
+    if (thrown instanceof KvorumError) throw thrown;
+    if (thrown === DECLINED) {
+      // An incomplete run has seen wrong values, and its repetition may succeed.
+      if (!this.#execution.isIncomplete) this.#execution.decline();
+      return encodeResult({ kind: 'declined' });
+    }
+    undo();
+    const reply = replyOfFailure(thrown, { name: 'exec' }, this.#dependencies.log);
+    return encodeResult({ kind: 'done', reply, journal: EMPTY_JOURNAL });
+  }
+
+  #loadDeclaredKeys(): MaybePromise<void> {
+    const { find, server } = this.#dependencies;
+    const program = this.#program;
+    const keys = program.versions.map(({ key }) => key);
+    const declared = program.kind === 'commands' ? declaredKeys(find, program.commands) : [];
+    const batches = inBatches([keys, declared], LOAD_BATCH_SIZE);
+    return new TimeSlices(server.clock).forEach(batches, (batch) => this.#execution.load(batch));
+  }
+
+  #runIfUnchanged(): MaybePromise<ProgramResult> {
+    const program = this.#program;
+    const execution = this.#execution;
+    const isCurrent = program.kind === 'commit' ? hasSameValues : isUntouched;
+    let hasChanged = false;
+    const checking =
+      program.versions.length === 0
+        ? undefined
+        : new TimeSlices(this.#dependencies.server.clock).forEach(program.versions, (version) => {
+            // All keys are read, so that one repetition finds all of them in memory.
+            if (!isCurrent(execution.keyspace, version, execution.get(version.key)))
+              hasChanged = true;
+          });
+    return thenOrNow(checking, () => {
+      if (hasChanged) return { kind: 'changed' };
+      return program.kind === 'commit' ? this.#commit(program) : this.#runCommands(program);
+    });
+  }
+
+  #commit({ versions, changes }: CommitProgram): MaybePromise<ProgramResult> {
+    const { merge, number: keyspace } = this.#execution.keyspace;
+    const slices = new TimeSlices(this.#dependencies.server.clock);
+    const writing = slices.forEach(versions.entries(), ([at, { key, context }]) => {
+      const change = changes[at];
+      if (change === undefined) return;
+      // A merged value may include siblings that this replica is missing, and must replace them.
+      this.#execution.write({ keyspace, key, change, ...(merge && { context }) });
+    });
+    return thenOrNow(writing, () => ({ kind: 'done', reply: null, journal: EMPTY_JOURNAL }));
+  }
+
+  #runCommands(program: CommandsProgram): MaybePromise<ProgramResult> {
+    const { find, server, store } = this.#dependencies;
+    const { isHttp, isNoLoop, isNoTouch, isOutOfMemory, isTracked, isTransaction, mayWait } =
+      program.flags;
+    const { isWaiting, mayBlock } = program.flags;
+    const blocking = isWaiting ? 'waiting' : mayBlock ? 'first' : undefined;
+    const libraries = server.scripts.libraries.checksumOf(store.libraries);
+    // One of the two nodes has not yet learned of a FUNCTION LOAD.
+    if (program.libraries !== libraries && callsFunction(find, program.commands)) throw DECLINED;
+    const account = server.access.importRights(program.rights);
+    const from = { id: 0, remoteAddress: '', localAddress: '', connectedAtMs: 0, account };
+    const session = newSession(from);
+    session.keyspace = this.#execution.keyspace.number;
+    session.isHttp = isHttp;
+    session.protocol = program.flags.isResp3 ? 3 : 2;
+    session.isNoTouch = isNoTouch;
+    const { seed, subscriptions } = program;
+    const { eventClasses, monitoredAddress, slowerThanUs } = program.journal;
+    const journal = new Journal({ eventClasses, monitoredAddress, slowerThanUs, isNoLoop });
+    const call = {
+      args: [],
+      session,
+      server,
+      isTracked,
+      store: new ProgramStore(store, session.keyspace, this),
+      program: {
+        keys: this,
+        journal,
+        replySize: new ReplySize(),
+        mayWait,
+        isOutOfMemory,
+        seed,
+        subscriptions,
+        blocking,
+      } as const,
+    };
+    const running = runCommands(call, find, { commands: program.commands, isTransaction });
+    return thenOrNow(running, (reply: Reply) => {
+      // The replies to a pipeline are in memory together. A declined program is sent again alone,
+      // and so is each command that follows it.
+      const { laterCommandCount } = this.#execution;
+      if (!isWaiting && !call.program.replySize.fitsTimes(1 + laterCommandCount)) throw DECLINED;
+      return { kind: 'done', reply, journal };
+    });
+  }
+
+  wallMs(): number {
+    return this.#execution.nowMs;
+  }
+
+  get(key: Buffer) {
+    return thenOrNow(this.#loadIfSlow(key), () => this.#execution.get(key));
+  }
+
+  write(request: WriteRequest) {
+    return thenOrNow(this.#loadIfSlow(request.key), () => this.#execution.write(request));
+  }
+
+  onLeader(): Execution {
+    return this.#execution;
+  }
+
+  prepare(args: readonly Buffer[]): Promise<void> | undefined {
+    if (!(this.#program as CommandsProgram).flags.mayWait) return undefined;
+    return this.#execution.load(keysOf(commandOf(this.#dependencies.find, args), args));
+  }
+
+  /** A slow script waits for the disk, because it would take too long to repeat. */
+  #loadIfSlow(key: Buffer): Promise<void> | undefined {
+    const program = this.#program as CommandsProgram;
+    return program.flags.mayWait ? this.#execution.load([key]) : undefined;
+  }
+
+  refusalOf(slot: Slot): KvorumError | undefined {
+    const { flags, slot: firstSlot } = this.#program as CommandsProgram;
+    const isFirst = !this.#hasUsedSlot;
+    this.#hasUsedSlot = true;
+    if (slot === firstSlot) return undefined;
+    // The script has chosen another first key than in its trial run, which is no second slot.
+    if (isFirst && flags.isSlotGuessed) throw DECLINED;
+    return flags.isSingleSlot ? SINGLE_SLOT_ONLY : this.#execution.refusalOf(slot);
+  }
+
+  checkpoint(): () => void {
+    return this.#execution.checkpoint();
+  }
+}
+
+/** Yields the items of all sources in arrays of up to `size` items. */
+export function* inBatches<Item>(sources: readonly Iterable<Item>[], size: number) {
+  let batch: Item[] = [];
+  for (const source of sources) {
+    for (const item of source) {
+      if (batch.push(item) < size) continue;
+      yield batch;
+      batch = [];
+    }
+  }
+  if (batch.length > 0) yield batch;
+}

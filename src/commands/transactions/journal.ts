@@ -1,0 +1,97 @@
+// What the commands of a transaction or script do besides changing keys: statistics, MONITOR lines,
+// keyspace events and messages. The commands may run several times, and on another node, so they
+// only record these effects. The client's node performs them once, after the commit
+// (server/resp/routing/replay-journal.ts).
+
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { Denied } from '../../server/access/access-log.ts';
+import type { EventSink } from '../../server/resp/notify/keyspace-events.ts';
+import { type EventName, isEventEnabled } from '../keyspace-events.ts';
+
+/** Entries are tuples, so that they are encoded like replies. */
+export type JournalEntry =
+  | readonly [kind: 'call', command: string, tookUs: number, failures: 0 | 1]
+  | readonly [kind: 'rejected', command: string]
+  | readonly [kind: 'error', text: string]
+  | readonly [kind: 'slow', args: readonly Buffer[], tookUs: number]
+  | readonly [kind: 'hot', key: Buffer]
+  | readonly [kind: 'denied', reason: Denied['reason'], context: Denied['context'], object: string]
+  | readonly [kind: 'monitor', line: string]
+  | readonly [kind: 'event', event: EventName, key: Buffer]
+  /** A PUBLISH or SPUBLISH of a script. */
+  | readonly [kind: 'message', args: readonly Buffer[]]
+  /** A key that a tracking client has read. The counter is 0 if the key was missing. */
+  | readonly [kind: 'read', key: Buffer, actor: number, counter: number, leftMs: number]
+  | readonly [kind: 'written', key: Buffer, actor: number, counter: number]
+  /** The position of the next command that the client's node runs itself. */
+  | readonly [kind: 'local', replyIndex: number];
+
+/** The effects that the client's node wants to have recorded. */
+export interface JournalOptions {
+  /** The enabled classes of keyspace events; empty if no events are published. */
+  readonly eventClasses: string;
+  /** The client's address if MONITOR is running, otherwise empty. */
+  readonly monitoredAddress: string;
+  /** The threshold of the slow log in microseconds; negative if the log is disabled. */
+  readonly slowerThanUs: number;
+  /** Whether the client uses CLIENT TRACKING with NOLOOP. */
+  readonly isNoLoop: boolean;
+}
+
+export interface JournalContent {
+  readonly entries: readonly JournalEntry[];
+  readonly keyspaceHits: number;
+  readonly keyspaceMisses: number;
+}
+
+/** Maximum size of the MONITOR lines of one transaction or script. */
+const MONITORED_BYTES_MAX = 16 * 1024 * 1024;
+/** These entries remain true when the writes of their commands are undone. */
+const STATISTICS = new Set(['call', 'rejected', 'error', 'slow', 'hot', 'denied', 'read']);
+
+export class Journal implements EventSink, JournalContent {
+  readonly options: JournalOptions;
+  readonly entries: JournalEntry[] = [];
+  keyspaceHits = 0;
+  keyspaceMisses = 0;
+  #monitoredBytes = 0;
+
+  constructor(options: JournalOptions) {
+    this.options = options;
+  }
+
+  add(entry: JournalEntry): void {
+    this.entries.push(entry);
+  }
+
+  get isOn(): boolean {
+    return this.options.eventClasses !== '';
+  }
+
+  wants(event: EventName): boolean {
+    return isEventEnabled(this.options.eventClasses, event);
+  }
+
+  publish(event: EventName, _: KeyspaceNumber, key: Buffer): void {
+    if (this.wants(event)) this.add(['event', event, key]);
+  }
+
+  get wantsMonitorLines(): boolean {
+    return this.options.monitoredAddress !== '' && this.#monitoredBytes <= MONITORED_BYTES_MAX;
+  }
+
+  addMonitorLine(line: string): void {
+    this.#monitoredBytes += line.length;
+    this.add(['monitor', this.wantsMonitorLines ? line : `${line} "... (more commands)"`]);
+  }
+
+  /** Returns a function that removes the later entries, except for statistics. */
+  checkpoint(): () => void {
+    const { length } = this.entries;
+    return () => {
+      for (const entry of this.entries.splice(length)) {
+        if (STATISTICS.has(entry[0])) this.add(entry);
+      }
+    };
+  }
+}

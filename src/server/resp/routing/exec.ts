@@ -1,0 +1,165 @@
+// EXEC: runs the queued commands atomically. Commands without keys, such as PUBLISH or CLIENT
+// SETNAME, concern the client's own node, so that node runs them in order after the commit
+// (local-commands.ts).
+
+import { KvorumError } from '../../../base/errors.ts';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import type { Call, Command, FindCommand } from '../../../commands/command.ts';
+import { addsData, isScript, mayWrite } from '../../../commands/command-keys.ts';
+import { checkPermission } from '../../../commands/permissions.ts';
+import { abortedReply, replyOfRefusal } from '../../../commands/replies/error-replies.ts';
+import { error, type Reply } from '../../../commands/replies/reply.ts';
+import { ReplySize, ReplyTooLarge } from '../../../commands/replies/reply-size.ts';
+import { commandOf, runQueued } from '../../../commands/transactions/run-commands.ts';
+import { OUT_OF_MEMORY } from '../../../node/store.ts';
+import type { Account } from '../../access/access-control.ts';
+import type { OpenTransaction, QueuedCommand, WatchedKey } from '../session/open-transaction.ts';
+import { runAtomically } from './run-atomically.ts';
+
+const ABORTED = 'EXECABORT Transaction discarded because of previous errors.';
+const ABORTED_FOR_MEMORY = abortedReply(replyOfRefusal(OUT_OF_MEMORY));
+const WATCH = Buffer.from('watch');
+const OTHER_KEYSPACE = error('ERR a watched key is in another database; nothing was done');
+
+export interface ClosedTransaction {
+  readonly transaction: OpenTransaction;
+  readonly watched: readonly WatchedKey[];
+}
+
+/** Runs EXEC. Rejects with the errors of Programs.submit and Store.get. */
+export async function exec(
+  call: Call,
+  find: FindCommand,
+  { transaction, watched }: ClosedTransaction,
+): Promise<Reply> {
+  const { commands } = transaction;
+  if (transaction.isBroken) return error(`${ABORTED} ${transaction.unsupportedError}`.trimEnd());
+  const { session } = call;
+  const keyspace = transaction.keyspace ?? session.keyspace;
+  if (watched.some((each) => each.keyspace !== keyspace)) return OTHER_KEYSPACE;
+  const denied = session.account.mayAll ? undefined : recheck(call, find, { transaction, watched });
+  if (denied !== undefined) return abortedReply(denied);
+  for (const { key } of watched) commands.declare(key);
+  const used = [...transaction.usedCommands];
+  const { limits } = call.store;
+  const needsRoom = used.some((each) => addsData(each) || (isScript(each) && mayWrite(each)));
+  const run = (refusal: KvorumError | undefined) => {
+    // As in Redis, each script decides whether it can run without memory.
+    const isOutOfMemory = refusal === OUT_OF_MEMORY && !used.some(addsData);
+    if (refusal === OUT_OF_MEMORY && !isOutOfMemory) return ABORTED_FOR_MEMORY;
+    if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
+    return runAdmitted(call, find, { transaction, watched, isOutOfMemory });
+  };
+  return await (needsRoom ? limits.withRoom(keyspace, commands.bytes.length, run) : run(undefined));
+}
+
+async function runAdmitted(
+  call: Call,
+  find: FindCommand,
+  { transaction, watched, isOutOfMemory }: ClosedTransaction & { readonly isOutOfMemory: boolean },
+): Promise<Reply> {
+  const { session } = call;
+  const { commands, localCommands, keyspace = session.keyspace } = transaction;
+  const used = [...transaction.usedCommands];
+  const local = new LocalCommands(call, localCommands);
+  if (localCommands.length > 0) await local.runEarly(transaction.neededLoads);
+  const run = (runLocal: () => MaybePromise<Reply>) =>
+    runAtomically(call, find, {
+      commands,
+      isReadOnly: !used.some(mayWrite),
+      isOutOfMemory,
+      mayPublish: used.some(isScript),
+      transaction: { watched, runLocal, setsParameters: used.some(isConfigSet) },
+    });
+  if (keyspace === session.keyspace) return await run(() => local.runNext());
+  // The session is in the keyspace of the keys until the commit. Then the local commands start in
+  // its own keyspace, and each SELECT among them takes effect in its turn.
+  let own: KeyspaceNumber | undefined = session.keyspace;
+  const restoreOnce = () => {
+    session.keyspace = own ?? session.keyspace;
+    own = undefined;
+  };
+  session.keyspace = keyspace;
+  return await run(() => {
+    restoreOnce();
+    return local.runNext();
+  }).finally(restoreOnce);
+}
+
+function isConfigSet({ name }: Pick<Command, 'name'>): boolean {
+  return name === 'config|set';
+}
+
+/**
+ * Returns the error if the user has lost a permission for a watched key or for a local command. The
+ * commands with keys are checked when they run, and abort the transaction in the same way.
+ */
+function recheck(call: Call, find: FindCommand, { transaction, watched }: ClosedTransaction) {
+  const checked = [
+    ...transaction.localCommands,
+    ...watched.map(({ key, keyspace }) => {
+      return { command: commandOf(find, [WATCH]), args: [WATCH, key], keyspace };
+    }),
+  ];
+  const session = { ...call.session };
+  for (const { command, args, keyspace } of checked) {
+    session.keyspace = keyspace;
+    const denied = checkPermission(command, { ...call, args, session }, 'multi');
+    if (denied !== undefined) return denied;
+  }
+  return undefined;
+}
+
+/** The commands of a transaction that the client's node runs itself. */
+class LocalCommands {
+  readonly #call: Call;
+  readonly #commands: readonly QueuedCommand[];
+  readonly #replySize = new ReplySize();
+  readonly #earlyReplies = new Map<QueuedCommand, Reply>();
+  readonly #account: Account;
+  #next = 0;
+
+  constructor(call: Call, commands: readonly QueuedCommand[]) {
+    this.#call = call;
+    this.#commands = commands;
+    this.#account = call.session.account;
+  }
+
+  /** Runs the commands that precede the commit. A SCRIPT LOAD runs again in its own position. */
+  async runEarly(neededLoads: ReadonlySet<number>): Promise<void> {
+    for (const [index, queued] of this.#commands.entries()) {
+      const { command, args, isEarly } = queued;
+      if (isEarly) this.#earlyReplies.set(queued, await this.#run(queued));
+      else if (neededLoads.has(index)) await (command as Command).run?.({ ...this.#call, args });
+    }
+  }
+
+  runNext(): MaybePromise<Reply> {
+    const queued = this.#commands[this.#next++] as QueuedCommand;
+    const early = this.#earlyReplies.get(queued);
+    return early !== undefined ? early : this.#run(queued);
+  }
+
+  #run({ command, args }: QueuedCommand): MaybePromise<Reply> {
+    const call = { ...this.#call, args, turn: undefined };
+    const size = this.#replySize;
+    // An earlier HELLO of the transaction may have changed the user.
+    const isSameUser = call.session.account === this.#account;
+    const denied = isSameUser ? undefined : checkPermission(command, call, 'multi');
+    if (denied !== undefined) return denied;
+    try {
+      const reply = thenOrNow(runQueued(command as Command, call, size), (each) => size.keep(each));
+      return reply instanceof Promise ? reply.catch(droppedReplyOf) : reply;
+    } catch (thrown) {
+      return droppedReplyOf(thrown);
+    }
+  }
+}
+
+/** The keys may be committed already, so a reply that is too large fails only its own command. */
+function droppedReplyOf(thrown: unknown): Reply {
+  if (!(thrown instanceof ReplyTooLarge)) throw thrown;
+  const fix = 'This command was executed, but its reply was dropped.';
+  return replyOfRefusal(new KvorumError(thrown.code, thrown.message, fix));
+}

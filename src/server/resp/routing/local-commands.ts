@@ -1,0 +1,186 @@
+// Decides where the commands without keys run in a transaction. The leader runs the commands with
+// keys, and the client's node runs the others after the commit. That is only correct while no later
+// command with keys can tell the difference, so such a command is rejected when it is queued.
+//
+// A command that is not listed here is rejected, so a new command is safe by default.
+
+import { asciiLowerCase } from '../../../base/byte-text.ts';
+import type { Call } from '../../../commands/command.ts';
+import { isScript, mayWrite } from '../../../commands/command-keys.ts';
+import { replyOfThrown } from '../../../commands/replies/error-replies.ts';
+import type { Reply } from '../../../commands/replies/reply.ts';
+import { sha1Of } from '../../../commands/scripts/script-cache.ts';
+import { changedParameters, findUnsupportedParameter } from '../commands/config-commands.ts';
+import { checkChannelName } from '../notify/channels.ts';
+import type { CommandSpec } from '../session/command-spec.ts';
+import type { Dependency, OpenTransaction } from '../session/open-transaction.ts';
+import { SCRIPT_LIMIT, TUNING_PARAMETERS } from '../session/tuning-parameters.ts';
+
+/** What a transaction must know about a command without keys. */
+interface Placement {
+  /** Whether the command reads state that later commands may change, so it precedes the commit. */
+  readonly isEarly?: boolean;
+  /** The commands with keys that may not follow the command. */
+  readonly dependencies?: readonly Dependency[];
+  /** Set if the command is certain to fail after the commit, although Redis would run it. */
+  readonly refused?: Reply | undefined;
+}
+
+type Place = (call: Call, transaction: OpenTransaction) => Placement;
+
+/** These commands neither depend on later commands with keys nor affect them. */
+const INDEPENDENT = new Set([
+  ...['ping', 'echo', 'time', 'select', 'unwatch', 'readonly', 'readwrite', 'asking'],
+  ...['info', 'monitor', 'pfselftest', 'module|list'],
+  ...subcommands('command', 'count info docs list getkeys getkeysandflags'),
+  'command',
+  ...subcommands('client', 'id info list setname getname setinfo no-evict maint_notifications'),
+  ...subcommands('client', 'reply getredir trackinginfo kill pause unpause unblock'),
+  ...subcommands('pubsub', 'channels numsub numpat shardchannels shardnumsub'),
+  ...subcommands('config', 'get resetstat rewrite'),
+  ...subcommands('cluster', 'slots shards nodes info myid keyslot links'),
+  ...subcommands('slowlog', 'get len reset'),
+  ...subcommands('latency', 'latest history reset graph doctor histogram'),
+  ...subcommands('memory', 'stats doctor malloc-stats purge'),
+  ...subcommands('acl', 'getuser list users whoami cat genpass dryrun log save'),
+  ...subcommands('script', 'debug kill load'),
+  ...subcommands('function', 'list dump kill stats'),
+]);
+const DEBUG_LISTINGS = ['digest', 'digest-value', 'object'];
+/** Maps the first word of an encoding limit to the categories of the commands that apply it. */
+const ENCODED_CATEGORIES: Readonly<Record<string, readonly string[]>> = {
+  hash: ['@hash'],
+  set: ['@set'],
+  zset: ['@sortedset', '@geo'],
+  list: ['@list'],
+  stream: ['@stream'],
+  hll: ['@hyperloglog'],
+};
+
+const RULES: ReadonlyMap<string, Place> = new Map<string, Place>([
+  ['keys', placeListing],
+  ['scan', placeListing],
+  ['dbsize', placeListing],
+  ['randomkey', placeListing],
+  ['cluster|countkeysinslot', placeListing],
+  ['cluster|getkeysinslot', placeListing],
+  [
+    'debug',
+    (call, transaction) =>
+      DEBUG_LISTINGS.includes(wordOf(call.args[1])) ? placeListing(call, transaction) : {},
+  ],
+  ['flushdb', () => precedingNothing('a flush')],
+  ['flushall', () => precedingNothing('a flush')],
+  ['hello', ({ args }) => (isLogin(args) ? precedingNothing('HELLO with AUTH') : {})],
+  [
+    'client|no-touch',
+    ({ store }) => (store.limits.isOn ? precedingNothing('CLIENT NO-TOUCH') : {}),
+  ],
+  ['publish', placeMessage],
+  ['spublish', placeMessage],
+  ['config|set', placeSettings],
+  [
+    'script|exists',
+    (_, { usedCommands }) => ({ isEarly: !usedCommands.values().some(addsScript) }),
+  ],
+  ['script|flush', placeScriptFlush],
+]);
+
+/** Returns the place of a command without keys, or undefined if a transaction cannot run it. */
+export function placeLocalCommand(
+  { name }: CommandSpec,
+  call: Call,
+  transaction: OpenTransaction,
+): Placement | undefined {
+  if (INDEPENDENT.has(name) || name.endsWith('|help')) return {};
+  return RULES.get(name)?.(call, transaction);
+}
+
+/**
+ * Records which queued SCRIPT LOAD commands must also run before the commit, because a later
+ * EVALSHA names their scripts. Call it after the command is queued.
+ */
+export function recordScriptUse(
+  { name }: CommandSpec,
+  { args }: Call,
+  { loadedScripts, neededLoads, localCommands }: OpenTransaction,
+): void {
+  if (name === 'script|flush') loadedScripts.clear();
+  else if (name === 'script|load') {
+    loadedScripts.set(sha1Of(args[2] as Buffer), localCommands.length - 1);
+  } else if (name.startsWith('evalsha')) {
+    const index = loadedScripts.get(wordOf(args[1]));
+    if (index !== undefined) neededLoads.add(index);
+  }
+}
+
+function subcommands(parent: string, names: string): string[] {
+  return names.split(' ').map((name) => `${parent}|${name}`);
+}
+
+/** Returns an option or a SHA-1 in lower case. Longer words are cut, and so match neither. */
+function wordOf(word: Buffer | undefined): string {
+  return asciiLowerCase(word?.toString('latin1', 0, 41) ?? '');
+}
+
+function precedingNothing(cause: string): Placement {
+  return { dependencies: [{ cause, affects: () => true }] };
+}
+
+function isLogin(args: readonly Buffer[]): boolean {
+  return args.slice(2, -2).some((word) => wordOf(word) === 'auth');
+}
+
+function addsScript(command: CommandSpec): boolean {
+  return /^(eval|eval_ro|script\|load|script\|flush)$/.test(command.name);
+}
+
+/** A listing sees the writes before it only after the commit, and then no write may follow it. */
+function placeListing(_: Call, { usedCommands, selectedKeyspace }: OpenTransaction): Placement {
+  if (selectedKeyspace === undefined && !usedCommands.values().some(mayWrite)) {
+    return { isEarly: true };
+  }
+  const cause = 'a listing of keys that follows a write or SELECT';
+  return { dependencies: [{ cause, affects: mayWrite }] };
+}
+
+function placeMessage({ args }: Call): Placement {
+  try {
+    checkChannelName(args[1] as Buffer);
+    return {};
+  } catch (thrown) {
+    return { refused: replyOfThrown(thrown) };
+  }
+}
+
+function placeScriptFlush(_: Call, { loadedScripts }: OpenTransaction): Placement {
+  const affects: Dependency['affects'] = ({ name }, args) => {
+    return name.startsWith('evalsha') && !loadedScripts.has(wordOf(args[1]));
+  };
+  return { dependencies: [{ cause: 'SCRIPT FLUSH', affects }] };
+}
+
+/**
+ * Keyspace events and the slow log need no rule, because the client's node applies their settings
+ * when it replays the journal. As in Redis, `maxmemory` is checked only before the transaction.
+ */
+function placeSettings(call: Call): Placement {
+  const dependencies = changedParameters(call).flatMap((name) => {
+    const affects = findAffected(name);
+    return affects === undefined ? [] : { cause: `CONFIG SET ${name}`, affects };
+  });
+  return { dependencies, refused: findUnsupportedParameter(call) };
+}
+
+/** Returns the test for the commands with keys whose results depend on a parameter, if any do. */
+function findAffected(parameter: string): Dependency['affects'] | undefined {
+  if (parameter === SCRIPT_LIMIT) return isScript;
+  if (parameter === 'maxmemory-policy') return ({ name }) => /^object\|(freq|idletime)$/.test(name);
+  if (TUNING_PARAMETERS.get(parameter)?.limit === undefined) return undefined;
+  const categories = ENCODED_CATEGORIES[parameter.split('-', 1)[0] as string];
+  return (command) => {
+    if (!mayWrite(command)) return false;
+    if (isScript(command) || command.name.startsWith('restore')) return true;
+    return categories?.some((each) => command.categories.includes(each)) ?? true;
+  };
+}

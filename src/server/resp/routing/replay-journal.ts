@@ -1,0 +1,91 @@
+// Performs the effects of a committed program (commands/transactions/journal.ts) on the client's own node.
+
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import type { Call, FindCommand } from '../../../commands/command.ts';
+import { logDenial } from '../../../commands/permissions.ts';
+import { TimeSlices } from '../../../commands/time-slices.ts';
+import type { JournalContent, JournalEntry } from '../../../commands/transactions/journal.ts';
+import { commandOf } from '../../../commands/transactions/run-commands.ts';
+import { callsOf, countTime } from '../session/counters.ts';
+import { countError } from '../session/recorded-call.ts';
+
+export interface ReplayOptions {
+  readonly find: FindCommand;
+  /** Whether client tracking knew of the key before it was read. */
+  wasTracked(key: Buffer): boolean;
+  /** Runs the next command of the transaction that did not go to the leader. */
+  runLocal(replyIndex: number): MaybePromise<void>;
+}
+
+export function replayJournal(
+  call: Call,
+  { entries, keyspaceHits, keyspaceMisses }: JournalContent,
+  options: ReplayOptions,
+): MaybePromise<void> {
+  const { clock, counters } = call.server;
+  counters.keyspaceHits += keyspaceHits;
+  counters.keyspaceMisses += keyspaceMisses;
+  if (entries.length === 0) return undefined;
+  return new TimeSlices(clock).forEach(entries, (entry) => {
+    return entry[0] === 'local' ? options.runLocal(entry[1]) : perform(call, entry, options);
+  });
+}
+
+function perform(
+  call: Call,
+  entry: Exclude<JournalEntry, { 0: 'local' }>,
+  { find, wasTracked }: ReplayOptions,
+): undefined {
+  const { server, session } = call;
+  const { counters, diagnostics, tracking } = server;
+  const { keyspace } = session;
+  switch (entry[0]) {
+    case 'call': {
+      const [, name, tookUs, failures] = entry;
+      const counts = callsOf(counters, { name });
+      counts.calls += 1;
+      counts.failed += failures;
+      countTime(counts, tookUs / 1_000);
+      break;
+    }
+    case 'rejected':
+      callsOf(counters, { name: entry[1] }).rejected += 1;
+      break;
+    case 'error':
+      countError(counters, entry[1], 1);
+      break;
+    case 'slow':
+      diagnostics.slowLog.offer(entry[1], entry[2] / 1_000, session);
+      break;
+    case 'hot':
+      diagnostics.hotKeys.record(keyspace, entry[1]);
+      break;
+    case 'denied': {
+      const [, reason, context, object] = entry;
+      logDenial(call, { reason, context, object });
+      break;
+    }
+    case 'monitor':
+      diagnostics.show(entry[1]);
+      break;
+    case 'event':
+      server.events.publish(entry[1], keyspace, entry[2]);
+      break;
+    case 'message':
+      commandOf(find, entry[1]).run?.({ ...call, args: entry[1] });
+      break;
+    case 'read': {
+      const [, key, actor, counter, leftMs] = entry;
+      // A script has read a key that it did not declare, so a change may have gone unnoticed.
+      if (!wasTracked(key)) tracking.invalidateKey(session, keyspace, key);
+      else if (counter !== 0)
+        tracking.afterRead(session, { keyspace, key, actor, counter }, leftMs);
+      break;
+    }
+    case 'written': {
+      const [, key, actor, counter] = entry;
+      tracking.afterWrite(session, { keyspace, key, actor, counter });
+      break;
+    }
+  }
+}

@@ -1,0 +1,430 @@
+// Runs a transaction, a script or MSETNX for a client of this node. Nearly always that takes one
+// request: the leader runs the commands (leader-runner.ts) and returns their reply and journal.
+//
+// The leader executes nothing else while it runs a program, so it declines a program that would
+// have to wait, such as a slow script. This node then runs the commands itself, on private copies
+// of the keys, and the leader commits the writes if those keys are unchanged. After repeated
+// conflicts the leader is told to wait after all, so that a slow script on a busy key cannot
+// starve. So it is for a script with many undeclared keys, each of which would cost this node a
+// round trip, and for a script that uses collections.
+//
+//   leader ──declined──► this node ──► commit ──conflict──► leader … ──► leader, which may wait
+
+import { assert } from '../../../base/assert.ts';
+import type { KvorumError } from '../../../base/errors.ts';
+import type { Slot } from '../../../base/ids.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { DECLINED } from '../../../commands/call.ts';
+import type { Call, FindCommand } from '../../../commands/command.ts';
+import { keysOf } from '../../../commands/command-keys.ts';
+import {
+  type FailedWriteOutcome,
+  leaderReadFailedReply,
+  readFailedReply,
+  replyOf,
+  writeFailedReply,
+} from '../../../commands/replies/error-replies.ts';
+import type { Reply } from '../../../commands/replies/reply.ts';
+import { ReplySize } from '../../../commands/replies/reply-size.ts';
+import type { Script } from '../../../commands/scripts/script-cache.ts';
+import { TimeSlices } from '../../../commands/time-slices.ts';
+import { CommandList } from '../../../commands/transactions/command-list.ts';
+import { inBatches, SINGLE_SLOT_ONLY } from '../../../commands/transactions/executor.ts';
+import { Journal, type JournalOptions } from '../../../commands/transactions/journal.ts';
+import { isUntouched, type KeyVersion } from '../../../commands/transactions/key-version.ts';
+import { declaredKeys, runCommands } from '../../../commands/transactions/run-commands.ts';
+import {
+  type CommandsProgram,
+  decodeResult,
+  encodeProgram,
+  type Program,
+  type ProgramResult,
+} from '../../../commands/transactions/transaction-codec.ts';
+import { sleep } from '../../../host/host.ts';
+import {
+  type CommandStream,
+  findKeyspaceByNumber,
+  type Keyspace,
+  PROGRAM_BYTES_MAX,
+  type WaitOutcome,
+  type WaitRequest,
+  type WriteReceipt,
+} from '../../../node/store.ts';
+import { tracksReads } from '../notify/tracking.ts';
+import { ProgramStore } from './program-store.ts';
+import { replayJournal } from './replay-journal.ts';
+import { StagedKeys } from './staged-keys.ts';
+
+export interface AtomicWork {
+  readonly commands: CommandList;
+  readonly isReadOnly: boolean;
+  readonly isOutOfMemory: boolean;
+  /** Time that the commands may take in addition to the time for their words. */
+  readonly extraMs?: number;
+  /** Whether a script may call PUBLISH, whose reply counts the subscribers of this node. */
+  readonly mayPublish?: boolean;
+  /** What this node has learned from earlier calls of the script. */
+  readonly script?: Pick<Script, 'isSlow' | 'needsLeader'>;
+  /** For a blocking command: `first`, or the function that submits it as a waiter. */
+  readonly blocking?: 'first' | SubmitWaiter | undefined;
+  /** Absent for a single command. */
+  readonly transaction?: {
+    readonly watched: readonly KeyVersion[];
+    /** Whether the settings of keyspace events or of the slow log may change between commands. */
+    readonly setsParameters: boolean;
+    /** Runs the next command that `commands` has only a placeholder for. */
+    runLocal(): MaybePromise<Reply>;
+  };
+}
+
+type SubmitWaiter = (
+  request: Pick<WaitRequest, 'keyspace' | 'slot' | 'program' | 'isReadOnly'>,
+) => Promise<WaitOutcome>;
+
+/** The result of a waiter that was not served. */
+export const WAITED: Reply = { kind: 'null-array' };
+
+type Attempt =
+  | ProgramResult
+  /** A key that the commands have read on this node changed before the commit. */
+  | { readonly kind: 'conflict' }
+  | { readonly kind: 'failed'; readonly reply: Reply };
+
+/** Number of conflicts after which the leader runs a slow program itself. */
+const CONFLICTS_MAX = 2;
+/** The pause after a leader that may wait has declined, during which a topology can arrive. */
+const DECLINE_PAUSE_MS = 100;
+/** Number of undeclared keys beyond which a slow script runs on the leader. */
+const UNDECLARED_KEYS_MAX = 256;
+/**
+ * Number of keys that are read concurrently before the commands run on this node. Admission control
+ * may reject reads when a few hundred are in flight.
+ */
+const READ_BATCH_SIZE = 128;
+/** The time that a program gets for each word, about ten times what an idle machine needs. */
+const MS_PER_WORD = 0.2;
+/**
+ * The time that a program gets for each command that its connection has pipelined before it. That
+ * is how long a script may run without a pause.
+ */
+const MS_PER_EARLIER_COMMAND = 30;
+/** The additional time for a command of the category @slow, which may use whole collections. */
+const SLOW_COMMAND_MS = 30_000;
+/** The reply to EXEC if a watched key has changed. */
+const CHANGED: Reply = { kind: 'null-array' };
+const ALL_EVENTS = 'AnKEm';
+const NO_VERSIONS: readonly KeyVersion[] = [];
+const TOO_BUSY = replyOf('OVERLOADED', 'other clients keep writing these keys; nothing was done');
+const KEEPS_DECLINING = replyOf(
+  'OVERLOADED',
+  'the leader has other function libraries than this node, or the script uses another ' +
+    'undeclared key in each run; nothing was done',
+);
+
+/** Runs `work` atomically. Rejects with the errors of Programs.submit and Store.get. */
+export function runAtomically(call: Call, find: FindCommand, work: AtomicWork): Promise<Reply> {
+  return new AtomicRun(call, find, work).run();
+}
+
+/** Runs the single command of `call` on the leader. Rejects like runAtomically(). */
+export function runOnLeader(call: Call, blocking?: AtomicWork['blocking']): Promise<Reply> {
+  const { command } = call;
+  assert(command !== undefined, 'a client has sent the command');
+  const findCommand = () => ({ kind: 'command', command }) as const;
+  const commands = listOfCall(call, keysOf(command, call.args));
+  const isReadOnly = !command.flags.includes('write');
+  const isSlow = command.categories.includes('@slow') && blocking === undefined;
+  const extraMs = isSlow ? SLOW_COMMAND_MS : 0;
+  return runAtomically(call, findCommand, {
+    commands,
+    isReadOnly,
+    isOutOfMemory: false,
+    extraMs,
+    blocking,
+  });
+}
+
+/** Returns the list that consists of the command of `call`. */
+export function listOfCall({ args }: Call, keys: readonly Buffer[]): CommandList {
+  const commands = new CommandList();
+  commands.add(args, keys);
+  return commands;
+}
+
+class AtomicRun {
+  readonly #call: Call;
+  readonly #find: FindCommand;
+  readonly #work: AtomicWork;
+  readonly #keyspace: Keyspace;
+  /** The slot that selects the leader; undefined until a script without keys has used a key. */
+  #slot: Slot | undefined;
+  readonly #seed: number;
+  #conflictCount = 0;
+  /** Whether the commands use a collection, so that this node cannot run them. */
+  #needsLeader: boolean;
+  #receipt: WriteReceipt | undefined;
+  /** The keys that tracking knew before the leader read them; undefined if it knew all keys. */
+  #trackedKeys: Set<string> | undefined;
+
+  constructor(call: Call, find: FindCommand, work: AtomicWork) {
+    this.#call = call;
+    this.#find = find;
+    this.#work = work;
+    this.#keyspace = findKeyspaceByNumber(call.store.keyspaces, call.session.keyspace);
+    this.#slot = work.commands.slot;
+    this.#needsLeader = work.script?.needsLeader ?? false;
+    const { random } = call.server;
+    this.#seed = (random.u32() >>> 16) * 2 ** 32 + random.u32();
+  }
+
+  async run(): Promise<Reply> {
+    const { server, session } = this.#call;
+    const refusal =
+      this.#work.commands.otherSlot === undefined ? undefined : this.#crossSlotRefusal();
+    if (refusal !== undefined) throw refusal;
+    const endMs = server.clock.monotonicMs() + server.limits.silentWaitMsMax;
+    for (;;) {
+      let attempt = this.#slot === undefined ? await this.#runHere() : undefined;
+      if (attempt === undefined || attempt.kind === 'declined') attempt = await this.#runOnLeader();
+      // Commands without declared keys must find their slot here, even if they need the leader.
+      const isOfUse = !this.#needsLeader || this.#work.commands.slot === undefined;
+      if (attempt.kind === 'declined' && isOfUse) attempt = await this.#runHereAlone();
+      if (attempt.kind === 'done') return await this.#finish(attempt);
+      if (attempt.kind === 'changed') return CHANGED;
+      if (attempt.kind === 'failed') return attempt.reply;
+      const isDeclined = attempt.kind === 'declined';
+      // The attempt in which the leader may wait is always made.
+      const hasWaited = this.#conflictCount >= CONFLICTS_MAX;
+      if (session.isClosed || (hasWaited && server.clock.monotonicMs() >= endMs)) {
+        return isDeclined ? KEEPS_DECLINING : TOO_BUSY;
+      }
+      this.#conflictCount = isDeclined ? CONFLICTS_MAX : this.#conflictCount + 1;
+      if (isDeclined && hasWaited) await sleep(server.clock, DECLINE_PAUSE_MS);
+    }
+  }
+
+  #crossSlotRefusal(): KvorumError | undefined {
+    const { server, store } = this.#call;
+    if (server.redirect === 'moved') return SINGLE_SLOT_ONLY;
+    return store.partitioning.refusal(this.#keyspace.number);
+  }
+
+  /** Whether the leader should be asked to run the commands. */
+  get #suitsLeader(): boolean {
+    if (this.#needsLeader || this.#conflictCount >= CONFLICTS_MAX) return true;
+    return this.#work.script?.isSlow !== true;
+  }
+
+  #runOnLeader(): MaybePromise<Attempt> {
+    if (!this.#suitsLeader) return { kind: 'declined' };
+    const program = this.#toProgram();
+    const bytes = encodeProgram(program);
+    // The writes of a program may be much smaller than its commands.
+    if (bytes.length > PROGRAM_BYTES_MAX && !this.#needsLeader) return { kind: 'declined' };
+    if (this.#call.isTracked) this.#trackDeclaredKeys();
+    return this.#submit(program, bytes);
+  }
+
+  #toProgram(): CommandsProgram {
+    const { isTracked = false, server, session, store } = this.#call;
+    const { commands, isOutOfMemory, transaction } = this.#work;
+    const journal = this.#journalOptions();
+    const versions = transaction?.watched ?? NO_VERSIONS;
+    return {
+      kind: 'commands',
+      slot: this.#slot as Slot,
+      otherSlot: commands.otherSlot,
+      wordCount: commands.wordCount + versions.length,
+      versions,
+      flags: {
+        isTransaction: transaction !== undefined,
+        mayWait: this.#conflictCount >= CONFLICTS_MAX,
+        isOutOfMemory,
+        isSingleSlot: server.redirect === 'moved',
+        isSlotGuessed: commands.slot === undefined,
+        isTracked,
+        isNoLoop: journal.isNoLoop,
+        isNoTouch: session.isNoTouch,
+        isHttp: session.isHttp,
+        isResp3: session.protocol === 3,
+        mayBlock: this.#work.blocking !== undefined,
+        isWaiting: typeof this.#work.blocking === 'function',
+      },
+      rights: server.access.exportRights(session.account),
+      libraries: server.scripts.libraries.checksumOf(store.libraries),
+      journal,
+      seed: this.#seed,
+      subscriptions: this.#work.mayPublish ? server.channels.summary() : undefined,
+      commands: commands.bytes,
+    };
+  }
+
+  #journalOptions(): JournalOptions {
+    const { server, session } = this.#call;
+    const { diagnostics, events } = server;
+    // The replay drops what the settings at that position of the transaction exclude.
+    const recordsAll = this.#work.transaction?.setsParameters === true;
+    return {
+      eventClasses: recordsAll ? ALL_EVENTS : events.isOn ? events.classes : '',
+      monitoredAddress: diagnostics.hasMonitors ? session.remoteAddress : '',
+      slowerThanUs: recordsAll ? 0 : diagnostics.slowLog.slowerThanUs,
+      isNoLoop: session.tracking?.isNoLoop === true,
+    };
+  }
+
+  #trackDeclaredKeys(): void {
+    const { server, session } = this.#call;
+    this.#trackedKeys = new Set();
+    for (const key of declaredKeys(this.#find, this.#work.commands.bytes, tracksReads)) {
+      server.tracking.beforeRead(session, session.keyspace, key);
+      this.#trackedKeys.add(key.toString('latin1'));
+    }
+  }
+
+  async #submit(program: Program, bytes: Buffer): Promise<Attempt> {
+    const { store, turn } = this.#call;
+    const mayWait = program.kind === 'commands' && program.flags.mayWait;
+    const earlier = Math.min(turn?.countEarlier() ?? 0, this.#call.server.limits.inFlightMax);
+    // A script may wait for a thread as long as it may then run.
+    const extraMs =
+      Math.floor(program.wordCount * MS_PER_WORD) +
+      earlier * MS_PER_EARLIER_COMMAND +
+      (mayWait ? 2 * this.#call.server.scripts.slow.limitMs : 0) +
+      (this.#work.extraMs ?? 0);
+    const keyspace = this.#keyspace.number;
+    const { slot } = program;
+    const { blocking, isReadOnly, script, transaction } = this.#work;
+    const isSingleRead = isReadOnly && script === undefined && transaction === undefined;
+    const submit = (stream?: CommandStream) => {
+      const request = { keyspace, slot, program: bytes, extraMs, stream, isSingleRead };
+      return store.programs.submit(request);
+    };
+    const outcome = await (typeof blocking === 'function'
+      ? blocking({ keyspace, slot, program: bytes, isReadOnly })
+      : (turn?.send(submit) ?? submit()));
+    if (outcome.kind === 'waited') return { kind: 'failed', reply: WAITED };
+    if (outcome.kind !== 'executed') return { kind: 'failed', reply: this.#failureReply(outcome) };
+    this.#receipt = outcome.receipt;
+    const result = decodeResult(outcome.result);
+    // The later commands of the connection must be held back at once.
+    if (result.kind === 'declined') await turn?.runAlone();
+    return result;
+  }
+
+  /** A program that cannot write fails like a read, which clients retry. */
+  #failureReply(outcome: FailedWriteOutcome): Reply {
+    if (!this.#work.isReadOnly) return writeFailedReply(outcome);
+    return leaderReadFailedReply(outcome);
+  }
+
+  /**
+   * The programs of one slot run one after the other here, so they conflict only with other nodes.
+   */
+  async #runHereAlone(): Promise<Attempt> {
+    const { server, turn } = this.#call;
+    await turn?.runAlone();
+    const queue = `${this.#keyspace.number}:${this.#slot}`;
+    return await server.transactions.enqueue(queue, () => this.#runHere(true));
+  }
+
+  /**
+   * Runs the commands on this node and commits their writes. Unless `isFinal`, this is a trial run
+   * of commands without declared keys, which is declined as soon as it has found its slot.
+   */
+  async #runHere(isFinal = false): Promise<Attempt> {
+    const { server, session, store, turn } = this.#call;
+    const { commands, isOutOfMemory, script, transaction } = this.#work;
+    const keys = new StagedKeys({
+      store,
+      keyspace: this.#keyspace,
+      slot: commands.slot,
+      crossSlotRefusal: () => this.#crossSlotRefusal(),
+      onFirstSlot: (slot) => {
+        this.#slot = slot;
+        if (!isFinal && this.#suitsLeader) throw DECLINED;
+        return turn?.runAlone();
+      },
+    });
+    this.#trackedKeys = undefined;
+    if (this.#call.isTracked) this.#trackDeclaredKeys();
+    const early = await this.#readDeclaredKeys(keys);
+    if (early !== undefined) return early;
+    if (this.#conflictCount < CONFLICTS_MAX) keys.limitNewKeys(UNDECLARED_KEYS_MAX);
+    const journal = new Journal(this.#journalOptions());
+    const call = {
+      ...this.#call,
+      turn: undefined,
+      store: new ProgramStore(store, session.keyspace, keys),
+      program: {
+        keys,
+        journal,
+        replySize: new ReplySize(),
+        mayWait: true,
+        isOutOfMemory,
+        seed: this.#seed,
+      },
+    };
+    const list = { commands: commands.bytes, isTransaction: transaction !== undefined };
+    let reply: Reply;
+    try {
+      reply = await server.transactions.quota.run(server.clock, () => {
+        return runCommands(call, this.#find, list);
+      });
+    } catch (thrown) {
+      if (thrown !== DECLINED) throw thrown;
+      this.#needsLeader ||= keys.needsLeader;
+      // Only a complete run could show that the script is fast again, and none will follow here.
+      if (script && this.#needsLeader) Object.assign(script, { needsLeader: true, isSlow: false });
+      return { kind: 'declined' };
+    }
+    if (keys.unread !== undefined) return { kind: 'failed', reply: readFailedReply(keys.unread) };
+    // On this node, the commands register each key with client tracking before they read it.
+    this.#trackedKeys = undefined;
+    const commit = keys.toCommit();
+    const committed = commit && (await this.#submit(commit, encodeProgram(commit)));
+    if (committed?.kind === 'changed') return { kind: 'conflict' };
+    return committed?.kind === 'failed' ? committed : { kind: 'done', reply, journal };
+  }
+
+  /** Returns the end of the attempt if a key could not be read or a watched key has changed. */
+  async #readDeclaredKeys(keys: StagedKeys): Promise<Attempt | undefined> {
+    const watched = this.#work.transaction?.watched ?? NO_VERSIONS;
+    const sources = [
+      watched.map(({ key }) => key),
+      declaredKeys(this.#find, this.#work.commands.bytes),
+    ];
+    const slices = new TimeSlices(this.#call.server.clock);
+    for (const batch of inBatches(sources, READ_BATCH_SIZE)) {
+      const reads = await Promise.all(batch.map(async (key) => await keys.get(key)));
+      const unread = reads.find((read) => read.kind === 'no-answer');
+      if (unread !== undefined) return { kind: 'failed', reply: readFailedReply(unread) };
+      await slices.next();
+    }
+    for (const version of watched) {
+      const read = await keys.get(version.key);
+      const isSame = read.kind !== 'no-answer' && isUntouched(this.#keyspace, version, read);
+      if (!isSame) return { kind: 'changed' };
+      await slices.next();
+    }
+    return undefined;
+  }
+
+  async #finish({ reply, journal }: Extract<Attempt, { kind: 'done' }>): Promise<Reply> {
+    const call = this.#call;
+    // The messages of a connection are published in the order of its commands.
+    const earlier = call.turn?.whenFirst();
+    if (earlier !== undefined) await earlier;
+    if (this.#receipt !== undefined) call.session.lastReceipt = this.#receipt;
+    const replaying = replayJournal(call, journal, {
+      find: this.#find,
+      wasTracked: (key) => this.#trackedKeys?.has(key.toString('latin1')) ?? true,
+      runLocal: (index) => {
+        return thenOrNow(this.#work.transaction?.runLocal() ?? null, (local) => {
+          (reply as Reply[])[index] = local;
+        });
+      },
+    });
+    if (replaying !== undefined) await replaying;
+    return reply;
+  }
+}
