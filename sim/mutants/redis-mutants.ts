@@ -56,7 +56,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a script keeps its writes after a change that only Redis could make',
-    file: 'src/commands/scripts/script-calls.ts',
+    file: 'src/commands/scripts/script-commands.ts',
     text: 'if (hasErrorCode(reply) && !isOutOfMemory) throw new ScriptAborted(reply);',
     becomes: '',
   },
@@ -92,9 +92,9 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a script publishes its messages before its writes are committed',
     oracle: /^published too early:/,
-    file: 'src/commands/scripts/script-calls.ts',
-    text: "this.#program.journal.add(['message', call.args]);",
-    becomes: 'command.run?.(call);',
+    file: 'src/server/resp/routing/script-server-commands.ts',
+    text: "journal.add(['message', call.args]);",
+    becomes: 'command.run?.({ ...call, command, server, session, store });',
   },
   {
     name: 'a message reaches the subscribers of its own node twice',
@@ -120,9 +120,8 @@ const MUTANTS: readonly Mutant[] = [
     name: 'a refused write has its keyspace event',
     oracle: /^false event:/,
     file: 'src/commands/access/key-access.ts',
-    text: "    if (outcome.kind !== 'ok') return;\n",
-    becomes:
-      "if (outcome.kind !== 'ok') return this.#events.publish('set', this.#keyspace, " + 'key);',
+    text: "if (outcome.kind !== 'ok') return toResult(outcome);",
+    becomes: "if (outcome.kind !== 'ok') return this.publish('set', key) ?? toResult(outcome);",
   },
   {
     name: 'keyspace events stay on the node of the writer',

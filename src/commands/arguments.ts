@@ -2,9 +2,9 @@
 // error that Redis gives.
 
 import { INT64_MAX, integer64, parseShortInteger } from '../base/integer64.ts';
-import { parseLongDouble } from '../node/store.ts';
+import { parseLongDouble } from '../datatypes/strings/long-double.ts';
 import { throwReply } from './access/collection-keys.ts';
-import { SYNTAX_ERROR } from './access/key-access.ts';
+import { SYNTAX_ERROR } from './replies/error-replies.ts';
 import { error } from './replies/reply.ts';
 
 const NOT_AN_INTEGER = 'value is not an integer or out of range';

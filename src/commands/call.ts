@@ -1,15 +1,127 @@
-// The surroundings of a command that runs as a part of a transaction or script. transactions/
-// provides them, on the leader or on the client's own node.
+// What a data command gets: its arguments, the keys, and a place for its other effects. The same
+// handler runs in two surroundings, and cannot tell which node it is on:
+//
+//                      keys                              effects
+//   a single command   quorum reads and writes           happen at once
+//   in a transaction   the leader's view, or a copy      are recorded in a journal
+//
+// A transaction is an EXEC, a script, or a single command that needs the leader, such as HSET.
 
+import type { Rights } from '../access/rights.ts';
+import type { User } from '../access/user.ts';
+import type { ByteSpan } from '../base/bytes.ts';
 import type { KvorumError } from '../base/errors.ts';
-import type { Slot } from '../base/ids.ts';
+import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
-import type { Execution, GetOutcome, WriteOutcome, WriteRequest } from '../node/store.ts';
+import type { EncodingLimits } from '../datatypes/encoding-limits.ts';
+import type { Clock, Random } from '../host/host.ts';
+import type { Execution } from '../protocol/execution.ts';
+import type { Keyspace } from '../protocol/keyspace.ts';
+import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../protocol/request.ts';
+import type { SizeLimit } from '../protocol/size-limit.ts';
+import type { KeyAccesses } from '../protocol/usage-messages.ts';
+import type { Found } from './command-index.ts';
+import type { CommandSpec } from './command-spec.ts';
+import type { Effects } from './effects.ts';
+import type { Reply } from './replies/reply.ts';
 import type { ReplySize } from './replies/reply-size.ts';
+import type { Scripts } from './scripts/scripts.ts';
+import type { SharedWork } from './time-slices.ts';
 import type { Journal } from './transactions/journal.ts';
 
-export interface ProgramContext {
-  readonly keys: ProgramKeys;
+export interface Call {
+  readonly command: CommandSpec;
+  /** Views of the received bytes, valid until the reply is written. */
+  readonly args: readonly Buffer[];
+  readonly keyspace: KeyspaceNumber;
+  readonly keys: Keys;
+  readonly effects: Effects;
+  readonly caller: Caller;
+  readonly environment: Environment;
+  /** Whether the caller caches what it reads and must be notified of changes (CLIENT TRACKING). */
+  readonly isTracked: boolean;
+  /** Set if the command runs in a transaction, whose keys and journal are `keys` and `effects`. */
+  readonly transaction: Transaction | undefined;
+  /** Set if a script has called the command. */
+  readonly script: ScriptState | undefined;
+}
+
+export interface Keys {
+  /** Returns cluster time in milliseconds since 1970, against which keys expire. */
+  nowMs(): number;
+  get(request: GetRequest): MaybePromise<GetOutcome>;
+  write(request: WriteRequest): MaybePromise<WriteOutcome>;
+  /** Whether a request that was rejected with OVERLOADED may be sent again. */
+  readonly mayRetry?: boolean;
+  /**
+   * Runs a command as a transaction of its own. RENAME and a few others call this when they meet a
+   * collection. Absent in a transaction.
+   */
+  runAtomically?(call: Call): Promise<Reply>;
+}
+
+/** The properties of a client that affect the results of its commands. */
+export interface Caller {
+  readonly protocol: 2 | 3;
+  readonly account: Permissions;
+  /** Whether the reply is converted to JSON, so that no part of it may be encoded as RESP. */
+  readonly isHttp: boolean;
+  /** Whether the caller's commands leave the access times of keys unchanged (CLIENT NO-TOUCH). */
+  readonly isNoTouch: boolean;
+}
+
+export interface Permissions {
+  /** Undefined if the client has not logged in or the user has been deleted. */
+  readonly user: User | undefined;
+  readonly rights: Rights;
+  /** Copy of `rights.mayAll`. For most users it is the only check made per command. */
+  readonly mayAll: boolean;
+}
+
+/** The settings and caches that all commands of a node share. */
+export interface Environment {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly commands: { find(args: readonly Buffer[]): Found<CommandSpec> };
+  readonly scripts: Scripts;
+  readonly work: SharedWork;
+  readonly settings: { readonly encodingLimits: EncodingLimits };
+  /** Whether the keys of a command must be in one slot, as in Redis Cluster. */
+  readonly isSingleSlot: boolean;
+  readonly limits: {
+    readonly keyBytesMax: number;
+    readonly valueBytesMax: number;
+    /** Maximum number of concurrent requests of a command with many keys. */
+    readonly inFlightMax: number;
+    /** Maximum time for which a command repeats a request, in milliseconds. */
+    readonly silentWaitMsMax: number;
+  };
+  readonly node: {
+    readonly keyspaces: readonly Keyspace[];
+    /** The source code of the function libraries. */
+    readonly libraries: readonly string[];
+    readonly limits: AccessStatistics;
+  };
+}
+
+/** The access times and frequencies by which keys are evicted. */
+export interface AccessStatistics {
+  /** Whether any keyspace has a limit, or a policy for which accesses are recorded. */
+  readonly isOn: boolean;
+  limitOf(keyspace: KeyspaceNumber): SizeLimit;
+  touch(keyspace: KeyspaceNumber, key: Pick<ByteSpan, 'bytes' | 'from' | 'length'>): void;
+  accessesOf(keyspace: KeyspaceNumber, key: Buffer, ageMs: number): Promise<KeyAccesses>;
+}
+
+export interface ScriptState {
+  /** The protocol that the script has chosen for the replies to its commands. */
+  protocol: 2 | 3;
+  /** The keys that the script may have changed, for the commands that list keys. */
+  readonly changedKeys: Buffer[];
+}
+
+export interface Transaction {
+  readonly keys: TransactionKeys;
   readonly journal: Journal;
   readonly replySize: ReplySize;
   /**
@@ -17,25 +129,24 @@ export interface ProgramContext {
    * because the leader executes nothing else meanwhile.
    */
   readonly mayWait: boolean;
-  /** Whether `maxmemory` was reached when the client's node received the program. */
+  /** Whether `maxmemory` was reached when the client's node received the transaction. */
   readonly isOutOfMemory: boolean;
   /**
-   * The 48-bit seed of the next script or random command. It is the same in each run of a program,
-   * so that a repeated run uses the keys that were loaded for it.
+   * The 48-bit seed of the next script or random command. It is the same in each run of a
+   * transaction, so that a repeated run uses the keys that were loaded for it.
    */
   seed: number;
-  /** The subscriptions on the client's node (Channels.summary()); by default those of this node. */
-  readonly subscriptions?: Buffer | undefined;
+  /** An encoded summary of the subscriptions on the client's node; by default of this node. */
+  readonly subscriptions: Buffer | undefined;
   /** For a single blocking command: whether it runs for the first time, or as a waiter. */
-  readonly blocking?: 'first' | 'waiting' | undefined;
+  readonly blocking: 'first' | 'waiting' | undefined;
+  /** Runs a command that is not a data command, such as INFO or PUBLISH, for a script. */
+  readonly runServerCommand: (call: Call) => MaybePromise<Reply>;
 }
 
-/** The keys of one keyspace, with the writes that the program has made so far. */
-export interface ProgramKeys {
-  wallMs(): number;
-  get(key: Buffer): MaybePromise<GetOutcome>;
-  write(request: WriteRequest): MaybePromise<WriteOutcome>;
-  /** Returns the reason why the program cannot use the slot, if any. May throw DECLINED. */
+/** The keys of one keyspace, with the writes that the transaction has made so far. */
+export interface TransactionKeys extends Keys {
+  /** Returns the reason why the transaction cannot use the slot, if any. May throw DECLINED. */
   refusalOf(slot: Slot): KvorumError | undefined;
   /** Returns a function that undoes the writes made after this call. */
   checkpoint(): () => void;
@@ -44,23 +155,52 @@ export interface ProgramKeys {
    */
   onLeader(): Execution;
   /** Loads the keys of a command before it uses onLeader(), if a repetition would be slow. */
-  prepare(args: readonly Buffer[]): Promise<void> | undefined;
+  prepare(call: Call): Promise<void> | undefined;
 }
 
-/** The distance between the seeds of one program: 2^48 / φ, made odd. */
+/**
+ * Returns the call of another command in the same surroundings. All copies have the same fields in
+ * the same order, so that V8 compiles each handler for a single shape.
+ */
+export function withCommand(
+  call: Omit<Call, 'command' | 'args'>,
+  command: CommandSpec,
+  args: readonly Buffer[],
+): { -readonly [Field in keyof Call]: Call[Field] } {
+  const { keyspace, keys, effects, caller, environment, isTracked, transaction, script } = call;
+  return {
+    command,
+    args,
+    keyspace,
+    keys,
+    effects,
+    caller,
+    environment,
+    isTracked,
+    transaction,
+    script,
+  };
+}
+
+/** Returns the protocol of the reply: the client's, or the protocol that a script has chosen. */
+export function protocolOf({ caller, script }: Call): 2 | 3 {
+  return (script ?? caller).protocol;
+}
+
+/** The distance between the seeds of one transaction: 2^48 / φ, made odd. */
 const SEED_STEP = 0x9e37_79b9_7f4b;
 
-/** Returns the program's next seed. */
-export function takeSeed(program: ProgramContext): number {
-  const { seed } = program;
-  program.seed = (seed + SEED_STEP) % 2 ** 48;
+/** Returns the transaction's next seed. */
+export function takeSeed(transaction: Transaction): number {
+  const { seed } = transaction;
+  transaction.seed = (seed + SEED_STEP) % 2 ** 48;
   return seed;
 }
 
-/** Thrown to abandon a run of a program that should run on another node. */
-export const DECLINED = new Error('the program must run on another node');
+/** Thrown to abandon a run of a transaction that should run on another node. */
+export const DECLINED = new Error('the transaction must run on another node');
 
 /** Throws DECLINED if the command is about to wait while it holds up the leader. */
-export function declineUnlessMayWait(program: ProgramContext | undefined): void {
-  if (program?.mayWait === false) throw DECLINED;
+export function declineUnlessMayWait({ transaction }: Call): void {
+  if (transaction?.mayWait === false) throw DECLINED;
 }

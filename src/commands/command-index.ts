@@ -1,25 +1,28 @@
 // Finds a command by its name.
 
-import type { CommandEntry } from './command.ts';
-
-export type FoundCommand =
-  | { readonly kind: 'command'; readonly command: CommandEntry }
+export type Found<Entry> =
+  | { readonly kind: 'command'; readonly command: Entry }
   | { readonly kind: 'unknown-command' }
   /** `parent` is a command such as CLIENT that has no subcommand of this name. */
-  | { readonly kind: 'unknown-subcommand'; readonly parent: CommandEntry };
+  | { readonly kind: 'unknown-subcommand'; readonly parent: Entry };
 
-interface IndexEntry {
-  readonly command: FoundCommand;
-  readonly noSubcommand: FoundCommand;
+interface IndexedCommand<Self> {
+  readonly name: string;
+  readonly subcommands?: readonly Self[] | undefined;
+}
+
+interface IndexEntry<Entry> {
+  readonly command: Found<Entry>;
+  readonly noSubcommand: Found<Entry>;
   /** The subcommands by name, or undefined if the command has none. */
-  readonly subcommands: ReadonlyMap<string, FoundCommand> | undefined;
+  readonly subcommands: ReadonlyMap<string, Found<Entry>> | undefined;
 }
 
 /**
  * Maximum length of a command name. Longer names are rejected without being converted to a string.
  */
 const NAME_BYTES_MAX = 32;
-const UNKNOWN: FoundCommand = { kind: 'unknown-command' };
+const UNKNOWN: Found<never> = { kind: 'unknown-command' };
 
 /**
  * Finds commands by the names that clients send, ignoring case. A failed lookup reports whether the
@@ -27,25 +30,25 @@ const UNKNOWN: FoundCommand = { kind: 'unknown-command' };
  * passes through here, so the results are preallocated, and a lookup in the usual spelling
  * allocates only one short string.
  */
-export class CommandIndex {
-  readonly #known = new Map<string, IndexEntry>();
-  readonly #commands: CommandEntry[] = [];
+export class CommandIndex<Entry extends IndexedCommand<Entry>> {
+  readonly #known = new Map<string, IndexEntry<Entry>>();
+  readonly #commands: Entry[] = [];
 
-  constructor(commands: readonly CommandEntry[]) {
+  constructor(commands: readonly Entry[]) {
     this.add(commands);
   }
 
-  get commands(): readonly CommandEntry[] {
+  get commands(): readonly Entry[] {
     return this.#commands;
   }
 
-  add(commands: readonly CommandEntry[]): void {
+  add(commands: readonly Entry[]): void {
     for (const command of commands) {
-      const subcommands = command.subcommands?.map((sub): [string, FoundCommand] => [
+      const subcommands = command.subcommands?.map((sub): [string, Found<Entry>] => [
         sub.name.slice(command.name.length + 1),
         { kind: 'command', command: sub },
       ]);
-      const known: IndexEntry = {
+      const known: IndexEntry<Entry> = {
         command: { kind: 'command', command },
         noSubcommand: { kind: 'unknown-subcommand', parent: command },
         subcommands: subcommands && new Map(subcommands),
@@ -60,7 +63,7 @@ export class CommandIndex {
    * Finds the command that the first one or two arguments name. `args` must not be empty. Without a
    * second argument, a container command such as CLIENT is itself the result.
    */
-  find(args: readonly Buffer[]): FoundCommand {
+  find(args: readonly Buffer[]): Found<Entry> {
     const name = args[0] as Buffer;
     if (name.length > NAME_BYTES_MAX) return UNKNOWN;
     const typed = name.toString('latin1');
@@ -73,7 +76,7 @@ export class CommandIndex {
   }
 
   /** Finds a command by its full name, `client|id` for a subcommand. */
-  named(name: string): CommandEntry | undefined {
+  named(name: string): Entry | undefined {
     const found = this.find(name.split('|', 2).map((word) => Buffer.from(word)));
     if (found.kind !== 'command' || found.command.name !== name.toLowerCase()) return undefined;
     return found.command;

@@ -1,7 +1,7 @@
-// Finds the keys among a command's arguments, and tracks the groups of commands that are running on
-// each key. command-order.ts uses both to decide which commands may run concurrently.
+// Finds the keys among a command's arguments, and classifies commands by how they use keys.
 
-import type { CommandSpec } from '../server/resp/session/command-spec.ts';
+import type { Call } from './call.ts';
+import type { CommandSpec } from './command-spec.ts';
 
 const NONE: readonly Buffer[] = [];
 /** The options of XREAD and XREADGROUP, with the number of their words. */
@@ -84,89 +84,10 @@ export function addsData({ flags, keys }: CommandSpec): boolean {
   return keys.first !== 0 && flags.includes('denyoom');
 }
 
-/** A hash table entry. The entries of a bucket are linked through `nextInBucket`. */
-export interface Link<Self> {
-  readonly hash: number;
-  nextInBucket: Self | undefined;
-}
-
-const BUCKETS_LOG2_MIN = 6;
 /** Maximum number of hashed bytes. For a longer key, only both ends and the length are hashed. */
 const HASHED_BYTES_MAX = 64;
 const FNV_START = 0x811c9dc5;
 const FNV_PRIME = 0x01000193;
-
-/**
- * A hash table from a key to its last group, for command-order.ts. Only the hash of a key is
- * stored. Keys with the same hash count as one key, so commands on them wait for each other
- * needlessly; that happens once in a few million commands, and the order is never violated.
- *
- * A Map with the key as a string costs 500 ns for each command, mostly for rehashing while entries
- * come and go; this table costs 70 ns.
- *
- * The bucket also depends on `seed`, so that clients cannot choose keys that all share a bucket.
- */
-export class KeyGroups<Group extends Link<Group>> {
-  readonly #multiplier: number;
-  #buckets: (Group | undefined)[] = [];
-  #shift = 32;
-  #count = 0;
-
-  constructor(seed: number) {
-    this.#multiplier = seed | 1;
-  }
-
-  find(hash: number): Group | undefined {
-    if (this.#count === 0) return undefined;
-    let group = this.#buckets[this.#bucketOf(hash)];
-    while (group !== undefined && group.hash !== hash) group = group.nextInBucket;
-    return group;
-  }
-
-  /** Adds a group. The table must not already contain a group with the same hash. */
-  add(group: Group): void {
-    if (this.#count >= this.#buckets.length) this.#grow();
-    this.#count++;
-    this.#link(group);
-  }
-
-  /** Removes `group`, which must be in the table. */
-  remove(group: Group): void {
-    this.#count--;
-    const bucket = this.#bucketOf(group.hash);
-    let previous = this.#buckets[bucket] as Group;
-    if (previous === group) {
-      this.#buckets[bucket] = group.nextInBucket;
-      return;
-    }
-    while (previous.nextInBucket !== group) previous = previous.nextInBucket as Group;
-    previous.nextInBucket = group.nextInBucket;
-  }
-
-  #bucketOf(hash: number): number {
-    return Math.imul(hash, this.#multiplier) >>> this.#shift;
-  }
-
-  #link(group: Group): void {
-    const bucket = this.#bucketOf(group.hash);
-    group.nextInBucket = this.#buckets[bucket];
-    this.#buckets[bucket] = group;
-  }
-
-  #grow(): void {
-    const old = this.#buckets;
-    const log2 = old.length === 0 ? BUCKETS_LOG2_MIN : 33 - this.#shift;
-    this.#shift = 32 - log2;
-    this.#buckets = new Array<Group | undefined>(2 ** log2).fill(undefined);
-    for (const first of old) {
-      for (let group = first; group !== undefined; ) {
-        const { nextInBucket } = group;
-        this.#link(group);
-        group = nextInBucket;
-      }
-    }
-  }
-}
 
 /** Returns the FNV-1a hash of a key, folded to 30 bits. */
 export function keyHash(key: Buffer): number {
@@ -177,4 +98,55 @@ export function keyHash(key: Buffer): number {
   const tailStart = Math.max(headEnd, length - HASHED_BYTES_MAX / 2);
   for (let i = tailStart; i < length; i++) hash = Math.imul(hash ^ (key[i] as number), FNV_PRIME);
   return (hash ^ (hash >>> 15)) & 0x3fffffff;
+}
+
+/** Barrier commands that nevertheless need no store. */
+const NEEDS_NO_STORE = ['hello', 'select', 'unwatch'];
+
+/**
+ * Whether a command cannot run in a transaction or script, because it needs all keys or the dots of
+ * writes.
+ */
+export function needsWholeStore(command: CommandSpec): boolean {
+  const { name } = command;
+  return (isBarrier(command) && !NEEDS_NO_STORE.includes(name)) || name.startsWith('kv.');
+}
+
+/** As in Redis, a client does not track the keys that a write command reads. */
+export function tracksReads({ flags }: CommandSpec): boolean {
+  return !flags.includes('write');
+}
+
+/**
+ * Commands that do not update a key's access time. As in Redis, inspecting a key does not count as
+ * using it. A new value has its own timestamp, and a script's commands touch their own keys.
+ */
+const NOT_TOUCHING = new Set([
+  ...['set', 'setex', 'psetex', 'mset', 'kv.put'],
+  ...['exists', 'type', 'ttl', 'pttl', 'expiretime', 'pexpiretime', 'watch', 'del', 'unlink'],
+  ...['object|encoding', 'object|freq', 'object|idletime', 'object|refcount', 'memory|usage'],
+  ...['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro', 'spublish', 'ssubscribe'],
+]);
+
+/** Maximum number of keys of one command that statistics sample. */
+const SAMPLED_KEYS_MAX = 1_024;
+
+/** Records the use of the keys of a command, for eviction. */
+export function touchKeys({ args, caller, command, environment, keyspace }: Call): void {
+  const { limits } = environment.node;
+  if (!limits.isOn || NOT_TOUCHING.has(command.name)) return;
+  if (caller.isNoTouch && command.name !== 'touch') return;
+  for (const key of keysOf(command, args)) {
+    limits.touch(keyspace, { bytes: key, from: 0, length: key.length });
+  }
+}
+
+/** Returns the keys of a call that statistics may count. */
+export function sampleKeys({ args, command }: Call): readonly Buffer[] {
+  const keys = keysOf(command, args);
+  return keys.length > SAMPLED_KEYS_MAX ? keys.slice(0, SAMPLED_KEYS_MAX) : keys;
+}
+
+export function isMessage({ name }: CommandSpec): boolean {
+  return name === 'publish' || name === 'spublish';
 }

@@ -5,10 +5,16 @@
 // A new command has the default size unless it is listed here. docs/reference/limits.md has the
 // same table.
 
-import { QUEUED_WORDS_MAX } from '../server/resp/session/open-transaction.ts';
-import type { Command } from './command.ts';
+import type { Call } from './call.ts';
+import type { CommandSpec } from './command-spec.ts';
 import { replyOf } from './replies/error-replies.ts';
-import type { Reply } from './replies/reply.ts';
+import { error, type Reply } from './replies/reply.ts';
+
+/**
+ * Maximum number of words in one transaction: 100,000 commands such as `SET key value EX 60 NX`.
+ * The leader executes nothing else during a transaction, and needs a few seconds for this many.
+ */
+export const QUEUED_WORDS_MAX = 600_000;
 
 const TIME_SLICED_COMMANDS = ['mget', 'mset', 'del', 'unlink', 'exists', 'touch'];
 const SCRIPTS = ['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro'];
@@ -53,7 +59,7 @@ function each(names: readonly string[], maximum: number): (readonly [string, num
 }
 
 /** Returns the error for a command that is too large, and undefined for any other. */
-export function checkCommandSize(command: Command, args: readonly Buffer[]): Reply | undefined {
+export function checkCommandSize(command: CommandSpec, args: readonly Buffer[]): Reply | undefined {
   const { name, keys, run } = command;
   const count = args.length - 1;
   if (count > LOWEST_ARGUMENTS_MAX) {
@@ -71,4 +77,27 @@ export function checkCommandSize(command: Command, args: readonly Buffer[]): Rep
 function tooLarge(name: string, size: string): Reply {
   const what = `this ${name.replace('|', ' ').toUpperCase()} has ${size}`;
   return replyOf('VALUE_TOO_LARGE', `${what} (Nothing was executed. Send smaller commands.)`);
+}
+
+/** Checks the sizes of keys and values before any of them is hashed, sent or stored. */
+export function checkKeyAndValueSizes(call: Call, keys: readonly Buffer[]): Reply | undefined {
+  const { keyBytesMax, valueBytesMax } = call.environment.limits;
+  for (const key of keys) {
+    if (key.length > keyBytesMax) return keyTooLong(key.length, keyBytesMax);
+  }
+  if (!call.command.flags.includes('write')) return undefined;
+  for (const word of call.args) {
+    if (word.length > valueBytesMax) return valueTooLarge(word.length, valueBytesMax);
+  }
+  return undefined;
+}
+
+function keyTooLong(length: number, max: number): Reply {
+  const hint = `it has ${length} bytes; use a hash of the key instead`;
+  return error(`ERR key is longer than ${max} bytes (${hint}) [KEY_TOO_LONG]`);
+}
+
+function valueTooLarge(length: number, max: number): Reply {
+  const hint = `it has ${length} bytes; compress it, or split it over several keys`;
+  return error(`ERR value is larger than ${max} bytes (${hint}) [VALUE_TOO_LARGE]`);
 }

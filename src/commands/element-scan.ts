@@ -1,9 +1,11 @@
 // The arguments and the reply of HSCAN, SSCAN and ZSCAN. The cursor is a position in the order of
 // hashes (datatypes/tree/hashed-tree.ts), so a scan returns each element that stays exactly once.
 
-import { type Glob, parseClientGlob } from '../base/glob.ts';
+import { type Glob, literalPrefix, parseClientGlob } from '../base/glob.ts';
+import type { Slot } from '../base/ids.ts';
+import { integer64 } from '../base/integer64.ts';
 import type { ScanStep } from '../datatypes/tree/hashed-tree.ts';
-import { parseCursor } from '../server/resp/commands/scan-cursor.ts';
+import { slotOf } from '../ring/slot.ts';
 import { fail, failSyntax, optionOf, parseInteger } from './arguments.ts';
 import type { Reply } from './replies/reply.ts';
 
@@ -54,4 +56,35 @@ export function scanElements<Element>(args: readonly Buffer[], scanned: Scanned<
     return values === undefined ? [scanned.nameOf(each)] : [scanned.nameOf(each), values.of(each)];
   });
   return [String(step.cursor), items];
+}
+
+/** A longer cursor is rejected, even if it is mostly leading zeros. */
+const CURSOR_BYTES_MAX = 64;
+/** The syntax of `strtoull` in C, whose text ends at a zero byte. */
+const C_INTEGER = /^[\t-\r ]*([+-]?)(\d+)(?:\0|$)/;
+
+/**
+ * Returns undefined if the word is not a cursor. Redis rejects a negative 64-bit integer, and
+ * passes every other spelling to `strtoull`, in which a negative number wraps around. A cursor
+ * beyond 2^53 is rounded; it lies after the last element anyway.
+ */
+export function parseCursor(word: Buffer): number | undefined {
+  const plain = integer64(word);
+  if (plain !== undefined) return plain < 0n ? undefined : Number(plain);
+  if (word.length > CURSOR_BYTES_MAX) return undefined;
+  const [, sign, digits] = C_INTEGER.exec(word.toString('latin1')) ?? [];
+  if (digits === undefined || BigInt(digits) >= 2n ** 64n) return undefined;
+  return Number(BigInt.asUintN(64, BigInt(sign + digits)));
+}
+
+/**
+ * Returns the only slot that can hold keys matching a pattern with a hash tag, such as `{user1}:*`,
+ * or undefined if the keys may be in any slot.
+ */
+export function onlySlotOf(pattern: Buffer): Slot | undefined {
+  const prefix = literalPrefix(pattern);
+  if (prefix.length === pattern.length) return slotOf(pattern);
+  const opening = prefix.indexOf('{');
+  const closing = opening < 0 ? -1 : prefix.indexOf('}', opening + 1);
+  return closing > opening + 1 ? slotOf(prefix) : undefined;
 }

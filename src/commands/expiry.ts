@@ -1,10 +1,17 @@
 // EXPIRE, TTL and their variants, and PERSIST. A value stores its expiry as an absolute time, so
 // that all replicas agree on it. An expiry that is already past deletes the key.
 
-import type { Change, WriteOutcome } from '../node/store.ts';
-import { INT64_MAX, INT64_MIN, integer64, KeyAccess, NOT_AN_INTEGER } from './access/key-access.ts';
-import { commandGroup, oneKey, type Row } from './command.ts';
-import { isFailedWrite, readFailedReply, writeFailedReply } from './replies/error-replies.ts';
+import { INT64_MAX, INT64_MIN, integer64 } from '../base/integer64.ts';
+import type { Change, WriteOutcome } from '../protocol/request.ts';
+import { KeyAccess } from './access/key-access.ts';
+import { commandGroup, type Row } from './command.ts';
+import { oneKey } from './key-specs.ts';
+import {
+  isFailedWrite,
+  NOT_AN_INTEGER,
+  readFailedReply,
+  writeFailedReply,
+} from './replies/error-replies.ts';
 import { error, errorWithBytes, type Reply } from './replies/reply.ts';
 
 const NEVER = 0;
@@ -27,15 +34,15 @@ function expireRow(name: string, time: string, unit: ExpiryUnit, since: string):
     summary: `Sets the expiry of a key in ${time}; a time in the past deletes the key.`,
     since,
     run(call) {
-      const { args, store } = call;
+      const { args } = call;
       const keys = new KeyAccess(call);
       const conditions = expireConditions(args.slice(3));
       if ('refused' in conditions) return conditions.refused;
-      const expiry = expiryTime(args[2] as Buffer, unit, store.wallMs(), name);
+      const expiry = expiryTime(args[2] as Buffer, unit, call.keys.nowMs(), name);
       if (expiry.kind === 'refused') return expiry.reply;
       const key = args[1] as Buffer;
       const expiresAt = expiry.wallMs;
-      const isPast = expiresAt <= store.wallMs();
+      const isPast = expiresAt <= call.keys.nowMs();
       if (args.length > 3) {
         const words = [String(expiresAt), ...conditions.words, ...(isPast ? ['past'] : [])];
         return keys.edit(key, 'expiry', words.map(Buffer.from));
@@ -63,7 +70,7 @@ function timeToLiveRow(name: string, resultText: string, unit: ExpiryUnit, since
         if (outcome.kind === 'missing') return NO_KEY;
         const expiresAt = outcome.values[0]?.expiresAt ?? NEVER;
         if (expiresAt === NEVER) return NO_EXPIRY;
-        const ms = unit.isAbsolute ? expiresAt : Math.max(0, expiresAt - call.store.wallMs());
+        const ms = unit.isAbsolute ? expiresAt : Math.max(0, expiresAt - call.keys.nowMs());
         return unit.isSeconds ? Math.floor((ms + 500) / 1000) : ms;
       });
     },

@@ -3,12 +3,14 @@
 import { integer64, isInteger64 } from '../base/integer64.ts';
 import { Hash } from '../datatypes/hashes.ts';
 import { type Steps, sumOverBatches } from '../datatypes/steps.ts';
+import { formatLongDouble, parseLongDouble, sumOf } from '../datatypes/strings/long-double.ts';
 import type { Entry } from '../datatypes/tree/node.ts';
-import { formatLongDouble, parseLongDouble, sumOf } from '../node/store.ts';
 import { type CollectionKeys, onLeader } from './access/collection-keys.ts';
 import { fail, parseBigInteger } from './arguments.ts';
-import { type Call, commandGroup, oneKey } from './command.ts';
+import type { Call } from './call.ts';
+import { commandGroup } from './command.ts';
 import { scanElements } from './element-scan.ts';
+import { oneKey } from './key-specs.ts';
 import { sampleElements } from './random-elements.ts';
 import { elementsReply } from './replies/elements-reply.ts';
 import { OK, type Reply } from './replies/reply.ts';
@@ -66,8 +68,11 @@ function listing(shape: 'array' | 'map', replyOf: (entry: Entry) => Reply) {
   });
 }
 
-function openForWriting({ args, server }: Call, keys: CollectionKeys): Hash {
-  return new Hash(keys.updateOrCreate(args[1] as Buffer, 'hash'), server.settings.encodingLimits);
+function openForWriting({ args, environment }: Call, keys: CollectionKeys): Hash {
+  return new Hash(
+    keys.updateOrCreate(args[1] as Buffer, 'hash'),
+    environment.settings.encodingLimits,
+  );
 }
 
 function* setFields(name: 'hset' | 'hmset', call: Call, keys: CollectionKeys): Steps<Reply> {

@@ -1,6 +1,28 @@
-// The key specifications of the commands that name several collections.
+// Builds the key specifications of commands: where their keys are, and how they are accessed.
 
-import { allKeys, type KeySpec, oneKey } from './command.ts';
+import { splitWords } from './command.ts';
+import type { KeySpec } from './command-spec.ts';
+
+/** Returns the key specification of a command whose first argument is its only key. */
+export function oneKey(access: string, notes?: string): KeySpec {
+  return { first: 1, last: 1, step: 1, access: splitWords(access), notes };
+}
+
+/**
+ * Returns the key specification of a command with two leading keys that are accessed differently.
+ */
+export function twoKeys(first: string, second: string): KeySpec {
+  const parts = [oneKey(first), { ...oneKey(second), first: 2, last: 2 }];
+  return { first: 1, last: 2, step: 1, access: [], parts };
+}
+
+/**
+ * Returns the key specification of a command in which every argument (or with `step` 2 every other
+ * argument) is a key.
+ */
+export function allKeys(access: string, step: 1 | 2 = 1): KeySpec {
+  return { first: 1, last: -1, step, access: splitWords(access) };
+}
 
 /** Describes the keys of `… numkeys key [key ...]`, where `numkeys` is the argument `countAt`. */
 export function countedKeys(countAt: number, access: string): KeySpec {

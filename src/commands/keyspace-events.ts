@@ -1,4 +1,8 @@
-// The classes of keyspace events to publish: the letters of Redis' notify-keyspace-events.
+// The keyspace events that commands cause, and their classes: the letters of the Redis setting
+// notify-keyspace-events.
+
+import type { KeyspaceNumber } from '../base/ids.ts';
+import type { Change, WriteOk } from '../protocol/request.ts';
 
 /** Maps each event that Kvorum's commands can cause to the letter of its class. */
 const CLASS_OF = {
@@ -87,4 +91,71 @@ export function parseEventClasses(text: string): string | undefined {
 export function isEventEnabled(classes: string, event: EventName): boolean {
   const letter = CLASS_OF[event];
   return classes.includes(letter) || (classes.includes('A') && ALL_CLASSES.includes(letter));
+}
+
+/** The destination of the keyspace events that commands emit. */
+export interface EventSink {
+  /** Whether any events are enabled. While this is false, writes can skip all event handling. */
+  readonly isOn: boolean;
+  /** Whether this event is enabled. */
+  wants(event: EventName): boolean;
+  publish(event: EventName, keyspace: KeyspaceNumber, key: Buffer): void;
+}
+
+export interface WrittenKey {
+  readonly keyspace: KeyspaceNumber;
+  readonly key: Buffer;
+  readonly change: Change;
+  /** The event name for a put, if it is not `set`. */
+  readonly as?: EventName | undefined;
+}
+
+/** Publishes the events for an acknowledged write. */
+export function publishWrite(sink: EventSink, written: WrittenKey, { previous }: WriteOk): void {
+  const { keyspace, key, change, as } = written;
+  // RENAME, COPY and RESTORE replace any previous value, so their target always counts as new.
+  const isNew = (previous === undefined || as !== undefined) && !isRemoval(change);
+  if (isNew) sink.publish('new', keyspace, key);
+  for (const event of eventsOf(change, as)) sink.publish(event, keyspace, key);
+}
+
+function isRemoval(change: Change): boolean {
+  return eventsOf(change, undefined).includes('del');
+}
+
+function eventsOf(change: Change, as: EventName | undefined): readonly EventName[] {
+  switch (change.kind) {
+    case 'put':
+      if (as !== undefined) return [as];
+      return typeof change.expiresAt === 'number' && change.expiresAt > 0
+        ? ['set', 'expire']
+        : ['set'];
+    case 'delete':
+      return ['del'];
+    case 'expire':
+      return [change.expiresAt === 0 ? 'persist' : 'expire'];
+    case 'edit':
+      return [change.name === 'expiry' ? eventOfExpiry(change.words) : EVENT_OF_EDIT[change.name]];
+  }
+}
+
+const EVENT_OF_EDIT = {
+  add: 'incrby',
+  'add-float': 'incrbyfloat',
+  append: 'append',
+  'set-range': 'setrange',
+  'set-bit': 'setbit',
+  'bit-field': 'setbit',
+} as const satisfies Record<string, EventName>;
+
+/** Returns the keyspace event for an expiry change (see datatypes/expiry.ts). */
+function eventOfExpiry([at, ...conditions]: readonly Buffer[]): EventName {
+  if (conditions.some((word) => word.toString('latin1') === 'past')) return 'del';
+  return at?.toString('latin1') === '0' ? 'persist' : 'expire';
+}
+
+/** Returns the keyspace if the channel is one on which keyspace-events.ts publishes. */
+export function keyspaceOfEventChannel(channel: string): number | undefined {
+  const digits = /^__key(?:space|event)@(\d+)__:/.exec(channel)?.[1];
+  return digits === undefined ? undefined : Number(digits);
 }

@@ -13,7 +13,9 @@ import {
   parseCount,
   parseTimeoutSeconds,
 } from './arguments.ts';
-import { type Call, commandGroup, oneKey, type Row, twoKeys } from './command.ts';
+import type { Call } from './call.ts';
+import { commandGroup, type Row } from './command.ts';
+import { oneKey, twoKeys } from './key-specs.ts';
 import { listOf } from './lists.ts';
 import { elementsReply } from './replies/elements-reply.ts';
 import type { Reply } from './replies/reply.ts';

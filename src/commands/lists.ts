@@ -14,7 +14,9 @@ import {
   parseBigInteger,
   parseInteger,
 } from './arguments.ts';
-import { type Call, commandGroup, oneKey, type Row } from './command.ts';
+import type { Call } from './call.ts';
+import { commandGroup, type Row } from './command.ts';
+import { oneKey } from './key-specs.ts';
 import { elementsReply } from './replies/elements-reply.ts';
 import { OK, type Reply } from './replies/reply.ts';
 
@@ -23,8 +25,8 @@ type Words = readonly [name: Buffer, key: Buffer, Buffer, Buffer, Buffer];
 const READS = { flags: 'readonly', keys: oneKey('RO access'), categories: '@read @list @slow' };
 const SEARCH = 'O(N) for N elements before the match';
 
-export function listOf({ server }: Call, collection: Collection): List {
-  return new List(collection, server.settings.encodingLimits);
+export function listOf({ environment }: Call, collection: Collection): List {
+  return new List(collection, environment.settings.encodingLimits);
 }
 
 /** Returns a handler for a command whose first argument is a list, which may be missing. */

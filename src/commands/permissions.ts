@@ -1,21 +1,20 @@
 // Rejects commands that a user may not run, with the errors of Redis. Users with full access skip
 // these checks.
 
-import type { ChannelUse, CommandUse, Denial, KeyUse, Rights } from '../access/rights.ts';
-import type { ByteSpan } from '../base/bytes.ts';
-import type { Denied, DeniedIn } from '../server/access/access-log.ts';
 import {
-  keyspaceOfEventChannel,
-  LISTENING_COMMANDS,
-  type Scope,
-} from '../server/resp/notify/channels.ts';
-import type { PlainName } from '../server/resp/protocol/resp-parser.ts';
-import { clientLine } from '../server/resp/session/client-line.ts';
-import type { KeyPositions } from '../server/resp/session/command-spec.ts';
-import { keyspaceOf } from '../server/resp/session/open-transaction.ts';
-import type { Session } from '../server/resp/session/session.ts';
-import type { Call, Command } from './command.ts';
+  type ChannelUse,
+  type CommandUse,
+  type Denial,
+  type KeyUse,
+  Rights,
+} from '../access/rights.ts';
+import { newUser, OPEN_USER, rulesOf } from '../access/user.ts';
+import { type CommandCatalog, parseUserRules } from '../access/user-rules.ts';
+import type { Call, Permissions } from './call.ts';
 import { keysOf, usesKeys } from './command-keys.ts';
+import type { CommandSpec, KeySpec } from './command-spec.ts';
+import type { DeniedIn } from './effects.ts';
+import { keyspaceOfEventChannel } from './keyspace-events.ts';
 import { error, type Reply } from './replies/reply.ts';
 
 const NO_LOGIN = error('NOAUTH Authentication required.');
@@ -29,7 +28,7 @@ const ACCESS_ERRORS = {
 /**
  * Commands whose channels are checked. The unsubscribe commands only end existing subscriptions.
  */
-const CHANNEL_COMMANDS = ['publish', 'spublish', ...Object.values(LISTENING_COMMANDS)];
+const CHANNEL_COMMANDS = ['publish', 'spublish', 'subscribe', 'psubscribe', 'ssubscribe'];
 
 /** Commands that use the selected keyspace although they name no key. */
 const KEYSPACE_COMMANDS = new Set([
@@ -37,17 +36,12 @@ const KEYSPACE_COMMANDS = new Set([
   ...['cluster|countkeysinslot', 'cluster|getkeysinslot'],
 ]);
 
-/**
- * Returns the error for a command that the connection's user may not run, or undefined if allowed.
- */
-export function checkPermission(
-  command: Command,
-  call: Call,
-  context?: DeniedIn,
-): Reply | undefined {
-  if (command.flags.includes('no_auth')) return undefined;
-  if (call.session.account.user === undefined) return NO_LOGIN;
-  const denial = findAndLogDenial(command, call, context);
+/** Returns the error for a command that its caller may not run, or undefined if it is allowed. */
+export function checkPermission(call: Call, context?: DeniedIn): Reply | undefined {
+  const { caller, command } = call;
+  if (caller.account.mayAll || command.flags.includes('no_auth')) return undefined;
+  if (caller.account.user === undefined) return NO_LOGIN;
+  const denial = findAndLogDenial(call, context);
   if (denial === undefined) return undefined;
   if (denial.kind !== 'command') return ACCESS_ERRORS[denial.kind];
   return error(`NOPERM this user has no permissions to run the '${command.name}' command`);
@@ -55,45 +49,23 @@ export function checkPermission(
 
 /** Returns the error for a running command whose user has lost a permission since its start. */
 export function recheckPermission(call: Call): Reply | undefined {
-  const { command, program, session } = call;
-  if (session.account.mayAll || command === undefined || program !== undefined) return undefined;
-  return checkPermission(command, call);
+  return call.transaction === undefined ? checkPermission(call) : undefined;
 }
 
-/** Returns the permission that the connection's user is missing, and records it for ACL LOG. */
-export function findAndLogDenial(
-  command: Command,
-  call: Call,
-  context?: DeniedIn,
-): Denial | undefined {
-  const { program, session } = call;
-  const denial = findDenial(session.account.rights, command, call);
+/** Returns the permission that the caller is missing, and records it for ACL LOG. */
+export function findAndLogDenial(call: Call, context?: DeniedIn): Denial | undefined {
+  const denial = findDenial(call.caller.account.rights, call);
   if (denial === undefined) return undefined;
-  const where = context ?? (session.transaction === undefined ? 'toplevel' : 'multi');
-  const object = denial.kind === 'command' ? command.name : denial.name.toString('latin1');
-  if (program !== undefined) program.journal.add(['denied', denial.kind, where, object]);
-  else logDenial(call, { reason: denial.kind, context: where, object });
+  const object = denial.kind === 'command' ? call.command.name : denial.name.toString('latin1');
+  call.effects.recordDenial(denial.kind, context, object);
   return denial;
-}
-
-/** Records for ACL LOG that the connection's user was denied something. */
-export function logDenial(
-  { server, session }: Call,
-  denied: Omit<Denied, 'name' | 'client'>,
-): void {
-  const client = clientLine(session, server.clock.monotonicMs()).trimEnd();
-  server.access.denials.add({ ...denied, name: session.account.name, client });
 }
 
 /**
  * Returns the permission that a user is missing for this command, or undefined if there is none.
  */
-export function findDenial(
-  rights: Rights,
-  command: Command,
-  call: Pick<Call, 'args' | 'session' | 'store'>,
-): Denial | undefined {
-  const { args } = call;
+export function findDenial(rights: Rights, call: Call): Denial | undefined {
+  const { args, command } = call;
   const keys = keyUses(command, args);
   const channels = channelUses(command.name, args);
   return rights.denial({
@@ -101,7 +73,7 @@ export function findDenial(
     firstArgument: args[1],
     keys,
     channels,
-    keyspaces: channels.length > 0 ? eventKeyspaces(channels) : keyspaceUses(command, call),
+    keyspaces: channels.length > 0 ? eventKeyspaces(channels) : keyspaceUses(call),
   });
 }
 
@@ -112,21 +84,22 @@ function eventKeyspaces(channels: readonly ChannelUse[]): number[] {
   );
 }
 
-function keyspaceUses(
-  command: Command,
-  { args, session, store }: Pick<Call, 'args' | 'session' | 'store'>,
-): CommandUse['keyspaces'] {
+function keyspaceUses({
+  args,
+  command,
+  environment,
+  keyspace: selected,
+}: Call): CommandUse['keyspaces'] {
   // An argument that names no keyspace is ignored here, because the command itself rejects it.
   const named = (words: readonly Buffer[]) => {
     return words.flatMap((word) => {
       const text = word.toString();
-      const found = store.keyspaces.find((each) => {
+      const found = environment.node.keyspaces.find((each) => {
         return /^[-+]?\d+$/.test(text) ? each.number === Number(text) : each.name === text;
       });
       return found?.number ?? [];
     });
   };
-  const selected = keyspaceOf(session);
   switch (command.name) {
     case 'flushall':
       return 'all';
@@ -146,25 +119,25 @@ function isDb(word: Buffer | undefined): boolean {
   return word?.length === 2 && /^db$/i.test(word.toString('latin1'));
 }
 
-function channelUses(name: string, args: readonly Buffer[]): ChannelUse[] {
+export function channelUses(name: string, args: readonly Buffer[]): ChannelUse[] {
   if (!CHANNEL_COMMANDS.includes(name)) return [];
   const channels = name.endsWith('publish') ? args.slice(1, 2) : args.slice(1);
   return channels.map((channel) => ({ channel, isPattern: name === 'psubscribe' }));
 }
 
 /** Returns the keys of a command and how it uses each key. The arity must have been checked. */
-export function keyUses(command: Command, args: readonly Buffer[]): KeyUse[] {
+export function keyUses(command: CommandSpec, args: readonly Buffer[]): KeyUse[] {
   const { parts = [command.keys] } = command.keys;
   return parts.flatMap((keys) => {
     // Shard channels are assigned to slots like keys, but are not keys.
-    if (keys.access?.includes('not_key')) return [];
+    if (keys.access.includes('not_key')) return [];
     const use = useOf(command.name, keys, args);
     return keysOf({ ...command, keys }, args).map((key) => ({ key, ...use }));
   });
 }
 
 /** Returns whether a command reads and writes its keys. For SET and BITFIELD the options decide. */
-export function useOf(name: string, { access = [] }: KeyPositions, args: readonly Buffer[]) {
+export function useOf(name: string, { access }: KeySpec, args: readonly Buffer[]) {
   const reads = access.includes('access');
   const writes = ['update', 'insert', 'delete'].some((use) => access.includes(use));
   const hasOption = (option: RegExp, from: number) => {
@@ -174,32 +147,37 @@ export function useOf(name: string, { access = [] }: KeyPositions, args: readonl
   return { reads: name === 'set' ? hasOption(/^get$/i, 3) : reads, writes };
 }
 
-/**
- * Whether the connection's user has lost the permission for something that it still receives:
- * channel messages, key invalidations, or (with `isWatching`) the MONITOR stream.
- */
-export function hasForbiddenSubscription(session: Session, isWatching: boolean): boolean {
-  const { account, listening, tracking } = session;
-  if (account.mayAll) return false;
-  const commands = [
-    ...Object.entries(listening ?? {}).flatMap(([scope, names]) => {
-      return names.size === 0 ? [] : [[LISTENING_COMMANDS[scope as Scope], [...names]] as const];
-    }),
-    ...(tracking === undefined ? [] : [['client|tracking', []] as const]),
-    ...(isWatching ? [['monitor', []] as const] : []),
-  ];
-  return commands.some(([name, names]) => {
-    const args = [name, ...names].map((word) => Buffer.from(word, 'latin1'));
-    return (
-      account.rights.denial({ command: name, channels: channelUses(name, args) }) !== undefined
-    );
-  });
-}
+/** Maximum number of decoded permissions that are cached. */
+const DECODED_MAX = 1_024;
 
-/** Whether the connection's user may run a fast-path read or write on the key in `span`. */
-export function mayRunOnFastPath(session: Session, command: PlainName, span: ByteSpan): boolean {
-  const writes = command !== 'get' && command !== 'kv.get';
-  const keys = [{ key: span.view(), reads: !writes, writes }];
-  const use = { command, keys, keyspaces: [session.keyspace] };
-  return session.account.rights.denial(use) === undefined;
+/**
+ * Converts permissions to text and back. They travel with a transaction, because the leader may not
+ * know the user's latest definition yet. The text is empty for full access.
+ */
+export class PermissionCodec {
+  readonly #catalog: CommandCatalog;
+  readonly #encoded = new WeakMap<Rights, string>();
+  readonly #decoded = new Map<string, Permissions>();
+
+  constructor(catalog: CommandCatalog) {
+    this.#catalog = catalog;
+  }
+
+  encode({ mayAll, rights, user }: Permissions): string {
+    if (mayAll) return '';
+    const rules = this.#encoded.get(rights) ?? rulesOf({ ...(user ?? newUser('')), secrets: [] });
+    this.#encoded.set(rights, rules);
+    return rules;
+  }
+
+  decode(rules: string): Permissions {
+    const known = this.#decoded.get(rules);
+    if (known !== undefined) return known;
+    const user = rules === '' ? OPEN_USER : parseUserRules('', rules);
+    const rights = new Rights(user, this.#catalog);
+    const permissions = { user, rights, mayAll: rights.mayAll };
+    if (this.#decoded.size >= DECODED_MAX) this.#decoded.clear();
+    this.#decoded.set(rules, permissions);
+    return permissions;
+  }
 }

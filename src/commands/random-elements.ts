@@ -3,8 +3,7 @@
 import { INT64_MAX, INT64_MIN } from '../base/integer64.ts';
 import { RandomIndexes } from '../datatypes/random-indexes.ts';
 import { fail, failSyntax, optionOf, parseBigInteger } from './arguments.ts';
-import { type ProgramContext, takeSeed } from './call.ts';
-import type { Call } from './command.ts';
+import { type Call, type Transaction, takeSeed } from './call.ts';
 import { elementsReply } from './replies/elements-reply.ts';
 import type { Reply } from './replies/reply.ts';
 
@@ -16,8 +15,8 @@ export interface Sampled<Element> {
   readonly values?: { readonly option: string; of(element: Element): Reply };
 }
 
-export function randomIndexesOf({ program }: Call): RandomIndexes {
-  return new RandomIndexes(takeSeed(program as ProgramContext));
+export function randomIndexesOf({ transaction }: Call): RandomIndexes {
+  return new RandomIndexes(takeSeed(transaction as Transaction));
 }
 
 /** Runs `key [count [option]]`. */

@@ -11,9 +11,10 @@ import {
 import { type Steps, sumOverBatches } from '../datatypes/steps.ts';
 import { type CollectionKeys, onLeader } from './access/collection-keys.ts';
 import { fail, failSyntax, optionOf, parseCount, parseKeyCount, parseLimit } from './arguments.ts';
-import { allKeys, type Call, commandGroup, oneKey, type Row, twoKeys } from './command.ts';
+import type { Call } from './call.ts';
+import { commandGroup, type Row } from './command.ts';
 import { scanElements } from './element-scan.ts';
-import { countedKeys, destinationAndKeys } from './key-specs.ts';
+import { allKeys, countedKeys, destinationAndKeys, oneKey, twoKeys } from './key-specs.ts';
 import { randomIndexesOf, sampleElements } from './random-elements.ts';
 import { elementsOf, elementsReply } from './replies/elements-reply.ts';
 import type { Reply } from './replies/reply.ts';
@@ -45,7 +46,10 @@ function updateSet(keys: CollectionKeys, key: Buffer): MemberSet | undefined {
 }
 
 function* addMembers(call: Call, keys: CollectionKeys, key: Buffer, members: readonly Buffer[]) {
-  const set = new MemberSet(keys.updateOrCreate(key, 'set'), call.server.settings.encodingLimits);
+  const set = new MemberSet(
+    keys.updateOrCreate(key, 'set'),
+    call.environment.settings.encodingLimits,
+  );
   const added = yield* sumOverBatches(members, (batch) => set.addAll(batch));
   if (added > 0) keys.publish('sadd', key);
   return added;
@@ -107,11 +111,13 @@ function operationRows(
     const members = yield* operate(call.args.slice(1).map((each) => readSet(keys, each)));
     return yield* elementsReply(call, elementsOf('set', members));
   }
-  function* store({ args, server }: Call, keys: CollectionKeys): Steps<Reply> {
+  function* store({ args, environment }: Call, keys: CollectionKeys): Steps<Reply> {
     const key = args[1] as Buffer;
     const members = yield* operateForStoring(args.slice(2).map((each) => readSet(keys, each)));
     if (members.length > 0) {
-      yield* new MemberSet(keys.replace(key, 'set'), server.settings.encodingLimits).fill(members);
+      yield* new MemberSet(keys.replace(key, 'set'), environment.settings.encodingLimits).fill(
+        members,
+      );
       keys.publish(`${name}store`, key);
     } else if (keys.delete(key)) {
       keys.publish('del', key);

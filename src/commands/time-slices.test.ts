@@ -7,7 +7,7 @@ import { type TestContext, test } from 'node:test';
 import { startTestServer } from '../../test/support/server/test-resp-server.ts';
 import type { Clock } from '../host/host.ts';
 import { nodeClock } from '../host/node-clock.ts';
-import { SLICE_MS, TickWorkQuota, TimeSlices } from './time-slices.ts';
+import { SharedWork, SLICE_MS, TimeSlices } from './time-slices.ts';
 
 function tickingClock(t: TestContext): Clock {
   // The interval keeps the process alive, because the clock's timers do not.
@@ -79,7 +79,7 @@ test('commands that waited behind another also yield, and keep their order', asy
 });
 
 test('work that becomes ready together shares a quota, and runs in order', async (t) => {
-  const [clock, quota] = [tickingClock(t), new TickWorkQuota()];
+  const [clock, quota] = [tickingClock(t), new SharedWork()];
   const numbers = [...Array(40).keys()];
   const done: number[] = [];
   const runAll = () => Promise.all(numbers.map((n) => quota.run(clock, async () => done.push(n))));

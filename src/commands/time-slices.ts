@@ -69,13 +69,14 @@ export class TimeSlices {
 }
 
 /**
- * A quota of SLICE_MS shared by many pieces of work that cannot pause, such as scripts. Once it is
- * used up, further work waits for the end of the tick, in order of arrival.
+ * Schedules the work of all clients that cannot pause, such as scripts. It shares a quota of
+ * SLICE_MS. Once that is used up, further work waits for the end of the tick, in order of arrival.
  *
  * Only the time of the work itself is charged. SharedTimeSlice counts all time that passes in a
  * tick, so with it the fast-path commands of a busy node would delay even the shortest transaction.
  */
-export class TickWorkQuota {
+export class SharedWork {
+  readonly #queues = new Map<string, Promise<unknown>>();
   #workedMs = 0;
   #tickEnd: Promise<void> | undefined;
 
@@ -94,6 +95,20 @@ export class TickWorkQuota {
       return work();
     } finally {
       this.#workedMs += clock.monotonicMs() - sinceMs;
+    }
+  }
+
+  /** Runs `work` after all earlier work in the queue with this name has finished. */
+  async enqueue<T>(name: string, work: () => Promise<T>): Promise<T> {
+    const previous = this.#queues.get(name);
+    const finished = Promise.withResolvers<void>();
+    this.#queues.set(name, finished.promise);
+    try {
+      await previous;
+      return await work();
+    } finally {
+      finished.resolve();
+      if (this.#queues.get(name) === finished.promise) this.#queues.delete(name);
     }
   }
 }

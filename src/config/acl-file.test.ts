@@ -19,6 +19,7 @@ import { toByteString } from '../base/byte-text.ts';
 import { KvorumError } from '../base/errors.ts';
 import { findDenial } from '../commands/permissions.ts';
 import { CATALOG, findCommand } from '../server/resp/command-table.ts';
+import { clientCall } from '../server/resp/routing/client-keys.ts';
 import { parseAclFile } from './acl-file.ts';
 import { readPasswordFile } from './user-sources.ts';
 
@@ -92,7 +93,7 @@ for (const tool of ['redis7', 'redis8', 'valkey9'] as const) {
     const users = await parse(readFileSync(path));
     equal(users.length, 61);
 
-    const { session, store } = new TestConnection(new TestStore());
+    const connection = new TestConnection(new TestStore());
     const outcomes = new Set<boolean>();
     for (const user of users) {
       deepEqual(
@@ -109,7 +110,8 @@ for (const tool of ['redis7', 'redis8', 'valkey9'] as const) {
         const args = toWords(line);
         const found = findCommand(args);
         ok(found.kind === 'command');
-        const isAllowed = findDenial(rights, found.command, { args, session, store }) === undefined;
+        const call = clientCall({ ...connection, command: found.command, args });
+        const isAllowed = findDenial(rights, call) === undefined;
         outcomes.add(isAllowed);
         if (line in AT_MOST && !isAllowed) continue;
         equal(isAllowed, replies[index] === 'OK', `${line} for ${rulesOf(user)}`);

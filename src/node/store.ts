@@ -96,6 +96,7 @@ export {
 export {
   EVICTION_POLICIES,
   type EvictionPolicy,
+  OUT_OF_MEMORY,
   parseRedisSize,
   SAMPLES_MAX,
   type SizeLimit,
@@ -104,7 +105,6 @@ export type { KeyAccesses } from '../protocol/usage-messages.ts';
 export { BatchedRequests } from '../replication/batch/batched-requests.ts';
 export type { SettingsFile } from '../replication/eviction/limit-settings.ts';
 export { type LimitStatus, NO_LIMITS } from '../replication/eviction/size-limits.ts';
-export { OUT_OF_MEMORY } from '../replication/eviction/write-room.ts';
 export type { Gate } from '../replication/load/admission.ts';
 export { mayMissWrites } from '../replication/quorum/read-coverage.ts';
 export type { SyncState } from '../replication/repair/anti-entropy.ts';

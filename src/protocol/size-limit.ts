@@ -1,6 +1,8 @@
 // A size limit with its eviction policy, and the keyspaces that it applies to. The names are those
 // of Redis: `maxmemory`, `maxmemory-policy` and `maxmemory-samples`.
 
+import { KvorumError } from '../base/errors.ts';
+
 /**
  * The eviction policies in the order in which Redis lists them. The index of a policy is stored on
  * disk and sent between nodes.
@@ -47,3 +49,9 @@ export function parseRedisSize(text: string): number | undefined {
   if (digits === undefined || factor === undefined) return undefined;
   return Math.min(Number(digits) * factor, Number.MAX_SAFE_INTEGER);
 }
+
+export const OUT_OF_MEMORY = new KvorumError(
+  'OUT_OF_MEMORY',
+  'maxmemory has been reached, and maxmemory-policy does not allow evicting any key',
+  'Nothing was written. Delete keys, raise maxmemory, or choose another policy.',
+);

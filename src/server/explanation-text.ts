@@ -80,14 +80,3 @@ export function dataCenterCounts(
   }
   return counts;
 }
-
-/**
- * Returns ` in data center east` if a failure concerns one data center, or else an empty string.
- */
-export function formatDataCenter({
-  dataCenter,
-}: {
-  readonly dataCenter?: string | undefined;
-}): string {
-  return dataCenter === undefined ? '' : ` in data center ${dataCenter}`;
-}

@@ -4,8 +4,8 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { splitInlineWords } from '../../src/base/inline-words.ts';
 import { RespWriter } from '../../src/commands/replies/resp-writer.ts';
-import { splitInlineWords } from '../../src/server/resp/protocol/resp-parser.ts';
 import { TestConnection } from '../support/server/test-connection.ts';
 import { NodeStore } from '../support/server/test-node-store.ts';
 

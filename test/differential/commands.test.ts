@@ -4,8 +4,8 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { after, before, it } from 'node:test';
+import { splitInlineWords } from '../../src/base/inline-words.ts';
 import { RespWriter } from '../../src/commands/replies/resp-writer.ts';
-import { splitInlineWords } from '../../src/server/resp/protocol/resp-parser.ts';
 import { TestConnection } from '../support/server/test-connection.ts';
 import { NodeStore } from '../support/server/test-node-store.ts';
 import { isAvailable, requires } from '../support/tools.ts';

@@ -35,6 +35,20 @@ const BELOW_PROTOCOL = [
   'src/storage/engine-key.ts',
   'src/merge/merge-function.ts',
 ];
+const BELOW_COMMANDS = [
+  'src/base/',
+  ...HOST_SEAM,
+  'src/access/',
+  'src/causality/',
+  'src/datatypes/',
+  'src/lua/lua.ts',
+  'src/rdb/',
+  'src/ring/slot.ts',
+  // These files describe keyspaces, the requests on keys, and the leader's view of the keys.
+  ...['execution', 'keyspace', 'request', 'size-limit', 'usage-messages'].map(
+    (name) => `src/protocol/${name}.ts`,
+  ),
+];
 const BELOW_REPLICATION = [...BELOW_PROTOCOL, 'src/protocol/', 'src/merge/merger.ts'];
 const BELOW_NODE = [
   ...FILTERED_JOBS,
@@ -56,6 +70,7 @@ const BELOW_PROCESS = [
   'src/topology/topology-codec.ts',
   'src/api/',
   'src/server/',
+  'src/commands/', // Allowed because an import replays commands.
   'src/client/',
   'src/rdb/',
   'src/datatypes/', // Allowed because an import stages collections.
@@ -117,6 +132,7 @@ export const LAYERS: readonly Layer[] = [
     why: 'a file format of Redis, without I/O',
   },
   { folder: 'src/protocol/', may: BELOW_PROTOCOL, why: 'it defines messages, not their senders' },
+  { folder: 'src/commands/', may: BELOW_COMMANDS, why: 'it knows no socket, session, peer or log' },
   {
     folder: 'src/raft/',
     may: [
@@ -151,10 +167,10 @@ export const LAYERS: readonly Layer[] = [
       'src/access/',
       'src/api/',
       'src/rdb/',
-      'src/datatypes/', // Command handlers run the pure operations on collections.
+      'src/commands/',
+      'src/datatypes/', // DEBUG and the listings describe values.
       'src/node/store.ts', // The narrow interface of a node, which names the types of lower layers.
       'src/node/metrics.ts',
-      'src/lua/lua.ts', // The Lua engine that runs scripts.
       ...HOST_SEAM, // The host interface provides `Clock` and `Log`.
       'src/host/cheap-sockets.ts', // The server uses this file for the sockets that it accepts.
       'src/host/strip-types.ts', // A checkout serves the console from its sources.
@@ -201,6 +217,13 @@ const NODE_USERS = ['src/host/', 'src/server/', 'src/client/', ...PROCESS_FOLDER
 const NODE_IN_CORE: Readonly<Record<string, readonly string[]>> = {
   // The core may use the zlib checksum because it is a pure function of its arguments.
   'src/base/checksum.ts': ['node:zlib'],
+  // So are SHA-1 and the test for UTF-8.
+  'src/commands/scripts/script-cache.ts': ['node:crypto'],
+  'src/commands/scripts/script-engine.ts': ['node:buffer'],
+  'src/commands/scripts/script-values.ts': ['node:buffer'],
+  // A slow script computes on a thread, which reaches keys only through the main thread.
+  'src/commands/scripts/script-thread.ts': ['node:worker_threads'],
+  'src/commands/scripts/slow-scripts.ts': ['node:worker_threads'],
 };
 
 export function layerFindings(files: readonly SourceFile[]): Finding[] {

@@ -55,6 +55,8 @@ const PURE: readonly string[] = [
   'src/storage/values/value-pointer.ts',
 ];
 const EDGES = /^src\/(client|console|host|server|cli|daemon|admin|config|autoscale|rdb)\//;
+/** The entry of a worker thread has no host, and reads the real clock for `os.clock`. */
+const SCRIPT_THREAD = 'src/commands/scripts/script-thread.ts';
 const DETERMINISTIC = /^sim\/(?!main\.ts)/;
 
 /** Matches these global names, but not properties or parts of longer words. */
@@ -160,6 +162,7 @@ export function machineFindings(files: readonly SourceFile[]): Finding[] {
         );
       }
       if (!file.path.startsWith('src/') || EDGES.test(file.path)) return [];
+      if (file.path === SCRIPT_THREAD) return [];
       return matches(
         file,
         file.code,

@@ -9,6 +9,7 @@
 // wins.
 
 import { createHash } from 'node:crypto';
+import type { Definitions } from '../../api/maintenance.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { libraryName } from '../../commands/scripts/library-name.ts';
 import {
@@ -20,7 +21,6 @@ import {
 } from './backup-store.ts';
 import type { ClusterKeyspace } from './cluster-copies.ts';
 import { type ManifestFile, readIndex, type StoredPart } from './slot-file.ts';
-import type { Definitions } from '../../api/maintenance.ts';
 import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
 
 export interface Manifest {

@@ -3,18 +3,18 @@
 // own access.
 
 import { DEFAULT_USER } from '../../access/user.ts';
-import { printable } from '../../base/byte-text.ts';
-import { messageOf } from '../../base/errors.ts';
-import { libraryName } from '../../commands/scripts/library-name.ts';
-import type { SavedDefinitions } from './backup-directory.ts';
-import type { ClusterCopies } from './cluster-copies.ts';
-import { compareKeyspaces, type KeyspaceDifference } from './saved-keyspaces.ts';
 import type {
   DefinitionOutcome,
   DefinitionOutcomes,
   Definitions,
   ExistingPolicy,
 } from '../../api/maintenance.ts';
+import { printable } from '../../base/byte-text.ts';
+import { messageOf } from '../../base/errors.ts';
+import { libraryName } from '../../commands/scripts/library-name.ts';
+import type { SavedDefinitions } from './backup-directory.ts';
+import type { ClusterCopies } from './cluster-copies.ts';
+import { compareKeyspaces, type KeyspaceDifference } from './saved-keyspaces.ts';
 
 export interface RestoredDefinitions extends DefinitionOutcomes {
   readonly keyspaces: readonly KeyspaceDifference[];

@@ -1,5 +1,5 @@
 // Replays the commands of an append-only file that write collections and HyperLogLogs. The commands
-// of Redis 7 run through the server's own handlers, on the keys and pages of the staging area.
+// of Redis 7 run through Kvorum's own handlers, on the keys and pages of the staging area.
 //
 // A key becomes unsupported when it gets a type or a feature that Kvorum does not have, or when it
 // is computed from such a key. Its content is unknown from then on. Redis deletes a collection with
@@ -7,6 +7,8 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import type { Command } from '../../commands/command.ts';
+import { CommandIndex } from '../../commands/command-index.ts';
+import { DATA_COMMANDS } from '../../commands/data-commands.ts';
 import { keyUses } from '../../commands/permissions.ts';
 import { isError } from '../../commands/replies/reply.ts';
 import { type DetachedKeys, runDetached } from '../../commands/transactions/run-detached.ts';
@@ -14,12 +16,12 @@ import { typeOfValue } from '../../datatypes/envelope.ts';
 import type { CollectionType } from '../../datatypes/head.ts';
 import type { Change } from '../../node/store.ts';
 import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
-import { findCommand } from '../../server/resp/command-table.ts';
 import { stringValue } from './aof-string-commands.ts';
 import { OBSTACLES } from './entry.ts';
 import type { Handler, LoggedCommand } from './logged-command.ts';
 import type { ReplayedKeys } from './replayed-keys.ts';
 
+const COMMANDS = new CommandIndex(DATA_COMMANDS);
 const NEWER_COMMAND = 'collection that was changed by a command newer than Redis 7';
 /** Matches commands of modules that write the key in their first argument, and never a string. */
 const MODULE_COMMAND = /^(json|bf|cf|cms|topk|tdigest|ts)\./;
@@ -55,7 +57,7 @@ const NEWER_COMMANDS = new Map<string, Handler>([
 export function findCollectionHandler({ name, words }: LoggedCommand): Handler | undefined {
   if (NEWER_COMMANDS.has(name)) return NEWER_COMMANDS.get(name);
   if (MODULE_COMMAND.test(name)) return marking(MODULE_VALUE, /\.(del|forget)$/.test(name));
-  const found = findCommand(words);
+  const found = COMMANDS.find(words);
   if (found.kind !== 'command' || found.command.run?.isOnLeader !== true) return undefined;
   return (command, keys) => {
     const { arity } = found.command;
@@ -91,7 +93,7 @@ function addEntry(command: LoggedCommand, keys: ReplayedKeys): void {
 
 function replayAs([name, ...rest]: readonly [string, ...Buffer[]], keys: ReplayedKeys): void {
   const words = [Buffer.from(name), ...rest];
-  const found = findCommand(words);
+  const found = COMMANDS.find(words);
   if (found.kind === 'command') replay(found.command, words, keys);
 }
 

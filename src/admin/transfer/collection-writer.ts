@@ -16,6 +16,7 @@ import { formatId } from '../../datatypes/streams/stream-id.ts';
 import { NAME_HASHES } from '../../datatypes/tree/name-hash.ts';
 import { dumpOfCollection } from '../../rdb/dump.ts';
 import { slotOf } from '../../ring/slot.ts';
+import { ContentDigest } from '../../server/content-digest.ts';
 import {
   BATCH_LIMITS,
   CollectionReader,
@@ -23,7 +24,6 @@ import {
   KVORUM_DUMP_BYTES_MAX,
   type Send,
 } from './collection-reader.ts';
-import { ContentDigest } from './content-digest.ts';
 import type { StagedCollection } from './entry.ts';
 import type { ImportTarget } from './import-target.ts';
 import { scoreWord } from './json-items.ts';

@@ -1,6 +1,6 @@
 // Reads a JSON file of entries, in UTF-8 or UTF-16.
 
-import { ContentDigest } from './content-digest.ts';
+import { ContentDigest } from '../../server/content-digest.ts';
 import { isEntry, isUnsupportedKey, type SourceItem } from './entry.ts';
 import { formatEntryLine, parseEntry } from './json-entries.ts';
 import { JsonSplitter } from './json-splitter.ts';

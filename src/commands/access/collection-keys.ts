@@ -8,22 +8,23 @@
 // Any method, and any use of a collection, may throw to abandon the run, for example because a page
 // is on disk. The log then repeats the run, so a handler catches nothing and changes only keys.
 
+import { assert } from '../../base/assert.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { Collection } from '../../datatypes/collection.ts';
 import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
 import { type CollectionType, pagesOfHead } from '../../datatypes/head.ts';
 import type { Steps } from '../../datatypes/steps.ts';
 import { pagesOfPage } from '../../datatypes/tree/node.ts';
-import type { Change, Execution, LiveValue, PutExpiry, StoredPages } from '../../node/store.ts';
-import { runOnLeader } from '../../server/resp/routing/run-atomically.ts';
-import type { ProgramContext } from '../call.ts';
-import type { Call, Handler } from '../command.ts';
+import type { Execution, StoredPages } from '../../protocol/execution.ts';
+import type { Change, LiveValue, PutExpiry } from '../../protocol/request.ts';
+import { type Call, protocolOf, type Transaction } from '../call.ts';
+import type { Handler } from '../command.ts';
 import type { EventName } from '../keyspace-events.ts';
 import { WRONG_TYPE } from '../replies/error-replies.ts';
 import type { Reply } from '../replies/reply.ts';
 import { ReplyTooLarge } from '../replies/reply-size.ts';
 import { TimeSlices } from '../time-slices.ts';
-import { KeyAccess } from './key-access.ts';
+import { newestOf, recordHitOrMiss } from './key-access.ts';
 
 export type CollectionHandler = (call: Call, keys: CollectionKeys) => Reply;
 
@@ -45,21 +46,21 @@ class Refusal {
 export function onLeader(
   handler: (call: Call, keys: CollectionKeys) => Reply | Steps<Reply>,
 ): Handler {
-  const runInProgram = (call: Call, program: ProgramContext): MaybePromise<Reply> => {
-    const keys = new CollectionKeys(call, () => program.keys.onLeader());
+  const runPrepared = (call: Call, transaction: Transaction): MaybePromise<Reply> => {
+    const keys = new CollectionKeys(call, transaction);
     const save = (reply: Reply) => {
-      program.replySize.check(reply);
+      transaction.replySize.check(reply);
       keys.saveAll();
       return reply;
     };
-    const undoEvents = program.journal.checkpoint();
+    const undoEvents = transaction.journal.checkpoint();
     const refuse = (thrown: unknown): Reply => {
       if (thrown instanceof Refusal) return thrown.reply;
       // A script may catch this error and go on.
       if (thrown instanceof ReplyTooLarge) undoEvents();
       throw thrown;
     };
-    program.replySize.beginCommand();
+    transaction.replySize.beginCommand();
     try {
       const result = handler(call, keys);
       const saved = thenOrNow(isSteps(result) ? runSteps(call, result) : result, save);
@@ -69,24 +70,30 @@ export function onLeader(
     }
   };
   const run = (call: Call): MaybePromise<Reply> => {
-    const { program } = call;
-    if (program === undefined) return runOnLeader(call);
-    return thenOrNow(program.keys.prepare(call.args), () => runInProgram(call, program));
+    const { transaction } = call;
+    if (transaction === undefined) return runAtomically(call);
+    return thenOrNow(transaction.keys.prepare(call), () => runPrepared(call, transaction));
   };
   return Object.assign(run, { isOnLeader: true });
+}
+
+/** Runs a command that is not a part of a transaction again, as a transaction of its own. */
+export function runAtomically(call: Call): Promise<Reply> {
+  assert(call.keys.runAtomically !== undefined, 'transactions are not nested');
+  return call.keys.runAtomically(call);
 }
 
 function isSteps(result: Reply | Steps<Reply>): result is Steps<Reply> {
   return typeof result === 'object' && result !== null && 'throw' in result;
 }
 
-function runSteps({ server }: Call, steps: Steps<Reply>): MaybePromise<Reply> {
+function runSteps({ environment }: Call, steps: Steps<Reply>): MaybePromise<Reply> {
   let slices: TimeSlices | undefined;
   const advance = (): MaybePromise<Reply> => {
     for (;;) {
       const step = steps.next();
       if (step.done) return step.value;
-      const tick = (slices ??= new TimeSlices(server.clock)).next();
+      const tick = (slices ??= new TimeSlices(environment.clock)).next();
       if (tick !== undefined) return tick.then(advance);
     }
   };
@@ -104,31 +111,29 @@ interface Opened {
 
 export class CollectionKeys {
   readonly #call: Call;
-  readonly #onLeader: () => Execution;
-  readonly #access: KeyAccess;
+  readonly #transaction: Transaction;
   /** By key. Most commands have a single key, for which a map would cost more than it saves. */
   #first: Opened | undefined;
   #others: Map<string, Opened> | undefined;
 
-  /** `onLeader` is not called for invalid arguments, which may name no key and so no leader. */
-  constructor(call: Call, onLeader: () => Execution) {
+  constructor(call: Call, transaction: Transaction) {
     this.#call = call;
-    this.#onLeader = onLeader;
-    this.#access = new KeyAccess(call);
+    this.#transaction = transaction;
   }
 
+  /** This is not used for invalid arguments, which may name no key and so no leader. */
   get #execution(): Execution {
-    return this.#onLeader();
+    return this.#transaction.keys.onLeader();
   }
 
-  /** Cluster time in milliseconds since 1970. It does not advance during a program. */
+  /** Cluster time in milliseconds since 1970. It does not advance during a transaction. */
   get nowMs(): number {
     return this.#execution.nowMs;
   }
 
   /** The protocol of the reply: the client's, or the one that a script has chosen. */
   get protocol(): 2 | 3 {
-    return this.#call.protocol ?? this.#call.session.protocol;
+    return protocolOf(this.#call);
   }
 
   /** Returns a collection for reading, which counts as a hit or miss and is tracked. */
@@ -151,7 +156,7 @@ export class CollectionKeys {
    * stays empty, the key is deleted. A previous collection of the key remains readable.
    */
   replace(key: Buffer, type: CollectionType): Collection {
-    if (this.#access.wants('new') && this.peek(key) === undefined) this.publish('new', key);
+    this.#publishIfNew(key);
     const pages = this.#execution.pagesOf(key, NO_PAGES);
     const collection = Collection.create(type, pages);
     this.#remember({ key, collection, pages, expiresAt: 'default' });
@@ -160,7 +165,11 @@ export class CollectionKeys {
 
   /** Like read(), for a key of any type. A string is returned as its bytes. */
   readAny(key: Buffer): Collection | Buffer | undefined {
-    const live = this.#access.readNow(this.#execution, key);
+    const call = this.#call;
+    if (call.isTracked) call.effects.beforeRead(call, key);
+    const live = this.peek(key);
+    call.effects.afterRead(call, key, live);
+    recordHitOrMiss(call, key, live === undefined ? 'missing' : 'found');
     return this.#find(key)?.collection ?? this.#open(key, live);
   }
 
@@ -181,13 +190,12 @@ export class CollectionKeys {
 
   /** Returns the key's value as it was last saved, with its expiry. */
   peek(key: Buffer): LiveValue | undefined {
-    const outcome = this.#execution.get(key);
-    return outcome.kind === 'found' ? outcome.values[0] : undefined;
+    return newestOf(this.#execution.get(key));
   }
 
   /** Replaces a value of any type. Publishes only `new`. */
   putString(key: Buffer, value: Buffer, expiresAt: PutExpiry): void {
-    if (this.#access.wants('new') && this.peek(key) === undefined) this.publish('new', key);
+    this.#publishIfNew(key);
     this.#forget(key);
     this.#write(key, { kind: 'put', value, expiresAt });
   }
@@ -216,7 +224,11 @@ export class CollectionKeys {
   }
 
   publish(event: EventName, key: Buffer): void {
-    this.#access.publish(event, key);
+    this.#call.effects.events.publish(event, this.#call.keyspace, key);
+  }
+
+  #publishIfNew(key: Buffer): void {
+    if (this.#call.effects.events.wants('new') && !this.peek(key)) this.publish('new', key);
   }
 
   /**
@@ -279,14 +291,18 @@ export class CollectionKeys {
     const { id, head } = decodeEnvelope(live.value);
     const pages = this.#execution.pagesOf(key, id);
     const collection = Collection.open(head, pages);
-    const { replySize } = this.#call.program as ProgramContext;
+    const { replySize } = this.#transaction;
     replySize.elementBytes = Math.max(replySize.elementBytes, collection.averageElementBytes);
     this.#remember({ key, collection, pages, expiresAt: 'keep' });
     return collection;
   }
 
+  /** Writes a key without an event, and returns whether the key has changed. */
   #write(key: Buffer, change: Change): boolean {
-    return this.#access.writeNow(this.#execution, key, change);
+    const call = this.#call;
+    const outcome = this.#execution.write({ keyspace: call.keyspace, key, change });
+    if (outcome.kind === 'ok') call.effects.afterWrite(call, key, outcome);
+    return outcome.kind === 'ok';
   }
 
   #find(key: Buffer): Opened | undefined {

@@ -8,17 +8,13 @@
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { sleep } from '../../host/host.ts';
-import type { Change, GetOutcome, WriteOk, WriteOutcome } from '../../node/store.ts';
-import type { Call } from '../command.ts';
+import type { Change, GetOutcome, WriteOutcome } from '../../protocol/request.ts';
+import type { Call } from '../call.ts';
 import { keyHash } from '../command-keys.ts';
 import { recheckPermission } from '../permissions.ts';
-import {
-  type FailedWriteOutcome,
-  isFailedWrite,
-  replyOfThrown,
-  writeFailedReply,
-} from '../replies/error-replies.ts';
+import { isFailedWrite, replyOfThrown, writeFailedReply } from '../replies/error-replies.ts';
 import { bytesOf, error, type Reply, streamedArray } from '../replies/reply.ts';
+import type { FailedWrite } from '../replies/write-failure.ts';
 import { TimeSlices } from '../time-slices.ts';
 import { KeyAccess } from './key-access.ts';
 
@@ -36,11 +32,11 @@ export class ManyKeys {
   readonly #keys: KeyAccess;
   readonly #slices: TimeSlices;
 
-  /** Create the instance before the command's first `await`. See KeyAccess for `putEvent`. */
+  /** See KeyAccess for `putEvent`. */
   constructor(call: Call, putEvent?: 'none') {
     this.#call = call;
-    this.#keys = new KeyAccess(call, call.session.keyspace, putEvent);
-    this.#slices = new TimeSlices(call.server.clock);
+    this.#keys = new KeyAccess(call, putEvent);
+    this.#slices = new TimeSlices(call.environment.clock);
   }
 
   /**
@@ -55,12 +51,7 @@ export class ManyKeys {
       const key = args[at] as Buffer;
       return seen?.add(key) === false ? undefined : this.#write(summary, key, changeAt(at));
     });
-    return thenOrNow(written, () => {
-      const { program, session } = this.#call;
-      const receipt = summary.leastReplicated?.receipt;
-      if (program === undefined && receipt !== undefined) session.lastReceipt = receipt;
-      return summary;
-    });
+    return thenOrNow(written, () => summary);
   }
 
   #write(summary: WriteSummary, key: Buffer, change: Change): MaybePromise<void> {
@@ -104,9 +95,9 @@ export class ManyKeys {
     toReply: (outcome: GetOutcome) => Reply,
   ): MaybePromise<Reply> {
     let from = 0;
-    // A program needs the whole reply at once, so it starts with a full-sized part.
-    let pieceKeys = this.#call.program === undefined ? FIRST_PIECE_KEYS : PIECE_KEYS;
-    const { account } = this.#call.session;
+    // A transaction needs the whole reply at once, so it starts with a full-sized part.
+    let pieceKeys = this.#call.transaction === undefined ? FIRST_PIECE_KEYS : PIECE_KEYS;
+    const { account } = this.#call.caller;
     let { rights } = account;
     let denial: Reply | undefined;
     return streamedArray(keys.length, () => {
@@ -182,8 +173,8 @@ export class ManyKeys {
         throw thrown;
       }
     };
-    const { args, server } = this.#call;
-    const length = Math.min(server.limits.inFlightMax, args.length - 1);
+    const { args, environment } = this.#call;
+    const length = Math.min(environment.limits.inFlightMax, args.length - 1);
     await Promise.all(Array.from({ length }, (_, at) => work(at === 0 ? waiting : undefined)));
   }
 
@@ -192,8 +183,7 @@ export class ManyKeys {
    * retry.
    */
   #retryingOverload<Outcome>(run: () => MaybePromise<Outcome>): MaybePromise<Outcome> {
-    // A retry would come after the later commands of a turn, and a program was admitted as a whole.
-    if (this.#call.turn !== undefined || this.#call.program !== undefined) return run();
+    if (!this.#call.keys.mayRetry) return run();
     try {
       const outcome = run();
       return outcome instanceof Promise ? this.#retrying(outcome, run) : outcome;
@@ -206,7 +196,7 @@ export class ManyKeys {
     first: Promise<Outcome>,
     run: () => MaybePromise<Outcome>,
   ): Promise<Outcome> {
-    const { clock, limits } = this.#call.server;
+    const { clock, limits } = this.#call.environment;
     const endMs = clock.monotonicMs() + limits.silentWaitMsMax;
     for (let outcome: MaybePromise<Outcome> | undefined = first; ; outcome = undefined) {
       try {
@@ -226,9 +216,8 @@ export class WriteSummary {
   #keys = 0;
   #written = 0;
   #failed = 0;
-  #worst: FailedWriteOutcome | undefined;
+  #worst: FailedWrite | undefined;
   #thrown: KvorumError | undefined;
-  #leastReplicated: WriteOk | undefined;
 
   /** Number of keys that were written. */
   get written(): number {
@@ -240,22 +229,12 @@ export class WriteSummary {
     return this.#thrown;
   }
 
-  /** The successful write with the fewest replicas, because WAIT must hold for all keys. */
-  get leastReplicated(): WriteOk | undefined {
-    return this.#leastReplicated;
-  }
-
   add(outcome: WriteOutcome): void {
     this.#keys += 1;
     if (isFailedWrite(outcome)) {
       this.#failed += 1;
       if (this.#worst === undefined || outcome.kind === 'indeterminate') this.#worst = outcome;
-    } else if (outcome.kind === 'ok') {
-      this.#written += 1;
-      const fewestReplicas =
-        this.#leastReplicated?.receipt.nodes.length ?? Number.POSITIVE_INFINITY;
-      if (outcome.receipt.nodes.length < fewestReplicas) this.#leastReplicated = outcome;
-    }
+    } else if (outcome.kind === 'ok') this.#written += 1;
   }
 
   /** Records a key whose write threw. No further key will be tried. */

@@ -8,7 +8,7 @@ import type { CollectionType } from '../../datatypes/head.ts';
 import { forEachRange, STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
 import { dumpOf, dumpOfCollection, parseDumpedCollection } from '../../rdb/dump.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
-import type { Call } from '../command.ts';
+import type { Call } from '../call.ts';
 import { error, OK, type Reply } from '../replies/reply.ts';
 
 export const BAD_CHECKSUM = error('ERR DUMP payload version or checksum are wrong');
@@ -21,10 +21,10 @@ function tooLarge(bytesMax: number): Reply {
   return error(`ERR the collection is larger than ${bytesMax} bytes (${hint}) [VALUE_TOO_LARGE]`);
 }
 
-export const dumpOnLeader = onLeader(function* ({ args, server }, keys): Steps<Reply> {
+export const dumpOnLeader = onLeader(function* ({ args, environment }, keys): Steps<Reply> {
   const value = keys.readAny(args[1] as Buffer);
   if (!(value instanceof Collection)) return value === undefined ? null : dumpOf(value);
-  const { valueBytesMax } = server.limits;
+  const { valueBytesMax } = environment.limits;
   // Refusing by the estimate saves loading the pages of a collection that is far too large.
   if (value.tree(0).root.bytes > 2 * valueBytesMax) return tooLarge(valueBytesMax);
   const parts: CollectionPart[] = [];
@@ -44,13 +44,13 @@ export interface Restoration {
 }
 
 export function* restoreCollection(
-  { args, server }: Call,
+  { args, environment }: Call,
   keys: CollectionKeys,
   { type, replaces, expiresAt }: Restoration,
 ): Steps<Reply> {
   const [, key, , dump] = args as readonly [Buffer, Buffer, Buffer, Buffer];
   if (!replaces && keys.peek(key) !== undefined) return BUSY_KEY;
-  const { valueBytesMax } = server.limits;
+  const { valueBytesMax } = environment.limits;
   const parts: CollectionPart[] = [];
   let bytes = 0;
   const isConsistent = consistencyCheck(type);
@@ -71,7 +71,7 @@ export function* restoreCollection(
   }
   keys.delete(key);
   const builder = new CollectionBuilder(keys.replace(key, type), {
-    limits: server.settings.encodingLimits,
+    limits: environment.settings.encodingLimits,
   });
   yield* forEachRange(parts.length, (start, end) => {
     for (const part of parts.slice(start, end)) builder.add(part);

@@ -3,10 +3,12 @@
 
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { typeOfValue } from '../../datatypes/envelope.ts';
-import type { LiveValue } from '../../node/store.ts';
+import type { LiveValue } from '../../protocol/request.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
-import { allKeys, type Call, commandGroup, oneKey } from '../command.ts';
+import type { Call } from '../call.ts';
+import { commandGroup } from '../command.ts';
+import { allKeys, oneKey } from '../key-specs.ts';
 import { readFailedReply } from '../replies/error-replies.ts';
 import { type Reply, simple } from '../replies/reply.ts';
 
@@ -97,7 +99,7 @@ export function deleteKeys(call: Call): MaybePromise<Reply> {
 
 /**
  * Runs EXISTS and TOUCH. A key that is given twice counts twice. The access time for TOUCH is
- * recorded in recorded-call.ts.
+ * recorded by touchKeys().
  */
 export function countExisting(call: Call): MaybePromise<Reply> {
   let count = 0;

@@ -1,17 +1,17 @@
-// OBJECT: reports how Redis would store a value. Redis GUIs show this next to each key.
+// OBJECT and MEMORY USAGE report how a value is stored. Redis GUIs show this next to each key.
 
-import { decodeEnvelope } from '../../datatypes/envelope.ts';
+import { integer64 } from '../../base/integer64.ts';
+import { millisOf } from '../../causality/hybrid-clock.ts';
+import { decodeEnvelope, sizeOfValue } from '../../datatypes/envelope.ts';
 import { decodeHead } from '../../datatypes/head.ts';
-import {
-  type EvictionPolicy,
-  type KeyAccesses,
-  type LiveValue,
-  millisOf,
-} from '../../node/store.ts';
-import { integer64, KeyAccess } from '../access/key-access.ts';
-import { declineUnlessMayWait } from '../call.ts';
-import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
-import { readFailedReply } from '../replies/error-replies.ts';
+import type { LiveValue } from '../../protocol/request.ts';
+import type { EvictionPolicy } from '../../protocol/size-limit.ts';
+import type { KeyAccesses } from '../../protocol/usage-messages.ts';
+import { KeyAccess } from '../access/key-access.ts';
+import { type Call, declineUnlessMayWait } from '../call.ts';
+import { commandGroup, type Row } from '../command.ts';
+import { oneKey } from '../key-specs.ts';
+import { readFailedReply, SYNTAX_ERROR } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
 
 /** Redis embeds strings up to this size in their object. */
@@ -45,22 +45,23 @@ const objectRow = (
   tips: 'nondeterministic_output',
   syntax: 'key',
   async run(call: Call) {
-    const { store } = call;
-    const [keyspace, key] = [call.session.keyspace, call.args[2] as Buffer];
+    const { keyspace } = call;
+    const { limits } = call.environment.node;
+    const key = call.args[2] as Buffer;
     const read = await new KeyAccess(call).read(key);
     if (read.kind === 'missing') return null;
     if (read.kind !== 'found') return readFailedReply(read);
     const live = read.values[0] as LiveValue;
     const { time } = live;
     // A value written by the current transaction has no timestamp yet.
-    const ageMs = millisOf(time) === 0 ? 0 : Math.max(0, store.wallMs() - millisOf(time));
-    const { policy } = store.limits.limitOf(keyspace);
+    const ageMs = millisOf(time) === 0 ? 0 : Math.max(0, call.keys.nowMs() - millisOf(time));
+    const { policy } = limits.limitOf(keyspace);
     return toReply({
       live,
       policy,
       accesses() {
-        declineUnlessMayWait(call.program);
-        return store.limits.accessesOf(keyspace, key, ageMs);
+        declineUnlessMayWait(call);
+        return limits.accessesOf(keyspace, key, ageMs);
       },
     });
   },
@@ -115,3 +116,32 @@ export const OBJECT_COMMANDS = commandGroup('generic', [
     ],
   },
 ]);
+
+/** Overhead of an object besides its key and value: its context, memtable entry and header. */
+const OBJECT_OVERHEAD_BYTES = 56;
+
+/** The subcommand of the server's command MEMORY that has a key. */
+export const MEMORY_USAGE: Row = {
+  name: 'usage',
+  arity: -3,
+  flags: 'readonly',
+  keys: { ...oneKey('RO'), first: 2, last: 2 },
+  categories: '@read @slow',
+  since: '4.0.0',
+  syntax: 'key [SAMPLES count]',
+  summary: 'Estimates the size in bytes of one replica of a key.',
+  async run(call) {
+    const [, , key, option, count] = call.args as readonly [Buffer, Buffer, Buffer, ...Buffer[]];
+    if (option !== undefined) {
+      const isSamples = /^samples$/i.test(option.toString('latin1'));
+      const samples = count && integer64(count);
+      if (!isSamples || samples === undefined || samples < 0n) return SYNTAX_ERROR;
+      if (call.args.length > 5) return SYNTAX_ERROR;
+    }
+    const read = await new KeyAccess(call, 'none').read(key);
+    if (read.kind === 'missing') return null;
+    if (read.kind !== 'found') return readFailedReply(read);
+    const values = read.values.reduce((sum, live) => sum + sizeOfValue(live), 0);
+    return key.length + values + OBJECT_OVERHEAD_BYTES;
+  },
+};

@@ -10,18 +10,20 @@ import { parseScore } from '../../datatypes/sorted-sets/score-text.ts';
 import { memberOf, SortedSet } from '../../datatypes/sorted-sets/sorted-sets.ts';
 import { collectRanges, forEachRange, type Steps, sortInSteps } from '../../datatypes/steps.ts';
 import { slotOf } from '../../ring/slot.ts';
-import { onlySlotOf } from '../../server/resp/commands/scan-commands.ts';
 import {
   type CollectionKeys,
   onLeader,
   throwReply,
   throwWrongType,
 } from '../access/collection-keys.ts';
-import { SYNTAX_ERROR } from '../access/key-access.ts';
 import { optionOf, parseInteger } from '../arguments.ts';
-import { type Call, commandGroup, type KeySpec, oneKey } from '../command.ts';
-import { firstKeyAnd } from '../key-specs.ts';
+import type { Call } from '../call.ts';
+import { commandGroup } from '../command.ts';
+import type { KeySpec } from '../command-spec.ts';
+import { onlySlotOf } from '../element-scan.ts';
+import { firstKeyAnd, oneKey } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
+import { SYNTAX_ERROR } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
 
 interface SortOptions {
@@ -120,17 +122,17 @@ function parseOptions(call: Call, command: 'sort' | 'sort_ro'): SortOptions {
 
 /** Refuses a pattern that may name a key that the command must not read. */
 function checkPattern(
-  { args, server, session }: Call,
+  { args, caller, environment, keyspace }: Call,
   { command, option, pattern }: { command: string; option: string; pattern: Buffer },
 ): void {
   const denied = `ERR ${option} option of SORT denied`;
   const isInSlot = !pattern.includes('*') || onlySlotOf(pattern) === slotOf(args[1] as Buffer);
-  if (server.redirect === 'moved' && !isInSlot) {
+  if (environment.isSingleSlot && !isInSlot) {
     throwReply(
       error(`${denied} in Cluster mode when keys formed by the pattern may be in different slots.`),
     );
   }
-  if (!session.account.rights.mayReadAllKeys({ command, keyspaces: [session.keyspace] })) {
+  if (!caller.account.rights.mayReadAllKeys({ command, keyspaces: [keyspace] })) {
     throwReply(error(`${denied} due to insufficient ACL permissions.`));
   }
 }
@@ -156,7 +158,7 @@ function* sort(call: Call, keys: CollectionKeys, options: SortOptions): Steps<Re
   }
   if (count > 0) {
     checkHeldBytes(results.reduce((sum, each) => sum + (each?.length ?? 0), 0));
-    const list = new List(keys.replace(target, 'list'), call.server.settings.encodingLimits);
+    const list = new List(keys.replace(target, 'list'), call.environment.settings.encodingLimits);
     yield* forEachRange(count, (start, end) => {
       list.push(
         'right',
@@ -188,7 +190,7 @@ function* select(
     return collectRanges(end - start, (from, to) => sliceOf(source, first + from, first + to));
   };
   // As in Redis, a set has a defined order if it is stored, or if a script reads it.
-  const isInScript = call.protocol !== undefined;
+  const isInScript = call.script !== undefined;
   if (!isSorted && source.type !== 'set') {
     return isDescending ? (yield* read(size - end)).reverse() : yield* read(start);
   }

@@ -10,20 +10,23 @@
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { integer64 } from '../../base/integer64.ts';
-import type { LiveValue, VersionVector } from '../../node/store.ts';
+import type { VersionVector } from '../../causality/version-vector.ts';
+import type { LiveValue } from '../../protocol/request.ts';
 import { collectionTypeOfDump, dumpOf, parseDumpedValue } from '../../rdb/dump.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
+import { holdsCollection, KeyAccess, readErrorReply } from '../access/key-access.ts';
+import { type Call, withCommand } from '../call.ts';
+import { type Command, commandGroup } from '../command.ts';
+import { oneKey, twoKeys } from '../key-specs.ts';
 import {
-  holdsCollection,
-  KeyAccess,
+  isFailedWrite,
   NOT_AN_INTEGER,
-  readErrorReply,
   SYNTAX_ERROR,
-} from '../access/key-access.ts';
-import { type Call, type CommandEntry, commandGroup, oneKey, twoKeys } from '../command.ts';
-import { isFailedWrite, writeFailedReply } from '../replies/error-replies.ts';
+  writeFailedReply,
+} from '../replies/error-replies.ts';
 import { error, isError, OK, type Reply } from '../replies/reply.ts';
 import { writtenCount } from '../strings/strings.ts';
+import { commandOf } from '../transactions/run-commands.ts';
 import { BAD_CHECKSUM, BAD_FORMAT, BUSY_KEY, dumpOnLeader, restoreCollection } from './dump.ts';
 
 const NOT_UNDONE = error(
@@ -33,7 +36,7 @@ const NOT_UNDONE = error(
 const NO_SUCH_KEY = error('ERR no such key');
 const SAME_KEY_ERROR = error('ERR source and destination objects are the same');
 const MOVE_REFUSED = error('ERR MOVE is not allowed in cluster mode');
-const IN_PROGRAM = error(
+const IN_TRANSACTION = error(
   'ERR a transaction or script cannot use a key of another database (Send this command ' +
     'separately.) [BAD_OPTION]',
 );
@@ -43,7 +46,7 @@ const RESTORE_SYNTAX =
 /** Maximum number of attempts to move a source key that keeps changing. */
 const ATTEMPTS_MAX = 100;
 
-export const TRANSFER_COMMANDS: readonly CommandEntry[] = commandGroup('generic', [
+export const TRANSFER_COMMANDS: readonly Command[] = commandGroup('generic', [
   {
     name: 'rename',
     arity: 3,
@@ -161,7 +164,7 @@ interface TargetWrite {
 async function rename(call: Call, mode: 'replace' | 'if-absent'): Promise<Reply> {
   const [, from, to] = call.args as readonly [Buffer, Buffer, Buffer];
   const onlyIfAbsent = mode === 'if-absent';
-  const keys = new KeyAccess(call, call.session.keyspace, 'none');
+  const keys = new KeyAccess(call, 'none');
   const withCollection = onLeader((_, leaderKeys) =>
     renameOnLeader(call, leaderKeys, onlyIfAbsent),
   );
@@ -224,9 +227,9 @@ async function undo(keys: KeyAccess, to: Buffer, written: TargetWrite): Promise<
 }
 
 async function copy(call: Call): Promise<Reply> {
-  const { args, session } = call;
+  const { args } = call;
   const [, from, to] = args as readonly [Buffer, Buffer, Buffer];
-  let keyspace = session.keyspace;
+  let { keyspace } = call;
   let replaces = false;
   for (let at = 3; at < args.length; at++) {
     const word = (args[at] as Buffer).toString('latin1').toLowerCase();
@@ -237,11 +240,11 @@ async function copy(call: Call): Promise<Reply> {
       keyspace = parsed;
     } else return SYNTAX_ERROR;
   }
-  if (keyspace === session.keyspace && from.equals(to)) return SAME_KEY_ERROR;
+  if (keyspace === call.keyspace && from.equals(to)) return SAME_KEY_ERROR;
   const live = await read(new KeyAccess(call), from);
   if (live === undefined) return 0;
   if ('reply' in live) return live.reply;
-  if (live.isCollection && keyspace === session.keyspace) {
+  if (live.isCollection && keyspace === call.keyspace) {
     return onLeader((_, keys) => {
       if (keys.peek(from) === undefined || (!replaces && keys.peek(to) !== undefined)) return 0;
       keys.copy(from, to);
@@ -251,17 +254,17 @@ async function copy(call: Call): Promise<Reply> {
     })(call);
   }
   const copied = await writeCopy(call, live, { keyspace, key: to, replaces });
-  if (copied === 1) new KeyAccess(call, keyspace).publish('copy_to', to);
+  if (copied === 1) new KeyAccess({ ...call, keyspace }).publish('copy_to', to);
   return copied;
 }
 
 function parseKeyspace(
-  { store }: Call,
+  { environment }: Call,
   word: Buffer | undefined,
 ): KeyspaceNumber | { refused: Reply } {
   const number = integer64(word);
   if (number === undefined) return { refused: NOT_AN_INTEGER };
-  const found = store.keyspaces.find((each) => BigInt(each.number) === number);
+  const found = environment.node.keyspaces.find((each) => BigInt(each.number) === number);
   return found?.number ?? { refused: error('ERR DB index is out of range') };
 }
 
@@ -275,32 +278,30 @@ interface Target {
 async function writeCopy(call: Call, live: LiveValue, target: Target): Promise<Reply> {
   const { keyspace, key, replaces } = target;
   const { value, expiresAt } = live;
+  if (call.transaction !== undefined && keyspace !== call.keyspace) return IN_TRANSACTION;
   if (!live.isCollection) {
-    const keys = new KeyAccess(call, keyspace, 'none');
+    const keys = new KeyAccess({ ...call, keyspace }, 'none');
     const options = replaces ? {} : ({ condition: 'absent' } as const);
     const put = await keys.write(key, { kind: 'put', value, expiresAt }, options);
     if (put.kind === 'ok') keys.publish('new', key);
     return writtenCount(put);
   }
-  if (call.program !== undefined) return IN_PROGRAM;
   const payload = await dumpKey(call, call.args[1] as Buffer);
   if (!Buffer.isBuffer(payload)) return payload ?? 0;
   const words = [key, String(expiresAt), payload, 'ABSTTL', ...(replaces ? ['REPLACE'] : [])];
-  const session = { ...call.session, keyspace };
-  const reply = await restore(callOf({ ...call, session }, 'restore', words));
-  call.session.lastReceipt = session.lastReceipt;
+  const reply = await restore(callOf({ ...call, keyspace }, 'restore', words));
   if (!isError(reply)) return 1;
   return reply.text.startsWith('BUSYKEY') ? 0 : reply;
 }
 
 async function moveToKeyspace(call: Call): Promise<Reply> {
   const [, key, word] = call.args as readonly [Buffer, Buffer, Buffer];
-  if (call.server.redirect === 'moved') return MOVE_REFUSED;
+  if (call.environment.isSingleSlot) return MOVE_REFUSED;
   const keyspace = parseKeyspace(call, word);
   if (typeof keyspace !== 'number') return keyspace.refused;
-  if (keyspace === call.session.keyspace) return SAME_KEY_ERROR;
-  const source = new KeyAccess(call, call.session.keyspace, 'none');
-  const target = new KeyAccess(call, keyspace, 'none');
+  if (keyspace === call.keyspace) return SAME_KEY_ERROR;
+  const source = new KeyAccess(call, 'none');
+  const target = new KeyAccess({ ...call, keyspace }, 'none');
   let isCopied = false;
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     const live = await read(source, key);
@@ -325,10 +326,10 @@ async function moveToKeyspace(call: Call): Promise<Reply> {
   return TOO_BUSY;
 }
 
-/** Returns a call of another command of this file, on behalf of the same client. */
+/** Returns a call of another command, on behalf of the same client. */
 function callOf(call: Call, name: string, words: readonly (string | Buffer)[]): Call {
   const args = [name, ...words].map((word) => (Buffer.isBuffer(word) ? word : Buffer.from(word)));
-  return { ...call, args, command: TRANSFER_COMMANDS.find((each) => each.name === name) };
+  return withCommand(call, commandOf(call.environment, args), args);
 }
 
 /** Returns the reply of DUMP for a key. */
@@ -343,12 +344,12 @@ async function dump(call: Call): Promise<Reply> {
 }
 
 async function restore(call: Call): Promise<Reply> {
-  const { args, server, store } = call;
+  const { args, environment } = call;
   const [, key, ttl, payload] = args as readonly [Buffer, Buffer, Buffer, Buffer];
   const options = parseRestoreOptions(args.slice(4));
   if ('refused' in options) return options.refused;
   const { replaces } = options;
-  const keys = new KeyAccess(call, call.session.keyspace, 'restore');
+  const keys = new KeyAccess(call, 'restore');
   // Redis checks for the key before it validates the other arguments.
   const refuse = async (reply: Reply) => {
     const live = replaces ? undefined : await read(keys, key);
@@ -357,7 +358,7 @@ async function restore(call: Call): Promise<Reply> {
   const ms = Number(integer64(ttl));
   if (Number.isNaN(ms)) return refuse(NOT_AN_INTEGER);
   if (ms < 0) return refuse(error('ERR Invalid TTL value, must be >= 0'));
-  const at = ms === 0 || options.isAbsolute ? ms : store.wallMs() + ms;
+  const at = ms === 0 || options.isAbsolute ? ms : call.keys.nowMs() + ms;
   const expiresAt = Math.min(at, Number.MAX_SAFE_INTEGER);
   const type = collectionTypeOfDump(payload);
   if (type !== undefined) {
@@ -365,7 +366,7 @@ async function restore(call: Call): Promise<Reply> {
       restoreCollection(call, leaderKeys, { type, replaces, expiresAt }),
     )(call);
   }
-  const { valueBytesMax } = server.limits;
+  const { valueBytesMax } = environment.limits;
   const value = parseDumpedValue(payload, valueBytesMax);
   if (value === 'size') {
     const hint = 'split it over several keys';

@@ -3,8 +3,7 @@
 // and travels as bytes. Only scripts and HTTP need its elements as values.
 
 import { STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
-import type { ProgramContext } from '../call.ts';
-import type { Call } from '../command.ts';
+import { type Call, protocolOf, type Transaction } from '../call.ts';
 import { map, type Reply } from './reply.ts';
 import { RespWriter } from './resp-writer.ts';
 
@@ -26,11 +25,10 @@ const STEP_BYTES = 4 * 1024 * 1024;
 /** Throws ReplyTooLarge. */
 export function* elementsReply(call: Call, elements: Elements): Steps<Reply> {
   const { shape, count, slice } = elements;
-  const { replySize } = call.program as ProgramContext;
-  const protocol = call.protocol ?? call.session.protocol;
+  const { replySize } = call.transaction as Transaction;
+  const protocol = protocolOf(call);
   const step = Math.min(STEP_ELEMENTS, Math.ceil(STEP_BYTES / (replySize.elementBytes + 1)));
-  const isInScript = call.protocol !== undefined;
-  if (count > STEP_ELEMENTS && !isInScript && !call.session.isHttp) {
+  if (count > STEP_ELEMENTS && call.script === undefined && !call.caller.isHttp) {
     return yield* encodeElements(call, elements, step);
   }
   const all: Reply[] = [];
@@ -49,8 +47,8 @@ function* encodeElements(
   { shape, count, slice }: Elements,
   step: number,
 ): Steps<Reply> {
-  const { replySize } = call.program as ProgramContext;
-  const { protocol } = call.session;
+  const { replySize } = call.transaction as Transaction;
+  const { protocol } = call.caller;
   const itemCount = shape === 'map' || shape === 'pairs' ? 2 * count : count;
   const header = protocol === 3 ? `${RESP3_TYPES[shape]}${count}` : `*${itemCount}`;
   const parts: Uint8Array[] = [Buffer.from(`${header}\r\n`)];

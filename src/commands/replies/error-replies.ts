@@ -14,10 +14,14 @@
 
 import { type ErrorCode, formatErrorWithFix, KvorumError, messageOf } from '../../base/errors.ts';
 import type { Log } from '../../host/host.ts';
-import type { ChangeOutcome, NoResponse, WriteOutcome } from '../../node/store.ts';
-import { formatDataCenter } from '../../server/explanation-text.ts';
-import { commonError, error, isError, OK, type Reply } from './reply.ts';
-import { type FailedWrite, type FailureCause, findCause } from './write-failure.ts';
+import type { NoResponse, WriteOutcome } from '../../protocol/request.ts';
+import { commonError, error, isError, type Reply } from './reply.ts';
+import {
+  type FailedWrite,
+  type FailureCause,
+  findCause,
+  formatDataCenter,
+} from './write-failure.ts';
 
 const GENERIC = 'ERR';
 const DISK = 'MISCONF Errors writing to the disk.';
@@ -76,6 +80,8 @@ export const WRONG_TYPE = commonError(
   'WRONGTYPE Operation against a key holding the wrong kind of value',
 );
 
+export const NOT_AN_INTEGER: Reply = error('ERR value is not an integer or out of range');
+export const SYNTAX_ERROR: Reply = error('ERR syntax error');
 const INTERNAL_ERROR = error('ERR internal error');
 
 const refusals = new WeakMap<KvorumError, Reply>();
@@ -138,16 +144,6 @@ export function abortedReply(cause: Reply): Reply {
   return error(`EXECABORT Transaction discarded because of: ${isError(cause) ? cause.text : ''}`);
 }
 
-/** Returns the reply for a change made through consensus. */
-export function changeReply(outcome: ChangeOutcome): Reply {
-  if (outcome.kind === 'decided') return OK;
-  const { needed, voters } = outcome;
-  const what = `fewer than ${needed} of ${voters.join(', ')} agreed in time`;
-  return replyOf('INDETERMINATE', `${what} (The command is safe to retry.)`);
-}
-
-export type FailedWriteOutcome = FailedWrite;
-
 export function readFailedReply(outcome: NoResponse): Reply {
   const { needed, got, isBehind, isRebuilding } = outcome;
   if (isBehind) {
@@ -162,8 +158,10 @@ export function readFailedReply(outcome: NoResponse): Reply {
   return replyOf('NO_ANSWER', `(${numbers})`);
 }
 
-/** Returns the error of a read-only program, such as HGET, which the leader has not executed. */
-export function leaderReadFailedReply(outcome: FailedWriteOutcome): Reply {
+/**
+ * Returns the error of a read-only transaction, such as HGET, which the leader has not executed.
+ */
+export function leaderReadFailedReply(outcome: FailedWrite): Reply {
   if (outcome.kind === 'not-applied' && outcome.why !== undefined) {
     return replyOf('NO_ANSWER', `(${outcome.why.message})`);
   }
@@ -181,7 +179,7 @@ export function mergeFailedReply(why: string): Reply {
   return replyOf('MERGE_FAILED', `the siblings could not be merged: ${why} (${advice})`);
 }
 
-export function writeFailedReply(outcome: FailedWriteOutcome): Reply {
+export function writeFailedReply(outcome: FailedWrite): Reply {
   const { code, message } = describeFailedWrite(outcome);
   if (outcome.kind === 'indeterminate') {
     const advice = 'the write may or may not take effect: read it back before writing again';
@@ -192,7 +190,7 @@ export function writeFailedReply(outcome: FailedWriteOutcome): Reply {
 }
 
 /** Returns the cause of a failed write, without advice. */
-export function describeFailedWrite(outcome: FailedWriteOutcome): FailureCause {
+export function describeFailedWrite(outcome: FailedWrite): FailureCause {
   if (outcome.kind === 'not-applied' && outcome.why !== undefined) return outcome.why;
   const counts = `W=${outcome.needed}${formatDataCenter(outcome)}, ${outcome.got}`;
   const tooFew: FailureCause =
@@ -202,6 +200,6 @@ export function describeFailedWrite(outcome: FailedWriteOutcome): FailureCause {
   return findCause(outcome) ?? tooFew;
 }
 
-export function isFailedWrite(outcome: WriteOutcome): outcome is FailedWriteOutcome {
+export function isFailedWrite(outcome: WriteOutcome): outcome is FailedWrite {
   return outcome.kind === 'not-applied' || outcome.kind === 'indeterminate';
 }

@@ -142,3 +142,8 @@ export function isStreamed(reply: Reply): reply is StreamedArray {
   if (typeof reply !== 'object' || reply === null) return false;
   return 'kind' in reply && reply.kind === 'streamed-array';
 }
+
+/** The result of a step that can end its command with an error reply. */
+export interface Refused {
+  readonly refused: Reply;
+}

@@ -11,11 +11,8 @@
 // The most frequent replies (+OK, bulk strings, null, small integers) are written byte by byte,
 // without an intermediate string or buffer.
 
-import type { Socket } from 'node:net';
 import type { ByteSpan } from '../../base/bytes.ts';
-import { writeAtOnce, writeTogether } from '../../host/cheap-sockets.ts';
-import type { Reply, ReplyNode } from './reply.ts';
-import { OK } from './reply.ts';
+import { OK, type Reply, type ReplyNode } from './reply.ts';
 
 const CR = 0x0d;
 const LF = 0x0a;
@@ -67,6 +64,14 @@ function recycle(bytes: Buffer): void {
   if (isReusable && spares.length < SPARES_MAX) spares.push(bytes);
 }
 
+/** The destination of encoded replies. */
+export interface Output {
+  /** Writes as many of the first `length` bytes as need no waiting, and returns their number. */
+  writeAtOnce(bytes: Buffer, length: number): number;
+  /** Writes the parts, and may keep them. */
+  write(parts: Buffer[]): void;
+}
+
 export class RespWriter {
   /** Protocol version of the following replies; HELLO changes it between two replies. */
   protocol: 2 | 3 = 2;
@@ -98,17 +103,17 @@ export class RespWriter {
   }
 
   /** Sends everything that was written since the last call. */
-  sendTo(socket: Socket): void {
+  sendTo(output: Output): void {
     if (this.#fullParts.length === 0) {
       const bytes = this.#bytes;
-      const sent = writeAtOnce(socket, bytes, this.#length);
-      if (sent < this.#length) socket.write(bytes.subarray(sent, this.#length));
+      const sent = output.writeAtOnce(bytes, this.#length);
+      if (sent < this.#length) output.write([bytes.subarray(sent, this.#length)]);
       else recycle(bytes);
       this.#beginBatch();
       return;
     }
     if (this.#length > 0) this.#fullParts.push(this.take());
-    writeTogether(socket, this.#fullParts);
+    output.write(this.#fullParts);
     this.#fullParts = [];
     this.#fullPartsBytes = 0;
   }

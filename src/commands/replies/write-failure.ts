@@ -4,7 +4,7 @@
 // the node that coordinates the key, and a message with the counts would contradict itself.
 
 import type { ErrorCode } from '../../base/errors.ts';
-import type { WriteOutcome } from '../../node/store.ts';
+import type { WriteOutcome } from '../../protocol/request.ts';
 
 export type FailedWrite = Extract<WriteOutcome, { kind: 'not-applied' | 'indeterminate' }>;
 
@@ -35,4 +35,15 @@ export function findCause({
     'enough replicas are reachable, but the node that coordinates the key could not start the ' +
     'write in time';
   return { code: 'OVERLOADED', message };
+}
+
+/**
+ * Returns ` in data center east` if a failure concerns one data center, or else an empty string.
+ */
+export function formatDataCenter({
+  dataCenter,
+}: {
+  readonly dataCenter?: string | undefined;
+}): string {
+  return dataCenter === undefined ? '' : ` in data center ${dataCenter}`;
 }

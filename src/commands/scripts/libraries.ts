@@ -5,9 +5,11 @@
 import { printable } from '../../base/byte-text.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { error, type Reply } from '../replies/reply.ts';
 import { TimeSlices } from '../time-slices.ts';
 import { INVALID_NAME } from './function-registry.ts';
 import { type Script, sha1Of, shebangWords } from './script-cache.ts';
+import { ScriptAborted } from './script-host.ts';
 import { toBuffer } from './script-values.ts';
 import { type CheckDependencies, checkScript } from './source-check.ts';
 
@@ -200,4 +202,11 @@ function parseName(text: Buffer): string {
     throw new LibraryError(`Engine '${printable(engine)}' not found`);
   }
   return name;
+}
+
+/** Returns the reply for an error that a method of Libraries has thrown. Rethrows other errors. */
+export function libraryErrorReply(thrown: unknown): Reply {
+  if (thrown instanceof LibraryError) return error(`ERR ${thrown.message}`);
+  if (thrown instanceof ScriptAborted) return thrown.reply;
+  throw thrown;
 }

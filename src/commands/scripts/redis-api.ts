@@ -2,7 +2,6 @@
 // `pcall` that returns the text of an error table. Clients match the error texts, so they are those
 // of redis-server.
 
-import { createHash } from 'node:crypto';
 import { REDIS_VERSION } from '../../base/versions.ts';
 import {
   allocateString,
@@ -28,6 +27,7 @@ import {
   withStatus,
 } from '../../lua/lua.ts';
 import { numberToArgument, tagged, toLua, withErrorCode } from './lua-conversion.ts';
+import { sha1Of } from './script-cache.ts';
 import { LOG_LEVELS, type ScriptHost } from './script-host.ts';
 import { COMMAND_BYTES_MAX, type Protocol, toBuffer, ValueLimitError } from './script-values.ts';
 
@@ -96,7 +96,7 @@ export const FULL_API: Members = {
     if (args.length !== 1) throw apiError('wrong number of arguments');
     const text = toText(args[0]) ?? '';
     spend(1_000 + 2 * text.length);
-    return createHash('sha1').update(text, 'latin1').digest('hex');
+    return sha1Of(Buffer.from(text, 'latin1'));
   },
   setresp(args) {
     if (args.length !== 1) throw apiError('redis.setresp() requires one argument.');

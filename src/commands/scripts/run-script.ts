@@ -1,28 +1,26 @@
-// Runs a script as a part of a program. A short script runs synchronously on the server's thread.
+// Runs a script in its transaction. A short script runs synchronously on the server's thread.
 //
-// If its program may wait, a script is suspended at a command that needs another node or the disk,
-// or that ends a time slice. Inside `pcall` or a coroutine it cannot be suspended. The run is then
-// abandoned, and the script restarts when the reply has arrived. It gets the same replies, random
-// numbers and clock readings as before, so no command runs twice. A script that exceeds its budget
-// between two suspensions restarts in the same way on a worker thread (slow-scripts.ts).
+// If its transaction may wait, a script is suspended at a command that needs another node or the
+// disk, or that ends a time slice. Inside `pcall` or a coroutine it cannot be suspended. The run is
+// then abandoned, and the script restarts when the reply has arrived. It gets the same replies,
+// random numbers and clock readings as before, so no command runs twice. A script that exceeds its
+// budget between two suspensions restarts in the same way on a worker thread (slow-scripts.ts).
 
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { sleep } from '../../host/host.ts';
-import { declineUnlessMayWait, type ProgramContext, takeSeed } from '../call.ts';
-import type { Call, FindCommand } from '../command.ts';
+import { type Call, declineUnlessMayWait, type Transaction, takeSeed } from '../call.ts';
 import { error, type Reply } from '../replies/reply.ts';
 import { TimeSlices } from '../time-slices.ts';
 import { BudgetExceeded, INLINE_MS_MAX, INLINE_WORK_MAX, InlineBudget } from './inline-budget.ts';
-import { ScriptAborted } from './script-aborted.ts';
-import { isLongText, type Script, syntaxErrorReply } from './script-cache.ts';
-import { ScriptCalls } from './script-calls.ts';
+import { isLongText, type Script, type ScriptCall, syntaxErrorReply } from './script-cache.ts';
+import { ScriptCommands } from './script-commands.ts';
 import {
   runProgram,
   type ScriptInput,
   type ScriptOutcome,
   type ScriptSource,
 } from './script-engine.ts';
-import type { LogLevel, ScriptHost } from './script-host.ts';
+import { type LogLevel, ScriptAborted, type ScriptHost } from './script-host.ts';
 import {
   type Protocol,
   type ScriptValue,
@@ -33,16 +31,6 @@ import {
   ValueLimitError,
 } from './script-values.ts';
 import type { SlicedScript, ThreadHost } from './slow-scripts.ts';
-
-export interface ScriptJob {
-  readonly script: Script;
-  readonly keys: readonly Buffer[];
-  readonly args: readonly Buffer[];
-  /** Whether write commands are rejected. */
-  readonly isReadOnly: boolean;
-  /** Whether `maxmemory` was reached when the script began. */
-  readonly isOutOfMemory?: boolean;
-}
 
 /**
  * Maximum total size of the command replies that are kept while a script runs on the main thread.
@@ -65,18 +53,22 @@ class PendingReply {
 }
 
 /**
- * Runs a script in the program of `call`. Throws or rejects with ScriptAborted, DECLINED or the
+ * Runs a script in the transaction of `call`. Throws or rejects with ScriptAborted, DECLINED or the
  * errors of Store.get.
  */
-export function runScript(call: Call, find: FindCommand, job: ScriptJob): MaybePromise<Reply> {
-  const run = new ScriptRun(call, find, job);
+export function runScript(
+  call: Call,
+  scriptCall: ScriptCall,
+  isOutOfMemory: boolean,
+): MaybePromise<Reply> {
+  const run = new ScriptRun(call, scriptCall, isOutOfMemory);
   const reply = run.attempt();
   return reply instanceof Promise ? reply.finally(() => run.endSlices()) : reply;
 }
 
 class ScriptRun extends InlineBudget implements ScriptHost {
   readonly #call: Call;
-  readonly #calls: ScriptCalls;
+  readonly #calls: ScriptCommands;
   readonly #script: Script;
   /** The script's input, which is identical for all attempts. */
   readonly #input: ScriptSource & ScriptInput;
@@ -96,30 +88,29 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   /** Set when the script has used up its first time slice. */
   #sliced: SlicedScript | undefined;
 
-  constructor(call: Call, find: FindCommand, job: ScriptJob) {
-    super(call.server.clock);
+  constructor(call: Call, scriptCall: ScriptCall, isOutOfMemory: boolean) {
+    super(call.environment.clock);
     this.#call = call;
-    this.#calls = new ScriptCalls(call, find, job);
-    this.#script = job.script;
-    const { sha, functionName, text, luaFrom } = job.script;
-    const program = call.program as ProgramContext;
-    const randomState = takeSeed(program);
-    const keys = job.keys.map((key) => key.toString('latin1'));
-    const args = job.args.map((arg) => arg.toString('latin1'));
+    this.#calls = new ScriptCommands(call, { isReadOnly: scriptCall.isReadOnly, isOutOfMemory });
+    this.#script = scriptCall.script;
+    const { sha, functionName, text, luaFrom } = scriptCall.script;
+    const randomState = takeSeed(call.transaction as Transaction);
+    const keys = scriptCall.keys.map((key) => key.toString('latin1'));
+    const args = scriptCall.args.map((arg) => arg.toString('latin1'));
     this.#input = { sha, functionName, text, luaFrom, keys, args, randomState };
   }
 
   attempt(): MaybePromise<Reply> {
-    const { program: context } = this.#call;
+    const mayWait = this.#call.transaction?.mayWait;
     // `isSlow` is reset only by a run on a thread, so it says nothing about other nodes' calls.
-    const isSlow = context?.mayWait ? this.#script.isSlow : isLongText(this.#script.text);
+    const isSlow = mayWait ? this.#script.isSlow : isLongText(this.#script.text);
     if (isSlow) return this.#runOnThread();
     this.#commandCount = 0;
     this.#clockReadingCount = 0;
     this.#logLineCount = 0;
     this.#isContinuing = false;
     return this.#execute(() => {
-      const program = this.compile(this.#call.server.scripts.compiled, this.#input);
+      const program = this.compile(this.#call.environment.scripts.compiled, this.#input);
       if (typeof program === 'string') return toScriptValue(syntaxErrorReply(program), 2);
       return runProgram(program, this.#input, this);
     });
@@ -142,16 +133,16 @@ class ScriptRun extends InlineBudget implements ScriptHost {
       if (!(thrown instanceof BudgetExceeded)) throw thrown;
     }
     if (this.renew()) {
-      return new TimeSlices(this.#call.server.clock).nextTick().then(() => this.#restart());
+      return new TimeSlices(this.#call.environment.clock).nextTick().then(() => this.#restart());
     }
-    declineUnlessMayWait(this.#call.program);
+    declineUnlessMayWait(this.#call);
     this.#script.isSlow = true;
     this.#script.overrunCount++;
     return this.#runOnThread();
   }
 
   async #continueLater(run: () => ScriptOutcome): Promise<Reply> {
-    const { clock, scripts, transactions } = this.#call.server;
+    const { clock, scripts, work } = this.#call.environment;
     const awaited = this.#awaited;
     this.#awaited = undefined;
     const isSliceOver = awaited === undefined || this.isSliceOver;
@@ -164,7 +155,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     }
     this.#sliced?.check();
     this.#isContinuing = true;
-    return transactions.quota.run(clock, () => {
+    return work.run(clock, () => {
       this.resume();
       return this.#execute(run);
     });
@@ -177,8 +168,8 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   }
 
   #restart(): MaybePromise<Reply> {
-    const { clock, transactions } = this.#call.server;
-    return transactions.quota.run(clock, () => {
+    const { clock, work } = this.#call.environment;
+    return work.run(clock, () => {
       this.resume();
       return this.attempt();
     });
@@ -190,10 +181,10 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   }
 
   async #runOnThread(): Promise<Reply> {
-    declineUnlessMayWait(this.#call.program);
+    declineUnlessMayWait(this.#call);
     this.#sliced?.check();
     this.endSlices();
-    const { clock, random, scripts } = this.#call.server;
+    const { clock, random, scripts } = this.#call.environment;
     const job = {
       ...this.#input,
       replies: this.#replies,
@@ -201,7 +192,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
       loggedLineCount: this.#loggedLineCount,
       // The reply must not be pre-encoded for an HTTP session, because the HTTP API turns replies
       // into JSON.
-      mayEncode: !this.#call.session.isHttp,
+      mayEncode: !this.#call.caller.isHttp,
     };
     let commandMs = 0;
     const host: ThreadHost = {
@@ -228,7 +219,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   }
 
   call(words: readonly string[], protocol: Protocol, maySuspend: boolean): ScriptValue | undefined {
-    const suspends = maySuspend && this.#call.program?.mayWait === true;
+    const suspends = maySuspend && this.#call.transaction?.mayWait === true;
     if (this.#commandCount === this.#replies.length) {
       // A command on a large value takes more time than its cost in the work budget suggests.
       if (!suspends) this.checkTime();
@@ -259,11 +250,11 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   log(level: LogLevel, text: string): void {
     if (++this.#logLineCount <= this.#loggedLineCount) return;
     this.#loggedLineCount++;
-    this.#call.server.scripts.log[level]('script-says', { text });
+    this.#call.environment.scripts.log[level]('script-says', { text });
   }
 
   seconds(): number {
-    const { clock } = this.#call.server;
+    const { clock } = this.#call.environment;
     return (this.#clockReadings[this.#clockReadingCount++] ??= clock.monotonicMs() / 1_000);
   }
 }

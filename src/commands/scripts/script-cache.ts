@@ -3,7 +3,7 @@
 
 import { hash } from 'node:crypto';
 import { printable } from '../../base/byte-text.ts';
-import { splitInlineWords } from '../../server/resp/protocol/resp-parser.ts';
+import { splitInlineWords } from '../../base/inline-words.ts';
 import { error, type Reply } from '../replies/reply.ts';
 
 export interface Script {
@@ -119,6 +119,10 @@ export function sha1Of(text: Buffer): string {
   return hash('sha1', text);
 }
 
+export function isSha(text: string): boolean {
+  return /^[0-9a-f]{40}$/.test(text);
+}
+
 /** Whether a script is too long to be compiled on the main thread. */
 export function isLongText(text: Buffer): boolean {
   return text.length > LONG_TEXT_BYTES;
@@ -156,4 +160,13 @@ export function scriptOf(text: Buffer, isLoaded: boolean, sha = sha1Of(text)): S
     }
   }
   return { ...script, luaFrom, flags };
+}
+
+/** A script with the arguments of one call. */
+export interface ScriptCall {
+  readonly script: Script;
+  readonly keys: readonly Buffer[];
+  readonly args: readonly Buffer[];
+  /** Whether write commands are rejected. */
+  readonly isReadOnly: boolean;
 }

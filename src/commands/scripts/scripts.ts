@@ -1,4 +1,4 @@
-// The scripting state of a server: known scripts, their compiled forms, function libraries, and the
+// The scripting state of a node: known scripts, their compiled forms, function libraries, and the
 // threads for slow scripts.
 
 import type { Clock, Log } from '../../host/host.ts';
@@ -14,8 +14,12 @@ export class Scripts {
   readonly slow: SlowScripts;
   readonly clock: Clock;
   readonly log: Log;
+  /** Adds the script with this SHA-1 to `known`, if any node of the cluster has it. */
+  readonly learn: (sha: string) => Promise<void>;
 
-  constructor(clock: Clock, log: Log) {
+  /** Without `learn`, the node has no cluster to ask. */
+  constructor(clock: Clock, log: Log, learn: Scripts['learn'] = () => Promise.resolve()) {
+    this.learn = learn;
     this.slow = new SlowScripts(clock);
     this.clock = clock;
     this.log = log;

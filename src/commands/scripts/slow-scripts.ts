@@ -7,9 +7,8 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { type CommandLimits, commandLimits } from '../../datatypes/command-memory.ts';
 import type { Clock, Timer } from '../../host/host.ts';
 import { type EncodedReply, error, type Reply } from '../replies/reply.ts';
-import { ScriptAborted } from './script-aborted.ts';
 import type { CheckResult, ScriptInput, ScriptSource } from './script-engine.ts';
-import type { LogLevel, ScriptHost } from './script-host.ts';
+import { type LogLevel, ScriptAborted, type ScriptHost } from './script-host.ts';
 import { type Protocol, type ScriptValue, toReply } from './script-values.ts';
 
 /** A worker-thread job that checks the source of a script or library. */

@@ -3,7 +3,9 @@
 import { block, blocking, updateOrWait } from '../access/blocking.ts';
 import type { CollectionKeys } from '../access/collection-keys.ts';
 import { parseTimeoutSeconds } from '../arguments.ts';
-import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
+import type { Call } from '../call.ts';
+import { commandGroup, type Row } from '../command.ts';
+import { oneKey } from '../key-specs.ts';
 import { parseZmpop, popScored, popWithKey, type ScoreEnd } from './pops.ts';
 import { pairOf } from './sorted-set-keys.ts';
 

@@ -4,8 +4,8 @@ import { isOnMap, type Position, positionOf, type Shape } from '../../datatypes/
 import { parseScore } from '../../datatypes/sorted-sets/score-text.ts';
 import type { SortedSet } from '../../datatypes/sorted-sets/sorted-sets.ts';
 import { throwReply } from '../access/collection-keys.ts';
-import { SYNTAX_ERROR } from '../access/key-access.ts';
 import { optionOf, parseInteger } from '../arguments.ts';
+import { SYNTAX_ERROR } from '../replies/error-replies.ts';
 import { error, errorWithBytes } from '../replies/reply.ts';
 
 /** Where a search command has its center and its area. */

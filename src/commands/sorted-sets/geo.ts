@@ -18,11 +18,13 @@ import {
 } from '../../datatypes/sorted-sets/sorted-sets.ts';
 import { forEachRange, type Steps, sortInSteps } from '../../datatypes/steps.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
-import { SYNTAX_ERROR } from '../access/key-access.ts';
 import { optionOf } from '../arguments.ts';
-import { type Call, commandGroup, type KeySpec, oneKey, type Row, twoKeys } from '../command.ts';
-import { firstKeyAnd } from '../key-specs.ts';
+import type { Call } from '../call.ts';
+import { commandGroup, type Row } from '../command.ts';
+import type { KeySpec } from '../command-spec.ts';
+import { firstKeyAnd, oneKey, twoKeys } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
+import { SYNTAX_ERROR } from '../replies/error-replies.ts';
 import type { Reply } from '../replies/reply.ts';
 import {
   type Area,

@@ -11,7 +11,8 @@ import type {
 import { collectRanges } from '../../datatypes/steps.ts';
 import { onLeader } from '../access/collection-keys.ts';
 import { fail, failSyntax, optionOf, parseInteger } from '../arguments.ts';
-import { oneKey, type Row, twoKeys } from '../command.ts';
+import type { Row } from '../command.ts';
+import { oneKey, twoKeys } from '../key-specs.ts';
 import {
   FAST_READ,
   PER_RANGE,

@@ -4,7 +4,8 @@ import { formatScore } from '../../datatypes/sorted-sets/score-text.ts';
 import { memberOf, type Scored, SortedSet } from '../../datatypes/sorted-sets/sorted-sets.ts';
 import type { Steps } from '../../datatypes/steps.ts';
 import type { CollectionKeys } from '../access/collection-keys.ts';
-import { type Call, oneKey } from '../command.ts';
+import type { Call } from '../call.ts';
+import { oneKey } from '../key-specs.ts';
 import type { EventName } from '../keyspace-events.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import type { Reply } from '../replies/reply.ts';
@@ -49,12 +50,14 @@ export function updateSortedSet(keys: CollectionKeys, key: Buffer): SortedSet | 
 
 /** Replaces a key with elements in ascending order, and returns their number. */
 export function* storeScored(
-  { server }: Call,
+  { environment }: Call,
   keys: CollectionKeys,
   { key, elements, event }: { key: Buffer; elements: readonly Scored[]; event: EventName },
 ): Steps<number> {
   if (elements.length > 0) {
-    yield* new SortedSet(keys.replace(key, 'zset'), server.settings.encodingLimits).fill(elements);
+    yield* new SortedSet(keys.replace(key, 'zset'), environment.settings.encodingLimits).fill(
+      elements,
+    );
     keys.publish(event, key);
   } else if (keys.delete(key)) {
     keys.publish('del', key);

@@ -12,8 +12,10 @@ import { collectRanges, type Steps, sumOverBatches } from '../../datatypes/steps
 import { NULL_ARRAY } from '../access/blocking.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { fail, failSyntax, optionOf } from '../arguments.ts';
-import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
+import type { Call } from '../call.ts';
+import { commandGroup, type Row } from '../command.ts';
 import { scanElements } from '../element-scan.ts';
+import { oneKey } from '../key-specs.ts';
 import { sampleElements } from '../random-elements.ts';
 import type { Reply } from '../replies/reply.ts';
 import { OPERATION_ROWS } from './algebra.ts';
@@ -64,7 +66,7 @@ function parseAddition(args: readonly Buffer[], flags: string[]): Addition {
 
 /** Adds members to the command's first key, and returns the reply of ZADD. */
 export function* addScored(
-  { args, server }: Call,
+  { args, environment }: Call,
   keys: CollectionKeys,
   addition: Addition,
 ): Steps<Reply> {
@@ -73,7 +75,7 @@ export function* addScored(
   const collection =
     only === 'existing' ? keys.update(key, 'zset') : keys.updateOrCreate(key, 'zset');
   if (collection === undefined) return isIncrement ? null : 0;
-  const set = new SortedSet(collection, server.settings.encodingLimits);
+  const set = new SortedSet(collection, environment.settings.encodingLimits);
   let [added, updated] = [0, 0];
   let score: number | undefined;
   const outcomes = yield* collectRanges(elements.length, (start, end) => {

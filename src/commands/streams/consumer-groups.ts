@@ -15,7 +15,9 @@ import {
   onLeader,
 } from '../access/collection-keys.ts';
 import { fail, optionOf, parseBigInteger } from '../arguments.ts';
-import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
+import type { Call } from '../call.ts';
+import { commandGroup, type Row } from '../command.ts';
+import { oneKey } from '../key-specs.ts';
 import { error, OK, type Reply } from '../replies/reply.ts';
 import {
   failNoGroup,

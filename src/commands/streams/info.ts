@@ -12,7 +12,9 @@ import { formatId } from '../../datatypes/streams/stream-id.ts';
 import type { IdRange, Stream } from '../../datatypes/streams/streams.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { fail, optionOf, parseInteger } from '../arguments.ts';
-import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
+import type { Call } from '../call.ts';
+import { commandGroup, type Row } from '../command.ts';
+import { oneKey } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import { map, type Reply } from '../replies/reply.ts';
 import {

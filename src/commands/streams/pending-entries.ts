@@ -20,8 +20,9 @@ import type { IdRange } from '../../datatypes/streams/streams.ts';
 import { NULL_ARRAY } from '../access/blocking.ts';
 import { type CollectionKeys, onLeader, throwReply } from '../access/collection-keys.ts';
 import { fail, failSyntax, optionOf, parseBigInteger, parseInteger } from '../arguments.ts';
-import type { ProgramContext } from '../call.ts';
-import { type Call, commandGroup, oneKey } from '../command.ts';
+import type { Call, Transaction } from '../call.ts';
+import { commandGroup } from '../command.ts';
+import { oneKey } from '../key-specs.ts';
 import { errorWithBytes, type Reply } from '../replies/reply.ts';
 import type { ReplySize } from '../replies/reply-size.ts';
 import { openConsumer, recordAttempt } from './consumer-groups.ts';
@@ -125,13 +126,13 @@ class Claim {
   readonly #replySize: ReplySize;
   #owner: Consumer | undefined;
 
-  constructor({ args, program }: Call, keys: CollectionKeys, command: string) {
+  constructor({ args, transaction }: Call, keys: CollectionKeys, command: string) {
     const idleMsMin = parseInteger(args[4], `Invalid min-idle-time argument for ${command}`);
     const flags = { isForced: false, isIdOnly: false };
     this.options = { idleMsMin, deliveredMs: keys.nowMs, deliveries: -1n, ...flags };
     this.#args = args;
     this.#keys = keys;
-    this.#replySize = (program as ProgramContext).replySize;
+    this.#replySize = (transaction as Transaction).replySize;
   }
 
   /** Finds or creates the consumer, once the arguments are known to be valid. */

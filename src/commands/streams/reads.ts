@@ -8,7 +8,9 @@ import type { Stream, StreamEntry } from '../../datatypes/streams/streams.ts';
 import { block, blocking, NULL_ARRAY, updateOrWait } from '../access/blocking.ts';
 import type { CollectionKeys } from '../access/collection-keys.ts';
 import { fail, failSyntax, optionOf, parseInteger, parseTimeoutMs } from '../arguments.ts';
-import { type Call, commandGroup, type KeySpec } from '../command.ts';
+import type { Call } from '../call.ts';
+import { commandGroup } from '../command.ts';
+import type { KeySpec } from '../command-spec.ts';
 import { elementsOf, elementsReply } from '../replies/elements-reply.ts';
 import { map, type Reply } from '../replies/reply.ts';
 import { openConsumer, recordAttempt } from './consumer-groups.ts';
@@ -120,7 +122,7 @@ function* read(call: Call, keys: CollectionKeys): Steps<Reply> {
 }
 
 function openForRead(call: Call, keys: CollectionKeys, key: Buffer): Stream | undefined {
-  const isWaiting = call.program?.blocking === 'waiting';
+  const isWaiting = call.transaction?.blocking === 'waiting';
   if (isWaiting && updateOrWait(call, keys, { key, type: 'stream' }) === undefined) return;
   return readStream(call, keys, key);
 }

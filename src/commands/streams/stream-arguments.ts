@@ -14,7 +14,7 @@ import {
 import { type IdRange, Stream, type StreamEntry } from '../../datatypes/streams/streams.ts';
 import { type CollectionKeys, throwReply } from '../access/collection-keys.ts';
 import { fail, optionOf } from '../arguments.ts';
-import type { Call } from '../command.ts';
+import type { Call } from '../call.ts';
 import type { Elements } from '../replies/elements-reply.ts';
 import { errorWithBytes, type Reply } from '../replies/reply.ts';
 
@@ -46,8 +46,8 @@ export function parseRangeEnd(word: Buffer): StreamId {
   return id === MIN_ID ? fail('invalid end ID for the interval') : id - 1n;
 }
 
-export function streamOf({ server }: Call, collection: Collection): Stream {
-  return new Stream(collection, server.settings.encodingLimits);
+export function streamOf({ environment }: Call, collection: Collection): Stream {
+  return new Stream(collection, environment.settings.encodingLimits);
 }
 
 export function readStream(call: Call, keys: CollectionKeys, key: Buffer): Stream | undefined {

@@ -12,7 +12,9 @@ import type { Trim } from '../../datatypes/streams/streams.ts';
 import { NULL_ARRAY } from '../access/blocking.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { fail, failSyntax, optionOf, parseBigInteger, parseInteger } from '../arguments.ts';
-import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
+import type { Call } from '../call.ts';
+import { commandGroup, type Row } from '../command.ts';
+import { oneKey } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import { OK, type Reply } from '../replies/reply.ts';
 import {
@@ -43,7 +45,7 @@ interface AddOptions {
 }
 
 /** Parses the options of XADD or XTRIM. */
-function parseOptions({ args, server }: Call, isAdd: boolean): AddOptions {
+function parseOptions({ args, environment }: Call, isAdd: boolean): AddOptions {
   let keep: Trim['keep'] | undefined;
   let limit: number | undefined;
   let wanted: WantedId = 'automatic';
@@ -70,7 +72,7 @@ function parseOptions({ args, server }: Call, isAdd: boolean): AddOptions {
     }
   }
   checkTrim({ hasThreshold: keep !== undefined, isAdd, isApproximate, limit });
-  const entries = TRIMMED_BLOCKS * server.settings.encodingLimits.streamNodeEntries;
+  const entries = TRIMMED_BLOCKS * environment.settings.encodingLimits.streamNodeEntries;
   const usual = Math.min(entries || TRIMMED_ENTRIES_WITHOUT_BLOCKS, TRIMMED_ENTRIES_MAX);
   const most = (isApproximate && (limit ?? usual)) || Number.POSITIVE_INFINITY;
   return { trim: keep && { keep, isApproximate, limit: most }, creates, wanted, fieldsAt: at + 1 };

@@ -2,18 +2,20 @@
 
 import { integer64 } from '../../base/integer64.ts';
 import { combineBits, countOnesInRange, firstBit } from '../../datatypes/strings/bits.ts';
-import {
-  type Change,
-  consistentReadLevel,
-  evaluateEdit,
-  findKeyspaceByNumber,
-  type GetOutcome,
-  validateEdit,
-} from '../../node/store.ts';
-import { KeyAccess, NOT_AN_INTEGER, SYNTAX_ERROR } from '../access/key-access.ts';
+import { evaluateEdit, validateEdit } from '../../datatypes/strings/edit.ts';
+import { consistentReadLevel, findKeyspaceByNumber } from '../../protocol/keyspace.ts';
+import type { Change, GetOutcome } from '../../protocol/request.ts';
+import { KeyAccess } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
-import { type Call, commandGroup, oneKey } from '../command.ts';
-import { isFailedWrite, writeFailedReply } from '../replies/error-replies.ts';
+import type { Call } from '../call.ts';
+import { commandGroup } from '../command.ts';
+import { oneKey } from '../key-specs.ts';
+import {
+  isFailedWrite,
+  NOT_AN_INTEGER,
+  SYNTAX_ERROR,
+  writeFailedReply,
+} from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
 import { TOO_BUSY } from './compare-and-set.ts';
 import { isReversed, rangeOf, stringOf } from './ranges.ts';
@@ -273,8 +275,10 @@ async function combineIntoSource(call: Call, combination: Combination): Promise<
   const { operator, others, targetCount } = combination;
   const target = call.args[2] as Buffer;
   const keys = new KeyAccess(call);
-  const r = consistentReadLevel(findKeyspaceByNumber(call.store.keyspaces, call.session.keyspace));
-  const endMs = call.server.clock.monotonicMs() + call.server.limits.silentWaitMsMax;
+  const r = consistentReadLevel(
+    findKeyspaceByNumber(call.environment.node.keyspaces, call.keyspace),
+  );
+  const endMs = call.environment.clock.monotonicMs() + call.environment.limits.silentWaitMsMax;
   do {
     const read = await keys.read(target, { r });
     const old = stringOf(read);
@@ -287,7 +291,7 @@ async function combineIntoSource(call: Call, combination: Combination): Promise<
     const outcome = await keys.write(target, changeTo(value), condition);
     if (isFailedWrite(outcome)) return writeFailedReply(outcome);
     if (outcome.kind === 'ok') return value.length;
-  } while (call.server.clock.monotonicMs() < endMs);
+  } while (call.environment.clock.monotonicMs() < endMs);
   return TOO_BUSY;
 }
 

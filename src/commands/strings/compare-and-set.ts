@@ -3,14 +3,10 @@
 // is retried otherwise. So it is exact in every keyspace. With several siblings, the newest is
 // compared.
 
-import {
-  consistentReadLevel,
-  findKeyspaceByNumber,
-  type LiveValue,
-  type PutExpiry,
-} from '../../node/store.ts';
+import { consistentReadLevel, findKeyspaceByNumber } from '../../protocol/keyspace.ts';
+import type { LiveValue, PutExpiry } from '../../protocol/request.ts';
 import { KeyAccess, readErrorReply } from '../access/key-access.ts';
-import type { Call } from '../command.ts';
+import type { Call } from '../call.ts';
 import { isFailedWrite, writeFailedReply } from '../replies/error-replies.ts';
 import { error, OK, type Reply } from '../replies/reply.ts';
 
@@ -34,7 +30,9 @@ export async function setIfEqual(
 ): Promise<Reply> {
   const [, key, value] = call.args as readonly [Buffer, Buffer, Buffer];
   const keys = new KeyAccess(call);
-  const r = consistentReadLevel(findKeyspaceByNumber(call.store.keyspaces, call.session.keyspace));
+  const r = consistentReadLevel(
+    findKeyspaceByNumber(call.environment.node.keyspaces, call.keyspace),
+  );
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     const read = await keys.read(key, { r });
     const refusal = readErrorReply(read);

@@ -1,9 +1,11 @@
 // INCR and related commands. The leader of the slot performs the addition
 // (datatypes/strings/counters.ts), so no client has to retry because of a concurrent increment.
 
-import { integer64 } from '../../base/integer64.ts';
-import { INT64_MIN, KeyAccess, NOT_AN_INTEGER } from '../access/key-access.ts';
-import { commandGroup, oneKey, type Row } from '../command.ts';
+import { INT64_MIN, integer64 } from '../../base/integer64.ts';
+import { KeyAccess } from '../access/key-access.ts';
+import { commandGroup, type Row } from '../command.ts';
+import { oneKey } from '../key-specs.ts';
+import { NOT_AN_INTEGER } from '../replies/error-replies.ts';
 import { error } from '../replies/reply.ts';
 
 const ROW = {

@@ -13,7 +13,9 @@ import {
   withCachedCount,
 } from '../../datatypes/strings/hyperloglog.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
-import { allKeys, type Call, commandGroup, oneKey } from '../command.ts';
+import type { Call } from '../call.ts';
+import { commandGroup } from '../command.ts';
+import { allKeys, oneKey } from '../key-specs.ts';
 import { error, errorWithBytes, OK, type Reply, simple } from '../replies/reply.ts';
 
 const NOT_A_HYPERLOGLOG = error('WRONGTYPE Key is not a valid HyperLogLog string value.');
@@ -85,7 +87,7 @@ export const HYPERLOGLOG_COMMANDS = commandGroup('hyperloglog', [
   },
 ]);
 
-function add({ args, server }: Call, keys: CollectionKeys): Reply {
+function add({ args, environment }: Call, keys: CollectionKeys): Reply {
   const [, key, ...elements] = args as readonly [Buffer, Buffer, ...Buffer[]];
   const old = keys.updateString(key);
   if (old !== undefined && !isHyperLogLog(old)) return NOT_A_HYPERLOGLOG;
@@ -95,7 +97,7 @@ function add({ args, server }: Call, keys: CollectionKeys): Reply {
     const registers = new Registers();
     if (old !== undefined && !registers.merge(old)) return CORRUPT;
     const hasChanged = elements.filter((element) => registers.add(element)).length > 0;
-    const { sparseHyperLogLogBytes } = server.settings.encodingLimits;
+    const { sparseHyperLogLogBytes } = environment.settings.encodingLimits;
     if (hasChanged || old === undefined) value = registers.encode(old, sparseHyperLogLogBytes);
   }
   if (value === undefined) return 0;
@@ -122,11 +124,13 @@ function count({ args }: Call, keys: CollectionKeys): Reply {
   return estimate;
 }
 
-function merge({ args, server }: Call, keys: CollectionKeys): Reply {
+function merge({ args, environment }: Call, keys: CollectionKeys): Reply {
   const key = args[1] as Buffer;
   const union = unionOf(args.slice(1), keys);
   if ('refusal' in union) return union.refusal;
-  const sparseBytesMax = union.hasDense ? 0 : server.settings.encodingLimits.sparseHyperLogLogBytes;
+  const sparseBytesMax = union.hasDense
+    ? 0
+    : environment.settings.encodingLimits.sparseHyperLogLogBytes;
   keys.putString(key, union.registers.encode(keys.updateString(key), sparseBytesMax), 'keep');
   keys.publish('pfadd', key);
   return OK;
@@ -174,9 +178,9 @@ function debug({ args }: Call, keys: CollectionKeys): Reply {
   return action === 'getreg' ? [...registers.ranks] : Number(!isDense(value));
 }
 
-function selfTest({ server }: Call): Reply {
+function selfTest({ environment }: Call): Reply {
   const registers = new Registers();
-  const prefix = server.random.u32();
+  const prefix = environment.random.u32();
   for (let added = 0, total = 1; total <= SELF_TEST_COUNT; total *= 10) {
     while (added < total) registers.add(Buffer.from(`${prefix}:${added++}`));
     const estimates = [0, Number.POSITIVE_INFINITY].map((sparseBytesMax) => {

@@ -2,8 +2,8 @@
 
 import { integer64 } from '../../base/integer64.ts';
 import type { Clock } from '../../host/host.ts';
-import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../access/key-access.ts';
-import type { Call } from '../command.ts';
+import type { Call } from '../call.ts';
+import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../replies/error-replies.ts';
 import { error, map, type Reply } from '../replies/reply.ts';
 import { TimeSlices } from '../time-slices.ts';
 
@@ -40,7 +40,7 @@ interface Match {
 
 /** Returns the reply of LCS for the values of its two keys. */
 export async function longestCommonSubsequence(
-  { args, server }: Call,
+  { args, environment }: Call,
   a: Buffer,
   b: Buffer,
 ): Promise<Reply> {
@@ -49,10 +49,10 @@ export async function longestCommonSubsequence(
   if (options.isLength && options.isIndexed) return LEN_WITH_IDX_ERROR;
   const cells = (a.length + 1) * (b.length + 1);
   if (cells > CELLS_MAX) return TOO_LARGE;
-  const compare = async () => replyOf(a, b, await computeLengths(a, b, server.clock), options);
+  const compare = async () => replyOf(a, b, await computeLengths(a, b, environment.clock), options);
   if (cells <= CELLS_PER_STEP) return compare();
   // A node computes only one large table at a time.
-  return server.transactions.enqueue('lcs', compare);
+  return environment.work.enqueue('lcs', compare);
 }
 
 function replyOf(a: Buffer, b: Buffer, lengths: Uint16Array, options: LcsOptions): Reply {

@@ -1,42 +1,36 @@
 // MSETNX, which sets several keys atomically and so runs on the leader like a transaction.
 
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import { listOfCall, runAtomically } from '../../server/resp/routing/run-atomically.ts';
+import { runAtomically } from '../access/collection-keys.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
-import {
-  allKeys,
-  type Call,
-  type CommandEntry,
-  commandGroup,
-  type FindCommand,
-} from '../command.ts';
+import type { Call } from '../call.ts';
+import { commandGroup } from '../command.ts';
+import { allKeys } from '../key-specs.ts';
 import { readFailedReply } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
 import { setAll, writtenCount } from './strings.ts';
 
 const WRONG_COUNT = error("ERR wrong number of arguments for 'msetnx' command");
 
-export function msetnxCommand(find: FindCommand): CommandEntry[] {
-  return commandGroup('string', [
-    {
-      name: 'msetnx',
-      arity: -3,
-      flags: 'write denyoom',
-      keys: allKeys('OW insert', 2),
-      categories: '@write @string @slow',
-      tips: 'request_policy:multi_shard response_policy:agg_min',
-      syntax: 'key value [key value ...]',
-      summary: 'Sets keys atomically, but only if none of them exists.',
-      since: '1.0.1',
-      complexity: 'O(N) for N keys',
-      run: (call) => setAllIfAbsent(call, find),
-    },
-  ]);
-}
+export const MSETNX_COMMANDS = commandGroup('string', [
+  {
+    name: 'msetnx',
+    arity: -3,
+    flags: 'write denyoom',
+    keys: allKeys('OW insert', 2),
+    categories: '@write @string @slow',
+    tips: 'request_policy:multi_shard response_policy:agg_min',
+    syntax: 'key value [key value ...]',
+    summary: 'Sets keys atomically, but only if none of them exists.',
+    since: '1.0.1',
+    complexity: 'O(N) for N keys',
+    run: setAllIfAbsent,
+  },
+]);
 
-function setAllIfAbsent(call: Call, find: FindCommand): MaybePromise<Reply> {
-  const { args, program } = call;
+function setAllIfAbsent(call: Call): MaybePromise<Reply> {
+  const { args } = call;
   if (args.length % 2 === 0) return WRONG_COUNT;
   if (args.length === 3) {
     // A single key needs no transaction, and so no majority.
@@ -44,11 +38,8 @@ function setAllIfAbsent(call: Call, find: FindCommand): MaybePromise<Reply> {
     const options = { condition: 'absent' } as const;
     return new KeyAccess(call).writeThen(args[1] as Buffer, change, writtenCount, options);
   }
+  if (call.transaction === undefined) return runAtomically(call);
   const keys = args.filter((_, at) => at % 2 === 1);
-  if (program === undefined) {
-    const commands = listOfCall(call, keys);
-    return runAtomically(call, find, { commands, isReadOnly: false, isOutOfMemory: false });
-  }
   let refusal: Reply | undefined;
   const reading = new ManyKeys(call, 'none').read(keys, (outcome) => {
     if (outcome.kind === 'no-answer') refusal = readFailedReply(outcome);

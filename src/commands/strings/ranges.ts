@@ -1,15 +1,12 @@
 // Commands on parts of values: APPEND, GETRANGE, SUBSTR, SETRANGE and LCS.
 
 import { integer64 } from '../../base/integer64.ts';
-import type { GetOutcome } from '../../node/store.ts';
-import {
-  holdsCollection,
-  KeyAccess,
-  NOT_AN_INTEGER,
-  readErrorReply,
-} from '../access/key-access.ts';
-import { declineUnlessMayWait } from '../call.ts';
-import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
+import type { GetOutcome } from '../../protocol/request.ts';
+import { holdsCollection, KeyAccess, readErrorReply } from '../access/key-access.ts';
+import { type Call, declineUnlessMayWait } from '../call.ts';
+import { commandGroup, type Row } from '../command.ts';
+import { oneKey } from '../key-specs.ts';
+import { NOT_AN_INTEGER } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
 import { longestCommonSubsequence } from './lcs.ts';
 
@@ -88,7 +85,7 @@ export const RANGE_COMMANDS = commandGroup('string', [
 
 async function compareValues(call: Call): Promise<Reply> {
   const { args } = call;
-  declineUnlessMayWait(call.program);
+  declineUnlessMayWait(call);
   const keys = new KeyAccess(call);
   const outcomes = await Promise.all(args.slice(1, 3).map((key) => keys.read(key)));
   if (outcomes.some(holdsCollection)) return NOT_STRINGS;

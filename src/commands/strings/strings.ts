@@ -4,19 +4,21 @@
 // the newest. In a keyspace with a merge function they return the merged value, or an error if the
 // merge failed, because the owner of such a keyspace relies on every sibling being counted.
 
+import { integer64 } from '../../base/integer64.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import type { Change, GetOutcome, PutExpiry, WriteOutcome } from '../../node/store.ts';
-import {
-  holdsCollection,
-  integer64,
-  KeyAccess,
-  readErrorReply,
-  SYNTAX_ERROR,
-} from '../access/key-access.ts';
+import type { Change, GetOutcome, PutExpiry, WriteOutcome } from '../../protocol/request.ts';
+import { holdsCollection, KeyAccess, readErrorReply } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
-import { allKeys, type Call, commandGroup, oneKey } from '../command.ts';
+import type { Call } from '../call.ts';
+import { commandGroup } from '../command.ts';
 import { type ExpiryTime, type ExpiryUnit, expiryTime, invalidExpireTime } from '../expiry.ts';
-import { isFailedWrite, WRONG_TYPE, writeFailedReply } from '../replies/error-replies.ts';
+import { allKeys, oneKey } from '../key-specs.ts';
+import {
+  isFailedWrite,
+  SYNTAX_ERROR,
+  WRONG_TYPE,
+  writeFailedReply,
+} from '../replies/error-replies.ts';
 import { error, OK, type Reply } from '../replies/reply.ts';
 import { setIfEqual } from './compare-and-set.ts';
 
@@ -47,13 +49,13 @@ export const STRING_COMMANDS = commandGroup('string', [
     summary: 'Sets the value of a key; acknowledged once W replicas have it on disk.',
     since: '1.0.0',
     run(call) {
-      const { args, store } = call;
+      const { args } = call;
       const [, key, value] = args as readonly [Buffer, Buffer, Buffer];
       const keys = new KeyAccess(call);
       if (args.length === 3) {
         return keys.writeThen(key, { kind: 'put', value, expiresAt: 'default' }, writtenReply);
       }
-      const options = parseSetOptions(args, store.wallMs());
+      const options = parseSetOptions(args, call.keys.nowMs());
       if (options.kind === 'refused') return options.reply;
       const { expected, expiresAt, condition, returnPrevious } = options;
       if (expected !== undefined) {

@@ -1,10 +1,13 @@
 // Variants of SET and GET with a different reply or a shorter syntax: SETEX, PSETEX, SETNX, GETSET,
 // GETDEL and GETEX.
 
-import type { Edit } from '../../node/store.ts';
-import { KeyAccess, SYNTAX_ERROR } from '../access/key-access.ts';
-import { type Call, commandGroup, oneKey, type Row } from '../command.ts';
+import type { Edit } from '../../datatypes/strings/edit.ts';
+import { KeyAccess } from '../access/key-access.ts';
+import type { Call } from '../call.ts';
+import { commandGroup, type Row } from '../command.ts';
 import type { ExpiryUnit } from '../expiry.ts';
+import { oneKey } from '../key-specs.ts';
+import { SYNTAX_ERROR } from '../replies/error-replies.ts';
 import type { Reply } from '../replies/reply.ts';
 import {
   parseSetExpiry,
@@ -30,7 +33,7 @@ function setExpiringRow(name: string, time: string, unit: ExpiryUnit, since: str
     since,
     run(call) {
       const [, key, time, value] = call.args as readonly [Buffer, Buffer, Buffer, Buffer];
-      const expiry = parseSetExpiry(time, unit, call.store.wallMs(), name);
+      const expiry = parseSetExpiry(time, unit, call.keys.nowMs(), name);
       if (expiry.kind === 'refused') return expiry.reply;
       const change = { kind: 'put', value, expiresAt: expiry.wallMs } as const;
       return new KeyAccess(call).writeThen(key, change, writtenReply);
@@ -103,13 +106,13 @@ export const VALUE_COMMANDS = commandGroup('string', [
 ]);
 
 function getAndExpire(call: Call): Reply | Promise<Reply> {
-  const { args, store } = call;
+  const { args } = call;
   const key = args[1] as Buffer;
   const keys = new KeyAccess(call);
   if (args.length === 2) return keys.readThen(key, valueReply);
   const option = parseExpiryOption(args);
   if (option === undefined) return SYNTAX_ERROR;
-  const nowMs = store.wallMs();
+  const nowMs = call.keys.nowMs();
   const words = ['0'];
   if (option.unit !== undefined) {
     const expiry = parseSetExpiry(option.time, option.unit, nowMs, 'getex');

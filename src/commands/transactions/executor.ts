@@ -1,24 +1,30 @@
-// Runs the programs that reach this node as the leader of their slot (protocol/execution.ts). The
-// log may repeat or discard a run, so a run changes nothing but its execution and its journal.
+// Executes the transactions that reach this node as the leader of their slot
+// (protocol/execution.ts). The leader may repeat or discard a run, so a run changes nothing but its
+// keys and its journal.
 
+import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Log } from '../../host/host.ts';
-import type { Execution, ProgramRunner, Store, WriteRequest } from '../../node/store.ts';
-import { ProgramStore } from '../../server/resp/routing/program-store.ts';
-import type { RespServerInfo } from '../../server/resp/session/server-state.ts';
-import { newSession } from '../../server/resp/session/session.ts';
-import { DECLINED, type ProgramKeys } from '../call.ts';
-import type { FindCommand } from '../command.ts';
+import type { Execution, ProgramRunner } from '../../protocol/execution.ts';
+import type { GetRequest, WriteRequest } from '../../protocol/request.ts';
+import {
+  type Call,
+  DECLINED,
+  type Environment,
+  type Transaction,
+  type TransactionKeys,
+} from '../call.ts';
 import { keysOf } from '../command-keys.ts';
+import type { PermissionCodec } from '../permissions.ts';
 import { replyOfFailure } from '../replies/error-replies.ts';
 import type { Reply } from '../replies/reply.ts';
 import { ReplySize } from '../replies/reply-size.ts';
 import { TimeSlices } from '../time-slices.ts';
 import { Journal, type JournalContent } from './journal.ts';
 import { hasSameValues, isUntouched } from './key-version.ts';
-import { callsFunction, commandOf, declaredKeys, runCommands } from './run-commands.ts';
+import { callsFunction, declaredKeys, runCommands, type TransactionScope } from './run-commands.ts';
 import {
   type CommandsProgram,
   type CommitProgram,
@@ -28,10 +34,10 @@ import {
   type ProgramResult,
 } from './transaction-codec.ts';
 
-export interface LeaderDependencies {
-  readonly server: RespServerInfo;
-  readonly store: Store;
-  readonly find: FindCommand;
+export interface ExecutorDependencies {
+  readonly environment: Environment;
+  readonly permissions: PermissionCodec;
+  readonly runServerCommand: Transaction['runServerCommand'];
   readonly log: Log;
 }
 
@@ -48,20 +54,20 @@ export const SINGLE_SLOT_ONLY = new KvorumError(
   'Nothing was done. Give the keys a common hash tag, as in {user1}:a.',
 );
 
-export function leaderRunner(dependencies: LeaderDependencies): ProgramRunner {
+export function transactionExecutor(dependencies: ExecutorDependencies): ProgramRunner {
   return (bytes, execution) => {
-    const { clock, transactions } = dependencies.server;
-    return transactions.quota.run(clock, () => new LeaderRun(dependencies, bytes, execution).run());
+    const { clock, work } = dependencies.environment;
+    return work.run(clock, () => new LeaderRun(dependencies, bytes, execution).run());
   };
 }
 
-class LeaderRun implements ProgramKeys {
-  readonly #dependencies: LeaderDependencies;
+class LeaderRun implements TransactionKeys {
+  readonly #dependencies: ExecutorDependencies;
   readonly #program: Program;
   readonly #execution: Execution;
   #hasUsedSlot = false;
 
-  constructor(dependencies: LeaderDependencies, bytes: Buffer, execution: Execution) {
+  constructor(dependencies: ExecutorDependencies, bytes: Buffer, execution: Execution) {
     this.#dependencies = dependencies;
     this.#program = decodeProgram(bytes);
     this.#execution = execution;
@@ -98,12 +104,14 @@ class LeaderRun implements ProgramKeys {
   }
 
   #loadDeclaredKeys(): MaybePromise<void> {
-    const { find, server } = this.#dependencies;
+    const { environment } = this.#dependencies;
     const program = this.#program;
     const keys = program.versions.map(({ key }) => key);
-    const declared = program.kind === 'commands' ? declaredKeys(find, program.commands) : [];
+    const declared = program.kind === 'commands' ? declaredKeys(environment, program.commands) : [];
     const batches = inBatches([keys, declared], LOAD_BATCH_SIZE);
-    return new TimeSlices(server.clock).forEach(batches, (batch) => this.#execution.load(batch));
+    return new TimeSlices(environment.clock).forEach(batches, (batch) =>
+      this.#execution.load(batch),
+    );
   }
 
   #runIfUnchanged(): MaybePromise<ProgramResult> {
@@ -114,11 +122,14 @@ class LeaderRun implements ProgramKeys {
     const checking =
       program.versions.length === 0
         ? undefined
-        : new TimeSlices(this.#dependencies.server.clock).forEach(program.versions, (version) => {
-            // All keys are read, so that one repetition finds all of them in memory.
-            if (!isCurrent(execution.keyspace, version, execution.get(version.key)))
-              hasChanged = true;
-          });
+        : new TimeSlices(this.#dependencies.environment.clock).forEach(
+            program.versions,
+            (version) => {
+              // All keys are read, so that one repetition finds all of them in memory.
+              if (!isCurrent(execution.keyspace, version, execution.get(version.key)))
+                hasChanged = true;
+            },
+          );
     return thenOrNow(checking, () => {
       if (hasChanged) return { kind: 'changed' };
       return program.kind === 'commit' ? this.#commit(program) : this.#runCommands(program);
@@ -127,7 +138,7 @@ class LeaderRun implements ProgramKeys {
 
   #commit({ versions, changes }: CommitProgram): MaybePromise<ProgramResult> {
     const { merge, number: keyspace } = this.#execution.keyspace;
-    const slices = new TimeSlices(this.#dependencies.server.clock);
+    const slices = new TimeSlices(this.#dependencies.environment.clock);
     const writing = slices.forEach(versions.entries(), ([at, { key, context }]) => {
       const change = changes[at];
       if (change === undefined) return;
@@ -138,60 +149,56 @@ class LeaderRun implements ProgramKeys {
   }
 
   #runCommands(program: CommandsProgram): MaybePromise<ProgramResult> {
-    const { find, server, store } = this.#dependencies;
-    const { isHttp, isNoLoop, isNoTouch, isOutOfMemory, isTracked, isTransaction, mayWait } =
-      program.flags;
-    const { isWaiting, mayBlock } = program.flags;
-    const blocking = isWaiting ? 'waiting' : mayBlock ? 'first' : undefined;
-    const libraries = server.scripts.libraries.checksumOf(store.libraries);
+    const { environment, permissions, runServerCommand } = this.#dependencies;
+    const { commands, flags, seed, subscriptions } = program;
+    const { isHttp, isMulti, isNoLoop, isNoTouch, isOutOfMemory, isTracked, mayWait } = flags;
+    const libraries = environment.scripts.libraries.checksumOf(environment.node.libraries);
     // One of the two nodes has not yet learned of a FUNCTION LOAD.
-    if (program.libraries !== libraries && callsFunction(find, program.commands)) throw DECLINED;
-    const account = server.access.importRights(program.rights);
-    const from = { id: 0, remoteAddress: '', localAddress: '', connectedAtMs: 0, account };
-    const session = newSession(from);
-    session.keyspace = this.#execution.keyspace.number;
-    session.isHttp = isHttp;
-    session.protocol = program.flags.isResp3 ? 3 : 2;
-    session.isNoTouch = isNoTouch;
-    const { seed, subscriptions } = program;
+    if (program.libraries !== libraries && callsFunction(environment, commands)) throw DECLINED;
     const { eventClasses, monitoredAddress, slowerThanUs } = program.journal;
     const journal = new Journal({ eventClasses, monitoredAddress, slowerThanUs, isNoLoop });
-    const call = {
-      args: [],
-      session,
-      server,
+    const replySize = new ReplySize();
+    const blocking = flags.isWaiting ? 'waiting' : flags.mayBlock ? 'first' : undefined;
+    const account = permissions.decode(program.rights);
+    const scope: TransactionScope = {
+      keyspace: this.#execution.keyspace.number,
+      keys: this,
+      effects: journal,
+      caller: { protocol: flags.isResp3 ? 3 : 2, account, isHttp, isNoTouch },
+      environment,
       isTracked,
-      store: new ProgramStore(store, session.keyspace, this),
-      program: {
+      transaction: {
         keys: this,
         journal,
-        replySize: new ReplySize(),
+        replySize,
         mayWait,
         isOutOfMemory,
         seed,
         subscriptions,
         blocking,
-      } as const,
+        runServerCommand,
+      },
+      script: undefined,
     };
-    const running = runCommands(call, find, { commands: program.commands, isTransaction });
-    return thenOrNow(running, (reply: Reply) => {
+    return thenOrNow(runCommands(scope, { commands, isMulti }), (reply: Reply) => {
       // The replies to a pipeline are in memory together. A declined program is sent again alone,
       // and so is each command that follows it.
       const { laterCommandCount } = this.#execution;
-      if (!isWaiting && !call.program.replySize.fitsTimes(1 + laterCommandCount)) throw DECLINED;
+      if (!flags.isWaiting && !replySize.fitsTimes(1 + laterCommandCount)) throw DECLINED;
       return { kind: 'done', reply, journal };
     });
   }
 
-  wallMs(): number {
+  nowMs(): number {
     return this.#execution.nowMs;
   }
 
-  get(key: Buffer) {
+  get({ key }: GetRequest) {
     return thenOrNow(this.#loadIfSlow(key), () => this.#execution.get(key));
   }
 
   write(request: WriteRequest) {
+    assert(request.keyspace === this.#execution.keyspace.number, 'a transaction has one keyspace');
     return thenOrNow(this.#loadIfSlow(request.key), () => this.#execution.write(request));
   }
 
@@ -199,9 +206,9 @@ class LeaderRun implements ProgramKeys {
     return this.#execution;
   }
 
-  prepare(args: readonly Buffer[]): Promise<void> | undefined {
+  prepare({ args, command }: Call): Promise<void> | undefined {
     if (!(this.#program as CommandsProgram).flags.mayWait) return undefined;
-    return this.#execution.load(keysOf(commandOf(this.#dependencies.find, args), args));
+    return this.#execution.load(keysOf(command, args));
   }
 
   /** A slow script waits for the disk, because it would take too long to repeat. */

@@ -3,10 +3,17 @@
 // only record these effects. The client's node performs them once, after the commit
 // (server/resp/routing/replay-journal.ts).
 
+import type { Denial } from '../../access/rights.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import type { Denied } from '../../server/access/access-log.ts';
-import type { EventSink } from '../../server/resp/notify/keyspace-events.ts';
-import { type EventName, isEventEnabled } from '../keyspace-events.ts';
+import type { LiveValue, WriteOk } from '../../protocol/request.ts';
+import {
+  type AccessingCall,
+  type DeniedIn,
+  type Effects,
+  type HitCounts,
+  timeToLiveMs,
+} from '../effects.ts';
+import { type EventName, type EventSink, isEventEnabled } from '../keyspace-events.ts';
 
 /** Entries are tuples, so that they are encoded like replies. */
 export type JournalEntry =
@@ -15,7 +22,7 @@ export type JournalEntry =
   | readonly [kind: 'error', text: string]
   | readonly [kind: 'slow', args: readonly Buffer[], tookUs: number]
   | readonly [kind: 'hot', key: Buffer]
-  | readonly [kind: 'denied', reason: Denied['reason'], context: Denied['context'], object: string]
+  | readonly [kind: 'denied', reason: Denial['kind'], context: DeniedIn, object: string]
   | readonly [kind: 'monitor', line: string]
   | readonly [kind: 'event', event: EventName, key: Buffer]
   /** A PUBLISH or SPUBLISH of a script. */
@@ -49,19 +56,38 @@ const MONITORED_BYTES_MAX = 16 * 1024 * 1024;
 /** These entries remain true when the writes of their commands are undone. */
 const STATISTICS = new Set(['call', 'rejected', 'error', 'slow', 'hot', 'denied', 'read']);
 
-export class Journal implements EventSink, JournalContent {
+export class Journal implements Effects, EventSink, JournalContent {
+  readonly events: EventSink = this;
+  readonly hits: HitCounts = this;
   readonly options: JournalOptions;
+  readonly beforeRead: Effects['beforeRead'];
   readonly entries: JournalEntry[] = [];
   keyspaceHits = 0;
   keyspaceMisses = 0;
   #monitoredBytes = 0;
 
-  constructor(options: JournalOptions) {
+  /** `beforeRead` is given if the transaction runs on the client's own node. */
+  constructor(options: JournalOptions, beforeRead: Effects['beforeRead'] = ignoreRead) {
     this.options = options;
+    this.beforeRead = beforeRead;
   }
 
   add(entry: JournalEntry): void {
     this.entries.push(entry);
+  }
+
+  afterRead(call: AccessingCall, key: Buffer, value: LiveValue | undefined): void {
+    if (!call.isTracked) return;
+    const { actor = 0, counter = 0 } = value?.dot ?? {};
+    this.add(['read', key, actor, counter, timeToLiveMs(call, value)]);
+  }
+
+  afterWrite(_: AccessingCall, key: Buffer, { dot }: WriteOk): void {
+    if (this.options.isNoLoop) this.add(['written', key, dot.actor, dot.counter]);
+  }
+
+  recordDenial(reason: Denial['kind'], context: DeniedIn | undefined, object: string): void {
+    this.add(['denied', reason, context ?? 'toplevel', object]);
   }
 
   get isOn(): boolean {
@@ -95,3 +121,5 @@ export class Journal implements EventSink, JournalContent {
     };
   }
 }
+
+function ignoreRead(): void {}

@@ -1,16 +1,12 @@
-// Detects whether a key has changed between two reads, for WATCH and for programs that commit what
-// they computed on another node.
+// Detects whether a key has changed between two reads, for WATCH and for transactions that commit
+// what they computed on another node.
 
+import { descends, type VersionVector } from '../../causality/version-vector.ts';
 import { decodeEnvelope, typeOfValue } from '../../datatypes/envelope.ts';
 import { decodeHead } from '../../datatypes/head.ts';
 import { versionOfEntries } from '../../datatypes/streams/streams.ts';
-import {
-  descends,
-  type GetOutcome,
-  type Keyspace,
-  type NoResponse,
-  type VersionVector,
-} from '../../node/store.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { GetOutcome, NoResponse } from '../../protocol/request.ts';
 
 export type KnownOutcome = Exclude<GetOutcome, NoResponse>;
 

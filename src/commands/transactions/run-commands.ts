@@ -1,24 +1,30 @@
-// Runs the commands of a program with their usual handlers, on the leader or on the client's node.
-// A short program finishes synchronously, and a long transaction continues in time slices.
+// Runs the commands of a transaction with their usual handlers, on the leader or on the client's
+// node. A short transaction finishes synchronously, and a long transaction continues in time
+// slices.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import { tracksReads } from '../../server/resp/notify/tracking.ts';
-import { runRecorded } from '../../server/resp/session/recorded-call.ts';
-import type { ProgramContext } from '../call.ts';
-import { type Call, type Command, type FindCommand, withArgs } from '../command.ts';
-import { isScript, keysOf } from '../command-keys.ts';
+import { type Call, type Environment, type Transaction, withCommand } from '../call.ts';
+import type { Command } from '../command.ts';
+import { isScript, keysOf, sampleKeys, touchKeys, tracksReads, usesKeys } from '../command-keys.ts';
+import type { CommandSpec } from '../command-spec.ts';
+import { monitorLine } from '../logged-words.ts';
 import { checkPermission } from '../permissions.ts';
 import { abortedReply, hasErrorCode, replyOfThrown } from '../replies/error-replies.ts';
-import type { Reply } from '../replies/reply.ts';
+import { isError, type Reply } from '../replies/reply.ts';
 import { type ReplySize, ReplyTooLarge } from '../replies/reply-size.ts';
-import { ScriptAborted } from '../scripts/script-aborted.ts';
+import { ScriptAborted } from '../scripts/script-host.ts';
 import { TimeSlices } from '../time-slices.ts';
 import { readCommand, readCommands } from './command-list.ts';
 
-/** The call in which the commands of a program run. Each command replaces its `args`. */
-export type ProgramCall = Call & { readonly program: ProgramContext };
+/** What all commands of a transaction share. */
+export type TransactionScope = Omit<Call, 'command' | 'args'> & {
+  readonly transaction: Transaction;
+};
+
+/** One call in this many is sampled for the statistics of hot keys. */
+const CALLS_PER_SAMPLE = 16;
 
 class TransactionAborted extends Error {
   readonly reply: Reply;
@@ -29,26 +35,72 @@ class TransactionAborted extends Error {
   }
 }
 
-/** Runs a list of commands (commands/transactions/command-list.ts). Throws DECLINED or a KvorumError. */
+/** Runs a list of commands (command-list.ts). Throws DECLINED or a KvorumError. */
 export function runCommands(
-  call: ProgramCall,
-  find: FindCommand,
-  { commands, isTransaction }: { readonly commands: Buffer; readonly isTransaction: boolean },
+  scope: TransactionScope,
+  { commands, isMulti }: { readonly commands: Buffer; readonly isMulti: boolean },
 ): MaybePromise<Reply> {
-  if (isTransaction) {
-    return undoIfAborted(call, () => runTransaction(call, find, commands), abortedReply);
-  }
+  if (isMulti) return undoIfAborted(scope, () => runMulti(scope, commands), abortedReply);
   // The client's node has already checked and recorded this call.
   const args = readCommand(new ByteReader(commands));
-  const command = commandOf(find, args);
-  const run = () => command.run?.(withArgs(call, args)) ?? null;
-  const reply = isScript(command) ? undoIfAborted(call, run, (cause) => cause) : run();
-  return thenOrNow(reply, (each) => call.program.replySize.check(each));
+  const call = withCommand(scope, commandOf(scope.environment, args), args);
+  const reply = isScript(call.command)
+    ? undoIfAborted(
+        scope,
+        () => runHandler(call),
+        (cause) => cause,
+      )
+    : runHandler(call);
+  return thenOrNow(reply, (each) => scope.transaction.replySize.check(each));
+}
+
+/** Runs the handler of a command in a transaction. */
+function runHandler(call: Call): MaybePromise<Reply> {
+  const { command, transaction } = call;
+  if (!usesKeys(command)) return (transaction as Transaction).runServerCommand(call);
+  // A transaction admits no command with keys that needs more than a Call (needsWholeStore).
+  return (command as Command).run?.(call) ?? null;
+}
+
+/**
+ * Runs a command of an EXEC or a script, and records it in the journal for INFO commandstats, the
+ * slow log and MONITOR. Errors of the handler propagate unchanged.
+ */
+export function runJournaled(call: Call): MaybePromise<Reply> {
+  const { args, command, environment } = call;
+  const { clock, random } = environment;
+  const { journal } = call.transaction as Transaction;
+  const { monitoredAddress, slowerThanUs } = journal.options;
+  if (journal.wantsMonitorLines && !command.flags.includes('admin')) {
+    const from = `${call.keyspace} ${call.script === undefined ? monitoredAddress : 'lua'}`;
+    journal.addMonitorLine(monitorLine(args, from, clock.wallUs()));
+  }
+  if (command.keys.first !== 0 && random.u32() % CALLS_PER_SAMPLE === 0) {
+    for (const key of sampleKeys(call)) journal.add(['hot', key]);
+  }
+  touchKeys(call);
+  const fromMs = clock.monotonicMs();
+  /** `reply` is undefined if the handler has thrown. */
+  const finish = (reply?: Reply) => {
+    const tookUs = Math.round((clock.monotonicMs() - fromMs) * 1_000);
+    journal.add(['call', command.name, tookUs, reply === undefined || isError(reply) ? 1 : 0]);
+    if (reply !== undefined && isError(reply) && !reply.isCounted)
+      journal.add(['error', reply.text]);
+    if (slowerThanUs >= 0 && tookUs >= slowerThanUs) journal.add(['slow', args, tookUs]);
+  };
+  let reply: MaybePromise<Reply> | undefined;
+  try {
+    reply = runHandler(call);
+    return reply;
+  } finally {
+    if (reply instanceof Promise) reply.then(finish, () => finish());
+    else finish(reply);
+  }
 }
 
 /** Calls `run`. If it is aborted, all its writes and messages are undone. */
 function undoIfAborted(
-  { program: { journal, keys } }: ProgramCall,
+  { transaction: { journal, keys } }: TransactionScope,
   run: () => MaybePromise<Reply>,
   toReply: (cause: Reply) => Reply,
 ): MaybePromise<Reply> {
@@ -70,26 +122,30 @@ function undoIfAborted(
  * An error that Redis would give too, such as WRONGTYPE, does not stop the other commands. Any
  * other failure aborts the transaction, because its author could not expect to get only a part.
  */
-function runTransaction(call: ProgramCall, find: FindCommand, commands: Buffer) {
-  const { journal, replySize } = call.program;
+function runMulti(scope: TransactionScope, commands: Buffer) {
+  const { environment } = scope;
+  const { journal, replySize } = scope.transaction;
   const replies: Reply[] = [];
   const collect = (reply: Reply) => void replies.push(replySize.keep(reply));
-  const ran = new TimeSlices(call.server.clock).forEach(readCommands(commands), (args) => {
+  const ran = new TimeSlices(environment.clock).forEach(readCommands(commands), (args) => {
     if (args.length === 0) {
       journal.add(['local', replies.length]);
       return collect(null);
     }
-    const [command, queued] = [commandOf(find, args), withArgs(call, args)];
+    const command = commandOf(environment, args);
+    const queued = withCommand(scope, command, args);
     // The user may have lost a permission since the command was queued.
-    const { mayAll } = call.session.account;
-    const denied = mayAll ? undefined : checkPermission(command, queued, 'multi');
+    const denied = checkPermission(queued, 'multi');
     if (denied !== undefined) throw new TransactionAborted(denied);
     queued.isTracked &&= tracksReads(command);
-    return thenOrNow(runQueued(command, queued, replySize), (reply) => {
-      // A script may return any error; its own failures throw ScriptAborted.
-      if (hasErrorCode(reply) && !isScript(command)) throw new TransactionAborted(reply);
-      collect(reply);
-    });
+    return thenOrNow(
+      runQueued(() => runJournaled(queued), replySize),
+      (reply) => {
+        // A script may return any error; its own failures throw ScriptAborted.
+        if (hasErrorCode(reply) && !isScript(command)) throw new TransactionAborted(reply);
+        collect(reply);
+      },
+    );
   });
   return thenOrNow(ran, (): Reply => replies);
 }
@@ -98,10 +154,13 @@ function runTransaction(call: ProgramCall, find: FindCommand, commands: Buffer) 
  * Runs a command of a transaction. Throws ScriptAborted and ReplyTooLarge, which concern the whole
  * transaction.
  */
-export function runQueued(command: Command, call: Call, replySize: ReplySize): MaybePromise<Reply> {
+export function runQueued(
+  run: () => MaybePromise<Reply>,
+  replySize: ReplySize,
+): MaybePromise<Reply> {
   try {
     // A streamed reply reads its keys lazily, so it must be complete before the next command.
-    const reply = replySize.collect(runRecorded(command, call, 'transaction'));
+    const reply = replySize.collect(run());
     return reply instanceof Promise ? reply.catch(errorReplyOf) : reply;
   } catch (thrown) {
     return errorReplyOf(thrown);
@@ -116,26 +175,26 @@ function errorReplyOf(thrown: unknown): Reply {
 
 /** Yields the keys that the commands name, with duplicates. */
 export function* declaredKeys(
-  find: FindCommand,
+  environment: Environment,
   commands: Buffer,
-  isWanted?: (command: Command) => boolean,
+  isWanted?: (command: CommandSpec) => boolean,
 ): Generator<Buffer, void> {
   for (const args of readCommands(commands)) {
     if (args.length === 0) continue;
-    const command = commandOf(find, args);
+    const command = commandOf(environment, args);
     if (isWanted?.(command) !== false) yield* keysOf(command, args);
   }
 }
 
-export function callsFunction(find: FindCommand, commands: Buffer): boolean {
+export function callsFunction(environment: Environment, commands: Buffer): boolean {
   for (const args of readCommands(commands)) {
-    if (args.length > 0 && commandOf(find, args).name.startsWith('fcall')) return true;
+    if (args.length > 0 && commandOf(environment, args).name.startsWith('fcall')) return true;
   }
   return false;
 }
 
-export function commandOf(find: FindCommand, args: readonly Buffer[]): Command {
-  const found = find(args);
+export function commandOf(environment: Environment, args: readonly Buffer[]): CommandSpec {
+  const found = environment.commands.find(args);
   if (found.kind === 'command') return found.command;
   const why = 'the leader runs an earlier release, which does not have one of the commands';
   throw new KvorumError('BAD_OPTION', why, 'Nothing was done. Upgrade all nodes.');

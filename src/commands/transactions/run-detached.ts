@@ -4,9 +4,10 @@
 import { assert } from '../../base/assert.ts';
 import { DEFAULT_ENCODING_LIMITS } from '../../datatypes/encoding-limits.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';
-import type { Change, LiveValue, StoredPages, WriteRequest } from '../../node/store.ts';
-import { DEFAULT_RESP_LIMITS } from '../../server/resp/protocol/limits.ts';
-import type { Call, Command } from '../command.ts';
+import type { StoredPages } from '../../protocol/execution.ts';
+import type { Change, LiveValue, WriteRequest } from '../../protocol/request.ts';
+import type { Call } from '../call.ts';
+import type { Command } from '../command.ts';
 import type { Reply } from '../replies/reply.ts';
 import { ReplySize } from '../replies/reply-size.ts';
 import { Journal } from './journal.ts';
@@ -20,14 +21,13 @@ export interface DetachedKeys {
 }
 
 const NO_EFFECTS = { eventClasses: '', monitoredAddress: '', slowerThanUs: -1, isNoLoop: false };
-/** What the handlers use of a server and a session. */
-const SERVER = {
+/** What the handlers of collections use of an environment and a caller. */
+const ENVIRONMENT = {
   // With this clock no time slice ends, so no handler pauses.
   clock: { monotonicMs: () => 0 },
-  limits: DEFAULT_RESP_LIMITS,
   settings: { encodingLimits: DEFAULT_ENCODING_LIMITS },
 };
-const SESSION = { keyspace: 0, protocol: 2, account: { rights: { mayReadAllKeys: () => true } } };
+const CALLER = { protocol: 2, account: { rights: { mayReadAllKeys: () => true } } };
 
 /** The command must be one that always runs on the leader, and its arity must have been checked. */
 export function runDetached(command: Command, args: readonly Buffer[], keys: DetachedKeys): Reply {
@@ -44,14 +44,19 @@ export function runDetached(command: Command, args: readonly Buffer[], keys: Det
       return { kind: keys.write(key, change) ? 'ok' : 'condition-failed' };
     },
   };
-  const programKeys = { onLeader: () => execution, prepare: () => undefined };
-  const program = {
-    keys: programKeys,
-    journal: new Journal(NO_EFFECTS),
+  const journal = new Journal(NO_EFFECTS);
+  const transaction = {
+    keys: { onLeader: () => execution, prepare: () => undefined },
+    journal,
     replySize: new ReplySize(),
     seed: 0,
   };
-  const reply = command.run({ args, server: SERVER, session: SESSION, program } as unknown as Call);
+  const call = { command, args, keyspace: 0, effects: journal, transaction };
+  const reply = command.run({
+    ...call,
+    caller: CALLER,
+    environment: ENVIRONMENT,
+  } as unknown as Call);
   assert(!(reply instanceof Promise), 'a command on collections is synchronous');
   return reply;
 }

@@ -26,7 +26,7 @@ const PROGRAMS: readonly Program[] = [
     kind: 'commands',
     ...{ ...head, otherSlot: 0 as Slot, versions: [version] },
     flags: {
-      ...{ isTransaction: true, mayWait: false, isOutOfMemory: false, isSingleSlot: true },
+      ...{ isMulti: true, mayWait: false, isOutOfMemory: false, isSingleSlot: true },
       ...{ isSlotGuessed: false, isTracked: false, isNoLoop: true, isNoTouch: false, isHttp: true },
       ...{ isResp3: true, mayBlock: true, isWaiting: false },
     },

@@ -16,7 +16,7 @@
 
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
-import { readVector, writeVector } from '../../node/store.ts';
+import { readVector, writeVector } from '../../causality/version-vector.ts';
 import { bytesOf, type Reply } from '../replies/reply.ts';
 import { readReply, writeReply } from '../replies/reply-codec.ts';
 import type { JournalContent, JournalEntry, JournalOptions } from './journal.ts';
@@ -41,7 +41,7 @@ export interface CommandsProgram extends ProgramHead {
   /** The checksum of the function libraries that the client's node has. */
   readonly libraries: number;
   readonly journal: Omit<JournalOptions, 'isNoLoop'>;
-  /** See ProgramContext. */
+  /** See Transaction. */
   readonly seed: number;
   readonly subscriptions: Buffer | undefined;
   readonly commands: Buffer;
@@ -62,8 +62,8 @@ export type Program = CommandsProgram | CommitProgram;
 
 const FLAG_NAMES = [
   /** The commands were queued after MULTI, and the reply is the array of their replies. */
-  'isTransaction',
-  /** See ProgramContext. */
+  'isMulti',
+  /** See Transaction. */
   'mayWait',
   'isOutOfMemory',
   /** All keys must be in one slot, as in Redis Cluster. */
@@ -76,7 +76,7 @@ const FLAG_NAMES = [
   'isNoTouch',
   'isHttp',
   'isResp3',
-  /** See ProgramContext.blocking. */
+  /** See Transaction.blocking. */
   'mayBlock',
   'isWaiting',
 ] as const;

@@ -38,7 +38,7 @@ export class BatchedRequests implements PreparedReplies {
   /** A batch copies the value for each request, while unbatched reads of a key share its value. */
   readonly valueBytesMax = 64 * 1024;
   readonly #fastPath: FastPathRequests;
-  readonly #keyspace: KeyspaceNumber;
+  readonly keyspace: KeyspaceNumber;
   readonly #waiting = new Map<number, PendingRequest>();
   #count = 0;
   /** The outcome of the most recent request. */
@@ -46,7 +46,7 @@ export class BatchedRequests implements PreparedReplies {
 
   constructor(plain: FastPathRequests, keyspace: KeyspaceNumber) {
     this.#fastPath = plain;
-    this.#keyspace = keyspace;
+    this.keyspace = keyspace;
   }
 
   /**
@@ -56,7 +56,7 @@ export class BatchedRequests implements PreparedReplies {
   get(key: Buffer): MaybePromise<GetOutcome> | undefined {
     if (key.length > PART_BYTES_MAX) return undefined;
     keySpan.pointAt(key);
-    if (!this.#fastPath.get(this.#keyspace, keySpan, this)) return undefined;
+    if (!this.#fastPath.get(this.keyspace, keySpan, this)) return undefined;
     return this.#last as MaybePromise<GetOutcome>;
   }
 
@@ -69,7 +69,7 @@ export class BatchedRequests implements PreparedReplies {
     keySpan.pointAt(key);
     valueSpan.pointAt(value);
     valueSpan.expiresAt = expiresAt;
-    if (!this.#fastPath.put(this.#keyspace, keySpan, valueSpan, this)) return undefined;
+    if (!this.#fastPath.put(this.keyspace, keySpan, valueSpan, this)) return undefined;
     return this.#last as Promise<WriteOutcome>;
   }
 
@@ -77,7 +77,7 @@ export class BatchedRequests implements PreparedReplies {
   delete(key: Buffer): Promise<WriteOutcome> | undefined {
     if (key.length > PART_BYTES_MAX) return undefined;
     keySpan.pointAt(key);
-    if (!this.#fastPath.delete(this.#keyspace, keySpan, this)) return undefined;
+    if (!this.#fastPath.delete(this.keyspace, keySpan, this)) return undefined;
     return this.#last as Promise<WriteOutcome>;
   }
 
@@ -112,7 +112,7 @@ export class BatchedRequests implements PreparedReplies {
     unbatched: () => MaybePromise<Outcome>,
   ): MaybePromise<Outcome> {
     keySpan.pointAt(key);
-    const loading = this.#fastPath.load(this.#keyspace, keySpan);
+    const loading = this.#fastPath.load(this.keyspace, keySpan);
     return loading === undefined ? unbatched() : loading.then(() => attempt() ?? unbatched());
   }
 

@@ -4,12 +4,7 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { type Clock, sleep } from '../../host/host.ts';
-
-export const OUT_OF_MEMORY = new KvorumError(
-  'OUT_OF_MEMORY',
-  'maxmemory has been reached, and maxmemory-policy does not allow evicting any key',
-  'Nothing was written. Delete keys, raise maxmemory, or choose another policy.',
-);
+import { OUT_OF_MEMORY } from '../../protocol/size-limit.ts';
 
 const EVICTION_IS_BEHIND = new KvorumError(
   'OVERLOADED',

@@ -8,18 +8,12 @@
 // which is updated in place, so new permissions apply to open connections, as in Redis.
 
 import { Rights } from '../../access/rights.ts';
-import {
-  DEFAULT_USER,
-  newUser,
-  OPEN_USER,
-  rulesOf,
-  type User,
-  type UserRecord,
-} from '../../access/user.ts';
+import { DEFAULT_USER, newUser, rulesOf, type User, type UserRecord } from '../../access/user.ts';
 import { effectiveUsers, overwriteRecords, toRecord } from '../../access/user-precedence.ts';
-import { applyAclRules, type CommandCatalog, parseUserRules } from '../../access/user-rules.ts';
+import { applyAclRules, type CommandCatalog } from '../../access/user-rules.ts';
 import { printable } from '../../base/byte-text.ts';
 import { KvorumError, messageOf } from '../../base/errors.ts';
+import type { Permissions } from '../../commands/call.ts';
 import { type Clock, type Log, sleep, type Timer } from '../../host/host.ts';
 import type { ChangeOutcome } from '../../node/store.ts';
 import { AccessLog } from './access-log.ts';
@@ -28,13 +22,8 @@ import { hashPasswordRules, type Passwords, tokenHash } from './passwords.ts';
 import { reloadedSettings, type UserSettings, type UserSettingsSource } from './user-settings.ts';
 
 /** The view of a user that sessions hold. */
-export interface Account {
+export interface Account extends Permissions {
   readonly name: string;
-  /** The account's user; undefined if the client has not logged in or the user has been deleted. */
-  readonly user: User | undefined;
-  readonly rights: Rights;
-  /** Copy of `rights.mayAll`. For most users it is the only check made per command. */
-  readonly mayAll: boolean;
 }
 
 type Writable<T> = { -readonly [Name in keyof T]: T[Name] };
@@ -82,9 +71,6 @@ export interface AccessDependencies {
 /** Maximum total size of the names and rules of all users, because every topology carries them. */
 const RULES_BYTES_MAX = 256 * 1024;
 
-/** Maximum number of accounts that are kept for the programs of other nodes. */
-const IMPORTED_MAX = 1_024;
-
 /** Delay before a change of the settings is proposed to the cluster again. */
 const RETRY_MS = 1_000;
 
@@ -99,8 +85,6 @@ export class AccessControl {
   awaitEnforcement: () => Promise<void> = async () => undefined;
   readonly #dependencies: AccessDependencies;
   readonly #accounts = new Map<string, Writable<Account>>();
-  readonly #exported = new WeakMap<Rights, string>();
-  readonly #imported = new Map<string, Account>();
   readonly #failed = new FailedLogins();
   #failedLogins = 0;
   #decided: readonly UserRecord[] = [];
@@ -261,29 +245,6 @@ export class AccessControl {
 
   rightsOf(name: string): Rights | undefined {
     return this.#accounts.get(name)?.rights;
-  }
-
-  /**
-   * Returns an account's permissions as text, which is empty for full access. They travel with a
-   * transaction or script, because the leader may not know the user's latest definition yet.
-   */
-  exportRights({ mayAll, rights, user = newUser('') }: Account): string {
-    if (mayAll) return '';
-    const rules = this.#exported.get(rights) ?? rulesOf({ ...user, secrets: [] });
-    this.#exported.set(rights, rules);
-    return rules;
-  }
-
-  /** Returns a nameless account with the permissions that exportRights() has returned. */
-  importRights(rules: string): Account {
-    const known = this.#imported.get(rules);
-    if (known !== undefined) return known;
-    const user = rules === '' ? OPEN_USER : parseUserRules('', rules);
-    const rights = new Rights(user, this.#dependencies.catalog);
-    const account = { name: '', user, rights, mayAll: rights.mayAll };
-    if (this.#imported.size >= IMPORTED_MAX) this.#imported.clear();
-    this.#imported.set(rules, account);
-    return account;
   }
 
   /** The account of a connection that has not logged in. */

@@ -1,9 +1,7 @@
 // The most recent failed logins and denied commands on this node, as returned by ACL LOG.
 
+import type { DeniedIn } from '../../commands/effects.ts';
 import type { Clock } from '../../host/host.ts';
-
-/** Whether a command was sent by itself, in a transaction, or by a script. */
-export type DeniedIn = 'toplevel' | 'multi' | 'lua';
 
 export interface Denied {
   /** The kind of access that was denied. */

@@ -4,12 +4,6 @@
 import { Value } from 'typebox/value';
 import { DEFAULT_USER, OPEN_USER, rulesOf, type User } from '../../access/user.ts';
 import { hasSpace, parseUserRules, RuleError } from '../../access/user-rules.ts';
-import { messageOf } from '../../base/errors.ts';
-import { changeReply } from '../../commands/replies/error-replies.ts';
-import { isError, type Reply } from '../../commands/replies/reply.ts';
-import { libraryName } from '../../commands/scripts/library-name.ts';
-import { dumpOfLibraries } from '../../rdb/dump.ts';
-import type { AccessControl } from '../access/access-control.ts';
 import {
   type DefinitionOutcome,
   DefinitionOutcomes,
@@ -17,6 +11,12 @@ import {
   ExistingPolicy,
 } from '../../api/maintenance.ts';
 import { exactObject } from '../../api/schema.ts';
+import { messageOf } from '../../base/errors.ts';
+import { isError, type Reply } from '../../commands/replies/reply.ts';
+import { libraryName } from '../../commands/scripts/library-name.ts';
+import { dumpOfLibraries } from '../../rdb/dump.ts';
+import type { AccessControl } from '../access/access-control.ts';
+import { changeReply } from '../change-reply.ts';
 import { badRequest } from './problem.ts';
 import { type Call, route, unparsedJson } from './route.ts';
 import { changeSettings, currentSettings, runAsCaller } from './setting-routes.ts';

@@ -5,9 +5,12 @@
 // (INDETERMINATE) the outcome is unknown, and after 412 the condition did not hold.
 
 import { ERROR_CODES, type ErrorCode, KvorumError, messageOf } from '../../base/errors.ts';
-import { type FailedWrite, findCause } from '../../commands/replies/write-failure.ts';
+import {
+  type FailedWrite,
+  findCause,
+  formatDataCenter,
+} from '../../commands/replies/write-failure.ts';
 import type { ChangeOutcome, NoResponse } from '../../node/store.ts';
-import { formatDataCenter } from '../explanation-text.ts';
 
 /** An HTTP error. A handler or a hook throws it, and http-app.ts sends it. */
 export class Problem extends Error {

@@ -2,14 +2,13 @@
 // (resp/session/shared-settings.ts), so a change runs that command with the caller's rights.
 
 import Type from 'typebox';
-import { printable } from '../../base/byte-text.ts';
-import { KvorumError } from '../../base/errors.ts';
-import { isError } from '../../commands/replies/reply.ts';
-import { listSettings } from '../resp/commands/config-commands.ts';
 import { SettingsResponse } from '../../api/keyspaces.ts';
 import { text } from '../../api/schema.ts';
-import { replyOf } from '../resp/protocol/error-replies.ts';
-import { isError, type Reply } from '../resp/protocol/reply.ts';
+import { printable } from '../../base/byte-text.ts';
+import { KvorumError } from '../../base/errors.ts';
+import { replyOf } from '../../commands/replies/error-replies.ts';
+import { isError, type Reply } from '../../commands/replies/reply.ts';
+import { listSettings } from '../resp/commands/config-commands.ts';
 import { type Call, route } from './route.ts';
 import { accountOf, addressesOf } from './route-rights.ts';
 

@@ -5,10 +5,10 @@ import { TestRedisServer } from '../../../test/differential/test-redis-server.ts
 import { TestConnection } from '../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../test/support/server/test-node-store.ts';
 import { requires } from '../../../test/support/tools.ts';
-import type { CommandEntry } from '../../commands/command.ts';
 import { missingHint } from '../../commands/missing-commands.ts';
 import { RespWriter } from '../../commands/replies/resp-writer.ts';
 import { COMMANDS, findCommand } from './command-table.ts';
+import type { ServerCommand } from './session/client-call.ts';
 
 const NEEDS = requires('redis7');
 
@@ -18,7 +18,7 @@ const NEWER = ['client|setinfo', 'client|no-touch', 'client|maint_notifications'
 /** Commands that got an optional argument in Redis 7.2. */
 const EXTENDED = ['zrank', 'zrevrank'];
 
-const every = (commands: readonly CommandEntry[]): readonly CommandEntry[] =>
+const every = (commands: readonly ServerCommand[]): readonly ServerCommand[] =>
   commands.flatMap((command) => [command, ...every(command.subcommands ?? [])]);
 
 const wordsOf = (line: string) => line.split(' ').map((word) => Buffer.from(word));

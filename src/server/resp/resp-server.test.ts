@@ -7,12 +7,16 @@ import { startTestServer } from '../../../test/support/server/test-resp-server.t
 import { TestGate } from '../../../test/support/server/test-store.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
-import type { Call, Command, Found, Handler } from '../../commands/command.ts';
+import type { Handler } from '../../commands/command.ts';
+import type { Found } from '../../commands/command-index.ts';
 import { OK, type Reply, simple } from '../../commands/replies/reply.ts';
 import { nodeClock } from '../../host/node-clock.ts';
 import { ServerLink } from '../../node/server-link.ts';
 import type { Store } from '../../node/store.ts';
 import type { RespServer, RespServerOptions } from './resp-server.ts';
+import { clientCall } from './routing/client-keys.ts';
+import { routeCommand } from './routing/route-command.ts';
+import type { ClientCall, ServerCommand } from './session/client-call.ts';
 
 const NO_STORE = {
   cluster: {
@@ -30,9 +34,9 @@ const NO_STORE = {
 const held = new Map<string, (reply: Reply) => void>();
 const data = new Map<string, Buffer>();
 
-const word = (call: Call, at: number) => (call.args[at] as Buffer).toString('latin1');
+const word = (call: ClientCall, at: number) => (call.args[at] as Buffer).toString('latin1');
 
-const ROWS: readonly (readonly [string, number, string, Handler])[] = [
+const ROWS: readonly (readonly [string, number, string, Handler<ClientCall>])[] = [
   ['ping', -1, 'loading', () => simple('PONG')],
   ['get', 2, 'readonly', (call) => data.get(word(call, 1)) ?? null],
   ['set', -3, 'write', setLater],
@@ -56,7 +60,7 @@ const ROWS: readonly (readonly [string, number, string, Handler])[] = [
 const PIECE = Buffer.alloc(1024 * 1024, 'p');
 let piecesMade = 0;
 
-async function pieces(call: Call): Promise<Reply> {
+async function pieces(call: ClientCall): Promise<Reply> {
   const count = Number(word(call, 1));
   let left = count;
   const next = async () => {
@@ -66,40 +70,41 @@ async function pieces(call: Call): Promise<Reply> {
   return { kind: 'streamed-array', count, next };
 }
 
-async function setLater(call: Call): Promise<Reply> {
+async function setLater(call: ClientCall): Promise<Reply> {
   await new Promise((resolve) => setImmediate(resolve));
   data.set(word(call, 1), Buffer.from(call.args[2] as Buffer));
   return OK;
 }
 
-function quit({ session }: Call): Reply {
+function quit({ session }: ClientCall): Reply {
   session.isQuitting = true;
   return OK;
 }
 
-function hello(call: Call): Reply {
+function hello(call: ClientCall): Reply {
   call.session.protocol = word(call, 1) === '3' ? 3 : 2;
   return { kind: 'map', entries: [['proto', call.session.protocol]] };
 }
 
-function replyMode(call: Call): Reply {
+function replyMode(call: ClientCall): Reply {
   const mode = word(call, 1) as 'on' | 'off' | 'skip-next';
   call.session.replyMode = mode;
   return mode === 'on' ? OK : { kind: 'silence' };
 }
 
 const COMMANDS = new Map(
-  ROWS.map(([name, arity, flags, run]): [string, Command] => {
+  ROWS.map(([name, arity, flags, run]): [string, ServerCommand] => {
     const first = flags === 'write' || flags === 'readonly' ? 1 : 0;
     const docs = { summary: '', since: '', group: '', complexity: '' };
-    const keys = { first, last: first, step: first };
-    return [name, { name, arity, flags: [flags], keys, categories: [], tips: [], docs, run }];
+    const keys = { first, last: first, step: first, access: [] };
+    const traits = { flags: [flags], categories: [], tips: [], syntax: '' };
+    return [name, { name, arity, ...traits, keys, docs, run }];
   }),
 );
 
-const client = { ...(COMMANDS.get('ping') as Command), name: 'client' };
+const client = { ...(COMMANDS.get('ping') as ServerCommand), name: 'client' };
 
-function find(args: readonly Buffer[]): Found {
+function find(args: readonly Buffer[]): Found<ServerCommand> {
   const name = (args[0] as Buffer).toString('latin1').toLowerCase();
   if (name === 'client') return { kind: 'unknown-subcommand', parent: client };
   const command = COMMANDS.get(name);
@@ -117,7 +122,7 @@ afterEach(async () => {
 async function start(options: Partial<RespServerOptions> = {}): Promise<RespServer> {
   const server = await startTestServer({
     store: NO_STORE,
-    commands: { find, run: (command, call) => (command.run as Handler)(call) },
+    commands: { find, run: (received) => routeCommand(clientCall(received)) },
     ...options,
   });
   open.push(server);

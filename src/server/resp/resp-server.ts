@@ -8,14 +8,14 @@ import type { Server, Socket } from 'node:net';
 import { getHeapStatistics } from 'node:v8';
 import { type Address, splitAddress } from '../../base/ids.ts';
 import { TickEndQueue } from '../../base/tick-end-queue.ts';
-import { hasForbiddenSubscription } from '../../commands/permissions.ts';
+import { PermissionCodec } from '../../commands/permissions.ts';
 import type { Reply } from '../../commands/replies/reply.ts';
 import { Scripts } from '../../commands/scripts/scripts.ts';
-import { leaderRunner } from '../../commands/transactions/executor.ts';
+import { SharedWork } from '../../commands/time-slices.ts';
 import { type Clock, type Log, type Random, sleep, type Timer } from '../../host/host.ts';
 import type { Store } from '../../node/store.ts';
 import type { AccessControl } from '../access/access-control.ts';
-import { findCommand } from './command-table.ts';
+import { CATALOG, COMMAND_INDEX, findCommand } from './command-table.ts';
 import { handleClientRequest } from './commands/client-filter.ts';
 import { AdmissionQueue } from './connection/admission-queue.ts';
 import {
@@ -32,12 +32,19 @@ import { SlotNotices } from './connection/slot-notices.ts';
 import { type Listen, type Listening, tcpListener } from './connection/tcp-listener.ts';
 import { Channels } from './notify/channels.ts';
 import { KeyspaceEvents } from './notify/keyspace-events.ts';
-import { handleScriptRequest } from './notify/script-requests.ts';
+import { handleScriptRequest, learnScripts } from './notify/script-requests.ts';
 import { handleServerRequest } from './notify/server-requests.ts';
 import { Tracking } from './notify/tracking.ts';
-import { DEFAULT_RESP_LIMITS, type RespLimits, SharedBudget } from './protocol/limits.ts';
+import {
+  DEFAULT_RESP_LIMITS,
+  fitToHeap,
+  type RespLimits,
+  SharedBudget,
+} from './protocol/limits.ts';
 import { CommandNameCache } from './protocol/resp-parser.ts';
+import { executorOf } from './routing/script-server-commands.ts';
 import { BlockedClients } from './session/blocked-clients.ts';
+import { hasForbiddenSubscription } from './session/client-rights.ts';
 import { OwnSlots } from './session/cluster-client-detection.ts';
 import { freshCounters, type RespCounters } from './session/counters.ts';
 import { Diagnostics } from './session/diagnostics.ts';
@@ -45,7 +52,6 @@ import { SAMPLE_MS } from './session/rate-meter.ts';
 import type { Redirect, RespServerInfo } from './session/server-state.ts';
 import type { Notices, Session } from './session/session.ts';
 import { SharedSettings } from './session/shared-settings.ts';
-import { TransactionQueues } from './session/transaction-queues.ts';
 
 export interface RespServerOptions {
   /** The listening address. Port 0 picks any free port, which RespServer.address reports. */
@@ -95,6 +101,8 @@ const TOO_MANY_CLIENTS = '-ERR max number of clients reached\r\n';
  * immediately.
  */
 const LINGERING_REJECTIONS_MAX = 128;
+/** Memory limit for the queued commands and watched keys of all connections. */
+const TRANSACTION_BYTES_MAX = 256 * 1024 * 1024;
 const DRAIN_MS = 2_000;
 /** A client that does not act on a maintenance notice is disconnected after this time. */
 const LEAVE_MS_MAX = 1_000;
@@ -131,7 +139,12 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly tracking: Tracking;
   readonly settings: SharedSettings;
   readonly blockedClients: BlockedClients;
-  readonly transactions = new TransactionQueues();
+  readonly commands = COMMAND_INDEX;
+  readonly node: Store;
+  readonly isSingleSlot: boolean;
+  readonly work = new SharedWork();
+  readonly permissions = new PermissionCodec(CATALOG);
+  readonly transactionMemory = new SharedBudget(fitToHeap(TRANSACTION_BYTES_MAX));
   readonly scripts: Scripts;
   readonly drops: Drops = { protocolErrors: 0, halfCommands: 0, slowReaders: 0, withoutLogin: 0 };
   readonly #dependencies: ConnectionDependencies;
@@ -157,9 +170,13 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.clock = options.clock;
     this.random = options.random;
     this.#nextId = firstClientId(options.random);
-    this.scripts = new Scripts(options.clock, options.log);
+    this.scripts = new Scripts(options.clock, options.log, (sha) =>
+      learnScripts(this.scripts, options.store, [sha]),
+    );
+    this.node = options.store;
     this.startedAtMs = options.clock.monotonicMs();
     this.redirect = options.redirect ?? 'auto';
+    this.isSingleSlot = this.redirect === 'moved';
     this.limits = { ...DEFAULT_RESP_LIMITS, ...options.limits };
     const { servers } = options.store;
     this.events = new KeyspaceEvents(this.channels, servers, options.clock);
@@ -180,8 +197,7 @@ class ListeningServer implements RespServer, RespServerInfo {
         handleServerRequest(this, request)
       );
     });
-    const { log, store } = options;
-    store.programs.setRunner(leaderRunner({ server: this, store, find: findCommand, log }));
+    options.store.programs.setRunner(executorOf(this, options.store, options.log));
     this.#notices = new SlotNotices(options.store);
     this.ownSlots = new OwnSlots(options.store);
     this.blockedClients = new BlockedClients(servers, options.clock);

@@ -2,23 +2,25 @@
 // and returns reply values. Like the real connection, it finds the command, checks the number of
 // arguments and runs it.
 
+import { splitInlineWords } from '../../../src/base/inline-words.ts';
+import { PermissionCodec } from '../../../src/commands/permissions.ts';
 import { replyOfThrown } from '../../../src/commands/replies/error-replies.ts';
 import type { Reply } from '../../../src/commands/replies/reply.ts';
 import { ReplySize } from '../../../src/commands/replies/reply-size.ts';
 import { Scripts } from '../../../src/commands/scripts/scripts.ts';
-import { leaderRunner } from '../../../src/commands/transactions/executor.ts';
+import { SharedWork } from '../../../src/commands/time-slices.ts';
 import { nodeClock } from '../../../src/host/node-clock.ts';
 import { silentLog } from '../../../src/host/node-log.ts';
 import { nodeRandom } from '../../../src/host/node-random.ts';
 import type { Store } from '../../../src/node/store.ts';
-import { findCommand } from '../../../src/server/resp/command-table.ts';
+import { CATALOG, COMMAND_INDEX, findCommand } from '../../../src/server/resp/command-table.ts';
 import { findRejection } from '../../../src/server/resp/connection/refusal.ts';
 import { runCommand } from '../../../src/server/resp/connection/run-command.ts';
 import { Channels } from '../../../src/server/resp/notify/channels.ts';
 import { KeyspaceEvents } from '../../../src/server/resp/notify/keyspace-events.ts';
 import { Tracking } from '../../../src/server/resp/notify/tracking.ts';
-import { DEFAULT_RESP_LIMITS } from '../../../src/server/resp/protocol/limits.ts';
-import { splitInlineWords } from '../../../src/server/resp/protocol/resp-parser.ts';
+import { DEFAULT_RESP_LIMITS, SharedBudget } from '../../../src/server/resp/protocol/limits.ts';
+import { executorOf } from '../../../src/server/resp/routing/script-server-commands.ts';
 import { BlockedClients } from '../../../src/server/resp/session/blocked-clients.ts';
 import { OwnSlots } from '../../../src/server/resp/session/cluster-client-detection.ts';
 import { freshCounters } from '../../../src/server/resp/session/counters.ts';
@@ -27,7 +29,6 @@ import { recordRejection } from '../../../src/server/resp/session/open-transacti
 import type { RespServerInfo } from '../../../src/server/resp/session/server-state.ts';
 import { newSession, type Session } from '../../../src/server/resp/session/session.ts';
 import { SharedSettings } from '../../../src/server/resp/session/shared-settings.ts';
-import { TransactionQueues } from '../../../src/server/resp/session/transaction-queues.ts';
 import { testAccess } from './test-access.ts';
 import { NodeStore } from './test-node-store.ts';
 import { TestStore } from './test-store.ts';
@@ -60,7 +61,14 @@ export function testServer(
     channels,
     counters: { ...freshCounters(), connectionsAccepted: 1 },
     blockedClients: new BlockedClients(store.servers, host.clock),
-    transactions: new TransactionQueues(),
+    commands: COMMAND_INDEX,
+    node: store,
+    get isSingleSlot() {
+      return this.redirect === 'moved';
+    },
+    work: new SharedWork(),
+    permissions: new PermissionCodec(CATALOG),
+    transactionMemory: new SharedBudget(Number.POSITIVE_INFINITY),
     ownSlots: new OwnSlots(store),
     isReady: () => true,
     sessions: () => sessions,
@@ -86,8 +94,8 @@ export class TestConnection {
     this.store = store;
     this.server.clock = { ...nodeClock(), wallMs: () => store.wallMs() };
     this.server.ownSlots = new OwnSlots(store);
-    const { server } = this;
-    store.programs.setRunner(leaderRunner({ server, store, find: findCommand, log: silentLog }));
+    this.server.node = store;
+    store.programs.setRunner(executorOf(this.server, store, silentLog));
   }
 
   /** Runs one line with the quoting rules of inline commands. */
@@ -106,7 +114,7 @@ export class TestConnection {
     }
     try {
       return await new ReplySize().collect(
-        runCommand(found.command, { args, session, store, server }),
+        runCommand({ command: found.command, args, session, store, server }),
       );
     } catch (thrown) {
       const reply = replyOfThrown(thrown);

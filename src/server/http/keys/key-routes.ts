@@ -14,6 +14,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import Type from 'typebox';
 import { ExplanationResponse, SiblingsResponse } from '../../../api/keys.ts';
 import { text } from '../../../api/schema.ts';
+import { publishWrite } from '../../../commands/keyspace-events.ts';
 import { typeOfValue } from '../../../datatypes/envelope.ts';
 import {
   BatchedRequests,
@@ -27,7 +28,6 @@ import {
   type WriteOutcome,
 } from '../../../node/store.ts';
 import { dataCenterCounts } from '../../explanation-text.ts';
-import { publishWrite } from '../../resp/notify/keyspace-events.ts';
 import { DEFAULT_RESP_LIMITS } from '../../resp/protocol/limits.ts';
 import {
   conditionFailed,

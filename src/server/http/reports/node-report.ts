@@ -1,11 +1,11 @@
 // What a node reports about itself for GET /v1/nodes: its release, its size and the state of its
 // replicas.
 
+import type { NodeReport } from '../../../api/reports.ts';
 import { KVORUM_VERSION } from '../../../base/versions.ts';
 import type { NodeMetrics } from '../../../node/metrics.ts';
 import type { NodeView } from '../node-view.ts';
 import { sum } from './samples.ts';
-import type { NodeReport } from '../../../api/reports.ts';
 
 /** The history may spend this share of the time on counting keys. */
 const COUNTING_SHARE_MAX = 1 / 200;

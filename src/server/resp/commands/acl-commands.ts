@@ -13,13 +13,20 @@ import {
   type User,
 } from '../../../access/user.ts';
 import { CATEGORIES, hasSpace, RuleError } from '../../../access/user-rules.ts';
-import { integer64, NOT_AN_INTEGER } from '../../../commands/access/key-access.ts';
-import { type Call, type CommandEntry, commandGroup, type Row } from '../../../commands/command.ts';
+import { integer64 } from '../../../base/integer64.ts';
+import { withCommand } from '../../../commands/call.ts';
 import type { CommandIndex } from '../../../commands/command-index.ts';
 import { findDenial } from '../../../commands/permissions.ts';
-import { changeReply } from '../../../commands/replies/error-replies.ts';
+import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
 import type { AccessLogEntry } from '../../access/access-log.ts';
+import { changeReply } from '../../change-reply.ts';
+import {
+  type ClientCall,
+  type ServerCommand,
+  type ServerRow,
+  serverCommands,
+} from '../session/client-call.ts';
 
 const OPEN_FLAGS = 'noscript loading stale';
 const GENPASS_BITS = 256n;
@@ -31,16 +38,16 @@ const NOTHING_TO_SAVE = error(
     'persists the change',
 );
 
-const open = (part: Omit<Row, 'flags' | 'categories'>): Row => {
+const open = (part: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => {
   return { ...part, flags: OPEN_FLAGS, categories: '@slow' };
 };
-const admin = (part: Omit<Row, 'flags' | 'categories'>): Row => {
+const admin = (part: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => {
   return { ...part, flags: `admin ${OPEN_FLAGS}`, categories: '@admin @slow @dangerous' };
 };
 
 /** Returns the ACL commands. `index` must contain all commands by the time these run. */
-export function aclCommands(index: CommandIndex): CommandEntry[] {
-  return commandGroup('server', [
+export function aclCommands(index: CommandIndex<ServerCommand>): ServerCommand[] {
+  return serverCommands('server', [
     {
       name: 'acl',
       arity: -2,
@@ -54,7 +61,7 @@ export function aclCommands(index: CommandIndex): CommandEntry[] {
   ]);
 }
 
-function userRows(): Row[] {
+function userRows(): ServerRow[] {
   return [
     admin({
       name: 'setuser',
@@ -134,7 +141,7 @@ function userRows(): Row[] {
   ];
 }
 
-function rightsRows(index: CommandIndex): Row[] {
+function rightsRows(index: CommandIndex<ServerCommand>): ServerRow[] {
   return [
     open({
       name: 'cat',
@@ -187,7 +194,7 @@ function rightsRows(index: CommandIndex): Row[] {
   ];
 }
 
-function dryRun(index: CommandIndex, call: Call): Reply {
+function dryRun(index: CommandIndex<ServerCommand>, call: ClientCall): Reply {
   const { args, server } = call;
   const name = (args[2] as Buffer).toString('latin1');
   const rights = server.access.rightsOf(name);
@@ -202,7 +209,7 @@ function dryRun(index: CommandIndex, call: Call): Reply {
     return error(`ERR wrong number of arguments for '${command.name}' command`);
   }
   if (command.flags.includes('no_auth')) return OK;
-  const denial = findDenial(rights, command, { ...call, args: words });
+  const denial = findDenial(rights, withCommand(call, command, words));
   if (denial === undefined) return OK;
   if (denial.kind === 'command') {
     return `This user has no permissions to run the '${command.name}' command`;
@@ -211,7 +218,7 @@ function dryRun(index: CommandIndex, call: Call): Reply {
   return Buffer.concat([Buffer.from(before), denial.name, Buffer.from(after)]);
 }
 
-function logRow(): Row {
+function logRow(): ServerRow {
   return admin({
     name: 'log',
     arity: -2,
@@ -247,7 +254,7 @@ function logEntry(entry: AccessLogEntry): Reply {
   ]);
 }
 
-function fileRows(): Row[] {
+function fileRows(): ServerRow[] {
   return [
     admin({
       name: 'load',

@@ -8,9 +8,9 @@ import { TestRedisServer } from '../../../../test/differential/test-redis-server
 import { TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { requires } from '../../../../test/support/tools.ts';
+import { splitInlineWords } from '../../../base/inline-words.ts';
 import { RespWriter } from '../../../commands/replies/resp-writer.ts';
 import { findCommand } from '../command-table.ts';
-import { splitInlineWords } from '../protocol/resp-parser.ts';
 
 const wordsOf = (line: string) => splitInlineWords(Buffer.from(line, 'latin1')) ?? [];
 

@@ -1,8 +1,9 @@
 // CLIENT: reads and changes the state of the caller's connection, and lists all connections.
 
-import { integer64, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
-import { commandGroup, type Row } from '../../../commands/command.ts';
+import { integer64 } from '../../../base/integer64.ts';
+import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, OK, type Reply } from '../../../commands/replies/reply.ts';
+import { type ServerRow, serverCommands } from '../session/client-call.ts';
 import { clientLine, typeOf } from '../session/client-line.ts';
 import { checkClientName, type Session } from '../session/session.ts';
 import { CLIENT_CONTROL } from './client-control-commands.ts';
@@ -17,16 +18,16 @@ const ADMIN_FLAGS = `admin ${FLAGS}`;
 const ADMIN_CATEGORIES = '@admin @slow @dangerous @connection';
 const NONDETERMINISTIC = 'nondeterministic_output';
 
-type Part = Omit<Row, 'flags' | 'categories'>;
+type Part = Omit<ServerRow, 'flags' | 'categories'>;
 
-const open = (part: Part): Row => ({ ...part, flags: FLAGS, categories: CATEGORIES });
-const admin = (part: Part): Row => ({
+const open = (part: Part): ServerRow => ({ ...part, flags: FLAGS, categories: CATEGORIES });
+const admin = (part: Part): ServerRow => ({
   ...part,
   flags: ADMIN_FLAGS,
   categories: ADMIN_CATEGORIES,
 });
 
-const SUBCOMMANDS: readonly Row[] = [
+const SUBCOMMANDS: readonly ServerRow[] = [
   open({
     name: 'id',
     arity: 2,
@@ -189,7 +190,7 @@ const SUBCOMMANDS: readonly Row[] = [
   ...CLIENT_CONTROL,
 ];
 
-export const CLIENT_COMMANDS = commandGroup('connection', [
+export const CLIENT_COMMANDS = serverCommands('connection', [
   {
     name: 'client',
     arity: -2,

@@ -1,12 +1,13 @@
 // CLIENT KILL, PAUSE, UNPAUSE and UNBLOCK, with which operators control the connections of a node.
 
-import { integer64, NOT_AN_INTEGER } from '../../../commands/access/key-access.ts';
-import type { Call, Row } from '../../../commands/command.ts';
+import { integer64 } from '../../../base/integer64.ts';
+import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
 import { error, OK, type Reply } from '../../../commands/replies/reply.ts';
+import type { ClientCall, ServerRow } from '../session/client-call.ts';
 import type { Session } from '../session/session.ts';
 import { killOnOtherNodes, parseClientFilter, unblockClient } from './client-filter.ts';
 
-const control = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
+const control = (row: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
   ...row,
   flags: 'admin noscript loading stale',
   categories: '@admin @slow @dangerous @connection',
@@ -16,7 +17,7 @@ const FILTERS =
   '[ID client-id] [TYPE NORMAL | MASTER | REPLICA | PUBSUB] [USER username] [ADDR ip:port] ' +
   '[LADDR ip:port] [SKIPME yes | no]';
 
-export const CLIENT_CONTROL: readonly Row[] = [
+export const CLIENT_CONTROL: readonly ServerRow[] = [
   control({
     name: 'kill',
     arity: -3,
@@ -83,7 +84,7 @@ export const CLIENT_CONTROL: readonly Row[] = [
 ];
 
 /** Closes the connections that match all filters and returns their number. */
-async function killFiltered(call: Call): Promise<Reply> {
+async function killFiltered(call: ClientCall): Promise<Reply> {
   const { server, store } = call;
   const words = call.args.slice(2);
   const filter = parseClientFilter(server, words);
@@ -98,7 +99,7 @@ async function killFiltered(call: Call): Promise<Reply> {
 }
 
 /** Closes a connection. If it is the caller's, the caller gets its reply first. */
-function kill({ server, session }: Call, killed: Session): void {
+function kill({ server, session }: ClientCall, killed: Session): void {
   if (killed === session) session.isQuitting = true;
   else server.disconnect(killed);
 }

@@ -6,12 +6,13 @@
 //  10 unblock       varint id │ u8 1 for an error   → varint: 1 if the client was blocked
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { integer64 } from '../../../base/integer64.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import { integer64, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
-import type { Call } from '../../../commands/command.ts';
+import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, type Reply } from '../../../commands/replies/reply.ts';
 import type { Store } from '../../../node/store.ts';
 import { sumOf } from '../notify/server-requests.ts';
+import type { ClientCall } from '../session/client-call.ts';
 import { typeOf } from '../session/client-line.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import type { Session, Unblocking } from '../session/session.ts';
@@ -113,7 +114,7 @@ interface UnblockRequest {
 
 /** Returns 1 if the client was blocked, on this node or on another, and otherwise 0. */
 export function unblockClient(
-  { server, store }: Call,
+  { server, store }: ClientCall,
   request: UnblockRequest,
 ): MaybePromise<number> {
   const count = unblockHere(server, request);

@@ -1,13 +1,14 @@
 // CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: the commands for client-side caching
 // (notify/tracking.ts). The errors are those of Redis 7.0.
 
-import { integer64, NOT_AN_INTEGER, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
-import type { Call, Row } from '../../../commands/command.ts';
+import { integer64 } from '../../../base/integer64.ts';
+import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
+import type { ClientCall, ServerRow } from '../session/client-call.ts';
 import type { Tracker } from '../session/session.ts';
 import { nodeOfClient } from './client-filter.ts';
 
-const row = (part: Omit<Row, 'flags' | 'categories'>): Row => ({
+const row = (part: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
   ...part,
   flags: 'noscript loading stale',
   categories: '@slow @connection',
@@ -23,7 +24,7 @@ const PREFIX_BYTES_MAX = 64 * 1024;
 const OTHER_MODE =
   'before disabling tracking for this client, and then re-enabling it with a different mode.';
 
-export const CLIENT_TRACKING: readonly Row[] = [
+export const CLIENT_TRACKING: readonly ServerRow[] = [
   row({
     name: 'tracking',
     arity: -3,
@@ -112,7 +113,7 @@ interface Options extends Pick<Tracker, 'redirect' | 'choice' | 'isNoLoop'> {
  * Rejects a REDIRECT to a client that is not on this node, because an invalidation that crossed
  * nodes could be lost unnoticed.
  */
-async function rejectRedirect({ store }: Call, id: number): Promise<Reply> {
+async function rejectRedirect({ store }: ClientCall, id: number): Promise<Reply> {
   const absent = 'ERR The client ID you want redirect to does not exist';
   const node = await nodeOfClient(store, id);
   if (node === undefined) return error(absent);
@@ -122,7 +123,7 @@ async function rejectRedirect({ store }: Call, id: number): Promise<Reply> {
 
 type Parsed = Options | { readonly refused: Reply } | { readonly unknownId: number };
 
-function parseOptions({ args, server }: Call): Parsed {
+function parseOptions({ args, server }: ClientCall): Parsed {
   const flagWords = new Set<string>();
   const prefixes: string[] = [];
   let redirect = 0;

@@ -2,23 +2,23 @@
 // the slot map routes by it, so it will also understand MOVED.
 
 import { type NodeId, SLOT_COUNT, type Slot, splitAddress } from '../../../base/ids.ts';
-import { integer64, NOT_AN_INTEGER } from '../../../commands/access/key-access.ts';
-import { commandGroup, type Row } from '../../../commands/command.ts';
-import { readFailedReply } from '../../../commands/replies/error-replies.ts';
+import { integer64 } from '../../../base/integer64.ts';
+import { NOT_AN_INTEGER, readFailedReply } from '../../../commands/replies/error-replies.ts';
 import { error, map, type Reply } from '../../../commands/replies/reply.ts';
 import type { ClusterStatus, MemberStatus } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
+import { type ServerRow, serverCommands } from '../session/client-call.ts';
 
 const NONDETERMINISTIC = 'nondeterministic_output';
 const PER_NODE = 'O(N) for N nodes';
 
-const subcommandRow = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
+const subcommandRow = (row: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
   ...row,
   flags: 'stale',
   categories: '@slow',
 });
 
-const SUBCOMMANDS: readonly Row[] = [
+const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'slots',
     arity: 2,
@@ -149,7 +149,7 @@ const SUBCOMMANDS: readonly Row[] = [
   }),
 ];
 
-export const CLUSTER_COMMANDS = commandGroup('cluster', [
+export const CLUSTER_COMMANDS = serverCommands('cluster', [
   {
     name: 'cluster',
     arity: -2,

@@ -5,9 +5,9 @@
 // value that it has, because many programs state what they rely on: `CONFIG SET appendonly yes`.
 
 import { parseClientGlob } from '../../../base/glob.ts';
-import { INT64_MAX, integer64, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
-import type { Call, Row } from '../../../commands/command.ts';
+import { INT64_MAX, integer64 } from '../../../base/integer64.ts';
 import { parseEventClasses } from '../../../commands/keyspace-events.ts';
+import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
 import {
   EVICTION_POLICIES,
@@ -15,6 +15,7 @@ import {
   SAMPLES_MAX,
   type SizeLimit,
 } from '../../../node/store.ts';
+import type { ClientCall, ServerRow } from '../session/client-call.ts';
 import { freshCounters } from '../session/counters.ts';
 import { NOTIFY } from '../session/shared-settings.ts';
 import {
@@ -23,13 +24,13 @@ import {
   TUNING_PARAMETERS,
 } from '../session/tuning-parameters.ts';
 
-const admin = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
+const admin = (row: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
   ...row,
   flags: 'admin noscript loading stale',
   categories: '@admin @slow @dangerous',
 });
 
-export const CONFIG_SUBCOMMANDS: readonly Row[] = [
+export const CONFIG_SUBCOMMANDS: readonly ServerRow[] = [
   admin({
     name: 'get',
     arity: -3,
@@ -92,7 +93,7 @@ function lowerCase(bytes: Buffer): Buffer {
 function configParameters({
   server,
   store,
-}: Pick<Call, 'server' | 'store'>): readonly (readonly [string, string])[] {
+}: Pick<ClientCall, 'server' | 'store'>): readonly (readonly [string, string])[] {
   const { limits, diagnostics, events, settings, tracking } = server;
   const { slowLog } = diagnostics;
   const [sizeLimit] = store.limits.statuses();
@@ -136,7 +137,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
 /**
  * Lists the parameters that CONFIG SET can change; tuning parameters only if it has changed them.
  */
-export function listSettings(call: Pick<Call, 'server' | 'store'>) {
+export function listSettings(call: Pick<ClientCall, 'server' | 'store'>) {
   const { settings } = call.server;
   const limits = call.store.limits.changedFields().map(limitParameterOf);
   return configParameters(call).flatMap(([name, value]) => {
@@ -175,7 +176,7 @@ interface Changes {
 type Refused = { readonly refused: Reply; readonly isUnsupported?: boolean };
 
 /** Runs CONFIG SET. As in Redis, all pairs are validated before anything changes. */
-async function setParameters(call: Call): Promise<Reply> {
+async function setParameters(call: ClientCall): Promise<Reply> {
   const parsed = parseChanges(call);
   if ('refused' in parsed) return parsed.refused;
   const { changes, sizeLimit } = parsed;
@@ -187,13 +188,13 @@ async function setParameters(call: Call): Promise<Reply> {
 }
 
 /** Returns the error of a CONFIG SET that names an unknown parameter or changes a fixed one. */
-export function findUnsupportedParameter(call: Call): Reply | undefined {
+export function findUnsupportedParameter(call: ClientCall): Reply | undefined {
   const parsed = parseChanges(call);
   return 'refused' in parsed && parsed.isUnsupported ? parsed.refused : undefined;
 }
 
 /** Returns the names of the parameters to which a CONFIG SET would give other values. */
-export function changedParameters(call: Call): string[] {
+export function changedParameters(call: ClientCall): string[] {
   const parsed = parseChanges(call);
   if ('refused' in parsed) return [];
   const current = new Map(configParameters(call));
@@ -209,7 +210,7 @@ function limitParameterOf(field: string): string {
   return field === 'bytes' ? 'maxmemory' : `maxmemory-${field}`;
 }
 
-function parseChanges(call: Call): Changes | Refused {
+function parseChanges(call: ClientCall): Changes | Refused {
   const words = call.args.slice(2).map((word) => word.toString('latin1'));
   if (words.length % 2 === 1) return { refused: SYNTAX_ERROR };
   const { settings } = call.server;

@@ -4,9 +4,9 @@
 import { DEFAULT_USER } from '../../../access/user.ts';
 import { printable } from '../../../base/byte-text.ts';
 import { type Address, type KeyspaceNumber, splitAddress } from '../../../base/ids.ts';
+import { integer64 } from '../../../base/integer64.ts';
 import { REDIS_VERSION } from '../../../base/versions.ts';
-import { integer64, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
-import { type Call, commandGroup } from '../../../commands/command.ts';
+import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import {
   error,
   errorWithBytes,
@@ -18,6 +18,7 @@ import {
 import type { Keyspace } from '../../../node/store.ts';
 import type { Account, Credentials } from '../../access/access-control.ts';
 import { isListening } from '../notify/channels.ts';
+import { type ClientCall, serverCommands } from '../session/client-call.ts';
 import { clientLine } from '../session/client-line.ts';
 import { forgetTransaction } from '../session/open-transaction.ts';
 import { findSelected } from '../session/selected-keyspace.ts';
@@ -44,7 +45,7 @@ const OTHER_DATABASE = error(
 );
 const FAST = '@fast @connection';
 
-export const CONNECTION_COMMANDS = commandGroup('connection', [
+export const CONNECTION_COMMANDS = serverCommands('connection', [
   {
     name: 'hello',
     arity: -1,
@@ -183,11 +184,11 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
      * keyspace do not run in the previous one.
      */
     run(call) {
-      const { args, program, session } = call;
+      const { args, session } = call;
       const found = findSelected(call);
-      if (program !== undefined) {
+      if (call.script !== undefined) {
         if ('refused' in found) return found.refused;
-        return found.number === session.keyspace ? OK : OTHER_DATABASE;
+        return found.number === call.keyspace ? OK : OTHER_DATABASE;
       }
       session.refusedKeyspace = printable(args[1] as Buffer);
       return 'refused' in found ? found.refused : selectKeyspace(session, found);
@@ -195,7 +196,7 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
   },
 ]);
 
-export const CLIENT_SETUP_COMMANDS = commandGroup('kvorum', [
+export const CLIENT_SETUP_COMMANDS = serverCommands('kvorum', [
   {
     name: 'kv.cluster',
     arity: 1,
@@ -224,7 +225,7 @@ export const CLIENT_SETUP_COMMANDS = commandGroup('kvorum', [
   },
 ]);
 
-export const ROUTING_COMMANDS = commandGroup('cluster', [
+export const ROUTING_COMMANDS = serverCommands('cluster', [
   {
     name: 'readonly',
     arity: 1,
@@ -262,7 +263,7 @@ function parseCredentials(name: Buffer | undefined, password: Buffer | undefined
 
 /** Authenticates the session, then returns the result of `onDone`, or WRONGPASS on failure. */
 function login(
-  { args, server, session }: Call,
+  { args, server, session }: ClientCall,
   credentials: Credentials,
   onDone: () => Reply,
 ): Reply | Promise<Reply> {
@@ -304,7 +305,7 @@ function selectKeyspace(session: Session, { number }: Keyspace): Reply {
 /**
  * Marks the client as understanding MOVED, because only cluster clients send READONLY and ASKING.
  */
-export function markClusterAware({ session }: Call): Reply {
+export function markClusterAware({ session }: ClientCall): Reply {
   session.isClusterAware = true;
   return OK;
 }

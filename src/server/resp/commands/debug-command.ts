@@ -1,9 +1,7 @@
 // DEBUG, with the subcommands that the test suites of clients and servers use.
 
-import { ContentDigest } from '../../../admin/transfer/content-digest.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { KeyAccess } from '../../../commands/access/key-access.ts';
-import { type Call, commandGroup } from '../../../commands/command.ts';
 import { encodingOf } from '../../../commands/keys/object.ts';
 import { dumpKey } from '../../../commands/keys/transfer.ts';
 import { readFailedReply } from '../../../commands/replies/error-replies.ts';
@@ -25,13 +23,15 @@ import {
   parseDumpedCollection,
   parseDumpedValue,
 } from '../../../rdb/dump.ts';
+import { ContentDigest } from '../../content-digest.ts';
+import { type ClientCall, serverCommands } from '../session/client-call.ts';
 
 interface Subcommand {
   readonly syntax: string;
   readonly summary: string;
   /** The number of arguments after the subcommand; undefined if it is open. */
   readonly count?: number;
-  run(call: Call, words: readonly Buffer[]): Reply | Promise<Reply>;
+  run(call: ClientCall, words: readonly Buffer[]): Reply | Promise<Reply>;
 }
 
 const SLEEP_SECONDS_MAX = 60;
@@ -116,7 +116,7 @@ const SUBCOMMANDS = new Map<string, Subcommand>([
   ['help', { syntax: '', summary: 'Prints this help.', count: 0, run: help }],
 ]);
 
-export const DEBUG_COMMANDS = commandGroup('server', [
+export const DEBUG_COMMANDS = serverCommands('server', [
   {
     name: 'debug',
     arity: -2,
@@ -145,8 +145,8 @@ function help(): Reply {
   return ['DEBUG <subcommand> [<arg> ...]. Subcommands are:', ...lines].map(simple);
 }
 
-async function describeObject(call: Call, [key]: readonly Buffer[]): Promise<Reply> {
-  const read = await new KeyAccess(call, call.session.keyspace, 'none').read(key as Buffer);
+async function describeObject(call: ClientCall, [key]: readonly Buffer[]): Promise<Reply> {
+  const read = await new KeyAccess(call, 'none').read(key as Buffer);
   if (read.kind === 'no-answer') return readFailedReply(read);
   if (read.kind === 'missing') return error('ERR no such key');
   const live = read.values[0] as LiveValue;
@@ -155,7 +155,7 @@ async function describeObject(call: Call, [key]: readonly Buffer[]): Promise<Rep
 }
 
 /** Returns the digest of a value as text, or the error of DUMP. */
-async function digestOfValue(call: Call, key: Buffer): Promise<Reply> {
+async function digestOfValue(call: ClientCall, key: Buffer): Promise<Reply> {
   const payload = await dumpKey(call, key);
   if (!Buffer.isBuffer(payload)) return payload ?? NO_DIGEST;
   const type = collectionTypeOfDump(payload);
@@ -169,7 +169,7 @@ async function digestOfValue(call: Call, key: Buffer): Promise<Reply> {
   return String(digest);
 }
 
-async function digestsOfValues(call: Call, keys: readonly Buffer[]): Promise<Reply> {
+async function digestsOfValues(call: ClientCall, keys: readonly Buffer[]): Promise<Reply> {
   const digests: Reply[] = [];
   for (const key of keys) {
     const digest = await digestOfValue(call, key);
@@ -179,7 +179,7 @@ async function digestsOfValues(call: Call, keys: readonly Buffer[]): Promise<Rep
   return digests;
 }
 
-async function digestOfAll(call: Call): Promise<Reply> {
+async function digestOfAll(call: ClientCall): Promise<Reply> {
   const all = new ContentDigest('hash');
   for (const { number: keyspace } of call.store.keyspaces) {
     const inKeyspace = { ...call, session: { ...call.session, keyspace } };

@@ -1,11 +1,10 @@
 // Commands that monitoring tools use besides INFO: SLOWLOG, LATENCY, MEMORY, MODULE and MONITOR.
 // The replies have the same shape as in Redis, because exporters and consoles parse them.
 
-import { integer64, KeyAccess, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
-import { type Call, commandGroup, oneKey, type Row } from '../../../commands/command.ts';
-import { readFailedReply } from '../../../commands/replies/error-replies.ts';
+import { integer64 } from '../../../base/integer64.ts';
+import { MEMORY_USAGE } from '../../../commands/keys/object.ts';
 import { error, map, OK, type Reply, simple } from '../../../commands/replies/reply.ts';
-import { sizeOfValue } from '../../../datatypes/envelope.ts';
+import { type ClientCall, type ServerRow, serverCommands } from '../session/client-call.ts';
 import { LATENCY_SUBCOMMANDS } from './latency-commands.ts';
 
 const ALL_NODES = 'request_policy:all_nodes';
@@ -13,10 +12,12 @@ const ALL_SHARDS = 'request_policy:all_shards';
 const SPECIAL_RESPONSE = 'response_policy:special';
 const ADMIN = { categories: '@admin @slow @dangerous' };
 
-const slowLog = (row: Omit<Row, 'flags' | 'categories' | 'since'>): Row => {
+const slowLog = (row: Omit<ServerRow, 'flags' | 'categories' | 'since'>): ServerRow => {
   return { ...row, ...ADMIN, flags: 'admin loading stale', since: '2.2.12' };
 };
-const memory = (row: Omit<Row, 'flags' | 'categories' | 'since'> & Partial<Row>): Row => {
+const memory = (
+  row: Omit<ServerRow, 'flags' | 'categories' | 'since'> & Partial<ServerRow>,
+): ServerRow => {
   const tips = `nondeterministic_output ${ALL_SHARDS} ${SPECIAL_RESPONSE}`;
   return { tips, flags: '', categories: '@slow', since: '4.0.0', ...row };
 };
@@ -24,7 +25,7 @@ const memory = (row: Omit<Row, 'flags' | 'categories' | 'since'> & Partial<Row>)
 const BAD_COUNT = error('ERR count should be greater than or equal to -1');
 const SLOW_COMMANDS_SHOWN = 10;
 
-const SLOWLOG: readonly Row[] = [
+const SLOWLOG: readonly ServerRow[] = [
   slowLog({
     name: 'get',
     arity: -2,
@@ -65,34 +66,8 @@ const SLOWLOG: readonly Row[] = [
   }),
 ];
 
-/** Overhead of an object besides its key and value: its context, memtable entry and header. */
-const OBJECT_OVERHEAD_BYTES = 56;
-
-const MEMORY: readonly Row[] = [
-  memory({
-    name: 'usage',
-    arity: -3,
-    flags: 'readonly',
-    keys: { ...oneKey('RO'), first: 2, last: 2 },
-    categories: '@read @slow',
-    tips: '',
-    syntax: 'key [SAMPLES count]',
-    summary: 'Estimates the size in bytes of one replica of a key.',
-    async run(call) {
-      const [, , key, option, count] = call.args as readonly [Buffer, Buffer, Buffer, ...Buffer[]];
-      if (option !== undefined) {
-        const isSamples = /^samples$/i.test(option.toString('latin1'));
-        const samples = count && integer64(count);
-        if (!isSamples || samples === undefined || samples < 0n) return SYNTAX_ERROR;
-        if (call.args.length > 5) return SYNTAX_ERROR;
-      }
-      const read = await new KeyAccess(call, call.session.keyspace, 'none').read(key);
-      if (read.kind === 'missing') return null;
-      if (read.kind !== 'found') return readFailedReply(read);
-      const values = read.values.reduce((sum, live) => sum + sizeOfValue(live), 0);
-      return key.length + values + OBJECT_OVERHEAD_BYTES;
-    },
-  }),
+const MEMORY: readonly ServerRow[] = [
+  MEMORY_USAGE,
   memory({
     name: 'stats',
     arity: 2,
@@ -126,7 +101,7 @@ const MEMORY: readonly Row[] = [
 ];
 
 /** Returns the MEMORY STATS fields of Redis that monitoring tools read. */
-function memoryStats({ server, store }: Call): Reply {
+function memoryStats({ server, store }: ClientCall): Reply {
   const { rss, heapTotal, heapUsed, external } = process.memoryUsage();
   const peak = process.resourceUsage().maxRSS * 1024;
   const used = heapUsed + external;
@@ -156,7 +131,7 @@ function memoryStats({ server, store }: Call): Reply {
   ]);
 }
 
-export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
+export const DIAGNOSTIC_COMMANDS = serverCommands('server', [
   {
     name: 'slowlog',
     arity: -2,

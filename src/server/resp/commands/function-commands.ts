@@ -1,17 +1,7 @@
-// FCALL and FUNCTION. Functions run like scripts; commands/scripts/libraries.ts describes their storage.
+// FUNCTION, which manages the libraries that the cluster stores (commands/scripts/libraries.ts).
 
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
-import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import { integer64 } from '../../../commands/access/key-access.ts';
-import {
-  type Call,
-  type CommandEntry,
-  commandGroup,
-  type FindCommand,
-  type Handler,
-  type Row,
-} from '../../../commands/command.ts';
-import { changeReply, replyOf } from '../../../commands/replies/error-replies.ts';
+import type { Handler } from '../../../commands/command.ts';
 import {
   error,
   errorWithBytes,
@@ -20,34 +10,22 @@ import {
   type Reply,
   simple,
 } from '../../../commands/replies/reply.ts';
+import { SCRIPT_CATEGORIES } from '../../../commands/scripts/eval.ts';
 import {
   checkTotalBytes,
   type Library,
-  LibraryError,
+  libraryErrorReply,
   withLibraries,
 } from '../../../commands/scripts/libraries.ts';
-import { ScriptAborted } from '../../../commands/scripts/script-aborted.ts';
 import type { RunningJob } from '../../../commands/scripts/slow-scripts.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import type { ChangeLibraries } from '../../../node/store.ts';
 import { dumpOfLibraries, parseDumpedLibraries } from '../../../rdb/dump.ts';
-import { findNodesWithoutLibraries, killEverywhere } from '../notify/script-requests.ts';
-import {
-  CATEGORIES,
-  FLAGS,
-  keys,
-  MAY_READ,
-  MAY_WRITE,
-  NEGATIVE_KEYS,
-  NOT_BUSY,
-  runScriptCall,
-  TOO_MANY_KEYS,
-} from './script-commands.ts';
-import { changeReply } from '../protocol/error-replies.ts';
-import { killEverywhere } from '../scripts/script-requests.ts';
+import { changeReply } from '../../change-reply.ts';
+import { killEverywhere } from '../notify/script-requests.ts';
+import { type ClientCall, type ServerRow, serverCommands } from '../session/client-call.ts';
+import { NOT_BUSY } from './script-commands.ts';
 
-const NOT_FOUND = error('ERR Function not found');
-const BAD_COUNT = error('ERR Bad number of keys provided');
 const NO_LIBRARY = error('ERR Library not found');
 const BAD_CHECKSUM = error('ERR DUMP payload version or checksum are wrong');
 const BAD_CONTENT = error('ERR given type is not a function');
@@ -56,57 +34,24 @@ const BAD_POLICY = error(
   'ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.',
 );
 
-/** Returns the function commands. Functions use `find` to look up the commands that they call. */
-export function functionCommands(find: FindCommand): CommandEntry[] {
-  const complexity = 'Depends on the function and the commands that it calls';
-  const syntax = 'function numkeys [key [key ...]] [arg [arg ...]]';
-  const runs = (isReadOnly: boolean): Handler => {
-    return (call) => callFunction(call, find, isReadOnly);
-  };
-  return commandGroup('scripting', [
-    {
-      ...{ name: 'fcall', arity: -3, flags: FLAGS, categories: CATEGORIES, syntax, complexity },
-      keys: keys('RW access update', MAY_WRITE),
-      summary: 'Runs a function of a library, as EVAL runs a script.',
-      since: '7.0.0',
-      run: runs(false),
-    },
-    {
-      ...{ name: 'fcall_ro', arity: -3, categories: CATEGORIES, syntax, complexity },
-      flags: `readonly ${FLAGS}`,
-      keys: keys('RO access', MAY_READ),
-      summary: 'Runs a read-only function.',
-      since: '7.0.0',
-      run: runs(true),
-    },
-    {
-      name: 'function',
-      arity: -2,
-      flags: '',
-      categories: '@slow',
-      summary: 'Manages the function libraries that the cluster stores.',
-      since: '7.0.0',
-      subcommands: SUBCOMMANDS.map((row) => ({
-        ...row,
-        run: withErrorReplies(row.run as Handler),
-      })),
-    },
-  ]);
-}
-
 const ALL_SHARDS_TIPS = 'request_policy:all_shards response_policy:all_succeeded';
 
-type Part = Omit<Row, 'flags' | 'categories' | 'since'> & { readonly flags?: string };
+type Part = Omit<ServerRow, 'flags' | 'categories' | 'since'> & { readonly flags?: string };
 
-const subcommandRow = ({ flags = '', ...row }: Part): Row => {
-  return { ...row, flags: `noscript ${flags}`.trim(), categories: CATEGORIES, since: '7.0.0' };
+const subcommandRow = ({ flags = '', ...row }: Part): ServerRow => {
+  return {
+    ...row,
+    flags: `noscript ${flags}`.trim(),
+    categories: SCRIPT_CATEGORIES,
+    since: '7.0.0',
+  };
 };
-const writeSubcommandRow = ({ flags = '', ...row }: Part): Row => ({
+const writeSubcommandRow = ({ flags = '', ...row }: Part): ServerRow => ({
   ...{ ...row, flags: `write ${flags} noscript`.replace('  ', ' ') },
-  ...{ categories: `@write ${CATEGORIES}`, tips: ALL_SHARDS_TIPS, since: '7.0.0' },
+  ...{ categories: `@write ${SCRIPT_CATEGORIES}`, tips: ALL_SHARDS_TIPS, since: '7.0.0' },
 });
 
-const SUBCOMMANDS: readonly Row[] = [
+const SUBCOMMANDS: readonly ServerRow[] = [
   writeSubcommandRow({
     name: 'load',
     arity: -3,
@@ -191,28 +136,12 @@ const SUBCOMMANDS: readonly Row[] = [
   }),
 ];
 
-/** An abort of the function itself is thrown, so that its writes are undone (run-commands.ts). */
-function callFunction(call: Call, find: FindCommand, isReadOnly: boolean): MaybePromise<Reply> {
-  const { args, server, store } = call;
-  const name = (args[1] as Buffer).toString('latin1');
-  const finding = server.scripts.libraries.find(store.libraries, name);
-  const run = (found: Awaited<typeof finding>) => {
-    if (found === undefined) return NOT_FOUND;
-    const count = integer64(args[2] as Buffer);
-    if (count === undefined) return BAD_COUNT;
-    if (count > args.length - 3) return TOO_MANY_KEYS;
-    if (count < 0) return NEGATIVE_KEYS;
-    return runScriptCall(call, find, { script: found.script, count: Number(count), isReadOnly });
-  };
-  return finding instanceof Promise ? finding.then(run, errorReplyOf) : run(finding);
-}
-
-function librariesOf({ server, store }: Call): Promise<readonly Library[]> {
+function librariesOf({ server, store }: ClientCall): Promise<readonly Library[]> {
   return server.scripts.libraries.list(store.libraries);
 }
 
 /** Changes the libraries through consensus. Rejects with any error that `next` throws. */
-async function changeLibraries({ store }: Call, next: ChangeLibraries): Promise<Reply> {
+async function changeLibraries({ store }: ClientCall, next: ChangeLibraries): Promise<Reply> {
   return changeReply(await store.changeLibraries(next));
 }
 
@@ -231,7 +160,7 @@ class UnreadLibraries extends Error {
 
 /** Adds function libraries. Rejects with LibraryError or ScriptAborted. */
 async function addLibraries(
-  call: Call,
+  call: ClientCall,
   added: readonly Library[],
   mayReplace: boolean,
 ): Promise<Reply> {
@@ -255,20 +184,14 @@ function textOf({ text }: Library): string {
   return text.toString('latin1');
 }
 
-function withErrorReplies(run: Handler): Handler {
+function withErrorReplies(run: Handler<ClientCall>): Handler<ClientCall> {
   return (call) => {
     const reply = run(call);
-    return reply instanceof Promise ? reply.catch(errorReplyOf) : reply;
+    return reply instanceof Promise ? reply.catch(libraryErrorReply) : reply;
   };
 }
 
-function errorReplyOf(thrown: unknown): Reply {
-  if (thrown instanceof LibraryError) return error(`ERR ${thrown.message}`);
-  if (thrown instanceof ScriptAborted) return thrown.reply;
-  throw thrown;
-}
-
-async function restore(call: Call): Promise<Reply> {
+async function restore(call: ClientCall): Promise<Reply> {
   const [, , dump, word] = call.args;
   if (call.args.length > 4) return wrongCount(call);
   const policy = (word ?? 'append').toString('latin1').toLowerCase();
@@ -288,7 +211,7 @@ async function restore(call: Call): Promise<Reply> {
   return await changeLibraries(call, () => withLibraries([], restored, false).map(textOf));
 }
 
-async function list(call: Call): Promise<Reply> {
+async function list(call: ClientCall): Promise<Reply> {
   let withCode = false;
   let glob: Glob | undefined;
   for (let at = 2; at < call.args.length; at++) {
@@ -317,7 +240,7 @@ async function list(call: Call): Promise<Reply> {
   });
 }
 
-async function stats(call: Call): Promise<Reply> {
+async function stats(call: ClientCall): Promise<Reply> {
   const libraries = await librariesOf(call);
   const count = libraries.reduce((sum, { functions }) => sum + functions.length, 0);
   const running = call.server.scripts.slow.runningFunction;
@@ -341,7 +264,22 @@ function runningReply({ job, forMs }: RunningJob): Reply {
   ]);
 }
 
-function wrongCount({ args }: Call): Reply {
+function wrongCount({ args }: ClientCall): Reply {
   const what = `unknown subcommand or wrong number of arguments for '${args[1]}'`;
   return error(`ERR ${what}. Try FUNCTION HELP.`);
 }
+
+export const FUNCTION_COMMANDS = serverCommands('scripting', [
+  {
+    name: 'function',
+    arity: -2,
+    flags: '',
+    categories: '@slow',
+    summary: 'Manages the function libraries that the cluster stores.',
+    since: '7.0.0',
+    subcommands: SUBCOMMANDS.map((row) => ({
+      ...row,
+      run: withErrorReplies(row.run as Handler<ClientCall>),
+    })),
+  },
+]);

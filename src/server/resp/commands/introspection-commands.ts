@@ -2,24 +2,20 @@
 // routing from it.
 
 import { parseClientGlob } from '../../../base/glob.ts';
-import { SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
-import {
-  type CommandEntry,
-  commandGroup,
-  type KeySpec,
-  type Row,
-} from '../../../commands/command.ts';
 import type { CommandIndex } from '../../../commands/command-index.ts';
 import { keysOf } from '../../../commands/command-keys.ts';
+import type { KeySpec } from '../../../commands/command-spec.ts';
 import { useOf } from '../../../commands/permissions.ts';
+import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, map, type Reply, simple } from '../../../commands/replies/reply.ts';
+import { type ServerCommand, type ServerRow, serverCommands } from '../session/client-call.ts';
 import type { Redirect } from '../session/server-state.ts';
 
 const NO_POSITIONS = { first: 0, last: 0, step: 0 };
 const UNORDERED = 'nondeterministic_output_order';
 const PER_COMMAND = 'O(N) for N requested commands';
 
-const subcommandRow = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
+const subcommandRow = (row: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
   ...row,
   flags: 'loading stale',
   categories: '@slow @connection',
@@ -28,8 +24,8 @@ const subcommandRow = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
 /**
  * Returns COMMAND and its subcommands. `index` must contain these rows too by the time they run.
  */
-export function introspectionCommands(index: CommandIndex): CommandEntry[] {
-  return commandGroup('server', [
+export function introspectionCommands(index: CommandIndex<ServerCommand>): ServerCommand[] {
+  return serverCommands('server', [
     subcommandRow({
       name: 'command',
       arity: -1,
@@ -45,7 +41,7 @@ export function introspectionCommands(index: CommandIndex): CommandEntry[] {
   ]);
 }
 
-function subcommandRows(index: CommandIndex): Row[] {
+function subcommandRows(index: CommandIndex<ServerCommand>): ServerRow[] {
   return [
     subcommandRow({
       name: 'count',
@@ -99,10 +95,10 @@ function subcommandRows(index: CommandIndex): Row[] {
 }
 
 function keysRow(
-  index: CommandIndex,
-  row: Pick<Row, 'name' | 'summary' | 'since'>,
-  toReply: (command: CommandEntry, words: readonly Buffer[]) => Reply,
-): Row {
+  index: CommandIndex<ServerCommand>,
+  row: Pick<ServerRow, 'name' | 'summary' | 'since'>,
+  toReply: (command: ServerCommand, words: readonly Buffer[]) => Reply,
+): ServerRow {
   return subcommandRow({
     ...row,
     arity: -4,
@@ -123,7 +119,7 @@ function keysRow(
   });
 }
 
-function keysWithFlags(command: CommandEntry, words: readonly Buffer[]): Reply {
+function keysWithFlags(command: ServerCommand, words: readonly Buffer[]): Reply {
   return (command.keys.parts ?? [command.keys]).flatMap((keys) => {
     const { reads, writes } = useOf(command.name, keys, words);
     const actual = !writes
@@ -136,7 +132,7 @@ function keysWithFlags(command: CommandEntry, words: readonly Buffer[]): Reply {
   });
 }
 
-function listRow(index: CommandIndex): Row {
+function listRow(index: CommandIndex<ServerCommand>): ServerRow {
   return subcommandRow({
     name: 'list',
     arity: -2,
@@ -166,9 +162,9 @@ function listRow(index: CommandIndex): Row {
 
 /** Looks up the commands that the arguments of COMMAND INFO and COMMAND DOCS name. */
 function findNamedCommands(
-  index: CommandIndex,
+  index: CommandIndex<ServerCommand>,
   args: readonly Buffer[],
-): (CommandEntry | undefined)[] {
+): (ServerCommand | undefined)[] {
   return args.slice(2).map((name) => index.named(name.toString('latin1')));
 }
 
@@ -183,7 +179,7 @@ const CLUSTER_WIDE = ['scan', 'keys', 'dbsize', 'randomkey'];
  * strict about its shape: ten elements, with flags and categories as sets of simple strings and
  * tips as a set of bulk strings.
  */
-function commandInfo(command: CommandEntry, redirect: Redirect): Reply {
+function commandInfo(command: ServerCommand, redirect: Redirect): Reply {
   const { name, arity, flags, keys, categories, tips, subcommands } = command;
   // Redis reports no key positions if an argument determines them.
   const isMovable = keys.streamsFrom !== undefined || keys.first > (keys.countAt ?? Infinity);
@@ -249,7 +245,7 @@ function keySpec(spec: KeySpec): Reply {
 }
 
 /** Describes a command for COMMAND DOCS: its name and a map. */
-function commandDocs(command: CommandEntry): readonly [Reply, Reply] {
+function commandDocs(command: ServerCommand): readonly [Reply, Reply] {
   const { summary, since, group, complexity } = command.docs;
   const entries: (readonly [Reply, Reply])[] = [
     ['summary', summary],
@@ -267,7 +263,7 @@ function commandDocs(command: CommandEntry): readonly [Reply, Reply] {
  * Returns the arguments from which redis-cli builds its hints. Text in brackets and alternatives
  * are returned as one piece: `[NX | XX]` becomes an optional argument `NX | XX`.
  */
-function syntaxArguments({ syntax, keys }: CommandEntry): readonly Reply[] {
+function syntaxArguments({ syntax, keys }: ServerCommand): readonly Reply[] {
   const pieces = [...syntax.matchAll(/\[((?:[^[\]]|\[[^[\]]*\])*)\]|<([^>]*)>|(\S+)/g)];
   return pieces.map(([, optional, choice, plain], at) => {
     const text = optional ?? choice ?? plain ?? '';

@@ -17,16 +17,13 @@
 
 import { printable } from '../../../base/byte-text.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import {
-  holdsCollection,
-  integer64,
-  KeyAccess,
-  SYNTAX_ERROR,
-} from '../../../commands/access/key-access.ts';
-import { type Call, commandGroup, oneKey } from '../../../commands/command.ts';
+import { integer64 } from '../../../base/integer64.ts';
+import { holdsCollection, KeyAccess } from '../../../commands/access/key-access.ts';
+import { oneKey } from '../../../commands/key-specs.ts';
 import {
   isFailedWrite,
   readFailedReply,
+  SYNTAX_ERROR,
   WRONG_TYPE,
   writeFailedReply,
 } from '../../../commands/replies/error-replies.ts';
@@ -46,13 +43,14 @@ import {
   type WriteOutcome,
 } from '../../../node/store.ts';
 import { dataCenterCounts, formatExplanation } from '../../explanation-text.ts';
+import { type ClientCall, serverCommands } from '../session/client-call.ts';
 
 const CONDITIONS: readonly Condition[] = ['absent', 'present', 'unchanged'];
 const NO_CONDITION = error('ERR IF must be absent, present or unchanged [BAD_OPTION]');
 /** Maximum TTL: 100 years. A larger number is a mistake, such as a Unix time. */
 const TTL_MS_MAX = 100 * 365 * 86_400_000;
 
-export const KV_COMMANDS = commandGroup('kvorum', [
+export const KV_COMMANDS = serverCommands('kvorum', [
   {
     name: 'kv.get',
     arity: -2,
@@ -131,7 +129,7 @@ export const KV_COMMANDS = commandGroup('kvorum', [
 ]);
 
 async function write(
-  call: Call,
+  call: ClientCall,
   change: Change,
   { CONTEXT, IF, W }: Readonly<Partial<Record<KvOption, Buffer>>>,
 ): Promise<Reply> {
@@ -208,7 +206,7 @@ export type KvOptions =
  * case; each may occur once and takes one argument.
  */
 export function parseKvOptions(
-  args: Call['args'],
+  args: ClientCall['args'],
   from: number,
   allowed: readonly KvOption[],
 ): KvOptions {

@@ -1,8 +1,8 @@
 // The subcommands of LATENCY. The replies have the same shape as in Redis, because exporters parse
 // them.
 
-import type { Call, Row } from '../../../commands/command.ts';
 import { errorWithBytes, map, type Reply } from '../../../commands/replies/reply.ts';
+import type { ClientCall, ServerRow } from '../session/client-call.ts';
 import type { LatencySample } from '../session/latency-monitor.ts';
 
 const ALL_NODES = 'request_policy:all_nodes';
@@ -11,7 +11,7 @@ const MORE_DETAIL =
   'LATENCY HISTOGRAM shows how long commands take, SLOWLOG GET lists the slow commands, and ' +
   '/metrics has more detail.';
 
-const latency = (row: Omit<Row, 'flags' | 'categories' | 'since'>): Row => ({
+const latency = (row: Omit<ServerRow, 'flags' | 'categories' | 'since'>): ServerRow => ({
   tips: `nondeterministic_output ${ALL_NODES} response_policy:special`,
   ...row,
   categories: '@admin @slow @dangerous',
@@ -19,7 +19,7 @@ const latency = (row: Omit<Row, 'flags' | 'categories' | 'since'>): Row => ({
   since: '2.8.13',
 });
 
-export const LATENCY_SUBCOMMANDS: readonly Row[] = [
+export const LATENCY_SUBCOMMANDS: readonly ServerRow[] = [
   latency({
     name: 'latest',
     arity: 2,
@@ -75,11 +75,11 @@ export const LATENCY_SUBCOMMANDS: readonly Row[] = [
   }),
 ];
 
-function eventsOf({ server }: Call) {
+function eventsOf({ server }: ClientCall) {
   return server.diagnostics.latency.events;
 }
 
-function graph(call: Call): Reply {
+function graph(call: ClientCall): Reply {
   const name = (call.args[2] as Buffer).toString('latin1');
   const event = eventsOf(call).get(name);
   if (event === undefined) return errorWithBytes(`ERR No samples available for event '${name}'`);
@@ -94,7 +94,7 @@ function graph(call: Call): Reply {
   return { kind: 'verbatim', text: `${[title, ...bars].join('\n')}\n` };
 }
 
-function report(call: Call): Reply {
+function report(call: ClientCall): Reply {
   const { thresholdMs } = call.server.diagnostics.latency;
   const state =
     thresholdMs === 0
@@ -107,7 +107,7 @@ function report(call: Call): Reply {
 }
 
 /** The name of a command such as CLIENT stands for all its subcommands. */
-function histograms({ args, server }: Call): Reply {
+function histograms({ args, server }: ClientCall): Reply {
   const requested = new Set(args.slice(2).map((word) => word.toString('latin1').toLowerCase()));
   const isRequested = (name: string) => {
     return requested.size === 0 || requested.has(name) || requested.has(name.split('|')[0] ?? '');

@@ -8,17 +8,18 @@
 // setting. With SLOTS, several connections can share the work.
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import { integer64, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
-import { commandGroup } from '../../../commands/command.ts';
-import { readFailedReply } from '../../../commands/replies/error-replies.ts';
+import { integer64 } from '../../../base/integer64.ts';
+import { onlySlotOf } from '../../../commands/element-scan.ts';
+import { readFailedReply, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { COUNT_MAX, cursorOf, keySelector, onlySlotOf, positionOf } from './scan-commands.ts';
+import { serverCommands } from '../session/client-call.ts';
+import { COUNT_MAX, cursorOf, keySelector, positionOf } from './scan-commands.ts';
 
 const COUNT_DEFAULT = 1_000;
 const CATEGORIES = '@keyspace @read @slow';
 
-export const LISTING_COMMANDS = commandGroup('kvorum', [
+export const LISTING_COMMANDS = serverCommands('kvorum', [
   {
     name: 'kv.keyspaces',
     arity: 1,

@@ -7,7 +7,7 @@
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import { SeenKeys } from '../../../commands/access/many-keys.ts';
-import { allKeys, type Call, commandGroup, oneKey, type Row } from '../../../commands/command.ts';
+import { allKeys, oneKey } from '../../../commands/key-specs.ts';
 import { errorWithBytes, type Reply, streamedArray } from '../../../commands/replies/reply.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import {
@@ -22,6 +22,7 @@ import {
   type ServerRequest,
   sumOf,
 } from '../notify/server-requests.ts';
+import { type ClientCall, type ServerRow, serverCommands } from '../session/client-call.ts';
 
 const LISTENING_FLAGS = 'pubsub noscript loading stale';
 /** Number of names per part of a long reply. */
@@ -49,7 +50,7 @@ const SUBSCRIPTION_KINDS: readonly SubscriptionKind[] = [
   },
 ];
 
-export const PUBSUB_COMMANDS = commandGroup('pubsub', [
+export const PUBSUB_COMMANDS = serverCommands('pubsub', [
   ...SUBSCRIPTION_KINDS.flatMap(subscriptionRows),
   {
     name: 'publish',
@@ -101,7 +102,7 @@ export const PUBSUB_COMMANDS = commandGroup('pubsub', [
 ]);
 
 /** Returns the subscribe and unsubscribe commands for one kind of subscription. */
-function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind): Row[] {
+function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind): ServerRow[] {
   const keys = scope === 'shardChannels' ? allKeys('not_key') : undefined;
   const common = { flags: LISTENING_FLAGS, keys, categories: CATEGORIES, since };
   const subscribeName = `${name}subscribe`;
@@ -139,7 +140,7 @@ function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind
 }
 
 function publish(
-  { args, store, server }: Call,
+  { args, store, server }: ClientCall,
   scope: 'channels' | 'shardChannels',
 ): Reply | Promise<Reply> {
   const [, channel, message] = args as readonly [Buffer, Buffer, Buffer];
@@ -154,7 +155,7 @@ function publish(
     : forwarded.then((responses) => sumOf([local], responses)[0] ?? local);
 }
 
-function namesRow(name: string, scope: Scope, since: string): Row {
+function namesRow(name: string, scope: Scope, since: string): ServerRow {
   return {
     name,
     arity: -2,
@@ -181,7 +182,7 @@ function namesRow(name: string, scope: Scope, since: string): Row {
   };
 }
 
-function countsRow(name: string, scope: Scope, since: string): Row {
+function countsRow(name: string, scope: Scope, since: string): ServerRow {
   return {
     name,
     arity: -2,
@@ -212,7 +213,7 @@ function checkNamesFitFrame(names: readonly Buffer[]): void {
 }
 
 /** Returns the distinct names that have a subscriber on any node and match `glob`, if given. */
-async function namesOf(call: Call, scope: Scope, glob?: Glob): Promise<Buffer[]> {
+async function namesOf(call: ClientCall, scope: Scope, glob?: Glob): Promise<Buffer[]> {
   const responses = await queryOtherNodes(call, { kind: 'names', scope });
   const seen = responses.length > 0 ? new SeenKeys() : undefined;
   const names = allNames(call.server.channels.names(scope), responses);
@@ -226,14 +227,14 @@ async function namesOf(call: Call, scope: Scope, glob?: Glob): Promise<Buffer[]>
  * as in SCAN, because cluster clients query every node and add up the results.
  */
 async function queryOtherNodes(
-  { store, server }: Call,
+  { store, server }: ClientCall,
   request: ServerRequest,
 ): Promise<readonly Buffer[]> {
   if (server.redirect === 'moved') return [];
   return (await store.servers.broadcast(encodeServerRequest(request))) ?? [];
 }
 
-function wrongCount({ args }: Call): Reply {
+function wrongCount({ args }: ClientCall): Reply {
   const name = (args[1] as Buffer).toString('latin1');
   const what = `unknown subcommand or wrong number of arguments for '${name}'`;
   return errorWithBytes(`ERR ${what}. Try PUBSUB HELP.`);

@@ -9,16 +9,18 @@
 import { randomInt } from 'node:crypto';
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { fanOut } from '../../../base/fan-out.ts';
-import { literalPrefix, parseClientGlob } from '../../../base/glob.ts';
+import { parseClientGlob } from '../../../base/glob.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import { integer64, NOT_AN_INTEGER, SYNTAX_ERROR } from '../../../commands/access/key-access.ts';
+import { integer64 } from '../../../base/integer64.ts';
 import { ManyKeys } from '../../../commands/access/many-keys.ts';
-import { type Call, commandGroup } from '../../../commands/command.ts';
+import { onlySlotOf, parseCursor } from '../../../commands/element-scan.ts';
 import {
   describeFailedWrite,
   isFailedWrite,
+  NOT_AN_INTEGER,
   readFailedReply,
   replyOf,
+  SYNTAX_ERROR,
 } from '../../../commands/replies/error-replies.ts';
 import { error, isError, OK, type Reply, streamedArray } from '../../../commands/replies/reply.ts';
 import { checkReplySize } from '../../../commands/replies/reply-size.ts';
@@ -28,7 +30,7 @@ import { typeOfValue } from '../../../datatypes/envelope.ts';
 import { COLLECTION_TYPES } from '../../../datatypes/head.ts';
 import type { KeyPage, KeyPosition, LiveValue, OwnedRange, Store } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { parseCursor } from './scan-cursor.ts';
+import { type ClientCall, serverCommands } from '../session/client-call.ts';
 
 const PER_KEY = 'O(N) for N keys in the keyspace';
 const SWAPDB_REFUSED = error('ERR SWAPDB is not allowed in cluster mode (nothing was swapped)');
@@ -48,7 +50,7 @@ const PAGE_KEYS = 1000;
 const PIECE_KEYS = 10_000;
 
 export const SCAN_COMMANDS = [
-  ...commandGroup('generic', [
+  ...serverCommands('generic', [
     {
       name: 'scan',
       arity: -2,
@@ -129,7 +131,7 @@ export const SCAN_COMMANDS = [
       run: randomKey,
     },
   ]),
-  ...commandGroup('server', [
+  ...serverCommands('server', [
     {
       name: 'dbsize',
       arity: 1,
@@ -218,7 +220,7 @@ function parseScanOptions(words: readonly Buffer[]): ScanOptions | { refused: Re
 }
 
 async function pageOf(
-  { session, store, server }: Call,
+  { session, store, server }: ClientCall,
   from: KeyPosition,
   count: number,
 ): Promise<KeyPage> {
@@ -235,7 +237,7 @@ async function pageOf(
 }
 
 /** Returns the keys that hold a value of the type, or the error of a failed read. */
-async function keysOfType(call: Call, keys: readonly Buffer[], type: string): Promise<Reply> {
+async function keysOfType(call: ClientCall, keys: readonly Buffer[], type: string): Promise<Reply> {
   const selected = new Set<Buffer>();
   let failure: Reply | undefined;
   await new ManyKeys({ ...call, isTracked: false }, 'none').read(keys, (outcome, key) => {
@@ -252,20 +254,20 @@ async function keysOfType(call: Call, keys: readonly Buffer[], type: string): Pr
  * that the script has changed are left out, and those that exist are added to one page instead.
  */
 async function withScriptChanges(
-  { changedKeys = [], program }: Call,
+  { keys: staged, keyspace, script }: ClientCall,
   page: readonly Buffer[],
   addsChanged: boolean,
 ): Promise<readonly Buffer[]> {
-  if (changedKeys.length === 0) return page;
-  const changed = new Map(changedKeys.map((key) => [key.toString('latin1'), key]));
+  if (script === undefined || script.changedKeys.length === 0) return page;
+  const changed = new Map(script.changedKeys.map((key) => [key.toString('latin1'), key]));
   const keys = page.filter((key) => !changed.has(key.toString('latin1')));
   for (const key of addsChanged ? changed.values() : []) {
-    if ((await program?.keys.get(key))?.kind === 'found') keys.push(key);
+    if ((await staged.get({ keyspace, key })).kind === 'found') keys.push(key);
   }
   return keys;
 }
 
-async function randomKey(call: Call): Promise<Reply> {
+async function randomKey(call: ClientCall): Promise<Reply> {
   const start = { slot: randomInt(SLOT_COUNT) as Slot, hash: randomInt(HASHES) };
   for (const begin of [start, START]) {
     let from: KeyPosition | undefined = begin;
@@ -298,25 +300,13 @@ function nextPositionIn(ranges: readonly OwnedRange[], from: KeyPosition): KeyPo
  * VALUE_TOO_LARGE if the pattern exceeds a limit.
  */
 export function keySelector(
-  { server }: Call,
+  { server }: ClientCall,
   pattern: Buffer | undefined,
 ): (keys: readonly Buffer[]) => Promise<readonly Buffer[]> {
   if (pattern === undefined) return async (keys) => keys;
   const glob = parseClientGlob(pattern);
   const slices = new TimeSlices(server.clock);
   return (keys) => slices.filter(keys, (key) => glob.matches(key));
-}
-
-/**
- * Returns the only slot that can hold keys matching a pattern with a hash tag, such as `{user1}:*`,
- * or undefined if the keys may be in any slot.
- */
-export function onlySlotOf(pattern: Buffer): Slot | undefined {
-  const prefix = literalPrefix(pattern);
-  if (prefix.length === pattern.length) return slotOf(pattern);
-  const opening = prefix.indexOf('{');
-  const closing = opening < 0 ? -1 : prefix.indexOf('}', opening + 1);
-  return closing > opening + 1 ? slotOf(prefix) : undefined;
 }
 
 const HASHES = 2 ** 32;
@@ -350,7 +340,7 @@ export function positionOf(cursor: Buffer): KeyPosition | 'end' | undefined {
  * key that is found gets a tombstone, and a key that is written meanwhile may remain. ASYNC and
  * SYNC behave the same: the reply is sent when the work is done.
  */
-async function flush(call: Call, all: readonly KeyspaceNumber[]): Promise<Reply> {
+async function flush(call: ClientCall, all: readonly KeyspaceNumber[]): Promise<Reply> {
   const { server, session, store } = call;
   server.access.logAdminAction(
     session,
@@ -384,7 +374,7 @@ async function flush(call: Call, all: readonly KeyspaceNumber[]): Promise<Reply>
  * replica, the delete may find nothing and write nothing. An expired value then replaces the stale
  * copies.
  */
-async function deleteOnMajority(store: Call['store'], keyspace: KeyspaceNumber, key: Buffer) {
+async function deleteOnMajority(store: ClientCall['store'], keyspace: KeyspaceNumber, key: Buffer) {
   const deleted = await store.write({ keyspace, key, change: { kind: 'delete' } });
   if (deleted.kind !== 'condition-failed') return deleted;
   const change = { kind: 'put', value: Buffer.alloc(0), expiresAt: 1 } as const;
@@ -392,7 +382,7 @@ async function deleteOnMajority(store: Call['store'], keyspace: KeyspaceNumber, 
   return isFailedWrite(replaced) ? replaced : deleted;
 }
 
-function checkFlushSyntax({ args }: Call): Reply | undefined {
+function checkFlushSyntax({ args }: ClientCall): Reply | undefined {
   if (args.length === 1) return undefined;
   const isKnown = /^(async|sync)$/i.test((args[1] as Buffer).toString('latin1'));
   return isKnown && args.length === 2 ? undefined : SYNTAX_ERROR;

@@ -1,18 +1,19 @@
 // INFO and TIME describe this server; WAIT reports how many nodes have the last write.
 
 import { arch, platform, totalmem } from 'node:os';
+import { integer64 } from '../../../base/integer64.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { KVORUM_VERSION, REDIS_VERSION } from '../../../base/versions.ts';
-import { integer64, NOT_AN_INTEGER } from '../../../commands/access/key-access.ts';
-import { type Call, commandGroup } from '../../../commands/command.ts';
+import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
 import { error } from '../../../commands/replies/reply.ts';
 import type { ClusterStatus, KeyStatistics } from '../../../node/store.ts';
+import { type ClientCall, serverCommands } from '../session/client-call.ts';
 import type { CallCounts } from '../session/counters.ts';
 import { totalCalls } from '../session/rate-meter.ts';
 import { CONFIG_SUBCOMMANDS } from './config-commands.ts';
 
 export const SERVER_COMMANDS = [
-  ...commandGroup('server', [
+  ...serverCommands('server', [
     {
       name: 'config',
       arity: -2,
@@ -52,7 +53,7 @@ export const SERVER_COMMANDS = [
       },
     },
   ]),
-  ...commandGroup('generic', [
+  ...serverCommands('generic', [
     {
       name: 'wait',
       arity: 3,
@@ -108,7 +109,7 @@ function capTimerMs(ms: bigint): number {
  * `names` are the requested sections in lower case; without any, the default sections are shown.
  * Unknown names add nothing.
  */
-export function infoText(call: Call, names: readonly string[]): string {
+export function infoText(call: ClientCall, names: readonly string[]): string {
   // Computed once for all sections, because it walks the whole ring.
   const status = call.store.cluster.status();
   const figures = call.store.keyFigures();
@@ -129,7 +130,7 @@ type Fields = readonly (readonly [name: string, value: string | number])[];
 
 interface Section {
   readonly title: string;
-  readonly fields: (call: Call, status: ClusterStatus, figures: KeyStatistics) => Fields;
+  readonly fields: (call: ClientCall, status: ClusterStatus, figures: KeyStatistics) => Fields;
   /** If set, the section is shown only when requested by its name or by `all`. */
   readonly isExtra?: true;
 }
@@ -153,7 +154,7 @@ const SECTIONS: readonly Section[] = [
 
 const EVERYTHING = ['all', 'everything'];
 
-function serverFields({ server }: Call, { self }: ClusterStatus): Fields {
+function serverFields({ server }: ClientCall, { self }: ClusterStatus): Fields {
   const uptime = Math.floor((server.clock.monotonicMs() - server.startedAtMs) / 1000);
   return [
     ['redis_version', REDIS_VERSION],
@@ -169,7 +170,7 @@ function serverFields({ server }: Call, { self }: ClusterStatus): Fields {
   ];
 }
 
-function clientFields({ server }: Call): Fields {
+function clientFields({ server }: ClientCall): Fields {
   const blocked = [...server.sessions()].filter((session) => {
     return session.unblock !== undefined || server.diagnostics.isPaused(session);
   });
@@ -186,7 +187,7 @@ function clientFields({ server }: Call): Fields {
  * worker threads. With a size limit, `used_memory` is what counts towards the limit, because tools
  * compare the two.
  */
-function memoryFields({ server, store }: Call): Fields {
+function memoryFields({ server, store }: ClientCall): Fields {
   const [{ bytes, policy, usedBytes }] = store.limits.statuses();
   const rss = process.memoryUsage.rss();
   const used = bytes > 0 ? usedBytes : rss;
@@ -210,7 +211,7 @@ function memoryFields({ server, store }: Call): Fields {
 }
 
 /** ioredis sends no command until it reads `loading:0`, and polls after `loading_eta_seconds`. */
-function persistenceFields({ server }: Call): Fields {
+function persistenceFields({ server }: ClientCall): Fields {
   const loading: Fields = [
     ['loading', 1],
     ['loading_eta_seconds', 1],
@@ -231,7 +232,7 @@ function persistenceFields({ server }: Call): Fields {
 }
 
 function statsFields(
-  { server: { channels, counters, diagnostics, scripts, tracking } }: Call,
+  { server: { channels, counters, diagnostics, scripts, tracking } }: ClientCall,
   _: ClusterStatus,
   { expired }: KeyStatistics,
 ): Fields {
@@ -264,7 +265,7 @@ function statsFields(
 }
 
 /** Every node presents itself to Redis clients as a primary: see cluster-commands.ts. */
-function replicationFields(_: Call, { self }: ClusterStatus): Fields {
+function replicationFields(_: ClientCall, { self }: ClusterStatus): Fields {
   return [
     ['role', 'master'],
     ['connected_slaves', 0],
@@ -285,7 +286,7 @@ function cpuFields(): Fields {
 }
 
 /** Only a sample of fast-path reads and writes is timed; the total time is extrapolated from it. */
-function commandFields({ server: { counters } }: Call): Fields {
+function commandFields({ server: { counters } }: ClientCall): Fields {
   const used = [...counters.byCommand].filter(([, { calls, rejected }]) => calls + rejected > 0);
   return used.map(([name, { calls, rejected, failed, timed, timedMs }]) => {
     const usPerCall = timed === 0 ? 0 : (timedMs * 1000) / timed;
@@ -295,7 +296,7 @@ function commandFields({ server: { counters } }: Call): Fields {
   });
 }
 
-function latencyFields({ server: { counters } }: Call): Fields {
+function latencyFields({ server: { counters } }: ClientCall): Fields {
   const timed = [...counters.byCommand].filter(([, counts]) => counts.timed > 0);
   return timed.map(([name, counts]) => {
     const values = [50, 99, 99.9].map(
@@ -315,7 +316,7 @@ function percentileUs({ histogram, timed }: CallCounts, percent: number): number
   return 2 ** power;
 }
 
-function errorFields({ server: { counters } }: Call): Fields {
+function errorFields({ server: { counters } }: ClientCall): Fields {
   return [...counters.errors].map(([word, count]) => [`errorstat_${word}`, `count=${count}`]);
 }
 
@@ -324,7 +325,7 @@ function errorFields({ server: { counters } }: Call): Fields {
  * counts of all nodes. No other node is contacted, because many clients send INFO whenever they
  * connect.
  */
-function keyspaceFields(_: Call, __: ClusterStatus, { keyspaces }: KeyStatistics): Fields {
+function keyspaceFields(_: ClientCall, __: ClusterStatus, { keyspaces }: KeyStatistics): Fields {
   const used = keyspaces.filter(({ keys }) => keys > 0);
   return used.map(({ number, keys, expiring }) => {
     const expires = Math.min(expiring.keys, keys);
@@ -332,7 +333,7 @@ function keyspaceFields(_: Call, __: ClusterStatus, { keyspaces }: KeyStatistics
   });
 }
 
-function kvorumFields({ server, store }: Call, status: ClusterStatus): Fields {
+function kvorumFields({ server, store }: ClientCall, status: ClusterStatus): Fields {
   const { clusterId, self, epoch, members, isServing } = status;
   const selfMember = members.find(({ id }) => id === self);
   return [

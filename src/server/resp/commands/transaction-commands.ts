@@ -1,20 +1,14 @@
 // MULTI, EXEC, DISCARD, WATCH and UNWATCH. Between MULTI and EXEC, run-command.ts queues every
-// other command. The code in transactions/ executes them.
+// other command. The code in routing/ executes them.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import {
-  allKeys,
-  type Call,
-  type CommandEntry,
-  commandGroup,
-  type FindCommand,
-  type Row,
-} from '../../../commands/command.ts';
+import { allKeys } from '../../../commands/key-specs.ts';
 import { readFailedReply, replyOf } from '../../../commands/replies/error-replies.ts';
 import { error, OK, type Reply } from '../../../commands/replies/reply.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import { watchedVersionOf } from '../../../commands/transactions/key-version.ts';
 import { exec } from '../routing/exec.ts';
+import { type ClientCall, serverCommands } from '../session/client-call.ts';
 import {
   forgetTransaction,
   OpenTransaction,
@@ -35,13 +29,8 @@ const NO_MEMORY = replyOf(
     'try again.)',
 );
 
-/** Returns the transaction commands. EXEC uses `find` to look up the queued commands. */
-export function transactionCommands(find: FindCommand): CommandEntry[] {
-  return commandGroup('transactions', [execRow(find), ...OTHER_ROWS]);
-}
-
-function execRow(find: FindCommand): Row {
-  return {
+export const TRANSACTION_COMMANDS = serverCommands('transactions', [
+  {
     name: 'exec',
     arity: 1,
     flags: 'noscript loading stale skip_slowlog',
@@ -55,12 +44,9 @@ function execRow(find: FindCommand): Row {
       const watched = [...session.watched.values()];
       session.transaction = undefined;
       unwatchAll(session);
-      return exec(call, find, { transaction, watched }).finally(() => transaction.end());
+      return exec(call, { transaction, watched }).finally(() => transaction.end());
     },
-  };
-}
-
-const OTHER_ROWS: readonly Row[] = [
+  },
   {
     name: 'multi',
     arity: 1,
@@ -70,7 +56,7 @@ const OTHER_ROWS: readonly Row[] = [
     since: '1.2.0',
     run({ server, session }) {
       if (session.transaction !== undefined) return error('ERR MULTI calls can not be nested');
-      session.transaction = new OpenTransaction(server.transactions.memory);
+      session.transaction = new OpenTransaction(server.transactionMemory);
       return OK;
     },
   },
@@ -111,15 +97,15 @@ const OTHER_ROWS: readonly Row[] = [
       return OK;
     },
   },
-];
+]);
 
-async function watch({ args, server, session, store }: Call): Promise<Reply> {
+async function watch({ args, server, session, store }: ClientCall): Promise<Reply> {
   if (session.transaction !== undefined) return error('ERR WATCH inside MULTI is not allowed');
   const { keyspace } = session;
   // A stream sends the reads to the leader, which replies once every read quorum has the value.
   // Otherwise a later GET could return an older value than the version that EXEC compares.
   const stream = {};
-  const { memory } = server.transactions;
+  const memory = server.transactionMemory;
   const slices = new TimeSlices(server.clock);
   for (const word of args.slice(1)) {
     await slices.next();

@@ -20,7 +20,8 @@
 // A command can also be blocked by something outside this order, namely earlier requests on the
 // fast path. It keeps its position, and does not start before unblock() is called.
 
-import { KeyGroups, keyHash } from '../../../commands/command-keys.ts';
+import { keyHash } from '../../../commands/command-keys.ts';
+import { KeyGroups } from './key-groups.ts';
 
 export type Claim =
   | { readonly kind: 'keyed'; readonly effect: Effect; readonly keys: readonly Buffer[] }

@@ -2,7 +2,7 @@
 // (session/command-sequence.ts), instead of waiting for the replies to earlier commands. Apart from
 // programs, such a command makes exactly one request for one key.
 
-import type { Command } from '../../../commands/command.ts';
+import type { ServerCommand } from '../session/client-call.ts';
 
 /**
  * `leader`: the command goes to the leader anyway. `optional`: it needs no leader, but takes that
@@ -27,7 +27,7 @@ function each(ordering: Ordering, names: string): (readonly [string, Ordering])[
 }
 
 /** Returns undefined for a command that must wait for the earlier commands on its keys. */
-export function orderingOf(command: Command, args: readonly Buffer[]): Ordering | undefined {
+export function orderingOf(command: ServerCommand, args: readonly Buffer[]): Ordering | undefined {
   const { keys, name, run } = command;
   if (run?.isOnLeader)
     return keys.first > 0 && keys.last === keys.first && !keys.countAt && !keys.find

@@ -31,8 +31,9 @@ import type { Socket } from 'node:net';
 import { joinAddress } from '../../../base/ids.ts';
 import { errorText } from '../../../commands/replies/error-replies.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
-import { RespWriter } from '../../../commands/replies/resp-writer.ts';
+import { type Output, RespWriter } from '../../../commands/replies/resp-writer.ts';
 import { SLICE_MS } from '../../../commands/time-slices.ts';
+import { writeAtOnce, writeTogether } from '../../../host/cheap-sockets.ts';
 import type { Clock } from '../../../host/host.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
 import { type CommandNameCache, RespParser } from '../protocol/resp-parser.ts';
@@ -102,6 +103,7 @@ const NO_BYTES = Buffer.alloc(0);
 export class Connection implements Waiter {
   readonly session: Session;
   readonly #socket: Socket;
+  readonly #output: Output;
   readonly #dependencies: ConnectionDependencies;
   readonly #inbox = new Inbox();
   readonly #parser: RespParser;
@@ -164,6 +166,10 @@ export class Connection implements Waiter {
 
   constructor(id: number, socket: Socket, dependencies: ConnectionDependencies) {
     this.#socket = socket;
+    this.#output = {
+      writeAtOnce: (bytes, length) => writeAtOnce(socket, bytes, length),
+      write: (parts) => writeTogether(socket, parts),
+    };
     this.#dependencies = dependencies;
     const { access, limits } = dependencies.server;
     const isAuthenticated = () => this.session.account.user !== undefined;
@@ -576,7 +582,7 @@ export class Connection implements Waiter {
     const socket = this.#socket;
     this.session.bytesOut += length;
     counters.bytesOut += length;
-    this.#writer.sendTo(socket);
+    this.#writer.sendTo(this.#output);
     const unsent = socket.writableLength;
     if (unsent > COUNTED_OUTPUT_BYTES || this.#unsentBytes > 0) this.#countUnsent(unsent);
     if (this.#isBacklogged || unsent <= this.#backlogBytesMax) return;

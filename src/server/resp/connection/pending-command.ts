@@ -1,17 +1,17 @@
 // A command in the pipeline of a connection (pipeline.ts), from its arrival until its reply is
 // written.
 
-import type { Command } from '../../../commands/command.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
-import type { Turn } from '../session/command-sequence.ts';
+import type { ServerCommand } from '../session/client-call.ts';
+import type { Ticket } from '../session/command-sequence.ts';
 
 export interface Pending {
   /** The command to run; undefined if it was rejected with `reply`. */
-  readonly command: Command | undefined;
+  readonly command: ServerCommand | undefined;
   args: readonly Buffer[];
   reply: Reply;
   /** Set if the command keeps its order by going to the leader behind earlier commands. */
-  turn: Turn | undefined;
+  ticket: Ticket | undefined;
   /** Fast-path replies numbered below this value precede this reply. */
   fastPathEnd: number;
   /** Bytes reserved in the shared budget, which are released if the command never starts. */
@@ -32,7 +32,7 @@ export interface Pending {
 }
 
 export function pendingOf(
-  command: Command | undefined,
+  command: ServerCommand | undefined,
   args: readonly Buffer[],
   reply: Reply,
 ): Pending {
@@ -40,7 +40,7 @@ export function pendingOf(
     command,
     args,
     reply,
-    turn: undefined,
+    ticket: undefined,
     fastPathEnd: 0,
     reservedBytes: 0,
     queuedSinceMs: 0,

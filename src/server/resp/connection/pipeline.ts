@@ -11,7 +11,7 @@
 // the two queues. A command is blocked while an earlier fast-path request on one of its keys is in
 // flight; a command without keys is blocked until all earlier fast-path replies are written.
 //
-// Commands that go to a leader start without waiting for each other. Each takes a turn in the
+// Commands that go to a leader start without waiting for each other. Each takes a ticket in the
 // connection's sequence when it arrives, which keeps their order (command-ordering.ts).
 //
 // Large replies do not accumulate: the larger they are, the fewer commands run concurrently, and a
@@ -21,7 +21,7 @@
 // a command that changes the session starts after all earlier commands and before all later ones.
 
 import type { ByteSpan } from '../../../base/bytes.ts';
-import type { Call, Command, Found } from '../../../commands/command.ts';
+import type { Found } from '../../../commands/command-index.ts';
 import { isBarrier, keysOf, usesKeys } from '../../../commands/command-keys.ts';
 import {
   isUnserved,
@@ -43,11 +43,12 @@ import { SLICE_MS } from '../../../commands/time-slices.ts';
 import { type Clock, type Log, sleep } from '../../../host/host.ts';
 import type { Store } from '../../../node/store.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
+import type { ReceivedCommand } from '../routing/client-keys.ts';
+import type { ServerCommand } from '../session/client-call.ts';
 import { CommandSequence } from '../session/command-sequence.ts';
-import { callsOf } from '../session/counters.ts';
+import { callsOf, countError } from '../session/counters.ts';
 import { forgetTransaction, recordRejection } from '../session/open-transaction.ts';
 import { countsAsWrite } from '../session/paused-writes.ts';
-import { countError } from '../session/recorded-call.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import { type Session, stopBlocking } from '../session/session.ts';
 import { type Claim, CommandOrder, type Effect, type ScheduledCommand } from './command-order.ts';
@@ -57,8 +58,8 @@ import { findRejection, LOADING } from './refusal.ts';
 
 /** Finds and runs commands: see command-table.ts and run-command.ts. */
 export interface CommandSet {
-  find(args: readonly Buffer[]): Found;
-  run(command: Command, call: Call): Reply | Promise<Reply>;
+  find(args: readonly Buffer[]): Found<ServerCommand>;
+  run(received: ReceivedCommand): Reply | Promise<Reply>;
 }
 
 /**
@@ -114,7 +115,7 @@ export interface PipelineDependencies {
   /** A hash seed that clients cannot guess; see command-keys.ts. */
   readonly hashSeed: number;
   /** Cache of command lookups, keyed by the Buffer of the name; see CommandNameCache. */
-  readonly foundByName: WeakMap<Buffer, Found>;
+  readonly foundByName: WeakMap<Buffer, Found<ServerCommand>>;
   isReady(): boolean;
   /**
    * Called when a command has finished asynchronously, so there may be output and room for more.
@@ -342,7 +343,7 @@ export class Pipeline {
    * Returns the error for an overdue command if the node is overloaded. The command is rejected
    * before it enters the command order.
    */
-  #overloadReply(command: Command | undefined): Reply | undefined {
+  #overloadReply(command: ServerCommand | undefined): Reply | undefined {
     const kind = command && admissionClassOf(command);
     const why = kind && this.#dependencies.store.gate.refusal(kind);
     return why && replyOfRefusal(why);
@@ -380,7 +381,7 @@ export class Pipeline {
   }
 
   #enter(
-    command: Command | undefined,
+    command: ServerCommand | undefined,
     args: readonly Buffer[],
     reply: Reply,
     reservedBytes: number,
@@ -388,8 +389,8 @@ export class Pipeline {
     const pending = pendingOf(command, args, reply);
     pending.reservedBytes = reservedBytes;
     if (command !== undefined) this.#trackTransaction(command);
-    if (command !== undefined && this.#takesTurn(command, args)) {
-      pending.turn = this.#sequence.takeTurn();
+    if (command !== undefined && this.#takesTicket(command, args)) {
+      pending.ticket = this.#sequence.takeTicket();
     }
     if (this.#order.isIdle && this.#fastPath.count === 0 && !this.#pauseBefore(pending)) {
       this.#isStartingCommand = true;
@@ -415,10 +416,10 @@ export class Pipeline {
     else pending.queuedSinceMs = this.#dependencies.clock.monotonicMs();
   }
 
-  #takesTurn(command: Command, args: readonly Buffer[]): boolean {
+  #takesTicket(command: ServerCommand, args: readonly Buffer[]): boolean {
     const { name } = command;
     if (this.#isQueueing && name !== 'multi') return false;
-    // Without a turn it is a barrier, so the commands behind it wait for as long as it blocks.
+    // Without a ticket it is a barrier, so the commands behind it wait for as long as it blocks.
     if (command.run?.mayBlock?.(args)) return false;
     const ordering = orderingOf(command, args);
     // A command that waits for the node to be ready would not start in order.
@@ -428,11 +429,11 @@ export class Pipeline {
   }
 
   /**
-   * Returns a promise if a command with a turn must wait for the end of CLIENT PAUSE. It waits
+   * Returns a promise if a command with a ticket must wait for the end of CLIENT PAUSE. It waits
    * before its start, because it would otherwise be queued by a MULTI that follows it.
    */
-  #pauseBefore({ args, command, turn }: Pending): Promise<void> | undefined {
-    if (turn === undefined || command === undefined) return undefined;
+  #pauseBefore({ args, command, ticket }: Pending): Promise<void> | undefined {
+    if (ticket === undefined || command === undefined) return undefined;
     const { server, session, store } = this.#dependencies;
     return server.diagnostics.pauseOf(command, session, () => {
       return countsAsWrite(command, { args, server, session, store });
@@ -447,7 +448,7 @@ export class Pipeline {
     return claim.keys.some((key) => fastPath.conflictsWith(key, claim.effect));
   }
 
-  #trackTransaction(command: Command): void {
+  #trackTransaction(command: ServerCommand): void {
     const { account } = this.#dependencies.session;
     if (ENDS_TRANSACTION.includes(command.name)) this.#isQueueing = false;
     else if (this.#isQueueing) {
@@ -465,7 +466,7 @@ export class Pipeline {
   }
 
   /** Finds a command, and caches the result if the name alone identifies the command. */
-  #find(args: readonly Buffer[]): Found {
+  #find(args: readonly Buffer[]): Found<ServerCommand> {
     const known = this.#dependencies.foundByName.get(args[0] as Buffer);
     if (known !== undefined) return known;
     const found = this.#dependencies.commands.find(args);
@@ -490,7 +491,7 @@ export class Pipeline {
     if (session.replyMode === 'skipping') session.replyMode = 'on';
     pending.protocol = session.protocol;
     if (result instanceof Promise) return result;
-    pending.turn?.end();
+    pending.ticket?.end();
     pending.reply = result;
     pending.isDone = true;
     return undefined;
@@ -506,7 +507,7 @@ export class Pipeline {
     else release();
   }
 
-  #runCommand({ command, args, reply, turn }: Pending): Reply | Promise<Reply> {
+  #runCommand({ command, args, reply, ticket }: Pending): Reply | Promise<Reply> {
     const { session, store, server, commands } = this.#dependencies;
     // The command was parsed while a QUIT before it was waiting.
     if (session.isQuitting && command !== undefined) return SILENCE;
@@ -520,7 +521,7 @@ export class Pipeline {
       return this.#whenReady(command, args);
     }
     try {
-      return commands.run(command, { args, session, store, server, turn, usage: this.#usage });
+      return commands.run({ command, args, session, store, server, ticket, usage: this.#usage });
     } catch (thrown) {
       return this.#replyOfThrown(thrown, command);
     }
@@ -530,14 +531,14 @@ export class Pipeline {
    * Runs a command once the node is ready. Otherwise a client that connected before learning that
    * the node is starting would report an error, although the node needs only a moment.
    */
-  async #whenReady(command: Command, args: readonly Buffer[]): Promise<Reply> {
+  async #whenReady(command: ServerCommand, args: readonly Buffer[]): Promise<Reply> {
     const { commands, isReady, server, session, store } = this.#dependencies;
     this.#starting ??= this.#untilReady().finally(() => {
       this.#starting = undefined;
     });
     await this.#starting;
     if (isReady() && !session.isClosed)
-      return commands.run(command, { args, session, store, server });
+      return commands.run({ command, args, session, store, server });
     callsOf(server.counters, command).rejected += 1;
     recordRejection(session);
     return LOADING;
@@ -592,7 +593,7 @@ export class Pipeline {
     const { session } = this.#dependencies;
     // HELLO replies in the protocol that it requests, which takes effect only after its login.
     if (item.command?.name === 'hello') item.protocol = session.protocol;
-    item.turn?.end();
+    item.ticket?.end();
     item.reply = reply;
     item.isDone = true;
     item.args = NO_ARGS;
@@ -744,11 +745,11 @@ export class Pipeline {
    * Returns the command's ordering claim. Commands after MULTI are only queued, in order of
    * arrival.
    */
-  #claimOf({ command, args, turn }: Pending): Claim {
+  #claimOf({ command, args, ticket }: Pending): Claim {
     if (command === undefined || (this.#isQueueing && command.name !== 'multi')) return QUEUED;
     const isProgram = orderingOf(command, args) === 'program';
-    if (isProgram) return turn === undefined ? BARRIER : PROGRAM;
-    if (turn !== undefined)
+    if (isProgram) return ticket === undefined ? BARRIER : PROGRAM;
+    if (ticket !== undefined)
       return { kind: 'keyed', effect: 'ordered', keys: keysOf(command, args) };
     if (isBarrier(command)) return BARRIER;
     // A sharded channel is in the position of a key, but messages need not wait for each other.
@@ -758,17 +759,17 @@ export class Pipeline {
     return { kind: 'keyed', effect, keys: keysOf(command, args) };
   }
 
-  #replyOfThrown(thrown: unknown, command: Command | undefined): Reply {
+  #replyOfThrown(thrown: unknown, command: ServerCommand | undefined): Reply {
     return replyOfFailure(thrown, command, this.#dependencies.log);
   }
 }
 
 /** Whether a command waits while the node starts. Other nodes can serve commands without keys. */
-function mayWait(command: Command | undefined): boolean {
+function mayWait(command: ServerCommand | undefined): boolean {
   return command !== undefined && command.keys.first > 0;
 }
 
-function admissionClassOf({ keys, flags }: Command): 'read' | 'write' | undefined {
+function admissionClassOf({ keys, flags }: ServerCommand): 'read' | 'write' | undefined {
   if (keys.first === 0 || flags.includes('pubsub')) return undefined;
   return flags.includes('readonly') ? 'read' : 'write';
 }

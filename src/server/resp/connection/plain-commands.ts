@@ -17,7 +17,6 @@
 
 import { ByteSpan } from '../../../base/bytes.ts';
 import { countRead } from '../../../commands/access/key-access.ts';
-import { mayRunOnFastPath } from '../../../commands/permissions.ts';
 import { replyOfFailure } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, isError, OK, type Reply } from '../../../commands/replies/reply.ts';
 import { COPIED_BYTES_MAX, RespWriter } from '../../../commands/replies/resp-writer.ts';
@@ -40,8 +39,14 @@ import { slotOf } from '../../../ring/slot.ts';
 import { readReply, writeReply } from '../commands/kv-commands.ts';
 import type { RespLimits } from '../protocol/limits.ts';
 import { type PlainName, RespParser } from '../protocol/resp-parser.ts';
-import { type CallCounts, callsOf, countTime, isNextTimed } from '../session/counters.ts';
-import { countError } from '../session/recorded-call.ts';
+import { mayRunOnFastPath } from '../session/client-rights.ts';
+import {
+  type CallCounts,
+  callsOf,
+  countError,
+  countTime,
+  isNextTimed,
+} from '../session/counters.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import type { Session } from '../session/session.ts';
 import type { Effect } from './command-order.ts';

@@ -1,10 +1,11 @@
 // Finds the errors with which a command is rejected before it runs: an unknown name, a wrong number
 // of arguments, or a node that is still starting.
 
-import type { Found } from '../../../commands/command.ts';
+import type { Found } from '../../../commands/command-index.ts';
 import { checkCommandSize } from '../../../commands/command-size.ts';
 import { missingHint } from '../../../commands/missing-commands.ts';
 import { error, errorWithBytes, type Reply } from '../../../commands/replies/reply.ts';
+import type { ServerCommand } from '../session/client-call.ts';
 
 export const LOADING = error('LOADING Kvorum is starting');
 /** Redis echoes at most this many bytes of an unknown name, and of all arguments together. */
@@ -15,7 +16,7 @@ const ECHOED_BYTES_MAX = 128;
  * test suites match these texts, so they are exactly those of Redis 7.0.
  */
 export function findRejection(
-  found: Found,
+  found: Found<ServerCommand>,
   args: readonly Buffer[],
   isReady: boolean,
 ): Reply | undefined {

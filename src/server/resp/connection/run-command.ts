@@ -4,80 +4,85 @@
 // queues the command.
 
 import { type Slot, splitAddress } from '../../../base/ids.ts';
-import { type Call, type Command, withArgs } from '../../../commands/command.ts';
-import { addsData, isBarrier, keysOf, usesKeys } from '../../../commands/command-keys.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import {
+  addsData,
+  keysOf,
+  needsWholeStore,
+  sampleKeys,
+  tracksReads,
+  usesKeys,
+} from '../../../commands/command-keys.ts';
+import { checkKeyAndValueSizes } from '../../../commands/command-size.ts';
 import { checkPermission, recheckPermission } from '../../../commands/permissions.ts';
 import { replyOfRefusal } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, error, isError, type Reply } from '../../../commands/replies/reply.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { isListening } from '../notify/channels.ts';
-import { isNextTracked, tracksReads } from '../notify/tracking.ts';
+import { isNextTracked } from '../notify/tracking.ts';
+import { clientCall, type ReceivedCommand } from '../routing/client-keys.ts';
 import { placeLocalCommand, recordScriptUse } from '../routing/local-commands.ts';
+import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 import { callsOf } from '../session/counters.ts';
 import { keyspaceOf, type OpenTransaction, recordRejection } from '../session/open-transaction.ts';
 import { countsAsWrite } from '../session/paused-writes.ts';
-import { runRecorded, sampleKeys } from '../session/recorded-call.ts';
 import { findSelected } from '../session/selected-keyspace.ts';
 import type { Session } from '../session/session.ts';
+import { runRecorded } from './recorded-call.ts';
 
 /** Commands that run immediately even after MULTI. MULTI and WATCH then return their own errors. */
 const RUNS_IN_TRANSACTION = new Set(['exec', 'discard', 'multi', 'watch', 'reset', 'quit']);
-/** Barrier commands that nevertheless need no store. */
-const NEEDS_NO_STORE = ['hello', 'select', 'unwatch'];
 /** Maximum number of characters of a keyspace name that an error echoes. */
 const SHOWN_CHARACTERS_MAX = 64;
 const SECOND_KEYSPACE = error(
   'ERR the keys of a transaction must be in one database: send one transaction for each database',
 );
 
-/** Executes and counts a call. The result rejects only if the store does. */
-export function runCommand(command: Command, call: Call): Reply | Promise<Reply> {
-  const { server, session } = call;
-  const pauseEnd = server.diagnostics.pauseOf(command, session, () => countsAsWrite(command, call));
+/** Executes and counts a command. The result rejects only if the store does. */
+export function runCommand(received: ReceivedCommand): MaybePromise<Reply> {
+  const { command, server, session, store } = received;
+  const pauseEnd = server.diagnostics.pauseOf(command, session, () =>
+    countsAsWrite(command, received),
+  );
   if (pauseEnd !== undefined) {
     // Skip the command if the client has disconnected meanwhile, or a subscription would never end.
-    return pauseEnd.then(() => (session.isClosed ? null : runCommand(command, call)));
+    return pauseEnd.then(() => (session.isClosed ? null : runCommand(received)));
   }
+  const call = clientCall(received);
   if (session.clientDetector.isUndecided) {
-    for (const key of sampleKeys(command, call))
-      session.clientDetector.record(slotOf(key), server.ownSlots);
+    for (const key of sampleKeys(call)) session.clientDetector.record(slotOf(key), server.ownSlots);
   }
-  const earlyReply = replyWithoutRunning(command, call);
+  const earlyReply = replyWithoutRunning(call);
   if (earlyReply !== undefined) {
     if (isError(earlyReply)) callsOf(server.counters, command).rejected += 1;
     return earlyReply;
   }
   const isTracked = session.tracking && isNextTracked(session.tracking, command.name);
-  const { limits } = call.store;
-  const admitted = withArgs(call, call.args);
-  admitted.command = command;
-  if (limits.isOn && addsData(command)) return runWithRoom(command, admitted);
-  admitted.isTracked = isTracked && tracksReads(command);
-  return runRecorded(command, admitted, 'client');
+  if (store.limits.isOn && addsData(command)) return runWithRoom(call);
+  return runRecorded(isTracked && tracksReads(command) ? clientCall(received, true) : call);
 }
 
 /** Runs a write once eviction has made room for it, or rejects it. */
-function runWithRoom(command: Command, call: Call): Reply | Promise<Reply> {
+function runWithRoom(call: ClientCall): MaybePromise<Reply> {
+  const { command } = call;
   // A blocking command only moves an element, and would hold its room while it waits.
   const bytes = command.flags.includes('blocking') ? 0 : bytesOf(call.args);
   return call.store.limits.withRoom(call.session.keyspace, bytes, (refusal) => {
     const rejection = refusal === undefined ? recheckPermission(call) : replyOfRefusal(refusal);
-    if (rejection === undefined) return runRecorded(command, call, 'client');
+    if (rejection === undefined) return runRecorded(call);
     callsOf(call.server.counters, command).rejected += 1;
     return rejection;
   });
 }
 
 /** Returns an error or QUEUED, or undefined if the command should run. */
-function replyWithoutRunning(command: Command, call: Call): Reply | undefined {
-  const { session } = call;
-  if (!session.account.mayAll) {
-    const denied = checkPermission(command, call);
-    if (denied !== undefined) {
-      recordRejection(session);
-      return denied;
-    }
+function replyWithoutRunning(call: ClientCall): Reply | undefined {
+  const { command, session } = call;
+  const denied = checkPermission(call);
+  if (denied !== undefined) {
+    recordRejection(session);
+    return denied;
   }
   const { transaction } = session;
   if (transaction !== undefined && !RUNS_IN_TRANSACTION.has(command.name)) {
@@ -92,21 +97,21 @@ function replyWithoutRunning(command: Command, call: Call): Reply | undefined {
   if (command.run === undefined) return error(`ERR ${command.name} needs a subcommand`);
   if (command.keys.first === 0) return undefined;
   const keys = keysOf(command, call.args);
-  return checkKeyAndValueSizes(command, call, keys) ?? maybeMoved(call, keys);
+  return checkKeyAndValueSizes(call, keys) ?? maybeMoved(call, keys);
 }
 
 /** Queues a command for EXEC, or rejects it, in which case EXEC executes nothing. */
-function queue(command: Command, call: Call, transaction: OpenTransaction): Reply {
+function queue(command: ServerCommand, call: ClientCall, transaction: OpenTransaction): Reply {
   const keys = keysOf(command, call.args);
   const isLocal = !usesKeys(command);
   const place = isLocal ? placeLocalCommand(command, call, transaction) : undefined;
-  const isAllowed = isLocal ? place !== undefined : !needsRealStore(command);
+  const isAllowed = isLocal ? place !== undefined : !needsWholeStore(command);
   const local = place && { ...place, keyspace: keyspaceOf(call.session) };
   const refused =
     checkFailedSelect(command, call.session) ??
     (isAllowed ? place?.refused : notAllowedInTransaction(command)) ??
     chooseKeyspace(command, call, transaction) ??
-    checkKeyAndValueSizes(command, call, keys) ??
+    checkKeyAndValueSizes(call, keys) ??
     maybeMoved(call, keys) ??
     checkMemoryLimit(command, call);
   const reply = refused ?? transaction.queue(command, call.args, local);
@@ -119,7 +124,7 @@ function queue(command: Command, call: Call, transaction: OpenTransaction): Repl
  * Records the keyspace that a queued SELECT chooses, or that a queued command uses. Each keyspace
  * has its own leaders, so the keys of a transaction must be in one keyspace.
  */
-function chooseKeyspace(command: Command, call: Call, transaction: OpenTransaction) {
+function chooseKeyspace(command: ServerCommand, call: ClientCall, transaction: OpenTransaction) {
   if (command.name === 'select') {
     const found = findSelected(call);
     if ('refused' in found) return found.refused;
@@ -131,21 +136,15 @@ function chooseKeyspace(command: Command, call: Call, transaction: OpenTransacti
   return transaction.keyspace === keyspace ? undefined : SECOND_KEYSPACE;
 }
 
-/**
- * Whether a command cannot run in a transaction or script, because it needs all keys or the dots of
- * writes.
- */
-export function needsRealStore(command: Command): boolean {
-  const { name } = command;
-  return (isBarrier(command) && !NEEDS_NO_STORE.includes(name)) || name.startsWith('kv.');
-}
-
-function checkMemoryLimit(command: Command, { session, store }: Call): Reply | undefined {
+function checkMemoryLimit(
+  command: ServerCommand,
+  { session, store }: ClientCall,
+): Reply | undefined {
   const isRefused = addsData(command) && store.limits.isFull(keyspaceOf(session));
   return isRefused ? replyOfRefusal(OUT_OF_MEMORY) : undefined;
 }
 
-function notAllowedInTransaction(command: Command): Reply {
+function notAllowedInTransaction(command: ServerCommand): Reply {
   return error(
     `ERR ${displayNameOf(command)} is not allowed between MULTI and EXEC: send it before MULTI`,
   );
@@ -156,7 +155,10 @@ function notAllowedInTransaction(command: Command): Reply {
  * keyspace. Clients send further commands before they read the error, and scripts may not read it
  * at all.
  */
-function checkFailedSelect(command: Command, { refusedKeyspace }: Session): Reply | undefined {
+function checkFailedSelect(
+  command: ServerCommand,
+  { refusedKeyspace }: Session,
+): Reply | undefined {
   if (refusedKeyspace === undefined) return undefined;
   const { group } = command.docs;
   if (group === 'connection' || group === 'transactions') return undefined;
@@ -170,7 +172,7 @@ function checkFailedSelect(command: Command, { refusedKeyspace }: Session): Repl
 /**
  * Rejects most commands of a RESP2 subscriber, which could not tell their replies from messages.
  */
-function checkAllowedForSubscriber({ name }: Command, session: Session): Reply | undefined {
+function checkAllowedForSubscriber({ name }: ServerCommand, session: Session): Reply | undefined {
   if (!isListening(session) || /^([ps]?(un)?subscribe|ping|quit|reset)$/.test(name)) {
     return undefined;
   }
@@ -178,35 +180,8 @@ function checkAllowedForSubscriber({ name }: Command, session: Session): Reply |
   return error(`ERR Can't execute '${name}': only ${allowed} are allowed in this context`);
 }
 
-function displayNameOf({ name }: Command): string {
+function displayNameOf({ name }: ServerCommand): string {
   return name.replace('|', ' ').toUpperCase();
-}
-
-/** Checks the sizes of keys and values before any of them is hashed, sent or stored. */
-export function checkKeyAndValueSizes(
-  command: Command,
-  call: Call,
-  keys: readonly Buffer[],
-): Reply | undefined {
-  const { keyBytesMax, valueBytesMax } = call.server.limits;
-  for (const key of keys) {
-    if (key.length > keyBytesMax) return keyTooLong(key.length, keyBytesMax);
-  }
-  if (!command.flags.includes('write')) return undefined;
-  for (const word of call.args) {
-    if (word.length > valueBytesMax) return valueTooLarge(word.length, valueBytesMax);
-  }
-  return undefined;
-}
-
-function keyTooLong(length: number, max: number): Reply {
-  const hint = `it has ${length} bytes; use a hash of the key instead`;
-  return error(`ERR key is longer than ${max} bytes (${hint}) [KEY_TOO_LONG]`);
-}
-
-function valueTooLarge(length: number, max: number): Reply {
-  const hint = `it has ${length} bytes; compress it, or split it over several keys`;
-  return error(`ERR value is larger than ${max} bytes (${hint}) [VALUE_TOO_LARGE]`);
 }
 
 /**
@@ -231,7 +206,7 @@ const CROSS_SLOT = error("CROSSSLOT Keys in request don't hash to the same slot"
  * Commands with keys in several slots are forwarded, because no single node would be right. Only
  * `'moved'` replies CROSSSLOT, as Redis does.
  */
-export function maybeMoved(call: Call, keys: readonly Buffer[]): Reply | undefined {
+export function maybeMoved(call: ClientCall, keys: readonly Buffer[]): Reply | undefined {
   const { session, store, server } = call;
   if (keys.length === 0 || server.redirect === 'forward' || session.isHttp) return undefined;
   const isForced = server.redirect === 'moved';

@@ -8,6 +8,7 @@ import type { Rights } from '../../../access/rights.ts';
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
+import { keyspaceOfEventChannel } from '../../../commands/keyspace-events.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { fitToHeap } from '../protocol/limits.ts';
 
@@ -280,12 +281,6 @@ export class Channels {
     this.#patterns.delete(key);
     account(this.#patternUsage, key, -1);
   }
-}
-
-/** Returns the keyspace if the channel is one on which keyspace-events.ts publishes. */
-export function keyspaceOfEventChannel(channel: string): number | undefined {
-  const digits = /^__key(?:space|event)@(\d+)__:/.exec(channel)?.[1];
-  return digits === undefined ? undefined : Number(digits);
 }
 
 /** Like Channels.reach(), for the node that has made the summary. Throws BAD_BYTES. */

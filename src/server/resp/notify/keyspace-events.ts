@@ -7,20 +7,15 @@
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { TickEndQueue } from '../../../base/tick-end-queue.ts';
-import { type EventName, isEventEnabled } from '../../../commands/keyspace-events.ts';
+import {
+  type EventName,
+  type EventSink,
+  isEventEnabled,
+} from '../../../commands/keyspace-events.ts';
 import type { Clock } from '../../../host/host.ts';
-import type { Change, ServerLink, WriteOk } from '../../../node/store.ts';
+import type { ServerLink } from '../../../node/store.ts';
 import type { Channels } from './channels.ts';
 import { type ChannelMessage, encodeServerRequest } from './server-requests.ts';
-
-/** The destination of the keyspace events that commands emit. */
-export interface EventSink {
-  /** Whether any events are enabled. While this is false, writes can skip all event handling. */
-  readonly isOn: boolean;
-  /** Whether this event is enabled. */
-  wants(event: EventName): boolean;
-  publish(event: EventName, keyspace: KeyspaceNumber, key: Buffer): void;
-}
 
 /**
  * Pending events are sent to other nodes early, before the tick ends, when they reach this size.
@@ -91,56 +86,4 @@ export class KeyspaceEvents implements EventSink {
     this.#pending = [];
     this.#bytes = 0;
   }
-}
-
-export interface WrittenKey {
-  readonly keyspace: KeyspaceNumber;
-  readonly key: Buffer;
-  readonly change: Change;
-  /** The event name for a put, if it is not `set`. */
-  readonly as?: EventName | undefined;
-}
-
-/** Publishes the events for an acknowledged write. */
-export function publishWrite(sink: EventSink, written: WrittenKey, { previous }: WriteOk): void {
-  const { keyspace, key, change, as } = written;
-  // RENAME, COPY and RESTORE replace any previous value, so their target always counts as new.
-  const isNew = (previous === undefined || as !== undefined) && !isRemoval(change);
-  if (isNew) sink.publish('new', keyspace, key);
-  for (const event of eventsOf(change, as)) sink.publish(event, keyspace, key);
-}
-
-function isRemoval(change: Change): boolean {
-  return eventsOf(change, undefined).includes('del');
-}
-
-function eventsOf(change: Change, as: EventName | undefined): readonly EventName[] {
-  switch (change.kind) {
-    case 'put':
-      if (as !== undefined) return [as];
-      return typeof change.expiresAt === 'number' && change.expiresAt > 0
-        ? ['set', 'expire']
-        : ['set'];
-    case 'delete':
-      return ['del'];
-    case 'expire':
-      return [change.expiresAt === 0 ? 'persist' : 'expire'];
-    case 'edit':
-      return [change.name === 'expiry' ? eventOfExpiry(change.words) : EVENT_OF_EDIT[change.name]];
-  }
-}
-
-const EVENT_OF_EDIT = {
-  add: 'incrby',
-  'add-float': 'incrbyfloat',
-  append: 'append',
-  'set-range': 'setrange',
-  'set-bit': 'setbit',
-  'bit-field': 'setbit',
-} as const satisfies Record<string, EventName>;
-
-/** Returns the keyspace event for an expiry change (see datatypes/expiry.ts). */
-function eventOfExpiry([at, ...conditions]: readonly Buffer[]): EventName {
-  if (conditions.some((word) => word.toString('latin1') === 'past')) return 'del';
-  return at?.toString('latin1') === '0' ? 'persist' : 'expire';
 }

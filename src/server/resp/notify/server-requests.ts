@@ -15,7 +15,6 @@ import {
   storeVarint,
   VARINT_BYTES_MAX,
 } from '../../../base/bytes.ts';
-import { parseEventClasses } from '../../../commands/keyspace-events.ts';
 import type { Channels, Scope } from './channels.ts';
 import { WATCH, WRITTEN, type WriteNotifier } from './write-notifier.ts';
 

@@ -18,7 +18,6 @@ import type { Reply } from '../../../commands/replies/reply.ts';
 import type { Clock, Host, Timer } from '../../../host/host.ts';
 import type { CopyChange, Store } from '../../../node/store.ts';
 import { fitToHeap } from '../protocol/limits.ts';
-import type { CommandSpec } from '../session/command-spec.ts';
 import type { Session, Tracker } from '../session/session.ts';
 import { BroadcastBatches } from './broadcast-batches.ts';
 import { ChangeMerger, type KeyChange } from './change-merger.ts';
@@ -412,11 +411,6 @@ function nameOf(keyspace: KeyspaceNumber, key: Buffer): string {
 
 function keyOf(name: string): Buffer {
   return Buffer.from(name.slice(1), 'latin1');
-}
-
-/** As in Redis, a client does not track the keys that a write command reads. */
-export function tracksReads({ flags }: CommandSpec): boolean {
-  return !flags.includes('write');
 }
 
 /**

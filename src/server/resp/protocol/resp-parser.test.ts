@@ -4,7 +4,8 @@ import fc from 'fast-check';
 import { mutants } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { ByteSpan } from '../../../base/bytes.ts';
-import { CommandNameCache, RespParser, splitInlineWords } from './resp-parser.ts';
+import { splitInlineWords } from '../../../base/inline-words.ts';
+import { CommandNameCache, RespParser } from './resp-parser.ts';
 
 const LIMITS = {
   argumentsMax: 8,

@@ -5,11 +5,11 @@ import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
-import type { CommandEntry } from '../../../commands/command.ts';
 import { usesKeys } from '../../../commands/command-keys.ts';
 import { isError, type Reply } from '../../../commands/replies/reply.ts';
 import { sha1Of } from '../../../commands/scripts/script-cache.ts';
 import { COMMANDS } from '../command-table.ts';
+import type { ServerCommand } from '../session/client-call.ts';
 
 const store = new NodeStore();
 const shared = new TestConnection(store);
@@ -57,7 +57,7 @@ const OTHER_CALLS: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Returns the shortest call of a command, and one more call for each of its options. */
-function callsOf({ name, syntax }: CommandEntry): string[] {
+function callsOf({ name, syntax }: ServerCommand): string[] {
   const groups = syntax.match(/\[(?:[^[\]]|\[(?:[^[\]]|\[[^[\]]*\])*\])*\]|<[^>]*>|\S+/g) ?? [];
   const callWith = (option: string | undefined) => {
     const words = groups.flatMap((group) => {

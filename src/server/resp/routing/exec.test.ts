@@ -3,10 +3,11 @@ import { test } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { TestStore } from '../../../../test/support/server/test-store.ts';
+import { QUEUED_WORDS_MAX } from '../../../commands/command-size.ts';
 import { sha1Of } from '../../../commands/scripts/script-cache.ts';
 import type { Store } from '../../../node/store.ts';
 import { SharedBudget } from '../protocol/limits.ts';
-import { forgetTransaction, QUEUED_WORDS_MAX } from '../session/open-transaction.ts';
+import { forgetTransaction } from '../session/open-transaction.ts';
 
 function connect(store: Store = new TestStore()) {
   const client = new TestConnection(store);
@@ -23,7 +24,7 @@ test('a transaction is limited in words, however short they are', async () => {
   equal(await run('PING'), '+QUEUED');
   match(await run('PING'), /more than 600000 words/);
   match(await run('EXEC'), /^-EXECABORT/);
-  equal(client.server.transactions.memory.bytes, 0);
+  equal(client.server.transactionMemory.bytes, 0);
 });
 
 test('commands without keys run in their places, and SCRIPT LOAD before its EVALSHA', async () => {
@@ -54,7 +55,7 @@ test('with redirect = "moved", a transaction or script stays in one slot', async
 test('watched keys count toward the memory of the node until they are released', async () => {
   const { client, sendRequest: run } = connect();
   const memory = new SharedBudget(2_000);
-  Object.assign(client.server.transactions, { memory });
+  client.server.transactionMemory = memory;
   const releases = [
     () => run('UNWATCH'),
     () => run('RESET'),

@@ -3,9 +3,7 @@
 // (local-commands.ts).
 
 import { KvorumError } from '../../../base/errors.ts';
-import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import type { Call, Command, FindCommand } from '../../../commands/command.ts';
 import { addsData, isScript, mayWrite } from '../../../commands/command-keys.ts';
 import { checkPermission } from '../../../commands/permissions.ts';
 import { abortedReply, replyOfRefusal } from '../../../commands/replies/error-replies.ts';
@@ -14,7 +12,11 @@ import { ReplySize, ReplyTooLarge } from '../../../commands/replies/reply-size.t
 import { commandOf, runQueued } from '../../../commands/transactions/run-commands.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import type { Account } from '../../access/access-control.ts';
+import { runRecorded } from '../connection/recorded-call.ts';
+import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 import type { OpenTransaction, QueuedCommand, WatchedKey } from '../session/open-transaction.ts';
+import { clientCall } from './client-keys.ts';
+import { routeCommand } from './route-command.ts';
 import { runAtomically } from './run-atomically.ts';
 
 const ABORTED = 'EXECABORT Transaction discarded because of previous errors.';
@@ -29,8 +31,7 @@ export interface ClosedTransaction {
 
 /** Runs EXEC. Rejects with the errors of Programs.submit and Store.get. */
 export async function exec(
-  call: Call,
-  find: FindCommand,
+  call: ClientCall,
   { transaction, watched }: ClosedTransaction,
 ): Promise<Reply> {
   const { commands } = transaction;
@@ -38,7 +39,7 @@ export async function exec(
   const { session } = call;
   const keyspace = transaction.keyspace ?? session.keyspace;
   if (watched.some((each) => each.keyspace !== keyspace)) return OTHER_KEYSPACE;
-  const denied = session.account.mayAll ? undefined : recheck(call, find, { transaction, watched });
+  const denied = session.account.mayAll ? undefined : recheck(call, { transaction, watched });
   if (denied !== undefined) return abortedReply(denied);
   for (const { key } of watched) commands.declare(key);
   const used = [...transaction.usedCommands];
@@ -49,14 +50,13 @@ export async function exec(
     const isOutOfMemory = refusal === OUT_OF_MEMORY && !used.some(addsData);
     if (refusal === OUT_OF_MEMORY && !isOutOfMemory) return ABORTED_FOR_MEMORY;
     if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
-    return runAdmitted(call, find, { transaction, watched, isOutOfMemory });
+    return runAdmitted(call, { transaction, watched, isOutOfMemory });
   };
   return await (needsRoom ? limits.withRoom(keyspace, commands.bytes.length, run) : run(undefined));
 }
 
 async function runAdmitted(
-  call: Call,
-  find: FindCommand,
+  call: ClientCall,
   { transaction, watched, isOutOfMemory }: ClosedTransaction & { readonly isOutOfMemory: boolean },
 ): Promise<Reply> {
   const { session } = call;
@@ -64,30 +64,21 @@ async function runAdmitted(
   const used = [...transaction.usedCommands];
   const local = new LocalCommands(call, localCommands);
   if (localCommands.length > 0) await local.runEarly(transaction.neededLoads);
-  const run = (runLocal: () => MaybePromise<Reply>) =>
-    runAtomically(call, find, {
+  // The local commands start in the session's own keyspace, and each SELECT among them takes effect
+  // in its position.
+  return await runAtomically(
+    { ...call, keyspace },
+    {
       commands,
       isReadOnly: !used.some(mayWrite),
       isOutOfMemory,
       mayPublish: used.some(isScript),
-      transaction: { watched, runLocal, setsParameters: used.some(isConfigSet) },
-    });
-  if (keyspace === session.keyspace) return await run(() => local.runNext());
-  // The session is in the keyspace of the keys until the commit. Then the local commands start in
-  // its own keyspace, and each SELECT among them takes effect in its turn.
-  let own: KeyspaceNumber | undefined = session.keyspace;
-  const restoreOnce = () => {
-    session.keyspace = own ?? session.keyspace;
-    own = undefined;
-  };
-  session.keyspace = keyspace;
-  return await run(() => {
-    restoreOnce();
-    return local.runNext();
-  }).finally(restoreOnce);
+      multi: { watched, runLocal: () => local.runNext(), setsParameters: used.some(isConfigSet) },
+    },
+  );
 }
 
-function isConfigSet({ name }: Pick<Command, 'name'>): boolean {
+function isConfigSet({ name }: Pick<ServerCommand, 'name'>): boolean {
   return name === 'config|set';
 }
 
@@ -95,17 +86,15 @@ function isConfigSet({ name }: Pick<Command, 'name'>): boolean {
  * Returns the error if the user has lost a permission for a watched key or for a local command. The
  * commands with keys are checked when they run, and abort the transaction in the same way.
  */
-function recheck(call: Call, find: FindCommand, { transaction, watched }: ClosedTransaction) {
+function recheck(call: ClientCall, { transaction, watched }: ClosedTransaction) {
   const checked = [
     ...transaction.localCommands,
     ...watched.map(({ key, keyspace }) => {
-      return { command: commandOf(find, [WATCH]), args: [WATCH, key], keyspace };
+      return { command: commandOf(call.server, [WATCH]), args: [WATCH, key], keyspace };
     }),
   ];
-  const session = { ...call.session };
   for (const { command, args, keyspace } of checked) {
-    session.keyspace = keyspace;
-    const denied = checkPermission(command, { ...call, args, session }, 'multi');
+    const denied = checkPermission({ ...call, command, args, keyspace }, 'multi');
     if (denied !== undefined) return denied;
   }
   return undefined;
@@ -113,14 +102,14 @@ function recheck(call: Call, find: FindCommand, { transaction, watched }: Closed
 
 /** The commands of a transaction that the client's node runs itself. */
 class LocalCommands {
-  readonly #call: Call;
+  readonly #call: ClientCall;
   readonly #commands: readonly QueuedCommand[];
   readonly #replySize = new ReplySize();
   readonly #earlyReplies = new Map<QueuedCommand, Reply>();
   readonly #account: Account;
   #next = 0;
 
-  constructor(call: Call, commands: readonly QueuedCommand[]) {
+  constructor(call: ClientCall, commands: readonly QueuedCommand[]) {
     this.#call = call;
     this.#commands = commands;
     this.#account = call.session.account;
@@ -129,9 +118,9 @@ class LocalCommands {
   /** Runs the commands that precede the commit. A SCRIPT LOAD runs again in its own position. */
   async runEarly(neededLoads: ReadonlySet<number>): Promise<void> {
     for (const [index, queued] of this.#commands.entries()) {
-      const { command, args, isEarly } = queued;
+      const { isEarly } = queued;
       if (isEarly) this.#earlyReplies.set(queued, await this.#run(queued));
-      else if (neededLoads.has(index)) await (command as Command).run?.({ ...this.#call, args });
+      else if (neededLoads.has(index)) await routeCommand(this.#callOf(queued));
     }
   }
 
@@ -141,15 +130,23 @@ class LocalCommands {
     return early !== undefined ? early : this.#run(queued);
   }
 
-  #run({ command, args }: QueuedCommand): MaybePromise<Reply> {
-    const call = { ...this.#call, args, turn: undefined };
+  #callOf({ command, args }: QueuedCommand): ClientCall {
+    const { server, session, store } = this.#call;
+    return clientCall({ command: command as ServerCommand, args, server, session, store });
+  }
+
+  #run(queued: QueuedCommand): MaybePromise<Reply> {
+    const call = this.#callOf(queued);
     const size = this.#replySize;
     // An earlier HELLO of the transaction may have changed the user.
     const isSameUser = call.session.account === this.#account;
-    const denied = isSameUser ? undefined : checkPermission(command, call, 'multi');
+    const denied = isSameUser ? undefined : checkPermission(call, 'multi');
     if (denied !== undefined) return denied;
     try {
-      const reply = thenOrNow(runQueued(command as Command, call, size), (each) => size.keep(each));
+      const reply = thenOrNow(
+        runQueued(() => runRecorded(call, true), size),
+        (each) => size.keep(each),
+      );
       return reply instanceof Promise ? reply.catch(droppedReplyOf) : reply;
     } catch (thrown) {
       return droppedReplyOf(thrown);

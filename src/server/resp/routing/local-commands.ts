@@ -5,14 +5,14 @@
 // A command that is not listed here is rejected, so a new command is safe by default.
 
 import { asciiLowerCase } from '../../../base/byte-text.ts';
-import type { Call } from '../../../commands/command.ts';
 import { isScript, mayWrite } from '../../../commands/command-keys.ts';
+import type { CommandSpec } from '../../../commands/command-spec.ts';
 import { replyOfThrown } from '../../../commands/replies/error-replies.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { sha1Of } from '../../../commands/scripts/script-cache.ts';
 import { changedParameters, findUnsupportedParameter } from '../commands/config-commands.ts';
 import { checkChannelName } from '../notify/channels.ts';
-import type { CommandSpec } from '../session/command-spec.ts';
+import type { ClientCall } from '../session/client-call.ts';
 import type { Dependency, OpenTransaction } from '../session/open-transaction.ts';
 import { SCRIPT_LIMIT, TUNING_PARAMETERS } from '../session/tuning-parameters.ts';
 
@@ -26,7 +26,7 @@ interface Placement {
   readonly refused?: Reply | undefined;
 }
 
-type Place = (call: Call, transaction: OpenTransaction) => Placement;
+type Place = (call: ClientCall, transaction: OpenTransaction) => Placement;
 
 /** These commands neither depend on later commands with keys nor affect them. */
 const INDEPENDENT = new Set([
@@ -89,7 +89,7 @@ const RULES: ReadonlyMap<string, Place> = new Map<string, Place>([
 /** Returns the place of a command without keys, or undefined if a transaction cannot run it. */
 export function placeLocalCommand(
   { name }: CommandSpec,
-  call: Call,
+  call: ClientCall,
   transaction: OpenTransaction,
 ): Placement | undefined {
   if (INDEPENDENT.has(name) || name.endsWith('|help')) return {};
@@ -102,7 +102,7 @@ export function placeLocalCommand(
  */
 export function recordScriptUse(
   { name }: CommandSpec,
-  { args }: Call,
+  { args }: ClientCall,
   { loadedScripts, neededLoads, localCommands }: OpenTransaction,
 ): void {
   if (name === 'script|flush') loadedScripts.clear();
@@ -136,7 +136,10 @@ function addsScript(command: CommandSpec): boolean {
 }
 
 /** A listing sees the writes before it only after the commit, and then no write may follow it. */
-function placeListing(_: Call, { usedCommands, selectedKeyspace }: OpenTransaction): Placement {
+function placeListing(
+  _: ClientCall,
+  { usedCommands, selectedKeyspace }: OpenTransaction,
+): Placement {
   if (selectedKeyspace === undefined && !usedCommands.values().some(mayWrite)) {
     return { isEarly: true };
   }
@@ -144,7 +147,7 @@ function placeListing(_: Call, { usedCommands, selectedKeyspace }: OpenTransacti
   return { dependencies: [{ cause, affects: mayWrite }] };
 }
 
-function placeMessage({ args }: Call): Placement {
+function placeMessage({ args }: ClientCall): Placement {
   try {
     checkChannelName(args[1] as Buffer);
     return {};
@@ -153,7 +156,7 @@ function placeMessage({ args }: Call): Placement {
   }
 }
 
-function placeScriptFlush(_: Call, { loadedScripts }: OpenTransaction): Placement {
+function placeScriptFlush(_: ClientCall, { loadedScripts }: OpenTransaction): Placement {
   const affects: Dependency['affects'] = ({ name }, args) => {
     return name.startsWith('evalsha') && !loadedScripts.has(wordOf(args[1]));
   };
@@ -164,7 +167,7 @@ function placeScriptFlush(_: Call, { loadedScripts }: OpenTransaction): Placemen
  * Keyspace events and the slow log need no rule, because the client's node applies their settings
  * when it replays the journal. As in Redis, `maxmemory` is checked only before the transaction.
  */
-function placeSettings(call: Call): Placement {
+function placeSettings(call: ClientCall): Placement {
   const dependencies = changedParameters(call).flatMap((name) => {
     const affects = findAffected(name);
     return affects === undefined ? [] : { cause: `CONFIG SET ${name}`, affects };

@@ -1,16 +1,15 @@
-// Performs the effects of a committed program (commands/transactions/journal.ts) on the client's own node.
+// Performs the effects of a committed program (commands/transactions/journal.ts) on the client's
+// own node.
 
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import type { Call, FindCommand } from '../../../commands/command.ts';
-import { logDenial } from '../../../commands/permissions.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import type { JournalContent, JournalEntry } from '../../../commands/transactions/journal.ts';
 import { commandOf } from '../../../commands/transactions/run-commands.ts';
-import { callsOf, countTime } from '../session/counters.ts';
-import { countError } from '../session/recorded-call.ts';
+import type { ClientCall, ServerCommand } from '../session/client-call.ts';
+import { logDenial } from '../session/client-rights.ts';
+import { callsOf, countError, countTime } from '../session/counters.ts';
 
 export interface ReplayOptions {
-  readonly find: FindCommand;
   /** Whether client tracking knew of the key before it was read. */
   wasTracked(key: Buffer): boolean;
   /** Runs the next command of the transaction that did not go to the leader. */
@@ -18,7 +17,7 @@ export interface ReplayOptions {
 }
 
 export function replayJournal(
-  call: Call,
+  call: ClientCall,
   { entries, keyspaceHits, keyspaceMisses }: JournalContent,
   options: ReplayOptions,
 ): MaybePromise<void> {
@@ -32,13 +31,12 @@ export function replayJournal(
 }
 
 function perform(
-  call: Call,
+  call: ClientCall,
   entry: Exclude<JournalEntry, { 0: 'local' }>,
-  { find, wasTracked }: ReplayOptions,
+  { wasTracked }: ReplayOptions,
 ): undefined {
-  const { server, session } = call;
+  const { keyspace, server, session } = call;
   const { counters, diagnostics, tracking } = server;
-  const { keyspace } = session;
   switch (entry[0]) {
     case 'call': {
       const [, name, tookUs, failures] = entry;
@@ -71,9 +69,11 @@ function perform(
     case 'event':
       server.events.publish(entry[1], keyspace, entry[2]);
       break;
-    case 'message':
-      commandOf(find, entry[1]).run?.({ ...call, args: entry[1] });
+    case 'message': {
+      const command = commandOf(server, entry[1]) as ServerCommand;
+      command.run?.({ ...call, command, args: entry[1] });
       break;
+    }
     case 'read': {
       const [, key, actor, counter, leftMs] = entry;
       // A script has read a key that it did not declare, so a change may have gone unnoticed.

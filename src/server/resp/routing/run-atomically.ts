@@ -1,5 +1,6 @@
 // Runs a transaction, a script or MSETNX for a client of this node. Nearly always that takes one
-// request: the leader runs the commands (leader-runner.ts) and returns their reply and journal.
+// request: the leader runs the commands (commands/transactions/executor.ts) and returns their reply
+// and journal.
 //
 // The leader executes nothing else while it runs a program, so it declines a program that would
 // have to wait, such as a slow script. This node then runs the commands itself, on private copies
@@ -10,15 +11,12 @@
 //
 //   leader ──declined──► this node ──► commit ──conflict──► leader … ──► leader, which may wait
 
-import { assert } from '../../../base/assert.ts';
 import type { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { DECLINED } from '../../../commands/call.ts';
-import type { Call, FindCommand } from '../../../commands/command.ts';
-import { keysOf } from '../../../commands/command-keys.ts';
+import { DECLINED, type Transaction } from '../../../commands/call.ts';
+import { keysOf, tracksReads } from '../../../commands/command-keys.ts';
 import {
-  type FailedWriteOutcome,
   leaderReadFailedReply,
   readFailedReply,
   replyOf,
@@ -26,13 +24,18 @@ import {
 } from '../../../commands/replies/error-replies.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { ReplySize } from '../../../commands/replies/reply-size.ts';
+import type { FailedWrite } from '../../../commands/replies/write-failure.ts';
 import type { Script } from '../../../commands/scripts/script-cache.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import { CommandList } from '../../../commands/transactions/command-list.ts';
 import { inBatches, SINGLE_SLOT_ONLY } from '../../../commands/transactions/executor.ts';
 import { Journal, type JournalOptions } from '../../../commands/transactions/journal.ts';
 import { isUntouched, type KeyVersion } from '../../../commands/transactions/key-version.ts';
-import { declaredKeys, runCommands } from '../../../commands/transactions/run-commands.ts';
+import {
+  declaredKeys,
+  runCommands,
+  type TransactionScope,
+} from '../../../commands/transactions/run-commands.ts';
 import {
   type CommandsProgram,
   decodeResult,
@@ -50,9 +53,10 @@ import {
   type WaitRequest,
   type WriteReceipt,
 } from '../../../node/store.ts';
-import { tracksReads } from '../notify/tracking.ts';
-import { ProgramStore } from './program-store.ts';
+import type { ClientCall } from '../session/client-call.ts';
+import type { Session } from '../session/session.ts';
 import { replayJournal } from './replay-journal.ts';
+import { runForScript } from './script-server-commands.ts';
 import { StagedKeys } from './staged-keys.ts';
 
 export interface AtomicWork {
@@ -67,8 +71,8 @@ export interface AtomicWork {
   readonly script?: Pick<Script, 'isSlow' | 'needsLeader'>;
   /** For a blocking command: `first`, or the function that submits it as a waiter. */
   readonly blocking?: 'first' | SubmitWaiter | undefined;
-  /** Absent for a single command. */
-  readonly transaction?: {
+  /** Set for an EXEC. */
+  readonly multi?: {
     readonly watched: readonly KeyVersion[];
     /** Whether the settings of keyspace events or of the slow log may change between commands. */
     readonly setsParameters: boolean;
@@ -122,20 +126,19 @@ const KEEPS_DECLINING = replyOf(
 );
 
 /** Runs `work` atomically. Rejects with the errors of Programs.submit and Store.get. */
-export function runAtomically(call: Call, find: FindCommand, work: AtomicWork): Promise<Reply> {
-  return new AtomicRun(call, find, work).run();
+export function runAtomically(call: ClientCall, work: AtomicWork): Promise<Reply> {
+  return new AtomicRun(call, work).run();
 }
 
 /** Runs the single command of `call` on the leader. Rejects like runAtomically(). */
-export function runOnLeader(call: Call, blocking?: AtomicWork['blocking']): Promise<Reply> {
+export function runOnLeader(call: ClientCall, blocking?: AtomicWork['blocking']): Promise<Reply> {
   const { command } = call;
-  assert(command !== undefined, 'a client has sent the command');
-  const findCommand = () => ({ kind: 'command', command }) as const;
   const commands = listOfCall(call, keysOf(command, call.args));
   const isReadOnly = !command.flags.includes('write');
-  const isSlow = command.categories.includes('@slow') && blocking === undefined;
+  const { categories } = command;
+  const isSlow = categories.includes('@slow') && !categories.includes('@string') && !blocking;
   const extraMs = isSlow ? SLOW_COMMAND_MS : 0;
-  return runAtomically(call, findCommand, {
+  return runAtomically(call, {
     commands,
     isReadOnly,
     isOutOfMemory: false,
@@ -145,15 +148,14 @@ export function runOnLeader(call: Call, blocking?: AtomicWork['blocking']): Prom
 }
 
 /** Returns the list that consists of the command of `call`. */
-export function listOfCall({ args }: Call, keys: readonly Buffer[]): CommandList {
+export function listOfCall({ args }: ClientCall, keys: readonly Buffer[]): CommandList {
   const commands = new CommandList();
   commands.add(args, keys);
   return commands;
 }
 
 class AtomicRun {
-  readonly #call: Call;
-  readonly #find: FindCommand;
+  readonly #call: ClientCall;
   readonly #work: AtomicWork;
   readonly #keyspace: Keyspace;
   /** The slot that selects the leader; undefined until a script without keys has used a key. */
@@ -166,11 +168,10 @@ class AtomicRun {
   /** The keys that tracking knew before the leader read them; undefined if it knew all keys. */
   #trackedKeys: Set<string> | undefined;
 
-  constructor(call: Call, find: FindCommand, work: AtomicWork) {
+  constructor(call: ClientCall, work: AtomicWork) {
     this.#call = call;
-    this.#find = find;
     this.#work = work;
-    this.#keyspace = findKeyspaceByNumber(call.store.keyspaces, call.session.keyspace);
+    this.#keyspace = findKeyspaceByNumber(call.store.keyspaces, call.keyspace);
     this.#slot = work.commands.slot;
     this.#needsLeader = work.script?.needsLeader ?? false;
     const { random } = call.server;
@@ -205,7 +206,7 @@ class AtomicRun {
 
   #crossSlotRefusal(): KvorumError | undefined {
     const { server, store } = this.#call;
-    if (server.redirect === 'moved') return SINGLE_SLOT_ONLY;
+    if (server.isSingleSlot) return SINGLE_SLOT_ONLY;
     return store.partitioning.refusal(this.#keyspace.number);
   }
 
@@ -226,10 +227,10 @@ class AtomicRun {
   }
 
   #toProgram(): CommandsProgram {
-    const { isTracked = false, server, session, store } = this.#call;
-    const { commands, isOutOfMemory, transaction } = this.#work;
+    const { isTracked, server, session, store } = this.#call;
+    const { commands, isOutOfMemory, multi } = this.#work;
     const journal = this.#journalOptions();
-    const versions = transaction?.watched ?? NO_VERSIONS;
+    const versions = multi?.watched ?? NO_VERSIONS;
     return {
       kind: 'commands',
       slot: this.#slot as Slot,
@@ -237,10 +238,10 @@ class AtomicRun {
       wordCount: commands.wordCount + versions.length,
       versions,
       flags: {
-        isTransaction: transaction !== undefined,
+        isMulti: multi !== undefined,
         mayWait: this.#conflictCount >= CONFLICTS_MAX,
         isOutOfMemory,
-        isSingleSlot: server.redirect === 'moved',
+        isSingleSlot: server.isSingleSlot,
         isSlotGuessed: commands.slot === undefined,
         isTracked,
         isNoLoop: journal.isNoLoop,
@@ -250,7 +251,7 @@ class AtomicRun {
         mayBlock: this.#work.blocking !== undefined,
         isWaiting: typeof this.#work.blocking === 'function',
       },
-      rights: server.access.exportRights(session.account),
+      rights: server.permissions.encode(session.account),
       libraries: server.scripts.libraries.checksumOf(store.libraries),
       journal,
       seed: this.#seed,
@@ -263,7 +264,7 @@ class AtomicRun {
     const { server, session } = this.#call;
     const { diagnostics, events } = server;
     // The replay drops what the settings at that position of the transaction exclude.
-    const recordsAll = this.#work.transaction?.setsParameters === true;
+    const recordsAll = this.#work.multi?.setsParameters === true;
     return {
       eventClasses: recordsAll ? ALL_EVENTS : events.isOn ? events.classes : '',
       monitoredAddress: diagnostics.hasMonitors ? session.remoteAddress : '',
@@ -275,16 +276,16 @@ class AtomicRun {
   #trackDeclaredKeys(): void {
     const { server, session } = this.#call;
     this.#trackedKeys = new Set();
-    for (const key of declaredKeys(this.#find, this.#work.commands.bytes, tracksReads)) {
-      server.tracking.beforeRead(session, session.keyspace, key);
+    for (const key of declaredKeys(this.#call.server, this.#work.commands.bytes, tracksReads)) {
+      server.tracking.beforeRead(session, this.#call.keyspace, key);
       this.#trackedKeys.add(key.toString('latin1'));
     }
   }
 
   async #submit(program: Program, bytes: Buffer): Promise<Attempt> {
-    const { store, turn } = this.#call;
+    const { store, ticket } = this.#call;
     const mayWait = program.kind === 'commands' && program.flags.mayWait;
-    const earlier = Math.min(turn?.countEarlier() ?? 0, this.#call.server.limits.inFlightMax);
+    const earlier = Math.min(ticket?.countEarlier() ?? 0, this.#call.server.limits.inFlightMax);
     // A script may wait for a thread as long as it may then run.
     const extraMs =
       Math.floor(program.wordCount * MS_PER_WORD) +
@@ -293,26 +294,26 @@ class AtomicRun {
       (this.#work.extraMs ?? 0);
     const keyspace = this.#keyspace.number;
     const { slot } = program;
-    const { blocking, isReadOnly, script, transaction } = this.#work;
-    const isSingleRead = isReadOnly && script === undefined && transaction === undefined;
+    const { blocking, isReadOnly, script, multi } = this.#work;
+    const isSingleRead = isReadOnly && script === undefined && multi === undefined;
     const submit = (stream?: CommandStream) => {
       const request = { keyspace, slot, program: bytes, extraMs, stream, isSingleRead };
       return store.programs.submit(request);
     };
     const outcome = await (typeof blocking === 'function'
       ? blocking({ keyspace, slot, program: bytes, isReadOnly })
-      : (turn?.send(submit) ?? submit()));
+      : (ticket?.send(submit) ?? submit()));
     if (outcome.kind === 'waited') return { kind: 'failed', reply: WAITED };
     if (outcome.kind !== 'executed') return { kind: 'failed', reply: this.#failureReply(outcome) };
     this.#receipt = outcome.receipt;
     const result = decodeResult(outcome.result);
     // The later commands of the connection must be held back at once.
-    if (result.kind === 'declined') await turn?.runAlone();
+    if (result.kind === 'declined') await ticket?.runAlone();
     return result;
   }
 
   /** A program that cannot write fails like a read, which clients retry. */
-  #failureReply(outcome: FailedWriteOutcome): Reply {
+  #failureReply(outcome: FailedWrite): Reply {
     if (!this.#work.isReadOnly) return writeFailedReply(outcome);
     return leaderReadFailedReply(outcome);
   }
@@ -321,10 +322,10 @@ class AtomicRun {
    * The programs of one slot run one after the other here, so they conflict only with other nodes.
    */
   async #runHereAlone(): Promise<Attempt> {
-    const { server, turn } = this.#call;
-    await turn?.runAlone();
+    const { server, ticket } = this.#call;
+    await ticket?.runAlone();
     const queue = `${this.#keyspace.number}:${this.#slot}`;
-    return await server.transactions.enqueue(queue, () => this.#runHere(true));
+    return await server.work.enqueue(queue, () => this.#runHere(true));
   }
 
   /**
@@ -332,8 +333,8 @@ class AtomicRun {
    * of commands without declared keys, which is declined as soon as it has found its slot.
    */
   async #runHere(isFinal = false): Promise<Attempt> {
-    const { server, session, store, turn } = this.#call;
-    const { commands, isOutOfMemory, script, transaction } = this.#work;
+    const { server, store, ticket } = this.#call;
+    const { commands, script, multi } = this.#work;
     const keys = new StagedKeys({
       store,
       keyspace: this.#keyspace,
@@ -342,7 +343,7 @@ class AtomicRun {
       onFirstSlot: (slot) => {
         this.#slot = slot;
         if (!isFinal && this.#suitsLeader) throw DECLINED;
-        return turn?.runAlone();
+        return ticket?.runAlone();
       },
     });
     this.#trackedKeys = undefined;
@@ -350,26 +351,12 @@ class AtomicRun {
     const early = await this.#readDeclaredKeys(keys);
     if (early !== undefined) return early;
     if (this.#conflictCount < CONFLICTS_MAX) keys.limitNewKeys(UNDECLARED_KEYS_MAX);
-    const journal = new Journal(this.#journalOptions());
-    const call = {
-      ...this.#call,
-      turn: undefined,
-      store: new ProgramStore(store, session.keyspace, keys),
-      program: {
-        keys,
-        journal,
-        replySize: new ReplySize(),
-        mayWait: true,
-        isOutOfMemory,
-        seed: this.#seed,
-      },
-    };
-    const list = { commands: commands.bytes, isTransaction: transaction !== undefined };
+    const scope = this.#scopeOf(keys);
+    const { journal } = scope.transaction;
+    const list = { commands: commands.bytes, isMulti: multi !== undefined };
     let reply: Reply;
     try {
-      reply = await server.transactions.quota.run(server.clock, () => {
-        return runCommands(call, this.#find, list);
-      });
+      reply = await server.work.run(server.clock, () => runCommands(scope, list));
     } catch (thrown) {
       if (thrown !== DECLINED) throw thrown;
       this.#needsLeader ||= keys.needsLeader;
@@ -386,22 +373,58 @@ class AtomicRun {
     return committed?.kind === 'failed' ? committed : { kind: 'done', reply, journal };
   }
 
+  #scopeOf(keys: StagedKeys): TransactionScope {
+    const call = this.#call;
+    const { caller, environment, isTracked, keyspace } = call;
+    const journal = new Journal(this.#journalOptions(), (read, key) =>
+      call.effects.beforeRead(read, key),
+    );
+    const transaction: Transaction = {
+      keys,
+      journal,
+      replySize: new ReplySize(),
+      mayWait: true,
+      isOutOfMemory: this.#work.isOutOfMemory,
+      seed: this.#seed,
+      subscriptions: undefined,
+      blocking: undefined,
+      runServerCommand: (inner) =>
+        runForScript(inner, { ...call, session: this.#sessionInKeyspace() }),
+    };
+    return {
+      keyspace,
+      keys,
+      effects: journal,
+      caller,
+      environment,
+      isTracked,
+      transaction,
+      script: undefined,
+    };
+  }
+
+  /** A SELECT in an EXEC takes effect only after the commit, but its scripts must see it. */
+  #sessionInKeyspace(): Session {
+    const { keyspace, session } = this.#call;
+    return session.keyspace === keyspace ? session : { ...session, keyspace };
+  }
+
   /** Returns the end of the attempt if a key could not be read or a watched key has changed. */
   async #readDeclaredKeys(keys: StagedKeys): Promise<Attempt | undefined> {
-    const watched = this.#work.transaction?.watched ?? NO_VERSIONS;
+    const watched = this.#work.multi?.watched ?? NO_VERSIONS;
     const sources = [
       watched.map(({ key }) => key),
-      declaredKeys(this.#find, this.#work.commands.bytes),
+      declaredKeys(this.#call.server, this.#work.commands.bytes),
     ];
     const slices = new TimeSlices(this.#call.server.clock);
     for (const batch of inBatches(sources, READ_BATCH_SIZE)) {
-      const reads = await Promise.all(batch.map(async (key) => await keys.get(key)));
+      const reads = await Promise.all(batch.map(async (key) => await keys.read(key)));
       const unread = reads.find((read) => read.kind === 'no-answer');
       if (unread !== undefined) return { kind: 'failed', reply: readFailedReply(unread) };
       await slices.next();
     }
     for (const version of watched) {
-      const read = await keys.get(version.key);
+      const read = await keys.read(version.key);
       const isSame = read.kind !== 'no-answer' && isUntouched(this.#keyspace, version, read);
       if (!isSame) return { kind: 'changed' };
       await slices.next();
@@ -412,14 +435,13 @@ class AtomicRun {
   async #finish({ reply, journal }: Extract<Attempt, { kind: 'done' }>): Promise<Reply> {
     const call = this.#call;
     // The messages of a connection are published in the order of its commands.
-    const earlier = call.turn?.whenFirst();
+    const earlier = call.ticket?.whenFirst();
     if (earlier !== undefined) await earlier;
     if (this.#receipt !== undefined) call.session.lastReceipt = this.#receipt;
     const replaying = replayJournal(call, journal, {
-      find: this.#find,
       wasTracked: (key) => this.#trackedKeys?.has(key.toString('latin1')) ?? true,
       runLocal: (index) => {
-        return thenOrNow(this.#work.transaction?.runLocal() ?? null, (local) => {
+        return thenOrNow(this.#work.multi?.runLocal() ?? null, (local) => {
           (reply as Reply[])[index] = local;
         });
       },

@@ -6,7 +6,7 @@ import type { KvorumError } from '../../../base/errors.ts';
 import { hasExpired } from '../../../base/expiry.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { DECLINED, type ProgramKeys } from '../../../commands/call.ts';
+import { DECLINED, type TransactionKeys } from '../../../commands/call.ts';
 import { type KnownOutcome, versionOf } from '../../../commands/transactions/key-version.ts';
 import type {
   CommitProgram,
@@ -65,7 +65,7 @@ const NO_RECEIPT: WriteReceipt = {
   settled: Promise.resolve(),
 };
 
-export class StagedKeys implements ProgramKeys {
+export class StagedKeys implements TransactionKeys {
   /** Whether the run was abandoned because it has used a collection. */
   needsLeader = false;
   /**
@@ -94,7 +94,7 @@ export class StagedKeys implements ProgramKeys {
     this.#slot = options.slot;
   }
 
-  wallMs(): number {
+  nowMs(): number {
     return this.#options.store.wallMs();
   }
 
@@ -123,7 +123,11 @@ export class StagedKeys implements ProgramKeys {
     };
   }
 
-  get(key: Buffer): MaybePromise<GetOutcome> {
+  get({ key }: GetRequest): MaybePromise<GetOutcome> {
+    return this.read(key);
+  }
+
+  read(key: Buffer): MaybePromise<GetOutcome> {
     return thenOrNow(this.#load(key), (staged) => {
       if ('kind' in staged) return staged;
       const { read, state } = staged;
@@ -181,14 +185,14 @@ export class StagedKeys implements ProgramKeys {
     if (this.#keys.size >= this.#keyCountMax) throw DECLINED;
     const { keyspace } = this.#options;
     const request = { keyspace: keyspace.number, key, r: consistentReadLevel(keyspace) };
-    const reading = thenOrNow(this.#ready, () => this.#read(request));
+    const reading = thenOrNow(this.#ready, () => this.#readQuorum(request));
     return thenOrNow(reading, (read) => {
       if (read.kind === 'no-answer') return (this.unread = read);
       return this.#keys.get(name) ?? this.#add(name, key, read);
     });
   }
 
-  #read(request: GetRequest): MaybePromise<GetOutcome> {
+  #readQuorum(request: GetRequest): MaybePromise<GetOutcome> {
     const fail = (thrown: unknown): never => {
       this.#readError ??= thrown;
       throw thrown;
@@ -250,7 +254,7 @@ export class StagedKeys implements ProgramKeys {
   #timeOf({ read }: StagedKey): number {
     const values = read.kind === 'found' ? read.values : [];
     const expiries = values.flatMap(({ expiresAt }) => (expiresAt === 0 ? [] : [expiresAt - 1]));
-    return Math.min(this.wallMs(), ...expiries);
+    return Math.min(this.nowMs(), ...expiries);
   }
 
   /** Counts additional value bytes. Throws VALUE_TOO_LARGE if the limit is or ever was exceeded. */

@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { CommandSequence, type Turn } from './command-sequence.ts';
+import { CommandSequence, type Ticket } from './command-sequence.ts';
 
 type Outcome = {
   readonly kind: 'executed' | 'declined' | 'not-applied';
@@ -33,18 +33,18 @@ class Leader {
   }
 }
 
-async function runCommand(leader: Leader, turn: Turn, number: number, behaviour: Behaviour) {
+async function runCommand(leader: Leader, ticket: Ticket, number: number, behaviour: Behaviour) {
   const send = (isDeclined: boolean) => {
-    return turn.send((stream) => leader.request(stream, number, isDeclined));
+    return ticket.send((stream) => leader.request(stream, number, isDeclined));
   };
   if (behaviour === 'late' || behaviour === 'silent') await leader.delay();
   if (behaviour === 'declined') equal((await send(true)).kind, 'declined');
   if (behaviour === 'declined' || behaviour === 'slow') {
-    await turn.runAlone();
+    await ticket.runAlone();
     await leader.delay();
   }
   if (behaviour !== 'silent') equal((await send(false)).kind, 'executed');
-  turn.end();
+  ticket.end();
 }
 
 async function runMicrotasks(): Promise<void> {
@@ -61,7 +61,7 @@ test('commands are executed once and in order, whatever is delayed or declined',
     for (const [number, event] of events.entries()) {
       if (typeof event === 'number') leader.steps.splice(event % leader.steps.length, 1)[0]?.();
       else {
-        running.push(runCommand(leader, sequence.takeTurn(), number, event));
+        running.push(runCommand(leader, sequence.takeTicket(), number, event));
         if (event !== 'silent') expected.push(number);
       }
       await runMicrotasks();
@@ -78,14 +78,14 @@ test('commands are executed once and in order, whatever is delayed or declined',
 
 test('consecutive commands are sent without waiting for a response', () => {
   const [leader, sequence] = [new Leader(), new CommandSequence()];
-  for (const number of [0, 1, 2]) void runCommand(leader, sequence.takeTurn(), number, 'plain');
+  for (const number of [0, 1, 2]) void runCommand(leader, sequence.takeTicket(), number, 'plain');
   deepEqual(leader.executed, [0, 1, 2]);
 });
 
-test('a request that waits for its turn is not sent after the connection has closed', async () => {
+test('a waiting request is not sent after the connection has closed', async () => {
   const [leader, sequence] = [new Leader(), new CommandSequence()];
-  sequence.takeTurn();
-  const waiting = runCommand(leader, sequence.takeTurn(), 1, 'plain');
+  sequence.takeTicket();
+  const waiting = runCommand(leader, sequence.takeTicket(), 1, 'plain');
   sequence.close();
   await rejects(waiting, { code: 'CLOSED' });
   deepEqual(leader.executed, []);

@@ -1,9 +1,10 @@
 // Keeps the commands that one connection sends to a leader in order, without a round trip between
-// them. Each such command takes a turn when it arrives. It may send its request as soon as all
-// earlier turns have sent theirs, and the log executes the requests of one stream in that order.
+// them. Each such command takes a ticket when it arrives. It may send its request as soon as all
+// earlier tickets have sent theirs, and the log executes the requests of one stream in that order.
 //
-// A leader may decline a program (server/resp/routing/run-atomically.ts), and then skips the requests that
-// follow it. The sequence recovers by running the turns that are open at that moment one at a time.
+// A leader may decline a program (server/resp/routing/run-atomically.ts), and then skips the
+// requests that follow it. The sequence recovers by running the tickets that are open at that
+// moment one at a time.
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
@@ -16,22 +17,22 @@ interface Outcome {
 }
 
 /** The position of one command in the sequence of its connection. */
-export interface Turn {
+export interface Ticket {
   /**
-   * Sends a request after the requests of all earlier turns, and again if the leader skips it.
+   * Sends a request after the requests of all earlier tickets, and again if the leader skips it.
    * Rejects with CLOSED if the connection closes before the request is sent.
    */
   send<Result extends Outcome>(
     request: (stream: CommandStream) => MaybePromise<Result>,
   ): MaybePromise<Result>;
   /**
-   * Waits until all earlier turns have ended, and holds back later turns until this turn ends. A
-   * command needs this if it takes more than one request.
+   * Waits until all earlier tickets have ended, and holds back later tickets until this ticket
+   * ends. A command needs this if it takes more than one request.
    */
   runAlone(): Promise<void> | undefined;
-  /** Waits until all earlier turns have ended. */
+  /** Waits until all earlier tickets have ended. */
   whenFirst(): Promise<void> | undefined;
-  /** Returns the distance to the oldest turn that has not ended. */
+  /** Returns the distance to the oldest ticket that has not ended. */
   countEarlier(): number;
   /** Must be called when the command has finished, whether or not it has sent a request. */
   end(): void;
@@ -40,7 +41,7 @@ export interface Turn {
 interface Entry {
   readonly number: number;
   next: Entry | undefined;
-  /** Whether the turn has sent its request or has ended. */
+  /** Whether the ticket has sent its request or has ended. */
   isSent: boolean;
   isEnded: boolean;
   /** Continues the command, which waits until it may send or, with `needsFirst`, is the first. */
@@ -50,18 +51,18 @@ interface Entry {
 
 export class CommandSequence {
   #stream = newStream();
-  /** The oldest turn that has not ended, and the newest turn. */
+  /** The oldest ticket that has not ended, and the newest ticket. */
   #first: Entry | undefined;
   #last: Entry | undefined;
-  /** The oldest turn that has not sent its request. */
+  /** The oldest ticket that has not sent its request. */
   #firstUnsent: Entry | undefined;
   #count = 0;
-  /** While a turn up to this number is open, only the first turn may send. */
+  /** While a ticket up to this number is open, only the first ticket may send. */
   #serialUntil = 0;
   #isAdvancing = false;
   #isClosed = false;
 
-  takeTurn(): Turn {
+  takeTicket(): Ticket {
     const entry: Entry = {
       number: ++this.#count,
       next: undefined,
@@ -90,7 +91,7 @@ export class CommandSequence {
     };
   }
 
-  /** Releases all waiting turns, because the turns before them may never end. */
+  /** Releases all waiting tickets, because the tickets before them may never end. */
   close(): void {
     this.#isClosed = true;
     for (let entry = this.#first; entry !== undefined; entry = entry.next) resume(entry);
@@ -102,7 +103,7 @@ export class CommandSequence {
   ): MaybePromise<Result> {
     if (this.#maySend(entry)) return this.#sendNow(entry, request);
     return new Promise((resolve, reject) => {
-      // The request leaves inside the callback, so that no later turn can overtake it.
+      // The request leaves inside the callback, so that no later ticket can overtake it.
       entry.needsFirst = false;
       entry.resume = () => {
         try {
@@ -159,7 +160,7 @@ export class CommandSequence {
     });
   }
 
-  /** Resumes the turns that may continue. It loops, because each may release the next. */
+  /** Resumes the tickets that may continue. It loops, because each may release the next. */
   #advance(): void {
     if (this.#isAdvancing) return;
     this.#isAdvancing = true;

@@ -10,6 +10,7 @@ import { ServerLink } from '../../../node/server-link.ts';
 import type { CopyChange } from '../../../node/store.ts';
 import { COMMANDS } from '../command-table.ts';
 import { Tracking } from '../notify/tracking.ts';
+import { clientCall } from '../routing/client-keys.ts';
 
 const RULES = ['on', 'nopass', '~*', '&*', '+@all', 'db=1'];
 
@@ -22,13 +23,16 @@ async function logIn(): Promise<TestConnection> {
 }
 
 test('every command that reads or writes keys is denied in another keyspace', async () => {
-  const { session, store } = await logIn();
+  const { server, session, store } = await logIn();
   const commands = COMMANDS.flatMap((command) => [command, ...(command.subcommands ?? [])]);
   const allowed = commands.filter((command) => {
     const { name, categories, arity } = command;
     if (!categories.some((each) => ['@read', '@write', '@keyspace'].includes(each))) return false;
     const args = Array.from({ length: Math.abs(arity) }, () => Buffer.from('0'));
-    const denial = findDenial(session.account.rights, command, { args, session, store });
+    const denial = findDenial(
+      session.account.rights,
+      clientCall({ command, args, server, session, store }),
+    );
     return denial === undefined && !/^function\||\|help$/.test(name);
   });
   ok(commands.length > 200);

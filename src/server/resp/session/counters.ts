@@ -70,3 +70,26 @@ export function freshCounters(): RespCounters {
     moved: 0,
   };
 }
+
+/**
+ * Maximum number of distinct error prefixes that are counted, because scripts can invent prefixes.
+ */
+const ERROR_WORDS_MAX = 128;
+
+const ERROR_WORD_BYTES_MAX = 64;
+
+/** Counts `count` error replies with this text for INFO errorstats. */
+export function countError(counters: RespCounters, text: string, count: number): void {
+  // A line break or a colon in the word would add a field to INFO.
+  const [word = ''] = text
+    .slice(0, ERROR_WORD_BYTES_MAX)
+    .replace(/[#:\r\n]/g, '_')
+    .split(' ', 1);
+  const before = counters.errors.get(word);
+  counters.errorReplies += count;
+  if (before !== undefined) counters.errors.set(word, before + count);
+  else if (counters.errors.size < ERROR_WORDS_MAX) {
+    // Copy the word, because a substring would keep the whole string in memory.
+    counters.errors.set(Buffer.from(word).toString(), count);
+  }
+}

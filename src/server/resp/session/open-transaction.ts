@@ -2,12 +2,13 @@
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { keysOf } from '../../../commands/command-keys.ts';
+import { QUEUED_WORDS_MAX } from '../../../commands/command-size.ts';
+import type { CommandSpec } from '../../../commands/command-spec.ts';
 import { UNSUPPORTED_PREFIX } from '../../../commands/missing-commands.ts';
 import { error, isError, type Reply, simple } from '../../../commands/replies/reply.ts';
 import { CommandList } from '../../../commands/transactions/command-list.ts';
 import type { VersionVector } from '../../../node/store.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
-import type { CommandSpec } from './command-spec.ts';
 
 export interface QueuedCommand {
   readonly command: CommandSpec;
@@ -61,11 +62,6 @@ const FULL = error(
 const ARGUMENT_BYTES = 150;
 /** The size of a length in a CommandList, with some room for its growth. */
 const LENGTH_BYTES = 8;
-/**
- * Maximum number of words in one transaction: 100,000 commands such as `SET key value EX 60 NX`.
- * The leader executes nothing else during a transaction, and needs a few seconds for this many.
- */
-export const QUEUED_WORDS_MAX = 600_000;
 const TOO_MANY_WORDS = error(
   `ERR the commands since MULTI have more than ${QUEUED_WORDS_MAX} words: send them in several ` +
     'transactions [VALUE_TOO_LARGE]',

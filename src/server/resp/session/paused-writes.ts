@@ -1,13 +1,13 @@
 // Decides which commands CLIENT PAUSE … WRITE delays. As in Redis, these are the commands that a
 // primary may pass on to its replicas.
 
-import type { Call } from '../../../commands/command.ts';
 import { isScript, mayWrite } from '../../../commands/command-keys.ts';
+import type { CommandSpec } from '../../../commands/command-spec.ts';
 import { scriptOf } from '../../../commands/scripts/script-cache.ts';
 import { readCommands } from '../../../commands/transactions/command-list.ts';
-import type { CommandSpec } from './command-spec.ts';
+import type { ClientCall } from './client-call.ts';
 
-type PausedCall = Pick<Call, 'args' | 'server' | 'session' | 'store'>;
+type PausedCall = Pick<ClientCall, 'args' | 'server' | 'session' | 'store'>;
 
 const REPLICATED = ['publish', 'spublish', 'pfcount'];
 

@@ -2,16 +2,16 @@
 
 import { printable } from '../../../base/byte-text.ts';
 import { integer64 } from '../../../base/integer64.ts';
-import type { Call } from '../../../commands/command.ts';
 import { replyOfThrown } from '../../../commands/replies/error-replies.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
 import { findKeyspace, formatKeyspaceNames, type Keyspace } from '../../../node/store.ts';
+import type { ClientCall } from './client-call.ts';
 
 const INT32_MAX = 2n ** 31n - 1n;
 const NOT_AN_INTEGER = error('ERR value is not an integer or out of range');
 
 /** The argument is the name of a keyspace, or its number, which is its database number. */
-export function findSelected({ args, store }: Call): Keyspace | { readonly refused: Reply } {
+export function findSelected({ args, store }: ClientCall): Keyspace | { readonly refused: Reply } {
   const name = printable(args[1] as Buffer);
   if (!/^[-+]?\d+$/.test(name)) {
     try {

@@ -1,29 +1,24 @@
-// The state that commands can access besides the store: their connection (Session) and the server
-// (RespServerInfo), with its limits, counters, connections and identity.
+// The state of the server that its commands can access: limits, counters, connections and identity.
 
+import type { Environment } from '../../../commands/call.ts';
+import type { PermissionCodec } from '../../../commands/permissions.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
-import type { Scripts } from '../../../commands/scripts/scripts.ts';
-import type { Clock, Random } from '../../../host/host.ts';
 import type { AccessControl } from '../../access/access-control.ts';
 import type { Channels } from '../notify/channels.ts';
 import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
 import type { Tracking } from '../notify/tracking.ts';
-import type { RespLimits } from '../protocol/limits.ts';
+import type { RespLimits, SharedBudget } from '../protocol/limits.ts';
 import type { BlockedClients } from './blocked-clients.ts';
 import type { OwnSlots } from './cluster-client-detection.ts';
 import type { RespCounters } from './counters.ts';
 import type { Diagnostics } from './diagnostics.ts';
 import type { Session } from './session.ts';
 import type { SharedSettings } from './shared-settings.ts';
-import type { TransactionQueues } from './transaction-queues.ts';
 
 /** How to handle commands on keys for which this node is not a primary; see run-command.ts. */
 export type Redirect = 'auto' | 'moved' | 'forward';
 
-export interface RespServerInfo {
-  /** The clock for timeouts, as in WAIT. */
-  readonly clock: Clock;
-  readonly random: Random;
+export interface RespServerInfo extends Environment {
   /** The server's start time on the monotonic clock. */
   readonly startedAtMs: number;
   readonly port: number;
@@ -40,8 +35,9 @@ export interface RespServerInfo {
   readonly settings: SharedSettings;
   readonly access: AccessControl;
   readonly blockedClients: BlockedClients;
-  readonly transactions: TransactionQueues;
-  readonly scripts: Scripts;
+  /** The budget for the queued commands and watched keys of all connections. */
+  readonly transactionMemory: SharedBudget;
+  readonly permissions: PermissionCodec;
   readonly ownSlots: OwnSlots;
   /** Returns false while the node is starting; most commands then get the error LOADING. */
   isReady(): boolean;

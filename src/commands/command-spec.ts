@@ -1,4 +1,4 @@
-// What COMMAND reports about a Redis command, without the function that runs it.
+// What COMMAND reports about a Redis command, and how the command is routed.
 
 export interface CommandSpec {
   /** The lower-case name; a subcommand is named like `client|id`. */
@@ -6,15 +6,27 @@ export interface CommandSpec {
   /** Number of arguments including the name; if negative, the minimum. */
   readonly arity: number;
   readonly flags: readonly string[];
-  readonly keys: KeyPositions;
+  readonly keys: KeySpec;
   /** ACL categories, with the leading `@`. */
   readonly categories: readonly string[];
   readonly tips: readonly string[];
+  /** The arguments as documentation shows them: `key [EX seconds]`. */
+  readonly syntax: string;
   readonly docs: CommandDocs;
+  readonly subcommands?: readonly CommandSpec[] | undefined;
+  /** Absent if only the subcommands can be called. */
+  readonly run?: Routing | undefined;
+}
+
+export interface Routing {
+  /** Set if the command runs only on the leader (access/collection-keys.ts). */
+  readonly isOnLeader?: boolean;
+  /** Whether a call may wait for a key (access/blocking.ts). */
+  readonly mayBlock?: (args: readonly Buffer[]) => boolean;
 }
 
 /** Positions of the keys as in Redis: all zero without keys; `last` -1 is the last argument. */
-export interface KeyPositions {
+export interface KeySpec {
   readonly first: number;
   readonly last: number;
   readonly step: number;
@@ -26,12 +38,13 @@ export interface KeyPositions {
   readonly find?: (args: readonly Buffer[]) => readonly Buffer[];
   /** The option that precedes what `find` returns, if there is one. It is at `first` or later. */
   readonly keyword?: string;
+  readonly notes?: string;
   /** How the command accesses its keys: the flags of Redis' key specification. */
-  readonly access?: readonly string[];
+  readonly access: readonly string[];
   /**
    * If the keys are accessed in different ways, the groups of keys with the same kind of access.
    */
-  readonly parts?: readonly KeyPositions[];
+  readonly parts?: readonly KeySpec[];
 }
 
 export interface CommandDocs {

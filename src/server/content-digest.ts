@@ -2,8 +2,8 @@
 // a list is ordered. The times in a stream's groups are left out, because a copy may not keep them.
 
 import { hash } from 'node:crypto';
-import { type CollectionPart, stringsOf } from '../../datatypes/collection-part.ts';
-import type { ValueType } from '../../datatypes/envelope.ts';
+import { type CollectionPart, stringsOf } from '../datatypes/collection-part.ts';
+import type { ValueType } from '../datatypes/envelope.ts';
 
 const DIGEST_BITS = 160;
 

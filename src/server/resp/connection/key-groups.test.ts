@@ -1,7 +1,8 @@
 import { strict as assert } from 'node:assert';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { KeyGroups, keyHash, type Link } from '../../../commands/command-keys.ts';
+import { keyHash } from '../../../commands/command-keys.ts';
+import { KeyGroups, type Link } from './key-groups.ts';
 
 interface Group extends Link<Group> {
   readonly name: string;

@@ -1,18 +1,21 @@
 // Runs the commands that a script calls. They use the same handlers as client commands, as a part
-// of the script's program. Commands that Redis forbids in scripts are rejected with the same errors
-// as in Redis.
+// of the script's transaction. Commands that Redis forbids in scripts are rejected with the same
+// errors as in Redis.
 
 import { formatErrorWithFix } from '../../base/errors.ts';
 import { thenOrNow } from '../../base/maybe-promise.ts';
-import { OUT_OF_MEMORY } from '../../node/store.ts';
+import { OUT_OF_MEMORY } from '../../protocol/size-limit.ts';
 import { slotOf } from '../../ring/slot.ts';
-import { checkKeyAndValueSizes, needsRealStore } from '../../server/resp/connection/run-command.ts';
-import { checkChannelName, reachIn } from '../../server/resp/notify/channels.ts';
-import { runRecorded } from '../../server/resp/session/recorded-call.ts';
-import { declineUnlessMayWait, type ProgramContext } from '../call.ts';
-import { type Call, type Command, type FindCommand, withArgs } from '../command.ts';
-import { keysOf } from '../command-keys.ts';
-import { checkCommandSize } from '../command-size.ts';
+import {
+  type Call,
+  declineUnlessMayWait,
+  type ScriptState,
+  type Transaction,
+  withCommand,
+} from '../call.ts';
+import { isMessage, keysOf, needsWholeStore } from '../command-keys.ts';
+import { checkCommandSize, checkKeyAndValueSizes } from '../command-size.ts';
+import type { CommandSpec } from '../command-spec.ts';
 import { missingHint } from '../missing-commands.ts';
 import { findAndLogDenial, findDenial } from '../permissions.ts';
 import {
@@ -23,7 +26,8 @@ import {
   replyOfThrown,
 } from '../replies/error-replies.ts';
 import { error, isError, type Reply } from '../replies/reply.ts';
-import { ScriptAborted } from './script-aborted.ts';
+import { runJournaled } from '../transactions/run-commands.ts';
+import { ScriptAborted } from './script-host.ts';
 
 /**
  * The commands without keys whose replies do not depend on the node. Any other command, such as
@@ -51,43 +55,41 @@ const DENIALS = {
 
 interface ScriptMode {
   readonly isReadOnly: boolean;
-  readonly isOutOfMemory?: boolean;
+  readonly isOutOfMemory: boolean;
 }
 
-export class ScriptCalls {
+export class ScriptCommands {
   readonly #call: Call;
-  readonly #program: ProgramContext;
-  readonly #find: FindCommand;
+  readonly #transaction: Transaction;
+  readonly #state: ScriptState = { protocol: 2, changedKeys: [] };
   readonly #isReadOnly: boolean;
   /**
    * As in Redis, commands that add data are rejected for lack of memory only until the script's
    * first write.
    */
   #isOutOfMemory: boolean;
-  readonly #changedKeys: Buffer[] = [];
   #messages = 0;
   #messageBytes = 0;
 
-  /** `call` must be a part of a program. */
-  constructor(call: Call, find: FindCommand, { isReadOnly, isOutOfMemory = false }: ScriptMode) {
+  /** `call` must be a part of a transaction. */
+  constructor(call: Call, { isReadOnly, isOutOfMemory }: ScriptMode) {
     this.#call = call;
-    this.#program = call.program as ProgramContext;
-    this.#find = find;
+    this.#transaction = call.transaction as Transaction;
     this.#isReadOnly = isReadOnly;
     this.#isOutOfMemory = isOutOfMemory;
   }
 
   /** Whether the user may run the command; undefined if there is no such command. */
   isAllowed(words: readonly Buffer[]): boolean | undefined {
-    const found = this.#find(words);
+    const found = this.#call.environment.commands.find(words);
     if (found.kind !== 'command') return undefined;
-    const { rights } = this.#call.session.account;
-    return findDenial(rights, found.command, withArgs(this.#call, words)) === undefined;
+    const { rights } = this.#call.caller.account;
+    return findDenial(rights, withCommand(this.#call, found.command, words)) === undefined;
   }
 
   /** Runs a command for the script. Throws ScriptAborted or DECLINED. */
   run(words: readonly Buffer[], protocol: 2 | 3 = 2): Reply | Promise<Reply> {
-    const found = this.#find(words);
+    const found = this.#call.environment.commands.find(words);
     if (found.kind !== 'command') {
       return this.#reject(unknownCommand(String(words[0])));
     }
@@ -97,24 +99,24 @@ export class ScriptCalls {
     return isChange ? thenOrNow(reply, abortIfRefused) : reply;
   }
 
-  #runCommand(command: Command, words: readonly Buffer[], protocol: 2 | 3): Reply | Promise<Reply> {
-    const call = withArgs(this.#call, words);
-    call.protocol = protocol;
-    call.changedKeys = this.#changedKeys;
-    const refused = this.#findRejection(command, call);
+  #runCommand(
+    command: CommandSpec,
+    words: readonly Buffer[],
+    protocol: 2 | 3,
+  ): Reply | Promise<Reply> {
+    const call = withCommand(this.#call, command, words);
+    call.script = this.#state;
+    this.#state.protocol = protocol;
+    const refused = this.#findRejection(call);
     if (refused !== undefined) return this.#reject(refused, command);
     if (command.keys.first === 0 && !SAME_ON_ALL_NODES.has(command.name)) {
-      declineUnlessMayWait(this.#program);
+      declineUnlessMayWait(call);
     }
     const toRefusal = (thrown: unknown) => this.#reject(toErrorReply(thrown));
     try {
-      const run = isMessage(command) ? () => this.#publish(command, call) : command.run;
-      const reply = runRecorded(
-        run === command.run ? command : { ...command, run },
-        call,
-        'script',
-      );
-      const { replySize } = this.#program;
+      if (isMessage(command)) this.#countMessage(words);
+      const reply = runJournaled(call);
+      const { replySize } = this.#transaction;
       // A write has been applied by now. Its reply is one value, or was checked before the write.
       const check = (each: Reply) =>
         command.flags.includes('write') ? each : replySize.check(each);
@@ -126,15 +128,15 @@ export class ScriptCalls {
   }
 
   /** Counts a rejected command for INFO. */
-  #reject(reply: Reply, command?: Command): Reply {
-    const { journal } = this.#program;
+  #reject(reply: Reply, command?: CommandSpec): Reply {
+    const { journal } = this.#transaction;
     if (isError(reply)) journal.add(['error', reply.text]);
     if (command !== undefined) journal.add(['rejected', command.name]);
     return reply;
   }
 
-  #findRejection(command: Command, call: Call): Reply | undefined {
-    const { args: words } = call;
+  #findRejection(call: Call): Reply | undefined {
+    const { args: words, command } = call;
     const { arity, flags, run } = command;
     const isWrongCount = arity < 0 ? words.length < -arity : words.length !== arity;
     if (isWrongCount || run === undefined) return WRONG_COUNT;
@@ -143,12 +145,12 @@ export class ScriptCalls {
     if (flags.includes('noscript') && !isExempt) return NOT_ALLOWED;
     const tooLarge = checkCommandSize(command, words);
     if (tooLarge !== undefined) return tooLarge;
-    if ((needsRealStore(command) && !LISTINGS.has(command.name)) || command.name === 'swapdb') {
+    if ((needsWholeStore(command) && !LISTINGS.has(command.name)) || command.name === 'swapdb') {
       const name = command.name.replace('|', ' ').toUpperCase();
       const why = `${name} is not supported in a script: send it as a separate command`;
       return replyOf('BAD_OPTION', why);
     }
-    const denial = call.session.account.mayAll ? undefined : findAndLogDenial(command, call, 'lua');
+    const denial = call.caller.account.mayAll ? undefined : findAndLogDenial(call, 'lua');
     if (denial !== undefined) {
       return error(`ERR The user executing the script ${DENIALS[denial.kind]}`);
     }
@@ -159,27 +161,20 @@ export class ScriptCalls {
     if (flags.includes('write')) this.#isOutOfMemory = false;
     const keys = keysOf(command, words);
     for (const key of isMessage(command) ? [] : keys) {
-      const refusal = this.#program.keys.refusalOf(slotOf(key));
+      const refusal = this.#transaction.keys.refusalOf(slotOf(key));
       if (refusal !== undefined) throw new ScriptAborted(replyOfRefusal(refusal));
-      if (mayWrite) this.#changedKeys.push(key);
+      if (mayWrite) this.#state.changedKeys.push(key);
     }
-    return checkKeyAndValueSizes(command, call, keys);
+    return checkKeyAndValueSizes(call, keys);
   }
 
-  /** The message is sent when the script commits. Returns the number of subscribers. */
-  #publish(command: Command, call: Call): Reply {
-    const [, channel, message] = call.args as readonly [Buffer, Buffer, Buffer];
-    checkChannelName(channel);
+  #countMessage(words: readonly Buffer[]): void {
+    const [, channel, message] = words as readonly [Buffer, Buffer, Buffer];
     this.#messages += 1;
     this.#messageBytes += channel.length + message.length;
     if (this.#messages > MESSAGES_MAX || this.#messageBytes > MESSAGE_BYTES_MAX) {
       throw new ScriptAborted(TOO_MANY_MESSAGES);
     }
-    this.#program.journal.add(['message', call.args]);
-    const scope = command.name === 'publish' ? 'channels' : 'shardChannels';
-    const { subscriptions } = this.#program;
-    if (subscriptions !== undefined) return reachIn(subscriptions, scope, channel);
-    return call.server.channels.reach(scope, channel);
   }
 }
 
@@ -194,7 +189,7 @@ export function unknownCommand(name: string): Reply {
 }
 
 /** DEBUG PROTOCOL returns constants, with which test suites check how scripts convert replies. */
-function isProtocolSample({ name }: Command, words: readonly Buffer[]): boolean {
+function isProtocolSample({ name }: CommandSpec, words: readonly Buffer[]): boolean {
   return name === 'debug' && /^protocol$/i.test(String(words[1]));
 }
 
@@ -206,10 +201,6 @@ function abortIfRefused(reply: Reply): Reply {
   const isOutOfMemory = isError(reply) && reply.text.startsWith('OOM ');
   if (hasErrorCode(reply) && !isOutOfMemory) throw new ScriptAborted(reply);
   return reply;
-}
-
-function isMessage({ name }: Command): boolean {
-  return name === 'publish' || name === 'spublish';
 }
 
 function toErrorReply(thrown: unknown): Reply {

@@ -1,0 +1,13 @@
+// The reply to a change of users or libraries, which the voters of the cluster decide.
+
+import { replyOf } from '../commands/replies/error-replies.ts';
+import { OK, type Reply } from '../commands/replies/reply.ts';
+import type { ChangeOutcome } from '../node/store.ts';
+
+/** Returns the reply for a change made through consensus. */
+export function changeReply(outcome: ChangeOutcome): Reply {
+  if (outcome.kind === 'decided') return OK;
+  const { needed, voters } = outcome;
+  const what = `fewer than ${needed} of ${voters.join(', ')} agreed in time`;
+  return replyOf('INDETERMINATE', `${what} (The command is safe to retry.)`);
+}

@@ -1,0 +1,68 @@
+// Runs a command that may wait for a key (commands/access/blocking.ts) for a client of this node.
+
+import { type BlockedReply, isBlocked, NULL_ARRAY } from '../../../commands/access/blocking.ts';
+import { recheckPermission } from '../../../commands/permissions.ts';
+import { error, type Reply } from '../../../commands/replies/reply.ts';
+import type { RunningWait } from '../../../node/store.ts';
+import type { ClientCall } from '../session/client-call.ts';
+import type { Unblocking } from '../session/session.ts';
+import { runOnLeader, WAITED } from './run-atomically.ts';
+
+const UNBLOCKED = error('UNBLOCKED client unblocked via CLIENT UNBLOCK');
+
+/** An element that the leader has served before the cancellation arrived is still delivered. */
+export async function runBlocking(call: ClientCall): Promise<Reply> {
+  const { server, session } = call;
+  let denial: Reply | undefined;
+  const blocked = {
+    cancelIfDenied() {
+      denial = recheckPermission(call);
+      if (denial !== undefined) session.unblock?.('error');
+      return denial !== undefined;
+    },
+  };
+  server.blockedClients.add(blocked);
+  try {
+    const first = await runOnLeader(call, 'first');
+    if (!isBlocked(first)) return first;
+    const reply = denial ?? (await awaitKeys(call, first));
+    return reply === UNBLOCKED ? (denial ?? reply) : reply;
+  } finally {
+    server.blockedClients.remove(blocked);
+  }
+}
+
+async function awaitKeys(call: ClientCall, first: BlockedReply): Promise<Reply> {
+  const { server, session, store } = call;
+  const [, blockedAtMs, timeoutMs, needs, args] = first;
+  const keys = needs.map(([key, need]) => ({ key, need: need.toString() }));
+  const sinceMs = server.clock.monotonicMs();
+  let ending: Unblocking | undefined = session.unblocksAtOnce;
+  let wait: RunningWait | undefined;
+  if (ending === undefined) {
+    session.unblock = (how) => {
+      ending = how;
+      session.unblock = undefined;
+      wait?.cancel();
+    };
+    try {
+      const reply = await runOnLeader(
+        { ...call, args: args.length > 0 ? args : call.args },
+        (request) => {
+          const limitMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs;
+          wait = store.programs.wait({ ...request, keys, blockedAtMs, timeoutMs: limitMs });
+          if (ending !== undefined) wait.cancel();
+          return wait.outcome;
+        },
+      );
+      if (reply !== WAITED) return reply;
+    } finally {
+      session.unblock = undefined;
+      session.blockedMs += server.clock.monotonicMs() - sinceMs;
+    }
+  }
+  if (ending !== 'disconnect') return ending === 'error' ? UNBLOCKED : NULL_ARRAY;
+  // The client reconnects to another node, and sends its unanswered commands again.
+  session.isQuitting = true;
+  return { kind: 'silence' };
+}
