@@ -7,7 +7,7 @@ const DRAFT = 'src/replication/leader/write-set.ts';
 const FLUSHED = 'src/replication/pages/flushed-heads.ts';
 const SWEEP = 'src/replication/pages/sweep.ts';
 const SWEEPER = 'src/replication/pages/sweeper.ts';
-const PAGES = 'src/replication/pages/draft-pages.ts';
+const PAGES = 'src/replication/pages/write-set-pages.ts';
 
 export const PAGE_MUTANTS: readonly Mutant[] = [
   {

@@ -11,7 +11,7 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Result } from '../../protocol/log-commands.ts';
 import type { WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
-import { DraftPages } from '../pages/draft-pages.ts';
+import { DraftPages } from '../pages/write-set-pages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { TurnReads } from './batch-reads.ts';
 import { intentKeyOf } from './old-intents.ts';

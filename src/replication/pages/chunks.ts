@@ -13,8 +13,8 @@ import type { Copy, Load } from '../../protocol/page-commands.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
 import type { Draft } from '../leader/write-set.ts';
 import { bytesOfPage, decodeAnchor, encodeAnchor, idOf } from './anchor.ts';
-import { PAGE_MISSING } from './draft-pages.ts';
 import type { Freeze } from './freezes.ts';
+import { PAGE_MISSING } from './write-set-pages.ts';
 
 /** A chunk takes no further page once it has this size. */
 const CHUNK_BYTES = 512 * 1024;

@@ -7,7 +7,7 @@ import type { Sweep, SweepState } from '../../protocol/page-commands.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
 import type { Draft } from '../leader/write-set.ts';
 import { decodeAnchor, headOf } from './anchor.ts';
-import { DraftPages } from './draft-pages.ts';
+import { DraftPages } from './write-set-pages.ts';
 
 /** Number of detached pages that one step reads and frees. */
 const DETACHED_PER_STEP = 512;
