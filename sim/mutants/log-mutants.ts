@@ -4,7 +4,7 @@
 import type { Mutant } from './mutant.ts';
 
 const CHECK = 'src/replication/leader/check.ts';
-const DRAFT = 'src/replication/leader/write-set.ts';
+const WRITE_SET = 'src/replication/leader/write-set.ts';
 const ELECTION = 'src/raft/election.ts';
 const EXECUTOR = 'src/replication/leader/executor.ts';
 const FOLLOWER = 'src/raft/follower.ts';
@@ -13,7 +13,7 @@ const HAND_OVER = 'src/replication/leader/hand-over.ts';
 const LEADER = 'src/raft/leader.ts';
 const READS = 'src/replication/leader/batch-reads.ts';
 const STORE = 'src/replication/leader/log-store.ts';
-const TURN = 'src/replication/leader/batch.ts';
+const BATCH = 'src/replication/leader/batch.ts';
 
 const RAFT: readonly Mutant[] = [
   {
@@ -107,7 +107,7 @@ const EXECUTION: readonly Mutant[] = [
     name: 'a leader ignores the newer values that its followers report',
     oracle: /^out of real-time order:/,
     isSerial: true,
-    file: TURN,
+    file: BATCH,
     text: 'reads.learn(checked.newer);',
     becomes: 'false;',
     faultProfile: ['hasLossyNetwork', 'hasClogs'],
@@ -121,7 +121,7 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a read does not ask whether its node still leads',
-    file: TURN,
+    file: BATCH,
     text: 'if (reads.hasUnchecked || !(this.#isConfirmed || hasEntry)) {',
     becomes: 'if (reads.hasUnchecked) {',
   },
@@ -132,7 +132,7 @@ const EXECUTION: readonly Mutant[] = [
     becomes: 'if (false) {',
   },
   {
-    name: 'a turn does not see the entries that are not applied yet',
+    name: 'a batch does not see the entries that are not applied yet',
     oracle: /^(not exactly once|not strictly serializable|torn)/,
     isSerial: true,
     file: READS,
@@ -148,18 +148,18 @@ const EXECUTION: readonly Mutant[] = [
   {
     name: 'a read does not wait for the write that it shows',
     file: EXECUTOR,
-    text: 'this.#logged.push({ turn, position: lastOf(group.log),',
-    becomes: 'this.#logged.push({ turn, position: hasEntry ? lastOf(group.log) : 0,',
+    text: 'this.#logged.push({ batch, position: lastOf(group.log),',
+    becomes: 'this.#logged.push({ batch, position: hasEntry ? lastOf(group.log) : 0,',
   },
   {
     name: 'a logged write is ordered by the present time',
-    file: DRAFT,
+    file: WRITE_SET,
     text: 'order: hasOrder ? order : undefined,',
     becomes: 'order: undefined,',
   },
   {
     name: 'a conditional write loses to the version that its client has read',
-    file: DRAFT,
+    file: WRITE_SET,
     text: "isBehind ? 'blind' : ",
     becomes: '',
   },
@@ -183,15 +183,15 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'an expiry that a client has seen is not logged',
-    file: DRAFT,
+    file: WRITE_SET,
     text: 'if (latest.dot.actor === LOG && (isAlive || latest.isTombstone)) return object;',
     becomes: 'if (latest.dot.actor === LOG) return object;',
   },
   {
     name: 'a command that may have been executed is sent again',
     file: FORWARDING,
-    text: 'if (wasSent) job.abandon();',
-    becomes: 'if (false) job.abandon();',
+    text: 'if (wasSent) proposal.abandon();',
+    becomes: 'if (false) proposal.abandon();',
   },
   {
     name: 'a lost log prevents elections although no other member remains',
@@ -213,8 +213,8 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a command overtakes a refused command of its connection',
-    file: TURN,
-    text: '!lane.isBehindRefusal(job) &&',
+    file: BATCH,
+    text: '!queue.isBehindRefusal(proposal) &&',
     becomes: '',
   },
 ];
@@ -266,15 +266,15 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'a slot accepts writes although its other side stores nothing',
-    file: TURN,
+    file: BATCH,
     text: 'if (copies.isEmpty) return undefined;',
     becomes: 'if (copies) return undefined;',
   },
   {
     name: 'a slot that is being rebuilt fails the commands of other slots',
     file: EXECUTOR,
-    text: 'if (turn.jobs.length === 1) turn.jobs[0]?.finish(UNTRUSTED);',
-    becomes: 'for (const job of turn.jobs) job.finish(UNTRUSTED);',
+    text: 'if (batch.proposals.length === 1) batch.proposals[0]?.finish(UNTRUSTED);',
+    becomes: 'for (const proposal of batch.proposals) proposal.finish(UNTRUSTED);',
   },
   {
     name: 'a group executes in a new slot before the former group has stopped',
@@ -296,8 +296,8 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'an unfinished transaction of the previous release is ignored',
-    file: TURN,
-    text: ' || findIntent(draft, slot) === undefined) return;',
+    file: BATCH,
+    text: ' || findIntent(writeSet, slot) === undefined) return;',
     becomes: ' || true) return;',
   },
   {

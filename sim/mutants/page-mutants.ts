@@ -3,7 +3,7 @@
 
 import type { Mutant } from './mutant.ts';
 
-const DRAFT = 'src/replication/leader/write-set.ts';
+const WRITE_SET = 'src/replication/leader/write-set.ts';
 const FLUSHED = 'src/replication/pages/flushed-heads.ts';
 const SWEEP = 'src/replication/pages/sweep.ts';
 const SWEEPER = 'src/replication/pages/sweeper.ts';
@@ -23,7 +23,7 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
     file: PAGES,
     text: '{ slot: this.#slot, id: this.id, page }, bytes);',
     becomes: `{ slot: this.#slot, id: this.id, page },
-      this.#draft.readPage({ slot: this.#slot, id: this.id, page }) ?? bytes);`,
+      this.#writeSet.readPage({ slot: this.#slot, id: this.id, page }) ?? bytes);`,
   },
   {
     name: 'the pages of a deleted collection are never freed',
@@ -54,7 +54,7 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'pages are freed although only the leader has the write that replaced their head',
     file: SWEEP,
-    text: 'else draft.replicate(slot, key);',
+    text: 'else writeSet.replicate(slot, key);',
     becomes: '',
   },
   {
@@ -83,13 +83,13 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a full disk rejects pops',
-    file: DRAFT,
+    file: WRITE_SET,
     text: 'return sizeOfValue(write) > sizeOfValue(previous);',
     becomes: 'return true;',
   },
   {
     name: 'the last entry with the new pages of a large result is not logged',
-    file: DRAFT,
+    file: WRITE_SET,
     text: '    }\n    yield { position, items: w.view() };\n  }',
     becomes: '    }\n  }',
   },

@@ -13,7 +13,7 @@ const MUTANTS: readonly Mutant[] = [
     becomes: 'if (hasWritten) continue;',
   },
   {
-    name: 'a recalled command is still executed',
+    name: 'a command is executed after its reply was looked up',
     file: `${LOG}/remembered-replies.ts`,
     text: ' || number <= (this.#fences.get(sender) ?? 0);',
     becomes: ';',
@@ -21,7 +21,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a leader that has restarted claims to remember every reply',
     file: `${LOG}/reply-lookup.ts`,
-    text: '!wasExecuted && !(isForgotten && job.hasWritten)',
+    text: '!wasExecuted && !(isForgotten && proposal.hasWritten)',
     becomes: '!wasExecuted',
   },
   {
@@ -33,14 +33,14 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'an element is popped for the waiter of a node that is down',
     file: `${LOG}/batch.ts`,
-    text: 'if (from !== undefined && !this.#dependencies.context.view.isAlive(from)) job.refuse();',
-    becomes: '',
+    text: '!this.#dependencies.context.view.isAlive(from)',
+    becomes: 'false',
   },
   {
-    name: 'a waiter loses its place between two of its jobs',
+    name: 'a waiter loses its place between two of its proposals',
     file: `${LOG}/waiters.ts`,
-    text: 'if (!job.isDone) yield job;',
-    becomes: 'if (job.isDone) continue; yield job;',
+    text: 'if (!proposal.isDone) yield proposal;',
+    becomes: 'if (proposal.isDone) continue; yield proposal;',
   },
   {
     name: 'the reply to a waiter that was served is dropped',

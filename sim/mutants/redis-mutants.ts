@@ -33,7 +33,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a pipelined command overtakes the commands of another replica group',
     file: 'src/replication/leader/router.ts',
-    text: 'if (lane.isSequential && !isOneGroup && !areReads) {',
+    text: 'if (queue.isSequential && !isOneGroup && !areReads) {',
     becomes: 'if (false) {',
   },
   {

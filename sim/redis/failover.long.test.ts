@@ -1,5 +1,5 @@
 // Queues while their leader n1 fails: waiters move to the next leader, and a command whose reply
-// was lost is recalled, so that its client gets the reply and the command runs once.
+// was lost is looked up, so that its client gets the reply and the command runs once.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -22,7 +22,7 @@ test('a pipeline runs once and in order, at whatever moment its leader is killed
   await killLeadersOfPipelines(await QueueScenario.start());
 });
 
-test('replies are recalled in a linearizable keyspace too', async () => {
+test('replies are looked up in a linearizable keyspace too', async () => {
   const keyspaces = [{ ...DEFAULT_KEYSPACE, isLinearizable: true, isSloppy: false }];
   await killLeadersOfPipelines(await QueueScenario.start(3, { keyspaces }));
 });
@@ -66,7 +66,7 @@ test('a job that was popped for a waiter reaches it although the leader is kille
   ]);
 });
 
-test('a command that arrives after its recall is not executed', async () => {
+test('a command that arrives after the look-up of its reply is not executed', async () => {
   const s = await QueueScenario.start(4);
   const { network } = s.world;
   const isAtN4 = (key: string) => {

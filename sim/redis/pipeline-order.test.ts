@@ -59,7 +59,7 @@ test('a command does not time out behind the commands of other replica groups', 
 
 test('reads of several replica groups, and writes of one group, share their batches', async () => {
   const countBatches = () => {
-    return cluster.running().reduce((sum, node) => sum + node.metrics().log.turns, 0);
+    return cluster.running().reduce((sum, node) => sum + node.metrics().log.batches, 0);
   };
   for (const commandAt of [
     (at: number) => `LLEN ${at % 2 ? near : far}list`,

@@ -122,7 +122,7 @@ test('the leader keeps nothing for a follower whose disk is full', async () => {
   await world.settle(outcome.receipt.settled, 2_000);
 });
 
-test('commands on many large keys do not load them again for each turn', async () => {
+test('commands on many large keys do not load them again for each batch', async () => {
   const storage = { memtableBytesMax: 4_000_000, blockCacheBytes: 4_096 };
   const { world, cluster, node, send, write } = await start(1, { storage });
   const keys = Array.from({ length: 40 }, (_, index) => `k${index}`);
@@ -132,8 +132,8 @@ test('commands on many large keys do not load them again for each turn', async (
   world.node('n1').directory.setPace({ memoryShare: 0 });
   const outcomes = await world.settle(Promise.all(keys.map((key) => send('n1', DELETE, key))));
   deepEqual(new Set(outcomes.map(({ kind }) => kind)), new Set(['ok']));
-  const { turns } = node('n1').metrics().log;
-  ok(turns < 10, `${turns} turns`);
+  const { batches } = node('n1').metrics().log;
+  ok(batches < 10, `${batches} batches`);
 });
 
 test('a node with a new disk does not lead the group that its slots have left', async () => {

@@ -47,7 +47,7 @@ const COMMANDS = (
     { kind: 'write', slot, request },
     { kind: 'program', slot, program: key },
     { kind: 'barrier', epoch: 4, above: 2 ** 52 },
-    { kind: 'barrier', epoch: 0, above: 0, recall: { sender: 2 ** 48, numbers: [7, 9] } },
+    { kind: 'barrier', epoch: 0, above: 0, lookup: { sender: 2 ** 48, numbers: [7, 9] } },
     {
       ...{ kind: 'program', slot, program: key },
       wait: { sender: 2 ** 48, ticket: 2 ** 51, isLast: true, keys: [{ key, need: 'list' }] },
@@ -67,7 +67,11 @@ const RESULTS: Result[] = [
   { kind: 'executed', result: key, receipt: written, isDeclined: false },
   { kind: 'executed', result: key, receipt: undefined, isDeclined: true },
   { kind: 'passed', position: 2 ** 52 },
-  { kind: 'passed', position: 5, recalled: { completeMs: 900, members: [0, 2], results: [key] } },
+  {
+    kind: 'passed',
+    position: 5,
+    foundReplies: { completeMs: 900, members: [0, 2], results: [key] },
+  },
   { kind: 'failed', error: new KvorumError('CROSS_SLOT', 'why', 'Fix it.') },
   ...(['refused', 'late', 'skipped', 'unknown', 'waited'] as const).map((kind) => ({ kind })),
 ];

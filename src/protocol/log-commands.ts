@@ -51,17 +51,17 @@ export interface Wait {
 }
 
 /** Asks for the results of attempts, and prevents those that have not been executed yet. */
-export interface Recall {
+export interface ReplyLookup {
   readonly sender: number;
   readonly numbers: readonly number[];
 }
 
-export interface Recalled {
+export interface FoundReplies {
   /** For each attempt its encoded results, or no bytes if the leader remembers none. */
   readonly results: readonly Buffer[];
   /** An attempt that is younger than this and has no result has had no effect. */
   readonly completeMs: number;
-  /** The members that have applied the recall, and thereby the attempts. */
+  /** The members that have applied the reply look-up, and thereby the attempts. */
   readonly members: readonly MemberIndex[];
 }
 
@@ -74,7 +74,7 @@ export interface Barrier {
   readonly kind: 'barrier';
   readonly epoch: number;
   readonly above: number;
-  readonly recall?: Recall;
+  readonly lookup?: ReplyLookup;
 }
 
 export type Result =
@@ -82,7 +82,7 @@ export type Result =
   | Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }>
   | (Extract<ProgramOutcome, { kind: 'executed' }> & { readonly isDeclined: boolean })
   /** The barrier was passed by an entry with this position. */
-  | { readonly kind: 'passed'; readonly position: number; readonly recalled?: Recalled }
+  | { readonly kind: 'passed'; readonly position: number; readonly foundReplies?: FoundReplies }
   /** The command was rejected, and nothing was written. */
   | { readonly kind: 'failed'; readonly error: KvorumError }
   | { readonly kind: Unfinished };
@@ -157,10 +157,10 @@ function writeCommand(w: ByteWriter, command: Command): void {
   if (command.kind === 'barrier') {
     w.varint(command.epoch);
     w.varint(command.above);
-    w.u8(Number(command.recall !== undefined));
-    if (command.recall === undefined) return;
-    w.varint(command.recall.sender);
-    writeNumbers(w, command.recall.numbers);
+    w.u8(Number(command.lookup !== undefined));
+    if (command.lookup === undefined) return;
+    w.varint(command.lookup.sender);
+    writeNumbers(w, command.lookup.numbers);
     return;
   }
   w.u16(command.slot);
@@ -204,7 +204,7 @@ function readCommand(r: ByteReader): Command {
   if (kind === 'barrier') {
     const barrier = { kind, epoch: r.varint(), above: r.varint() };
     if (r.u8() === 0) return barrier;
-    return { ...barrier, recall: { sender: r.varint(), numbers: readNumbers(r) } };
+    return { ...barrier, lookup: { sender: r.varint(), numbers: readNumbers(r) } };
   }
   const slot = readSlot(r);
   if (kind === 'pages') return { kind, slot, task: readTask(r) };
@@ -258,7 +258,7 @@ function writeResult(w: ByteWriter, result: Result, receipts: Receipts): void {
       return;
     case 'passed':
       w.varint(result.position);
-      writeRecalled(w, result.recalled);
+      writeFoundReplies(w, result.foundReplies);
       return;
     case 'failed':
       w.u8(ERROR_CODES.indexOf(result.error.code));
@@ -288,8 +288,8 @@ function readResult(r: ByteReader, receipts: Receipts): Result {
       return { kind, receipt, isDeclined: (flags & IS_DECLINED) !== 0, result: r.bytes() };
     }
     case 'passed': {
-      const [position, recalled] = [r.varint(), readRecalled(r)];
-      return recalled === undefined ? { kind, position } : { kind, position, recalled };
+      const [position, foundReplies] = [r.varint(), readFoundReplies(r)];
+      return foundReplies === undefined ? { kind, position } : { kind, position, foundReplies };
     }
     case 'failed': {
       const code = oneOf(ERROR_CODES, r.u8(), 'error');
@@ -300,16 +300,16 @@ function readResult(r: ByteReader, receipts: Receipts): Result {
   }
 }
 
-function writeRecalled(w: ByteWriter, recalled: Recalled | undefined): void {
-  w.u8(Number(recalled !== undefined));
-  if (recalled === undefined) return;
-  w.varint(recalled.completeMs);
-  writeNumbers(w, recalled.members);
-  w.varint(recalled.results.length);
-  for (const results of recalled.results) w.bytes(results);
+function writeFoundReplies(w: ByteWriter, foundReplies: FoundReplies | undefined): void {
+  w.u8(Number(foundReplies !== undefined));
+  if (foundReplies === undefined) return;
+  w.varint(foundReplies.completeMs);
+  writeNumbers(w, foundReplies.members);
+  w.varint(foundReplies.results.length);
+  for (const results of foundReplies.results) w.bytes(results);
 }
 
-function readRecalled(r: ByteReader): Recalled | undefined {
+function readFoundReplies(r: ByteReader): FoundReplies | undefined {
   if (r.u8() === 0) return undefined;
   return { completeMs: r.varint(), members: readNumbers(r), results: readMany(r, () => r.bytes()) };
 }
@@ -323,7 +323,7 @@ function readPrevious(r: ByteReader): LiveValue | undefined {
   return r.u8() === 0 ? undefined : readValue(r);
 }
 
-/** The writes of a turn share their receipt except for the token, so it is sent once. */
+/** The writes of a batch share their receipt except for the token, so it is sent once. */
 class Receipts {
   #last: WriteReceipt | undefined;
 

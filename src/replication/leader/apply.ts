@@ -11,7 +11,7 @@ import { isCorruption } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FastPathCopies } from '../replica/fast-path-copies.ts';
 
-/** Number of objects that are merged before other work gets a turn of the event loop. */
+/** Number of objects that are merged before other work gets an event-loop tick. */
 const STEP_OBJECTS = 4_096;
 
 export class Applier {

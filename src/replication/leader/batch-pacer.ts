@@ -1,21 +1,21 @@
-// Decides whether a leader overlaps its turns. Overlapping hides round trips, but each turn has a
-// fixed cost in messages and syncs, which exceeds the work for ten small commands. So a leader that
-// is short of CPU time lets its queue grow until the previous entry is visible, unless the round
-// trips are long or its turns are large anyway.
+// Decides whether a leader overlaps its batches. Overlapping hides round trips, but each batch has
+// a fixed cost in messages and syncs, which exceeds the work for ten small commands. So a leader
+// that is short of CPU time lets its queue grow until the previous entry is visible, unless the
+// round trips are long or its batches are large anyway.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { Turn } from './batch.ts';
+import type { Batch } from './batch.ts';
 import type { Group } from './group.ts';
 
 /** The period over which the utilization of the event loop is measured. */
 const PERIOD_MS = 100;
-/** A leader counts as busy from this utilization on. Larger turns lower it by about a third. */
+/** A leader counts as busy from this utilization on. Larger batches lower it by about a third. */
 const BUSY_SHARE = 0.35;
-/** The fixed cost matters little for a turn whose commands take this long. */
-const LARGE_TURN_MS = 8;
+/** The fixed cost matters little for a batch whose commands take this long. */
+const LARGE_BATCH_MS = 8;
 
-export class TurnPacer {
+export class BatchPacer {
   readonly #context: ReplicationContext;
   readonly #group: Group;
   #sinceMs: number;
@@ -30,14 +30,14 @@ export class TurnPacer {
     this.#busyBeforeMs = context.clock.busyMs();
   }
 
-  /** Whether the next turn may begin before all entries are visible. */
+  /** Whether the next batch may begin before all entries are visible. */
   get mayOverlap(): boolean {
     return !this.#isBusyNearby || this.#wasLarge;
   }
 
-  noteTurn({ hasLoaded, left, runMs }: Turn): void {
+  noteBatch({ hasLoaded, left, runMs }: Batch): void {
     const { clock } = this.#context;
-    this.#wasLarge = hasLoaded || left.length > 0 || runMs >= LARGE_TURN_MS;
+    this.#wasLarge = hasLoaded || left.length > 0 || runMs >= LARGE_BATCH_MS;
     const passedMs = clock.monotonicMs() - this.#sinceMs;
     if (passedMs < PERIOD_MS) return;
     const busyMs = clock.busyMs() - this.#busyBeforeMs;

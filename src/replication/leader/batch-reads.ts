@@ -1,6 +1,6 @@
-// The keys that one turn of the executor has read, as they were before the turn. Each key is read
+// The keys that one batch of the executor has read, as they were before the batch. Each key is read
 // once: from the local copy, from the entries that are logged but not applied yet, and from what
-// the check (check.ts) has found. A turn that runs again therefore sees the same objects, or newer
+// the check (check.ts) has found. A batch that runs again therefore sees the same objects, or newer
 // ones that a follower has reported, and needs no second check for them.
 
 import { ByteWriter } from '../../base/bytes.ts';
@@ -28,10 +28,10 @@ import { writeItem } from './items.ts';
 
 /** A part of a check takes no further key once it has this size. */
 const PART_BYTES = 1024 * 1024;
-/** Limits of the disk reads that one turn has in progress. */
+/** Limits of the disk reads that one batch has in progress. */
 const READS_AT_ONCE = 64;
 
-/** A key with the object that a turn has written. */
+/** A key with the object that a batch has written. */
 export interface Written {
   readonly at: KeyAt;
   readonly object: StoredObject;
@@ -39,13 +39,13 @@ export interface Written {
   readonly encoded: Buffer | undefined;
   /** At least the size of the encoded object. */
   readonly bytes: number;
-  /** Whether this is a page of a collection that the same turn has created. */
+  /** Whether this is a page of a collection that the same batch has created. */
   readonly isNew: boolean;
-  /** The draft's number of checkpoints at the time of the write. */
+  /** The write set's number of checkpoints at the time of the write. */
   checkpoint: number;
 }
 
-/** The writes of one turn, by nameOfKey(). */
+/** The writes of one batch, by nameOfKey(). */
 export type Writes = ReadonlyMap<string, Written>;
 
 export interface KeyRead {
@@ -68,19 +68,19 @@ interface PageNames {
   readonly byPage: Map<PageNumber, string>;
 }
 
-export class TurnReads {
-  /** Whether reads wait for the disk, because repeating the turn for each of them costs more. */
+export class BatchReads {
+  /** Whether reads wait for the disk, because repeating the batch for each of them costs more. */
   isBlocking = false;
   /** Whether a run has created more pages than fit into one entry. */
   isOversized = false;
   /** The highest position that any object or watermark claims to have seen. */
   highestPosition = 0;
-  /** Whether the local copies of all keys count (majority.ts). */
+  /** Whether the local copies of all keys count (raft/majority.ts). */
   isTrusted = true;
-  /** The local write that must be durable before anybody learns what the turn has read. */
+  /** The local write that must be durable before anybody learns what the batch has read. */
   sequence = 0;
   bytes = 0;
-  /** The monotonic time since which the turn has waited for the disk without progress. */
+  /** The monotonic time since which the batch has waited for the disk without progress. */
   waitingSinceMs = Number.POSITIVE_INFINITY;
   readonly #context: ReplicationContext;
   readonly #keyspace: Keyspace;
@@ -90,7 +90,7 @@ export class TurnReads {
   /** Making and hashing a name costs more than the rest of an access to a page. */
   readonly #pageNames = new Map<CollectionId, PageNames>();
   #unchecked: KeyRead[] = [];
-  /** Work that must finish before the turn runs again. */
+  /** Work that must finish before the batch runs again. */
   #fetches: (() => Promise<unknown>)[] = [];
   #inProgress: Promise<unknown>[] = [];
 
@@ -141,7 +141,7 @@ export class TurnReads {
     return read;
   }
 
-  /** Returns the key if the turn has begun to read it. */
+  /** Returns the key if the batch has begun to read it. */
   find(name: string): KeyRead | undefined {
     return this.#keys.get(name);
   }
@@ -163,8 +163,8 @@ export class TurnReads {
     let next = 0;
     while (this.#inProgress.length > 0) {
       await this.waitForDisk(Promise.all(this.#inProgress));
-      const batch = this.bytes > bytesMax ? [] : this.#fetches.slice(next, (next += READS_AT_ONCE));
-      this.#inProgress = batch.map((start) => start());
+      const more = this.bytes > bytesMax ? [] : this.#fetches.slice(next, (next += READS_AT_ONCE));
+      this.#inProgress = more.map((start) => start());
     }
     this.#fetches = [];
     // The keys that were left out are read again if the next run needs them.
@@ -256,7 +256,7 @@ export class TurnReads {
     return hasChanged;
   }
 
-  /** Updates the local copy, so that the next turn need not run twice. That may fail. */
+  /** Updates the local copy, so that the next batch need not run twice. That may fail. */
   async #repair(at: KeyAt, encoded: Buffer): Promise<void> {
     try {
       await this.#context.replica.merge(this.#keyspace, at, encoded);

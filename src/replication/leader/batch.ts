@@ -1,12 +1,13 @@
-// One turn of the executor: runs some jobs in order until their results rest on checked reads.
+// One batch of the executor: runs proposals in order until their results rest on checked reads.
 //
-//   run all jobs on a draft ──► a key was on disk: load it ────────────────► run again
-//                           └─► a majority checks the keys ──► a newer value ──► run again
-//                                                          └─► ready to be logged
+//   run all on a write set ──► a key was on disk: load it ───────────────────► run again
+//                          └─► a majority checks the keys ──► a newer value ──► run again
+//                                                         └─► ready to be logged
 //
 // Each repetition knows more keys than the one before, and no key is checked twice, so a key that
-// is written all the time cannot hold up a turn.
+// is written all the time cannot hold up a batch.
 
+import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { NodeId, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
@@ -28,7 +29,7 @@ import { countAlive } from '../quorum/located-key.ts';
 import { coverageOf } from '../quorum/read-coverage.ts';
 import type { ReadCoverage } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { nameOfKey, TurnReads, type Writes, type Written } from './batch-reads.ts';
+import { BatchReads, nameOfKey, type Writes, type Written } from './batch-reads.ts';
 import type { Checker, CheckFailure } from './check.ts';
 import type { Driver } from './driver.ts';
 import type { Group } from './group.ts';
@@ -38,29 +39,29 @@ import type { LogCounters } from './log-counters.ts';
 import { findIntent, finishIntent } from './old-intents.ts';
 import type { PendingCopies } from './pending-copies.ts';
 import { ProgramExecution, type ProgramSetting } from './program-execution.ts';
-import { type Job, type Lane, waitOf } from './proposal.ts';
+import { type ClientQueue, type Proposal, waitOf } from './proposal.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
-import type { Recaller } from './reply-lookup.ts';
+import type { ReplyFinder } from './reply-lookup.ts';
 import { type Waiters, Wakeups } from './waiters.ts';
-import { Draft } from './write-set.ts';
+import { WriteSet } from './write-set.ts';
 
-/** A turn takes no further job once it has written or read this much. */
-const TURN_BYTES = 1024 * 1024;
-const TURN_READ_BYTES = 16 * 1024 * 1024;
+/** A batch takes no further proposal once it has written or read this much. */
+const BATCH_BYTES = 1024 * 1024;
+const BATCH_READ_BYTES = 16 * 1024 * 1024;
 /**
  * A run discovers only the next page on each path, so a command that visits many pages would run
- * once for each of them. After this many runs, the turn waits for the disk instead.
+ * once for each of them. After this many runs, the batch waits for the disk instead.
  */
 const RUNS_BEFORE_BLOCKING = 8;
 /**
- * Programs pause for the node's other work every few milliseconds. A turn goes on for this long
- * nevertheless, because each turn costs a check and a commit. Its draft's time stands still.
+ * Programs pause for the node's other work every few milliseconds. A batch goes on for this long
+ * nevertheless, because each batch costs a check and a commit. All its commands see the same time.
  */
-const TURN_MS = 20;
-/** Maximum number of waiters that a turn serves. */
-const TURN_WAITERS_MAX = 1_024;
+const BATCH_MS = 20;
+/** Maximum number of waiters that a batch serves. */
+const BATCH_WAITERS_MAX = 1_024;
 
-export interface TurnDependencies {
+export interface BatchDependencies {
   readonly context: ReplicationContext;
   readonly counters: LogCounters;
   readonly driver: Driver;
@@ -68,13 +69,13 @@ export interface TurnDependencies {
   readonly groups: Groups;
   readonly handOver: HandOver;
   readonly replies: RememberedReplies;
-  readonly recaller: Recaller;
+  readonly replyFinder: ReplyFinder;
   /** Undefined until a server has registered its runner. */
   readonly runner: () => ProgramRunner | undefined;
 }
 
-/** The state of a leadership that its turns share. */
-export interface TurnSetting {
+/** The state of a leadership that its batches share. */
+export interface BatchSetting {
   readonly group: Group;
   readonly term: number;
   readonly checker: Checker;
@@ -83,68 +84,72 @@ export interface TurnSetting {
   readonly copies: PendingCopies;
   readonly freezes: Freezes;
   /** See pages/log-ahead.ts. */
-  readonly logAhead: (draft: Draft) => Promise<boolean>;
+  readonly logAhead: (writeSet: WriteSet) => Promise<boolean>;
   readonly overlay: readonly Writes[];
   readonly diskFull: KvorumError | undefined;
   readonly waiters: Waiters;
 }
 
-export interface ExecutedJob {
-  readonly job: Job;
+export interface ExecutedProposal {
+  readonly proposal: Proposal;
   readonly result: Result;
   readonly hasWritten: boolean;
-  /** The slots that the job has written to. They are recorded only during a migration. */
+  /** The slots that the proposal has written to. They are recorded only during a migration. */
   readonly slots: ReadonlySet<Slot> | undefined;
 }
 
-/** What the executor does with a draft that is complete and checked. */
-export type LogDraft = (draft: Draft, executed: readonly ExecutedJob[]) => void;
+/** What the executor does with a write set that is complete and checked. */
+export type LogWriteSet = (writeSet: WriteSet, executed: readonly ExecutedProposal[]) => void;
 
 /**
- * `outranked`: the data or a barrier requires positions above `Turn.requiredPosition`.
+ * `outranked`: the data or a barrier requires positions above `Batch.requiredPosition`.
  */
-export type TurnEnd = 'logged' | 'outranked' | CheckFailure;
+export type BatchEnd = 'logged' | 'outranked' | CheckFailure;
 
-export class Turn {
-  /** The jobs of the turn, and the jobs that it has left for the next turn. */
-  jobs: readonly Job[];
-  left: readonly Job[] = [];
-  /** The written keys whose waiters the turn has left for the next turn. */
+export class Batch {
+  /** The proposals of the batch, and the proposals that it has left for the next batch. */
+  proposals: readonly Proposal[];
+  left: readonly Proposal[] = [];
+  /** The written keys whose waiters the batch has left for the next batch. */
   unservedKeys: Iterable<string> = [];
-  /** Whether the turn has waited for keys on disk. */
+  /** Whether the batch has waited for keys on disk. */
   hasLoaded = false;
-  /** How long the jobs have taken in their last run. */
+  /** How long the proposals have taken in their last run. */
   runMs = 0;
-  /** The position that the log must have reached before these jobs can be executed. */
+  /** The position that the log must have reached before these proposals can be executed. */
   requiredPosition = 0;
-  /** The members that have applied the turn's entry. The executor keeps this up to date. */
+  /** The members that have applied the batch's entry. The executor keeps this up to date. */
   readonly appliedBy: NodeId[] = [];
   readonly settled = Promise.withResolvers<void>();
-  readonly #dependencies: TurnDependencies;
-  readonly #setting: TurnSetting;
+  readonly #dependencies: BatchDependencies;
+  readonly #setting: BatchSetting;
   readonly #keyspace: Keyspace;
-  readonly #reads: TurnReads;
+  readonly #reads: BatchReads;
   readonly #checkedBy: NodeId[];
   readonly #need: QuorumRequirement;
   readonly #programSetting: ProgramSetting;
-  /** The slots that the current draft has used, and the slots that have an intent. */
+  /** The slots that the current write set has used, and the slots that have an intent. */
   #slots = new Set<Slot>();
   readonly #intents = new Set<Slot>();
   #isConfirmed = false;
 
-  constructor(dependencies: TurnDependencies, setting: TurnSetting, jobs: readonly Job[]) {
+  constructor(
+    dependencies: BatchDependencies,
+    setting: BatchSetting,
+    proposals: readonly Proposal[],
+  ) {
     const { context } = dependencies;
     const { view } = context;
     const { group, overlay, term } = setting;
-    const first = jobs.find(({ command }) => command.kind !== 'barrier')?.command;
-    this.jobs = jobs;
+    const first = proposals.find(({ command }) => command.kind !== 'barrier')?.command;
+    this.proposals = proposals;
     this.#dependencies = dependencies;
     this.#setting = setting;
     this.#keyspace = view.keyspace(
       group.id.keyspace,
       first && 'slot' in first ? first.slot : undefined,
     );
-    this.#reads = new TurnReads(context, { keyspace: this.#keyspace, term }, overlay);
+    this.#reads = new BatchReads(context, { keyspace: this.#keyspace, term }, overlay);
     this.#checkedBy = [view.nodeId(view.self)];
     this.#need = this.#readNeed();
     this.#programSetting = {
@@ -152,29 +157,29 @@ export class Turn {
       reads: this.#reads,
       cleanSlots: setting.cleanSlots,
       mayUse: (slot) => this.#slots.has(slot) || this.#mayExecuteIn(slot),
-      enter: (draft, slot) => this.#enter(draft, slot),
+      enter: (writeSet, slot) => this.#enter(writeSet, slot),
     };
   }
 
-  /** Runs the jobs, and calls `log` in the same tick in which it has last validated them. */
-  async run(log: LogDraft): Promise<TurnEnd> {
+  /** Runs the proposals, and calls `log` in the same tick in which it has last validated them. */
+  async run(log: LogWriteSet): Promise<BatchEnd> {
     const { checker, group, term } = this.#setting;
     const { reruns } = this.#dependencies.counters;
     const reads = this.#reads;
     for (let runs = 1; ; runs++) {
       reads.isBlocking ||= runs > RUNS_BEFORE_BLOCKING;
       if (group.leadership?.term !== term) return 'unconfirmed';
-      const draft = this.#newDraft();
-      const running = this.#runJobs(draft, [], new Set());
+      const writeSet = this.#newWriteSet();
+      const running = this.#runProposals(writeSet, [], new Set());
       const executed = running instanceof Promise ? await running : running;
       if (this.#isOutranked()) return 'outranked';
       this.hasLoaded ||= reads.isFetching;
-      if (reads.isFetching)
-        await reads.load(this.jobs.length > 1 ? TURN_READ_BYTES : commandLimits().heldBytesMax);
-      reruns.disk += Number(draft.isIncomplete);
-      if (draft.isIncomplete) continue;
+      const bytesMax = this.proposals.length > 1 ? BATCH_READ_BYTES : commandLimits().heldBytesMax;
+      if (reads.isFetching) await reads.load(bytesMax);
+      reruns.disk += Number(writeSet.isIncomplete);
+      if (writeSet.isIncomplete) continue;
       // The commit of an entry confirms the term, too.
-      const hasEntry = draft.writes.size > 0 || this.#slots.size === 0;
+      const hasEntry = writeSet.writes.size > 0 || this.#slots.size === 0;
       if (reads.hasUnchecked || !(this.#isConfirmed || hasEntry)) {
         const parts = reads.takeUnchecked();
         const checked = await checker.run({ parts, isTrusted: reads.isTrusted, need: this.#need });
@@ -189,24 +194,26 @@ export class Turn {
       if (durable !== undefined && !(await reads.waitForDisk(durable))) return 'unconfirmed';
       if (group.leadership?.term !== term) return 'unconfirmed';
       if (!this.#isStillValid(executed)) continue;
-      if (draft.isOversized && !(await this.#logAhead(draft, executed))) return 'unconfirmed';
-      log(draft, executed);
+      if (writeSet.isOversized && !(await this.#logAhead(writeSet, executed))) return 'unconfirmed';
+      assert(!reads.hasUnchecked, 'a majority has checked every key that a command has read');
+      assert(reads.highestPosition <= lastOf(group.log), 'the data has no position beyond the log');
+      log(writeSet, executed);
       return 'logged';
     }
   }
 
-  async #logAhead(draft: Draft, executed: readonly ExecutedJob[]): Promise<boolean> {
+  async #logAhead(writeSet: WriteSet, executed: readonly ExecutedProposal[]): Promise<boolean> {
     const { group, logAhead, term } = this.#setting;
-    const isLogged = await logAhead(draft);
+    const isLogged = await logAhead(writeSet);
     return isLogged && group.leadership?.term === term && this.#isStillValid(executed);
   }
 
-  /** See TurnReads.waitingSinceMs. */
+  /** See BatchReads.waitingSinceMs. */
   get waitingSinceMs(): number {
     return this.#reads.waitingSinceMs;
   }
 
-  /** Records that the turn's entry is in the log. */
+  /** Records that the batch's entry is in the log. */
   noteLogged(): void {
     for (const slot of this.#slots) this.#setting.cleanSlots.add(slot);
   }
@@ -232,10 +239,11 @@ export class Turn {
     );
   }
 
-  /** Whether no client has given up, and no slot has moved, while the turn was waiting. */
-  #isStillValid(executed: readonly ExecutedJob[]): boolean {
+  /** Whether no client has given up, and no slot has moved, while the batch was waiting. */
+  #isStillValid(executed: readonly ExecutedProposal[]): boolean {
     const nowMs = this.#dependencies.context.clock.monotonicMs();
-    if (executed.some(({ job }) => job.isDone || job.options.deadlineMs <= nowMs)) return false;
+    if (executed.some(({ proposal }) => proposal.isDone || proposal.options.deadlineMs <= nowMs))
+      return false;
     for (const slot of this.#slots) if (!this.#mayExecuteIn(slot)) return false;
     return !this.#isOutranked();
   }
@@ -250,14 +258,14 @@ export class Turn {
     return position !== undefined;
   }
 
-  #newDraft(): Draft {
+  #newWriteSet(): WriteSet {
     const { context, merger } = this.#dependencies;
     const { diskFull, freezes, group } = this.#setting;
     const keyspace = this.#keyspace;
     const { durability } = keyspace;
     const { epoch } = context.view;
     const settled = this.settled.promise;
-    const draft = new Draft({
+    const writeSet = new WriteSet({
       context,
       merger,
       keyspace,
@@ -273,73 +281,77 @@ export class Turn {
     for (const slot of this.#intents) {
       if (!this.#mayExecuteIn(slot)) continue;
       this.#slots.add(slot);
-      draft.beginCommand();
+      writeSet.beginCommand();
       try {
         finishIntent(
-          draft,
+          writeSet,
           slot,
           context.watermarks.watermarkOf({ keyspace: keyspace.number, slot }),
         );
       } catch (error) {
         // The disks are full, for example. No command may see half of the transaction.
         if (!(error instanceof KvorumError)) throw error;
-        for (const job of this.jobs) job.finish({ kind: 'failed', error });
-        draft.undoTo(0);
+        for (const proposal of this.proposals) proposal.finish({ kind: 'failed', error });
+        writeSet.undoTo(0);
         this.#slots.delete(slot);
       }
     }
-    return draft;
+    return writeSet;
   }
 
-  /** Runs the jobs that follow those in `executed`. */
-  #runJobs(
-    draft: Draft,
-    executed: ExecutedJob[],
-    declined: Set<Lane>,
-  ): MaybePromise<ExecutedJob[]> {
-    const { jobs } = this;
+  /** Runs the proposals that follow those in `executed`. */
+  #runProposals(
+    writeSet: WriteSet,
+    executed: ExecutedProposal[],
+    declined: Set<ClientQueue>,
+  ): MaybePromise<ExecutedProposal[]> {
+    const { proposals } = this;
     const { waiters } = this.#setting;
     const wakeups = new Wakeups(waiters);
-    const taken: Job[] = [];
+    const taken: Proposal[] = [];
     let next = 0;
     const { clock } = this.#dependencies.context;
     const startMs = clock.monotonicMs();
     const end = () => {
       this.runMs = clock.monotonicMs() - startMs;
-      this.jobs = taken;
-      this.left = [...jobs.slice(next), ...this.left];
+      this.proposals = taken;
+      this.left = [...proposals.slice(next), ...this.left];
       this.unservedKeys = wakeups.keys;
       return executed;
     };
-    const endMs = startMs + TURN_MS;
+    const endMs = startMs + BATCH_MS;
     const afterPause = () => {
-      return draft.isIncomplete || clock.monotonicMs() >= endMs ? end() : advance();
+      return writeSet.isIncomplete || clock.monotonicMs() >= endMs ? end() : advance();
     };
-    const advance = (): MaybePromise<ExecutedJob[]> => {
+    const advance = (): MaybePromise<ExecutedProposal[]> => {
       for (;;) {
-        const isFull = draft.bytes >= TURN_BYTES || this.#reads.bytes >= TURN_READ_BYTES;
-        if ((isFull && executed.length > 0) || wakeups.served.size >= TURN_WAITERS_MAX)
+        const isFull = writeSet.bytes >= BATCH_BYTES || this.#reads.bytes >= BATCH_READ_BYTES;
+        if ((isFull && executed.length > 0) || wakeups.served.size >= BATCH_WAITERS_MAX)
           return end();
         const waiter = wakeups.next();
-        const job = waiter ?? jobs[next++];
-        if (job === undefined) return end();
-        const wait = waiter === undefined ? waitOf(job) : undefined;
+        const proposal = waiter ?? proposals[next++];
+        if (proposal === undefined) return end();
+        const wait = waiter === undefined ? waitOf(proposal) : undefined;
         if (wait !== undefined) wakeups.signal(wait.keys.map(({ key }) => nameOfKey(key)));
-        else if (!(waiter === undefined ? this.#admit(job) : this.#admitWaiter(job, wakeups)))
+        else if (
+          !(waiter === undefined ? this.#admit(proposal) : this.#admitWaiter(proposal, wakeups))
+        )
           continue;
-        if (waiter === undefined) taken.push(job);
+        if (waiter === undefined) taken.push(proposal);
         if (wait !== undefined) continue;
-        draft.beginCommand();
-        const running = declined.has(job.lane) ? SKIPPED : this.#runJob(draft, job);
+        writeSet.beginCommand();
+        const running = declined.has(proposal.queue)
+          ? SKIPPED
+          : this.#runProposal(writeSet, proposal);
         const note = (outcome: Result) => {
-          const slots = this.#writtenSlots(draft);
-          const result = (slots && this.#refuseUncopiable(draft, slots)) ?? outcome;
+          const slots = this.#writtenSlots(writeSet);
+          const result = (slots && this.#refuseUncopiable(writeSet, slots)) ?? outcome;
           const isDeclined = result.kind === 'executed' && result.isDeclined;
-          if (waiter !== undefined && (isDeclined || draft.isIncomplete)) return;
+          if (waiter !== undefined && (isDeclined || writeSet.isIncomplete)) return;
           if (waiter !== undefined) wakeups.served.add(waiter);
-          if (isDeclined) declined.add(job.lane);
-          executed.push({ job, result, hasWritten: draft.hasWritten, slots });
-          if (waiters.size > 0) wakeups.signal(draft.writtenNames);
+          if (isDeclined) declined.add(proposal.queue);
+          executed.push({ proposal, result, hasWritten: writeSet.hasWritten, slots });
+          if (waiters.size > 0) wakeups.signal(writeSet.writtenNames);
         };
         if (running instanceof Promise) return running.then(note).then(afterPause);
         note(running);
@@ -348,48 +360,54 @@ export class Turn {
     return advance();
   }
 
-  #writtenSlots(draft: Draft): ReadonlySet<Slot> | undefined {
+  #writtenSlots(writeSet: WriteSet): ReadonlySet<Slot> | undefined {
     if (!this.#dependencies.context.view.isMigrating) return undefined;
-    return new Set(draft.writtenNames.map((name) => (draft.writes.get(name) as Written).at.slot));
+    return new Set(
+      writeSet.writtenNames.map((name) => (writeSet.writes.get(name) as Written).at.slot),
+    );
   }
 
   /** Undoes the current command if it has written to a slot whose other side is unreachable. */
-  #refuseUncopiable(draft: Draft, slots: ReadonlySet<Slot>): Result | undefined {
+  #refuseUncopiable(writeSet: WriteSet, slots: ReadonlySet<Slot>): Result | undefined {
     const { copies } = this.#setting;
     if (copies.isEmpty) return undefined;
     for (const slot of slots) {
       const error = copies.refusalOf(slot);
       if (error === undefined) continue;
-      draft.undoTo(0);
+      writeSet.undoTo(0);
       return { kind: 'failed', error };
     }
     return undefined;
   }
 
   /** Like #admit(). An element is not popped for a node that is down, where it would be lost. */
-  #admitWaiter(job: Job, wakeups: Wakeups): boolean {
-    const { from } = job.options;
-    if (from !== undefined && !this.#dependencies.context.view.isAlive(from)) job.refuse();
-    if (this.#admit(job)) return true;
-    this.#setting.waiters.remove(job);
-    wakeups.served.add(job);
+  #admitWaiter(proposal: Proposal, wakeups: Wakeups): boolean {
+    const { from } = proposal.options;
+    if (from !== undefined && !this.#dependencies.context.view.isAlive(from)) proposal.refuse();
+    if (this.#admit(proposal)) return true;
+    this.#setting.waiters.remove(proposal);
+    wakeups.served.add(proposal);
     return false;
   }
 
-  /** Returns whether the job may be executed now. Otherwise it has been ended or refused. */
-  #admit(job: Job): boolean {
+  /** Returns whether the proposal may be executed now. Otherwise it has been ended or refused. */
+  #admit(proposal: Proposal): boolean {
     const { context, replies, runner } = this.#dependencies;
-    const { command, lane, options } = job;
-    if (options.deadlineMs <= context.clock.monotonicMs()) job.finish({ kind: 'late' });
-    if (lane.isBehindDecline(job)) job.finish(SKIPPED);
-    if (job.isDone) return false;
+    const { command, queue, options } = proposal;
+    if (options.deadlineMs <= context.clock.monotonicMs()) proposal.finish({ kind: 'late' });
+    if (queue.isBehindDecline(proposal)) proposal.finish(SKIPPED);
+    if (proposal.isDone) return false;
     const isAdmitted =
-      !lane.isBehindRefusal(job) &&
-      !(options.attempt !== undefined && job.mayHaveWritten && replies.isFenced(options.attempt)) &&
+      !queue.isBehindRefusal(proposal) &&
+      !(
+        options.attempt !== undefined &&
+        proposal.mayHaveWritten &&
+        replies.isFenced(options.attempt)
+      ) &&
       this.#setting.term <= (options.termMax ?? Number.POSITIVE_INFINITY) &&
       (command.kind !== 'program' || runner() !== undefined) &&
       (command.kind === 'barrier' ? this.#mayPass(command) : this.#mayExecuteIn(command.slot));
-    if (!isAdmitted) job.refuse();
+    if (!isAdmitted) proposal.refuse();
     return isAdmitted;
   }
 
@@ -398,43 +416,47 @@ export class Turn {
     return this.#dependencies.context.view.epoch >= epoch;
   }
 
-  #runJob(draft: Draft, job: Job): MaybePromise<Result> {
-    const { command } = job;
+  #runProposal(writeSet: WriteSet, proposal: Proposal): MaybePromise<Result> {
+    const { command } = proposal;
     const fail = (error: unknown): Result => {
       if (!(error instanceof KvorumError)) throw error;
-      draft.undoTo(0);
+      writeSet.undoTo(0);
       return { kind: 'failed', error };
     };
     // The executor fills in the position of the entry.
     if (command.kind === 'barrier') return { kind: 'passed', position: 0 };
     try {
-      this.#enter(draft, command.slot);
-      if (command.kind === 'get') return draft.get(command.slot, command.key);
-      if (command.kind === 'write') return draft.write(command.slot, command.request, false);
+      this.#enter(writeSet, command.slot);
+      if (command.kind === 'get') return writeSet.get(command.slot, command.key);
+      if (command.kind === 'write') return writeSet.write(command.slot, command.request, false);
       if (command.kind === 'pages') {
-        const result = runPageTask(this.#dependencies.context, draft, command);
+        const result = runPageTask(this.#dependencies.context, writeSet, command);
         return { kind: 'executed', result, receipt: undefined, isDeclined: false };
       }
-      const running = this.#runProgram(draft, job, command);
+      const running = this.#runProgram(writeSet, proposal, command);
       return running instanceof Promise ? running.catch(fail) : running;
     } catch (error) {
       return fail(error);
     }
   }
 
-  /** Records that the draft uses a slot. */
-  #enter(draft: Draft, slot: Slot): void {
+  /** Records that the write set uses a slot. */
+  #enter(writeSet: WriteSet, slot: Slot): void {
     if (this.#slots.has(slot)) return;
     this.#slots.add(slot);
-    if (this.#setting.cleanSlots.has(slot) || findIntent(draft, slot) === undefined) return;
+    if (this.#setting.cleanSlots.has(slot) || findIntent(writeSet, slot) === undefined) return;
     this.#intents.add(slot);
-    draft.isIncomplete = true;
+    writeSet.isIncomplete = true;
   }
 
-  #runProgram(draft: Draft, job: Job, { slot, program }: Extract<Command, { kind: 'program' }>) {
-    const execution = new ProgramExecution(this.#programSetting, draft, {
+  #runProgram(
+    writeSet: WriteSet,
+    proposal: Proposal,
+    { slot, program }: Extract<Command, { kind: 'program' }>,
+  ) {
+    const execution = new ProgramExecution(this.#programSetting, writeSet, {
       home: slot,
-      laterCommandCount: job.lane.countOpenAfter(job),
+      laterCommandCount: proposal.queue.countOpenAfter(proposal),
     });
     const result = (this.#dependencies.runner() as ProgramRunner)(program, execution);
     if (result instanceof Promise) return result.then((each) => execution.finish(each));
@@ -451,7 +473,7 @@ export class Turn {
     const { members } = this.#setting.group.id;
     const homes: string[] = [];
     const shares: QuorumRequirement[number][] = [];
-    for (const { options } of this.jobs) {
+    for (const { options } of this.proposals) {
       const { home } = options;
       if (homes.includes(home)) continue;
       homes.push(home);
@@ -468,7 +490,7 @@ export class Turn {
   #coverage(): ReadCoverage {
     const { view } = this.#dependencies.context;
     const keyspace = this.#keyspace;
-    const command = this.jobs.find((job) => job.command.kind !== 'barrier')?.command;
+    const command = this.proposals.find((proposal) => proposal.command.kind !== 'barrier')?.command;
     if (keyspace.isLinearizable || command === undefined || !('slot' in command)) return 'all';
     const place = { keyspace, at: { keyspace: keyspace.number, slot: command.slot } };
     const coverage = coverageOf(view, place, fromAny(this.#setting.group.majority));

@@ -1,19 +1,19 @@
 // Keeps the blocked commands of this node's clients waiting on their leaders (waiters.ts). Each
-// wait is a series of short jobs with one ticket, so a new leader finds the waiters in their old
-// order.
+// wait is a series of short proposals with one ticket, so a new leader finds the waiters in their
+// old order.
 
 import { type Clock, sleep } from '../../host/host.ts';
 import type { RunningWait, WaitOutcome, WaitRequest } from '../../protocol/execution.ts';
 import type { Wait } from '../../protocol/log-commands.ts';
-import type { Job, JobResult } from './proposal.ts';
+import type { Proposal, ProposalResult } from './proposal.ts';
 
-/** The duration of one job. With many waiters it grows, so that renewals stay cheap. */
+/** The duration of one proposal. With many waiters it grows, so that renewals stay cheap. */
 const PERIOD_MS_MIN = 1_000;
 const PERIOD_MS_MAX = 5_000;
 const PERIOD_MS_PER_WAITER = 1;
-/** After this many jobs in a row that no leader took in time, the client gets an error. */
-const LATE_JOBS_MAX = 2;
-/** A cancellation is repeated after this time, because it may have overtaken its job. */
+/** After this many proposals in a row that no leader took in time, the client gets an error. */
+const LATE_PROPOSALS_MAX = 2;
+/** A cancellation is repeated after this time, because it may have overtaken its proposal. */
 const CANCEL_AGAIN_MS = 25;
 /** Tickets are times in this unit, so that the waiters of one millisecond keep their order. */
 const TICKETS_PER_MS = 1_000;
@@ -22,19 +22,21 @@ const NO_PROGRAM = Buffer.alloc(0);
 export interface BlockedDependencies {
   readonly clock: Clock;
   readonly sender: number;
-  /** Submits a job that waits for `ms`. */
+  /** Submits a proposal that waits for `ms`. */
   readonly start: (
     request: WaitRequest,
     wait: Wait & { readonly ms: number },
-  ) => { readonly job: Job; readonly result: Promise<JobResult> };
-  /** Returns the outcome of a job that has not ended by waiting. Throws errors in the request. */
-  readonly outcomeOf: (request: WaitRequest, result: JobResult) => WaitOutcome;
+  ) => { readonly proposal: Proposal; readonly result: Promise<ProposalResult> };
+  /**
+   * Returns the outcome of a proposal that has not ended by waiting. Throws errors in the request.
+   */
+  readonly outcomeOf: (request: WaitRequest, result: ProposalResult) => WaitOutcome;
 }
 
 interface State {
   readonly request: WaitRequest;
   readonly ticket: number;
-  job: Job | undefined;
+  proposal: Proposal | undefined;
   isCancelled: boolean;
 }
 
@@ -49,7 +51,12 @@ export class BlockedPrograms {
 
   wait(request: WaitRequest): RunningWait {
     this.#lastTicket = Math.max(this.#lastTicket + 1, request.blockedAtMs * TICKETS_PER_MS);
-    const state: State = { request, ticket: this.#lastTicket, job: undefined, isCancelled: false };
+    const state: State = {
+      request,
+      ticket: this.#lastTicket,
+      proposal: undefined,
+      isCancelled: false,
+    };
     this.#count += 1;
     return {
       outcome: this.#renewUntilDone(state).finally(() => (this.#count -= 1)),
@@ -61,7 +68,7 @@ export class BlockedPrograms {
     const { clock, outcomeOf, sender, start } = this.#dependencies;
     const { request, ticket } = state;
     const endMs = clock.monotonicMs() + request.timeoutMs;
-    for (let lateJobs = 0; ; ) {
+    for (let lateProposals = 0; ; ) {
       const leftMs = Math.ceil(endMs - clock.monotonicMs());
       if (leftMs <= 0 || state.isCancelled) return { kind: 'waited' };
       const wantedMs = Math.max(PERIOD_MS_MIN, this.#count * PERIOD_MS_PER_WAITER);
@@ -73,27 +80,27 @@ export class BlockedPrograms {
         isLast: ms === leftMs,
         keys: request.keys,
       });
-      state.job = started.job;
+      state.proposal = started.proposal;
       const result = await started.result;
       const isLost = result.kind === 'late' || (result.kind === 'unknown' && request.isReadOnly);
-      lateJobs = isLost ? lateJobs + 1 : 0;
-      if (isLost ? lateJobs > LATE_JOBS_MAX : result.kind !== 'waited') {
+      lateProposals = isLost ? lateProposals + 1 : 0;
+      if (isLost ? lateProposals > LATE_PROPOSALS_MAX : result.kind !== 'waited') {
         return outcomeOf(request, result);
       }
     }
   }
 
-  /** A job that has been served already is not cancelled, so its element is not lost. */
+  /** A proposal that has been served already is not cancelled, so its element is not lost. */
   async #cancel(state: State): Promise<void> {
     if (state.isCancelled) return;
     state.isCancelled = true;
     const { clock, sender, start } = this.#dependencies;
-    const { job, request, ticket } = state;
-    while (job?.isDone === false) {
-      if (job.state === 'pending') job.finish({ kind: 'waited' });
+    const { proposal, request, ticket } = state;
+    while (proposal?.isDone === false) {
+      if (proposal.state === 'pending') proposal.finish({ kind: 'waited' });
       const wait = { sender, ticket, ms: 0, isLast: true, keys: [] };
       await start({ ...request, program: NO_PROGRAM }, wait).result;
-      if (!job.isDone) await sleep(clock, CANCEL_AGAIN_MS);
+      if (!proposal.isDone) await sleep(clock, CANCEL_AGAIN_MS);
     }
   }
 }

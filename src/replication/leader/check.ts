@@ -1,4 +1,4 @@
-// Before a turn is logged or replied to, a majority checks the keys that it has read. The request
+// Before a batch is logged or replied to, a majority checks the keys that it has read. The request
 // leaves after the commands have arrived, so a member of that majority has every write that was
 // acknowledged before them. One check thus covers everything that a leader can be missing:
 //

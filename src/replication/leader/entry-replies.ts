@@ -2,8 +2,8 @@
 
 import { ByteWriter } from '../../base/bytes.ts';
 import { PROGRAM_BYTES_MAX } from '../../protocol/execution.ts';
-import { encodeResults, type Recall, type Result } from '../../protocol/log-commands.ts';
-import type { Job, Lane } from './proposal.ts';
+import { encodeResults, type ReplyLookup, type Result } from '../../protocol/log-commands.ts';
+import type { ClientQueue, Proposal } from './proposal.ts';
 import type { Attempt } from './remembered-replies.ts';
 
 /** The replies of one entry may have this size. Further writes are recorded as `unknown`. */
@@ -13,7 +13,7 @@ const READ_REPLY_BYTES_MAX = 4_096;
 const UNKNOWN = encodeResults([{ kind: 'unknown' }]);
 
 interface Executed {
-  readonly job: Job;
+  readonly proposal: Proposal;
   readonly result: Result;
   readonly hasWritten: boolean;
 }
@@ -27,9 +27,9 @@ export function encodeReplies(
   { itemBytes, marker }: { readonly itemBytes: number; readonly marker: Attempt },
 ): Buffer {
   const w = new ByteWriter(32);
-  const recalls = executed.flatMap(({ job }) => recallOf(job) ?? []);
-  w.varint(recalls.length);
-  for (const { numbers, sender } of recalls) {
+  const lookups = executed.flatMap(({ proposal }) => lookupOf(proposal) ?? []);
+  w.varint(lookups.length);
+  for (const { numbers, sender } of lookups) {
     w.varint(sender);
     w.varint(highestOf(numbers));
   }
@@ -41,11 +41,11 @@ export function encodeReplies(
   write(marker, UNKNOWN);
   const room = Math.min(ENTRY_REPLY_BYTES_MAX, PROGRAM_BYTES_MAX - itemBytes);
   // A read could be repeated, but would then see the later writes of its own connection.
-  const writingLanes = new Set<Lane>();
-  for (const { hasWritten, job, result } of executed.toReversed()) {
-    const { attempt } = job.options;
-    if (attempt === undefined || !(hasWritten || writingLanes.has(job.lane))) continue;
-    writingLanes.add(job.lane);
+  const writingQueues = new Set<ClientQueue>();
+  for (const { hasWritten, proposal, result } of executed.toReversed()) {
+    const { attempt } = proposal.options;
+    if (attempt === undefined || !(hasWritten || writingQueues.has(proposal.queue))) continue;
+    writingQueues.add(proposal.queue);
     const results = encodeResults([result]);
     const fits = w.length + results.length <= room;
     if (hasWritten) write(attempt, fits ? results : UNKNOWN);
@@ -54,8 +54,8 @@ export function encodeReplies(
   return w.view();
 }
 
-export function recallOf({ command }: Job): Recall | undefined {
-  return command.kind === 'barrier' ? command.recall : undefined;
+export function lookupOf({ command }: Proposal): ReplyLookup | undefined {
+  return command.kind === 'barrier' ? command.lookup : undefined;
 }
 
 export function highestOf(numbers: readonly number[]): number {

@@ -1,7 +1,7 @@
-// The leader of a group. It executes the queued jobs in turns (turn.ts) and logs one entry for each
-// turn. The next turn begins at once, on top of the entries that are not applied yet, so while one
-// turn is being checked, earlier turns are being committed and applied. A busy leader waits instead
-// (turn-pacer.ts).
+// The leader of a group. It executes the queued proposals in batches (batch.ts) and logs one entry
+// for each batch. The next batch begins at once, on top of the entries that are not applied yet, so
+// while one batch is being checked, earlier batches are being committed and applied. A busy leader
+// waits instead (batch-pacer.ts).
 //
 // Invariants:
 //
@@ -22,22 +22,24 @@ import type { Backlog } from '../../raft/state.ts';
 import { transferMs } from '../load/admission.ts';
 import { Freezes } from '../pages/freezes.ts';
 import { logAhead } from '../pages/log-ahead.ts';
-import { type ExecutedJob, Turn, type TurnDependencies } from './batch.ts';
-import { TurnPacer } from './batch-pacer.ts';
+import { Batch, type BatchDependencies, type ExecutedProposal } from './batch.ts';
+import { BatchPacer } from './batch-pacer.ts';
 import type { Writes } from './batch-reads.ts';
 import { Checker } from './check.ts';
-import { encodeReplies, highestOf, recallOf } from './entry-replies.ts';
+import { encodeReplies, highestOf, lookupOf } from './entry-replies.ts';
 import type { Group, Leadership } from './group.ts';
 import { LeaderLog } from './leader-log.ts';
-import { Job, Lane, waitOf } from './proposal.ts';
+import { ClientQueue, Proposal, waitOf } from './proposal.ts';
 import type { Attempt } from './remembered-replies.ts';
 import { hasCopies, requiredCopiesOf } from './required-copies.ts';
 import { Waiters } from './waiters.ts';
-import type { Draft } from './write-set.ts';
+import type { WriteSet } from './write-set.ts';
 
-/** Maximum number of jobs in a turn, which bounds the time for which it blocks the event loop. */
-const TURN_JOBS_MAX = 1_024;
-/** A turn begins only while fewer entries than this are uncommitted. Meanwhile the queue grows. */
+/**
+ * Maximum number of proposals in a batch, which bounds the time for which it blocks the event loop.
+ */
+const BATCH_PROPOSALS_MAX = 1_024;
+/** A batch begins only while fewer entries than this are uncommitted. Meanwhile the queue grows. */
 const UNCOMMITTED_MAX = 2;
 const UNTRUSTED = {
   kind: 'failed',
@@ -48,15 +50,15 @@ const UNTRUSTED = {
   ),
 } as const;
 
-/** A turn whose results wait for the log. */
-interface LoggedTurn {
-  readonly turn: Turn;
-  /** The last position that the turn may have seen. */
+/** A batch whose results wait for the log. */
+interface LoggedBatch {
+  readonly batch: Batch;
+  /** The last position that the batch may have seen. */
   readonly position: number;
   readonly hasEntry: boolean;
-  /** The attempt by which a recall finds out whether the entry was committed. */
+  /** The attempt by which a reply look-up finds out whether the entry was committed. */
   readonly marker: Attempt | undefined;
-  waiting: readonly ExecutedJob[];
+  waiting: readonly ExecutedProposal[];
 }
 
 export class Executor implements Leadership {
@@ -67,28 +69,28 @@ export class Executor implements Leadership {
    * Whether the leadership ends because the local disk hangs, so that another member should lead.
    */
   isHung = false;
-  readonly #dependencies: TurnDependencies;
+  readonly #dependencies: BatchDependencies;
   readonly #group: Group;
   readonly #leaderLog: LeaderLog;
   readonly #checker: Checker;
-  readonly #pacer: TurnPacer;
+  readonly #pacer: BatchPacer;
   readonly #waiters: Waiters;
   readonly #end = Promise.withResolvers<void>();
   readonly #cleanSlots = new Set<Slot>();
   readonly #freezes: Freezes;
-  #queue: Job[] = [];
+  #queue: Proposal[] = [];
   /** The writes of the entries that are not applied yet, the newest first. */
   #overlay: { readonly position: number; readonly writes: Writes }[] = [];
-  #logged: LoggedTurn[] = [];
-  #turn: Turn | undefined;
-  /** Maximum number of jobs in the next turn. It is low after a turn has run in vain. */
-  #turnJobs = TURN_JOBS_MAX;
+  #logged: LoggedBatch[] = [];
+  #batch: Batch | undefined;
+  /** Maximum number of proposals in the next batch. It is low after a batch has run in vain. */
+  #batchProposals = BATCH_PROPOSALS_MAX;
   #isScheduled = false;
   /** Why the leadership ends as soon as its entries are settled. */
   #retirement: string | undefined;
 
   /** Begins the leadership, in the step in which the core has won the election. */
-  constructor(dependencies: TurnDependencies, group: Group, term: number) {
+  constructor(dependencies: BatchDependencies, group: Group, term: number) {
     const { context } = dependencies;
     assert(group.leadership === undefined && group.log.term === term, 'a term has one leader');
     this.term = term;
@@ -97,9 +99,9 @@ export class Executor implements Leadership {
     this.#group = group;
     this.#freezes = new Freezes(context.clock);
     this.#checker = new Checker(dependencies, group, term);
-    this.#pacer = new TurnPacer(context, group);
+    this.#pacer = new BatchPacer(context, group);
     const { clock, requestMs } = context;
-    this.#waiters = new Waiters({ clock, requestMs, wake: (job) => this.#wake(job) });
+    this.#waiters = new Waiters({ clock, requestMs, wake: (proposal) => this.#wake(proposal) });
     this.#leaderLog = new LeaderLog(dependencies, group, () => this.onProgress());
     dependencies.counters.electionsWon += 1;
     group.leadership = this;
@@ -111,18 +113,18 @@ export class Executor implements Leadership {
     return this.#group.leadership === this;
   }
 
-  enqueue(jobs: readonly Job[]): void {
+  enqueue(proposals: readonly Proposal[]): void {
     this.#stepDownIfHung();
     if (this.isLeading && this.#retirement === undefined) {
-      // While no turn can begin, the jobs whose time is up must not pile up.
+      // While no batch can begin, the proposals whose time is up must not pile up.
       if (this.#queue[0]?.isDone) this.#queue = this.#queue.filter(({ isDone }) => !isDone);
-      for (const job of jobs) {
-        const wait = waitOf(job);
-        if (wait === undefined) this.#queue.push(job);
-        else this.#waiters.add(job, wait);
+      for (const proposal of proposals) {
+        const wait = waitOf(proposal);
+        if (wait === undefined) this.#queue.push(proposal);
+        else this.#waiters.add(proposal, wait);
       }
       this.#schedule();
-    } else for (const job of jobs) job.refuse();
+    } else for (const proposal of proposals) proposal.refuse();
   }
 
   /** Gossip reports a node as alive although its disk hangs, so no other member would take over. */
@@ -130,21 +132,23 @@ export class Executor implements Leadership {
     const { clock, requestMs } = this.#dependencies.context;
     const group = this.#group;
     const limitMs = clock.monotonicMs() - requestMs;
-    const isTurnStuck = this.#turn !== undefined && this.#turn.waitingSinceMs < limitMs;
+    const isBatchStuck = this.#batch !== undefined && this.#batch.waitingSinceMs < limitMs;
     const { applyingSinceMs, syncingSinceMs } = group;
     const isApplyStuck =
       applyingSinceMs < limitMs &&
       applyingSinceMs + transferMs(bytesOf(group.log.entries)) < limitMs;
-    if (!isTurnStuck && !isApplyStuck && syncingSinceMs >= limitMs) return;
+    if (!isBatchStuck && !isApplyStuck && syncingSinceMs >= limitMs) return;
     if (group.liveOthers().length < group.majority) return;
     this.isHung = true;
-    if (isTurnStuck) this.resign('its disk hangs');
+    if (isBatchStuck) this.resign('its disk hangs');
     else void this.retire('its disk hangs');
   }
 
-  /** Queues a copy of a waiting job. A turn does not execute the copy, but serves its keys. */
-  #wake({ options }: Job): void {
-    this.#queue.push(new Job({ ...options, onResult: () => undefined }, new Lane()));
+  /**
+   * Queues a copy of a waiting proposal. A batch does not execute the copy, but serves its keys.
+   */
+  #wake({ options }: Proposal): void {
+    this.#queue.push(new Proposal({ ...options, onResult: () => undefined }, new ClientQueue()));
     this.#schedule();
   }
 
@@ -211,42 +215,47 @@ export class Executor implements Leadership {
     log.debug('leadership ended', { keyspace: group.id.keyspace, term: this.term, why });
     this.#waiters.close();
     this.#giveUp(this.#logged.splice(0));
-    // The jobs of a running turn are refused when it returns, and those behind them must wait.
-    if (this.#turn === undefined) this.#refuseQueue();
+    // The proposals of a running batch are refused when it returns, and those behind them must
+    // wait.
+    if (this.#batch === undefined) this.#refuseQueue();
     this.#end.resolve();
   }
 
-  /** Ends the jobs of unfinished turns. Those of this node's clients ask the next leader first. */
-  #giveUp(turns: readonly LoggedTurn[]): void {
-    const open = turns.flatMap(({ marker, waiting }) => {
-      return waiting.map(({ job, result }) => ({ job, result, attempt: marker }));
+  /**
+   * Ends the proposals of unfinished batches. Those of this node's clients ask the next leader
+   * first.
+   */
+  #giveUp(batches: readonly LoggedBatch[]): void {
+    const open = batches.flatMap(({ marker, waiting }) => {
+      return waiting.map(({ proposal, result }) => ({ proposal, result, attempt: marker }));
     });
-    const isOwn = (job: Job) => job.options.attempt === undefined && job.command.kind !== 'barrier';
-    const own = open.filter(({ job }) => isOwn(job));
-    const isRecalled = own.some(({ job }) => job.hasWritten);
-    for (const { job } of open) if (!isRecalled || !isOwn(job)) job.abandon();
-    for (const { turn } of turns) turn.settled.resolve();
-    if (!isRecalled) return;
-    void this.#dependencies.recaller.recall(this.#group, own).then((unknown) => {
-      for (const job of unknown) job.abandon();
+    const isOwn = (proposal: Proposal) =>
+      proposal.options.attempt === undefined && proposal.command.kind !== 'barrier';
+    const own = open.filter(({ proposal }) => isOwn(proposal));
+    const isLookedUp = own.some(({ proposal }) => proposal.hasWritten);
+    for (const { proposal } of open) if (!isLookedUp || !isOwn(proposal)) proposal.abandon();
+    for (const { batch } of batches) batch.settled.resolve();
+    if (!isLookedUp) return;
+    void this.#dependencies.replyFinder.lookUp(this.#group, own).then((unknown) => {
+      for (const proposal of unknown) proposal.abandon();
     });
   }
 
   #refuseQueue(): void {
-    for (const job of this.#queue.splice(0)) job.refuse();
+    for (const proposal of this.#queue.splice(0)) proposal.refuse();
   }
 
   #schedule(): void {
-    if (this.#isScheduled || !this.#mayBeginTurn()) return;
+    if (this.#isScheduled || !this.#mayBeginBatch()) return;
     this.#isScheduled = true;
     this.#dependencies.context.clock.atTickEnd(() => {
       this.#isScheduled = false;
-      if (this.#mayBeginTurn()) void this.#runTurn();
+      if (this.#mayBeginBatch()) void this.#runBatch();
     });
   }
 
-  #mayBeginTurn(): boolean {
-    if (this.#queue.length === 0 || this.#turn !== undefined) return false;
+  #mayBeginBatch(): boolean {
+    if (this.#queue.length === 0 || this.#batch !== undefined) return false;
     const { raft } = this.#group;
     const { committed, log } = raft;
     if (!this.isLeading || this.#retirement !== undefined) return false;
@@ -255,7 +264,7 @@ export class Executor implements Leadership {
     return (log.entries.at(-UNCOMMITTED_MAX)?.position ?? 0) <= committed;
   }
 
-  async #runTurn(): Promise<void> {
+  async #runBatch(): Promise<void> {
     const group = this.#group;
     if (lastOf(group.log) - firstPositionOf(this.term) > POSITIONS_PER_TERM / 2) {
       return void this.retire('the positions of its term are running out');
@@ -274,36 +283,41 @@ export class Executor implements Leadership {
       diskFull,
       waiters: this.#waiters,
     };
-    const turn = new Turn(this.#dependencies, setting, this.#queue.splice(0, this.#turnJobs));
-    this.#turn = turn;
-    const end = await turn.run((draft, executed) => this.#log(turn, draft, executed));
-    this.#turn = undefined;
-    this.#pacer.noteTurn(turn);
-    const isWasteful = turn.hasLoaded && turn.left.length > 0;
-    this.#turnJobs = Math.min(
-      TURN_JOBS_MAX,
-      2 * (isWasteful ? turn.jobs.length || 1 : this.#turnJobs),
+    const batch = new Batch(
+      this.#dependencies,
+      setting,
+      this.#queue.splice(0, this.#batchProposals),
+    );
+    this.#batch = batch;
+    const end = await batch.run((writeSet, executed) => this.#log(batch, writeSet, executed));
+    this.#batch = undefined;
+    this.#pacer.noteBatch(batch);
+    const isWasteful = batch.hasLoaded && batch.left.length > 0;
+    this.#batchProposals = Math.min(
+      BATCH_PROPOSALS_MAX,
+      2 * (isWasteful ? batch.proposals.length || 1 : this.#batchProposals),
     );
     if (end === 'untrusted') {
-      // The check does not tell which slots are being rebuilt, so only a job that is alone fails.
-      this.#turnJobs = Math.max(1, turn.jobs.length >> 1);
-      if (turn.jobs.length === 1) turn.jobs[0]?.finish(UNTRUSTED);
+      // The check does not tell which slots are being rebuilt, so only a proposal that is alone
+      // fails.
+      this.#batchProposals = Math.max(1, batch.proposals.length >> 1);
+      if (batch.proposals.length === 1) batch.proposals[0]?.finish(UNTRUSTED);
     }
-    const unexecuted = end === 'logged' ? turn.left : [...turn.jobs, ...turn.left];
+    const unexecuted = end === 'logged' ? batch.left : [...batch.proposals, ...batch.left];
     if (unexecuted.length > 0) this.#queue = [...unexecuted, ...this.#queue];
-    if (end === 'logged') for (const key of turn.unservedKeys) this.#waiters.wakeKey(key);
+    if (end === 'logged') for (const key of batch.unservedKeys) this.#waiters.wakeKey(key);
     if (end === 'unconfirmed') this.resign('no majority confirms its term');
     if (end === 'outranked') {
-      this.#dependencies.driver.noteTerm(group, termOf(turn.requiredPosition));
+      this.#dependencies.driver.noteTerm(group, termOf(batch.requiredPosition));
       void this.retire('its data has later positions than its log');
     }
     if (this.isLeading) this.#proceed();
     else this.#refuseQueue();
   }
 
-  readonly #logAhead = (draft: Draft): Promise<boolean> => {
+  readonly #logAhead = (writeSet: WriteSet): Promise<boolean> => {
     const leading = { group: this.#group, log: this.#leaderLog, term: this.term };
-    return logAhead(this.#dependencies.context, leading, draft);
+    return logAhead(this.#dependencies.context, leading, writeSet);
   };
 
   /** Returns the error for writes that need space, or `only-here` if another leader would do. */
@@ -318,113 +332,123 @@ export class Executor implements Leadership {
     return new KvorumError('DISK_FULL', 'too few replicas of the key have free disk space', fix);
   }
 
-  #log(turn: Turn, draft: Draft, executed: readonly ExecutedJob[]): void {
+  #log(batch: Batch, writeSet: WriteSet, executed: readonly ExecutedProposal[]): void {
     const { counters, replies } = this.#dependencies;
     const group = this.#group;
     let marker: Attempt | undefined;
-    for (const { job } of executed) {
-      this.#waiters.remove(job);
-      const recall = recallOf(job);
-      if (recall !== undefined) replies.fence(recall.sender, highestOf(recall.numbers));
+    for (const { proposal } of executed) {
+      this.#waiters.remove(proposal);
+      const lookup = lookupOf(proposal);
+      if (lookup !== undefined) replies.fence(lookup.sender, highestOf(lookup.numbers));
     }
-    // A barrier needs no entry of its own if an earlier entry has its epoch, unless it is a recall.
-    const hasBarrier = executed.some(({ job: { command } }) => {
+    // A barrier needs no entry of its own if an earlier entry has its epoch, unless it is a reply
+    // look-up.
+    const hasBarrier = executed.some(({ proposal: { command } }) => {
       if (command.kind !== 'barrier') return false;
-      return command.epoch > epochOf(group.log) || command.recall !== undefined;
+      return command.epoch > epochOf(group.log) || command.lookup !== undefined;
     });
-    const hasEntry = draft.writes.size > 0 || hasBarrier;
+    const hasEntry = writeSet.writes.size > 0 || hasBarrier;
     if (hasEntry) {
-      const position = Math.max(draft.position, lastOf(group.log) + 1);
-      const items = draft.encode();
+      const position = Math.max(writeSet.position, lastOf(group.log) + 1);
+      const items = writeSet.encode();
       marker = replies.newAttempt();
       const encoded = encodeReplies(executed, { itemBytes: items.length, marker });
       try {
-        // Whether there is room for the data was decided before the turn.
+        // Whether there is room for the data was decided before the batch.
         this.#leaderLog.append({ position, items, replies: encoded }, 'upkeep');
       } catch (error) {
         if (!(error instanceof KvorumError)) throw error;
-        // After a write stall, the jobs come back until a flush has made room or their time is up.
+        // After a write stall, the proposals come back until a flush has made room or their time is
+        // up.
         const isStalled = error.code === 'OVERLOADED';
-        for (const { job } of executed) {
-          if (isStalled) job.refuse();
-          else job.finish({ kind: 'failed', error });
+        for (const { proposal } of executed) {
+          if (isStalled) proposal.refuse();
+          else proposal.finish({ kind: 'failed', error });
         }
         if (!isStalled) void this.retire(error.message);
         return;
       }
-      this.#overlay.unshift({ position, writes: draft.writes });
+      this.#overlay.unshift({ position, writes: writeSet.writes });
     }
-    turn.noteLogged();
-    counters.turns += 1;
+    batch.noteLogged();
+    counters.batches += 1;
     counters.commands += executed.length;
-    for (const { hasWritten, job, result } of executed) {
-      job.state = 'logged';
-      job.hasWritten = hasWritten;
-      if (result.kind === 'executed' && result.isDeclined) job.lane.decline(job);
+    for (const { hasWritten, proposal, result } of executed) {
+      proposal.state = 'logged';
+      proposal.hasWritten = hasWritten;
+      if (result.kind === 'executed' && result.isDeclined) proposal.queue.decline(proposal);
     }
-    this.#logged.push({ turn, position: lastOf(group.log), hasEntry, marker, waiting: executed });
+    this.#logged.push({ batch, position: lastOf(group.log), hasEntry, marker, waiting: executed });
   }
 
-  /** Replies, begins the next turn, or completes the retirement, as far as the log allows. */
+  /** Replies, begins the next batch, or completes the retirement, as far as the log allows. */
   #proceed(): void {
     if (!this.isLeading) return;
     if (this.#logged.length > 0) this.#logged = this.#logged.filter((each) => !this.#reply(each));
-    if (this.#turn === undefined && this.#retirement === undefined) {
+    if (this.#batch === undefined && this.#retirement === undefined) {
       this.#leaderLog.repeatFailedCopies();
     }
     this.#schedule();
-    if (this.#retirement === undefined || this.#turn !== undefined) return;
+    if (this.#retirement === undefined || this.#batch !== undefined) return;
     const isWaiting = this.#logged.some(({ waiting }) => waiting.length > 0);
     if (!isWaiting && this.#group.raft.settled === lastOf(this.#group.log))
       this.resign(this.#retirement);
   }
 
-  /** Delivers the results that are due. Returns whether nothing is left to do for the turn. */
-  #reply(logged: LoggedTurn): boolean {
+  /** Delivers the results that are due. Returns whether nothing is left to do for the batch. */
+  #reply(logged: LoggedBatch): boolean {
     const { view } = this.#dependencies.context;
     const { raft } = this.#group;
     const { copies, visible } = this.#leaderLog;
-    const { hasEntry, position, turn } = logged;
+    const { hasEntry, position, batch } = logged;
     if (raft.leader === undefined || visible < position) return false;
     const isCopied = !hasEntry || copies.isCopied(position);
     const members = membersWith(raft.leader, position);
-    if (members.length !== turn.appliedBy.length) {
-      turn.appliedBy.splice(0, Infinity, ...members.map((member) => view.nodeId(member)));
+    if (members.length !== batch.appliedBy.length) {
+      batch.appliedBy.splice(0, Infinity, ...members.map((member) => view.nodeId(member)));
     }
     const hasAll = members.length === this.#group.id.members.length;
     let [lastNeed, isLastMet]: [QuorumRequirement | undefined, boolean] = [undefined, false];
-    logged.waiting = logged.waiting.filter(({ hasWritten, job, result, slots }) => {
-      if (!isCopied && hasWritten && this.#mayBeMoving(slots)) return !job.isDone;
+    logged.waiting = logged.waiting.filter(({ hasWritten, proposal, result, slots }) => {
+      if (!isCopied && hasWritten && this.#mayBeMoving(slots)) return !proposal.isDone;
       if (result.kind === 'passed') {
         const isSettled = this.#group.raft.settled >= position;
-        if (isSettled && copies.isCopiedUpTo(position)) this.#pass(job, position, members);
-        return !job.isDone;
+        if (isSettled && copies.isCopiedUpTo(position)) this.#pass(proposal, position, members);
+        return !proposal.isDone;
       }
-      const need = hasWritten && !hasAll ? requiredCopiesOf(view, this.#group, job) : undefined;
+      const need =
+        hasWritten && !hasAll ? requiredCopiesOf(view, this.#group, proposal) : undefined;
       if (need !== undefined && need !== lastNeed)
         [lastNeed, isLastMet] = [need, hasCopies(view, need, members)];
-      if (need === undefined || isLastMet) job.finish(result);
-      return !job.isDone;
+      if (need === undefined || isLastMet) proposal.finish(result);
+      return !proposal.isDone;
     });
     if (logged.waiting.length > 0) return false;
     if (hasEntry && !isEverywhere(raft, position, this.#group.view)) return false;
-    turn.settled.resolve();
+    batch.settled.resolve();
     return true;
   }
 
-  #mayBeMoving(slots: ExecutedJob['slots']): boolean {
+  #mayBeMoving(slots: ExecutedProposal['slots']): boolean {
     const { handOver } = this.#dependencies;
     return slots?.values().some((slot) => handOver.sidesOf(this.#group, slot).length > 0) ?? true;
   }
 
-  /** Ends a barrier whose entry is settled. A recall needs the replies of all entries up to it. */
-  #pass(job: Job, position: number, members: readonly MemberIndex[]): void {
+  /**
+   * Ends a barrier whose entry is settled. A reply look-up needs the replies of all entries up to
+   * it.
+   */
+  #pass(proposal: Proposal, position: number, members: readonly MemberIndex[]): void {
     const { replies } = this.#dependencies;
-    const recall = recallOf(job);
-    if (recall === undefined) job.finish({ kind: 'passed', position });
+    const lookup = lookupOf(proposal);
+    if (lookup === undefined) proposal.finish({ kind: 'passed', position });
     else if (this.#group.raft.applied >= position) {
-      const recalled = { results: replies.find(recall), completeMs: replies.completeMs, members };
-      job.finish({ kind: 'passed', position, recalled });
+      const foundReplies = {
+        results: replies.find(lookup),
+        completeMs: replies.completeMs,
+        members,
+      };
+      proposal.finish({ kind: 'passed', position, foundReplies });
     }
   }
 }

@@ -1,6 +1,6 @@
-// Sends jobs to the leader of their group, and returns the results of the jobs that other nodes
-// send. A write that may have arrived is sent again only if a recall (recall.ts) shows that it was
-// not executed, so no command is executed twice.
+// Sends proposals to the leader of their group, and returns the results of the proposals that other
+// nodes send. A write that may have arrived is sent again only if a reply look-up (reply-lookup.ts)
+// shows that it was not executed, so no command is executed twice.
 
 import { KvorumError } from '../../base/errors.ts';
 import { LinkedList } from '../../base/linked-list.ts';
@@ -23,9 +23,9 @@ import type { Driver } from './driver.ts';
 import type { Group } from './group.ts';
 import type { PassBarrier } from './hand-over.ts';
 import type { Leaders } from './leaders.ts';
-import type { Job, Lane } from './proposal.ts';
+import type { ClientQueue, Proposal } from './proposal.ts';
 import { type Attempt, DRIFT_FACTOR, type RememberedReplies } from './remembered-replies.ts';
-import type { Recaller } from './reply-lookup.ts';
+import type { ReplyFinder } from './reply-lookup.ts';
 
 /** Results are sent in parts of this size. */
 const PART_BYTES = 8 * 1024 * 1024;
@@ -38,12 +38,12 @@ interface ForwardingDependencies {
   readonly driver: Driver;
   readonly leaders: Leaders;
   readonly pass: PassBarrier;
-  readonly recaller: Recaller;
+  readonly replyFinder: ReplyFinder;
   readonly replies: RememberedReplies;
 }
 
-interface SentJob {
-  readonly job: Job;
+interface SentProposal {
+  readonly proposal: Proposal;
   readonly attempt: Attempt;
 }
 
@@ -71,57 +71,64 @@ export class Forwarding {
     }
   }
 
-  /** Sends jobs of one group, whose lanes must not interleave. Every job ends or is refused. */
-  async send(group: Group, member: MemberIndex, jobs: readonly Job[]): Promise<void> {
-    const { context, leaders, recaller, replies } = this.#dependencies;
+  /**
+   * Sends proposals of one group, whose client queues must not interleave. Every proposal ends or
+   * is refused.
+   */
+  async send(group: Group, member: MemberIndex, proposals: readonly Proposal[]): Promise<void> {
+    const { context, leaders, replyFinder, replies } = this.#dependencies;
     const { isLinearizable } = context.view.keyspace(group.id.keyspace);
     const termMax = isLinearizable ? group.term : Infinity;
-    for (const job of jobs) job.state = 'sent';
-    const sent = jobs.map((job) => ({ job, attempt: job.options.attempt ?? replies.newAttempt() }));
+    for (const proposal of proposals) proposal.state = 'sent';
+    const sent = proposals.map((proposal) => ({
+      proposal,
+      attempt: proposal.options.attempt ?? replies.newAttempt(),
+    }));
     const response = await this.#request(group, member, sent, termMax);
-    // A node that relays leaves the recall to the client's node.
-    const recall = async (lost: readonly SentJob[]) => {
-      const own = lost.filter(({ job }) => job.options.attempt === undefined);
-      const isNeeded = own.length === lost.length && own.some(({ job }) => job.mayHaveWritten);
-      return isNeeded ? await recaller.recall(group, own) : lost.map(({ job }) => job);
+    // A node that relays leaves the reply look-up to the client's node.
+    const lookUp = async (lost: readonly SentProposal[]) => {
+      const own = lost.filter(({ proposal }) => proposal.options.attempt === undefined);
+      const isNeeded =
+        own.length === lost.length && own.some(({ proposal }) => proposal.mayHaveWritten);
+      return isNeeded ? await replyFinder.lookUp(group, own) : lost.map(({ proposal }) => proposal);
     };
     const results = response.kind === 'log-executed' && (await this.#resultsOf(member, response));
-    if (response.kind === 'log-executed' && results && results.length === jobs.length) {
+    if (response.kind === 'log-executed' && results && results.length === proposals.length) {
       this.#learn(group, member, response);
       for (let index = 0; index < results.length; index++) {
         const result = results[index] as Result;
-        if (result.kind === 'refused') jobs[index]?.refuse();
-        else if (result.kind !== 'unknown') jobs[index]?.finish(result);
+        if (result.kind === 'refused') proposals[index]?.refuse();
+        else if (result.kind !== 'unknown') proposals[index]?.finish(result);
       }
       const unknown = sent.filter((_, index) => results[index]?.kind === 'unknown');
       if (unknown.length > 0)
-        for (const job of await recall(unknown)) job.finish({ kind: 'unknown' });
+        for (const proposal of await lookUp(unknown)) proposal.finish({ kind: 'unknown' });
       return;
     }
     leaders.forget(group, member);
     const wasSent = response.kind === 'lost' ? response.wasSent : response.kind !== 'refused';
-    const open = wasSent ? await recall(sent) : jobs;
-    if (wasSent && isLinearizable && open.some((job) => job.mayHaveWritten)) {
+    const open = wasSent ? await lookUp(sent) : proposals;
+    if (wasSent && isLinearizable && open.some((proposal) => proposal.mayHaveWritten)) {
       await this.#outlast(group, termMax, open);
     }
-    for (const job of open) {
-      if (wasSent) job.abandon();
-      else job.refuse();
+    for (const proposal of open) {
+      if (wasSent) proposal.abandon();
+      else proposal.refuse();
     }
   }
 
-  #request(group: Group, member: MemberIndex, sent: readonly SentJob[], termMax: number) {
+  #request(group: Group, member: MemberIndex, sent: readonly SentProposal[], termMax: number) {
     const { clocks, context } = this.#dependencies;
     const sentMs = context.clock.monotonicMs();
     let [stream, longestMs, hops] = [0, 0, 0];
-    let lane: Lane | undefined;
+    let queue: ClientQueue | undefined;
     const commands = encodeCommands(
-      sent.map(({ job: { command, lane: own, options }, attempt: first }) => {
+      sent.map(({ proposal: { command, queue: own, options }, attempt: first }) => {
         const ageMs = Math.ceil((sentMs - first.sentMs) * DRIFT_FACTOR);
         const attempt = { sender: first.sender, number: first.number, ageMs };
         const leftMs = Math.max(0, Math.floor(options.deadlineMs - sentMs));
-        if (own !== lane) stream += 1;
-        lane = own;
+        if (own !== queue) stream += 1;
+        queue = own;
         longestMs = Math.max(longestMs, leftMs);
         hops = Math.max(hops, options.hops ?? 0);
         const ownMax =
@@ -139,9 +146,9 @@ export class Forwarding {
     const link = this.#inFlight.add(inFlight);
     // These writes must wait for a later term anyway, and a live leader replies before that.
     const { isLinearizable } = context.view.keyspace(keyspace);
-    const jobs = sent.map(({ job }) => job);
-    const mayWait = isLinearizable && jobs.some((job) => job.mayHaveWritten);
-    const onBroken = () => void this.#outlast(group, termMax, jobs).then(inFlight.giveUp);
+    const proposals = sent.map(({ proposal }) => proposal);
+    const mayWait = isLinearizable && proposals.some((proposal) => proposal.mayHaveWritten);
+    const onBroken = () => void this.#outlast(group, termMax, proposals).then(inFlight.giveUp);
     const budgetMs = longestMs + GRACE_MS;
     void clocks.forward(member, build, budgetMs, mayWait ? onBroken : undefined).then(resolve);
     return promise.finally(() => this.#inFlight.remove(link));
@@ -181,11 +188,11 @@ export class Forwarding {
    * has begun. In a linearizable keyspace, the next read must settle a write whose outcome is
    * unknown.
    */
-  async #outlast(group: Group, termMax: number, jobs: readonly Job[]): Promise<void> {
+  async #outlast(group: Group, termMax: number, proposals: readonly Proposal[]): Promise<void> {
     const { context, pass } = this.#dependencies;
     const { clock } = context;
-    const term = Math.max(termMax, ...jobs.map(({ options }) => options.termMax ?? 0));
-    const endMs = Math.max(...jobs.map(({ options }) => options.deadlineMs));
+    const term = Math.max(termMax, ...proposals.map(({ options }) => options.termMax ?? 0));
+    const endMs = Math.max(...proposals.map(({ options }) => options.deadlineMs));
     if (clock.monotonicMs() >= endMs) return;
     const { promise, resolve } = Promise.withResolvers<void>();
     const timer = clock.after(endMs - clock.monotonicMs(), resolve);

@@ -4,7 +4,7 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { sleep, type Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { localFirst } from '../../protocol/cluster-view.ts';
-import type { TurnDependencies } from './batch.ts';
+import type { BatchDependencies } from './batch.ts';
 import { Executor } from './executor.ts';
 import { type Group, LOYALTY_MS } from './group.ts';
 import type { Recovery } from './recovery.ts';
@@ -20,7 +20,7 @@ export type Destination = Executor | MemberIndex | undefined;
 export class Leaders {
   /** Whether this node is shutting down, and leads nothing. */
   isStopping = false;
-  readonly #dependencies: TurnDependencies;
+  readonly #dependencies: BatchDependencies;
   readonly #recovery: Recovery;
   readonly #requestLeader: (group: Group) => Promise<unknown>;
   readonly #elections = new Map<Group, Promise<Destination>>();
@@ -35,7 +35,7 @@ export class Leaders {
 
   /** `requestLeader` sends a request to the group that makes another member lead it. */
   constructor(
-    dependencies: TurnDependencies,
+    dependencies: BatchDependencies,
     recovery: Recovery,
     requestLeader: (group: Group) => Promise<unknown>,
   ) {

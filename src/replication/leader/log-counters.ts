@@ -3,15 +3,15 @@
 export interface LogCounters {
   /** Number of elections that this node has won. */
   electionsWon: number;
-  /** Number of turns that this node has logged or replied to as a leader, and of their commands. */
-  turns: number;
+  /** Number of batches that this node has executed as a leader, and of their commands. */
+  batches: number;
   commands: number;
-  /** Number of times that a turn ran again, by the reason. */
+  /** Number of times that a batch ran again, by the reason. */
   readonly reruns: { disk: number; newer: number };
   /** Number of commands that ran without the log, because it was not available. */
   direct: number;
 }
 
 export function createLogCounters(): LogCounters {
-  return { electionsWon: 0, turns: 0, commands: 0, reruns: { disk: 0, newer: 0 }, direct: 0 };
+  return { electionsWon: 0, batches: 0, commands: 0, reruns: { disk: 0, newer: 0 }, direct: 0 };
 }

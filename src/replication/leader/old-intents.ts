@@ -19,14 +19,14 @@ import { covers, type VersionVector } from '../../causality/version-vector.ts';
 import { readMany } from '../../protocol/field-codec.ts';
 import { readTransactionItem, type TransactionItem } from '../../protocol/retired-requests.ts';
 import { bytesWithCrc, CLOSING_BRACE, slotOf } from '../../ring/slot.ts';
-import type { Draft } from './write-set.ts';
+import type { WriteSet } from './write-set.ts';
 
 const FORMAT = 1;
 const KEY_PREFIX = '\0kvorum:intent:';
 
 /** Returns the stored intent of a slot, if there is one. */
-export function findIntent(draft: Draft, slot: Slot): Sibling | undefined {
-  const latest = latestOf(draft.objectOf(slot, intentKeyOf(slot)));
+export function findIntent(writeSet: WriteSet, slot: Slot): Sibling | undefined {
+  const latest = latestOf(writeSet.objectOf(slot, intentKeyOf(slot)));
   return latest !== undefined && isLive(latest, 0) ? latest : undefined;
 }
 
@@ -34,8 +34,8 @@ export function findIntent(draft: Draft, slot: Slot): Sibling | undefined {
  * Writes what the slot's transaction has not written yet, and deletes its intent. A transaction
  * that has not begun is dropped if another write came first. `watermark` is that of the slot.
  */
-export function finishIntent(draft: Draft, slot: Slot, watermark: VersionVector): void {
-  const intent = findIntent(draft, slot);
+export function finishIntent(writeSet: WriteSet, slot: Slot, watermark: VersionVector): void {
+  const intent = findIntent(writeSet, slot);
   if (intent === undefined) return;
   // A purged intent means that all replicas had the same keys, and is about to be erased.
   const { time, items } = covers(watermark, intent.dot) ? NO_INTENT : decodeIntent(intent.value);
@@ -44,7 +44,7 @@ export function finishIntent(draft: Draft, slot: Slot, watermark: VersionVector)
   const keys = items
     .filter(({ change }) => change !== 'none')
     .map((item) => {
-      const object = draft.objectOf(slot, item.key);
+      const object = writeSet.objectOf(slot, item.key);
       const isDone = covers(object.context, next) || latestOf(object)?.time === time;
       const isUntouched = object.siblings.every((sibling) => isSeen(sibling, item.context));
       return { ...item, isDone, isOpen: !isDone && isUntouched };
@@ -54,10 +54,10 @@ export function finishIntent(draft: Draft, slot: Slot, watermark: VersionVector)
     isMarked || keys.some(({ isDone }) => isDone) || keys.every(({ isOpen }) => isOpen);
   for (const { key, put, isDone, isOpen } of mayFinish ? keys : []) {
     // A lost leader may return with the same write, which must not replace what follows this one.
-    if (isOpen) draft.replace(slot, key, put, 'repeated');
-    else if (isDone) draft.replicate(slot, key);
+    if (isOpen) writeSet.replace(slot, key, put, 'repeated');
+    else if (isDone) writeSet.replicate(slot, key);
   }
-  draft.replace(slot, intentKeyOf(slot), undefined, 'blind');
+  writeSet.replace(slot, intentKeyOf(slot), undefined, 'blind');
 }
 
 const NO_INTENT = { time: 0, items: [] };

@@ -1,4 +1,4 @@
-// A draft as one run of a program sees it (protocol/execution.ts). It admits each slot that the
+// A write set as one run of a program sees it (protocol/execution.ts). It admits each slot that the
 // program uses beyond its first.
 
 import { KvorumError } from '../../base/errors.ts';
@@ -11,24 +11,24 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Result } from '../../protocol/log-commands.ts';
 import type { WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
-import { DraftPages } from '../pages/write-set-pages.ts';
+import { WriteSetPages } from '../pages/write-set-pages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { TurnReads } from './batch-reads.ts';
+import type { BatchReads } from './batch-reads.ts';
 import { intentKeyOf } from './old-intents.ts';
-import type { Draft } from './write-set.ts';
+import type { WriteSet } from './write-set.ts';
 
 type Partitioning = ReplicationContext['partitioning'];
 
-/** What the programs of one turn share. */
+/** What the programs of one batch share. */
 export interface ProgramSetting {
   readonly partitioning: Partitioning;
-  readonly reads: TurnReads;
-  /** See TurnSetting. */
+  readonly reads: BatchReads;
+  /** See BatchSetting. */
   readonly cleanSlots: ReadonlySet<Slot>;
   /** Whether the group executes the commands of the slot. */
   mayUse(slot: Slot): boolean;
-  /** Records that the draft uses a slot. */
-  enter(draft: Draft, slot: Slot): void;
+  /** Records that the write set uses a slot. */
+  enter(writeSet: WriteSet, slot: Slot): void;
 }
 
 interface SlotKey {
@@ -41,38 +41,38 @@ export class ProgramExecution implements Execution {
   readonly nowMs: number;
   readonly laterCommandCount: number;
   readonly #setting: ProgramSetting;
-  readonly #draft: Draft;
+  readonly #writeSet: WriteSet;
   readonly #home: Slot;
   #isDeclined = false;
   #admission: ReturnType<Partitioning['admit']> | 'unasked' = 'unasked';
 
   constructor(
     setting: ProgramSetting,
-    draft: Draft,
+    writeSet: WriteSet,
     { home, laterCommandCount }: { home: Slot; laterCommandCount: number },
   ) {
     this.laterCommandCount = laterCommandCount;
-    this.keyspace = draft.keyspace;
-    this.nowMs = draft.nowMs;
+    this.keyspace = writeSet.keyspace;
+    this.nowMs = writeSet.nowMs;
     this.#setting = setting;
-    this.#draft = draft;
+    this.#writeSet = writeSet;
     this.#home = home;
   }
 
   get isIncomplete(): boolean {
-    return this.#draft.isIncomplete;
+    return this.#writeSet.isIncomplete;
   }
 
   get(key: Buffer) {
-    return this.#draft.get(this.#enter(key), key);
+    return this.#writeSet.get(this.#enter(key), key);
   }
 
   write(request: WriteRequest) {
-    return this.#draft.write(this.#enter(request.key), request, true);
+    return this.#writeSet.write(this.#enter(request.key), request, true);
   }
 
   pagesOf(key: Buffer, id: CollectionId): StoredPages {
-    return new DraftPages(this.#draft, { slot: this.#enter(key), key }, id);
+    return new WriteSetPages(this.#writeSet, { slot: this.#enter(key), key }, id);
   }
 
   refusalOf(slot: Slot): KvorumError | undefined {
@@ -96,20 +96,20 @@ export class ProgramExecution implements Execution {
   }
 
   checkpoint(): () => void {
-    return this.#draft.checkpoint();
+    return this.#writeSet.checkpoint();
   }
 
   decline(): void {
     this.#isDeclined = true;
   }
 
-  /** Ends the run with the bytes that the runner has returned. Throws the draft's failure. */
+  /** Ends the run with the bytes that the runner has returned. Throws the write set's failure. */
   finish(result: Buffer): MaybePromise<Result> {
-    const draft = this.#draft;
+    const writeSet = this.#writeSet;
     const isDeclined = this.#isDeclined;
-    if (draft.failure !== undefined) throw draft.failure;
-    if (isDeclined) draft.undoTo(0);
-    const receipt = draft.hasWritten ? draft.writeReceipt : undefined;
+    if (writeSet.failure !== undefined) throw writeSet.failure;
+    if (isDeclined) writeSet.undoTo(0);
+    const receipt = writeSet.hasWritten ? writeSet.writeReceipt : undefined;
     const executed = { kind: 'executed', result, receipt, isDeclined } as const;
     // The first request across slots waits until the cluster has recorded its consequence.
     return this.#admission instanceof Promise ? this.#admission.then(() => executed) : executed;
@@ -119,7 +119,7 @@ export class ProgramExecution implements Execution {
     const slot = slotOf(key);
     const refusal = this.refusalOf(slot);
     if (refusal !== undefined) throw refusal;
-    this.#setting.enter(this.#draft, slot);
+    this.#setting.enter(this.#writeSet, slot);
     return slot;
   }
 
@@ -128,7 +128,7 @@ export class ProgramExecution implements Execution {
     const { reads } = this.#setting;
     const { heldBytesMax } = commandLimits();
     const missing = keys.filter(({ slot, key }) => {
-      return reads.bytes <= heldBytesMax && !this.#draft.prefetch(slot, key);
+      return reads.bytes <= heldBytesMax && !this.#writeSet.prefetch(slot, key);
     });
     if (missing.length === 0) return undefined;
     return reads.load(heldBytesMax).then(() => this.#load(missing));

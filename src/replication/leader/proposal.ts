@@ -1,11 +1,12 @@
-// A job is one command on its way to the leader and back. A lane holds the jobs of one client
-// connection, and keeps them in order across retries:
+// A proposal is one command on its way to the leader and back. A client queue holds the proposals
+// of one client connection, and keeps them in order across retries:
 //
-// - The jobs that are waiting leave together. Later jobs wait until all of them have finished,
-//   unless they can join them in the queue of the same local executor.
-// - In a sequential lane, a job also waits for the earlier jobs of other replica groups, because no
-//   leader orders two groups. That wait does not count against its deadline.
-// - Once a job is refused, so are the jobs behind it. They all leave again, in their order.
+// - The proposals that are waiting leave together. Later proposals wait until all of them have
+//   finished, unless they can join them in the queue of the same local executor.
+// - In a sequential client queue, a proposal also waits for the earlier proposals of other replica
+//   groups, because no leader orders two groups. That wait does not count against its deadline.
+// - Once a proposal is refused, so are the proposals behind it. They all leave again, in their
+//   order.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Link } from '../../base/linked-list.ts';
@@ -15,122 +16,124 @@ import type { Group } from './group.ts';
 import type { Attempt } from './remembered-replies.ts';
 
 /** `direct`: the log is not available, and the caller has run the command without it. */
-export type JobResult = Result | { readonly kind: 'direct' };
+export type ProposalResult = Result | { readonly kind: 'direct' };
 
-export interface JobOptions {
+export interface ProposalOptions {
   readonly command: Command;
   readonly keyspace: KeyspaceNumber;
   /** The data center of the node that the client is connected to. */
   readonly home: string;
-  /** The monotonic time after which the command must not be logged; see Lane.resume(). */
+  /** The monotonic time after which the command must not be logged; see ClientQueue.resume(). */
   deadlineMs: number;
   /** The group of a barrier. Other commands go to the current group of their slot. */
   readonly group?: Group | undefined;
-  /** For a job from another node: how many nodes it has passed. */
+  /** For a proposal from another node: how many nodes it has passed. */
   readonly hops?: number | undefined;
-  /** For a job from another node: that node, and the attempt that it has passed on. */
+  /** For a proposal from another node: that node, and the attempt that it has passed on. */
   readonly from?: MemberIndex | undefined;
   readonly attempt?: Attempt | undefined;
-  /** The highest term in which the job may be executed. */
+  /** The highest term in which the proposal may be executed. */
   readonly termMax?: number | undefined;
   /** Runs the command without the log. Never rejects. */
   readonly runDirectly?: (() => Promise<unknown>) | undefined;
-  /** Whether the command must run without the log, though in the order of its lane. */
+  /** Whether the command must run without the log, though in the order of its client queue. */
   readonly isDirect?: boolean | undefined;
   /** Whether the command is one read, which need not wait for the reads of other groups. */
   readonly isSingleRead?: boolean | undefined;
-  readonly onResult: (result: JobResult) => void;
+  readonly onResult: (result: ProposalResult) => void;
 }
 
 /**
- * `pending`: the job has certainly had no effect yet. `sent`: another node or the caller runs it,
- * and reports in time. `logged`: it is part of a finished turn of the local executor.
+ * `pending`: the proposal has certainly had no effect yet. `sent`: another node or the caller runs
+ * it, and reports in time. `logged`: it is part of a finished batch of the local executor.
  */
-type JobState = 'pending' | 'sent' | 'logged' | 'done';
+type ProposalState = 'pending' | 'sent' | 'logged' | 'done';
 
-export class Job {
-  readonly options: JobOptions;
+export class Proposal {
+  readonly options: ProposalOptions;
   readonly command: Command;
-  readonly lane: Lane;
-  /** The job's place in its lane. */
+  readonly queue: ClientQueue;
+  /** The proposal's place in its client queue. */
   readonly number: number;
-  state: JobState = 'pending';
-  /** Whether the job has left its lane, and has neither finished nor been refused. */
+  state: ProposalState = 'pending';
+  /** Whether the proposal has left its client queue, and has neither finished nor been refused. */
   isOpen = false;
-  /** Whether the logged job has written anything. */
+  /** Whether the logged proposal has written anything. */
   hasWritten = false;
-  onDone: ((job: Job) => void) | undefined;
-  /** The job's link in the router's list of unfinished jobs. */
-  link: Link<Job> | undefined;
+  onDone: ((proposal: Proposal) => void) | undefined;
+  /** The proposal's link in the router's list of unfinished proposals. */
+  link: Link<Proposal> | undefined;
 
-  constructor(options: JobOptions, lane: Lane) {
+  constructor(options: ProposalOptions, queue: ClientQueue) {
     this.options = options;
     this.command = options.command;
-    this.lane = lane;
-    this.number = lane.add(this);
+    this.queue = queue;
+    this.number = queue.add(this);
   }
 
   get isDone(): boolean {
     return this.state === 'done';
   }
 
-  /** Whether repeating the job could repeat a write. */
+  /** Whether repeating the proposal could repeat a write. */
   get mayHaveWritten(): boolean {
     if (this.state === 'logged') return this.hasWritten;
     return this.command.kind === 'write' || this.command.kind === 'program';
   }
 
-  finish(result: JobResult): void {
+  finish(result: ProposalResult): void {
     if (this.isDone) return;
     this.state = 'done';
-    if (result.kind === 'executed' && result.isDeclined) this.lane.decline(this);
-    if (result.kind === 'late' || result.kind === 'unknown') this.lane.heldSinceMs = undefined;
+    if (result.kind === 'executed' && result.isDeclined) this.queue.decline(this);
+    if (result.kind === 'late' || result.kind === 'unknown') this.queue.heldSinceMs = undefined;
     this.onDone?.(this);
     this.options.onResult(result);
-    this.lane.close(this);
+    this.queue.close(this);
   }
 
-  /** Returns a job that was not executed to its lane. */
+  /** Returns a proposal that was not executed to its client queue. */
   refuse(): void {
-    if (!this.isDone) this.lane.refuse(this);
+    if (!this.isDone) this.queue.refuse(this);
   }
 
-  /** Ends a job that may have been executed, but whose result is lost. */
+  /** Ends a proposal that may have been executed, but whose result is lost. */
   abandon(): void {
     if (this.isDone) return;
     if (this.mayHaveWritten) this.finish({ kind: 'unknown' });
-    // A repeated read must not see a later write of its own lane.
-    else if (this.lane.isLastOpen(this)) this.refuse();
+    // A repeated read must not see a later write of its own client queue.
+    else if (this.queue.isLastOpen(this)) this.refuse();
     else this.finish({ kind: 'late' });
   }
 }
 
-export function waitOf({ command }: Job): Wait | undefined {
+export function waitOf({ command }: Proposal): Wait | undefined {
   return command.kind === 'program' ? command.wait : undefined;
 }
 
-export class Lane {
-  /** The jobs that have not left, in order. */
-  waiting: Job[] = [];
-  /** The local executor that has all open jobs in its queue or behind it, if there is one. */
+export class ClientQueue {
+  /** The proposals that have not left, in order. */
+  waiting: Proposal[] = [];
+  /** The local executor that has all open proposals in its queue or behind it, if there is one. */
   executor: object | undefined;
   /** See CommandStream.isSequential. */
   isSequential = false;
   /**
-   * The monotonic time since which the waiting jobs wait for another group. A timeout clears it, so
-   * that the jobs of a pipeline do not time out one after the other.
+   * The monotonic time since which the waiting proposals wait for another group. A timeout clears
+   * it, so that the proposals of a pipeline do not time out one after the other.
    */
   heldSinceMs: number | undefined;
-  /** Called when the waiting jobs may leave. Undefined for jobs that another node retries. */
-  readonly #onReady: ((lane: Lane, isRetry: boolean) => void) | undefined;
-  #refused: Job[] = [];
+  /**
+   * Called when the waiting proposals may leave. Undefined for proposals that another node retries.
+   */
+  readonly #onReady: ((queue: ClientQueue, isRetry: boolean) => void) | undefined;
+  #refused: Proposal[] = [];
   #count = 0;
   #open = 0;
   #lastOpened = 0;
   #refusedFrom = Number.POSITIVE_INFINITY;
   #declinedFrom = Number.POSITIVE_INFINITY;
 
-  constructor(onReady?: (lane: Lane, isRetry: boolean) => void) {
+  constructor(onReady?: (queue: ClientQueue, isRetry: boolean) => void) {
     this.#onReady = onReady;
   }
 
@@ -142,61 +145,61 @@ export class Lane {
     return this.#refusedFrom !== Number.POSITIVE_INFINITY;
   }
 
-  /** Adds a new job, and returns its number. */
-  add(job: Job): number {
-    this.waiting.push(job);
+  /** Adds a new proposal, and returns its number. */
+  add(proposal: Proposal): number {
+    this.waiting.push(proposal);
     this.#count += 1;
     return this.#count;
   }
 
-  /** Extends the deadlines of the waiting jobs by the time that another group has taken. */
+  /** Extends the deadlines of the waiting proposals by the time that another group has taken. */
   resume(nowMs: number): void {
     const heldMs = nowMs - (this.heldSinceMs ?? nowMs);
     this.heldSinceMs = undefined;
     for (const { options } of this.waiting) options.deadlineMs += heldMs;
   }
 
-  open(job: Job): void {
-    job.isOpen = true;
+  open(proposal: Proposal): void {
+    proposal.isOpen = true;
     this.#open += 1;
-    this.#lastOpened = job.number;
+    this.#lastOpened = proposal.number;
   }
 
-  isLastOpen({ number }: Job): boolean {
+  isLastOpen({ number }: Proposal): boolean {
     return number === this.#lastOpened;
   }
 
-  countOpenAfter({ number }: Job): number {
+  countOpenAfter({ number }: Proposal): number {
     return Math.max(0, this.#lastOpened - number);
   }
 
-  isBehindRefusal({ number }: Job): boolean {
+  isBehindRefusal({ number }: Proposal): boolean {
     return number > this.#refusedFrom;
   }
 
-  isBehindDecline({ number }: Job): boolean {
+  isBehindDecline({ number }: Proposal): boolean {
     return number > this.#declinedFrom;
   }
 
-  decline({ number }: Job): void {
+  decline({ number }: Proposal): void {
     this.#declinedFrom = Math.min(this.#declinedFrom, number);
   }
 
-  refuse(job: Job): void {
-    this.#refusedFrom = Math.min(this.#refusedFrom, job.number);
+  refuse(proposal: Proposal): void {
+    this.#refusedFrom = Math.min(this.#refusedFrom, proposal.number);
     if (this.#onReady === undefined) {
-      job.finish({ kind: 'refused' });
+      proposal.finish({ kind: 'refused' });
       return;
     }
-    job.state = 'pending';
-    job.hasWritten = false;
-    this.#refused.push(job);
-    this.close(job);
+    proposal.state = 'pending';
+    proposal.hasWritten = false;
+    this.#refused.push(proposal);
+    this.close(proposal);
   }
 
-  close(job: Job): void {
-    if (!job.isOpen) return;
-    job.isOpen = false;
+  close(proposal: Proposal): void {
+    if (!proposal.isOpen) return;
+    proposal.isOpen = false;
     this.#open -= 1;
     if (this.#open > 0 || this.#onReady === undefined) return;
     const isRetry = this.#refused.length > 0;

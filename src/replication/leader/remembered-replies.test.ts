@@ -33,7 +33,7 @@ test('replies are forgotten by size and by age, and then no longer count as comp
   equal(replies.find({ sender: SENDER + 1, numbers: [3] })[0]?.length, 0);
 });
 
-test('an attempt from before skipped entries is fenced, because they may have recalled it', () => {
+test('an attempt from before skipped entries is fenced, because they may have looked it up', () => {
   let nowMs = 10;
   const replies = new RememberedReplies({ monotonicMs: () => nowMs }, 1);
   const early = replies.newAttempt();

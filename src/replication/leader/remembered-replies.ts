@@ -1,19 +1,20 @@
-// The replies that recent log entries carry. A node that has lost the reply to a write recalls it
-// from the next leader (recall.ts), so a change of leader does not swallow a popped element.
+// The replies that recent log entries carry. A node that has lost the reply to a write looks it up
+// on the next leader (reply-lookup.ts), so a change of leader does not swallow a popped element.
 //
 //   replies   varint count │ fence* │ reply*
 //   fence     varint sender │ varint number: no later entry has the sender's attempts up to it
 //   reply     varint sender │ varint number │ bytes results (protocol/log-commands.ts)
 //
-// The replies are kept as they arrive and searched only for a recall, which is rare. They are not
-// stored apart from the log: a node that restarts or skips entries knows since when it is complete.
+// The replies are kept as they arrive and searched only for a reply look-up, which is rare. They
+// are not stored apart from the log: a node that restarts or skips entries knows since when it is
+// complete.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { Slabs } from '../../base/slabs.ts';
 import type { Clock } from '../../host/host.ts';
-import type { Recall } from '../../protocol/log-commands.ts';
+import type { ReplyLookup } from '../../protocol/log-commands.ts';
 
-/** A recall comes within the deadline of its commands, which is a few seconds. */
+/** A reply look-up comes within the deadline of its commands, which is a few seconds. */
 const REMEMBERED_MS = 30_000;
 const REMEMBERED_BYTES_MAX = 16 * 1024 * 1024;
 /** The memory that the replies of one entry take in addition to their bytes. */
@@ -96,7 +97,7 @@ export class RememberedReplies {
     this.#fences.set(sender, Math.max(number, this.#fences.get(sender) ?? 0));
   }
 
-  /** Whether the attempt may have been recalled, so that its sender takes it for not executed. */
+  /** Whether the attempt may have been looked up, so that its sender takes it for not executed. */
   isFenced({ number, sender, sentMs }: Attempt): boolean {
     return sentMs <= this.#missedMs || number <= (this.#fences.get(sender) ?? 0);
   }
@@ -108,7 +109,7 @@ export class RememberedReplies {
   }
 
   /** Returns the encoded result of each attempt, which is empty if none is remembered. */
-  find({ numbers, sender }: Recall): Buffer[] {
+  find({ numbers, sender }: ReplyLookup): Buffer[] {
     const found = new Map(numbers.map((number): [number, Buffer] => [number, NO_RESULT]));
     for (let each = this.#oldest; each !== undefined; each = each.next) {
       for (const r = new ByteReader(each.replies); r.left > 0; ) {

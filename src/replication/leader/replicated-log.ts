@@ -5,7 +5,7 @@
 //   router ──► leader: execute ──────► check ──► commit ──► apply ──► reply
 //   router.ts  batch.ts, write-set.ts  check.ts  driver.ts  apply.ts  executor.ts
 //
-// This file assembles the parts, and translates between client requests and jobs.
+// This file assembles the parts, and translates between client requests and proposals.
 
 import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
@@ -53,10 +53,10 @@ import { Groups } from './groups.ts';
 import { HandOver } from './hand-over.ts';
 import { Leaders } from './leaders.ts';
 import { createLogCounters } from './log-counters.ts';
-import type { Job, JobOptions, JobResult } from './proposal.ts';
+import type { Proposal, ProposalOptions, ProposalResult } from './proposal.ts';
 import { Recovery } from './recovery.ts';
 import { RememberedReplies } from './remembered-replies.ts';
-import { Recaller } from './reply-lookup.ts';
+import { ReplyFinder } from './reply-lookup.ts';
 import { Router } from './router.ts';
 
 /** Maximum time for which a flush suspends elections. A flush that takes longer is repeated. */
@@ -84,7 +84,7 @@ export interface Routing<Outcome> {
 }
 
 type Submission = Pick<
-  JobOptions,
+  ProposalOptions,
   'command' | 'keyspace' | 'group' | 'runDirectly' | 'isDirect' | 'isSingleRead'
 > & {
   readonly home?: string | undefined;
@@ -108,7 +108,7 @@ export class ReplicatedLog implements Programs {
   constructor(context: ReplicationContext, { clocks, merger }: LogDependencies) {
     // The origin of this clock is random, and differs after each start.
     const replies = new RememberedReplies(context.clock, Math.floor(context.peers.clockMs()));
-    const recaller = new Recaller(context, (group, command) => {
+    const replyFinder = new ReplyFinder(context, (group, command) => {
       return this.#run({ command, keyspace: group.id.keyspace, group });
     });
     const driver = new Driver(context, replies);
@@ -124,7 +124,7 @@ export class ReplicatedLog implements Programs {
     const runner = () => this.#runner;
     const { counters } = this;
     const leaders = new Leaders(
-      { context, counters, driver, merger, groups, handOver, runner, replies, recaller },
+      { context, counters, driver, merger, groups, handOver, runner, replies, replyFinder },
       recovery,
       (group) => pass(group, { kind: 'barrier', epoch: 0, above: 0 }),
     );
@@ -135,7 +135,7 @@ export class ReplicatedLog implements Programs {
       leaders,
       pass,
       replies,
-      recaller,
+      replyFinder,
     });
     this.#router = new Router({
       ...{ context, groups, leaders, forwarding },
@@ -242,9 +242,12 @@ export class ReplicatedLog implements Programs {
       start: ({ keyspace, program, slot }, { ms, ...wait }) => {
         // A cancellation has no program, and must not fail.
         if (program.length > 0) refuseDropped(this.#context.view.keyspace(keyspace));
-        const { promise, resolve } = Promise.withResolvers<JobResult>();
+        const { promise, resolve } = Promise.withResolvers<ProposalResult>();
         const command = { kind: 'program', slot, program, wait } as const;
-        return { job: this.#enqueue({ command, keyspace, extraMs: ms }, resolve), result: promise };
+        return {
+          proposal: this.#enqueue({ command, keyspace, extraMs: ms }, resolve),
+          result: promise,
+        };
       },
       outcomeOf: ({ keyspace, program, slot }, result) => {
         if (result.kind === 'executed') return result;
@@ -285,7 +288,7 @@ export class ReplicatedLog implements Programs {
   }
 
   #route<Outcome>(submission: Submission, { direct, isDirect }: Routing<Outcome>) {
-    return new Promise<Outcome | JobResult>((resolve, reject) => {
+    return new Promise<Outcome | ProposalResult>((resolve, reject) => {
       const runDirectly =
         direct &&
         (() => {
@@ -296,11 +299,11 @@ export class ReplicatedLog implements Programs {
     });
   }
 
-  #run(submission: Submission): Promise<JobResult> {
+  #run(submission: Submission): Promise<ProposalResult> {
     return new Promise((resolve) => this.#enqueue(submission, resolve));
   }
 
-  #enqueue(submission: Submission, onResult: JobOptions['onResult']): Job {
+  #enqueue(submission: Submission, onResult: ProposalOptions['onResult']): Proposal {
     const { clock, requestMs, view } = this.#context;
     const { command, keyspace, group, runDirectly, isDirect, isSingleRead, stream } = submission;
     const deadlineMs = clock.monotonicMs() + requestMs + (submission.extraMs ?? 0);
@@ -319,7 +322,7 @@ export class ReplicatedLog implements Programs {
   /** Returns the outcome of a command that did not succeed. Throws errors in the request. */
   #failureOf(
     { command, home, keyspace }: Submission,
-    result: JobResult,
+    result: ProposalResult,
   ): Extract<WriteOutcome, { kind: 'not-applied' | 'indeterminate' }> {
     const { view } = this.#context;
     const group = this.#groups.ofSlot(keyspace, 'slot' in command ? command.slot : (0 as Slot));

@@ -1,6 +1,6 @@
-// Finds out what became of commands whose leader failed before it replied. A recall is a barrier
-// that names their attempts. Its entry fences these attempts, so each of them is either in an
-// earlier entry, whose replies the leader remembers (remembered-replies.ts), or will never be
+// Finds out what became of commands whose leader failed before it replied. A reply look-up is a
+// barrier that names their attempts. Its entry fences these attempts, so each of them is either in
+// an earlier entry, whose replies the leader remembers (remembered-replies.ts), or will never be
 // executed.
 
 import { KvorumError } from '../../base/errors.ts';
@@ -8,39 +8,39 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type Barrier, decodeResults, type Result } from '../../protocol/log-commands.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Group } from './group.ts';
-import type { Job, JobResult, Lane } from './proposal.ts';
+import type { ClientQueue, Proposal, ProposalResult } from './proposal.ts';
 import type { Attempt } from './remembered-replies.ts';
 import { hasCopies, requiredCopiesOf } from './required-copies.ts';
 
-/** A job whose outcome depends on whether an attempt was committed. */
-export interface OpenJob {
-  readonly job: Job;
-  /** Undefined if the job is known to have had no effect. */
+/** A proposal whose outcome depends on whether an attempt was committed. */
+export interface OpenProposal {
+  readonly proposal: Proposal;
+  /** Undefined if the proposal is known to have had no effect. */
   readonly attempt: Attempt | undefined;
   /** The result if the attempt was committed. By default it is the remembered one. */
   readonly result?: Result | undefined;
 }
 
-/** What the leader has reported (see Recalled), in terms of this node. */
+/** What the leader has reported (see FoundReplies), in terms of this node. */
 interface Findings {
   readonly found: ReadonlyMap<Attempt, Buffer>;
   readonly completeSinceMs: number;
   readonly members: readonly MemberIndex[];
 }
 
-interface Batch {
+interface SharedLookup {
   readonly attempts: Set<Attempt>;
   readonly findings: Promise<Findings | undefined>;
 }
 
-type RunBarrier = (group: Group, barrier: Barrier) => Promise<JobResult>;
+type RunBarrier = (group: Group, barrier: Barrier) => Promise<ProposalResult>;
 
 const SETTLED = Promise.resolve();
 
-export class Recaller {
+export class ReplyFinder {
   readonly #context: ReplicationContext;
   readonly #run: RunBarrier;
-  readonly #batches = new Map<Group, Batch>();
+  readonly #shared = new Map<Group, SharedLookup>();
 
   constructor(context: ReplicationContext, run: RunBarrier) {
     this.#context = context;
@@ -48,75 +48,83 @@ export class Recaller {
   }
 
   /**
-   * Ends the jobs that were executed, and returns the others to their lanes. Resolves with the jobs
-   * whose outcome remains unknown. The jobs of a lane must be in their order.
+   * Ends the proposals that were executed, and returns the others to their client queues. Resolves
+   * with the proposals whose outcome remains unknown. The proposals of a client queue must be in
+   * their order.
    */
-  async recall(group: Group, open: readonly OpenJob[]): Promise<Job[]> {
+  async lookUp(group: Group, open: readonly OpenProposal[]): Promise<Proposal[]> {
     const nowMs = this.#context.clock.monotonicMs();
-    const jobs = open.map(({ job }) => job);
-    // Clients of programs may wait longer, because the reply can hold a job that was popped.
-    const isPatient = ({ command, state }: Job) => command.kind === 'program' && state === 'sent';
-    if (jobs.every((job) => job.options.deadlineMs <= nowMs && !isPatient(job))) return jobs;
-    for (const job of jobs) {
-      job.hasWritten = job.mayHaveWritten;
-      // In this state, the router ends a job at its deadline.
-      if (!isPatient(job)) job.state = 'logged';
+    const proposals = open.map(({ proposal }) => proposal);
+    // Clients of programs may wait longer, because the reply can hold a proposal that was popped.
+    const isPatient = ({ command, state }: Proposal) =>
+      command.kind === 'program' && state === 'sent';
+    if (proposals.every((proposal) => proposal.options.deadlineMs <= nowMs && !isPatient(proposal)))
+      return proposals;
+    for (const proposal of proposals) {
+      proposal.hasWritten = proposal.mayHaveWritten;
+      // In this state, the router ends a proposal at its deadline.
+      if (!isPatient(proposal)) proposal.state = 'logged';
     }
-    const batch = this.#batches.get(group) ?? this.#beginBatch(group);
-    for (const { attempt } of open) if (attempt !== undefined) batch.attempts.add(attempt);
-    const findings = await batch.findings;
-    return findings === undefined ? jobs : this.#conclude(group, open, findings);
+    const shared = this.#shared.get(group) ?? this.#share(group);
+    for (const { attempt } of open) if (attempt !== undefined) shared.attempts.add(attempt);
+    const findings = await shared.findings;
+    return findings === undefined ? proposals : this.#conclude(group, open, findings);
   }
 
-  /** The recalls of one tick share a barrier, because the leader searches all replies for each. */
-  #beginBatch(group: Group): Batch {
+  /**
+   * The reply look-ups of one tick share a barrier, because the leader searches all replies for
+   * each.
+   */
+  #share(group: Group): SharedLookup {
     const attempts = new Set<Attempt>();
     const tickEnd = new Promise<void>((resolve) => this.#context.clock.atTickEnd(resolve));
     const findings = tickEnd.then(() => {
-      this.#batches.delete(group);
+      this.#shared.delete(group);
       return this.#ask(group, [...attempts]);
     });
-    this.#batches.set(group, { attempts, findings });
+    this.#shared.set(group, { attempts, findings });
     return { attempts, findings };
   }
 
   async #ask(group: Group, attempts: readonly Attempt[]): Promise<Findings | undefined> {
     const sender = attempts[0]?.sender ?? 0;
-    const recall = { sender, numbers: attempts.map(({ number }) => number) };
-    const passed = await this.#run(group, { kind: 'barrier', epoch: 0, above: 0, recall });
-    const recalled = passed.kind === 'passed' ? passed.recalled : undefined;
-    if (recalled?.results.length !== attempts.length) return undefined;
+    const lookup = { sender, numbers: attempts.map(({ number }) => number) };
+    const passed = await this.#run(group, { kind: 'barrier', epoch: 0, above: 0, lookup });
+    const foundReplies = passed.kind === 'passed' ? passed.foundReplies : undefined;
+    if (foundReplies?.results.length !== attempts.length) return undefined;
     return {
-      found: new Map(attempts.map((attempt, index) => [attempt, recalled.results[index]!])),
-      completeSinceMs: this.#context.clock.monotonicMs() - recalled.completeMs,
-      members: recalled.members,
+      found: new Map(attempts.map((attempt, index) => [attempt, foundReplies.results[index]!])),
+      completeSinceMs: this.#context.clock.monotonicMs() - foundReplies.completeMs,
+      members: foundReplies.members,
     };
   }
 
   #conclude(
     group: Group,
-    open: readonly OpenJob[],
+    open: readonly OpenProposal[],
     { completeSinceMs, found, members }: Findings,
-  ): Job[] {
-    /** The lanes in which a later job may have had an effect. */
-    const overtaken = new Set<Lane>();
-    const outcomes = open.toReversed().map(({ attempt, job, result }): Result => {
+  ): Proposal[] {
+    /** The client queues in which a later proposal may have had an effect. */
+    const overtaken = new Set<ClientQueue>();
+    const outcomes = open.toReversed().map(({ attempt, proposal, result }): Result => {
       const encoded = attempt && found.get(attempt);
       const wasExecuted = encoded !== undefined && encoded.length > 0;
       const isForgotten = attempt !== undefined && attempt.sentMs <= completeSinceMs;
-      if (!wasExecuted && !(isForgotten && job.hasWritten)) {
-        return { kind: overtaken.has(job.lane) ? 'late' : 'refused' };
+      if (!wasExecuted && !(isForgotten && proposal.hasWritten)) {
+        return { kind: overtaken.has(proposal.queue) ? 'late' : 'refused' };
       }
-      overtaken.add(job.lane);
+      overtaken.add(proposal.queue);
       const known = wasExecuted ? (result ?? decodeResult(encoded)) : undefined;
-      return (known && this.#withReceipt(known, { group, job, members })) ?? { kind: 'unknown' };
+      return (
+        (known && this.#withReceipt(known, { group, proposal, members })) ?? { kind: 'unknown' }
+      );
     });
-    const unknown: Job[] = [];
+    const unknown: Proposal[] = [];
     for (const [index, outcome] of outcomes.reverse().entries()) {
-      const { job } = open[index]!;
-      if (outcome.kind === 'unknown') unknown.push(job);
-      else if (outcome.kind === 'refused') job.refuse();
-      else job.finish(outcome);
+      const { proposal } = open[index]!;
+      if (outcome.kind === 'unknown') unknown.push(proposal);
+      else if (outcome.kind === 'refused') proposal.refuse();
+      else proposal.finish(outcome);
     }
     return unknown;
   }
@@ -124,11 +132,15 @@ export class Recaller {
   /** Returns undefined if the write has fewer copies than its client wants. */
   #withReceipt(
     result: Result,
-    { group, job, members }: { group: Group; job: Job; members: readonly MemberIndex[] },
+    {
+      group,
+      proposal,
+      members,
+    }: { group: Group; proposal: Proposal; members: readonly MemberIndex[] },
   ): Result | undefined {
     const { view } = this.#context;
     if (!(result.kind === 'ok' || result.kind === 'executed') || !result.receipt) return result;
-    const need = requiredCopiesOf(view, group, job);
+    const need = requiredCopiesOf(view, group, proposal);
     if (need !== undefined && !hasCopies(view, need, members)) return undefined;
     const nodes = members.map((member) => view.nodeId(member));
     return { ...result, receipt: { ...result.receipt, nodes, settled: SETTLED } };

@@ -11,13 +11,13 @@ import {
 } from '../../protocol/quorum-requirement.ts';
 import { haveSameMembers } from '../../ring/preference-list.ts';
 import type { Group } from './group.ts';
-import type { Job } from './proposal.ts';
+import type { Proposal } from './proposal.ts';
 
-/** Returns the copies that the job's client wants, or undefined if a majority must do. */
+/** Returns the copies that the proposal's client wants, or undefined if a majority must do. */
 export function requiredCopiesOf(
   view: ClusterView,
   group: Group,
-  { command, options: { home, keyspace: number } }: Job,
+  { command, options: { home, keyspace: number } }: Proposal,
 ): QuorumRequirement | undefined {
   if (command.kind === 'barrier') return undefined;
   const keyspace = view.keyspace(number, command.slot);
@@ -35,7 +35,7 @@ export function requiredCopiesOf(
     if (!haveSameMembers(other.primaries, group.id.members)) return need;
     return [...(need ?? []), ...(defaultRequirement(other.keyspace, 'W', home) ?? [])];
   } catch (error) {
-    // The level was possible in the topology in which the job began.
+    // The level was possible in the topology in which the proposal began.
     if (!(error instanceof KvorumError)) throw error;
     return undefined;
   }

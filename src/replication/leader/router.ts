@@ -1,5 +1,5 @@
-// Takes jobs from their lanes to the leaders of their groups, at the end of each event-loop tick,
-// and ends the jobs whose time is up.
+// Takes proposals from their client queues to the leaders of their groups, at the end of each
+// event-loop tick, and ends the proposals whose time is up.
 
 import { type Link, LinkedList } from '../../base/linked-list.ts';
 import type { Timer } from '../../host/host.ts';
@@ -16,14 +16,19 @@ import type { Forwarding } from './forwarding.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
 import type { Destination, Leaders } from './leaders.ts';
-import { Job, type JobOptions, Lane, waitOf } from './proposal.ts';
+import { ClientQueue, Proposal, type ProposalOptions, waitOf } from './proposal.ts';
 
-/** Pause before refused jobs leave again. */
+/** Pause before refused proposals leave again. */
 const RETRY_MS = 10;
 const SWEEP_MS = 25;
-/** A lane sends no further job at once, and a message takes no further lane, beyond this size. */
-const BATCH_BYTES = 512 * 1024;
-/** A job passes at most two nodes: one that cannot lead or reach the leader, and the leader. */
+/**
+ * A client queue sends no further proposal at once, and a message takes no further client queue,
+ * beyond this size.
+ */
+const MESSAGE_BYTES = 512 * 1024;
+/**
+ * A proposal passes at most two nodes: one that cannot lead or reach the leader, and the leader.
+ */
 const HOPS_MAX = 2;
 
 export interface RouterDependencies {
@@ -31,22 +36,22 @@ export interface RouterDependencies {
   readonly groups: Groups;
   readonly leaders: Leaders;
   readonly forwarding: Forwarding;
-  /** Returns whether enough members seem alive for the log to execute the job. */
-  readonly isAvailable: (job: Job, group: Group) => boolean;
+  /** Returns whether enough members seem alive for the log to execute the proposal. */
+  readonly isAvailable: (proposal: Proposal, group: Group) => boolean;
 }
 
-interface Batch {
-  readonly jobs: Job[];
+interface Outgoing {
+  readonly proposals: Proposal[];
   bytes: number;
 }
 
 export class Router {
   readonly #dependencies: RouterDependencies;
-  readonly #lanes = new WeakMap<CommandStream, Lane>();
-  readonly #unfinished = new LinkedList<Job>();
-  #ready = new Set<Lane>();
-  /** The lanes that pause after a refusal. */
-  readonly #pausing = new Set<Lane>();
+  readonly #queues = new WeakMap<CommandStream, ClientQueue>();
+  readonly #unfinished = new LinkedList<Proposal>();
+  #ready = new Set<ClientQueue>();
+  /** The client queues that pause after a refusal. */
+  readonly #pausing = new Set<ClientQueue>();
   #sweeper: Timer | undefined;
 
   constructor(dependencies: RouterDependencies) {
@@ -58,17 +63,17 @@ export class Router {
     return !this.#unfinished.isEmpty;
   }
 
-  submit(options: JobOptions, stream: CommandStream | undefined): Job {
-    let lane = stream && this.#lanes.get(stream);
-    if (lane === undefined) {
-      lane = new Lane(this.#onReady);
-      lane.isSequential = stream?.isSequential === true;
-      if (stream !== undefined) this.#lanes.set(stream, lane);
+  submit(options: ProposalOptions, stream: CommandStream | undefined): Proposal {
+    let queue = stream && this.#queues.get(stream);
+    if (queue === undefined) {
+      queue = new ClientQueue(this.#onReady);
+      queue.isSequential = stream?.isSequential === true;
+      if (stream !== undefined) this.#queues.set(stream, queue);
     }
-    const job = new Job(options, lane);
-    this.#track(job);
-    if (!this.#pausing.has(lane)) this.#schedule(lane);
-    return job;
+    const proposal = new Proposal(options, queue);
+    this.#track(proposal);
+    if (!this.#pausing.has(queue)) this.#schedule(queue);
+    return proposal;
   }
 
   /** Executes or relays the commands that another node has forwarded. Throws BAD_BYTES. */
@@ -83,10 +88,10 @@ export class Router {
     const sentMs = context.clock.monotonicMs() - lateMs;
     const { promise, resolve } = Promise.withResolvers<Reply>();
     const results: Result[] = new Array(commands.length);
-    let [lane, lastStream, open] = [new Lane(), commands[0]?.stream, commands.length];
-    const jobs = commands.map(
+    let [queue, lastStream, open] = [new ClientQueue(), commands[0]?.stream, commands.length];
+    const proposals = commands.map(
       ({ attempt: sent, command, home, leftMs, stream, termMax }, index) => {
-        if (stream !== lastStream) lane = new Lane();
+        if (stream !== lastStream) queue = new ClientQueue();
         lastStream = stream;
         const onResult = (result: Result) => {
           results[index] = result;
@@ -104,20 +109,20 @@ export class Router {
           from: sender,
           onResult,
         };
-        const job = new Job(options as JobOptions, lane);
-        lane.open(job);
-        this.#track(job);
-        return job;
+        const proposal = new Proposal(options as ProposalOptions, queue);
+        queue.open(proposal);
+        this.#track(proposal);
+        return proposal;
       },
     );
-    if (jobs.length === 0) resolve(forwarding.reply(group, results));
-    else this.#send(group, jobs, sender);
+    if (proposals.length === 0) resolve(forwarding.reply(group, results));
+    else this.#send(group, proposals, sender);
     return promise;
   }
 
-  readonly #onReady = (lane: Lane, isRetry: boolean): void => {
+  readonly #onReady = (queue: ClientQueue, isRetry: boolean): void => {
     if (!isRetry) {
-      this.#schedule(lane);
+      this.#schedule(queue);
       return;
     }
     if (this.#pausing.size === 0) {
@@ -126,133 +131,145 @@ export class Router {
         this.#pausing.clear();
       });
     }
-    this.#pausing.add(lane);
+    this.#pausing.add(queue);
   };
 
-  #schedule(lane: Lane): void {
+  #schedule(queue: ClientQueue): void {
     if (this.#ready.size === 0) this.#dependencies.context.clock.atTickEnd(this.#dispatch);
-    this.#ready.add(lane);
+    this.#ready.add(queue);
   }
 
   readonly #dispatch = (): void => {
-    const lanes = this.#ready;
+    const queues = this.#ready;
     this.#ready = new Set();
-    const batches = new Map<Group, Batch>();
+    const messages = new Map<Group, Outgoing>();
     let takenBytes = 0;
-    for (const lane of lanes) {
-      if (!this.#pausing.has(lane)) takenBytes += this.#takeFrom(lane, batches);
-      if (takenBytes < BATCH_BYTES) continue;
-      for (const [group, { bytes, jobs }] of batches) {
-        if (bytes < BATCH_BYTES) continue;
-        batches.delete(group);
-        this.#send(group, jobs);
+    for (const queue of queues) {
+      if (!this.#pausing.has(queue)) takenBytes += this.#takeFrom(queue, messages);
+      if (takenBytes < MESSAGE_BYTES) continue;
+      for (const [group, { bytes, proposals }] of messages) {
+        if (bytes < MESSAGE_BYTES) continue;
+        messages.delete(group);
+        this.#send(group, proposals);
       }
     }
-    for (const [group, { jobs }] of batches) this.#send(group, jobs);
+    for (const [group, { proposals }] of messages) this.#send(group, proposals);
   };
 
-  /** Adds the jobs that may leave the lane to the batches of their groups. Returns their size. */
-  #takeFrom(lane: Lane, batches: Map<Group, Batch>): number {
+  /**
+   * Adds the proposals that may leave the client queue to the messages for their groups. Returns
+   * their size.
+   */
+  #takeFrom(queue: ClientQueue, messages: Map<Group, Outgoing>): number {
     const { context, isAvailable, leaders } = this.#dependencies;
-    const { waiting } = lane;
-    const isFollowing = !lane.isIdle;
-    if (!isFollowing && lane.heldSinceMs !== undefined) lane.resume(context.clock.monotonicMs());
+    const { waiting } = queue;
+    const isFollowing = !queue.isIdle;
+    if (!isFollowing && queue.heldSinceMs !== undefined) queue.resume(context.clock.monotonicMs());
     let firstGroup: Group | undefined;
     let isOneGroup = true;
     let areReads = true;
     let count = 0;
     let bytes = 0;
-    for (const job of waiting) {
-      if (lane.isBehindDecline(job)) job.finish({ kind: 'skipped' });
-      if (job.isDone) {
+    for (const proposal of waiting) {
+      if (queue.isBehindDecline(proposal)) proposal.finish({ kind: 'skipped' });
+      if (proposal.isDone) {
         count += 1;
         continue;
       }
-      const group = this.#groupOf(job);
+      const group = this.#groupOf(proposal);
       firstGroup ??= group;
       isOneGroup &&= group === firstGroup;
-      areReads &&= job.options.isSingleRead === true;
-      if (lane.isSequential && !isOneGroup && !areReads) {
-        lane.heldSinceMs ??= context.clock.monotonicMs();
+      areReads &&= proposal.options.isSingleRead === true;
+      if (queue.isSequential && !isOneGroup && !areReads) {
+        queue.heldSinceMs ??= context.clock.monotonicMs();
         break;
       }
       const executor = leaders.executorOf(group);
-      const isLogged = !job.options.isDirect && isAvailable(job, group);
+      const isLogged = !proposal.options.isDirect && isAvailable(proposal, group);
       const mayJoin =
-        isLogged && executor !== undefined && executor === lane.executor && !lane.hasRefusal;
-      if (isFollowing ? !mayJoin : !lane.isIdle && (!isLogged || bytes >= BATCH_BYTES)) break;
+        isLogged && executor !== undefined && executor === queue.executor && !queue.hasRefusal;
+      if (isFollowing ? !mayJoin : !queue.isIdle && (!isLogged || bytes >= MESSAGE_BYTES)) break;
       count += 1;
-      if (!isLogged && job.options.runDirectly === undefined) {
-        job.finish({ kind: 'refused' });
+      if (!isLogged && proposal.options.runDirectly === undefined) {
+        proposal.finish({ kind: 'refused' });
         continue;
       }
-      lane.executor =
-        isLogged && (lane.isIdle || lane.executor === executor) ? executor : undefined;
-      lane.open(job);
+      queue.executor =
+        isLogged && (queue.isIdle || queue.executor === executor) ? executor : undefined;
+      queue.open(proposal);
       if (!isLogged) {
-        this.#runDirectly(job);
+        this.#runDirectly(proposal);
         break;
       }
-      const batch = batches.get(group) ?? { jobs: [], bytes: 0 };
-      batches.set(group, batch);
-      batch.jobs.push(job);
-      batch.bytes += sizeOf(job.command);
-      bytes += sizeOf(job.command);
+      const message = messages.get(group) ?? { proposals: [], bytes: 0 };
+      messages.set(group, message);
+      message.proposals.push(proposal);
+      message.bytes += sizeOf(proposal.command);
+      bytes += sizeOf(proposal.command);
     }
-    lane.waiting = waiting.slice(count);
+    queue.waiting = waiting.slice(count);
     return bytes;
   }
 
-  #groupOf({ command, options }: Job): Group {
+  #groupOf({ command, options }: Proposal): Group {
     if (command.kind === 'barrier') return options.group as Group;
     return this.#dependencies.groups.ofSlot(options.keyspace, command.slot);
   }
 
-  #runDirectly(job: Job): void {
-    job.state = 'sent';
-    void job.options.runDirectly?.().then(() => job.finish({ kind: 'direct' }));
+  #runDirectly(proposal: Proposal): void {
+    proposal.state = 'sent';
+    void proposal.options.runDirectly?.().then(() => proposal.finish({ kind: 'direct' }));
   }
 
-  #send(group: Group, jobs: readonly Job[], sender?: MemberIndex): void {
+  #send(group: Group, proposals: readonly Proposal[], sender?: MemberIndex): void {
     const found = this.#dependencies.leaders.find(group, sender);
     if (found instanceof Promise)
-      void found.then((each) => this.#sendTo(each, group, jobs, sender));
-    else this.#sendTo(found, group, jobs, sender);
+      void found.then((each) => this.#sendTo(each, group, proposals, sender));
+    else this.#sendTo(found, group, proposals, sender);
   }
 
-  #sendTo(destination: Destination, group: Group, all: readonly Job[], sender?: MemberIndex): void {
-    const jobs = all.filter((job) => !job.isDone);
-    if (jobs.length === 0) return;
+  #sendTo(
+    destination: Destination,
+    group: Group,
+    all: readonly Proposal[],
+    sender?: MemberIndex,
+  ): void {
+    const proposals = all.filter((proposal) => !proposal.isDone);
+    if (proposals.length === 0) return;
     if (destination instanceof Executor) {
-      destination.enqueue(jobs);
+      destination.enqueue(proposals);
       return;
     }
-    const mayRelay = (jobs[0]?.options.hops ?? 0) < HOPS_MAX && destination !== sender;
+    const mayRelay = (proposals[0]?.options.hops ?? 0) < HOPS_MAX && destination !== sender;
     if (destination !== undefined && mayRelay) {
-      for (const { lane } of jobs) lane.executor = undefined;
-      // The results of a message return together, so each job that waits has its own.
+      for (const { queue } of proposals) queue.executor = undefined;
+      // The results of a message return together, so each proposal that waits has its own.
       const { forwarding } = this.#dependencies;
-      for (const job of jobs) if (waitOf(job)) void forwarding.send(group, destination, [job]);
-      const others = jobs.filter((job) => !waitOf(job));
+      for (const proposal of proposals)
+        if (waitOf(proposal)) void forwarding.send(group, destination, [proposal]);
+      const others = proposals.filter((proposal) => !waitOf(proposal));
       if (others.length > 0) void forwarding.send(group, destination, others);
-    } else for (const job of jobs) job.refuse();
+    } else for (const proposal of proposals) proposal.refuse();
   }
 
-  #track(job: Job): void {
-    job.link = this.#unfinished.add(job);
-    job.onDone = this.#forget;
+  #track(proposal: Proposal): void {
+    proposal.link = this.#unfinished.add(proposal);
+    proposal.onDone = this.#forget;
     this.#sweeper ??= this.#dependencies.context.clock.after(SWEEP_MS, () => this.#sweep());
   }
 
-  readonly #forget = (job: Job): void => this.#unfinished.remove(job.link as Link<Job>);
+  readonly #forget = (proposal: Proposal): void =>
+    this.#unfinished.remove(proposal.link as Link<Proposal>);
 
   #sweep(): void {
     const { context, forwarding } = this.#dependencies;
     const nowMs = context.clock.monotonicMs();
     forwarding.sweep(nowMs);
-    for (const job of this.#unfinished.toArray()) {
-      if (job.options.deadlineMs > nowMs || job.state === 'sent') continue;
-      job.finish({ kind: job.state === 'logged' && job.hasWritten ? 'unknown' : 'late' });
+    for (const proposal of this.#unfinished.toArray()) {
+      if (proposal.options.deadlineMs > nowMs || proposal.state === 'sent') continue;
+      proposal.finish({
+        kind: proposal.state === 'logged' && proposal.hasWritten ? 'unknown' : 'late',
+      });
     }
     const isIdle = this.#unfinished.isEmpty;
     this.#sweeper = isIdle ? undefined : context.clock.after(SWEEP_MS, () => this.#sweep());

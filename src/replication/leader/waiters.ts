@@ -1,17 +1,17 @@
-// The blocked commands of one leader. A waiter is a job whose program runs after each command that
-// writes one of its keys, in the same turn, until it does not decline. The oldest ticket goes
+// The blocked commands of one leader. A waiter is a proposal whose program runs after each command
+// that writes one of its keys, in the same batch, until it does not decline. The oldest ticket goes
 // first.
 //
-// A job waits for at most a few seconds, and its node then sends it again (blocked-programs.ts).
-// That finds a deposed leader, a moved slot and a key that a plain write has replaced, and it
-// bounds how long the leader keeps a waiter whose node has vanished. Between two jobs a waiter is
-// away: it keeps its place, and the waiters behind it are not served.
+// A proposal waits for at most a few seconds, and its node then sends it again
+// (blocked-programs.ts). That finds a deposed leader, a moved slot and a key that a plain write has
+// replaced, and it bounds how long the leader keeps a waiter whose node has vanished. Between two
+// proposals a waiter is away: it keeps its place, and the waiters behind it are not served.
 
 import type { Clock, Timer } from '../../host/host.ts';
 import type { Wait } from '../../protocol/log-commands.ts';
-import { type Job, waitOf } from './proposal.ts';
+import { type Proposal, waitOf } from './proposal.ts';
 
-/** How long a waiter keeps its place between two of its jobs. */
+/** How long a waiter keeps its place between two of its proposals. */
 const AWAY_MS = 500;
 
 interface Waiter {
@@ -19,8 +19,8 @@ interface Waiter {
   readonly ticket: number;
   /** Maps the name of each key to what the waiter needs there (see WaitedKey). */
   readonly needs: ReadonlyMap<string, string>;
-  /** The job that waits or, while the waiter is away, that has waited last. */
-  job: Job;
+  /** The proposal that waits or, while the waiter is away, that has waited last. */
+  proposal: Proposal;
   timer: Timer | undefined;
 }
 
@@ -37,8 +37,8 @@ interface Line {
 export interface WaitersDependencies {
   readonly clock: Clock;
   readonly requestMs: number;
-  /** Requests a turn that serves the keys of the job. */
-  readonly wake: (job: Job) => void;
+  /** Requests a batch that serves the keys of the proposal. */
+  readonly wake: (proposal: Proposal) => void;
 }
 
 export class Waiters {
@@ -54,42 +54,45 @@ export class Waiters {
     return this.#byName.size;
   }
 
-  /** Makes a job wait, in place of an earlier job of its waiter. Without keys it cancels that. */
-  add(job: Job, wait: Wait): void {
+  /**
+   * Makes a proposal wait, in place of an earlier proposal of its waiter. Without keys it cancels
+   * that.
+   */
+  add(proposal: Proposal, wait: Wait): void {
     const { clock, requestMs, wake } = this.#dependencies;
     const known = this.#byName.get(nameOf(wait));
     if (wait.keys.length === 0) {
       if (known !== undefined) this.#dismiss(known);
-      job.finish({ kind: 'waited' });
+      proposal.finish({ kind: 'waited' });
       return;
     }
-    const waiter = known ?? this.#enter(job, wait);
-    const previous = waiter.job;
-    waiter.job = job;
-    if (previous !== job) previous.finish({ kind: 'waited' });
+    const waiter = known ?? this.#enter(proposal, wait);
+    const previous = waiter.proposal;
+    waiter.proposal = proposal;
+    if (previous !== proposal) previous.finish({ kind: 'waited' });
     waiter.timer?.cancel();
-    // The rest of the job's time is for the commit.
-    const waitMs = Math.max(0, job.options.deadlineMs - requestMs - clock.monotonicMs());
+    // The rest of the proposal's time is for the commit.
+    const waitMs = Math.max(0, proposal.options.deadlineMs - requestMs - clock.monotonicMs());
     waiter.timer = clock.after(waitMs, () => {
       if (wait.isLast) this.#leave(waiter);
       else waiter.timer = clock.after(AWAY_MS, () => this.#dismiss(waiter));
-      job.finish({ kind: 'waited' });
+      proposal.finish({ kind: 'waited' });
     });
-    wake(job);
+    wake(proposal);
   }
 
-  /** Forgets a job that was served, refused or ended. */
-  remove(job: Job): void {
-    const wait = waitOf(job);
+  /** Forgets a proposal that was served, refused or ended. */
+  remove(proposal: Proposal): void {
+    const wait = waitOf(proposal);
     const waiter = wait && this.#byName.get(nameOf(wait));
-    if (waiter?.job === job) this.#leave(waiter);
+    if (waiter?.proposal === proposal) this.#leave(waiter);
   }
 
   /** Ends all waits, because the leadership has ended. */
   close(): void {
     for (const waiter of this.#byName.values()) {
       this.#leave(waiter);
-      waiter.job.finish({ kind: 'waited' });
+      waiter.proposal.finish({ kind: 'waited' });
     }
   }
 
@@ -97,36 +100,36 @@ export class Waiters {
     return this.#lines.has(key);
   }
 
-  /** Requests a turn that serves a key. */
+  /** Requests a batch that serves a key. */
   wakeKey(key: string): void {
     const [first] = this.#lines.get(key)?.waiters ?? [];
-    if (first !== undefined) this.#dependencies.wake(first.job);
+    if (first !== undefined) this.#dependencies.wake(first.proposal);
   }
 
   /**
-   * Yields the jobs that wait for a key, in order. The caller adds a job to `served` unless it goes
-   * on waiting, in which case the later jobs with the same need are left out.
+   * Yields the proposals that wait for a key, in order. The caller adds a proposal to `served`
+   * unless it goes on waiting, in which case the later proposals with the same need are left out.
    */
-  *jobsOf(key: string, served: ReadonlySet<Job>): Generator<Job, void> {
+  *proposalsOf(key: string, served: ReadonlySet<Proposal>): Generator<Proposal, void> {
     const line = this.#lines.get(key);
     if (line === undefined) return;
     if (!line.isSorted)
       line.waiters = new Set([...line.waiters].sort((a, b) => a.ticket - b.ticket));
     line.isSorted = true;
     const unmet = new Set<string>();
-    for (const { job, needs } of line.waiters) {
+    for (const { proposal, needs } of line.waiters) {
       const need = needs.get(key) as string;
-      if (served.has(job) || unmet.has(need)) continue;
-      if (!job.isDone) yield job;
-      if (!served.has(job)) unmet.add(need);
+      if (served.has(proposal) || unmet.has(need)) continue;
+      if (!proposal.isDone) yield proposal;
+      if (!served.has(proposal)) unmet.add(need);
       if (unmet.size >= line.needs.size) return;
     }
   }
 
-  #enter(job: Job, wait: Wait): Waiter {
+  #enter(proposal: Proposal, wait: Wait): Waiter {
     const { ticket } = wait;
     const needs = new Map(wait.keys.map(({ key, need }) => [key.toString('latin1'), need]));
-    const waiter = { name: nameOf(wait), ticket, needs, job, timer: undefined };
+    const waiter = { name: nameOf(wait), ticket, needs, proposal, timer: undefined };
     this.#byName.set(waiter.name, waiter);
     for (const [key, need] of needs) {
       const empty = { waiters: new Set<Waiter>(), lastTicket: 0, isSorted: true, needs: new Map() };
@@ -156,21 +159,21 @@ export class Waiters {
   /** Removes a waiter. If it was away, it may have kept others from being served. */
   #dismiss(waiter: Waiter): void {
     this.#leave(waiter);
-    if (waiter.job.isDone) for (const key of waiter.needs.keys()) this.wakeKey(key);
-    else waiter.job.finish({ kind: 'waited' });
+    if (waiter.proposal.isDone) for (const key of waiter.needs.keys()) this.wakeKey(key);
+    else waiter.proposal.finish({ kind: 'waited' });
   }
 }
 
 /**
- * The waiters that one run of a turn serves. It changes nothing, because the run may be repeated.
+ * The waiters that one run of a batch serves. It changes nothing, because the run may be repeated.
  */
 export class Wakeups {
   /** The keys whose waiters may be ready, in the order in which they were written. */
   readonly keys = new Set<string>();
-  /** The jobs that do not wait any more. */
-  readonly served = new Set<Job>();
+  /** The proposals that do not wait any more. */
+  readonly served = new Set<Proposal>();
   readonly #waiters: Waiters;
-  #jobs: Generator<Job, void> | undefined;
+  #proposals: Generator<Proposal, void> | undefined;
 
   constructor(waiters: Waiters) {
     this.#waiters = waiters;
@@ -180,14 +183,14 @@ export class Wakeups {
     for (const key of keys) if (this.#waiters.has(key)) this.keys.add(key);
   }
 
-  /** Returns the next job to run, or undefined if all signalled keys are served. */
-  next(): Job | undefined {
+  /** Returns the next proposal to run, or undefined if all signalled keys are served. */
+  next(): Proposal | undefined {
     if (this.keys.size === 0) return undefined;
     for (const key of this.keys) {
-      this.#jobs ??= this.#waiters.jobsOf(key, this.served);
-      const { value: job } = this.#jobs.next();
-      if (job !== undefined) return job;
-      this.#jobs = undefined;
+      this.#proposals ??= this.#waiters.proposalsOf(key, this.served);
+      const { value: proposal } = this.#proposals.next();
+      if (proposal !== undefined) return proposal;
+      this.#proposals = undefined;
       this.keys.delete(key);
     }
     return undefined;

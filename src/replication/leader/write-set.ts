@@ -1,5 +1,5 @@
-// One run of a turn: the writes of its commands on top of what the turn has read. Nothing leaves a
-// draft until the executor logs it, so a draft can be thrown away and made again.
+// One run of a batch: the writes of its commands on top of what the batch has read. Nothing leaves
+// a write set until the executor logs it, so a write set can be thrown away and made again.
 
 import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -48,9 +48,9 @@ import {
   replacement,
 } from '../replica/next-object.ts';
 import {
+  type BatchReads,
   type KeyRead,
   nameOfKey,
-  type TurnReads,
   type Writes,
   type Written,
 } from './batch-reads.ts';
@@ -66,18 +66,18 @@ const METADATA_GROWTH_MAX = 128;
 /** The size of a page's object in addition to its bytes and the context that it had. */
 const PAGE_METADATA_BYTES = 40;
 const CONTEXT_ENTRY_BYTES_MAX = 17;
-/** Maximum size of the collections that one turn creates, and of each entry with their pages. */
+/** Maximum size of the collections that one batch creates, and of each entry with their pages. */
 const NEW_PAGE_BYTES_MAX = 256 * 1024 * 1024;
 const AHEAD_ENTRY_BYTES = 4 * 1024 * 1024;
 const NO_BYTES = Buffer.alloc(0);
-/** Ends a command in a draft that will be made again, so no client sees this error. */
+/** Ends a command in a write set that will be made again, so no client sees this error. */
 const PAGE_NOT_LOADED = new KvorumError('OVERLOADED', 'a page is on disk', 'Retry the request.');
 
-export interface DraftOptions {
+export interface WriteSetOptions {
   readonly context: ReplicationContext;
   readonly merger: Merger;
   readonly keyspace: Keyspace;
-  readonly reads: TurnReads;
+  readonly reads: BatchReads;
   readonly freezes: Freezes;
   /** The last position in the log. */
   readonly position: number;
@@ -85,35 +85,35 @@ export interface DraftOptions {
   readonly coverage: ReadCoverage;
   /** The error for writes that need disk space, if the group has none. */
   readonly diskFull: KvorumError | undefined;
-  /** The receipts are completed when the turn is checked and applied. */
+  /** The receipts are completed when the batch is checked and applied. */
   readonly readReceipt: Receipt;
   readonly writeReceipt: WriteReceipt;
 }
 
-export class Draft implements Author {
+export class WriteSet implements Author {
   readonly nowMs: number;
   /** The position of the last write. */
   position: number;
   /** Size of the entry. */
   bytes = 0;
-  /** Whether the draft rests on a key that is not known yet, and must be made again. */
+  /** Whether the write set rests on a key that is not known yet, and must be made again. */
   isIncomplete = false;
   /** Why the current command must fail as a whole, even if it goes on. */
   failure: KvorumError | undefined;
-  readonly #options: DraftOptions;
+  readonly #options: WriteSetOptions;
   readonly #writes = new Map<string, Written>();
   /** The writes of the current command, each with what it has replaced. */
   #undo: { readonly name: string; readonly before: Written | undefined }[] = [];
   /** Counts the checkpoints. A key needs only one undo record between two of them. */
   #checkpoint = 0;
   #bytesBefore = 0;
-  /** The part of `bytes` that belongs to the pages of collections that this draft creates. */
+  /** The part of `bytes` that belongs to the pages of collections that this write set creates. */
   #newPageBytes = 0;
   #hasReserved = false;
   #lastRead: KeyRead | undefined;
   #pageVersion: Pick<Sibling, 'dot' | 'time'> | undefined;
 
-  constructor(options: DraftOptions) {
+  constructor(options: WriteSetOptions) {
     this.#options = options;
     this.nowMs = options.context.view.wallMs();
     this.position = options.position;
@@ -132,7 +132,7 @@ export class Draft implements Author {
     return this.#options.freezes;
   }
 
-  /** The last position before this draft. */
+  /** The last position before this write set. */
   get start(): number {
     return this.#options.position;
   }
@@ -199,7 +199,7 @@ export class Draft implements Author {
     return this.#current(this.#read(slot, key));
   }
 
-  /** Returns the object of a key before this draft. */
+  /** Returns the object of a key before this write set. */
   objectBefore(slot: Slot, key: Buffer): StoredObject {
     return this.#read(slot, key).object ?? EMPTY_OBJECT;
   }
@@ -287,7 +287,7 @@ export class Draft implements Author {
     return bytesOfPage(this.#writes.get(name)?.object ?? this.pageBefore(at, name));
   }
 
-  /** Returns the object of a page before this draft. Throws if it must be loaded first. */
+  /** Returns the object of a page before this write set. Throws if it must be loaded first. */
   pageBefore(at: PageAt, name = this.#nameOfPage(at)): StoredObject {
     const { position, reads } = this.#options;
     const { object } = this.#readPage(name, at);
@@ -304,7 +304,7 @@ export class Draft implements Author {
 
   /**
    * Writes or frees a page. Only the log writes pages, so a later position replaces any version,
-   * whether or not it was read. All pages of a draft share one position.
+   * whether or not it was read. All pages of a write set share one position.
    */
   writePage(page: PageAt, bytes: Buffer | undefined): void {
     const { context, keyspace, reads } = this.#options;
@@ -372,7 +372,9 @@ export class Draft implements Author {
     return this.nextDot().counter;
   }
 
-  /** Skips the positions that takeNewPages() may need. They must precede all dots of the draft. */
+  /**
+   * Skips the positions that takeNewPages() may need. They must precede all dots of the write set.
+   */
   #reservePositions(): void {
     this.position += NEW_PAGE_BYTES_MAX / AHEAD_ENTRY_BYTES + 1;
     this.#hasReserved = true;
@@ -417,7 +419,7 @@ export class Draft implements Author {
     // A command usually reads and then writes one key, and making its name takes long.
     const last = this.#lastRead;
     const name = last !== undefined && isSameKey(last.at.key, key) ? last.name : nameOfKey(key);
-    // The turn may have loaded those bytes for later commands, so a known key is never refused.
+    // The batch may have loaded those bytes for later commands, so a known key is never refused.
     if (reads.bytes > commandLimits().heldBytesMax && reads.find(name) === undefined) {
       throw this.#failRead();
     }
@@ -518,8 +520,8 @@ export class Draft implements Author {
   }
 
   /**
-   * Checks the size of a new object. Further writes of a small value in the same draft need not be
-   * encoded for that, which matters for a key that many clients increment.
+   * Checks the size of a new object. Further writes of a small value in the same write set need not
+   * be encoded for that, which matters for a key that many clients increment.
    */
   #measure(read: KeyRead, known: StoredObject, object: StoredObject): Written {
     const { keyspace } = this.#options;

@@ -11,7 +11,7 @@ import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import { encodeCursor, TOKEN_COUNT, writeChunk } from '../../protocol/collection-chunks.ts';
 import type { Copy, Load } from '../../protocol/page-commands.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
-import type { Draft } from '../leader/write-set.ts';
+import type { WriteSet } from '../leader/write-set.ts';
 import { bytesOfPage, decodeAnchor, encodeAnchor, idOf } from './anchor.ts';
 import type { Freeze } from './freezes.ts';
 import { PAGE_MISSING } from './write-set-pages.ts';
@@ -20,30 +20,31 @@ import { PAGE_MISSING } from './write-set-pages.ts';
 const CHUNK_BYTES = 512 * 1024;
 /** Time for which a leader waits for the next chunk of a backup or restore. */
 const PATIENCE_MS = 120_000;
-/** A finished freeze lasts this long, because its turn may run again. */
+/** A finished freeze lasts this long, because its batch may run again. */
 const LINGER_MS = 3_000;
 
 /**
- * Reads a chunk from the state before the draft. A cursor whose freeze has ended yields nothing.
+ * Reads a chunk from the state before the write set. A cursor whose freeze has ended yields
+ * nothing.
  */
-export function copyChunk(draft: Draft, slot: Slot, { cursor }: Copy): Buffer {
+export function copyChunk(writeSet: WriteSet, slot: Slot, { cursor }: Copy): Buffer {
   const { key, token } = cursor;
   const isFirst = cursor.unread.length === 0;
-  const object = isFirst ? draft.objectBefore(slot, key) : EMPTY_OBJECT;
-  const [live] = draft.isFlushed(slot, object) ? [] : liveSiblings(object, draft.nowMs);
-  const known = draft.freezes.withToken(token);
-  const begun = live && { token, slot, id: idOf(live), position: draft.start, value: live };
+  const object = isFirst ? writeSet.objectBefore(slot, key) : EMPTY_OBJECT;
+  const [live] = writeSet.isFlushed(slot, object) ? [] : liveSiblings(object, writeSet.nowMs);
+  const known = writeSet.freezes.withToken(token);
+  const begun = live && { token, slot, id: idOf(live), position: writeSet.start, value: live };
   const freeze = isFirst ? begun : known;
   if (!isFirst && freeze === undefined) return Buffer.alloc(0);
   const roots = live?.isCollection ? pagesOfHead(decodeEnvelope(live.value).head) : [];
   const unread = isFirst ? roots : [...cursor.unread];
-  const pages = freeze === undefined ? [] : readPages(draft, freeze, unread);
+  const pages = freeze === undefined ? [] : readPages(writeSet, freeze, unread);
   const isLast = unread.length === 0;
   if (freeze !== undefined && !(isFirst && isLast)) {
-    draft.freezes.keep(freeze, isLast ? LINGER_MS : PATIENCE_MS);
-    // The earlier commands of the turn must keep the pages that they overwrite, too.
+    writeSet.freezes.keep(freeze, isLast ? LINGER_MS : PATIENCE_MS);
+    // The earlier commands of the batch must keep the pages that they overwrite, too.
     const isNew = known?.id !== freeze.id || known.position !== freeze.position;
-    if (isNew && draft.writes.size > 0) draft.isIncomplete = true;
+    if (isNew && writeSet.writes.size > 0) writeSet.isIncomplete = true;
   }
   const w = new ByteWriter();
   w.bytes(isLast ? Buffer.alloc(0) : encodeCursor({ key, token, unread }));
@@ -52,17 +53,19 @@ export function copyChunk(draft: Draft, slot: Slot, { cursor }: Copy): Buffer {
 }
 
 /** Reads pages depth first, which keeps `unread` short. */
-function readPages(draft: Draft, freeze: Freeze, unread: PageNumber[]) {
+function readPages(writeSet: WriteSet, freeze: Freeze, unread: PageNumber[]) {
   const { id, position, slot, token } = freeze;
   const pages: [PageNumber, Buffer][] = [];
   for (let bytes = 0; bytes < CHUNK_BYTES && unread.length > 0; ) {
     const page = unread.pop() as PageNumber;
-    const current = draft.pageBefore({ slot, id, page });
+    const current = writeSet.pageBefore({ slot, id, page });
     const isUnchanged = current.siblings.some(({ dot }) => dot.counter <= position);
-    const found = bytesOfPage(isUnchanged ? current : draft.pageBefore({ slot, id: token, page }));
+    const found = bytesOfPage(
+      isUnchanged ? current : writeSet.pageBefore({ slot, id: token, page }),
+    );
     if (found === undefined) throw PAGE_MISSING;
     for (const child of pagesOfPage(found)) {
-      draft.prefetchPage({ slot, id, page: child });
+      writeSet.prefetchPage({ slot, id, page: child });
       unread.push(child);
     }
     pages.push([page, found]);
@@ -75,29 +78,36 @@ function readPages(draft: Draft, freeze: Freeze, unread: PageNumber[]) {
  * Writes the pages of a chunk under a new id, and after the last chunk the head. Returns whether it
  * has written the key. A repeated chunk changes nothing.
  */
-export function loadChunk(draft: Draft, slot: Slot, { chunk, keepsValue, time }: Load): boolean {
+export function loadChunk(
+  writeSet: WriteSet,
+  slot: Slot,
+  { chunk, keepsValue, time }: Load,
+): boolean {
   const { isFirst, isLast, key, pages, token, value } = chunk;
-  const { isLinearizable, number: keyspace } = draft.keyspace;
-  const present = draft.objectOf(slot, key);
+  const { isLinearizable, number: keyspace } = writeSet.keyspace;
+  const present = writeSet.objectOf(slot, key);
   const isKept =
-    (keepsValue && liveSiblings(present, draft.nowMs).length > 0) ||
+    (keepsValue && liveSiblings(present, writeSet.nowMs).length > 0) ||
     (!isLinearizable && present.siblings.some((sibling) => sibling.time > time));
   if (isKept) return false;
   const id = isFirst && pages.length === 0 ? NO_PAGES : ((token + time) % TOKEN_COUNT) + 1;
   if (id !== NO_PAGES) {
-    const anchor = draft.readPage({ slot, id, page: ANCHOR });
+    const anchor = writeSet.readPage({ slot, id, page: ANCHOR });
     if (anchor === undefined && !isFirst) throw interrupted();
     if (anchor !== undefined && decodeAnchor(anchor).keptUntilMs === 0) return false;
-    draft.checkSpace();
-    const keptUntilMs = isLast ? 0 : Math.ceil(draft.nowMs) + PATIENCE_MS;
-    draft.writePage({ slot, id, page: ANCHOR }, encodeAnchor({ key, keptUntilMs, detached: [] }));
-    for (const [page, bytes] of pages) draft.writePage({ slot, id, page }, bytes);
+    writeSet.checkSpace();
+    const keptUntilMs = isLast ? 0 : Math.ceil(writeSet.nowMs) + PATIENCE_MS;
+    writeSet.writePage(
+      { slot, id, page: ANCHOR },
+      encodeAnchor({ key, keptUntilMs, detached: [] }),
+    );
+    for (const [page, bytes] of pages) writeSet.writePage({ slot, id, page }, bytes);
   }
   if (value === undefined) return false;
   const { expiresAt, isCollection } = value;
   const bytes = isCollection ? encodeEnvelope({ ...decodeEnvelope(value.value), id }) : value.value;
   const change = { kind: 'put', value: bytes, expiresAt, isCollection } as const;
-  draft.write(slot, { keyspace, key, change }, false);
+  writeSet.write(slot, { keyspace, key, change }, false);
   return true;
 }
 

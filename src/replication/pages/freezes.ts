@@ -1,4 +1,4 @@
-// The collections that a backup is reading from this leader. A backup takes many turns, and must
+// The collections that a backup is reading from this leader. A backup takes many batches, and must
 // see a collection as it was at one position. So before a frozen page is first overwritten, it is
 // copied to the same page number under the backup's token. The sweeper frees these copies
 // afterwards.

@@ -5,41 +5,43 @@ import type { Slot } from '../../base/ids.ts';
 import { isLive } from '../../causality/siblings.ts';
 import type { Sweep, SweepState } from '../../protocol/page-commands.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
-import type { Draft } from '../leader/write-set.ts';
+import type { WriteSet } from '../leader/write-set.ts';
 import { decodeAnchor, headOf } from './anchor.ts';
-import { DraftPages } from './write-set-pages.ts';
+import { WriteSetPages } from './write-set-pages.ts';
 
 /** Number of detached pages that one step reads and frees. */
 const DETACHED_PER_STEP = 512;
 
 /** Executes one step. Heads that had expired at `erasableMs` have expired on all good clocks. */
 export function sweep(
-  draft: Draft,
+  writeSet: WriteSet,
   slot: Slot,
   { id, pages }: Sweep,
   erasableMs: number,
 ): SweepState {
-  const { freezes } = draft;
+  const { freezes } = writeSet;
   if (freezes.of(slot, id).length > 0 || freezes.withToken(id) !== undefined) return 'needed';
-  const anchor = draft.readPage({ slot, id, page: ANCHOR });
+  const anchor = writeSet.readPage({ slot, id, page: ANCHOR });
   if (anchor !== undefined) {
     const { key, keptUntilMs } = decodeAnchor(anchor);
-    const object = draft.objectOf(slot, key);
+    const object = writeSet.objectOf(slot, key);
     if (headOf(object, id, erasableMs) !== undefined) {
-      const hasMore = new DraftPages(draft, { slot, key }, id).freeDetached(DETACHED_PER_STEP);
+      const hasMore = new WriteSetPages(writeSet, { slot, key }, id).freeDetached(
+        DETACHED_PER_STEP,
+      );
       return hasMore ? 'trimming' : 'needed';
     }
-    if (draft.nowMs < keptUntilMs) return 'needed';
+    if (writeSet.nowMs < keptUntilMs) return 'needed';
     // Whatever has replaced the head may be on this node only, and a later leader may have a slower
     // clock. So the entry that gives up the pages also settles the key.
     const { siblings } = object;
     const isExpired =
       siblings.some(({ isCollection }) => isCollection) &&
       !siblings.some((sibling) => isLive(sibling, erasableMs));
-    if (isExpired) draft.replace(slot, key, undefined, 'derived');
-    else draft.replicate(slot, key);
-    draft.writePage({ slot, id, page: ANCHOR }, undefined);
+    if (isExpired) writeSet.replace(slot, key, undefined, 'derived');
+    else writeSet.replicate(slot, key);
+    writeSet.writePage({ slot, id, page: ANCHOR }, undefined);
   }
-  for (const page of pages) draft.writePage({ slot, id, page }, undefined);
+  for (const page of pages) writeSet.writePage({ slot, id, page }, undefined);
   return 'freed';
 }

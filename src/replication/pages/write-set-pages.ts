@@ -1,4 +1,4 @@
-// The pages of one collection, as a draft of the log sees and changes them.
+// The pages of one collection, as a write set of the log sees and changes them.
 
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
@@ -8,7 +8,7 @@ import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import type { StoredPages } from '../../protocol/execution.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
 import { slotOf } from '../../ring/slot.ts';
-import type { Draft } from '../leader/write-set.ts';
+import type { WriteSet } from '../leader/write-set.ts';
 import { type Anchor, decodeAnchor, encodeAnchor } from './anchor.ts';
 
 /** A command frees this many detached pages itself, and leaves further pages to the sweeper. */
@@ -16,7 +16,7 @@ const FREED_AT_ONCE_MAX = 64;
 
 /**
  * The error for a page that the leader does not have. Nearly always the check then finds it on a
- * follower, or finds a newer head, and the turn runs again. The error is final only after damage.
+ * follower, or finds a newer head, and the batch runs again. The error is final only after damage.
  */
 export const PAGE_MISSING = new KvorumError(
   'CORRUPTION',
@@ -24,40 +24,40 @@ export const PAGE_MISSING = new KvorumError(
   'Nothing was written. Start all nodes and run "kvorum repair", or restore or delete the key.',
 );
 
-export class DraftPages implements StoredPages {
+export class WriteSetPages implements StoredPages {
   id: CollectionId;
-  readonly #draft: Draft;
+  readonly #writeSet: WriteSet;
   readonly #slot: Slot;
   readonly #key: Buffer;
   #freedCount = 0;
 
-  constructor(draft: Draft, { slot, key }: { slot: Slot; key: Buffer }, id: CollectionId) {
+  constructor(writeSet: WriteSet, { slot, key }: { slot: Slot; key: Buffer }, id: CollectionId) {
     this.id = id;
-    this.#draft = draft;
+    this.#writeSet = writeSet;
     this.#slot = slot;
     this.#key = key;
   }
 
   read(page: PageNumber): Buffer {
-    const bytes = this.#draft.readPage({ slot: this.#slot, id: this.id, page });
-    if (bytes === undefined) throw (this.#draft.failure ??= PAGE_MISSING);
+    const bytes = this.#writeSet.readPage({ slot: this.#slot, id: this.id, page });
+    if (bytes === undefined) throw (this.#writeSet.failure ??= PAGE_MISSING);
     return bytes;
   }
 
   prefetch(page: PageNumber): boolean {
-    return this.#draft.prefetchPage({ slot: this.#slot, id: this.id, page });
+    return this.#writeSet.prefetchPage({ slot: this.#slot, id: this.id, page });
   }
 
   write(page: PageNumber, bytes: Buffer): void {
     if (this.id === NO_PAGES) {
-      this.id = this.#draft.newCollectionId();
+      this.id = this.#writeSet.newCollectionId();
       this.#putAnchor({ key: this.#key, keptUntilMs: 0, detached: [] });
     }
-    this.#draft.writePage({ slot: this.#slot, id: this.id, page }, bytes);
+    this.#writeSet.writePage({ slot: this.#slot, id: this.id, page }, bytes);
   }
 
   free(page: PageNumber): void {
-    this.#draft.writePage({ slot: this.#slot, id: this.id, page }, undefined);
+    this.#writeSet.writePage({ slot: this.#slot, id: this.id, page }, undefined);
   }
 
   detach(page: PageNumber): void {
@@ -105,6 +105,6 @@ export class DraftPages implements StoredPages {
   }
 
   #putAnchor(anchor: Anchor): void {
-    this.#draft.writePage({ slot: this.#slot, id: this.id, page: ANCHOR }, encodeAnchor(anchor));
+    this.#writeSet.writePage({ slot: this.#slot, id: this.id, page: ANCHOR }, encodeAnchor(anchor));
   }
 }

@@ -46,7 +46,7 @@ const LOG_ROWS = defineMetrics((_, node) => node, {
   ],
   kvorum_leader_turns_total: [
     'Batches in which this node has executed them.',
-    (node) => node.log.turns,
+    (node) => node.log.batches,
   ],
   'kvorum_leader_reruns_total{reason}': [
     'Times that a batch ran again, because a key was on disk or a follower had a newer value.',
