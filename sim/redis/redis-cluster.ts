@@ -14,7 +14,6 @@ import type { Host } from '../../src/host/host.ts';
 import type { Node } from '../../src/node/node.ts';
 import { AccessControl } from '../../src/server/access/access-control.ts';
 import { Passwords } from '../../src/server/access/passwords.ts';
-import { fixedSettings } from '../../src/server/access/user-settings.ts';
 import { CATALOG } from '../../src/server/resp/command-table.ts';
 import type { Listening } from '../../src/server/resp/connection/tcp-listener.ts';
 import {
@@ -22,6 +21,7 @@ import {
   type RespServerOptions,
   startRespServer,
 } from '../../src/server/resp/resp-server.ts';
+import { fixedSettings } from '../../test/support/server/fixed-settings.ts';
 import { type ClusterOptions, SimCluster } from '../cluster/cluster.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';

@@ -1,8 +1,6 @@
 // A growing array of bytes: the contents of a simulated file. Holes read as zeros, as on a real
 // disk.
 
-import { copyInOwnMemory } from '../../src/base/bytes.ts';
-
 export class SimBytes {
   #bytes = Buffer.alloc(0);
   #length = 0;
@@ -44,4 +42,14 @@ export class SimBytes {
     copy.copyFrom(this);
     return copy;
   }
+}
+
+/**
+ * Copies long-lived bytes into their own allocation. Node.js slices small buffers from 64 KiB pool
+ * blocks, and a single slice keeps its whole block alive.
+ */
+function copyInOwnMemory(bytes: Buffer): Buffer {
+  const copy = Buffer.allocUnsafeSlow(bytes.length);
+  bytes.copy(copy);
+  return copy;
 }

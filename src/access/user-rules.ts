@@ -44,7 +44,7 @@ const SELECTORS_MAX = 1_000;
  */
 export class RuleError extends Error {}
 
-export function modifierError(word: string, why: string): RuleError {
+function modifierError(word: string, why: string): RuleError {
   return new RuleError(`Error in ACL SETUSER modifier '${word}': ${why}`);
 }
 

@@ -7,8 +7,8 @@ import { SyncState } from './status.ts';
 
 const Time = integer('Unix milliseconds.');
 
-/** Why a member has no report. `earlier-release`: it is alive, but does not know the request. */
-const Absence = Type.Enum(['down', 'no-response', 'earlier-release']);
+/** Why a member has no report. */
+const Absence = Type.Enum(['down', 'no-response']);
 const missing = Type.Array(Type.Object({ name: text(), why: Absence }), {
   description: 'The members whose part is missing.',
 });

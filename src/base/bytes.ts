@@ -154,14 +154,9 @@ export class ByteWriter {
   }
 }
 
-/**
- * Copies long-lived bytes into their own allocation. Node.js slices small buffers from 64 KiB pool
- * blocks, and a single slice keeps its whole block alive.
- */
-export function copyInOwnMemory(bytes: Buffer): Buffer {
-  const copy = Buffer.allocUnsafeSlow(bytes.length);
-  bytes.copy(copy);
-  return copy;
+/** Restores a Buffer, because copying between threads turns it into a Uint8Array. */
+export function asBuffer({ buffer, byteOffset, byteLength }: Uint8Array): Buffer {
+  return Buffer.from(buffer, byteOffset, byteLength);
 }
 
 /**

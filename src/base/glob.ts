@@ -26,7 +26,7 @@ export const PATTERN_BYTES_MAX = 64 * 1024;
 /** Maximum number of tokens between two stars. At this limit each byte of a key takes 32 steps. */
 export const INNER_TOKENS_MAX = 1_024;
 
-const [STAR_BYTE, REQUEST, OPEN, CLOSE, CARET, DASH, BACKSLASH] = Buffer.from('*?[]^-\\');
+const [STAR_BYTE, QUESTION_MARK, OPEN, CLOSE, CARET, DASH, BACKSLASH] = Buffer.from('*?[]^-\\');
 const NO_WORDS = new Int32Array(0);
 
 export class Glob {
@@ -49,7 +49,7 @@ export class Glob {
     for (let at = 0; at < pattern.length; at++) {
       const byte = pattern[at] as number;
       if (byte === OPEN) at = this.#readClass(pattern, at + 1);
-      else if (byte === REQUEST) tokens.push(ANY);
+      else if (byte === QUESTION_MARK) tokens.push(ANY);
       else if (byte !== STAR_BYTE) {
         if (byte === BACKSLASH && at + 1 < pattern.length) at++;
         tokens.push(pattern[at] as number);
@@ -202,6 +202,8 @@ export function parseClientGlob(pattern: Buffer): Glob {
  * byte. It shows whether a hash tag confines the pattern to one slot.
  */
 export function literalPrefix(pattern: Buffer): Buffer {
-  const end = pattern.findIndex((byte) => [STAR_BYTE, REQUEST, OPEN, BACKSLASH].includes(byte));
+  const end = pattern.findIndex((byte) =>
+    [STAR_BYTE, QUESTION_MARK, OPEN, BACKSLASH].includes(byte),
+  );
   return end < 0 ? pattern : pattern.subarray(0, end);
 }

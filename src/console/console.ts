@@ -100,12 +100,7 @@ function useClusterState(user: CurrentUser) {
   const members = status.members
     .filter(({ state }) => state !== 'gone' && state !== 'lost')
     .sort((x, y) => compareNames(x.name, y.name));
-  // A node of an earlier release does not have the routes that this page needs.
-  const earlier = nodes
-    .filter(({ missing }) => missing === 'earlier-release')
-    .map(({ name }) => name);
-  const usable = members.filter(({ name, isAlive }) => isAlive && !earlier.includes(name));
-  setFallbacks(usable.map(({ httpAddress }) => httpAddress));
+  setFallbacks(members.filter(({ isAlive }) => isAlive).map(({ httpAddress }) => httpAddress));
   // A node that has joined knows the name of the cluster only if it was given the setting.
   const names = [user.clusterName, ...nodes.flatMap(({ report }) => report?.clusterName ?? [])];
   const name = names.find((each) => each !== DEFAULT_CLUSTER_NAME) ?? DEFAULT_CLUSTER_NAME;

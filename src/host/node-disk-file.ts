@@ -7,6 +7,7 @@
 import { constants, fdatasync, read, readSync, write } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { KvorumError, messageOf } from '../base/errors.ts';
+import { SerialQueue } from '../base/serial-queue.ts';
 import { noteTraffic } from './heap-governor.ts';
 import type { DiskFile } from './host.ts';
 
@@ -27,8 +28,8 @@ export class NodeDiskFile implements DiskFile {
   #size: number;
   /** The handle for durable writes, opened by the first writeThrough(). */
   #through: Promise<WriteThrough> | undefined;
-  /** Resolves, even after a failure, when the last append or truncation has finished. */
-  #lastOperation: Promise<unknown> = Promise.resolve();
+  /** Serializes appends and truncations. */
+  readonly #changes = new SerialQueue();
 
   constructor({ name, path, handle, size, directReads }: OpenedFile) {
     this.name = name;
@@ -135,12 +136,9 @@ export class NodeDiskFile implements DiskFile {
   }
 
   #serialize(change: () => Promise<void>): Promise<void> {
-    const operation = this.#lastOperation.then(change).catch((error: unknown) => {
+    return this.#changes.run(change).catch((error: unknown) => {
       throw diskError(this.name, error);
     });
-    const settled = () => undefined;
-    this.#lastOperation = operation.then(settled, settled);
-    return operation;
   }
 }
 
@@ -194,7 +192,7 @@ const HAS_DSYNC = process.platform === 'linux';
  * only. Other systems lack the flag or promise less (macOS leaves the bytes in the cache of the
  * drive), so fdatasync follows the write there.
  */
-export class WriteThrough {
+class WriteThrough {
   readonly #handle: FileHandle;
 
   private constructor(handle: FileHandle) {

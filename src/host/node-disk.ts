@@ -204,7 +204,7 @@ export const LOCK_NAME_PREFIX = 'lock.';
  * exclusive transaction. lock.db is an empty database that serves only for this lock. lock.pid is
  * only for the error message of the second process.
  */
-export async function lockDirectory(directory: string): Promise<DiskLock> {
+async function lockDirectory(directory: string): Promise<DiskLock> {
   const pidFile = join(directory, 'lock.pid');
   const mode = await readFileMode(directory);
   const database = lockDatabase(join(directory, 'lock.db'), mode);

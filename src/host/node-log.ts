@@ -108,7 +108,7 @@ export interface LogOutputOptions {
  * as long as the disk needs (the kernel may delay it because of an fsync), so file writes run in
  * the thread pool.
  */
-export class LogOutput {
+class LogOutput {
   readonly counts = { written: 0, dropped: 0 };
   readonly #onGap: LogOutputOptions['onGap'];
   readonly #descriptor: number;
@@ -272,7 +272,7 @@ interface TrackedLine {
  * `from`, which is random for each connection. Warnings and errors whose fields differ each time
  * are written up to ten times a minute; the rest are only counted.
  */
-export class LogRepeats {
+class LogRepeats {
   /** Total number of suppressed lines. */
   held = 0;
   readonly #write: (line: Line) => void;

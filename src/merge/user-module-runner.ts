@@ -3,7 +3,9 @@
 // terminated and the next merge gets a new thread. The limit counts from the start of the merge,
 // after the module is loaded, so a function is not charged for other merges or for the disk.
 
+import { asBuffer } from '../base/bytes.ts';
 import { hasCode, messageOf } from '../base/errors.ts';
+import { SerialQueue } from '../base/serial-queue.ts';
 import type { Clock, Jobs } from '../host/host.ts';
 import type { LawVerdict } from './law-verdict.ts';
 import type { MergeInput } from './merge-function.ts';
@@ -38,11 +40,8 @@ export class UserModuleRunner {
   readonly #clock: Clock;
   /** Modules that are loaded on the current thread. */
   readonly #loaded = new Set<string>();
-  /**
-   * The tail of the request queue. Resolves when the last queued request has finished, even if it
-   * failed.
-   */
-  #queueTail: Promise<unknown> = Promise.resolve();
+  /** Serializes the requests to the thread. */
+  readonly #requests = new SerialQueue();
 
   constructor({ guests, clock }: { readonly guests: Jobs; readonly clock: Clock }) {
     this.#jobs = guests;
@@ -55,7 +54,7 @@ export class UserModuleRunner {
    */
   merge(module: string, inputs: readonly MergeInput[], limitMs: number): Promise<MergeOutcome> {
     const queuedMs = this.#clock.monotonicMs();
-    return this.#enqueue(async () => {
+    return this.#requests.run(async () => {
       if (this.#clock.monotonicMs() - queuedMs > QUEUE_WAIT_MS_MAX) {
         return { kind: 'unbegun', why: 'other merges took too long' };
       }
@@ -70,16 +69,10 @@ export class UserModuleRunner {
    * Checks the laws on `recorded` values, or on generated ones if there are none. Never rejects.
    */
   checkLaws(module: string, recorded: readonly Uint8Array[]): Promise<LawVerdict | NotMerged> {
-    return this.#enqueue(async () => {
+    return this.#requests.run(async () => {
       const response = await this.#loadAndRun({ kind: 'try', module, recorded }, LAW_CHECK_MS);
       return response.kind === 'tried' ? response.verdict : response;
     });
-  }
-
-  #enqueue<T>(act: () => Promise<T>): Promise<T> {
-    const result = this.#queueTail.then(act);
-    this.#queueTail = result;
-    return result;
   }
 
   async #loadAndRun<Kind extends 'merge' | 'try'>(
@@ -125,11 +118,6 @@ export class UserModuleRunner {
 interface ResponseByKind {
   readonly merge: MergeJobResponse & { readonly kind: 'merged' };
   readonly try: MergeJobResponse & { readonly kind: 'tried' };
-}
-
-/** Restores a Buffer, because copying between threads turns it into a Uint8Array. */
-function asBuffer({ buffer, byteOffset, byteLength }: Uint8Array): Buffer {
-  return Buffer.from(buffer, byteOffset, byteLength);
 }
 
 /**

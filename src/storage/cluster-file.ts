@@ -7,17 +7,13 @@
 // file is replaced as a whole. It is separate from `identity` so that earlier releases, which
 // ignore it, still open the directory.
 
-import { ByteReader, ByteWriter } from '../base/bytes.ts';
-import { crc32 } from '../base/checksum.ts';
 import { type ClusterUuid, UUID_BYTES, uuidFromBytes, uuidToBytes } from '../base/ids.ts';
 import type { Disk } from '../host/host.ts';
-import { checkFormat, corruption, decodingAt } from './storage-errors.ts';
-import { readWhole, replaceWhole } from './whole-file.ts';
+import { corruption } from './storage-errors.ts';
+import { decodeFramed, encodeFramed, readWhole, replaceWhole } from './whole-file.ts';
 
 export const CLUSTER_NAME = 'cluster';
-const FORMAT = 1;
-/** The ASCII bytes "KVCL". */
-const MAGIC = 0x4b56434c;
+const FRAME = { name: CLUSTER_NAME, magic: 'KVCL', format: 1 };
 const NO_BYTES = Buffer.alloc(0);
 
 export interface ClusterRecord {
@@ -51,28 +47,17 @@ export function writeClusterRecord(disk: Disk, record: ClusterRecord): Promise<v
 }
 
 export function encodeClusterRecord({ uuid, rejoin }: ClusterRecord): Buffer {
-  const writer = new ByteWriter(64);
-  writer.u32(MAGIC);
-  writer.u32(FORMAT);
-  writer.bytes(uuid === undefined ? NO_BYTES : uuidToBytes(uuid));
-  writer.text(rejoin?.folder ?? '');
-  writer.bytes(rejoin?.topology ?? NO_BYTES);
-  writer.u32(crc32(writer.view()));
-  return writer.copy();
+  return encodeFramed(FRAME, (writer) => {
+    writer.bytes(uuid === undefined ? NO_BYTES : uuidToBytes(uuid));
+    writer.text(rejoin?.folder ?? '');
+    writer.bytes(rejoin?.topology ?? NO_BYTES);
+  });
 }
 
 /** Decodes the contents of a cluster file. Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
 export function decodeClusterRecord(bytes: Buffer): ClusterRecord {
-  const body = bytes.subarray(0, -4);
-  if (bytes.length < 12 || crc32(body) !== bytes.readUInt32BE(body.length)) {
-    throw corruption(CLUSTER_NAME, 'its checksum is wrong');
-  }
-  const reader = new ByteReader(body);
-  if (reader.u32() !== MAGIC) throw corruption(CLUSTER_NAME, 'it is not a cluster file');
-  checkFormat(CLUSTER_NAME, reader.u32(), FORMAT);
-  return decodingAt(CLUSTER_NAME, reader.at, () => {
+  return decodeFramed(FRAME, bytes, (reader) => {
     const [uuid, folder, topology] = [reader.bytes(), reader.text(), Buffer.from(reader.bytes())];
-    reader.end();
     if (![0, UUID_BYTES].includes(uuid.length) || !/^[\w-]*$/.test(folder)) {
       throw corruption(CLUSTER_NAME, 'its UUID or its folder is not valid');
     }

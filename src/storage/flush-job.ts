@@ -47,15 +47,16 @@ export interface FlushDone {
 }
 
 /**
- * Runs a flush job. The table is durable when the promise resolves. Rejects with DISK_FULL or
+ * Runs a FlushJob. The table is durable when the promise resolves. Rejects with DISK_FULL or
  * IO_ERROR.
  */
-export async function runFlush(
+export async function runJob(
   disk: Disk,
-  job: FlushJob,
+  request: unknown,
   pace: JobPace,
   filter: ExpiryFilter = NO_EXPIRY,
 ): Promise<FlushResult> {
+  const job = request as FlushJob;
   const stripper = new ExpiryStripper(filter, job.horizonMs);
   const name = tableName(job.number);
   const file = await disk.create(name);
@@ -126,16 +127,6 @@ async function writeTable(
   }
   await large.finish();
   return entries === 0 ? undefined : { ...(await writer.finish()), level: 0, droppedUpTo };
-}
-
-/** Entry point of the background job. */
-export function runJob(
-  disk: Disk,
-  request: unknown,
-  pace: JobPace,
-  filter?: ExpiryFilter,
-): Promise<FlushResult> {
-  return runFlush(disk, request as FlushJob, pace, filter);
 }
 
 const KEYSPACES = 256;

@@ -63,26 +63,11 @@ export class Flusher {
    */
   #written: readonly TableInfo[] | undefined;
   #current: PacedJob | undefined;
-  #flushes = 0;
-  #bytesWritten = 0;
-  #bytesStripped = 0;
+  readonly counts = { flushes: 0, flushBytesWritten: 0, expiredBytesStripped: 0 };
 
   constructor(parts: FlusherDependencies) {
     this.#dependencies = parts;
     this.loop = new BackgroundLoop(parts.host, 'flush', () => this.flushOldest());
-  }
-
-  get flushes(): number {
-    return this.#flushes;
-  }
-
-  get bytesWritten(): number {
-    return this.#bytesWritten;
-  }
-
-  /** Bytes of expired values that flushes have stripped. */
-  get bytesStripped(): number {
-    return this.#bytesStripped;
   }
 
   /** Cancels the running flush and resolves when it has finished. */
@@ -145,14 +130,14 @@ export class Flusher {
     });
     if (info === undefined) return [];
     const bytes = info.bytes + bytesOfUses(info.values);
-    this.#bytesWritten += bytes;
+    this.counts.flushBytesWritten += bytes;
     const ms = Math.round(host.clock.monotonicMs() - startMs);
     host.log.info('flushed', { table: info.number, entries: info.entries, bytes, ms });
     return [info];
   }
 
   /**
-   * Runs the flush job. Rejects like runFlush(), with JOB_FAILED if the job's thread died, or with
+   * Runs the flush job. Rejects as the job does, with JOB_FAILED if the job's thread died, or with
    * CLOSED.
    */
   async #run(job: FlushJob): Promise<readonly TableInfo[]> {
@@ -161,7 +146,7 @@ export class Flusher {
     try {
       const result = (await this.#current.done) as FlushResult;
       if (result.kind === 'cancelled') throw engineClosed();
-      this.#bytesStripped += result.bytesStripped;
+      this.counts.expiredBytesStripped += result.bytesStripped;
       return result.tables.map(restoreTableInfo);
     } catch (error) {
       const { number, valuesNumber } = job;
@@ -184,7 +169,7 @@ export class Flusher {
       await tables.install({ added, removed: [], flushedState }, () => {
         memtables.noteFlushed(sealed);
         this.#written = undefined;
-        this.#flushes += 1;
+        this.counts.flushes += 1;
         onFlushed();
       });
     } catch (error) {

@@ -4,8 +4,6 @@
 //   clean u8 (1: closed cleanly) · last write of the log varint, 0 unless clean ·
 //   topology, length-prefixed bytes, in format 4 only · crc32 u32 of everything before
 //
-// Every later format keeps the checksum at the end. The file is replaced as a whole.
-//
 // The file includes the topology once the cluster's membership differs from the initial
 // configuration. From then on the directory, not the configuration, determines which cluster the
 // node belongs to. Until then the file has format 3, which the previous release can also read.
@@ -27,20 +25,17 @@
 // recovery can detect a log that has since lost its tail. On a full disk a node still opens to
 // serve reads, and its incarnation is provisional until it is recorded (see OwnIdentity).
 
-import { ByteReader, ByteWriter } from '../base/bytes.ts';
-import { crc32 } from '../base/checksum.ts';
 import { hasCode, messageOf } from '../base/errors.ts';
 import { type ClusterId, INCARNATION_EPOCH_MS, type NodeId } from '../base/ids.ts';
+import { SerialQueue } from '../base/serial-queue.ts';
 import type { Clock, Disk, Host, Timer } from '../host/host.ts';
 import type { Identity } from './engine.ts';
-import { checkFormat, corruption, engineClosed, foreignDirectory } from './storage-errors.ts';
-import { readWhole, replaceWhole } from './whole-file.ts';
+import { engineClosed, foreignDirectory } from './storage-errors.ts';
+import { decodeFramed, encodeFramed, readWhole, replaceWhole } from './whole-file.ts';
 
 export const IDENTITY_NAME = 'identity';
-const FORMAT = 3;
-const FORMAT_WITH_TOPOLOGY = 4;
-/** The ASCII bytes "KVID". */
-const MAGIC = 0x4b564944;
+/** Format 3 has no topology. */
+const FRAME = { name: IDENTITY_NAME, magic: 'KVID', format: 4, earlierFormat: 3 };
 
 export type Owner = Pick<Identity, 'clusterId' | 'nodeId'>;
 
@@ -125,50 +120,32 @@ function nextIdentity(clock: Clock, owner: TopologyOwner, previous: number): Ope
 }
 
 export function encodeIdentity(identity: StoredIdentity): Buffer {
-  const writer = new ByteWriter(64);
-  writer.u32(MAGIC);
-  writer.u32(identity.topology === undefined ? FORMAT : FORMAT_WITH_TOPOLOGY);
-  writer.raw(Buffer.from(identity.clusterId, 'hex'));
-  writer.raw(Buffer.from(identity.nodeId, 'hex'));
-  writer.u32(identity.incarnation);
-  writer.u8(identity.closedAt === undefined ? 0 : 1);
-  writer.varint(identity.closedAt ?? 0);
-  if (identity.topology !== undefined) writer.bytes(identity.topology);
-  writer.u32(crc32(writer.view()));
-  return writer.copy();
+  const format = identity.topology === undefined ? FRAME.earlierFormat : FRAME.format;
+  return encodeFramed({ ...FRAME, format }, (writer) => {
+    writer.raw(Buffer.from(identity.clusterId, 'hex'));
+    writer.raw(Buffer.from(identity.nodeId, 'hex'));
+    writer.u32(identity.incarnation);
+    writer.u8(identity.closedAt === undefined ? 0 : 1);
+    writer.varint(identity.closedAt ?? 0);
+    if (identity.topology !== undefined) writer.bytes(identity.topology);
+  });
 }
 
 /** Decodes the contents of an identity file. Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
 export function decodeIdentity(bytes: Buffer): StoredIdentity {
-  const body = bytes.subarray(0, -4);
-  if (bytes.length < 12 || crc32(body) !== bytes.readUInt32BE(body.length)) {
-    throw corruption(IDENTITY_NAME, `its checksum is wrong (bytes 0 to ${bytes.length - 1})`);
-  }
-  const reader = new ByteReader(body);
-  if (reader.u32() !== MAGIC)
-    throw corruption(IDENTITY_NAME, 'it is not an identity file (offset 0)');
-  const format = reader.u32();
-  if (format !== FORMAT) checkFormat(IDENTITY_NAME, format, FORMAT_WITH_TOPOLOGY);
-  try {
-    return decodeBody(reader, format);
-  } catch (error) {
-    if (!hasCode(error, 'BAD_BYTES')) throw error;
-    throw corruption(IDENTITY_NAME, `it cannot be read at offset ${reader.at}`, error);
-  }
-}
-
-function decodeBody(reader: ByteReader, format: number): StoredIdentity {
-  const found = {
-    clusterId: reader.raw(16).toString('hex') as ClusterId,
-    nodeId: reader.raw(20).toString('hex') as NodeId,
-    incarnation: reader.u32(),
-    isClean: reader.u8() === 1,
-    lastSequence: reader.varint(),
-    topology: format === FORMAT_WITH_TOPOLOGY ? Buffer.from(reader.bytes()) : undefined,
-  };
-  reader.end();
-  const { isClean, lastSequence, ...identity } = found;
-  return { ...identity, closedAt: isClean ? lastSequence : undefined };
+  return decodeFramed(FRAME, bytes, (reader, format) => {
+    const clusterId = reader.raw(16).toString('hex') as ClusterId;
+    const nodeId = reader.raw(20).toString('hex') as NodeId;
+    const [incarnation, isClean, lastSequence] = [reader.u32(), reader.u8() === 1, reader.varint()];
+    const topology = format === FRAME.format ? Buffer.from(reader.bytes()) : undefined;
+    return {
+      clusterId,
+      nodeId,
+      incarnation,
+      topology,
+      closedAt: isClean ? lastSequence : undefined,
+    };
+  });
 }
 
 const RETRY_MS = 1_000;
@@ -187,7 +164,7 @@ export class OwnIdentity {
   #current: OpenIdentity;
   #renewal: Promise<Identity> | undefined;
   /** Serializes writes to the identity file, so that no write undoes what another has recorded. */
-  #lastWrite: Promise<unknown> = Promise.resolve();
+  readonly #writes = new SerialQueue();
   #retry: Timer | undefined;
   #isStopped = false;
 
@@ -208,16 +185,18 @@ export class OwnIdentity {
   /** Durably starts an incarnation that has created no dots yet and is later than `known`. */
   renew(known: number): Promise<Identity> {
     if (this.#isStopped) return Promise.reject(engineClosed());
-    this.#renewal ??= this.#enqueueWrite(() => this.#renew(known)).finally(() => {
-      this.#renewal = undefined;
-    });
+    this.#renewal ??= this.#writes
+      .run(() => this.#renew(known))
+      .finally(() => {
+        this.#renewal = undefined;
+      });
     return this.#renewal;
   }
 
   /** Durably records the topology that the directory follows from now on. */
   async followTopology(topology: Buffer): Promise<void> {
     if (this.#isStopped) throw engineClosed();
-    await this.#enqueueWrite(async () => {
+    await this.#writes.run(async () => {
       if (this.isProvisional) await this.#renew(0);
       const next = { ...this.#current, topology };
       await writeIdentity(this.#host.disk, next);
@@ -225,17 +204,11 @@ export class OwnIdentity {
     });
   }
 
-  #enqueueWrite<T>(write: () => Promise<T>): Promise<T> {
-    const written = this.#lastWrite.then(write, write);
-    this.#lastWrite = written.catch(() => undefined);
-    return written;
-  }
-
   /** Waits for a running renewal and prevents further renewals. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#retry?.cancel();
-    await this.#lastWrite;
+    await this.#writes.drained;
   }
 
   /**

@@ -41,7 +41,7 @@ import { ChangeView } from './memtable/change-view.ts';
 import { bytesOfAll, type MemtableStack } from './memtable/memtable-stack.ts';
 import type { ScrubProgress } from './scrub/scrub-job.ts';
 import { Scrubber } from './scrub/scrubber.ts';
-import type { SpaceStats, SpaceWatch } from './space-watch.ts';
+import type { SpaceWatch } from './space-watch.ts';
 import type { BlockCache } from './sstable/block-cache.ts';
 import { diskFull, fileOf, isCorruption, overloaded } from './storage-errors.ts';
 import type { TableSet } from './tables/table-set.ts';
@@ -345,22 +345,45 @@ export class LogStructuredEngine implements Engine {
   }
 
   stats(): EngineStats {
-    const { cache, log, space } = this.#recovered;
-    return engineStats({
-      memtables: this.#memtables,
-      log: this.#log,
-      tables: this.#tables,
-      flusher: this.#flusher,
-      compactor: this.#compactor,
-      reclaimer: this.#reclaimer,
-      scrubber: this.#scrubber,
-      cache,
-      memory: this.memory,
-      recovered: log,
-      counts: this.#counts,
-      space: space.stats,
+    const { log: recovered, space } = this.#recovered;
+    const cache = this.#recovered.cache.stats();
+    const [memtables, tables] = [this.#memtables, this.#tables];
+    const [flusher, compactor] = [this.#flusher, this.#compactor];
+    const { filters, set } = tables;
+    const tableEntries = set.all.reduce((sum, { info }) => sum + info.entries, 0);
+    return {
+      entries: memtables.entries + tableEntries,
+      memtableEntries: memtables.entries,
+      memoryBytes: memtables.memoryBytes,
+      memoryByPart: this.memory.usage(),
+      memoryBudgetBytes: this.memory.totalBytes,
+      sealedMemtables: memtables.sealedCount,
+      ...this.#log.stats(),
       state: this.condition().state,
-    });
+      disk: space.stats.disk,
+      diskReservedBytes: space.stats.reservedBytes,
+      batchesRecovered: recovered.batches,
+      bytesCut: recovered.bytesCut,
+      ...tableStats(set),
+      valueFiles: tables.values.count,
+      valueFileBytes: tables.values.bytes,
+      valueLiveBytes: set.all.reduce((sum, { info }) => sum + bytesOfUses(info.values), 0),
+      ...flusher.counts,
+      ...compactor.counts,
+      expiredBytesStripped:
+        flusher.counts.expiredBytesStripped + compactor.counts.expiredBytesStripped,
+      deadBytes: this.#reclaimer.estimator.totals().dead,
+      backgroundFailures: flusher.loop.failures + compactor.loop.failures + this.#scrubber.failures,
+      ...this.#counts,
+      blockCacheBytes: cache.bytes,
+      blockCacheHits: cache.hits,
+      blockCacheMisses: cache.misses,
+      filterChecks: filters.checks,
+      filterFalsePositives: filters.falsePositives,
+      scrub: this.#scrubber.stats,
+      damaged: tables.damaged,
+      liveDrops: tables.drops.upTo(Number.POSITIVE_INFINITY).drops().length,
+    };
   }
 
   close(): Promise<void> {
@@ -554,63 +577,6 @@ class PinnedSnapshot implements Snapshot {
     this.#isReleased = true;
     this.#view.unpin();
   }
-}
-
-export interface StatsSources {
-  readonly memtables: MemtableStack;
-  readonly log: CommitLog;
-  readonly tables: TableStore;
-  readonly flusher: Flusher;
-  readonly compactor: Compactor;
-  readonly reclaimer: Reclaimer;
-  readonly cache: BlockCache;
-  readonly memory: MemoryBudget;
-  readonly recovered: RecoveredLog;
-  readonly counts: Pick<EngineStats, 'writesDelayed' | 'writesRefused' | 'corruptReads'>;
-  readonly space: SpaceStats;
-  readonly scrubber: Scrubber;
-  readonly state: EngineStats['state'];
-}
-
-export function engineStats(sources: StatsSources): EngineStats {
-  const { memtables, tables, flusher, compactor, counts, recovered, scrubber, space } = sources;
-  const log = sources.log.stats();
-  const cache = sources.cache.stats();
-  const { filters, set } = tables;
-  const tableEntries = set.all.reduce((sum, { info }) => sum + info.entries, 0);
-  return {
-    entries: memtables.entries + tableEntries,
-    memtableEntries: memtables.entries,
-    memoryBytes: memtables.memoryBytes,
-    memoryByPart: sources.memory.usage(),
-    memoryBudgetBytes: sources.memory.totalBytes,
-    sealedMemtables: memtables.sealedCount,
-    ...log,
-    state: sources.state,
-    disk: space.disk,
-    diskReservedBytes: space.reservedBytes,
-    batchesRecovered: recovered.batches,
-    bytesCut: recovered.bytesCut,
-    ...tableStats(set),
-    valueFiles: tables.values.count,
-    valueFileBytes: tables.values.bytes,
-    valueLiveBytes: set.all.reduce((sum, { info }) => sum + bytesOfUses(info.values), 0),
-    flushes: flusher.flushes,
-    flushBytesWritten: flusher.bytesWritten,
-    ...compactor.counts,
-    expiredBytesStripped: flusher.bytesStripped + compactor.counts.expiredBytesStripped,
-    deadBytes: sources.reclaimer.estimator.totals().dead,
-    backgroundFailures: flusher.loop.failures + compactor.loop.failures + scrubber.failures,
-    ...counts,
-    blockCacheBytes: cache.bytes,
-    blockCacheHits: cache.hits,
-    blockCacheMisses: cache.misses,
-    filterChecks: filters.checks,
-    filterFalsePositives: filters.falsePositives,
-    scrub: scrubber.stats,
-    damaged: tables.damaged,
-    liveDrops: tables.drops.upTo(Number.POSITIVE_INFINITY).drops().length,
-  };
 }
 
 function tableStats(

@@ -259,7 +259,7 @@ export interface ReplayOverflowDependencies
  * has been read to the end. A start that fails on a corrupt log therefore fails the same way next
  * time, and a start that was killed resumes where it stopped.
  */
-export class ReplayOverflow {
+class ReplayOverflow {
   readonly #dependencies: ReplayOverflowDependencies;
   readonly #flusher: Flusher;
   readonly #log: ReplayedLog;

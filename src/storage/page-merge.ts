@@ -59,7 +59,7 @@ export function boundsOf({ keyspace, fromSlot, toSlot, after }: ScanRange): KeyB
 }
 
 /** Returns the part of the range that follows the given key. */
-export function rangeAfter({ keyspace, toSlot }: ScanRange, { slot, key }: EngineKey): ScanRange {
+function rangeAfter({ keyspace, toSlot }: ScanRange, { slot, key }: EngineKey): ScanRange {
   return { keyspace, fromSlot: slot, toSlot, after: key };
 }
 

@@ -187,7 +187,7 @@ export function resumesAtBytes(reserved: number): number {
 }
 
 /** Returns the part of the reserve that even deletes may not use. */
-export function upkeepReservedBytes(reserved: number): number {
+function upkeepReservedBytes(reserved: number): number {
   return reserved / 2;
 }
 
@@ -215,7 +215,7 @@ export function isSpaceLow(freeBytes: number, reserved: number, wasLow: boolean)
  * Returns the error for when only the reserve is left: the node accepts deletes, but no other
  * writes.
  */
-export function diskLowError(space: DiskSpace, reserved: number): KvorumError {
+function diskLowError(space: DiskSpace, reserved: number): KvorumError {
   const reserve = formatByteSize(reserved);
   const kept = `the last ${reserve} are reserved for deletes, flushes and compaction`;
   const message = `${formatFreeSpace(space)}, and ${kept}: it accepts deletes, but no other writes`;
@@ -228,7 +228,7 @@ export function diskLowError(space: DiskSpace, reserved: number): KvorumError {
 /**
  * Returns the error for when less than half of the reserve is left: the node rejects deletes too.
  */
-export function diskExhaustedError(space: DiskSpace, reserved: number): KvorumError {
+function diskExhaustedError(space: DiskSpace, reserved: number): KvorumError {
   const left = formatByteSize(upkeepReservedBytes(reserved));
   const kept = `the last ${left} are reserved for flushes and compaction`;
   const message = `${formatFreeSpace(space)}, and ${kept}: it serves reads but rejects all writes`;

@@ -3,7 +3,7 @@
 // Tables sort entries by the key `keyspace u8 · slot u16 · user key`: comparing these bytes
 // compares (keyspace, slot, key).
 
-import { ByteSpan } from '../base/bytes.ts';
+import { asBuffer, ByteSpan } from '../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { EngineKey, KeySpan, Stored } from './engine-key.ts';
 
@@ -150,10 +150,6 @@ export function tableNumberOf(name: string): number | undefined {
 /** Restores a TableInfo that was copied between threads, which turns Buffers into Uint8Arrays. */
 export function restoreTableInfo(info: TableInfo): TableInfo {
   return { ...info, firstKey: asBuffer(info.firstKey), lastKey: asBuffer(info.lastKey) };
-}
-
-export function asBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
 /** The values of one value file that a table refers to. */

@@ -15,7 +15,7 @@ import {
   page,
 } from '../ui/components.ts';
 import { type Column, table } from '../ui/table.ts';
-import { a, type Child, code, div, section, small, use } from '../ui/tags.ts';
+import { a, type Child, code, div, section, use } from '../ui/tags.ts';
 import { RecentEvents } from './events-page.ts';
 import {
   headlineTiles,
@@ -53,8 +53,8 @@ export function NodesPage({ route: [name] }: { readonly route: readonly string[]
 
 export function nodeTable(cluster: Cluster, recent: HistoryResponse | undefined): Child {
   const rows = cluster.members.map((member) => {
-    const { report, missing } = cluster.nodes.find(({ name }) => name === member.name) ?? {};
-    return { member, report, missing, point: seriesOf(recent, member.name).points.at(-1) };
+    const report = reportOf(cluster, member.name);
+    return { member, report, point: seriesOf(recent, member.name).points.at(-1) };
   });
   type Row = (typeof rows)[number];
   const figure = (
@@ -78,12 +78,7 @@ export function nodeTable(cluster: Cluster, recent: HistoryResponse | undefined)
     },
     { title: 'State', cell: ({ member }) => statePill(member) },
     { title: 'Address', from: 'wide', cell: ({ member }) => code(member.clientAddress) },
-    {
-      title: 'Release',
-      from: 'wide',
-      cell: ({ report, missing }) =>
-        report?.release ?? (missing === 'earlier-release' ? small('earlier') : '–'),
-    },
+    { title: 'Release', from: 'wide', cell: ({ report }) => report?.release ?? '–' },
     figure('Keys', ({ keys }) => keys, formatCount),
     figure('On disk', ({ dataBytes }) => dataBytes, formatSize),
     figure(

@@ -8,7 +8,7 @@ import { field } from '../ui/components.ts';
 import type { FormValues } from '../ui/hooks.ts';
 import { type Child, input, option, select, textarea } from '../ui/tags.ts';
 
-export const PAGE_ROWS = 50;
+const PAGE_ROWS = 50;
 /** A search asks for more elements at a time while it finds too few, up to this number. */
 const SCAN_COUNT_MAX = 12_800;
 

@@ -161,7 +161,6 @@ export function whenLoaded<T>({ data, error }: Loaded<T>, render: (data: T) => C
 export const ABSENCE_TEXTS: Readonly<Record<Absence, string>> = {
   down: 'down',
   'no-response': 'no response',
-  'earlier-release': 'earlier release',
 };
 
 /** Names the nodes whose part of a report is missing. */

@@ -29,17 +29,6 @@ export interface UserSettings {
   readonly changes: readonly UserRecord[];
 }
 
-/** Returns settings that never change and are not stored, for servers without a data directory. */
-export function fixedSettings(users: readonly User[]) {
-  const source: UserSettingsSource = {
-    hasFiles: false,
-    read: async () => users,
-    refuseOpenAccess: () => undefined,
-    save: async () => undefined,
-  };
-  return { settings: settingsAtStart(users, undefined), source };
-}
-
 /** Returns the settings at startup. Only differences from the previous start count as changes. */
 export function settingsAtStart(
   users: readonly User[],

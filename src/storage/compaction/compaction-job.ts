@@ -12,6 +12,7 @@
 // A job that fails or is cancelled deletes its files. If a file cannot be deleted, recovery deletes
 // it later because no manifest lists it.
 
+import { asBuffer } from '../../base/bytes.ts';
 import { thenOrNow } from '../../base/maybe-promise.ts';
 import type { Disk, JobPace } from '../../host/host.ts';
 import { type ExpiryFilter, ExpiryStripper, NO_EXPIRY } from '../expiry-filter.ts';
@@ -19,7 +20,6 @@ import { BlockCache } from '../sstable/block-cache.ts';
 import { openTable, type Table } from '../sstable/table-reader.ts';
 import { corruption } from '../storage-errors.ts';
 import {
-  asBuffer,
   REMOVAL,
   restoreTableInfo,
   TABLE_KEY_PREFIX_BYTES,

@@ -319,6 +319,13 @@ export function planOutputs(
   };
 }
 
+/** Plans a step that rewrites one table at its current level. */
+export function planRewrite(kind: CompactionPlan['kind'], table: TableInfo): CompactionPlan {
+  const outputs = [{ from: table.firstKey, level: table.level, isBottom: false }];
+  const tableBytesMax = Number.POSITIVE_INFINITY;
+  return { kind, inputs: [table], outputs, numbersCount: 1, tableBytesMax, urgency: 1 };
+}
+
 interface Level {
   readonly level: number;
   /** The level's non-overlapping tables, in key order. */

@@ -85,12 +85,14 @@ export class Compactor {
   /** A compaction whose outputs are durable but not installed yet. */
   #finished: FinishedCompaction | undefined;
   #isWaitingForSpace = false;
-  #compactions = 0;
-  #bytesRead = 0;
-  #bytesWritten = 0;
-  #valueBytesMoved = 0;
-  #bytesStripped = 0;
-  #bytesFreed = 0;
+  readonly #counts = {
+    compactions: 0,
+    compactionBytesRead: 0,
+    compactionBytesWritten: 0,
+    valueBytesMoved: 0,
+    expiredBytesStripped: 0,
+    compactionBytesFreed: 0,
+  };
 
   constructor(parts: CompactorDependencies) {
     this.#dependencies = parts;
@@ -98,15 +100,7 @@ export class Compactor {
   }
 
   get counts() {
-    return {
-      compactionsRunning: this.#current === undefined ? 0 : 1,
-      compactions: this.#compactions,
-      compactionBytesRead: this.#bytesRead,
-      compactionBytesWritten: this.#bytesWritten,
-      valueBytesMoved: this.#valueBytesMoved,
-      expiredBytesStripped: this.#bytesStripped,
-      compactionBytesFreed: this.#bytesFreed,
-    };
+    return { compactionsRunning: this.#current === undefined ? 0 : 1, ...this.#counts };
   }
 
   /** Cancels the running compaction and resolves when it has finished. */
@@ -279,13 +273,16 @@ export class Compactor {
     }
     const { bytesRead, bytesStripped, bytesWritten, entriesDropped, moved } = result;
     tables.values.quarantine(moved.unreadable);
-    this.#compactions += 1;
-    this.#valueBytesMoved += moved.bytesMoved;
-    this.#bytesRead += bytesRead;
-    this.#bytesWritten += bytesWritten;
+    this.#counts.compactions += 1;
+    this.#counts.valueBytesMoved += moved.bytesMoved;
+    this.#counts.compactionBytesRead += bytesRead;
+    this.#counts.compactionBytesWritten += bytesWritten;
     const { kind, inputs } = plan;
-    this.#bytesStripped += bytesStripped;
-    this.#bytesFreed += Math.max(0, bytesWithValuesOf(inputs) - bytesWithValuesOf(result.tables));
+    this.#counts.expiredBytesStripped += bytesStripped;
+    this.#counts.compactionBytesFreed += Math.max(
+      0,
+      bytesWithValuesOf(inputs) - bytesWithValuesOf(result.tables),
+    );
     const counts = { inputs: inputs.length, outputs: result.tables.length, entriesDropped };
     const bytes = { bytesRead, bytesWritten, bytesStripped, valueBytesMoved: moved.bytesMoved };
     host.log.info('compacted', { kind, ...counts, ...bytes });

@@ -14,7 +14,12 @@
 // a table is rewritten once, when no other step is due.
 
 import type { TableInfo } from '../table-entry.ts';
-import { bytesWithValuesOf, type CompactionPlan, type PlanOptions } from './compaction-plan.ts';
+import {
+  bytesWithValuesOf,
+  type CompactionPlan,
+  type PlanOptions,
+  planRewrite,
+} from './compaction-plan.ts';
 import { bytesWithin, spanOf } from './key-region.ts';
 
 /** Estimated dead bytes of a table, its large values included. No byte is counted twice. */
@@ -77,7 +82,7 @@ export function planReclaim(
     const urgency = urgencyAt(written + READ_COST * read);
     if (urgency < (best?.urgency ?? 1)) return;
     const neededBytes = Math.min(table.bytes, written + ERROR_SHARE * table.bytes);
-    best = { ...planRewrite(table, masks), urgency, neededBytes };
+    best = { ...planRewrite('reclaim', table), masks, urgency, neededBytes };
   };
   for (const table of sound) {
     const bytes = dead.get(table.number);
@@ -88,7 +93,8 @@ export function planReclaim(
   }
   if (best !== undefined) return best;
   const unsampled = sound.find(({ number }) => dead.get(number) === 'unsampled');
-  return unsampled && planRewrite(unsampled, findNewerOverlapping(unsampled, sound));
+  if (unsampled === undefined) return undefined;
+  return { ...planRewrite('reclaim', unsampled), masks: findNewerOverlapping(unsampled, sound) };
 }
 
 /** Returns the intact tables that overlap `table` and have the newer entry for every shared key. */
@@ -98,16 +104,4 @@ export function findNewerOverlapping(table: TableInfo, sound: readonly TableInfo
       table.level === 0 ? level === 0 && sequenceMax > table.sequenceMax : level < table.level;
     return isNewer && firstKey.compare(table.lastKey) <= 0 && lastKey.compare(table.firstKey) >= 0;
   });
-}
-
-function planRewrite(table: TableInfo, masks: readonly TableInfo[]): CompactionPlan {
-  return {
-    kind: 'reclaim',
-    inputs: [table],
-    masks,
-    outputs: [{ from: table.firstKey, level: table.level, isBottom: false }],
-    numbersCount: 1,
-    tableBytesMax: Number.POSITIVE_INFINITY,
-    urgency: 1,
-  };
 }

@@ -21,7 +21,7 @@
 import type { TableInfo, ValueUse } from '../table-entry.ts';
 import type { ValueMoves } from '../values/value-mover.ts';
 import { bytesOfUses, liveBytesByFile } from '../values/value-pointer.ts';
-import { bytesOf, type CompactionPlan } from './compaction-plan.ts';
+import { bytesOf, type CompactionPlan, planRewrite } from './compaction-plan.ts';
 
 /** A value file that tables refer to. */
 export interface ValueFileInfo {
@@ -143,14 +143,7 @@ function planOf(
 ): CompactionPlan {
   const gain = (table: TableInfo) => bytesToMove([table], files) / table.bytes;
   const table = users.reduce((best, each) => (gain(each) > gain(best) ? each : best));
-  return {
-    kind: 'relocation',
-    inputs: [table],
-    outputs: [{ from: table.firstKey, level: table.level, isBottom: false }],
-    numbersCount: 1,
-    tableBytesMax: Number.POSITIVE_INFINITY,
-    urgency,
-  };
+  return { ...planRewrite('relocation', table), urgency };
 }
 
 function usesOf(tables: readonly TableInfo[]): ValueUse[] {

@@ -10,6 +10,7 @@
 // bytes does not change the file's metadata, which halves the disk cost of a write.
 
 import { hasCode, messageOf } from '../../base/errors.ts';
+import { SerialQueue } from '../../base/serial-queue.ts';
 import type { Disk, DiskFile, Host } from '../../host/host.ts';
 import { encodeSegmentHeader, SEGMENT_HEADER_BYTES, segmentName } from './log-format.ts';
 
@@ -179,8 +180,8 @@ export class SegmentPreallocator {
   #ready: LogSegment | undefined;
   /** The preallocation that is running, if any; never rejects. */
   #preallocation: Promise<void> | undefined;
-  /** Resolves when no operation is using the next segment number; never rejects. */
-  #lastOperation: Promise<unknown> = Promise.resolve();
+  /** Serializes the operations that use the next segment number. */
+  readonly #numbering = new SerialQueue();
   #isClosed = false;
 
   constructor(host: Pick<Host, 'disk' | 'log'>, nextNumber: number) {
@@ -205,7 +206,7 @@ export class SegmentPreallocator {
    * LogSegment.create().
    */
   take(): Promise<LogSegment> {
-    return this.#runExclusively(async () => {
+    return this.#numbering.run(async () => {
       const ready = this.#ready;
       this.#ready = undefined;
       const segment = ready ?? (await LogSegment.create(this.#host.disk, this.#nextNumber));
@@ -229,7 +230,7 @@ export class SegmentPreallocator {
     try {
       await removeUnfinishedSegment(disk);
       await this.#writeZeros(bytes);
-      if (!this.#isClosed) await this.#runExclusively(() => this.#publishSegment());
+      if (!this.#isClosed) await this.#numbering.run(() => this.#publishSegment());
     } catch (error) {
       log.warn('segment-not-made-ready', { why: messageOf(error) });
     }
@@ -261,12 +262,6 @@ export class SegmentPreallocator {
       await disk.remove(segmentName(number));
       throw error;
     }
-  }
-
-  #runExclusively<T>(act: () => Promise<T>): Promise<T> {
-    const turn = this.#lastOperation.then(act);
-    this.#lastOperation = turn.then(ignore, ignore);
-    return turn;
   }
 }
 

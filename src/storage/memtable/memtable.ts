@@ -173,7 +173,8 @@ export class Memtable {
   /** Returns one page of entries, including removed keys. */
   scan(range: ScanRange, limits: ScanLimits): MemtablePage {
     const { keyspace, fromSlot, toSlot, after } = range;
-    const page = new MemtablePageBuilder(range, limits);
+    const entries: TableEntry[] = [];
+    let bytes = 0;
     for (let slot = fromSlot; slot <= toSlot; slot++) {
       if (this.#lists.headOf(keyspace, slot) === 0) continue;
       const keys = this.#orders.keysOf(keyspace, slot);
@@ -181,10 +182,16 @@ export class Memtable {
       const first = isFirst ? this.#orders.indexAfter(keys, after) : 0;
       for (let index = first; index < keys.length; index++) {
         const entry = this.#arena.entryCopyAt(keys[index] as number);
-        if (!page.add(entry)) return page.finished(true);
+        bytes += entry.key.length - TABLE_KEY_PREFIX_BYTES + entry.value.length;
+        const isFull = entries.length >= limits.entriesMax || bytes > limits.bytesMax;
+        if (isFull && entries.length > 0) {
+          const last = engineKeyOf((entries.at(-1) as TableEntry).key);
+          return { entries, next: { keyspace, fromSlot: last.slot, toSlot, after: last.key } };
+        }
+        entries.push(entry);
       }
     }
-    return page.finished(false);
+    return { entries, next: undefined };
   }
 
   /** Makes this memtable read-only. */
@@ -296,39 +303,4 @@ export interface MemtablePage {
   readonly entries: readonly TableEntry[];
   /** The range of the next page; undefined if the scan is complete. */
   readonly next: ScanRange | undefined;
-}
-
-/** Collects one page of a memtable scan and determines where the next page begins. */
-class MemtablePageBuilder {
-  readonly #range: ScanRange;
-  readonly #limits: ScanLimits;
-  readonly #entries: TableEntry[] = [];
-  #bytes = 0;
-
-  constructor(range: ScanRange, limits: ScanLimits) {
-    this.#range = range;
-    this.#limits = limits;
-  }
-
-  /**
-   * Adds an entry to the page. Returns false if the page is full and `entry` belongs to the next
-   * page.
-   */
-  add(entry: TableEntry): boolean {
-    const bytes = entry.key.length - TABLE_KEY_PREFIX_BYTES + entry.value.length;
-    const { entriesMax, bytesMax } = this.#limits;
-    const isFull = this.#entries.length >= entriesMax || this.#bytes + bytes > bytesMax;
-    if (isFull && this.#entries.length > 0) return false;
-    this.#entries.push(entry);
-    this.#bytes += bytes;
-    return true;
-  }
-
-  finished(hasMore: boolean): MemtablePage {
-    const last = this.#entries.at(-1);
-    const { keyspace, toSlot } = this.#range;
-    if (!hasMore || last === undefined) return { entries: this.#entries, next: undefined };
-    const { slot, key } = engineKeyOf(last.key);
-    return { entries: this.#entries, next: { keyspace, fromSlot: slot, toSlot, after: key } };
-  }
 }

@@ -4,8 +4,6 @@
 // corruption. Any other operating system error says nothing about the file, so the job rejects with
 // that error.
 
-import { ByteReader, ByteWriter } from '../../base/bytes.ts';
-import { crc32 } from '../../base/checksum.ts';
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import type { Disk, JobPace } from '../../host/host.ts';
 import { segmentName } from '../log/log-format.ts';
@@ -15,7 +13,7 @@ import { openTable } from '../sstable/table-reader.ts';
 import { engineClosed, isCorruption } from '../storage-errors.ts';
 import { tableName } from '../table-entry.ts';
 import { openValueFile, valuesName } from '../values/value-file.ts';
-import { readWhole, replaceWhole } from '../whole-file.ts';
+import { decodeFramed, encodeFramed, readWhole, replaceWhole } from '../whole-file.ts';
 
 export type ScrubRequest =
   | { readonly kind: 'table' | 'values'; readonly number: number }
@@ -87,9 +85,7 @@ export async function runJob(disk: Disk, request: unknown, pace: JobPace): Promi
 }
 
 export const SCRUB_NAME = 'scrub';
-const FORMAT = 1;
-/** The magic number of the scrub progress file: the ASCII bytes "KVSC". */
-const MAGIC = 0x4b565343;
+const FRAME = { name: SCRUB_NAME, magic: 'KVSC', format: 1 };
 
 /**
  * Scrub progress is stored in the file `scrub`, so that a node that restarts often still completes
@@ -121,30 +117,23 @@ export function writeScrubProgress(disk: Disk, progress: ScrubProgress): Promise
 }
 
 export function encodeScrubProgress({ pass, checkedAsOfMs }: ScrubProgress): Buffer {
-  const writer = new ByteWriter(64);
-  writer.u32(MAGIC);
-  writer.u32(FORMAT);
-  writer.varint(pass.beganMs);
-  writer.varint(pass.next);
-  writer.varint(pass.end);
-  writer.varint(checkedAsOfMs);
-  writer.u32(crc32(writer.view()));
-  return writer.copy();
+  return encodeFramed(FRAME, (writer) => {
+    writer.varint(pass.beganMs);
+    writer.varint(pass.next);
+    writer.varint(pass.end);
+    writer.varint(checkedAsOfMs);
+  });
 }
 
 /**
  * Decodes the scrub progress. Returns undefined if the checksum is wrong or the format is unknown.
  */
 export function decodeScrubProgress(bytes: Buffer): ScrubProgress | undefined {
-  const body = bytes.subarray(0, -4);
-  if (bytes.length < 12 || crc32(body) !== bytes.readUInt32BE(body.length)) return undefined;
-  const reader = new ByteReader(body);
-  if (reader.u32() !== MAGIC || reader.u32() !== FORMAT) return undefined;
   try {
-    const pass = { beganMs: reader.varint(), next: reader.varint(), end: reader.varint() };
-    const checkedAsOfMs = reader.varint();
-    reader.end();
-    return { pass, checkedAsOfMs };
+    return decodeFramed(FRAME, bytes, (reader) => {
+      const pass = { beganMs: reader.varint(), next: reader.varint(), end: reader.varint() };
+      return { pass, checkedAsOfMs: reader.varint() };
+    });
   } catch (error) {
     if (!(error instanceof KvorumError)) throw error;
     return undefined;

@@ -25,21 +25,16 @@
 // - The summary covers exactly the writes with a sequence up to `flushedSequence`.
 // - Inputs of a compaction are removed only after the manifest that names its outputs is durable.
 
-import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
-import { crc32 } from '../../base/checksum.ts';
-import { KvorumError } from '../../base/errors.ts';
+import { type ByteReader, badBytes } from '../../base/bytes.ts';
 import type { Disk } from '../../host/host.ts';
 import { type Drop, readSlotRange, writeSlotRange } from '../drop-map.ts';
 import { type SealedSummary, Summary } from '../slot-summary.ts';
-import { checkFormat, corruption } from '../storage-errors.ts';
 import type { TableInfo } from '../table-entry.ts';
 import { decodeUses, encodeUses } from '../values/value-pointer.ts';
-import { readWhole, replaceWhole } from '../whole-file.ts';
+import { decodeFramed, encodeFramed, readWhole, replaceWhole } from '../whole-file.ts';
 
 export const MANIFEST_NAME = 'manifest';
-const FORMAT = 4;
-/** The magic number of the manifest: the ASCII bytes "KVMF". */
-const MAGIC = 0x4b564d46;
+const FRAME = { name: MANIFEST_NAME, magic: 'KVMF', format: 4 };
 const SUSPECT = 1;
 /**
  * Maximum valid level, so that loops over levels terminate even if the manifest is corrupt. Real
@@ -94,53 +89,37 @@ export function writeManifest(disk: Disk, manifest: Manifest): Promise<void> {
 }
 
 export function encodeManifest(manifest: Manifest): Buffer {
-  const writer = new ByteWriter(4096);
-  writer.u32(MAGIC);
-  writer.u32(FORMAT);
-  writer.varint(manifest.flushedSequence);
-  writer.varint(manifest.firstSegment);
-  writer.varint(manifest.nextTable);
-  writer.varint(manifest.tables.length);
-  for (const { info, isSuspect } of manifest.tables) {
-    writer.varint(info.number);
-    writer.varint(info.level);
-    writer.u8(isSuspect ? SUSPECT : 0);
-    writer.varint(info.bytes);
-    writer.varint(info.entries);
-    writer.varint(info.removals);
-    writer.bytes(info.firstKey);
-    writer.bytes(info.lastKey);
-    writer.varint(info.sequenceMin);
-    writer.varint(info.sequenceMax);
-    encodeUses(writer, info.values);
-    writer.varint(info.droppedUpTo);
-  }
-  writer.varint(manifest.drops.length);
-  for (const drop of manifest.drops) {
-    writeSlotRange(writer, drop);
-    writer.varint(drop.sequence);
-  }
-  writer.raw(manifest.summary.bytes);
-  writer.u32(crc32(writer.view()));
-  return writer.copy();
+  return encodeFramed(FRAME, (writer) => {
+    writer.varint(manifest.flushedSequence);
+    writer.varint(manifest.firstSegment);
+    writer.varint(manifest.nextTable);
+    writer.varint(manifest.tables.length);
+    for (const { info, isSuspect } of manifest.tables) {
+      writer.varint(info.number);
+      writer.varint(info.level);
+      writer.u8(isSuspect ? SUSPECT : 0);
+      writer.varint(info.bytes);
+      writer.varint(info.entries);
+      writer.varint(info.removals);
+      writer.bytes(info.firstKey);
+      writer.bytes(info.lastKey);
+      writer.varint(info.sequenceMin);
+      writer.varint(info.sequenceMax);
+      encodeUses(writer, info.values);
+      writer.varint(info.droppedUpTo);
+    }
+    writer.varint(manifest.drops.length);
+    for (const drop of manifest.drops) {
+      writeSlotRange(writer, drop);
+      writer.varint(drop.sequence);
+    }
+    writer.raw(manifest.summary.bytes);
+  });
 }
 
 /** Decodes the contents of a manifest file. Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
 export function decodeManifest(bytes: Buffer): Manifest {
-  const body = bytes.subarray(0, -4);
-  if (bytes.length < 12 || crc32(body) !== bytes.readUInt32BE(body.length)) {
-    throw corruption(MANIFEST_NAME, `its checksum is wrong (bytes 0 to ${bytes.length - 1})`);
-  }
-  const reader = new ByteReader(body);
-  if (reader.u32() !== MAGIC) throw corruption(MANIFEST_NAME, 'it is not a manifest (offset 0)');
-  const format = reader.u32();
-  checkFormat(MANIFEST_NAME, format, FORMAT);
-  try {
-    return decodeBody(reader);
-  } catch (error) {
-    if (!(error instanceof KvorumError)) throw error;
-    throw corruption(MANIFEST_NAME, `it cannot be read at offset ${reader.at}`, error);
-  }
+  return decodeFramed(FRAME, bytes, decodeBody);
 }
 
 function decodeBody(reader: ByteReader): Manifest {
@@ -162,7 +141,6 @@ function decodeBody(reader: ByteReader): Manifest {
     drops.push(decodeDrop(reader, flushedSequence));
   }
   const summary = Summary.readFrom(reader).sealed();
-  reader.end();
   return { flushedSequence, firstSegment, nextTable, tables, drops, summary };
 }
 

@@ -11,6 +11,7 @@
 
 import { messageOf } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { SerialQueue } from '../../base/serial-queue.ts';
 import type { Host } from '../../host/host.ts';
 import { LiveDrops } from '../drop-map.ts';
 import type { CorruptRange } from '../engine.ts';
@@ -57,8 +58,8 @@ export class TableStore {
   #manifest: Manifest;
   #nextTable: number;
   #set: TableSet;
-  /** Resolves when the last requested change is done; never rejects. */
-  #lastOperation: Promise<unknown> = Promise.resolve();
+  /** Serializes the changes of the tables. */
+  readonly #changes = new SerialQueue();
   /** Tables whose files are open. */
   readonly #open = new Set<LiveTable>();
   /** Tables that are being closed, and removed if they are obsolete. */
@@ -141,12 +142,12 @@ export class TableStore {
    * visible.
    */
   install(change: TableChange, inSameTick: () => void = () => undefined): Promise<void> {
-    return this.#runExclusively(() => this.#install(change, inSameTick));
+    return this.#changes.run(() => this.#install(change, inSameTick));
   }
 
   /** Rewrites the manifest if the file cannot be read. Resolves to whether it was rewritten. */
   repairManifest(): Promise<boolean> {
-    return this.#runExclusively(async () => {
+    return this.#changes.run(async () => {
       const { disk } = this.#host;
       const found = await readManifest(disk).catch((error) => {
         if (!isCorruption(error)) throw error;
@@ -199,7 +200,7 @@ export class TableStore {
 
   /** Closes all files, even if their tables are pinned. No change may be installed afterwards. */
   async close(): Promise<void> {
-    await this.#lastOperation;
+    await this.#changes.drained;
     this.#isClosed = true;
     for (const table of this.#open) this.#dispose(table);
     await Promise.all(this.#disposals);
@@ -229,13 +230,6 @@ export class TableStore {
     }
     inSameTick();
     before.unpin();
-  }
-
-  #runExclusively<T>(act: () => Promise<T>): Promise<T> {
-    const operation = this.#lastOperation.then(act);
-    const settled = () => undefined;
-    this.#lastOperation = operation.then(settled, settled);
-    return operation;
   }
 
   #manifestOf(set: TableSet, { flushedState }: TableChange): Manifest {

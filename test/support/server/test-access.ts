@@ -5,8 +5,8 @@ import type { Clock, Log } from '../../../src/host/host.ts';
 import { silentLog } from '../../../src/host/node-log.ts';
 import { AccessControl } from '../../../src/server/access/access-control.ts';
 import { Passwords } from '../../../src/server/access/passwords.ts';
-import { fixedSettings } from '../../../src/server/access/user-settings.ts';
 import { CATALOG } from '../../../src/server/resp/command-table.ts';
+import { fixedSettings } from './fixed-settings.ts';
 
 interface TestDependencies {
   readonly clock: Clock;
