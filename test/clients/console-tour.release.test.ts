@@ -177,7 +177,7 @@ test('a tour of the console', requires('chromium'), async (t) => {
     await go('traffic');
     await see('MSET');
     for (const scheme of ['dark', 'light'] as const) {
-      await browser.setScheme(scheme);
+      await browser.page.emulateMedia({ colorScheme: scheme });
       await until(`the charts are ${scheme}`, () => browser.evaluate<boolean>(HAS_ITS_COLOUR));
     }
     await go('ring');
@@ -215,10 +215,10 @@ test('a tour of the console', requires('chromium'), async (t) => {
   await t.test('the cluster is not shown as healthy while the browser is offline', async () => {
     await go('');
     await see('Healthy');
-    await browser.block('*');
+    await browser.page.route('**', (route) => route.abort());
     await see('No node is responding');
     ok(!(await browser.text()).includes('can be read and written'));
-    await browser.block();
+    await browser.page.unrouteAll();
     await see('Healthy');
   });
 
