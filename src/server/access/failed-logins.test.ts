@@ -22,3 +22,11 @@ it('concurrent logins from one address are queued until the queue is too long', 
   equal(waits.at(-1), undefined);
   equal(failed.reserveCheck('10.0.0.1', 61_000), 0, 'a minute later');
 });
+
+it('failures that are hours apart do not add up', () => {
+  const failed = new FailedLogins();
+  for (let hour = 0; hour < 10; hour++) {
+    failed.reserveCheck('10.0.0.1', hour * 3_600_000);
+    equal(failed.add('10.0.0.1', hour * 3_600_000), 1);
+  }
+});

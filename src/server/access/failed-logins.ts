@@ -27,12 +27,8 @@ export class FailedLogins {
    * undefined if too many checks are already queued.
    */
   reserveCheck(address: string, nowMs: number): number | undefined {
-    const failures = this.#byAddress.get(address);
+    const failures = this.#recentFailures(address, nowMs);
     if (failures === undefined || failures.count < FREE_FAILURES) return 0;
-    if (nowMs - failures.latestMs > FORGET_MS) {
-      this.#byAddress.delete(address);
-      return 0;
-    }
     const waitMs = Math.max(0, failures.nextMs - nowMs);
     if (waitMs > WAIT_MS_MAX) return undefined;
     const pauseMs = PAUSE_MS_MIN * 2 ** (failures.count - FREE_FAILURES);
@@ -42,7 +38,7 @@ export class FailedLogins {
 
   /** Records a failed login and returns the number of failures from this address. */
   add(address: string, nowMs: number): number {
-    const failures = this.#byAddress.get(address) ?? { count: 0, latestMs: 0, nextMs: 0 };
+    const failures = this.#recentFailures(address, nowMs) ?? { count: 0, latestMs: 0, nextMs: 0 };
     failures.count += 1;
     failures.latestMs = nowMs;
     // Reinserting the entry keeps the map ordered by most recent failure.
@@ -51,5 +47,10 @@ export class FailedLogins {
     const [oldest] = this.#byAddress.keys();
     if (this.#byAddress.size > ADDRESSES_MAX) this.#byAddress.delete(oldest as string);
     return failures.count;
+  }
+
+  #recentFailures(address: string, nowMs: number): Failures | undefined {
+    const failures = this.#byAddress.get(address);
+    return failures !== undefined && nowMs - failures.latestMs <= FORGET_MS ? failures : undefined;
   }
 }
