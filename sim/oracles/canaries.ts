@@ -249,7 +249,7 @@ export function tampering(host: Host, { hear, say }: Tampering): Host {
   });
   const wrapEndpoint = (endpoint: Endpoint): Endpoint => ({
     address: endpoint.address,
-    send: (to, frame, lane) => endpoint.send(to, changed(Buffer.from(frame), say), lane),
+    send: (to, frame, channel) => endpoint.send(to, changed(Buffer.from(frame), say), channel),
     reconnect: (...silent) => endpoint.reconnect(...silent),
     close: () => endpoint.close(),
   });

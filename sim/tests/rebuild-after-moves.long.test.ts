@@ -31,9 +31,9 @@ async function startGrownCluster({ number }: Keyspace) {
       const endpoint = await host.network.open(...where);
       return {
         address: endpoint.address,
-        send: (to, frame, lane) => {
+        send: (to, frame, channel) => {
           if (told.isUntold && Buffer.from(frame).includes(TOPOLOGY_FRAME_MARKER)) return;
-          endpoint.send(to, frame, lane);
+          endpoint.send(to, frame, channel);
         },
         reconnect: (...which) => endpoint.reconnect(...which),
         close: () => endpoint.close(),

@@ -1,4 +1,4 @@
-// One outgoing connection of a simulated node, on one lane. After a network cut it behaves like
+// One outgoing connection of a simulated node, on one channel. After a network cut it behaves like
 // TCP: unacknowledged data is retransmitted with exponential backoff, and later data queues behind
 // it. A connection may therefore stay silent after a cut for as long as the cut lasted, up to two
 // minutes, unless a new connection replaces it.

@@ -3,9 +3,9 @@
 import { assert } from '../../src/base/assert.ts';
 import type { Address } from '../../src/base/ids.ts';
 import {
+  type Channel,
   type Endpoint,
   FRAME_BYTES_MAX,
-  type Lane,
   type Receiver,
   type Sender,
 } from '../../src/host/host.ts';
@@ -17,7 +17,7 @@ const CLOSE_MS = 0.05;
 /** The part of the simulated network that endpoints use. */
 export interface Carrier {
   /** Sends a frame. The carrier takes ownership of the frame's buffer. */
-  transmit(from: SimEndpoint, to: Address, frame: Buffer, lane: Lane): void;
+  transmit(from: SimEndpoint, to: Address, frame: Buffer, channel: Channel): void;
   /** Whether the link from this node to `to` is cut. */
   isCutOff(from: SimEndpoint, to: Address): boolean;
   /** Removes a closed endpoint. */
@@ -33,7 +33,7 @@ export class SimEndpoint implements Endpoint {
   readonly lossesDue = new Set<Address>();
   readonly #receiver: Receiver;
   readonly #carrier: Carrier;
-  readonly #connections: Readonly<Record<Lane, Map<Address, SimConnection>>> = {
+  readonly #connections: Readonly<Record<Channel, Map<Address, SimConnection>>> = {
     data: new Map(),
     gossip: new Map(),
   };
@@ -46,29 +46,29 @@ export class SimEndpoint implements Endpoint {
     this.#carrier = carrier;
   }
 
-  send(to: Address, frame: Uint8Array, lane: Lane = 'data'): void {
+  send(to: Address, frame: Uint8Array, channel: Channel = 'data'): void {
     assert(frame.length <= FRAME_BYTES_MAX, `a frame of ${frame.length} bytes is too long`);
     if (this.#isClosed || !this.life.isAlive) return;
-    this.#carrier.transmit(this, to, Buffer.from(frame), lane);
+    this.#carrier.transmit(this, to, Buffer.from(frame), channel);
   }
 
-  reconnect(peer: Address, lane: Lane, forMs: number): boolean {
-    const connection = this.#connections[lane].get(peer);
+  reconnect(peer: Address, channel: Channel, forMs: number): boolean {
+    const connection = this.#connections[channel].get(peer);
     if (connection === undefined || this.life.nowMs - connection.openedMs < forMs) return false;
     connection.giveUp();
-    this.#connections[lane].delete(peer);
+    this.#connections[channel].delete(peer);
     return true;
   }
 
   /** Returns the connection to `peer`, opening it if necessary. */
-  connectionTo(peer: Address, lane: Lane): SimConnection {
-    const known = this.#connections[lane].get(peer);
+  connectionTo(peer: Address, channel: Channel): SimConnection {
+    const known = this.#connections[channel].get(peer);
     if (known !== undefined) return known;
     const connection = new SimConnection({
       isCut: () => this.#carrier.isCutOff(this, peer),
       after: (ms, label, run) => this.life.after(ms, label, run),
     });
-    this.#connections[lane].set(peer, connection);
+    this.#connections[channel].set(peer, connection);
     return connection;
   }
 

@@ -12,7 +12,7 @@
 import { crc32 } from '../../src/base/checksum.ts';
 import { KvorumError } from '../../src/base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../src/base/ids.ts';
-import type { Endpoint, Lane, Network, Receiver } from '../../src/host/host.ts';
+import type { Channel, Endpoint, Network, Receiver } from '../../src/host/host.ts';
 import type { SimConnection } from './sim-connection.ts';
 import { type Carrier, SimEndpoint } from './sim-endpoint.ts';
 import type { SimEvents } from './sim-events.ts';
@@ -158,7 +158,7 @@ export class SimNetwork implements Carrier {
     return this.isCut(from.life.node, nodeOf(to));
   }
 
-  transmit(from: SimEndpoint, to: Address, frame: Buffer, lane: Lane): void {
+  transmit(from: SimEndpoint, to: Address, frame: Buffer, channel: Channel): void {
     const [fromNode, toNode] = [from.life.node, nodeOf(to)];
     this.onFrame?.(fromNode, toNode, frame);
     const link = this.#link(fromNode, toNode);
@@ -167,7 +167,7 @@ export class SimNetwork implements Carrier {
     from.connectedPeers.add(to);
     const isLost = this.#random.chance(quality.lossChance);
     const copies = this.#random.chance(quality.duplicateChance) ? 2 : 1;
-    const connection = from.connectionTo(to, lane);
+    const connection = from.connectionTo(to, channel);
     const isCut = this.isCut(fromNode, toNode);
     if (isCut) connection.stall();
     if (isLost || (isCut && !(quality.isLikeTcp && connection.isStalled))) {

@@ -4,7 +4,7 @@
 // Plaintext passwords (`>secret`) never reach this module, because callers hash them first.
 
 import { asciiLowerCase } from '../base/byte-text.ts';
-import { SelectorDraft } from './selector-draft.ts';
+import { MutableSelector } from './mutable-selector.ts';
 import type { Selector, User } from './user.ts';
 import { newUser } from './user.ts';
 
@@ -68,26 +68,31 @@ export function applyAclRules(
   words: readonly string[],
   catalog: CommandCatalog | undefined,
 ): User {
-  const draft = draftOf(user);
-  for (const word of joinSelectors(words)) applyWord(draft, word, catalog);
-  return { ...user, ...draft, secrets: [...draft.secrets], rights: draft.rights.toSelector() };
+  const changed = toMutableUser(user);
+  for (const word of joinSelectors(words)) applyWord(changed, word, catalog);
+  return {
+    ...user,
+    ...changed,
+    secrets: [...changed.secrets],
+    rights: changed.rights.toSelector(),
+  };
 }
 
 /**
  * A mutable user to which words are applied. Copying the user for each word would take quadratic
  * time.
  */
-interface UserDraft {
+interface MutableUser {
   isOn: boolean;
   isOpen: boolean;
   readonly secrets: Set<string>;
-  readonly rights: SelectorDraft;
+  readonly rights: MutableSelector;
   selectors: Selector[];
 }
 
-function draftOf({ isOn, isOpen, secrets, rights, selectors }: User): UserDraft {
+function toMutableUser({ isOn, isOpen, secrets, rights, selectors }: User): MutableUser {
   const copies = { secrets: new Set(secrets), selectors: [...selectors] };
-  return { isOn, isOpen, rights: new SelectorDraft(rights), ...copies };
+  return { isOn, isOpen, rights: new MutableSelector(rights), ...copies };
 }
 
 /**
@@ -132,13 +137,13 @@ function findSelectorEnds(words: readonly string[]): boolean[] {
   return ends.reverse();
 }
 
-function applyWord(user: UserDraft, word: string, catalog: CommandCatalog | undefined): void {
+function applyWord(user: MutableUser, word: string, catalog: CommandCatalog | undefined): void {
   const lower = asciiLowerCase(word);
   const secret = word.slice(1);
   // These words have no effect, because RESTORE always checks its payload.
   if (lower === '' || lower === 'sanitize-payload' || lower === 'skip-sanitize-payload') return;
   if (lower === 'on' || lower === 'off') user.isOn = lower === 'on';
-  else if (lower === 'reset') Object.assign(user, draftOf(newUser('')));
+  else if (lower === 'reset') Object.assign(user, toMutableUser(newUser('')));
   else if (lower === 'clearselectors') user.selectors = [];
   else if (lower === 'nopass' || lower === 'resetpass') {
     user.isOpen = lower === 'nopass';
@@ -161,7 +166,7 @@ function applyWord(user: UserDraft, word: string, catalog: CommandCatalog | unde
 
 /** Parses a selector. `word` is its rules in parentheses. */
 function parseSelector(word: string, catalog: CommandCatalog | undefined): Selector {
-  const selector = new SelectorDraft(newUser('').rights);
+  const selector = new MutableSelector(newUser('').rights);
   try {
     for (const part of word.slice(1, -1).split(' ')) {
       if (part !== '') applyToSelector(selector, part, catalog);
@@ -174,7 +179,7 @@ function parseSelector(word: string, catalog: CommandCatalog | undefined): Selec
 }
 
 function applyToSelector(
-  selector: SelectorDraft,
+  selector: MutableSelector,
   word: string,
   catalog: CommandCatalog | undefined,
 ): void {
@@ -198,7 +203,7 @@ function applyToSelector(
   }
 }
 
-function addKeyPattern({ keys }: SelectorDraft, word: string): void {
+function addKeyPattern({ keys }: MutableSelector, word: string): void {
   if (keys === 'all') throw modifierError(word, REDUNDANT_KEY_PATTERN);
   const [, letters = '', pattern] = /^(?:~|%(R|W|RW|WR)~)(.*)$/is.exec(word) ?? [];
   if (pattern === undefined || hasSpace(pattern)) throw modifierError(word, SYNTAX);
@@ -210,7 +215,7 @@ function addKeyPattern({ keys }: SelectorDraft, word: string): void {
   });
 }
 
-function addChannelPattern({ channels }: SelectorDraft, word: string): void {
+function addChannelPattern({ channels }: MutableSelector, word: string): void {
   if (channels === 'all') throw modifierError(word, REDUNDANT_CHANNEL_PATTERN);
   const pattern = word.slice(1);
   if (hasSpace(pattern)) throw modifierError(word, SYNTAX);

@@ -175,23 +175,23 @@ export interface Endpoint {
    * Sends a frame, copying it before returning. Each call costs a system call, so put many messages
    * into one frame.
    */
-  send(to: Address, frame: Uint8Array, lane?: Lane): void;
+  send(to: Address, frame: Uint8Array, channel?: Channel): void;
   /**
-   * Called repeatedly while `peer` does not respond on `lane`. Closes the connection if it has been
-   * open for `forMs` milliseconds, and drops the frames on it; the next frame opens a new
+   * Called repeatedly while `peer` does not respond on `channel`. Closes the connection if it has
+   * been open for `forMs` milliseconds, and drops the frames on it; the next frame opens a new
    * connection and resolves the peer's name again. Also closes connections from this peer on which
    * nothing has arrived for a minute. Does not call onLost. Returns whether the connection was
    * closed.
    */
-  reconnect(peer: Address, lane: Lane, forMs: number): boolean;
+  reconnect(peer: Address, channel: Channel, forMs: number): boolean;
   close(): Promise<void>;
 }
 
 /**
- * Each lane has its own connection, so its frames do not wait for those of the other lane. The
- * default is `data`.
+ * Each channel has its own connection, so its frames do not wait for those of the other channel.
+ * The default is `data`.
  */
-export type Lane = 'data' | 'gossip';
+export type Channel = 'data' | 'gossip';
 
 /** Maximum frame size in bytes. Sending a larger frame is a bug. */
 export const FRAME_BYTES_MAX = 24 * 1024 * 1024;

@@ -50,7 +50,7 @@ test('a nested tick-end callback runs immediately, but only one level deep', asy
   const order: string[] = [];
   await new Promise<void>((resolve) => {
     clock.atTickEnd(() => {
-      setImmediate(() => order.push('next turn'));
+      setImmediate(() => order.push('next tick'));
       clock.atTickEnd(() => {
         order.push('frame');
         clock.atTickEnd(() => resolve(void order.push('again')));
@@ -58,5 +58,5 @@ test('a nested tick-end callback runs immediately, but only one level deep', asy
       order.push('batch');
     });
   });
-  deepEqual(order, ['batch', 'frame', 'next turn', 'again']);
+  deepEqual(order, ['batch', 'frame', 'next tick', 'again']);
 });

@@ -24,7 +24,7 @@ import { type Address, splitAddress } from '../base/ids.ts';
 import { reasonOfFailure } from '../base/tls-fault.ts';
 import { writeAtOnce } from './cheap-sockets.ts';
 import { FrameReader, FrameWriter, PREAMBLE_BYTES_MAX } from './frame-stream.ts';
-import type { Lane, Log } from './host.ts';
+import type { Channel, Log } from './host.ts';
 import { CallerHandshake } from './peer-greeting.ts';
 import type { PeerNames } from './peer-names.ts';
 import type { PeerSecurity } from './peer-security.ts';
@@ -51,7 +51,7 @@ const BACK_OFF_MS_MAX = 1000;
 
 export interface OutgoingOptions {
   readonly peer: Address;
-  readonly lane: Lane;
+  readonly channel: Channel;
   /** The address of this node, which it sends to the peer in the handshake. */
   readonly own: Address;
   readonly security: PeerSecurity;
@@ -235,7 +235,7 @@ export class OutgoingConnection {
   }
 
   get #logFields() {
-    return { peer: this.#options.peer, lane: this.#options.lane };
+    return { peer: this.#options.peer, lane: this.#options.channel };
   }
 
   #fail(why: string): void {

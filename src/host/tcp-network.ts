@@ -1,5 +1,5 @@
-// The production network: TCP between nodes. There is one connection for each direction and lane in
-// use, so that gossip does not wait behind client traffic.
+// The production network: TCP between nodes. There is one connection for each direction and channel
+// in use, so that gossip does not wait behind client traffic.
 //
 // A node sends over connections that it opened (outgoing-connection.ts) and receives over
 // connections that it accepted, so a response travels over the responding node's connection. Two
@@ -17,9 +17,9 @@ import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
 import { withCheapReads } from './cheap-sockets.ts';
 import { FrameReader, PREAMBLE_BYTES_MAX } from './frame-stream.ts';
 import {
+  type Channel,
   type Endpoint,
   FRAME_BYTES_MAX,
-  type Lane,
   type Log,
   type Network,
   type Receiver,
@@ -48,7 +48,7 @@ const UNIDENTIFIED_MAX = 256;
 const QUIET_MS_MAX = 60_000;
 
 /**
- * Maximum number of incoming connections: two lanes from each of a thousand nodes, plus as many
+ * Maximum number of incoming connections: two channels from each of a thousand nodes, plus as many
  * half-open connections.
  */
 const CONNECTIONS_MAX = 4096;
@@ -102,7 +102,7 @@ class TcpEndpoint implements Endpoint {
   readonly #incoming = new Map<Socket, Incoming>();
   /** Connections whose peer has not identified itself yet, oldest first. */
   readonly #unidentified = new Set<Socket>();
-  readonly #outgoing: Readonly<Record<Lane, Map<Address, OutgoingConnection>>> = {
+  readonly #outgoing: Readonly<Record<Channel, Map<Address, OutgoingConnection>>> = {
     data: new Map(),
     gossip: new Map(),
   };
@@ -123,15 +123,15 @@ class TcpEndpoint implements Endpoint {
     server.on('error', (error) => log.error('peer-server-failed', { why: error.message }));
   }
 
-  send(to: Address, frame: Uint8Array, lane: Lane = 'data'): void {
+  send(to: Address, frame: Uint8Array, channel: Channel = 'data'): void {
     if (this.#closed !== undefined) return;
-    const connection = this.#outgoing[lane].get(to) ?? this.#connectionTo(to, lane);
+    const connection = this.#outgoing[channel].get(to) ?? this.#connectionTo(to, channel);
     connection.send(frame);
   }
 
-  reconnect(peer: Address, lane: Lane, forMs: number): boolean {
+  reconnect(peer: Address, channel: Channel, forMs: number): boolean {
     this.#closeIdleConnections(peer);
-    return this.#outgoing[lane].get(peer)?.reconnect(forMs) ?? false;
+    return this.#outgoing[channel].get(peer)?.reconnect(forMs) ?? false;
   }
 
   close(): Promise<void> {
@@ -145,17 +145,17 @@ class TcpEndpoint implements Endpoint {
     return this.#closed;
   }
 
-  #connectionTo(peer: Address, lane: Lane): OutgoingConnection {
+  #connectionTo(peer: Address, channel: Channel): OutgoingConnection {
     const connection = new OutgoingConnection({
       peer,
-      lane,
+      channel,
       own: this.address,
       security: this.#security,
       names: this.#names,
       log: this.#log,
       onLost: (lost) => this.#receiver.onLost(lost),
     });
-    this.#outgoing[lane].set(peer, connection);
+    this.#outgoing[channel].set(peer, connection);
     return connection;
   }
 

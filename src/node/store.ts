@@ -120,8 +120,6 @@ export {
 } from '../replication/scan/restorer.ts';
 export { readPart, type SlotPart, writePart } from '../replication/scan/slot-part.ts';
 export { copiesOf, type KeyspaceCopies } from '../topology/keyspace-copies.ts';
-export { PARTITION_STATES } from '../topology/partitions.ts';
-export { PARTITION_CHOOSERS } from '../topology/topology.ts';
 export type { Backup } from './backup.ts';
 export type { ProposedChange } from './control/change-preview.ts';
 export type {
@@ -153,7 +151,6 @@ export {
   type MemberStatus,
   type OwnedRange,
   type Route,
-  STANDINGS,
   type Standing,
 } from './status.ts';
 

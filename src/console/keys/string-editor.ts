@@ -42,7 +42,7 @@ import type { OpenKey } from './collection-editor.ts';
 type View = 'Text' | 'JSON' | 'Bytes';
 
 /** What the user has typed, and the view in which it was typed. */
-interface Draft {
+interface Edit {
   readonly text: string;
   readonly view: View;
 }
@@ -58,14 +58,14 @@ export function StringEditor({ keyspace, code, loaded, may, reload }: StringEdit
   const [chosenIndex, setChosenIndex] = useState(0);
   const value = loaded.values[chosenIndex] ?? NO_VALUE;
   const [chosenView, setView] = useState<View>();
-  const [draft, setDraft] = useState<Draft>();
+  const [edit, setEdit] = useState<Edit>();
   const task = useTask();
-  // A draft survives a reload only if the stored values are the same, as after a change of expiry.
+  // An edit survives a reload only if the stored values are the same, as after a change of expiry.
   useLayoutEffect(() => {
-    setDraft(undefined);
+    setEdit(undefined);
     setChosenIndex(0);
   }, [JSON.stringify(loaded.values.map(({ text }) => text))]);
-  const state = useMemo(() => computeState(value, draft, chosenView), [value, draft, chosenView]);
+  const state = useMemo(() => computeState(value, edit, chosenView), [value, edit, chosenView]);
   const { bytes, view, views, shown, isWhole, obstacle } = state;
   const mayWrite = may('kv.put');
   const store = async (content: BlobPart) => {
@@ -101,13 +101,12 @@ export function StringEditor({ keyspace, code, loaded, may, reload }: StringEdit
   };
   const choose = (index: number) => {
     setChosenIndex(index);
-    setDraft(undefined);
+    setEdit(undefined);
   };
-  const isChanged =
-    (draft !== undefined && state.text !== value.text) || loaded.values.length !== 1;
+  const isChanged = (edit !== undefined && state.text !== value.text) || loaded.values.length !== 1;
   const onInput = onText((text) => {
     setView(view);
-    setDraft({ text, view });
+    setEdit({ text, view });
   });
   const isColored = view === 'JSON' && shown.length <= COLORED_CHARACTERS_MAX;
   const notes = [
@@ -150,13 +149,13 @@ export function StringEditor({ keyspace, code, loaded, may, reload }: StringEdit
           input({ type: 'file', class: 'hidden', onChange: upload }),
         ),
       loaded.values.length > 0 && action('Download', download),
-      draft !== undefined && isChanged && small('Unsaved changes'),
+      edit !== undefined && isChanged && small('Unsaved changes'),
     ),
   );
 }
 
 /** Computes what the editor shows and what it would save. */
-function computeState(value: LoadedValue, draft: Draft | undefined, chosenView: View | undefined) {
+function computeState(value: LoadedValue, edit: Edit | undefined, chosenView: View | undefined) {
   const isWhole = value.size === value.bytes.length;
   const stored = value.text ?? '';
   const lineEnd = detectLineEnding(stored);
@@ -165,21 +164,21 @@ function computeState(value: LoadedValue, draft: Draft | undefined, chosenView: 
   const isCompact = storedJson !== undefined && compactJson(stored) === stored;
   const isReversible = isCompact || storedJson === stored;
   const isInvalidJson =
-    draft?.view === 'JSON' && chosenView === 'JSON' && indentedJson(draft.text) === undefined;
+    edit?.view === 'JSON' && chosenView === 'JSON' && indentedJson(edit.text) === undefined;
   let { text } = value;
-  if (draft?.view === 'JSON' && isCompact && indentedJson(draft.text) !== undefined)
-    text = compactJson(draft.text);
-  else if (draft !== undefined) text = draft.text.replaceAll('\n', lineEnd ?? '\n');
-  const bytes = draft === undefined ? value.bytes : bytesOfText(text ?? '');
+  if (edit?.view === 'JSON' && isCompact && indentedJson(edit.text) !== undefined)
+    text = compactJson(edit.text);
+  else if (edit !== undefined) text = edit.text.replaceAll('\n', lineEnd ?? '\n');
+  const bytes = edit === undefined ? value.bytes : bytesOfText(text ?? '');
   const json = text === undefined || storedJson === undefined ? undefined : indentedJson(text);
-  const hasJson = json !== undefined || draft?.view === 'JSON';
+  const hasJson = json !== undefined || edit?.view === 'JSON';
   const views: View[] =
     text === undefined ? ['Bytes'] : hasJson ? ['JSON', 'Text', 'Bytes'] : ['Text', 'Bytes'];
   const usual = text === undefined ? 'Bytes' : hasJson && isReversible ? 'JSON' : 'Text';
   const view = chosenView !== undefined && views.includes(chosenView) ? chosenView : usual;
   let shown = (view === 'JSON' ? json : undefined) ?? text ?? '';
   if (view === 'Bytes') shown = formatHexDump(bytes);
-  else if (draft?.view === view) shown = draft.text;
+  else if (edit?.view === view) shown = edit.text;
   let obstacle: string | undefined;
   if (!isWhole) obstacle = `only the first ${formatSize(bytes.length)} are shown`;
   else if (lineEnd === undefined) obstacle = 'mixed line endings cannot be edited here';

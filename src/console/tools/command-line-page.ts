@@ -91,7 +91,7 @@ export function CommandLinePage(): Child {
   const control = useRef<HTMLInputElement>(null);
   const log = useRef<HTMLDivElement>(null);
   /** How far the user has gone back in the history, and what was typed before that. */
-  const recall = useRef({ steps: 0, typed: '' });
+  const historyCursor = useRef({ steps: 0, typed: '' });
   terminal.keyspace ??= user.keyspaces[0]?.name;
   const prompt = `${terminal.keyspace ?? ''}${terminal.queued ? '(TX)' : ''}>`;
   useEffect(() => control.current?.focus(), []);
@@ -112,7 +112,7 @@ export function CommandLinePage(): Child {
     const words = splitWords(line);
     if (words?.length === 0 || task.isRunning) return;
     remember(user.user, line);
-    recall.current.steps = 0;
+    historyCursor.current.steps = 0;
     setLine('');
     const name = textOf(words?.[0]).toLowerCase();
     if (words === undefined) print({ error: 'Invalid argument(s): check the quotes' });
@@ -128,9 +128,9 @@ export function CommandLinePage(): Child {
     if (completed !== line) setLine(completed);
     else if (step !== undefined) {
       const history = loadHistory(user.user);
-      const typed = recall.current.steps === 0 ? line : recall.current.typed;
-      const steps = Math.min(Math.max(recall.current.steps + step, 0), history.length);
-      recall.current = { steps, typed };
+      const typed = historyCursor.current.steps === 0 ? line : historyCursor.current.typed;
+      const steps = Math.min(Math.max(historyCursor.current.steps + step, 0), history.length);
+      historyCursor.current = { steps, typed };
       setLine(history[history.length - steps] ?? typed);
     } else if (event.key === 'Escape') task.stop();
     else return;

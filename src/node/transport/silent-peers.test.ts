@@ -1,7 +1,7 @@
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address } from '../../base/ids.ts';
-import type { Endpoint, Lane } from '../../host/host.ts';
+import type { Channel, Endpoint } from '../../host/host.ts';
 import { SilentPeers } from './silent-peers.ts';
 
 const PEER = 'n2:9000' as Address;
@@ -19,10 +19,10 @@ class Calls {
     address: 'n1:9000' as Address,
     send: () => undefined,
     close: async () => undefined,
-    reconnect: (_: Address, lane: Lane, forMs: number) => {
-      if (this.#nowMs - this.#openedMs[lane] < forMs) return false;
-      this.#openedMs[lane] = this.#nowMs;
-      this.replaced.push(`${lane} ${this.#nowMs / 1_000}`);
+    reconnect: (_: Address, channel: Channel, forMs: number) => {
+      if (this.#nowMs - this.#openedMs[channel] < forMs) return false;
+      this.#openedMs[channel] = this.#nowMs;
+      this.replaced.push(`${channel} ${this.#nowMs / 1_000}`);
       return true;
     },
   };

@@ -7,7 +7,7 @@
 // when it resumes.
 
 import type { Address } from '../../base/ids.ts';
-import type { Endpoint, Lane } from '../../host/host.ts';
+import type { Channel, Endpoint } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 
 /** Initial silence timeout: longer than a request may take (3 s), and than most process pauses. */
@@ -26,17 +26,17 @@ interface Silence {
 }
 
 export class SilentPeers {
-  /** The silence of each member by lane; undefined if no message to it awaits a response. */
-  readonly #silences: Readonly<Record<Lane, (Silence | undefined)[]>> = { data: [], gossip: [] };
+  /** The silence of each member by channel; undefined if no message to it awaits a response. */
+  readonly #silences: Readonly<Record<Channel, (Silence | undefined)[]>> = { data: [], gossip: [] };
   #lastGossipMs = Number.NEGATIVE_INFINITY;
 
   /** Records that a message sent to `member` at `sentMs` has no response yet. */
-  recordSent(member: MemberIndex, lane: Lane, sentMs: number): void {
-    this.#silences[lane][member] ??= { sinceMs: sentMs, timeoutMs: TIMEOUT_MS };
+  recordSent(member: MemberIndex, channel: Channel, sentMs: number): void {
+    this.#silences[channel][member] ??= { sinceMs: sentMs, timeoutMs: TIMEOUT_MS };
   }
 
-  recordResponse(member: MemberIndex, lane: Lane): void {
-    const silences = this.#silences[lane];
+  recordResponse(member: MemberIndex, channel: Channel): void {
+    const silences = this.#silences[channel];
     if (silences[member] !== undefined) silences[member] = undefined;
   }
 
@@ -46,10 +46,10 @@ export class SilentPeers {
     // After a pause of this node, responses may have arrived that it has not read yet.
     if (nowMs - this.#lastGossipMs > OWN_PAUSE_MS) data.length = gossip.length = 0;
     this.#lastGossipMs = nowMs;
-    const replace = (silence: Silence | undefined, lanes: readonly Lane[]) => {
+    const replace = (silence: Silence | undefined, channels: readonly Channel[]) => {
       if (silence === undefined || nowMs - silence.sinceMs < TIMEOUT_MS) return;
       const { timeoutMs } = silence;
-      const replaced = lanes.filter((lane) => endpoint.reconnect(peer, lane, timeoutMs));
+      const replaced = channels.filter((channel) => endpoint.reconnect(peer, channel, timeoutMs));
       if (replaced.length > 0) silence.timeoutMs = Math.min(2 * timeoutMs, TIMEOUT_MS_MAX);
     };
     replace(data[member], ['data']);

@@ -61,20 +61,7 @@ export interface RunningNode {
   served(): ServedRequests;
   warnings(): readonly ClusterWarning[];
   readonly scale: ScaleReport;
-  readonly members: Pick<
-    MemberChanges,
-    | 'report'
-    | 'recover'
-    | 'isKnown'
-    | 'join'
-    | 'leave'
-    | 'setCapacity'
-    | 'setPartition'
-    | 'cancelPlan'
-    | 'adviceToStop'
-    | 'reserveStop'
-    | 'preview'
-  >;
+  readonly members: MemberChanges;
   readonly keyspaceChanges: KeyspaceChanges;
   readonly backup: Pick<Backup, 'survey' | 'copies' | 'chunk' | 'restore'>;
   readonly repairScheduler: Pick<RepairScheduler, 'beginRepair' | 'findRepair' | 'syncedSlots'>;

@@ -305,7 +305,7 @@ class FuseBuild {
  * function must never change.
  *
  * The hash has 53 bits in one number and is computed once per lookup for all tables. In a table of
- * 5 M keys, the probability that any two keys have the same hash is 1 in 700. Two lanes of 32 bits
+ * 5 M keys, the probability that any two keys have the same hash is 1 in 700. Two halves of 32 bits
  * are mixed as in MurmurHash3, using only 32-bit multiplications: BigInt would take longer than the
  * rest of the lookup.
  */
@@ -331,9 +331,9 @@ export function hashOfTableKey(key: TableKey): number {
   return (b >>> 11) * 2 ** 32 + (a >>> 0);
 }
 
-function mix(lane: number, word: number, factor: number): number {
+function mix(half: number, word: number, factor: number): number {
   let bits = Math.imul(word, factor);
-  bits = Math.imul((bits << 15) | (bits >>> 17), 0x9e3779b1) ^ lane;
+  bits = Math.imul((bits << 15) | (bits >>> 17), 0x9e3779b1) ^ half;
   return (Math.imul((bits << 13) | (bits >>> 19), 5) + 0xe6546b64) | 0;
 }
 

@@ -76,7 +76,7 @@ const guarantees: Record<string, (pair: NetworkPair) => Promise<void>> = {
     await Promise.all([here.close(), there.close()]);
   },
 
-  'frames of either lane arrive': async (pair) => {
+  'frames of either channel arrive': async (pair) => {
     const b = new Listener();
     const { here, there } = await openBoth(pair, new Listener(), b);
     here.send(there.address, Buffer.from('data'));
@@ -179,13 +179,13 @@ const guarantees: Record<string, (pair: NetworkPair) => Promise<void>> = {
   'reconnect replaces a connection without calling onLost': async (pair) => {
     const [a, b] = [new Listener(), new Listener()];
     const { here, there } = await openBoth(pair, a, b);
-    for (const lane of ['data', 'gossip'] as const) {
-      equal(here.reconnect(there.address, lane, 0), false, 'there was no connection');
-      here.send(there.address, Buffer.from(`first ${lane}`), lane);
-      await eventually(pair.clock, () => here.reconnect(there.address, lane, 0));
-      here.send(there.address, Buffer.from(`second ${lane}`), lane);
-      await eventually(pair.clock, () => b.frames.map(String).includes(`second ${lane}`));
-      equal(here.reconnect(there.address, lane, 60_000), false, 'the connection is too new');
+    for (const channel of ['data', 'gossip'] as const) {
+      equal(here.reconnect(there.address, channel, 0), false, 'there was no connection');
+      here.send(there.address, Buffer.from(`first ${channel}`), channel);
+      await eventually(pair.clock, () => here.reconnect(there.address, channel, 0));
+      here.send(there.address, Buffer.from(`second ${channel}`), channel);
+      await eventually(pair.clock, () => b.frames.map(String).includes(`second ${channel}`));
+      equal(here.reconnect(there.address, channel, 60_000), false, 'the connection is too new');
     }
     there.send(here.address, Buffer.from('and back'));
     await eventually(pair.clock, () => a.frames.length === 1);

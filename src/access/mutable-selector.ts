@@ -3,7 +3,7 @@
 
 import type { KeyPattern, Selector } from './user.ts';
 
-export class SelectorDraft {
+export class MutableSelector {
   /** The key patterns, by their text. */
   keys: 'all' | Map<string, KeyPattern>;
   channels: 'all' | Set<string>;
