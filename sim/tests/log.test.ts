@@ -26,7 +26,7 @@ test('pipelined commands of all nodes run once each, in the order of their strea
 test('a busy leader runs the same commands in fewer batches, also with a node down', async () => {
   const { world, cluster, node, edit, read } = await started();
   for (const to of ['n2', 'n3']) world.network.setLink('n1', to, { delayMsMin: 2 });
-  const countTurns = async (busyShare: number) => {
+  const countBatches = async (busyShare: number) => {
     world.node('n1').quartz.setBusy(busyShare);
     await world.runFor(1_000);
     const before = node('n1').metrics().log.batches;
@@ -37,10 +37,10 @@ test('a busy leader runs the same commands in fewer batches, also with a node do
     await world.settle(Promise.all(writing));
     return node('n1').metrics().log.batches - before;
   };
-  const [idle, busy] = [await countTurns(0.1), await countTurns(0.9)];
+  const [idle, busy] = [await countBatches(0.1), await countBatches(0.9)];
   ok(busy < 0.75 * idle, `${busy} batches when busy, and ${idle} when idle`);
   void world.sleep(1_100).then(() => cluster.crash('n3'));
-  await countTurns(0.9);
+  await countBatches(0.9);
   equal(await read('n2'), '0'.padEnd(1 + 3 * 300, '.'));
 });
 

@@ -90,11 +90,13 @@ test('a slot neither moves nor accepts writes while its other side stores nothin
     await startWithStuckCopy();
   // The next step of the migration needs a barrier in this topology.
   equal((await world.settle(cluster.change(withNextEpoch))).kind, 'decided');
+  const { epoch } = cluster.topology;
   for (const name of ['n4', down]) world.node(name).resume();
   await world.runFor(1_500);
   // The log is trimmed beyond the entries of the barriers.
   await logEntries(300);
   await world.runFor(6_000);
+  equal(cluster.topology.epoch, epoch, 'the migration has taken no further step');
   equal(cluster.topology.stageOf(keyspace, slotOf(Buffer.from(moving))), FILLING);
   const outcome = await world.settle(send('n1', moving), 100);
   match(String(outcome.kind === 'not-applied' && outcome.why?.message), /other side/);
