@@ -4,10 +4,11 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Slot } from '../../src/base/ids.ts';
+import type { KeyspaceNumber, Slot } from '../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
-import { KEY as key, startLedGroup as started } from '../cluster/led-group.ts';
+import { KEY as key, requestsIn, startLedGroup as started } from '../cluster/led-group.ts';
+import { started as startCluster } from '../cluster/led-slot.ts';
 
 test('pipelined commands of all nodes run once each, in the order of their streams', async () => {
   const { world, cluster, edit, read } = await started(4);
@@ -21,6 +22,31 @@ test('pipelined commands of all nodes run once each, in the order of their strea
     const own = words.filter((word) => word.startsWith(name)).map((word) => word.slice(3));
     equal(own.join(''), '0123456789');
   }
+});
+
+test('the groups of a node share their frames and syncs, and idle groups send nothing', async () => {
+  const keyspaces = Array.from({ length: 12 }, (_, index) => {
+    return { ...DEFAULT_KEYSPACE, number: index as KeyspaceNumber, name: `group-${index}` };
+  });
+  const { world, node } = await startCluster({ keyspaces });
+  const change = { kind: 'edit', name: 'append', words: [key] } as const;
+  const measure = async (groups: number) => {
+    const cost = { frames: 0, syncs: -node('n1').metrics().engine.syncs };
+    world.network.onFrame = (_from, _to, frame) => {
+      cost.frames += Number(requestsIn(frame).some(({ kind }) => kind.startsWith('log-')));
+    };
+    const writing = keyspaces.slice(0, groups).map(async ({ number }) => {
+      equal((await node('n1').write({ keyspace: number, key, change })).kind, 'ok');
+    });
+    await world.settle(Promise.all(writing));
+    await world.runFor(1_000);
+    cost.syncs += node('n1').metrics().engine.syncs;
+    return cost;
+  };
+  await measure(keyspaces.length);
+  const [one, all, none] = [await measure(1), await measure(keyspaces.length), await measure(0)];
+  ok(all.frames < 2 * one.frames && all.syncs < 2 * one.syncs, JSON.stringify({ one, all }));
+  equal(none.frames, 0);
 });
 
 test('a busy leader runs the same commands in fewer batches, also with a node down', async () => {
