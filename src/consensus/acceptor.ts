@@ -22,15 +22,13 @@ import { hasCode, KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
 import type { Random } from '../host/host.ts';
 import {
+  ACCEPTED,
   type Accepted,
+  BALLOT,
   type Ballot,
   type ConsensusReply,
   type ConsensusRequest,
   type Decision,
-  readAccepted,
-  readBallot,
-  writeAccepted,
-  writeBallot,
 } from '../protocol/consensus-messages.ts';
 import { PURGE_KEYSPACE } from '../protocol/keyspace.ts';
 import type { Engine } from '../storage/engine.ts';
@@ -205,16 +203,16 @@ export function votePut(vote: Vote, isFirst: boolean): Put {
   const w = new ByteWriter(64);
   w.varint(vote.birth);
   w.varint(vote.epoch);
-  writeBallot(w, vote.promised);
-  writeAccepted(w, vote.accepted);
+  BALLOT.write(w, vote.promised);
+  ACCEPTED.write(w, vote.accepted);
   return { ...VOTE_KEY, kind: 'put', value: w.view(), growth: isFirst ? 1 : 0 };
 }
 
 /** Decodes a vote record. Throws BAD_BYTES. */
 export function readVote(value: Buffer): Vote {
   const r = new ByteReader(Buffer.from(value));
-  const [birth, epoch, promised] = [r.varint(), r.varint(), readBallot(r)];
-  const vote = { birth, epoch, promised, accepted: readAccepted(r) };
+  const [birth, epoch, promised] = [r.varint(), r.varint(), BALLOT.read(r)];
+  const vote = { birth, epoch, promised, accepted: ACCEPTED.read(r) };
   r.end();
   return vote;
 }

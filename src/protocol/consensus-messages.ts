@@ -1,7 +1,7 @@
 // The Paxos messages with which voters make the next topology decision (consensus/), and the
-// encoding of their fields. message-codec.ts encodes the message kinds.
+// codecs of the fields that voters also store. message-codec.ts encodes the messages.
 
-import type { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { BYTES, optional, record, VARINT } from './field-codec.ts';
 
 /** A value that the cluster has agreed on. There is one decision per epoch. */
 export interface Decision {
@@ -59,57 +59,5 @@ export type ConsensusReply =
    */
   | { readonly kind: 'birth'; readonly birth: number };
 
-export function writeConsensusRequest(w: ByteWriter, request: ConsensusRequest): void {
-  if (request.kind === 'read-birth') return;
-  w.varint(request.epoch);
-  writeBallot(w, request.ballot);
-  w.varint(request.birth);
-  if (request.kind === 'accept') w.bytes(request.value);
-}
-
-export function readConsensusRequest(
-  r: ByteReader,
-  kind: ConsensusRequest['kind'],
-): ConsensusRequest {
-  if (kind === 'read-birth') return { kind };
-  const attempt = { epoch: r.varint(), ballot: readBallot(r), birth: r.varint() };
-  return kind === 'prepare' ? { kind, ...attempt } : { kind, ...attempt, value: r.bytes() };
-}
-
-export function writeConsensusReply(w: ByteWriter, reply: ConsensusReply): void {
-  if (reply.kind === 'promised') writeAccepted(w, reply.accepted);
-  else if (reply.kind === 'outvoted') writeBallot(w, reply.ballot);
-  else if (reply.kind === 'birth') w.varint(reply.birth);
-  else if (reply.kind === 'decided') {
-    w.varint(reply.epoch);
-    w.bytes(reply.value);
-  }
-}
-
-export function readConsensusReply(r: ByteReader, kind: ConsensusReply['kind']): ConsensusReply {
-  if (kind === 'accepted') return { kind };
-  if (kind === 'promised') return { kind, accepted: readAccepted(r) };
-  if (kind === 'outvoted') return { kind, ballot: readBallot(r) };
-  if (kind === 'birth') return { kind, birth: r.varint() };
-  return { kind, epoch: r.varint(), value: r.bytes() };
-}
-
-export function writeBallot(w: ByteWriter, { round, node }: Ballot): void {
-  w.varint(round);
-  w.varint(node);
-}
-
-export function readBallot(r: ByteReader): Ballot {
-  return { round: r.varint(), node: r.varint() };
-}
-
-export function writeAccepted(w: ByteWriter, accepted: Accepted | undefined): void {
-  w.u8(accepted === undefined ? 0 : 1);
-  if (accepted === undefined) return;
-  writeBallot(w, accepted.ballot);
-  w.bytes(accepted.value);
-}
-
-export function readAccepted(r: ByteReader): Accepted | undefined {
-  return r.u8() === 0 ? undefined : { ballot: readBallot(r), value: r.bytes() };
-}
+export const BALLOT = record<Ballot>({ round: VARINT, node: VARINT });
+export const ACCEPTED = optional(record<Accepted>({ ballot: BALLOT, value: BYTES }));

@@ -1,22 +1,106 @@
-// Encodes and decodes the fields that several messages have in common.
+// The building blocks of message formats. A codec describes a format once, for writing and for
+// reading, and larger codecs are composed of smaller ones. docs/internals/disk-format.md defines
+// the primitive types.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import type { Actor, Dot } from '../causality/dot.ts';
-import { readVector, writeVector } from '../causality/version-vector.ts';
-import type { SlotAt } from './addressing.ts';
-import type { OtherCopy } from './copies.ts';
 
-export function writeOthers(w: ByteWriter, others: readonly OtherCopy[]): void {
-  w.varint(others.length);
-  for (const { index, context } of others) {
-    w.varint(index);
-    writeVector(w, context);
-  }
+export interface Codec<T> {
+  readonly write: (w: ByteWriter, value: T) => void;
+  /** Throws BAD_BYTES. The buffers of the result are views of the input. */
+  readonly read: (r: ByteReader) => T;
 }
 
-export function readOthers(r: ByteReader): OtherCopy[] {
-  return readMany(r, (each) => ({ index: each.varint(), context: readVector(each) }));
+/** A codec for each field of `T`, in the order in which the fields are written. */
+export type Fields<T> = { readonly [Name in keyof Required<T>]: Codec<T[Name]> };
+
+export const U8: Codec<number> = { write: (w, n) => w.u8(n), read: (r) => r.u8() };
+export const U16: Codec<number> = { write: (w, n) => w.u16(n), read: (r) => r.u16() };
+export const U32: Codec<number> = { write: (w, n) => w.u32(n), read: (r) => r.u32() };
+export const VARINT: Codec<number> = { write: (w, n) => w.varint(n), read: (r) => r.varint() };
+export const BYTES: Codec<Buffer> = { write: (w, bytes) => w.bytes(bytes), read: (r) => r.bytes() };
+export const TEXT: Codec<string> = { write: (w, text) => w.text(text), read: (r) => r.text() };
+export const KEYSPACE: Codec<KeyspaceNumber> = { write: U8.write, read: readKeyspace };
+export const SLOT: Codec<Slot> = { write: U16.write, read: readSlot };
+
+/** Exactly `length` bytes, without a length before them. */
+export function raw(length: number): Codec<Buffer> {
+  return { write: (w, bytes) => w.raw(bytes), read: (r) => r.raw(length) };
+}
+
+/** The fields of an object, one after the other. */
+export function record<T>(fields: Fields<T>): Codec<T> {
+  const entries = Object.entries(fields) as [keyof T, Codec<T[keyof T]>][];
+  return {
+    write(w, value) {
+      for (const [name, codec] of entries) codec.write(w, value[name]);
+    },
+    read(r) {
+      const value = {} as T;
+      for (const [name, codec] of entries) value[name] = codec.read(r);
+      return value;
+    },
+  };
+}
+
+/** A varint count, followed by the elements. */
+export function list<T>(element: Codec<T>): Codec<readonly T[]> {
+  return {
+    write(w, elements) {
+      w.varint(elements.length);
+      for (const each of elements) element.write(w, each);
+    },
+    read: (r) => readMany(r, element.read),
+  };
+}
+
+/** The byte 0 for undefined, or the byte 1 followed by the value. */
+export function optional<T>(codec: Codec<T>): Codec<T | undefined> {
+  return {
+    write(w, value) {
+      w.u8(value === undefined ? 0 : 1);
+      if (value !== undefined) codec.write(w, value);
+    },
+    read: (r) => (r.u8() === 0 ? undefined : codec.read(r)),
+  };
+}
+
+/** Bytes or a text whose `empty` value stands for undefined. */
+export function emptyIfAbsent<T extends Buffer | string>(
+  codec: Codec<T>,
+  empty: T,
+): Codec<T | undefined> {
+  return converted(codec, {
+    encode: (value) => value ?? empty,
+    decode: (value) => (value.length === 0 ? undefined : value),
+  });
+}
+
+/** One byte with the index of the value in `values`. `what` names the value in errors. */
+export function indexIn<const T>(values: readonly T[], what: string): Codec<T> {
+  return {
+    write: (w, value) => w.u8(values.indexOf(value)),
+    read: (r) => oneOf(values, r.u8(), what),
+  };
+}
+
+/** A value that is written as another value. */
+export function converted<T, Written>(
+  codec: Codec<Written>,
+  { encode, decode }: { encode(value: T): Written; decode(written: Written): T },
+): Codec<T> {
+  return { write: (w, value) => codec.write(w, encode(value)), read: (r) => decode(codec.read(r)) };
+}
+
+/** Like `codec`, but reading an invalid value throws BAD_BYTES with the message `why`. */
+export function checked<T>(codec: Codec<T>, isValid: (value: T) => boolean, why: string): Codec<T> {
+  const read = (r: ByteReader) => {
+    const value = codec.read(r);
+    if (!isValid(value)) throw badBytes(why);
+    return value;
+  };
+  return { write: codec.write, read };
 }
 
 export function writeDot(w: ByteWriter, dot: Dot): void {
@@ -41,13 +125,6 @@ export function readMany<T>(r: ByteReader, readOne: (r: ByteReader) => T): T[] {
 export function oneOf<const T>(list: readonly T[], index: number, what: string): T {
   if (index >= list.length) throw badBytes(`unknown ${what} kind ${index}`);
   return list[index] as T;
-}
-
-// Codecs for fields that many messages share.
-
-export function writeSlotAt(w: ByteWriter, at: SlotAt): void {
-  w.u8(at.keyspace);
-  w.u16(at.slot);
 }
 
 export function readKeyspace(r: ByteReader): KeyspaceNumber {

@@ -119,7 +119,7 @@ function toSettledReceipt({ nodes, fallbacks, durability, epoch }: Receipt): Wri
   return { nodes, fallbacks, durability, epoch, settled: SETTLED };
 }
 
-export function writeCoordinatedMany(w: ByteWriter, reply: CoordinatedMany): void {
+export function writeCoordinatedMany(w: ByteWriter, reply: Omit<CoordinatedMany, 'kind'>): void {
   const ids: NodeId[] = [];
   const writeNodes = (nodes: readonly NodeId[]) => {
     w.varint(nodes.length);

@@ -1,6 +1,6 @@
 // The encoding of requests and responses, as documented in docs/internals/wire-protocol.md: one
-// byte for the kind, then the fields in the order in which they are written here. Decoded buffers
-// are views of the input.
+// byte for the kind, then the fields in the order in which the tables here list them. Decoded
+// buffers are views of the input.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { ERROR_CODES } from '../base/errors.ts';
@@ -8,43 +8,56 @@ import { SLOT_COUNT } from '../base/ids.ts';
 import { readVersion, writeVersion } from '../causality/object-format.ts';
 import { readVector, type VersionVector, writeVector } from '../causality/version-vector.ts';
 import { EDIT_NAMES } from '../datatypes/strings/edit.ts';
-import type { KeyAt } from './addressing.ts';
+import { ACCEPTED, BALLOT } from './consensus-messages.ts';
 import {
-  readCompared,
-  readComparison,
-  readFlushPosition,
-  readFlushRequest,
-  readMoveReply,
-  readMoveRequest,
-  readPurgeReply,
-  readPurgeRequest,
-  writeCompared,
-  writeComparison,
-  writeFlushPosition,
-  writeFlushRequest,
-  writeMoveReply,
-  writeMoveRequest,
-  writePurgeReply,
-  writePurgeRequest,
-} from './comparison-codec.ts';
-import {
-  readConsensusReply,
-  readConsensusRequest,
-  writeConsensusReply,
-  writeConsensusRequest,
-} from './consensus-messages.ts';
-import {
+  BYTES,
+  type Codec,
+  checked,
+  converted,
+  emptyIfAbsent,
+  type Fields,
+  indexIn,
+  KEYSPACE,
+  list,
   oneOf,
+  optional,
+  raw,
+  readDot,
   readKeyspace,
   readMany,
-  readOthers,
-  readSlot,
-  writeOthers,
-  writeSlotAt,
+  record,
+  SLOT,
+  TEXT,
+  U16,
+  U32,
+  VARINT,
+  writeDot,
 } from './field-codec.ts';
 import { readCoordinatedMany, writeCoordinatedMany } from './forwarded-items.ts';
-import { readLogReply, readLogRequest, writeLogReply, writeLogRequest } from './log-messages.ts';
-import type { ItemsRequest, Listing, Reply, Request, Sent } from './messages.ts';
+import {
+  BUCKETS_BYTES,
+  DIGEST_BYTES,
+  digestCountOf,
+  FINGERPRINT_BYTES,
+  NODE_COUNT,
+  type NodeDigests,
+} from './hash-tree.ts';
+import {
+  type LogReply,
+  type LogRequest,
+  readLogReply,
+  readLogRequest,
+  writeLogReply,
+  writeLogRequest,
+} from './log-messages.ts';
+import type {
+  ComparedPart,
+  CopyPosition,
+  Listing,
+  Reply,
+  Request,
+  VersionReply,
+} from './messages.ts';
 import {
   readGetOutcome,
   readLevel,
@@ -53,502 +66,338 @@ import {
   writeLevel,
   writeWriteOutcome,
 } from './outcome-codec.ts';
+import type { SlotWatermark } from './purge-messages.ts';
 import type { Change, GetRequest, KeyPosition, PutExpiry, WriteRequest } from './request.ts';
-import {
-  readUsageReply,
-  readUsageRequest,
-  writeUsageReply,
-  writeUsageRequest,
-} from './usage-messages.ts';
+import { USAGE_REPLY, USAGE_REQUEST } from './usage-messages.ts';
 
-const REQUEST_KINDS = [
-  'store-copy',
-  'read-version',
-  'read-object',
-  'coordinate-get',
-  'coordinate-write',
-  'list-slots',
-  'count-keys',
-  'store-hint',
-  'compare-digests',
-  'compare-buckets',
-  ...([undefined, undefined] as const), // Kinds 10 and 11 are unused.
-  'begin-flush',
-  'flush',
-  'compare-keys',
-  'store-many',
-  'compare-many',
-  'prepare',
-  'accept',
-  undefined, // Message kind 19 is unused.
-  'read-birth',
-  'read-watermarks',
-  'exchange-topology',
-  'copy-slots',
-  'ask-server',
-  // Kinds 25 to 33 are unused.
-  ...([undefined, undefined, undefined, undefined, undefined] as const),
-  ...([undefined, undefined, undefined, undefined] as const),
-  'read-clock',
-  'reserve-stop',
-  'exchange-usage',
-  'open-purge',
-  'raise-watermarks',
-  'snapshot-digests',
-  'list-changes',
-  'digest-keys',
-  'coordinate-many',
-  'store-hints',
-  'read-many',
-  'log-vote',
-  'log-append',
-  'log-check',
-  'log-execute',
-  'log-results',
-  'log-state',
-  'log-fence',
-] as const satisfies readonly (Request['kind'] | undefined)[];
+/** Maps each kind of message to its number and to the codec of its other fields. */
+type Formats<Message extends { readonly kind: string }> = {
+  readonly [Kind in Message['kind']]: readonly [number, Codec<Body<Message, Kind>>];
+};
 
-const REPLY_KINDS = [
-  'stored',
-  'version',
-  'object',
-  'got',
-  'wrote',
-  'listing',
-  'count',
-  'refused',
-  'digests',
-  'buckets',
-  undefined, // Message kind 10 is unused.
-  'raised',
-  'position',
-  'flushed',
-  'keys',
-  'stored-many',
-  'compared-many',
-  'promised',
-  'accepted',
-  'outvoted',
-  'decided',
-  'birth',
-  'watermarks',
-  'topology',
-  'copies',
-  'server-says',
-  // Kinds 26 to 29 are unused.
-  ...([undefined, undefined, undefined, undefined] as const),
-  'clock',
-  'reserved',
-  'usage',
-  'purge-opened',
-  'digest-list',
-  'changed-keys',
-  'coordinated-many',
-  'read-copies',
-  'log-voted',
-  'log-appended',
-  'log-checked',
-  'log-executed',
-  'log-states',
-  'log-fenced',
-] as const satisfies readonly (Reply['kind'] | undefined)[];
+/** The fields of the messages of one kind. */
+type Body<Message, Kind> = Message extends { readonly kind: infer Kinds }
+  ? Kind extends Kinds
+    ? Omit<Message, 'kind'>
+    : never
+  : never;
+
+// Fields of several messages.
+
+const VECTOR = { write: writeVector, read: readVector };
+const OPTIONAL_VECTOR = optional<VersionVector>(VECTOR);
+const VERSION = { write: writeVersion, read: readVersion };
+const DOT = { write: writeDot, read: readDot };
+const SLOTS = list(SLOT);
+const SLOT_BITS = raw(SLOT_COUNT / 8);
+const SLOT_KEYS = list(record({ slot: SLOT, key: BYTES }));
+const KEY_POSITION = record<KeyPosition>({ slot: SLOT, hash: U32 });
+const COPY_POSITION = record<CopyPosition>({ slot: SLOT, after: optional(BYTES) });
+const TOPOLOGY = emptyIfAbsent(BYTES, Buffer.alloc(0));
+const KEY_AT = { keyspace: KEYSPACE, slot: SLOT, key: BYTES };
+const WITH_TOKEN = { keyspace: KEYSPACE, token: U32 };
+const ATTEMPT = { epoch: VARINT, ballot: BALLOT, birth: VARINT };
+const ITEMS = record({ keyspace: KEYSPACE, items: BYTES });
+const NOTHING = record<object>({});
+
+/** The slots of a purge round share few vectors, so each is written once, and slots refer to it. */
+const SLOT_WATERMARKS = converted(
+  record({ vectors: list(VECTOR), slots: list(record({ slot: SLOT, index: VARINT })) }),
+  {
+    encode(slots: readonly SlotWatermark[]) {
+      const vectors = [...new Set(slots.map(({ watermark }) => watermark))];
+      const indexes = new Map(vectors.map((vector, index) => [vector, index]));
+      const indexOf = (vector: VersionVector) => indexes.get(vector) as number;
+      return {
+        vectors,
+        slots: slots.map(({ slot, watermark }) => ({ slot, index: indexOf(watermark) })),
+      };
+    },
+    decode: ({ vectors, slots }) =>
+      slots.map(({ slot, index }) => ({ slot, watermark: oneOf(vectors, index, 'vector') })),
+  },
+);
+
+// Fields of anti-entropy.
+
+const TREE_NODE = checked(U16, (node) => node < NODE_COUNT, 'a hash tree node is out of range');
+const TREE_NODES = list<NodeDigests>({
+  write(w, { node, digests }) {
+    TREE_NODE.write(w, node);
+    w.raw(digests);
+  },
+  read(r) {
+    const node = TREE_NODE.read(r);
+    return { node, digests: r.raw(digestCountOf(node) * DIGEST_BYTES) };
+  },
+});
+
+const FINGERPRINTS: Codec<Buffer> = {
+  write(w, fingerprints) {
+    w.varint(fingerprints.length / FINGERPRINT_BYTES);
+    w.raw(fingerprints);
+  },
+  read: (r) => r.raw(r.varint() * FINGERPRINT_BYTES),
+};
+
+const INT32 = converted(U32, { encode: (n: number) => n >>> 0, decode: (n) => n | 0 });
+
+/** Ascending indexes. Each is written as the number of indexes that were skipped before it. */
+const ASCENDING = converted(list(VARINT), {
+  encode: (indexes: readonly number[]) =>
+    indexes.map((index, at) => index - (indexes[at - 1] ?? -1) - 1),
+  decode(gaps) {
+    let index = -1;
+    return gaps.map((gap) => (index += gap + 1));
+  },
+});
+
+const COMPARED_PART = record<ComparedPart>({
+  toHash: U32,
+  digest: record({ high: INT32, low: INT32 }),
+  unmatched: ASCENDING,
+  keys: list(record({ key: BYTES, version: VERSION })),
+});
+
+// Replies that may come from a slot that is being rebuilt.
+
+const REBUILDING_FLAG = 2;
+
+/**
+ * A reply that begins with a byte of flags. Bit 0 says whether the optional field `name` follows,
+ * and REBUILDING_FLAG stands for `isRebuilding`. The `others` come last.
+ */
+function flagged<T extends { readonly isRebuilding?: true }, Name extends keyof T>(
+  name: Name,
+  field: Codec<NonNullable<T[Name]>>,
+  others: Fields<Omit<T, Name | 'isRebuilding'>>,
+): Codec<T> {
+  const rest = record(others);
+  return {
+    write(w, reply) {
+      const value = reply[name];
+      w.u8((value ? 1 : 0) + (reply.isRebuilding ? REBUILDING_FLAG : 0));
+      if (value) field.write(w, value);
+      rest.write(w, reply);
+    },
+    read(r) {
+      const flags = r.u8();
+      const reply: object = { [name]: flags & 1 ? field.read(r) : undefined, ...rest.read(r) };
+      return (flags & REBUILDING_FLAG ? { ...reply, isRebuilding: true } : reply) as T;
+    },
+  };
+}
+
+const VERSION_REPLY = flagged<Omit<VersionReply, 'kind'>, 'version'>('version', VERSION, {});
+const LISTING = flagged<Omit<Listing, 'kind'>, 'next'>('next', KEY_POSITION, {
+  entries: list(record({ slot: SLOT, hash: U32, key: BYTES, version: VERSION })),
+});
+
+const HANDED_OVER = checked(
+  BYTES,
+  ({ length }) => length === 0 || length === SLOT_COUNT / 8,
+  'the slot bitmap has an invalid length',
+);
+
+const GET_REQUEST = record<Omit<GetRequest, 'stream'>>({
+  keyspace: KEYSPACE,
+  key: BYTES,
+  r: { write: writeLevel, read: readLevel },
+  home: emptyIfAbsent(TEXT, ''),
+  after: OPTIONAL_VECTOR,
+});
+
+/** The numbers 10, 11, 19 and 25 to 33 are unused. */
+const REQUESTS: Formats<Request> = {
+  'store-copy': [0, record({ ...KEY_AT, object: BYTES })],
+  'read-version': [1, record(KEY_AT)],
+  'read-object': [2, record(KEY_AT)],
+  'coordinate-get': [3, GET_REQUEST],
+  'coordinate-write': [
+    4,
+    {
+      write(w, request) {
+        w.varint(request.sentMs);
+        writeWriteRequest(w, request);
+      },
+      read: (r) => ({ sentMs: r.varint(), ...readWriteRequest(r) }),
+    },
+  ],
+  'list-slots': [
+    5,
+    record({ keyspace: KEYSPACE, from: KEY_POSITION, toSlot: SLOT, count: VARINT }),
+  ],
+  'count-keys': [6, record({ keyspace: KEYSPACE, slots: SLOT_BITS })],
+  'store-hint': [7, record({ ...KEY_AT, target: U32, object: BYTES })],
+  'compare-digests': [8, record({ keyspace: KEYSPACE, from: U32, nodes: TREE_NODES })],
+  'compare-buckets': [9, record({ keyspace: KEYSPACE, slot: SLOT, buckets: raw(BUCKETS_BYTES) })],
+  'begin-flush': [12, record(WITH_TOKEN)],
+  flush: [13, record({ ...WITH_TOKEN, watermark: VECTOR })],
+  'compare-keys': [
+    14,
+    record({
+      keyspace: KEYSPACE,
+      salt: U32,
+      parts: list(record({ slot: SLOT, fromHash: U32, toHash: U32, fingerprints: FINGERPRINTS })),
+    }),
+  ],
+  'store-many': [15, ITEMS],
+  'compare-many': [16, ITEMS],
+  prepare: [17, record(ATTEMPT)],
+  accept: [18, record({ ...ATTEMPT, value: BYTES })],
+  'read-birth': [20, NOTHING],
+  'read-watermarks': [21, record({ keyspace: KEYSPACE, slots: SLOT_BITS })],
+  'exchange-topology': [22, record<Body<Request, 'exchange-topology'>>({ epoch: VARINT, topology: TOPOLOGY })],
+  'copy-slots': [23, record({ keyspace: KEYSPACE, from: COPY_POSITION, toSlot: SLOT })],
+  'ask-server': [24, record({ call: BYTES })],
+  'read-clock': [34, NOTHING],
+  'reserve-stop': [35, record({ node: U32, generation: VARINT, token: U32, forMs: VARINT })],
+  'exchange-usage': [36, USAGE_REQUEST],
+  'open-purge': [
+    37,
+    record({ keyspace: KEYSPACE, leader: U32, epoch: VARINT, watermark: VECTOR, slots: SLOTS }),
+  ],
+  'raise-watermarks': [
+    38,
+    record({ ...WITH_TOKEN, nowMs: VARINT, slots: SLOT_WATERMARKS, swept: SLOTS }),
+  ],
+  'snapshot-digests': [39, record({ ...WITH_TOKEN, slots: SLOTS })],
+  'list-changes': [40, record({ ...WITH_TOKEN, slots: SLOTS })],
+  'digest-keys': [41, record({ ...WITH_TOKEN, keys: SLOT_KEYS })],
+  'coordinate-many': [42, record({ keyspace: KEYSPACE, sentMs: VARINT, items: BYTES })],
+  'store-hints': [43, record({ keyspace: KEYSPACE, target: U32, items: BYTES })],
+  'read-many': [44, ITEMS],
+  'log-vote': [45, logRequest('log-vote')],
+  'log-append': [46, logRequest('log-append')],
+  'log-check': [47, logRequest('log-check')],
+  'log-execute': [48, logRequest('log-execute')],
+  'log-results': [49, logRequest('log-results')],
+  'log-state': [50, logRequest('log-state')],
+  'log-fence': [51, logRequest('log-fence')],
+};
+
+/** The numbers 10 and 26 to 29 are unused. */
+const REPLIES: Formats<Reply> = {
+  stored: [0, record({ context: VECTOR })],
+  version: [1, VERSION_REPLY],
+  object: [2, record({ object: optional(BYTES) })],
+  got: [3, record({ outcome: { write: writeGetOutcome, read: readGetOutcome } })],
+  wrote: [4, record({ outcome: { write: writeWriteOutcome, read: readWriteOutcome } })],
+  listing: [5, LISTING],
+  count: [6, record({ count: VARINT })],
+  refused: [7, record({ code: indexIn(ERROR_CODES, 'error'), why: TEXT, fix: TEXT })],
+  digests: [8, record({ nodes: TREE_NODES })],
+  buckets: [9, record({ differing: U32 })],
+  raised: [11, NOTHING],
+  position: [12, record({ token: U32, last: DOT })],
+  flushed: [13, NOTHING],
+  keys: [14, record({ parts: list(COMPARED_PART) })],
+  'stored-many': [15, record({ others: list(record({ index: VARINT, context: VECTOR })) })],
+  'compared-many': [16, record({ differing: list(VARINT) })],
+  promised: [17, record({ accepted: ACCEPTED })],
+  accepted: [18, NOTHING],
+  outvoted: [19, record({ ballot: BALLOT })],
+  decided: [20, record({ epoch: VARINT, value: BYTES })],
+  birth: [21, record({ birth: VARINT })],
+  watermarks: [
+    22,
+    record({
+      watermarks: list(record({ slot: SLOT, watermark: VECTOR })),
+      whole: VECTOR,
+      rebuilding: SLOTS,
+    }),
+  ],
+  topology: [
+    23,
+    record({
+      epoch: VARINT,
+      taken: VARINT,
+      topology: TOPOLOGY,
+      handedOver: HANDED_OVER,
+      keepsForOthers: indexIn<boolean>([false, true], 'flag'),
+      incarnation: VARINT,
+    }),
+  ],
+  copies: [24, record({ items: BYTES, next: optional(COPY_POSITION) })],
+  'server-says': [25, record({ response: BYTES })],
+  clock: [30, record({ ms: VARINT })],
+  reserved: [31, record({ nodes: list(U32) })],
+  usage: [32, USAGE_REPLY],
+  'purge-opened': [
+    33,
+    record({
+      token: U32,
+      last: DOT,
+      position: VARINT,
+      erasableMs: VARINT,
+      slots: SLOT_WATERMARKS,
+      unindexed: SLOTS,
+      outsiders: SLOT_WATERMARKS,
+    }),
+  ],
+  'digest-list': [34, record({ digests: BYTES })],
+  'changed-keys': [35, record({ keys: SLOT_KEYS })],
+  'coordinated-many': [36, { write: writeCoordinatedMany, read: readCoordinatedMany }],
+  'read-copies': [37, record({ entries: BYTES })],
+  'log-voted': [38, logReply('log-voted')],
+  'log-appended': [39, logReply('log-appended')],
+  'log-checked': [40, logReply('log-checked')],
+  'log-executed': [41, logReply('log-executed')],
+  'log-states': [42, logReply('log-states')],
+  'log-fenced': [43, logReply('log-fenced')],
+};
 
 /** The numbers of the kinds that carry batches. */
 export const BATCH_REQUESTS = (
   ['store-many', 'compare-many', 'coordinate-many', 'read-many'] as const
-).map((kind) => REQUEST_KINDS.indexOf(kind));
-export const BATCH_REPLIES = (['stored-many', 'compared-many'] as const).map((kind) =>
-  REPLY_KINDS.indexOf(kind),
-);
+).map((kind) => REQUESTS[kind][0]);
+export const BATCH_REPLIES = [REPLIES['stored-many'][0], REPLIES['compared-many'][0]];
+
+export const { write: writeRequest, read: readRequest } = messageCodec(REQUESTS, 'request');
+export const { write: writeReply, read: readReply } = messageCodec(REPLIES, 'reply');
+
+function messageCodec<Message extends { readonly kind: string }>(
+  formats: Formats<Message>,
+  what: string,
+): Codec<Message> {
+  const entries = Object.entries(formats) as [string, readonly [number, Codec<object>]][];
+  const all = entries.map(([kind, [number, fields]]) => ({ kind, number, fields }));
+  const byKind = new Map(all.map((format) => [format.kind, format]));
+  const byNumber = new Map(all.map((format) => [format.number, format]));
+  return {
+    write(w, message) {
+      const { number, fields } = byKind.get(message.kind) as (typeof all)[number];
+      w.u8(number);
+      fields.write(w, message);
+    },
+    read(r) {
+      const number = r.u8();
+      const format = byNumber.get(number);
+      if (format === undefined) throw badBytes(`unknown ${what} kind ${number}`);
+      const message: { kind?: string } = format.fields.read(r);
+      message.kind = format.kind;
+      return message as Message;
+    },
+  };
+}
+
+/** The messages of the log are encoded in log-messages.ts, whose functions need their kinds. */
+function logRequest<T>(kind: LogRequest['kind']): Codec<T> {
+  return {
+    write: writeLogRequest,
+    read: (r) => readLogRequest(r, kind),
+  } as Codec<LogRequest> as never;
+}
+
+function logReply<T>(kind: LogReply['kind']): Codec<T> {
+  return { write: writeLogReply, read: (r) => readLogReply(r, kind) } as Codec<LogReply> as never;
+}
+
+// Writes, which the commands of the log contain too.
 
 const CHANGES = ['put', 'delete', 'expire', 'edit'] as const;
 const CONDITIONS = [undefined, 'absent', 'present', 'unchanged'] as const;
-/**
- * Flags a response from a slot that is being rebuilt. Bit 0 indicates whether an optional field
- * follows.
- */
-const REBUILDING_FLAG = 2;
 const PUT_EXPIRIES = ['given', 'keep', 'default'] as const;
-
-export function writeRequest(w: ByteWriter, request: Request): void {
-  w.u8(REQUEST_KINDS.indexOf(request.kind));
-  switch (request.kind) {
-    case 'store-copy':
-      writeKeyAt(w, request);
-      w.bytes(request.object);
-      return;
-    case 'compare-digests':
-    case 'compare-buckets':
-    case 'compare-keys':
-      writeComparison(w, request);
-      return;
-    case 'store-hint':
-      writeKeyAt(w, request);
-      w.u32(request.target);
-      w.bytes(request.object);
-      return;
-    case 'begin-flush':
-    case 'flush':
-      writeFlushRequest(w, request);
-      return;
-    case 'open-purge':
-    case 'raise-watermarks':
-    case 'snapshot-digests':
-    case 'list-changes':
-    case 'digest-keys':
-      writePurgeRequest(w, request);
-      return;
-    case 'read-version':
-    case 'read-object':
-      writeKeyAt(w, request);
-      return;
-    case 'coordinate-get':
-      w.u8(request.keyspace);
-      w.bytes(request.key);
-      writeLevel(w, request.r);
-      w.text(request.home ?? '');
-      writeOptionalVector(w, request.after);
-      return;
-    case 'coordinate-write':
-      w.varint(request.sentMs);
-      writeWriteRequest(w, request);
-      return;
-    case 'list-slots':
-      w.u8(request.keyspace);
-      writePosition(w, request.from);
-      w.u16(request.toSlot);
-      w.varint(request.count);
-      return;
-    case 'count-keys':
-    case 'read-watermarks':
-      w.u8(request.keyspace);
-      w.raw(request.slots);
-      return;
-    case 'copy-slots':
-    case 'exchange-topology':
-      writeMoveRequest(w, request);
-      return;
-    case 'store-many':
-    case 'compare-many':
-    case 'coordinate-many':
-    case 'store-hints':
-    case 'read-many':
-      writeItemsRequest(w, request);
-      return;
-    case 'prepare':
-    case 'accept':
-    case 'read-birth':
-      writeConsensusRequest(w, request);
-      return;
-    case 'ask-server':
-      w.bytes(request.call);
-      return;
-    case 'read-clock':
-      return;
-    case 'log-vote':
-    case 'log-append':
-    case 'log-check':
-    case 'log-execute':
-    case 'log-results':
-    case 'log-state':
-    case 'log-fence':
-      writeLogRequest(w, request);
-      return;
-    case 'exchange-usage':
-      writeUsageRequest(w, request);
-      return;
-    case 'reserve-stop':
-      writeReservation(w, request);
-      return;
-  }
-}
-
-function writeItemsRequest(
-  w: ByteWriter,
-  request: ItemsRequest & Partial<Sent> & { readonly target?: number },
-): void {
-  w.u8(request.keyspace);
-  if (request.sentMs !== undefined) w.varint(request.sentMs);
-  if (request.target !== undefined) w.u32(request.target);
-  w.bytes(request.items);
-}
-
-function writeReservation(
-  w: ByteWriter,
-  request: Extract<Request, { kind: 'reserve-stop' }>,
-): void {
-  w.u32(request.node);
-  w.varint(request.generation);
-  w.u32(request.token);
-  w.varint(request.forMs);
-}
-
-export function readRequest(r: ByteReader): Request {
-  const kind = oneOf(REQUEST_KINDS, r.u8(), 'request');
-  switch (kind) {
-    case undefined:
-      throw badBytes('unknown request kind');
-    case 'store-copy':
-      return { kind, ...readKeyAt(r), object: r.bytes() };
-    case 'compare-digests':
-    case 'compare-buckets':
-    case 'compare-keys':
-      return readComparison(r, kind);
-    case 'store-hint':
-      return { kind, ...readKeyAt(r), target: r.u32(), object: r.bytes() };
-    case 'begin-flush':
-    case 'flush':
-      return readFlushRequest(r, kind);
-    case 'open-purge':
-    case 'raise-watermarks':
-    case 'snapshot-digests':
-    case 'list-changes':
-    case 'digest-keys':
-      return readPurgeRequest(r, kind);
-    case 'read-version':
-    case 'read-object':
-      return { kind, ...readKeyAt(r) };
-    case 'coordinate-get':
-      return { kind, ...readGetRequest(r) };
-    case 'coordinate-write':
-      return { kind, sentMs: r.varint(), ...readWriteRequest(r) };
-    case 'list-slots':
-      return {
-        kind,
-        keyspace: readKeyspace(r),
-        from: readPosition(r),
-        toSlot: readSlot(r),
-        count: r.varint(),
-      };
-    case 'count-keys':
-    case 'read-watermarks':
-      return { kind, keyspace: readKeyspace(r), slots: r.raw(SLOT_COUNT / 8) };
-    case 'copy-slots':
-    case 'exchange-topology':
-      return readMoveRequest(r, kind);
-    case 'store-many':
-    case 'compare-many':
-    case 'read-many':
-      return { kind, keyspace: readKeyspace(r), items: r.bytes() };
-    case 'coordinate-many':
-      return { kind, keyspace: readKeyspace(r), sentMs: r.varint(), items: r.bytes() };
-    case 'store-hints':
-      return { kind, keyspace: readKeyspace(r), target: r.u32(), items: r.bytes() };
-    case 'prepare':
-    case 'accept':
-    case 'read-birth':
-      return readConsensusRequest(r, kind);
-    case 'ask-server':
-      return { kind, call: r.bytes() };
-    case 'read-clock':
-      return { kind };
-    case 'log-vote':
-    case 'log-append':
-    case 'log-check':
-    case 'log-execute':
-    case 'log-results':
-    case 'log-state':
-    case 'log-fence':
-      return readLogRequest(r, kind);
-    case 'exchange-usage':
-      return readUsageRequest(r);
-    case 'reserve-stop':
-      return { kind, node: r.u32(), generation: r.varint(), token: r.u32(), forMs: r.varint() };
-  }
-}
-
-export function writeReply(w: ByteWriter, reply: Reply): void {
-  w.u8(REPLY_KINDS.indexOf(reply.kind));
-  switch (reply.kind) {
-    case 'raised':
-    case 'flushed':
-      return;
-    case 'position':
-      writeFlushPosition(w, reply);
-      return;
-    case 'purge-opened':
-    case 'digest-list':
-    case 'changed-keys':
-      writePurgeReply(w, reply);
-      return;
-    case 'stored':
-      writeVector(w, reply.context);
-      return;
-    case 'stored-many':
-      writeOthers(w, reply.others);
-      return;
-    case 'compared-many':
-      w.varint(reply.differing.length);
-      for (const index of reply.differing) w.varint(index);
-      return;
-    case 'version':
-      w.u8((reply.version === undefined ? 0 : 1) + (reply.isRebuilding ? REBUILDING_FLAG : 0));
-      if (reply.version !== undefined) writeVersion(w, reply.version);
-      return;
-    case 'object':
-      w.u8(reply.object === undefined ? 0 : 1);
-      if (reply.object !== undefined) w.bytes(reply.object);
-      return;
-    case 'got':
-      writeGetOutcome(w, reply.outcome);
-      return;
-    case 'wrote':
-      writeWriteOutcome(w, reply.outcome);
-      return;
-    case 'read-copies':
-      w.bytes(reply.entries);
-      return;
-    case 'coordinated-many':
-      writeCoordinatedMany(w, reply);
-      return;
-    case 'listing':
-      writeListing(w, reply);
-      return;
-    case 'count':
-      w.varint(reply.count);
-      return;
-    case 'digests':
-    case 'buckets':
-    case 'keys':
-      writeCompared(w, reply);
-      return;
-    case 'promised':
-    case 'accepted':
-    case 'outvoted':
-    case 'decided':
-    case 'birth':
-      writeConsensusReply(w, reply);
-      return;
-    case 'watermarks':
-    case 'copies':
-    case 'topology':
-      writeMoveReply(w, reply);
-      return;
-    case 'server-says':
-      w.bytes(reply.response);
-      return;
-    case 'clock':
-      w.varint(reply.ms);
-      return;
-    case 'log-voted':
-    case 'log-appended':
-    case 'log-checked':
-    case 'log-executed':
-    case 'log-states':
-    case 'log-fenced':
-      writeLogReply(w, reply);
-      return;
-    case 'usage':
-      writeUsageReply(w, reply);
-      return;
-    case 'reserved':
-      w.varint(reply.nodes.length);
-      for (const node of reply.nodes) w.u32(node);
-      return;
-    case 'refused':
-      w.u8(ERROR_CODES.indexOf(reply.code));
-      w.text(reply.why);
-      w.text(reply.fix);
-      return;
-  }
-}
-
-export function readReply(r: ByteReader): Reply {
-  const kind = oneOf(REPLY_KINDS, r.u8(), 'reply');
-  switch (kind) {
-    case undefined:
-      throw badBytes('unknown reply kind');
-    case 'raised':
-    case 'flushed':
-      return { kind };
-    case 'position':
-      return readFlushPosition(r);
-    case 'purge-opened':
-    case 'digest-list':
-    case 'changed-keys':
-      return readPurgeReply(r, kind);
-    case 'stored':
-      return { kind, context: readVector(r) };
-    case 'stored-many':
-      return { kind, others: readOthers(r) };
-    case 'compared-many':
-      return { kind, differing: readMany(r, (each) => each.varint()) };
-    case 'version':
-      return readVersionReply(r);
-    case 'object':
-      return { kind, object: r.u8() === 0 ? undefined : r.bytes() };
-    case 'got':
-      return { kind, outcome: readGetOutcome(r) };
-    case 'wrote':
-      return { kind, outcome: readWriteOutcome(r) };
-    case 'read-copies':
-      return { kind, entries: r.bytes() };
-    case 'coordinated-many':
-      return readCoordinatedMany(r);
-    case 'listing':
-      return readListing(r);
-    case 'count':
-      return { kind, count: r.varint() };
-    case 'digests':
-    case 'buckets':
-    case 'keys':
-      return readCompared(r, kind);
-    case 'promised':
-    case 'accepted':
-    case 'outvoted':
-    case 'decided':
-    case 'birth':
-      return readConsensusReply(r, kind);
-    case 'watermarks':
-    case 'copies':
-    case 'topology':
-      return readMoveReply(r, kind);
-    case 'server-says':
-      return { kind, response: r.bytes() };
-    case 'clock':
-      return { kind, ms: r.varint() };
-    case 'log-voted':
-    case 'log-appended':
-    case 'log-checked':
-    case 'log-executed':
-    case 'log-states':
-    case 'log-fenced':
-      return readLogReply(r, kind);
-    case 'usage':
-      return readUsageReply(r);
-    case 'reserved':
-      return { kind, nodes: readMany(r, (each) => each.u32()) };
-    case 'refused':
-      return { kind, code: oneOf(ERROR_CODES, r.u8(), 'error'), why: r.text(), fix: r.text() };
-  }
-}
-
-function readVersionReply(r: ByteReader): Reply {
-  const flags = r.u8();
-  const version = (flags & 1) === 0 ? undefined : readVersion(r);
-  const reply = { kind: 'version', version } as const;
-  return (flags & REBUILDING_FLAG) === 0 ? reply : { ...reply, isRebuilding: true };
-}
-
-function writeKeyAt(w: ByteWriter, at: KeyAt): void {
-  writeSlotAt(w, at);
-  w.bytes(at.key);
-}
-
-function readKeyAt(r: ByteReader): KeyAt {
-  return { keyspace: readKeyspace(r), slot: readSlot(r), key: r.bytes() };
-}
-
-function readGetRequest(r: ByteReader): GetRequest {
-  return {
-    keyspace: readKeyspace(r),
-    key: r.bytes(),
-    r: readLevel(r),
-    home: r.text() || undefined,
-    after: readOptionalVector(r),
-  };
-}
 
 export function writeWriteRequest(w: ByteWriter, request: WriteRequest): void {
   w.u8(request.keyspace);
@@ -558,7 +407,7 @@ export function writeWriteRequest(w: ByteWriter, request: WriteRequest): void {
   writeLevel(w, request.w);
   w.text(request.home ?? '');
   w.varint(request.before ?? 0);
-  writeOptionalVector(w, request.context);
+  OPTIONAL_VECTOR.write(w, request.context);
   w.u8(CHANGES.indexOf(request.change.kind));
   const { change } = request;
   if (change.kind === 'put') {
@@ -582,7 +431,7 @@ export function readWriteRequest(r: ByteReader): WriteRequest {
     w: readLevel(r),
     home: r.text() || undefined,
     before: r.varint() || undefined,
-    context: readOptionalVector(r),
+    context: OPTIONAL_VECTOR.read(r),
     change: readChange(r),
   };
 }
@@ -620,47 +469,4 @@ function writePutExpiry(w: ByteWriter, expiry: PutExpiry): void {
 function readPutExpiry(r: ByteReader): PutExpiry {
   const expiry = oneOf(PUT_EXPIRIES, r.u8(), 'expiry');
   return expiry === 'given' ? r.varint() : expiry;
-}
-
-function writeListing(w: ByteWriter, listing: Listing): void {
-  w.u8((listing.next === undefined ? 0 : 1) + (listing.isRebuilding ? REBUILDING_FLAG : 0));
-  if (listing.next !== undefined) writePosition(w, listing.next);
-  w.varint(listing.entries.length);
-  for (const entry of listing.entries) {
-    w.u16(entry.slot);
-    w.u32(entry.hash);
-    w.bytes(entry.key);
-    writeVersion(w, entry.version);
-  }
-}
-
-function readListing(r: ByteReader): Listing {
-  const flags = r.u8();
-  const next = (flags & 1) === 0 ? undefined : readPosition(r);
-  const entries = readMany(r, (each) => ({
-    slot: readSlot(each),
-    hash: each.u32(),
-    key: each.bytes(),
-    version: readVersion(each),
-  }));
-  const listing = { kind: 'listing', next, entries } as const;
-  return (flags & REBUILDING_FLAG) === 0 ? listing : { ...listing, isRebuilding: true };
-}
-
-function writePosition(w: ByteWriter, position: KeyPosition): void {
-  w.u16(position.slot);
-  w.u32(position.hash);
-}
-
-function readPosition(r: ByteReader): KeyPosition {
-  return { slot: readSlot(r), hash: r.u32() };
-}
-
-function writeOptionalVector(w: ByteWriter, vector: VersionVector | undefined): void {
-  w.u8(vector === undefined ? 0 : 1);
-  if (vector !== undefined) writeVector(w, vector);
-}
-
-function readOptionalVector(r: ByteReader): VersionVector | undefined {
-  return r.u8() === 0 ? undefined : readVector(r);
 }

@@ -11,7 +11,6 @@ import type { VersionVector } from '../causality/version-vector.ts';
 import type { Digest } from '../storage/engine-key.ts';
 import type { KeyAt } from './addressing.ts';
 import type { ConsensusReply, ConsensusRequest } from './consensus-messages.ts';
-import type { OtherCopy } from './copies.ts';
 import type { NodeDigests } from './hash-tree.ts';
 import type { LogReply, LogRequest } from './log-messages.ts';
 import type { PurgeReply, PurgeRequest, SlotWatermark } from './purge-messages.ts';
@@ -127,6 +126,13 @@ export interface StoreRequest extends KeyAt {
 export interface ItemsRequest {
   readonly keyspace: KeyspaceNumber;
   readonly items: Buffer;
+}
+
+/** The report of a replica whose copy has writes that an item of a batch does not cover. */
+export interface OtherCopy {
+  /** Zero-based index of the item in the request. */
+  readonly index: number;
+  readonly context: VersionVector;
 }
 
 export interface StoreManyRequest extends ItemsRequest {

@@ -1,5 +1,5 @@
 // The messages of purge rounds (tombstone-gc/purge-round.ts) and of digest snapshots
-// (repair/digest-snapshots.ts). comparison-codec.ts defines their encoding.
+// (repair/digest-snapshots.ts). message-codec.ts defines their encoding.
 
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { Dot } from '../causality/dot.ts';

@@ -1,8 +1,8 @@
 // The message by which nodes enforce size limits together (eviction/usage-exchange.ts), with the
 // encoding of its fields. message-codec.ts encodes the kinds.
 
-import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
+import { BYTES, checked, indexIn, list, optional, record, U8, U32, VARINT } from './field-codec.ts';
 import { EVICTION_POLICIES, SAMPLES_MAX } from './size-limit.ts';
 
 /** The fields of a SizeLimit. The index of a field is stored and sent. */
@@ -68,73 +68,34 @@ export interface UsageReply extends SharedUsageFields {
   readonly probed: KeyAccesses | undefined;
 }
 
-export function writeUsageRequest(w: ByteWriter, request: UsageRequest): void {
-  writeRegisters(w, request.registers);
-  w.bytes(request.accesses);
-  w.u32(request.probe);
-}
+export const REGISTERS = list(
+  checked(
+    record<LimitRegister>({ field: indexIn(LIMIT_FIELDS, 'limit'), value: VARINT, timeMs: VARINT }),
+    isValidRegister,
+    'a setting of the size limit is not valid',
+  ),
+);
 
-export function readUsageRequest(r: ByteReader): UsageRequest {
-  const registers = readRegisters(r);
-  return { kind: 'exchange-usage', registers, accesses: readAccesses(r), probe: r.u32() };
-}
+const USAGE = checked(
+  record<Usage>({ scope: U8, slots: VARINT, bytes: VARINT, volatileBytes: VARINT }),
+  ({ slots, bytes, volatileBytes }) => slots <= SLOT_COUNT && volatileBytes <= bytes,
+  'the values in a usage report are inconsistent',
+);
 
-export function writeUsageReply(w: ByteWriter, reply: UsageReply): void {
-  writeRegisters(w, reply.registers);
-  w.bytes(reply.accesses);
-  w.varint(reply.usages.length);
-  for (const { scope, slots, bytes, volatileBytes } of reply.usages) {
-    w.u8(scope);
-    for (const figure of [slots, bytes, volatileBytes]) w.varint(figure);
-  }
-  w.u8(reply.probed === undefined ? 0 : 1);
-  if (reply.probed === undefined) return;
-  w.varint(reply.probed.idleMs);
-  w.u8(reply.probed.frequency);
-}
+const SHARED_FIELDS = {
+  registers: REGISTERS,
+  accesses: checked(BYTES, ({ length }) => length % 4 === 0, 'the hash of a key is truncated'),
+};
 
-export function readUsageReply(r: ByteReader): UsageReply {
-  const [registers, accesses, usages] = [readRegisters(r), readAccesses(r), readMany(r, readUsage)];
-  const probed = r.u8() === 0 ? undefined : { idleMs: r.varint(), frequency: r.u8() };
-  return { kind: 'usage', registers, accesses, usages, probed };
-}
+export const USAGE_REQUEST = record<Omit<UsageRequest, 'kind'>>({ ...SHARED_FIELDS, probe: U32 });
 
-export function writeRegisters(w: ByteWriter, registers: readonly LimitRegister[]): void {
-  w.varint(registers.length);
-  for (const { field, value, timeMs } of registers) {
-    w.u8(LIMIT_FIELDS.indexOf(field));
-    w.varint(value);
-    w.varint(timeMs);
-  }
-}
+export const USAGE_REPLY = record<Omit<UsageReply, 'kind'>>({
+  ...SHARED_FIELDS,
+  usages: list(USAGE),
+  probed: optional(record<KeyAccesses>({ idleMs: VARINT, frequency: U8 })),
+});
 
-/** Reads the registers of a size limit. Throws BAD_BYTES if a value is invalid. */
-export function readRegisters(r: ByteReader): LimitRegister[] {
-  return readMany(r, () => {
-    const [field, value, timeMs] = [LIMIT_FIELDS[r.u8()], r.varint(), r.varint()];
-    const isValid =
-      field === 'policy'
-        ? value < EVICTION_POLICIES.length
-        : field === 'bytes' || (value >= 1 && value <= SAMPLES_MAX);
-    if (field === undefined || !isValid) throw badBytes('a setting of the size limit is not valid');
-    return { field, value, timeMs };
-  });
-}
-
-function readMany<T>(r: ByteReader, readOne: (r: ByteReader) => T): T[] {
-  const items: T[] = [];
-  for (let left = r.varint(); left > 0; left--) items.push(readOne(r));
-  return items;
-}
-
-function readAccesses(r: ByteReader): Buffer {
-  const accesses = r.bytes();
-  if (accesses.length % 4 !== 0) throw badBytes('the hash of an accessed key is truncated');
-  return accesses;
-}
-
-function readUsage(r: ByteReader): Usage {
-  const usage = { scope: r.u8(), slots: r.varint(), bytes: r.varint(), volatileBytes: r.varint() };
-  if (usage.slots <= SLOT_COUNT && usage.volatileBytes <= usage.bytes) return usage;
-  throw badBytes('the values in a usage report are inconsistent');
+function isValidRegister({ field, value }: LimitRegister): boolean {
+  if (field === 'policy') return value < EVICTION_POLICIES.length;
+  return field === 'bytes' || (value >= 1 && value <= SAMPLES_MAX);
 }

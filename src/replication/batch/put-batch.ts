@@ -26,10 +26,9 @@ import {
   type PeerResponse,
   type RelayableCall,
 } from '../../protocol/cluster-view.ts';
-import type { OtherCopy } from '../../protocol/copies.ts';
 import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { StoreManyRequest } from '../../protocol/messages.ts';
+import type { OtherCopy, StoreManyRequest } from '../../protocol/messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type {
   Change,

@@ -8,12 +8,7 @@ import {
   type EvictionPolicy,
   type SizeLimit,
 } from '../../protocol/size-limit.ts';
-import {
-  LIMIT_FIELDS,
-  type LimitRegister,
-  readRegisters,
-  writeRegisters,
-} from '../../protocol/usage-messages.ts';
+import { LIMIT_FIELDS, type LimitRegister, REGISTERS } from '../../protocol/usage-messages.ts';
 
 /** The file that persists the encoded registers across restarts. */
 export interface SettingsFile {
@@ -34,7 +29,7 @@ export class LimitSettings {
   constructor(configured: SizeLimit, file: SettingsFile) {
     this.#configured = configured;
     this.#file = file;
-    this.#registers = file.saved === undefined ? [] : readRegisters(new ByteReader(file.saved));
+    this.#registers = file.saved === undefined ? [] : REGISTERS.read(new ByteReader(file.saved));
     this.#saved = this.#registers;
   }
 
@@ -91,7 +86,7 @@ export class LimitSettings {
     while (this.#saved !== this.#registers) {
       const registers = this.#registers;
       const writer = new ByteWriter();
-      writeRegisters(writer, registers);
+      REGISTERS.write(writer, registers);
       await this.#file.save(writer.copy());
       this.#saved = registers;
     }
