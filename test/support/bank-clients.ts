@@ -32,6 +32,8 @@ type Commands = readonly (readonly string[])[];
 export class BankClients {
   /** Number of acknowledged transfers. */
   done = 0;
+  /** The error replies to transfers. Broken connections are not listed. */
+  readonly errors: string[] = [];
   readonly #cluster: RunningCluster;
   readonly #random = new SimRandom(1);
   readonly #history: Transaction[] = [];
@@ -117,6 +119,7 @@ export class BankClients {
       ? transact(connection, commands)
       : connection.send(...scriptCallOf(commands));
     const reply = await request.catch(unlessBug);
+    if (reply instanceof ReplyError) this.errors.push(reply.text);
     const outcome =
       reply === undefined ? 'unknown' : outcomeOf(reply instanceof ReplyError ? reply : 0);
     const resultOf = (step: Step, at: number) => {

@@ -1,7 +1,7 @@
 // Clients for the features that Load does not cover: commands with options or multiple keys,
-// siblings, merge functions, and a keyspace that is not replicated on every node. Each client runs
-// until it is stopped. It writes through one node, reads through another, and expects an exact
-// response, because no other client uses its keys.
+// collections, siblings, merge functions, and a keyspace that is not replicated on every node. Each
+// client runs until it is stopped. It writes through one node, reads through another, and expects
+// an exact response, because no other client uses its keys.
 //
 // A failed request ends the client's current round. The next round uses different keys, so nothing
 // is expected of a write with an unknown outcome.
@@ -117,6 +117,18 @@ export class FeatureClients {
       await expect(b, 1, 'PERSIST', one);
       await expect(a, -1, 'TTL', one);
       this.#stored.set(path, [`${value}!`]);
+      // The keys of collections are never reused, because a failed command may take effect later.
+      const [hash, set, ranking] = ['hash', 'set', 'ranking'].map((type) => {
+        return `${name}-${value}-${type}`;
+      }) as [string, string, string];
+      await expect(a, 2, 'HSET', hash, 'name', value, 'visits', '41');
+      await expect(b, 42, 'HINCRBY', hash, 'visits', '1');
+      await expect(a, ['name', value, 'visits', '42'], 'HGETALL', hash);
+      await expect(b, 2, 'SADD', set, 'red', value);
+      await expect(a, [1, 0], 'SMISMEMBER', set, value, 'blue');
+      await expect(a, 2, 'ZADD', ranking, '2', 'second', '1', value);
+      await expect(b, [ranking, value, '1'], 'BZPOPMIN', ranking, '1');
+      await expect(a, 3, 'DEL', hash, set, ranking);
     } finally {
       await Promise.all([first.close(), second.close()]);
     }

@@ -95,7 +95,7 @@ const FEATURES = {
     const limit = spawnSync('sh', ['-c', 'ulimit -Hn'], { encoding: 'utf8' }).stdout.trim();
     return limit === 'unlimited' || Number(limit) >= 20_000;
   },
-  'the git history': () => succeeds('git', '-C', import.meta.dirname, 'cat-file', '-e', '967a4e78'),
+  'the git history': () => succeeds('git', '-C', import.meta.dirname, 'cat-file', '-e', '13e39e46'),
 } satisfies Record<string, () => boolean>;
 
 export type Tool = keyof typeof PROGRAMS;

@@ -1,12 +1,14 @@
-// Upgrades a cluster from the previous release node by node, while clients use all nodes. In the
-// release suite, nodes of both releases are also killed and lose their disks during the upgrade, so
-// that hinted handoff and anti-entropy run in both directions between the releases.
+// Upgrades a cluster of the previous release node by node. Clients use all nodes throughout, with
+// every kind of command, and check the results. In the release suite, nodes of both releases are
+// also killed and lose their disks during the upgrade, so that hinted handoff, anti-entropy and the
+// recovery of the log run in both directions between the releases.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { connect } from '../../src/client/kvorum-client.ts';
-import { ReplyError } from '../../src/client/reply-parser.ts';
+import { Redis } from 'ioredis';
+import { BankClients } from '../support/bank-clients.ts';
 import {
   PROGRAM,
   type RunningCluster,
@@ -17,22 +19,29 @@ import {
 import { installRelease } from '../support/earlier-release.ts';
 import { FEATURE_KEYSPACES, FeatureClients } from '../support/feature-clients.ts';
 import { isThorough } from '../support/inputs/test-repeats.ts';
+import { installLibraries } from '../support/install-libraries.ts';
 import { Ledger } from '../support/ledger.ts';
+import { BULLMQ, LibraryRun } from '../support/library-run.ts';
 import { findWrongReads, Load } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
+import { QueueLoad } from '../support/queue-load.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
 const PREREQUISITES = requires('the git history');
-const PREVIOUS_RELEASE = '967a4e78';
+const PREVIOUS_RELEASE = '13e39e46';
 const ALL = [0, 1, 2];
 /** Number of writes in each phase of a step. */
 const WRITES = 500;
-/** Keys in three slots that have three different leaders. */
 const COUNTERS = ['a', 'b', 'c'];
 const INCREMENTS = 10;
+/** Numbers of transfers and of jobs of each list in each phase, and of BullMQ jobs in a batch. */
+const TRANSFERS = 10;
+const PUSHES = 3;
+const JOBS = 50;
+/** Lists and streams in a default and in a linearizable keyspace. */
+const QUEUES = [0, 3].map((database) => ({ database, prefix: `{queue${database}}` }));
 const LOCKS = '[[keyspaces]]\nnumber = 3\nname = "locks"\nconsistency = "linearizable"\n';
-const SCRIPT = ['EVAL', "return redis.call('INCR', KEYS[1])", '1', 'runs'];
 /**
  * Maximum number of commands in flight: six writers with sixteen commands each, plus six
  * mixed-workload clients.
@@ -41,23 +50,19 @@ const IN_FLIGHT_MAX = 102;
 
 test('a cluster on the previous release is upgraded node by node', PREREQUISITES, async (t) => {
   const program = await installRelease(PREVIOUS_RELEASE, t);
+  const programs = join(installLibraries(t), 'jobs');
   const flags = ['--anti-entropy', '1s'];
   const configuration = FEATURE_KEYSPACES + LOCKS;
   const cluster = await startCluster({ nodes: 3, owner: t, program, flags, configuration });
-  const clients = new Clients(t, cluster);
+  await waitForLeaders(cluster);
+  const clients = new Clients(t, cluster, programs);
   const upgrade = async (node: number) => {
     await waitUntilSafeToStop(cluster, node);
     await clients.interruptNode(node, { signal: 'SIGTERM', change: (it) => useNewProgram(it) });
   };
-  await clients.checkHealthy();
-  const before = await useLeaders(cluster);
+  await clients.start();
 
-  await t.test('the first node is upgraded, and rejects scripts', async () => {
-    await upgrade(0);
-    const connection = await cluster.connect(0);
-    const reply = await connection.send(...SCRIPT).finally(() => connection.close());
-    match((reply as ReplyError).text, /^NOREPLICAS .* upgrade n2, n3/);
-  });
+  await t.test('the first node is upgraded', () => upgrade(0));
   if (isThorough) {
     await t.test('the upgraded node is killed, and old nodes keep its writes', () => {
       return clients.interruptNode(0, { signal: 'SIGKILL' });
@@ -76,31 +81,8 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     await upgrade(2);
     for (const node of ALL) ok((await batchesOf(cluster, node)) > 0, `n${node + 1}`);
   });
-  await t.test('scripts continue, and fencing tokens keep growing', async () => {
-    const { runs, token } = await useLeaders(cluster);
-    equal(runs, before.runs + 1);
-    ok(token > before.token, `${token} after ${before.token}`);
-  });
-  await clients.stop();
+  await t.test('no acknowledged write, transfer or job is lost', () => clients.finish());
 });
-
-/** Runs a script that counts its runs, and writes to a linearizable keyspace. */
-async function useLeaders(cluster: RunningCluster) {
-  const connection = await cluster.connect(0);
-  const nodes = cluster.nodes.map(({ address }) => address);
-  const client = await connect({ nodes, keyspace: 'locks' });
-  try {
-    // The previous release rejects scripts for some seconds after it has started.
-    const runs = await until('a script runs', async () => {
-      const reply = await connection.send(...SCRIPT);
-      return !(reply instanceof ReplyError) && Number(reply);
-    });
-    const written = await client.put('lock', 'held');
-    return { runs, token: Number(written.isApplied && written.token) };
-  } finally {
-    await Promise.all([connection.close(), client.close()]);
-  }
-}
 
 interface Interruption {
   /** SIGTERM shuts the node down gracefully. */
@@ -115,12 +97,26 @@ class Clients {
   readonly #cluster: RunningCluster;
   readonly #ledger = new Ledger();
   readonly #featureClients: FeatureClients;
+  readonly #bank: BankClients;
+  readonly #queues: QueueLoad;
+  readonly #bullmq: LibraryRun;
   #increments = 0;
+  #token = 0;
+  #channels = 0;
 
-  constructor(t: TestContext, cluster: RunningCluster) {
+  constructor(t: TestContext, cluster: RunningCluster, programs: string) {
     this.#t = t;
     this.#cluster = cluster;
     this.#featureClients = new FeatureClients(cluster);
+    this.#bank = new BankClients(cluster);
+    this.#queues = new QueueLoad(cluster, QUEUES);
+    this.#bullmq = new LibraryRun(t, BULLMQ, programs);
+    t.after(() => this.#stop());
+  }
+
+  async start(): Promise<void> {
+    await this.#bank.start();
+    await this.#checkHealthy();
   }
 
   /** Takes one node down temporarily under load. Only requests to that node may fail. */
@@ -128,13 +124,14 @@ class Clients {
     const cluster = this.#cluster;
     const others = ALL.filter((each) => each !== node);
     const load = this.#newLoad();
-    await load.waitForMoreWrites(WRITES);
-    await cluster.kill(node, signal);
-    await change?.(cluster.nodes[node] as RunningNode);
-    await load.waitForMoreWrites(WRITES);
-    await cluster.restart(node);
-    await load.waitForMoreWrites(WRITES);
-    await load.stop();
+    await this.#withJobs(others, async () => {
+      await this.#checkServed(load, ALL);
+      await cluster.kill(node, signal);
+      await change?.(cluster.nodes[node] as RunningNode);
+      await this.#checkServed(load, others);
+      await cluster.restart(node);
+      await this.#checkServed(load, ALL);
+    }).finally(() => load.stop());
     const complaints = [...load.complaints, ...this.#featureClients.takeFailures()];
     const ofOthers = complaints.filter((each) => others.includes(each.node));
     // Requests that the other nodes had just forwarded to this node have an unknown outcome.
@@ -142,16 +139,50 @@ class Clients {
     deepEqual(unexplained, []);
     ok(ofOthers.length <= IN_FLIGHT_MAX, `${ofOthers.length} requests`);
     deepEqual(load.wrongReads, []);
+    const errors = this.#takeErrorReplies();
+    // A graceful stop hands the log over, so it leaves no transaction with an unknown outcome.
+    if (signal === 'SIGTERM') deepEqual(errors, []);
+    else for (const error of errors) match(error, /INDETERMINATE/);
     await this.#waitForRecovery(node, others);
-    await this.checkHealthy();
+    await this.#checkHealthy();
+  }
+
+  /** Runs BullMQ during `action`. It adds jobs through one node, and takes them through another. */
+  async #withJobs(nodes: readonly number[], action: () => Promise<void>): Promise<void> {
+    const [producer, worker] = nodes.map((node) => this.#cluster.nodes[node] as RunningNode);
+    const stopWorkers = this.#bullmq.startWorkers(worker as RunningNode);
+    await this.#bullmq.runBatch(producer as RunningNode, 1);
+    let isDone = false;
+    const runBatches = async () => {
+      while (!isDone) await this.#bullmq.runBatch(producer as RunningNode, JOBS);
+    };
+    await Promise.all([action().finally(() => (isDone = true)), runBatches()]);
+    await stopWorkers();
+  }
+
+  /** Checks that every kind of client makes progress while these nodes are up. */
+  async #checkServed(load: Load, nodes: readonly number[]): Promise<void> {
+    const { rounds } = this.#featureClients;
+    await Promise.all([
+      load.waitForMoreWrites(WRITES),
+      this.#bank.transferMore(TRANSFERS),
+      this.#queues.untilProgress(PUSHES),
+      until('a round of all features', () => this.#featureClients.rounds > rounds),
+      this.#checkCounters(nodes),
+      this.#checkLock(nodes),
+      this.#checkChannel(nodes),
+    ]);
+  }
+
+  #takeErrorReplies(): string[] {
+    return [...this.#bank.errors.splice(0), ...this.#queues.errors.splice(0)];
   }
 
   /** Checks that no request fails and every reply is correct while all nodes are up. */
-  async checkHealthy(): Promise<void> {
-    await this.#checkCounters();
+  async #checkHealthy(): Promise<void> {
     const load = this.#newLoad();
-    await load.waitForMoreWrites(WRITES);
-    await load.stop();
+    await this.#checkServed(load, ALL).finally(() => load.stop());
+    deepEqual(this.#takeErrorReplies(), []);
     deepEqual([...load.complaints, ...this.#featureClients.takeFailures()], []);
     deepEqual([...load.wrongReads, ...this.#featureClients.mistakes], []);
     for (const node of ALL) {
@@ -164,19 +195,72 @@ class Clients {
     }
   }
 
-  async stop(): Promise<void> {
-    await this.#featureClients.stop();
+  /** Stops the clients, and checks what they have left in the cluster. */
+  async finish(): Promise<void> {
+    const pushes = await this.#queues.finish(0);
+    await this.#stop();
+    await this.#bank.check();
     for (const node of ALL) deepEqual(await this.#featureClients.findMismatchesThrough(node), []);
-    this.#t.diagnostic(
-      `${JSON.stringify(this.#ledger.counts)}, ${this.#featureClients.rounds} errands`,
-    );
+    // The nodes of the workers stayed up, so BullMQ had no reason to run a job twice.
+    const jobs = this.#bullmq.doneJobs().sort((a, b) => a - b);
+    deepEqual(jobs, [...jobs.keys()]);
+    const { rounds } = this.#featureClients;
+    const counts = { rounds, transfers: this.#bank.done, pushes, jobs: jobs.length };
+    this.#t.diagnostic(JSON.stringify({ ...this.#ledger.counts, ...counts }));
+  }
+
+  async #stop(): Promise<void> {
+    await Promise.all([this.#featureClients.stop(), this.#bank.stop(), this.#queues.stop()]);
+  }
+
+  /** Passes a lock from node to node in a linearizable keyspace. Its fencing token must grow. */
+  async #checkLock(nodes: readonly number[]): Promise<void> {
+    for (const node of nodes) {
+      const { httpUrl, name } = this.#cluster.nodes[node] as RunningNode;
+      const url = `${httpUrl}/v1/keyspaces/locks/keys/lock`;
+      const take = () =>
+        fetch(url, { method: 'PUT', body: name, headers: { 'if-none-match': '*' } });
+      const { token } = JSON.parse((await take()).headers.get('x-kvorum-receipt') ?? '{}');
+      ok(token > this.#token, `${token} after ${this.#token}`);
+      this.#token = token;
+      equal((await take()).status, 412);
+      equal(await (await fetch(url)).text(), name);
+      ok((await fetch(url, { method: 'DELETE' })).ok);
+    }
+  }
+
+  /** Checks that a subscriber on each node receives what is published through each node. */
+  async #checkChannel(nodes: readonly number[]): Promise<void> {
+    const running = nodes.map((node) => this.#cluster.nodes[node] as RunningNode);
+    // A message goes only to the nodes that its sender considers alive.
+    await Promise.all(running.map((node) => node.sees(nodes.length)));
+    const channel = `news-${this.#channels++}`;
+    const subscribers = running.map(({ port }) => new Redis(port, '127.0.0.1'));
+    const received = subscribers.map((subscriber) => {
+      const messages: string[] = [];
+      subscriber.on('message', (_, message) => messages.push(message));
+      return messages;
+    });
+    try {
+      await Promise.all(subscribers.map((subscriber) => subscriber.subscribe(channel)));
+      for (const node of running) {
+        const publisher = await node.connect();
+        equal(await publisher.send('PUBLISH', channel, node.name), nodes.length);
+        await publisher.close();
+      }
+      await until('all messages arrive', () => received.flat().length >= nodes.length ** 2);
+      const names = running.map(({ name }) => name);
+      for (const messages of received) deepEqual(messages, names);
+    } finally {
+      for (const subscriber of subscribers) subscriber.disconnect();
+    }
   }
 
   /**
    * Checks that concurrent increments through all nodes add up, whichever release leads the slot.
    */
-  async #checkCounters(): Promise<void> {
-    const connections = await Promise.all(ALL.map((node) => this.#cluster.connect(node)));
+  async #checkCounters(nodes: readonly number[]): Promise<void> {
+    const connections = await Promise.all(nodes.map((node) => this.#cluster.connect(node)));
     const replies = await Promise.all(
       connections.flatMap((connection) => {
         const keys = COUNTERS.flatMap((key) => new Array<string>(INCREMENTS).fill(key));
@@ -187,7 +271,7 @@ class Clients {
       replies.filter((reply) => typeof reply !== 'number'),
       [],
     );
-    this.#increments += ALL.length * INCREMENTS;
+    this.#increments += nodes.length * INCREMENTS;
     for (const connection of connections) {
       for (const key of COUNTERS)
         equal(Number(await connection.send('GET', key)), this.#increments);
@@ -221,6 +305,18 @@ class Clients {
   #newLoad(): Load {
     const writers = [[0], [1], [2], ALL, [1, 2, 0], [2, 1, 0]];
     return new Load({ cluster: this.#cluster, ledger: this.#ledger, writers, readers: ALL });
+  }
+}
+
+/** Waits until a new cluster has elected the leaders of both kinds of keyspaces. */
+async function waitForLeaders(cluster: RunningCluster): Promise<void> {
+  for (const node of ALL) {
+    const connection = await cluster.connect(node);
+    for (const { database } of QUEUES) {
+      await connection.send('SELECT', database);
+      await until('a leader responds', async () => (await connection.send('LLEN', 'none')) === 0);
+    }
+    await connection.close();
   }
 }
 
