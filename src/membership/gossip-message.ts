@@ -24,8 +24,7 @@
 //               u8 busy in per cent │ varint data in per cent │ varint rejections per second
 //
 // The load extension is encoded and counted as the heartbeat of a member that cannot exist, because
-// node numbers have 21 bits. The first release treats it as the heartbeat of an unknown peer and
-// ignores it.
+// node numbers have 21 bits.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 
@@ -84,10 +83,7 @@ export interface Load {
   readonly lateMs: number;
   /** Rate of reads and writes that the member has coordinated since its previous round. */
   readonly requestsPerSecond: number;
-  /**
-   * Event-loop utilization in per cent. Undefined if no heartbeat was received yet, or if the
-   * member runs the first release, which reports none of the following fields either.
-   */
+  /** Event-loop utilization in per cent. Undefined if no heartbeat was received yet. */
   readonly busyPercent: number | undefined;
   /**
    * Percentage of the member's disk that its data uses. The rest is free or used by other files.

@@ -54,7 +54,7 @@ export class KeyspaceFingerprints {
     this.#recorded = new Set(records.map(({ keyspace }) => keyspace.number));
     this.stamps.length = 0;
     for (const keyspace of keyspaces) {
-      // A digest without any fingerprint would be taken for that of an earlier release.
+      // Keyspace 0 is never omitted, because a digest without any fingerprint is not compared.
       const isOmitted = keyspace.number !== 0 && this.#recorded.has(keyspace.number);
       if (isOmitted || isPlainDatabase(keyspace)) continue;
       const [member, generation] = [FIRST_MARKER + keyspace.number, fingerprintOf(keyspace)];
@@ -66,7 +66,7 @@ export class KeyspaceFingerprints {
     this.#updateOverruled();
   }
 
-  /** Compares the stamps of a digest from `member`. Earlier releases send no fingerprints. */
+  /** Compares the stamps of a digest from `member`. */
   recordDigest(member: MemberIndex, stamps: readonly Stamp[]): void {
     this.#heard.add(member);
     const theirs = fingerprintsIn(stamps);

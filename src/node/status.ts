@@ -34,7 +34,7 @@ export interface Route {
 export interface ClusterStatus {
   readonly clusterId: ClusterId;
   /**
-   * The cluster UUID; undefined until all members have been up together on a release with UUIDs.
+   * The cluster UUID; undefined until all members have been up together.
    */
   readonly clusterUuid?: ClusterUuid | undefined;
   readonly epoch: number;

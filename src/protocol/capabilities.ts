@@ -11,8 +11,6 @@
  * a row in docs/internals/wire-protocol.md. A number is never reused.
  */
 export const CAPABILITIES = {
-  'replicated-log': 25,
-  collections: 26,
   /** Frame headers with disk states (disk-state.ts). */
   'disk-states': 16,
   /** Counters whose base is marked as an overwrite (causality/counter-format.ts). */

@@ -6,7 +6,7 @@ export type UnbatchedReason =
   | 'keyspace'
   /** Admission control has no permit for the request. */
   | 'overload'
-  /** Too few replicas support batches, or the client must be redirected. */
+  /** Too few replicas are alive, or the client must be redirected. */
   | 'replicas'
   /** The local copy is unusual or busy, or an earlier write of the key must finish first. */
   | 'key'

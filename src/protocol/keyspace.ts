@@ -131,8 +131,7 @@ export const DATABASES = 16;
 
 /**
  * Whether the keyspace is an unconfigured Redis database. Its name is then its number, which no
- * other keyspace can use as a name. Most such databases stay empty and must cost nothing. Nodes of
- * earlier releases do not know them.
+ * other keyspace can use as a name. Most such databases stay empty and must cost nothing.
  */
 export function isPlainDatabase({ number, name }: Pick<Keyspace, 'number' | 'name'>): boolean {
   return name === String(number);

@@ -61,7 +61,7 @@ const MESSAGES: readonly Message[] = [
   { kind: 'relayed', requestId: 7, requester: 2 ** 21 - 1, request: COPY },
 ];
 
-const NAMES: Capability[] = ['disk-states', 'counter-overwrites'];
+const NAMES = Object.keys(CAPABILITIES) as Capability[];
 
 /** The capabilities of a node of release 13e39e46. */
 const WITHOUT_DISK_STATES = CapabilitySet.of([]);
@@ -125,12 +125,12 @@ test('unknown capabilities are ignored, and missing bytes mean no support', () =
 });
 
 test('each capability has its own number, and its row in docs/internals/wire-protocol.md', () => {
-  equal(new Set(Object.values(CAPABILITIES)).size, Object.keys(CAPABILITIES).length);
+  equal(new Set(Object.values(CAPABILITIES)).size, NAMES.length);
   const page = readFileSync(
     new URL('../../docs/internals/wire-protocol.md', import.meta.url),
     'utf8',
   );
-  for (const [name, number] of NAMES.map((each) => [each, CAPABILITIES[each]] as const)) {
+  for (const [name, number] of Object.entries(CAPABILITIES)) {
     ok(page.includes(`| ${number} \`${name}\``), name);
   }
 });

@@ -8,10 +8,11 @@ import { placeTokens } from './placement.ts';
 import { preferenceLists } from './preference-list.ts';
 import { exactQuotas, quotaRanges } from './quota.ts';
 import { rebalance } from './rebalance.ts';
-import { checkRing, type Member, movesBetween, type Ring, runsOf, slotsOwned } from './ring.ts';
+import { checkRing, type Member, type Ring, runsOf, slotsOwned } from './ring.ts';
 
 function movedBetween(before: Ring, after: Ring): number {
-  return movesBetween(before, after).reduce((sum, { first, last }) => sum + last - first + 1, 0);
+  const idOf = ({ members, owners }: Ring, slot: number) => members[owners[slot] as number]?.id;
+  return before.owners.filter((_, slot) => idOf(before, slot) !== idOf(after, slot)).length;
 }
 
 /** Number of slots that the members must gain in total to reach their exact quotas. */
@@ -78,7 +79,7 @@ test('nothing moves when nothing changed, and a new label moves nothing either',
   const before = placeTokens(members, { n: 3 });
   assert.deepEqual(rebalance(before, members, { n: 3 }).owners, before.owners);
   const relabelled = members.map((member) => ({ ...member, rack: 'elsewhere' })).reverse();
-  assert.deepEqual(movesBetween(before, rebalance(before, relabelled, { n: 3 })), []);
+  assert.equal(movedBetween(before, rebalance(before, relabelled, { n: 3 })), 0);
 });
 
 test('repeated joins and leaves keep moves few, loads even and rows few', () => {

@@ -7,7 +7,7 @@ import {
 } from '../../test/support/replication/test-members.ts';
 import { hasCode } from '../base/errors.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
-import { checkMembers, checkRing, type Member, movesBetween, runsOf, slotsOwned } from './ring.ts';
+import { checkMembers, checkRing, type Member, runsOf, slotsOwned } from './ring.ts';
 
 const THREE = membersOf(3);
 
@@ -27,17 +27,6 @@ test('a run across the last slot is split into two rows', () => {
     runs.map(({ owner }) => owner),
     [0, 1, 2, 0],
   );
-});
-
-test('moves identify members by id, regardless of their order in the rings', () => {
-  const [a, b, c] = THREE as [Member, Member, Member];
-  const before = ringFromDrawing('A B B C', [a, b, c]);
-  const after = ringFromDrawing('C B A C', [c, b, a]);
-  assert.deepEqual(movesBetween(before, after), [
-    { first: 8192, last: 12_287, from: b.id, to: c.id },
-    { first: 12_288, last: 16_383, from: c.id, to: a.id },
-  ]);
-  assert.deepEqual(movesBetween(before, before), []);
 });
 
 test('members that cannot form a ring are rejected with a specific reason', () => {

@@ -40,14 +40,6 @@ export interface Run {
   readonly owner: number;
 }
 
-/** Slots `first … last` (inclusive) that change owner. */
-export interface Move {
-  readonly first: Slot;
-  readonly last: Slot;
-  readonly from: NodeId;
-  readonly to: NodeId;
-}
-
 /** Returns all runs in slot order. No run wraps around slot 16383, as clients expect. */
 export function runsOf({ owners }: Pick<Ring, 'owners'>): Run[] {
   return uniformSpans(owners).map(({ fromSlot, toSlot }) => {
@@ -65,25 +57,6 @@ export function slotsOwned(ring: Omit<Ring, 'epoch'>): Uint32Array {
   const owned = new Uint32Array(ring.members.length);
   for (const { first, last, owner } of runsOf(ring)) (owned[owner] as number) += last + 1 - first;
   return owned;
-}
-
-/** Returns the slots that change owner between two rings, in slot order. */
-export function movesBetween(before: Ring, after: Ring): Move[] {
-  const moves: Move[] = [];
-  let previous: { -readonly [field in keyof Move]: Move[field] } | undefined;
-  for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-    const from = ownerIn(before, slot);
-    const to = ownerIn(after, slot);
-    if (from === to) {
-      previous = undefined;
-    } else if (previous?.from === from && previous.to === to) {
-      previous.last = slot;
-    } else {
-      previous = { first: slot, last: slot, from, to };
-      moves.push(previous);
-    }
-  }
-  return moves;
 }
 
 /** Throws PLACEMENT_IMPOSSIBLE if a slot has no owner or the owners cannot form a ring. */

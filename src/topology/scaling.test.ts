@@ -272,7 +272,7 @@ test('nothing is decided during a migration, outage, rebuild or missing load dat
     [{ isMoving: true }, 'slots are moving'],
     [withSecond({}, false), 'n2 is down'],
     [withSecond({ isRebuilding: true }), 'n2 is being rebuilt'],
-    [withSecond({ busyPercent: undefined }), 'n2 does not report its load: upgrade it'],
+    [withSecond({ busyPercent: undefined }), 'n2 has not reported its load yet'],
   ] as const) {
     deepEqual(decide(changed), { wanted: 3, why, isCalm: false, memory: { changedMs: 0 } });
   }

@@ -192,7 +192,7 @@ function findObstacle({ members, isMoving }: ScaledCluster): string | undefined 
   const rebuilding = members.find(({ load }) => load.isRebuilding);
   if (rebuilding !== undefined) return `${rebuilding.name} is being rebuilt`;
   const silent = members.find(({ load }) => load.busyPercent === undefined);
-  return silent && `${silent.name} does not report its load: upgrade it`;
+  return silent && `${silent.name} has not reported its load yet`;
 }
 
 /** Returns a higher node count, or one node less, or undefined if the load calls for neither. */

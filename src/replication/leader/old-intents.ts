@@ -15,9 +15,8 @@ import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { isSeen } from '../../causality/counter.ts';
 import { isLive, latestOf } from '../../causality/siblings.ts';
 import type { Sibling } from '../../causality/stored-object.ts';
-import { covers, type VersionVector } from '../../causality/version-vector.ts';
-import { readMany } from '../../protocol/field-codec.ts';
-import { readTransactionItem, type TransactionItem } from '../../protocol/retired-requests.ts';
+import { covers, readVector, type VersionVector } from '../../causality/version-vector.ts';
+import { oneOf, readMany } from '../../protocol/field-codec.ts';
 import { bytesWithCrc, CLOSING_BRACE, slotOf } from '../../ring/slot.ts';
 import type { WriteSet } from './write-set.ts';
 
@@ -60,6 +59,16 @@ export function finishIntent(writeSet: WriteSet, slot: Slot, watermark: VersionV
   writeSet.replace(slot, intentKeyOf(slot), undefined, 'blind');
 }
 
+/** A key of the transaction. */
+interface TransactionItem {
+  readonly key: Buffer;
+  /** The context with which the transaction read the key. */
+  readonly context: VersionVector;
+  readonly change: (typeof CHANGES)[number];
+  readonly put: { readonly expiresAt: number; readonly value: Buffer } | undefined;
+}
+
+const CHANGES = ['none', 'put', 'delete'] as const;
 const NO_INTENT = { time: 0, items: [] };
 
 /** Returns an empty intent for a value that is none, such as the stub of an expired intent. */
@@ -123,4 +132,10 @@ function tagsWithBrace(): ReadonlyMap<number, number> {
     if (!tags.has(slot)) tags.set(slot, tag);
   }
   return tags;
+}
+
+function readTransactionItem(r: ByteReader): TransactionItem {
+  const [key, context, change] = [r.bytes(), readVector(r), oneOf(CHANGES, r.u8(), 'change')];
+  const put = change === 'put' ? { expiresAt: r.varint(), value: r.bytes() } : undefined;
+  return { key, context, change, put };
 }

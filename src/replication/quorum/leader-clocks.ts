@@ -57,12 +57,6 @@ export class LeaderClocks {
     return known && Math.floor(extrapolate(known, ownMs));
   }
 
-  /** Like at(), but waits for the reading. Returns undefined if the member does not respond. */
-  async whenKnown(member: MemberIndex, ownMs: number): Promise<number | undefined> {
-    if (!this.#readings.has(member)) await this.#read(member);
-    return this.at(member, ownMs);
-  }
-
   /**
    * Forwards a write. `build` receives the value for `sentMs`, and `onBroken` is as for callPeer().
    * A write that arrives too late is rejected with OVERLOADED. The promise never rejects.

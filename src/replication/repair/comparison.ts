@@ -116,8 +116,8 @@ const IN_SYNC: ComparisonResult = {
   isComplete: true,
 };
 /**
- * The result when the peer runs a release without this Redis database. The peer has no data in the
- * database, so a rebuild must not wait for it.
+ * The result when the peer does not have this database, because only this node was configured with
+ * it. The peer has no data in the database, so a rebuild must not wait for it.
  */
 const DATABASE_MISSING: ComparisonResult = { ...IN_SYNC, isComplete: false };
 

@@ -4,7 +4,7 @@
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 
 export class KeyLocks {
@@ -35,12 +35,6 @@ export class KeyLocks {
   lockedSlots(keyspace: KeyspaceNumber): Set<Slot> {
     const names = [...this.#queueTails.keys()].filter((name) => name.startsWith(`${keyspace}:`));
     return new Set(names.map((name) => Number(name.split(':', 2)[1]) as Slot));
-  }
-
-  /** Resolves when all operations that have started on keys of the slot have finished. */
-  whenFinished({ keyspace, slot }: SlotAt): Promise<unknown> {
-    const tails = [...this.#queueTails].filter(([name]) => name.startsWith(`${keyspace}:${slot}:`));
-    return Promise.all(tails.map(([, tail]) => tail));
   }
 
   #queue(at: KeyAt, operation: Promise<unknown>): void {

@@ -469,11 +469,6 @@ export class Replica {
     return this.#keyLocks.lockedSlots(keyspace);
   }
 
-  /** Resolves when the slot's writes that are now in progress have finished locally. */
-  whenWritten(at: SlotAt): Promise<unknown> {
-    return this.#keyLocks.whenFinished(at);
-  }
-
   /**
    * Resolves when a copy is as durable as the keyspace requires. Returns undefined if it is already
    * durable.

@@ -1,6 +1,6 @@
 // Determines which replicas of a range of slots have every acknowledged write, and whether those
 // replicas are equal. All live primaries report their slot digests and the slots that they are
-// rebuilding. The survey uses anti-entropy requests, which every node of the cluster supports.
+// rebuilding. The survey uses anti-entropy requests.
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
