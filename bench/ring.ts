@@ -11,7 +11,7 @@
 //   copied     replicas that must be copied / fewest possible
 
 import { SLOT_COUNT, type Slot } from '../src/base/ids.ts';
-import { idealLoads } from '../src/ring/draft.ts';
+import { idealLoads } from '../src/ring/candidate-ring.ts';
 import { placeTokens } from '../src/ring/placement.ts';
 import { type PreferenceTable, preferenceLists } from '../src/ring/preference-list.ts';
 import { rebalance } from '../src/ring/rebalance.ts';

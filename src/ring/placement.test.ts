@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { anyMembers, membersOf } from '../../test/support/replication/test-members.ts';
 import { SLOT_COUNT, type Slot } from '../base/ids.ts';
-import { idealLoads } from './draft.ts';
+import { idealLoads } from './candidate-ring.ts';
 import { placeTokens } from './placement.ts';
 import { preferenceLists } from './preference-list.ts';
 import type { Replication } from './replica-rule.ts';

@@ -9,7 +9,7 @@
 // ones. Remaining differences are reduced by polish.ts.
 
 import { SLOT_COUNT } from '../base/ids.ts';
-import { Draft } from './draft.ts';
+import { Draft } from './candidate-ring.ts';
 import { polish } from './polish.ts';
 import { createSeededRng, exactQuotas, RUNS_PER_MEMBER, type SeededRng } from './quota.ts';
 import { type Replication, totalOf } from './replica-rule.ts';

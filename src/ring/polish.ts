@@ -8,7 +8,7 @@
 // limited. Reassigning a slot that moves anyway is free, and is tried most often.
 
 import { SLOT_COUNT } from '../base/ids.ts';
-import type { Draft, Transfer } from './draft.ts';
+import type { Draft, Transfer } from './candidate-ring.ts';
 import type { Quota, SeededRng } from './quota.ts';
 
 /** If no replica load deviates more than this from its ideal, polishing ends. */

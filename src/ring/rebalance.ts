@@ -8,7 +8,7 @@
 
 import { assert } from '../base/assert.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
-import { Draft, type Transfer } from './draft.ts';
+import { Draft, type Transfer } from './candidate-ring.ts';
 import type { PlacementOptions } from './placement.ts';
 import { polish } from './polish.ts';
 import { createSeededRng, type Quota, RUNS_PER_MEMBER, type SeededRng } from './quota.ts';
