@@ -3,7 +3,7 @@
 //
 //   rows       runs of consecutive slots per node: rows of CLUSTER SLOTS
 //   primary    most slots owned / share by capacity
-//   replica    most slots held at N = 3 / the same in the best possible ring (draft.ts)
+//   replica    most slots held at N = 3 / the same in the best possible ring (candidate-ring.ts)
 //   min        the same for the member that holds the fewest slots
 //   worst      largest replica figure of all intermediate rings
 //   takeover   largest share of one node's slots that moves to one other node when it fails

@@ -8,7 +8,7 @@ export const FORWARD_MUTANTS: readonly Mutant[] = [
   {
     name: 'a forwarded request does not wait for the earlier write of its client',
     file: `${BATCH}/plain-forwarder.ts`,
-    text: '    lanes.set(lane, batch);\n',
+    text: '    queues.set(queueId, batch);\n',
     becomes: '',
     nodes: 6,
   },

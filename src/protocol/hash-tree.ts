@@ -93,7 +93,7 @@ export function digestChange(
   before: VersionVector,
   after: VersionVector,
 ): Digest {
-  const key = keyLanes(seed, at);
+  const key = digestOfKey(seed, at);
   const old = contextDigest(key, before);
   const fresh = contextDigest(key, after);
   return { high: old.high ^ fresh.high, low: old.low ^ fresh.low };
@@ -101,7 +101,7 @@ export function digestChange(
 
 /** The digest of a copy with this context; 0 for an empty context. */
 export function digestOf(seed: number, at: KeyAt, context: VersionVector): Digest {
-  return contextDigest(keyLanes(seed, at), context);
+  return contextDigest(digestOfKey(seed, at), context);
 }
 
 /**
@@ -167,7 +167,7 @@ export class DigestSum implements Digest {
   }
 }
 
-function keyLanes(seed: number, { keyspace, key }: KeyAt): Digest {
+function digestOfKey(seed: number, { keyspace, key }: KeyAt): Digest {
   let high = mixHigh(seed, keyspace);
   let low = mixLow(~seed, key.length);
   for (let i = 0; i < key.length; i++) {
@@ -195,18 +195,18 @@ export function hashWords(salt: number, high: number, low: number): number {
   return finalize(mixHigh(mixHigh(salt, high), low)) >>> 0;
 }
 
-function mixHigh(lane: number, word: number): number {
-  const hashWords = Math.imul(lane ^ word, 0xcc9e2d51);
+function mixHigh(state: number, word: number): number {
+  const hashWords = Math.imul(state ^ word, 0xcc9e2d51);
   return (hashWords << 15) | (hashWords >>> 17);
 }
 
-function mixLow(lane: number, word: number): number {
-  const hashWords = Math.imul(lane + word, 0x1b873593);
+function mixLow(state: number, word: number): number {
+  const hashWords = Math.imul(state + word, 0x1b873593);
   return (hashWords << 13) | (hashWords >>> 19);
 }
 
-function finalize(lane: number): number {
-  let hash = lane;
+function finalize(state: number): number {
+  let hash = state;
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
   return hash ^ (hash >>> 16);

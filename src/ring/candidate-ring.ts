@@ -42,7 +42,7 @@ export interface Transfer {
   readonly to: number;
 }
 
-export interface DraftOptions {
+export interface CandidateRingOptions {
   /** All members, with the leaving members last. */
   readonly members: readonly Member[];
   readonly stayingCount: number;
@@ -51,7 +51,7 @@ export interface DraftOptions {
   readonly n: Replication;
 }
 
-export class Draft {
+export class CandidateRing {
   readonly runs: RunList;
   readonly quotas: readonly Quota[];
   /** Number of slots owned by each member. */
@@ -70,7 +70,7 @@ export class Draft {
   #rows = 0;
   #clashes = 0;
 
-  constructor({ members, stayingCount, owners, n }: DraftOptions) {
+  constructor({ members, stayingCount, owners, n }: CandidateRingOptions) {
     const staying = members.slice(0, stayingCount);
     const ranges = quotaRanges(staying);
     this.#members = members;

@@ -9,7 +9,7 @@
 // ones. Remaining differences are reduced by polish.ts.
 
 import { SLOT_COUNT } from '../base/ids.ts';
-import { Draft } from './candidate-ring.ts';
+import { CandidateRing } from './candidate-ring.ts';
 import { polish } from './polish.ts';
 import { createSeededRng, exactQuotas, RUNS_PER_MEMBER, type SeededRng } from './quota.ts';
 import { type Replication, totalOf } from './replica-rule.ts';
@@ -31,9 +31,9 @@ export function placeTokens(members: readonly Member[], { n, seed = 1 }: Placeme
   const quotas = exactQuotas(members);
   const order = interleave(dueRuns(quotas, rng), members, totalOf(n), rng);
   const owners = assignSlots(order, quotas);
-  const draft = new Draft({ members, stayingCount: members.length, owners, n });
-  polish(draft, { rng, attempts: POLISH_ATTEMPTS_PER_RUN * order.length });
-  return { epoch: 1, members, owners: draft.runs.toOwners() };
+  const candidate = new CandidateRing({ members, stayingCount: members.length, owners, n });
+  polish(candidate, { rng, attempts: POLISH_ATTEMPTS_PER_RUN * order.length });
+  return { epoch: 1, members, owners: candidate.runs.toOwners() };
 }
 
 /**

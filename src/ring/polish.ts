@@ -8,7 +8,7 @@
 // limited. Reassigning a slot that moves anyway is free, and is tried most often.
 
 import { SLOT_COUNT } from '../base/ids.ts';
-import type { Draft, Transfer } from './candidate-ring.ts';
+import type { CandidateRing, Transfer } from './candidate-ring.ts';
 import type { Quota, SeededRng } from './quota.ts';
 
 /** If no replica load deviates more than this from its ideal, polishing ends. */
@@ -38,32 +38,32 @@ export interface ExistingRing {
   readonly movesMax: number;
 }
 
-export function polish(draft: Draft, { rng, attempts, existing }: PolishOptions): void {
-  const { runs } = draft;
-  const changed = existing === undefined ? [] : changedSlots(draft, existing.owners);
+export function polish(candidate: CandidateRing, { rng, attempts, existing }: PolishOptions): void {
+  const { runs } = candidate;
+  const changed = existing === undefined ? [] : changedSlots(candidate, existing.owners);
   let moves = changed.length;
   let worstRuns: number[] = [];
   let lastGain = 0;
   for (let attempt = 0; attempt < attempts; attempt++) {
     if (attempt % ATTEMPTS_PER_ROUND === 0) {
-      const { member, error } = draft.worst;
-      if (error <= ERROR_GOOD_ENOUGH && !(existing && draft.hasManyRows)) return;
+      const { member, error } = candidate.worst;
+      if (error <= ERROR_GOOD_ENOUGH && !(existing && candidate.hasManyRows)) return;
       if (error <= ERROR_ACCEPTABLE && attempt >= attempts / 4) return;
       if (attempt - lastGain > STALLED_ATTEMPTS_MAX) return;
       worstRuns = runs.firsts().filter((first) => runs.owner[first] === member);
     }
     const a = runs.firstOf(
-      pickSlot(rng, rng(3) === 0 ? pickRunNearWorst(draft, worstRuns, rng) : changed),
+      pickSlot(rng, rng(3) === 0 ? pickRunNearWorst(candidate, worstRuns, rng) : changed),
     );
     const b = runs.firstOf(pickSlot(rng, rng(2) === 0 ? changed : []));
     const isShift = existing !== undefined && rng(2) === 0;
-    const transfers = isShift ? shiftAt(draft, a, rng) : exchangeOf(draft, a, b, rng);
+    const transfers = isShift ? shiftAt(candidate, a, rng) : exchangeOf(candidate, a, b, rng);
     const extra = existing === undefined ? 0 : extraMoves(transfers, existing.owners);
     if (existing !== undefined && moves + extra > existing.movesMax) continue;
-    const cost = draft.cost;
-    if (!applyIfCheaper(draft, transfers)) continue;
+    const cost = candidate.cost;
+    if (!applyIfCheaper(candidate, transfers)) continue;
     moves += extra;
-    if (draft.cost < cost * (1 - GAIN_MIN)) lastGain = attempt;
+    if (candidate.cost < cost * (1 - GAIN_MIN)) lastGain = attempt;
   }
 }
 
@@ -78,10 +78,14 @@ function pickSlot(rng: SeededRng, slots: readonly number[]): number {
 /**
  * Picks a run of the worst member, or one of the two preceding runs, which that member replicates.
  */
-function pickRunNearWorst(draft: Draft, worstRuns: readonly number[], rng: SeededRng): number[] {
+function pickRunNearWorst(
+  candidate: CandidateRing,
+  worstRuns: readonly number[],
+  rng: SeededRng,
+): number[] {
   if (worstRuns.length === 0) return [];
-  let first = draft.runs.firstOf(worstRuns[rng(worstRuns.length)] as number);
-  for (let steps = rng(3); steps > 0; steps--) first = draft.runs.previous[first] as number;
+  let first = candidate.runs.firstOf(worstRuns[rng(worstRuns.length)] as number);
+  for (let steps = rng(3); steps > 0; steps--) first = candidate.runs.previous[first] as number;
   return [first];
 }
 
@@ -89,24 +93,27 @@ function pickRunNearWorst(draft: Draft, worstRuns: readonly number[], rng: Seede
  * Applies the transfers, and reverts them unless they lower the cost. Returns whether they were
  * kept.
  */
-function applyIfCheaper(draft: Draft, transfers: readonly Transfer[]): boolean {
-  const cost = draft.cost;
-  for (const transfer of transfers) draft.apply(transfer);
+function applyIfCheaper(candidate: CandidateRing, transfers: readonly Transfer[]): boolean {
+  const cost = candidate.cost;
+  for (const transfer of transfers) candidate.apply(transfer);
   // The margin covers rounding errors, which could make two equally good rings alternate forever.
-  if (draft.cost < cost - 1e-9 && transfers.every((transfer) => keepsQuotas(draft, transfer)))
+  if (
+    candidate.cost < cost - 1e-9 &&
+    transfers.every((transfer) => keepsQuotas(candidate, transfer))
+  )
     return true;
-  for (const transfer of transfers.toReversed()) draft.undo(transfer);
+  for (const transfer of transfers.toReversed()) candidate.undo(transfer);
   return false;
 }
 
-function keepsQuotas(draft: Draft, { from, to }: Transfer): boolean {
-  const { low } = draft.quotas[from] as Quota;
-  const { high } = draft.quotas[to] as Quota;
-  return (draft.owned[from] as number) >= low && (draft.owned[to] as number) <= high;
+function keepsQuotas(candidate: CandidateRing, { from, to }: Transfer): boolean {
+  const { low } = candidate.quotas[from] as Quota;
+  const { high } = candidate.quotas[to] as Quota;
+  return (candidate.owned[from] as number) >= low && (candidate.owned[to] as number) <= high;
 }
 
 /** Swaps the shorter run, or a part of it, with an equally long part of the other run. */
-function exchangeOf({ runs }: Draft, a: number, b: number, rng: SeededRng): Transfer[] {
+function exchangeOf({ runs }: CandidateRing, a: number, b: number, rng: SeededRng): Transfer[] {
   const ownerA = runs.owner[a] as number;
   const ownerB = runs.owner[b] as number;
   if (ownerA === ownerB) return [];
@@ -121,7 +128,7 @@ function exchangeOf({ runs }: Draft, a: number, b: number, rng: SeededRng): Tran
 }
 
 /** Moves the border before the run at `right` to either side. */
-function shiftAt({ runs }: Draft, right: number, rng: SeededRng): Transfer[] {
+function shiftAt({ runs }: CandidateRing, right: number, rng: SeededRng): Transfer[] {
   const left = runs.previous[right] as number;
   const ownerLeft = runs.owner[left] as number;
   const ownerRight = runs.owner[right] as number;
@@ -143,9 +150,9 @@ function extraMoves(transfers: readonly Transfer[], currentOwners: Uint16Array):
   return extra;
 }
 
-function changedSlots(draft: Draft, currentOwners: Uint16Array): number[] {
+function changedSlots(candidate: CandidateRing, currentOwners: Uint16Array): number[] {
   const changed: number[] = [];
-  for (const [slot, owner] of draft.runs.toOwners().entries()) {
+  for (const [slot, owner] of candidate.runs.toOwners().entries()) {
     if (owner !== currentOwners[slot]) changed.push(slot);
   }
   return changed;

@@ -8,7 +8,7 @@
 
 import { assert } from '../base/assert.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
-import { Draft, type Transfer } from './candidate-ring.ts';
+import { CandidateRing, type Transfer } from './candidate-ring.ts';
 import type { PlacementOptions } from './placement.ts';
 import { polish } from './polish.ts';
 import { createSeededRng, type Quota, RUNS_PER_MEMBER, type SeededRng } from './quota.ts';
@@ -41,25 +41,30 @@ export function rebalance(
   checkMembers(members);
   const everyone = [...members, ...leaving(ring, members)];
   const owners = ownersAmong(ring, everyone);
-  let best: Draft | undefined;
+  let best: CandidateRing | undefined;
   let error = Number.POSITIVE_INFINITY;
   for (let plan = 0; plan < PLANS_MAX && error > ERROR_MAX; plan++) {
-    const draft = new Draft({ members: everyone, stayingCount: members.length, owners, n });
-    replan(draft, owners, createSeededRng(seed + PLANS_MAX * ring.epoch + plan));
-    if (draft.worst.error < error) [best, error] = [draft, draft.worst.error];
+    const candidate = new CandidateRing({
+      members: everyone,
+      stayingCount: members.length,
+      owners,
+      n,
+    });
+    replan(candidate, owners, createSeededRng(seed + PLANS_MAX * ring.epoch + plan));
+    if (candidate.worst.error < error) [best, error] = [candidate, candidate.worst.error];
     if (plan > 0 && error > ERROR_HOPELESS) break;
   }
   assert(best !== undefined, 'at least one plan is made');
   return { epoch: ring.epoch + 1, members, owners: best.runs.toOwners() };
 }
 
-function replan(draft: Draft, owners: Uint16Array, rng: SeededRng): void {
-  handOver(draft, rng);
-  const planned = draft.runs.toOwners();
+function replan(candidate: CandidateRing, owners: Uint16Array, rng: SeededRng): void {
+  handOver(candidate, rng);
+  const planned = candidate.runs.toOwners();
   const moves = planned.reduce((sum, owner, slot) => sum + Number(owner !== owners[slot]), 0);
   const movesMax = Math.floor(moves * (1 + EXTRA_MOVES));
   const existing = { owners, movesMax };
-  if (moves > 0) polish(draft, { rng, attempts: POLISH_ATTEMPTS, existing });
+  if (moves > 0) polish(candidate, { rng, attempts: POLISH_ATTEMPTS, existing });
 }
 
 function leaving(ring: Ring, members: readonly Member[]): Member[] {
@@ -105,13 +110,13 @@ interface Offer {
   receiver(): number;
 }
 
-export function handOver(draft: Draft, rng: SeededRng): void {
-  const trials = trialsFor(draft);
-  fillDeficits(draft, trials, rng);
-  giveAway(draft, trials, rng);
+export function handOver(candidate: CandidateRing, rng: SeededRng): void {
+  const trials = trialsFor(candidate);
+  fillDeficits(candidate, trials, rng);
+  giveAway(candidate, trials, rng);
 }
 
-function trialsFor({ runs, owned, quotas }: Draft): number {
+function trialsFor({ runs, owned, quotas }: CandidateRing): number {
   const toGive = quotas.reduce((sum, { share }, i) => sum + Math.max(0, at(owned, i) - share), 0);
   const runLength = SLOT_COUNT / runs.firsts().length;
   const transfers = 1 + toGive / runLength;
@@ -119,8 +124,8 @@ function trialsFor({ runs, owned, quotas }: Draft): number {
 }
 
 /** Gives slots to every member below its range, until it has its share, rounded down. */
-function fillDeficits(draft: Draft, trials: number, rng: SeededRng): void {
-  const { owned, quotas } = draft;
+function fillDeficits(candidate: CandidateRing, trials: number, rng: SeededRng): void {
+  const { owned, quotas } = candidate;
   const quota = (member: number) => quotas[member] as Quota;
   const has = (member: number) => owned[member] as number;
   const receivers = indices(quotas).filter((member) => has(member) < quota(member).low);
@@ -135,7 +140,7 @@ function fillDeficits(draft: Draft, trials: number, rng: SeededRng): void {
     const totalDeficit = wanting.reduce((sum, member) => sum + deficit(member), 0);
     const excess = (member: number) => Math.max(0, has(member) - quota(member).high);
     const free = Math.max(0, totalDeficit - indices(quotas).reduce((sum, m) => sum + excess(m), 0));
-    makeBestTransfer(draft, rng, {
+    makeBestTransfer(candidate, rng, {
       trials,
       spare: (member) =>
         receiverSet.has(member)
@@ -148,8 +153,8 @@ function fillDeficits(draft: Draft, trials: number, rng: SeededRng): void {
 }
 
 /** Takes slots from every member above its range. The range of a member that leaves ends at 0. */
-function giveAway(draft: Draft, trials: number, rng: SeededRng): void {
-  const { owned, quotas } = draft;
+function giveAway(candidate: CandidateRing, trials: number, rng: SeededRng): void {
+  const { owned, quotas } = candidate;
   const quota = (member: number) => quotas[member] as Quota;
   const has = (member: number) => owned[member] as number;
   const fullness = (member: number) => has(member) / quota(member).share;
@@ -158,7 +163,7 @@ function giveAway(draft: Draft, trials: number, rng: SeededRng): void {
     const withRoom = indices(quotas)
       .filter((member) => has(member) < quota(member).high)
       .sort((a, b) => fullness(a) - fullness(b));
-    makeBestTransfer(draft, rng, {
+    makeBestTransfer(candidate, rng, {
       trials,
       spare: (member) => has(member) - quota(member).high,
       room: (member) => quota(member).high - has(member),
@@ -170,30 +175,37 @@ function giveAway(draft: Draft, trials: number, rng: SeededRng): void {
   }
 }
 
-function makeBestTransfer(draft: Draft, rng: SeededRng, offer: Offer): void {
-  const { runs, quotas } = draft;
+function makeBestTransfer(candidate: CandidateRing, rng: SeededRng, offer: Offer): void {
+  const { runs, quotas } = candidate;
   const sources = runs.firsts().filter((first) => offer.spare(runs.owner[first] as number) > 0);
   const ends = cumulativeSums(sources.map((first) => runs.length(first)));
-  const currentCost = draft.cost;
+  const currentCost = candidate.cost;
   let best: Transfer | undefined;
   let bestCost = Number.POSITIVE_INFINITY;
   for (let trial = 0; trial < offer.trials; trial++) {
     const pick = trial % 2 === 0 ? rng(sources.length) : pickByLength(ends, rng);
     const to = offer.receiver();
     const piece = Math.max(1, Math.round((quotas[to] as Quota).share / RUNS_PER_MEMBER));
-    for (const transfer of transfersFrom(draft, sources[pick] as number, to, piece, offer, rng)) {
+    for (const transfer of transfersFrom(
+      candidate,
+      sources[pick] as number,
+      to,
+      piece,
+      offer,
+      rng,
+    )) {
       // Longer pieces leave less to do, so a whole piece is worth a cost increase of 1.
-      const cost = draft.costWith(transfer) - currentCost - transfer.length / piece;
+      const cost = candidate.costWith(transfer) - currentCost - transfer.length / piece;
       if (cost < bestCost) [best, bestCost] = [transfer, cost];
     }
   }
   assert(best !== undefined, 'if a member has too few slots, another member has a surplus');
-  draft.apply(best);
+  candidate.apply(best);
 }
 
 /** Returns the candidate transfers within the run at `first`. */
 function transfersFrom(
-  { runs }: Draft,
+  { runs }: CandidateRing,
   first: number,
   to: number,
   piece: number,

@@ -119,7 +119,3 @@ export function checkMembers(members: readonly Member[]): void {
 export function impossible(why: string, fix = 'Fetch the ring again from another node.') {
   return new KvorumError('PLACEMENT_IMPOSSIBLE', `no placement is possible: ${why}`, fix);
 }
-
-function ownerIn(ring: Ring, slot: Slot): NodeId {
-  return (ring.members[ring.owners[slot] as number] as Member).id;
-}

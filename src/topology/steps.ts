@@ -201,9 +201,9 @@ export function withPlannedMigration(
       n: copies,
       seed: seed ** 3,
     });
-    const drafted = rebalanced.owners.map((owner) => indices[owner] as number);
-    const moved = hot.filter((slot) => drafted[slot] !== placement.owners[slot]).length;
-    if (moved < leastMoved) [owners, leastMoved] = [drafted, moved];
+    const planned = rebalanced.owners.map((owner) => indices[owner] as number);
+    const moved = hot.filter((slot) => planned[slot] !== placement.owners[slot]).length;
+    if (moved < leastMoved) [owners, leastMoved] = [planned, moved];
   }
   return withMigrationTo(topology, owners);
 }

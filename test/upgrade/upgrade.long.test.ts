@@ -220,7 +220,9 @@ class Clients {
       const url = `${httpUrl}/v1/keyspaces/locks/keys/lock`;
       const take = () =>
         fetch(url, { method: 'PUT', body: name, headers: { 'if-none-match': '*' } });
-      const { token } = JSON.parse((await take()).headers.get('x-kvorum-receipt') ?? '{}');
+      const taken = await take();
+      ok(taken.ok, await taken.text());
+      const { token } = JSON.parse(taken.headers.get('x-kvorum-receipt') ?? '{}');
       ok(token > this.#token, `${token} after ${this.#token}`);
       this.#token = token;
       equal((await take()).status, 412);

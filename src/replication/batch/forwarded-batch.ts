@@ -38,7 +38,7 @@ export interface ForwardedRequest {
   /** Length of the value of a put. */
   readonly bytes: number;
   /** Identifies the client and the slot, if the request must stay in order (plain-forwarder.ts). */
-  readonly lane: number | undefined;
+  readonly queueId: number | undefined;
   /** The monotonic time at which the request's first batch was created. */
   readonly startMs: number;
   /**
@@ -239,9 +239,9 @@ export class ForwardedBatch implements PeerCall, PendingRead {
     }
   }
 
-  /** Retries the pending requests unbatched, sequentially within each lane. */
+  /** Retries the pending requests unbatched, sequentially within each per-client queue. */
   async #retryInOrder(mayBeExecuted: boolean): Promise<void> {
-    const lanes = new Map<number | undefined, Promise<void>>();
+    const queues = new Map<number | undefined, Promise<void>>();
     const reader = this.#createItemReader();
     while (reader.next()) {
       const request = this.requests[reader.index] as ForwardedRequest;
@@ -251,9 +251,9 @@ export class ForwardedBatch implements PeerCall, PendingRead {
         continue;
       }
       const retry = this.#prepareRetry(request, reader);
-      lanes.set(request.lane, lanes.get(request.lane)?.then(retry) ?? retry());
+      queues.set(request.queueId, queues.get(request.queueId)?.then(retry) ?? retry());
     }
-    await Promise.all(lanes.values());
+    await Promise.all(queues.values());
     this.#finish();
   }
 

@@ -3,9 +3,9 @@
 // fails. Forwarded reads use separate batches, so that they do not wait for a disk sync.
 //
 // Messages may be lost and their requests retried, so two batches are not ordered. The requests of
-// one client for one slot form a lane. While a lane has a pending write, its later requests join
-// the batch of that write if the batch has not been sent yet, and otherwise join the successor of
-// that batch:
+// one client for one slot form a per-client queue. While a queue has a pending write, its later
+// requests join the batch of that write if the batch has not been sent yet, and otherwise join the
+// successor of that batch:
 //
 //   SET a 1 │ GET a ──► batch ─────────── all requests have ended ──┐
 //                  SET a 2 │ GET a ──► successor                    └──► sent
@@ -28,8 +28,8 @@ import { ForwardedBatch, type ForwardedRequest } from './forwarded-batch.ts';
 import type { Rules } from './replica-sets.ts';
 
 /**
- * Clients are numbered modulo this value, so that a lane id is a small integer. Clients may share a
- * lane.
+ * Clients are numbered modulo this value, so that a queue id is a small integer. Clients may share
+ * a queue.
  */
 const CLIENT_NUMBERS = 2 ** 16;
 
@@ -43,8 +43,8 @@ export const NO_RECEIPT: WriteReceipt = {
 
 /** The forwarded requests of one keyspace. */
 interface KeyspaceState {
-  /** The last batch of each lane that has a pending write. */
-  readonly lanes: Map<number, ForwardedBatch>;
+  /** The last batch of each queue that has a pending write. */
+  readonly queues: Map<number, ForwardedBatch>;
   /** The latest batch of each kind, indexed by member. */
   readonly direct: (DirectBatch | undefined)[];
   readonly reads: (ForwardedBatch | undefined)[];
@@ -65,21 +65,21 @@ export class PlainForwarder {
 
   /** Whether a request must follow a forwarded write of its client, and so cannot run locally. */
   hasOpenWrite(key: KeySpan, replies: PreparedReplies): boolean {
-    const lanes = this.#keyspaces[key.keyspace]?.lanes;
-    if (lanes === undefined || lanes.size === 0 || replies.isForwarded) return false;
-    return lanes.has(this.#laneOf(key, replies));
+    const queues = this.#keyspaces[key.keyspace]?.queues;
+    if (queues === undefined || queues.size === 0 || replies.isForwarded) return false;
+    return queues.has(this.#queueIdOf(key, replies));
   }
 
   /** Implements FastPathRequests.get() by direct read or forwarding. */
   get(rules: Rules, key: KeySpan, replies: PreparedReplies): boolean {
-    const { lanes } = this.#stateOf(rules);
-    const lane = lanes.size === 0 ? undefined : this.#laneOf(key, replies);
-    const last = lane === undefined ? undefined : lanes.get(lane);
+    const { queues } = this.#stateOf(rules);
+    const queueId = queues.size === 0 ? undefined : this.#queueIdOf(key, replies);
+    const last = queueId === undefined ? undefined : queues.get(queueId);
     if (last === undefined && this.#readDirectly(rules, key, replies)) return true;
     const batch =
       last === undefined ? this.#route(rules, key, false) : this.#follow(rules, key, last);
     if (batch === undefined) return false;
-    const request = this.#beginRead(replies, lane, batch.startMs);
+    const request = this.#beginRead(replies, queueId, batch.startMs);
     this.#addRead(batch, request, key);
     if (last === undefined) this.#maybeProbe(rules, key, request);
     return true;
@@ -87,13 +87,13 @@ export class PlainForwarder {
 
   /** Implements FastPathRequests.put() by forwarding. */
   put(rules: Rules, key: KeySpan, value: FastPathValue, replies: PreparedReplies): boolean {
-    const { lanes } = this.#stateOf(rules);
-    const lane = this.#laneOf(key, replies);
-    const last = lanes.get(lane);
+    const { queues } = this.#stateOf(rules);
+    const queueId = this.#queueIdOf(key, replies);
+    const last = queues.get(queueId);
     const batch =
       last === undefined ? this.#route(rules, key, true) : this.#follow(rules, key, last);
     if (batch === undefined) return false;
-    lanes.set(lane, batch);
+    queues.set(queueId, batch);
     addPutItem(batch.items, key, value);
     this.#dependencies.meters.puts.begin(value.length);
     batch.requests.push({
@@ -101,7 +101,7 @@ export class PlainForwarder {
       reply: replies.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT),
       isWrite: true,
       bytes: value.length,
-      lane,
+      queueId,
       startMs: batch.startMs,
       state: 'batched',
     });
@@ -139,12 +139,12 @@ export class PlainForwarder {
 
   #beginRead(
     replies: PreparedReplies,
-    lane: number | undefined,
+    queueId: number | undefined,
     startMs: number,
   ): ForwardedRequest {
     this.#dependencies.meters.gets.begin(0);
     const reply = replies.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false, true);
-    return { replies, reply, isWrite: false, bytes: 0, lane, startMs, state: 'batched' };
+    return { replies, reply, isWrite: false, bytes: 0, queueId, startMs, state: 'batched' };
   }
 
   /**
@@ -158,14 +158,14 @@ export class PlainForwarder {
 
   #stateOf({ keyspace }: Rules): KeyspaceState {
     return (this.#keyspaces[keyspace.number] ??= {
-      lanes: new Map(),
+      queues: new Map(),
       direct: [],
       reads: [],
       writes: [],
     });
   }
 
-  #laneOf({ slot }: KeySpan, replies: PreparedReplies): number {
+  #queueIdOf({ slot }: KeySpan, replies: PreparedReplies): number {
     let client = this.#clientNumbers.get(replies);
     if (client === undefined) {
       client = this.#clientCount++ % CLIENT_NUMBERS;
@@ -252,9 +252,9 @@ export class PlainForwarder {
   };
 
   readonly #handleFinished = (batch: ForwardedBatch): void => {
-    const { lanes } = this.#stateOf(batch.options.rules);
-    for (const { lane } of batch.requests) {
-      if (lane !== undefined && lanes.get(lane) === batch) lanes.delete(lane);
+    const { queues } = this.#stateOf(batch.options.rules);
+    for (const { queueId } of batch.requests) {
+      if (queueId !== undefined && queues.get(queueId) === batch) queues.delete(queueId);
     }
     if (batch.successor !== undefined) this.#sendLater(batch.successor);
   };

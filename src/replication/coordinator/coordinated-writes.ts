@@ -293,8 +293,9 @@ export class CoordinatedWrites {
     const { deadlineMs } = options;
     const { replica, stalls } = this.#context;
     const write = () => replica.write(located.keyspace, located.at, request, options);
-    const turn = stalls.run(carriedBytesOf(request), write);
-    const applied = turn instanceof Promise ? this.#beforeDeadline(turn, deadlineMs) : turn;
+    const writing = stalls.run(carriedBytesOf(request), write);
+    const applied =
+      writing instanceof Promise ? this.#beforeDeadline(writing, deadlineMs) : writing;
     return thenOrNow(applied, (each) => this.#replicate(each, located, options));
   }
 

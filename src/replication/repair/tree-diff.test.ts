@@ -45,8 +45,8 @@ class Side {
  */
 function found(one: Side, two: Side, from: readonly TreeNode[] = [ROOT], meanwhile = () => {}) {
   const all = new Map<Slot, string>();
-  let turns = 0;
-  for (let pending = from; pending.length > 0; turns++) {
+  let roundTrips = 0;
+  for (let pending = from; pending.length > 0; roundTrips++) {
     const tree = one.tree();
     const nodes = pending.map((node) => tree.digestsOf(node));
     const response = respondToDigests(two.tree(), nodes);
@@ -55,7 +55,7 @@ function found(one: Side, two: Side, from: readonly TreeNode[] = [ROOT], meanwhi
     for (const [slot, digests] of differing) all.set(slot, digests);
     pending = next;
   }
-  return { all, turns };
+  return { all, roundTrips };
 }
 
 function ascending(slots: Iterable<number>): number[] {
@@ -86,9 +86,9 @@ test('exactly the shared slots that differ are found, in two round trips', () =>
       return isShared(slot) && indexes.some((at) => one.words[at] !== two.words[at]);
     };
     const expected = Array.from({ length: SLOT_COUNT }, (_, slot) => slot as Slot).filter(differs);
-    const { all, turns } = found(one, two);
+    const { all, roundTrips } = found(one, two);
     deepEqual(ascending(all.keys()), expected);
-    equal(turns <= ROUND_TRIPS_MAX, true);
+    equal(roundTrips <= ROUND_TRIPS_MAX, true);
     // A request for leaves returns those that still differ.
     const again = found(one, two, expected.map(leafOf));
     deepEqual(again.all, all);
@@ -114,9 +114,9 @@ test('a persistent difference is found while other slots are being written', () 
 test('equal sides need one round trip, and an empty side learns of every slot', () => {
   const [one, two] = [new Side(everything), new Side(everything)];
   for (const side of [one, two]) side.change(5, 1);
-  deepEqual(found(one, two), { all: new Map(), turns: 1 });
+  deepEqual(found(one, two), { all: new Map(), roundTrips: 1 });
   for (let slot = 0; slot < SLOT_COUNT; slot++) two.change(slot, 2);
-  const { all, turns } = found(one, two);
-  deepEqual([all.size, turns], [SLOT_COUNT, 2]);
+  const { all, roundTrips } = found(one, two);
+  deepEqual([all.size, roundTrips], [SLOT_COUNT, 2]);
   match(all.get(0 as Slot) ?? '', /^0{16} [0-9a-f]{16}$/);
 });
