@@ -247,7 +247,10 @@ const REQUESTS: Formats<Request> = {
   accept: [18, record({ ...ATTEMPT, value: BYTES })],
   'read-birth': [20, NOTHING],
   'read-watermarks': [21, record({ keyspace: KEYSPACE, slots: SLOT_BITS })],
-  'exchange-topology': [22, record<Body<Request, 'exchange-topology'>>({ epoch: VARINT, topology: TOPOLOGY })],
+  'exchange-topology': [
+    22,
+    record<Body<Request, 'exchange-topology'>>({ epoch: VARINT, topology: TOPOLOGY }),
+  ],
   'copy-slots': [23, record({ keyspace: KEYSPACE, from: COPY_POSITION, toSlot: SLOT })],
   'ask-server': [24, record({ call: BYTES })],
   'read-clock': [34, NOTHING],

@@ -27,6 +27,8 @@ interface Contents {
   readonly keyspaces: Readonly<Record<string, Entries>>;
   /** The keys of the default keyspace that expire at EXPIRES_AT. */
   readonly expiring: readonly string[];
+  /** The keys of the default keyspace that COLLECTION_READS check. */
+  readonly collections?: readonly string[];
 }
 
 const EXPIRES_AT = 4_102_444_800;
@@ -82,6 +84,69 @@ const CONTENTS_967A4E78: Contents = {
   expiring: ['k:101'],
 };
 
+/** Release 13e39e46 opened the data of 967a4e78, and added to it. */
+const CONTENTS_13E39E46: Contents = {
+  keyspaces: {
+    ...CONTENTS_967A4E78.keyspaces,
+    default: [
+      ...(CONTENTS_967A4E78.keyspaces.default as Entries),
+      ['replaced:list', 'text'],
+      ['new:count', '42'],
+      ['new:text', 'abcdef'],
+      ['bank:ann', '70'],
+      ['bank:bob', '30'],
+    ],
+    pages: [['page', 'ann']],
+  },
+  expiring: ['k:101'],
+  collections: [
+    ...['hash', 'list', 'set', 'zset', 'stream', 'hll'].flatMap((type) => {
+      return [`small:${type}`, `large:${type}`];
+    }),
+    ...['small:ints', 'small:bytes', 'logged:hash', 'cut:zset', 'wide:list', 'places', 'bank:log'],
+  ],
+};
+
+const between = (first: number, last: number) => range(last + 1 - first).map((i) => first + i);
+/** Every tenth element of the large collections was removed. */
+const remaining = (first: number, last: number) => between(first, last).filter((i) => i % 10 !== 0);
+
+/** Reads of the collections of 13e39e46 with their flattened replies, in order or in any order. */
+const COLLECTION_READS: readonly (readonly [string, readonly unknown[], 'unordered'?])[] = [
+  ['HGETALL small:hash', ['name', 'Ann', 'city', 'Oslo', 'visits', 42]],
+  ['HGETALL small:bytes', ['\x00\xff', '\xfe\r\n']],
+  ['HKEYS large:hash', ['f1', ...remaining(3, 4_999).map((i) => `f${i}`)], 'unordered'],
+  ['HVALS large:hash', ['changed', ...remaining(3, 4_999).map((i) => `v${i}`)], 'unordered'],
+  ['EXPIRETIME large:hash', [EXPIRES_AT + 2]],
+  ['HVALS logged:hash', range(1_000).map((i) => `v${i}`), 'unordered'],
+  ['LRANGE small:list 0 -1', ['a', 'b', 'c']],
+  [
+    'LRANGE large:list 0 -1',
+    ['changed', ...between(1_001, 4_999).flatMap((i) => (i === 2_500 ? [] : `e${i}`))],
+  ],
+  ['LRANGE wide:list 0 -1', ['first', 'w'.repeat(40_000), 'last']],
+  ['LRANGE bank:log 0 -1', ['ann to bob']],
+  ['SMEMBERS small:set', ['red', 'green', 'blue'], 'unordered'],
+  ['SMEMBERS small:ints', [-7, 3, 100_000]],
+  ['SMEMBERS large:set', remaining(2, 4_999).map((i) => `m${i}`), 'unordered'],
+  ['ZRANGE small:zset 0 1 WITHSCORES', ['low', '-inf', 'mid', 1.5]],
+  [
+    'ZRANGE large:zset 0 -1 REV WITHSCORES',
+    ['z4999', 10_000.5, ...remaining(0, 4_998).flatMap((i) => [`z${i}`, (5_000 - i) / 2])],
+  ],
+  ['ZRANGE cut:zset 0 -1', between(5_000, 9_999).map((i) => `c${i}`)],
+  ['XRANGE small:stream - +', ['1-1', 'to', 'ann', '2-0', 'to', 'bob', 'cc', 'eve']],
+  [
+    'XRANGE large:stream - +',
+    between(11, 5_001).flatMap((i) => (i % 100 === 0 ? [] : [`${i}-0`, 'n', i])),
+  ],
+  ['XPENDING large:stream workers', [249, '51-0', '302-0', 'ann', 246, 'bob', 3]],
+  ['PFCOUNT small:hll', [10]],
+  ['PFCOUNT large:hll', [4_971]],
+  ['GEOSEARCH places FROMMEMBER Oslo BYRADIUS 500 km ASC', ['Oslo', 'Stockholm', 'Copenhagen']],
+  ['FCALL depth 1 small:list', [3]],
+];
+
 test('the data of 6e9e787', async (t) => {
   await expectContents(await openRelease(t, '6e9e787'), CONTENTS_6E9E787);
 });
@@ -103,18 +168,51 @@ test('the data of 967a4e78, after a node has joined and left', async (t) => {
   });
 
   await t.test('its backup restores every key into the emptied cluster', async () => {
-    equal(await first.send('FLUSHALL'), 'OK');
-    equal(await second.send('EXISTS', 'k:1', 'count:0'), 0);
-    const url = ['--url', release.httpUrls[0] as string];
-    const backup = join(release.directory, 'backup');
-    const { code, stderr } = await runKvorum(['restore', backup, '--replace', ...url]);
-    equal(code, 0, stderr);
+    await restoreIntoEmptied(release);
     await expectContents(release, CONTENTS_967A4E78);
   });
 });
 
+test('the data of 13e39e46, with collections and keyspaces that commands created', async (t) => {
+  const release = await openRelease(t, '13e39e46');
+  const [first, second] = release.connections as [RespConnection, RespConnection];
+  const expectAll = async () => {
+    await expectContents(release, CONTENTS_13E39E46);
+    for (const [command, expected, order] of COLLECTION_READS) {
+      const replies = [[await first.send(...command.split(' '))].flat(4), expected];
+      const [got, wanted] = replies.map((reply) => reply.map((each) => String(text(each))));
+      deepEqual(order ? got?.sort() : got, order ? wanted?.sort() : wanted, command);
+    }
+  };
+  await t.test('every key is there', expectAll);
+
+  await t.test('the collections and the queue accept writes', async () => {
+    equal(await second.send('HSET', 'large:hash', 'f4711', 'new'), 0);
+    equal(text(await first.send('HGET', 'large:hash', 'f4711')), 'new');
+    equal(await second.send('SELECT', 'jobs'), 'OK');
+    equal(text(await second.send('LPOP', 'todo')), 'job-1');
+    equal(await second.send('LLEN', 'todo'), 999);
+  });
+
+  await t.test('its backup restores every key into the emptied cluster', async () => {
+    await restoreIntoEmptied(release);
+    await expectAll();
+  });
+});
+
+async function restoreIntoEmptied({ connections, directory, httpUrls }: OpenRelease) {
+  equal(await connections[0]?.send('FLUSHALL'), 'OK');
+  equal(await connections[2]?.send('EXISTS', 'k:1', 'count:0'), 0);
+  const words = ['restore', join(directory, 'backup'), '--replace', '--url', httpUrls[0] as string];
+  const { code, stderr } = await runKvorum(words);
+  equal(code, 0, stderr);
+}
+
+function text(reply: unknown): unknown {
+  return Buffer.isBuffer(reply) ? reply.toString('latin1') : reply;
+}
+
 async function expectContents(release: OpenRelease, contents: Contents): Promise<void> {
-  const text = (reply: unknown) => (Buffer.isBuffer(reply) ? reply.toString('latin1') : reply);
   for (const connection of release.connections) {
     for (const [keyspace, entries] of Object.entries(contents.keyspaces)) {
       equal(await connection.send('SELECT', keyspace), 'OK');
@@ -129,7 +227,8 @@ async function expectContents(release: OpenRelease, contents: Contents): Promise
       // reappeared.
       if (connection !== release.connections[0]) continue;
       const listed = (await connection.send('KEYS', '*')) as Buffer[];
-      deepEqual(listed.map(text).sort(), keys.sort());
+      const collections = keyspace === 'default' ? (contents.collections ?? []) : [];
+      deepEqual(listed.map(text).sort(), [...keys, ...collections].sort());
     }
     await connection.send('SELECT', 'default');
     equal(await connection.send('EXPIRETIME', 'k:2'), -1);
