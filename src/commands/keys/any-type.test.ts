@@ -90,6 +90,18 @@ test('MOVE and COPY take any type to another keyspace, with its expiry', async (
   equal(await run('PTTL zset'), 9000);
 });
 
+test('DEBUG DIGEST covers the values of all keyspaces, whichever is selected', async () => {
+  for (const line of ['FLUSHALL', 'SELECT 1', 'SET text a', 'SADD set a']) await run(line);
+  const digests = new Set([await run('DEBUG DIGEST')]);
+  await run('SELECT 0');
+  deepEqual(new Set([await run('DEBUG DIGEST')]), digests);
+  for (const change of ['SET text b', 'SADD set b']) {
+    for (const line of ['SELECT 1', change, 'SELECT 0']) await run(line);
+    digests.add(await run('DEBUG DIGEST'));
+  }
+  equal(digests.size, 3);
+});
+
 test('SCAN selects by type, and MEMORY USAGE counts pages', async () => {
   await fill();
   for (const key of KEYS) deepEqual(await run(`SCAN 0 COUNT 100 TYPE ${key}`), ['0', [key]]);

@@ -182,7 +182,7 @@ async function digestsOfValues(call: ClientCall, keys: readonly Buffer[]): Promi
 async function digestOfAll(call: ClientCall): Promise<Reply> {
   const all = new ContentDigest('hash');
   for (const { number: keyspace } of call.store.keyspaces) {
-    const inKeyspace = { ...call, session: { ...call.session, keyspace } };
+    const inKeyspace = { ...call, keyspace };
     for (let from: KeyPosition | undefined = { slot: 0 as Slot, hash: 0 }; from !== undefined; ) {
       const page = await call.store.listKeys({ keyspace, from, count: PAGE_KEYS });
       if (page.kind === 'no-answer') return readFailedReply(page);
