@@ -85,7 +85,7 @@ const MUTANTS: readonly Mutant[] = [
     text: 'const collect = (reply: Reply) =>',
     becomes:
       'let undo; const collect = (reply: Reply) => {\n' +
-      '  if (replies.length === 2) undo = call.program.keys.checkpoint(); else undo?.();\n' +
+      '  if (replies.length === 2) undo = scope.transaction.keys.checkpoint(); else undo?.();\n' +
       '  return keep(reply);\n' +
       '}; const keep = (reply: Reply) =>',
   },
