@@ -98,11 +98,11 @@ const SUBCOMMANDS: readonly ServerRow[] = [
      * Counts the keys in the local replica, whether this node is a primary or a fallback of the
      * slot.
      */
-    run({ args, session, store }) {
+    run({ args, keyspace, store }) {
       const slot = integer64(args[2]);
       if (slot === undefined) return NOT_AN_INTEGER;
       if (!isSlot(slot)) return error('ERR Invalid slot');
-      return store.countKeysInSlot(session.keyspace, Number(slot) as Slot);
+      return store.countKeysInSlot(keyspace, Number(slot) as Slot);
     },
   }),
   subcommandRow({
@@ -113,11 +113,10 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     summary: 'Lists keys of a slot.',
     since: '3.0.0',
     complexity: 'O(N) for N requested keys',
-    async run({ args, session, store }) {
+    async run({ args, keyspace, store }) {
       const [slot, count] = [integer64(args[2]), integer64(args[3])];
       if (slot === undefined || count === undefined) return NOT_AN_INTEGER;
       if (!isSlot(slot) || count < 0n) return error('ERR Invalid slot or number of keys');
-      const { keyspace } = session;
       const wanted = Math.min(Number(count), store.countKeysInSlot(keyspace, Number(slot) as Slot));
       const keys: Buffer[] = [];
       let from = { slot: Number(slot) as Slot, hash: 0 };

@@ -140,8 +140,7 @@ export const SCAN_COMMANDS = [
       tips: 'request_policy:all_shards response_policy:agg_sum',
       summary: 'Counts the keys of the keyspace in the whole cluster.',
       since: '1.0.0',
-      run({ session, store, server }) {
-        const { keyspace } = session;
+      run({ keyspace, store, server }) {
         if (server.redirect !== 'moved') return store.countKeys(keyspace);
         let count = 0;
         for (const { from, to } of ownRanges(store)) {
@@ -161,7 +160,7 @@ export const SCAN_COMMANDS = [
       since: '1.0.0',
       complexity: PER_KEY,
       async run(call) {
-        return checkFlushSyntax(call) ?? (await flush(call, [call.session.keyspace]));
+        return checkFlushSyntax(call) ?? (await flush(call, [call.keyspace]));
       },
     },
     {
@@ -220,11 +219,10 @@ function parseScanOptions(words: readonly Buffer[]): ScanOptions | { refused: Re
 }
 
 async function pageOf(
-  { session, store, server }: ClientCall,
+  { keyspace, store, server }: ClientCall,
   from: KeyPosition,
   count: number,
 ): Promise<KeyPage> {
-  const { keyspace } = session;
   if (server.redirect !== 'moved') return store.listKeys({ keyspace, from, count });
   const ranges = ownRanges(store);
   const start = nextPositionIn(ranges, from);

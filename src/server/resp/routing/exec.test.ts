@@ -6,6 +6,7 @@ import { TestStore } from '../../../../test/support/server/test-store.ts';
 import { QUEUED_WORDS_MAX } from '../../../commands/command-size.ts';
 import { sha1Of } from '../../../commands/scripts/script-cache.ts';
 import type { Store } from '../../../node/store.ts';
+import { slotOf } from '../../../ring/slot.ts';
 import { SharedBudget } from '../protocol/limits.ts';
 import { forgetTransaction } from '../session/open-transaction.ts';
 
@@ -93,6 +94,19 @@ test('the keys of a transaction or script stay in one database', async () => {
   match(await run(`EVAL "return redis.call('SELECT', 1)" 0`), /cannot select another database/);
   equal(await run('EXISTS a'), '0');
   equal(client.session.keyspace, 0);
+});
+
+test('a script lists the keys of the database that its transaction has selected', async () => {
+  const { sendRequest: run } = connect(new NodeStore());
+  for (const line of ['SELECT 1', 'SET a 1', 'SET b 1', 'SELECT 0', 'SET c 1']) await run(line);
+  const calls = [
+    "'KEYS', 'a'",
+    "'DBSIZE'",
+    `'CLUSTER', 'GETKEYSINSLOT', ${slotOf(Buffer.from('b'))}, 9`,
+  ];
+  for (const line of ['MULTI', 'SELECT 1']) await run(line);
+  for (const call of calls) await run(`EVAL "return redis.call(${call})" 0`);
+  equal(await run('EXEC'), '+OK,a,2,b');
 });
 
 test('a transaction that fails does not change the database', async () => {

@@ -54,7 +54,6 @@ import {
   type WriteReceipt,
 } from '../../../node/store.ts';
 import type { ClientCall } from '../session/client-call.ts';
-import type { Session } from '../session/session.ts';
 import { replayJournal } from './replay-journal.ts';
 import { runForScript } from './script-server-commands.ts';
 import { StagedKeys } from './staged-keys.ts';
@@ -388,8 +387,7 @@ class AtomicRun {
       seed: this.#seed,
       subscriptions: undefined,
       blocking: undefined,
-      runServerCommand: (inner) =>
-        runForScript(inner, { ...call, session: this.#sessionInKeyspace() }),
+      runServerCommand: (inner) => runForScript(inner, call),
     };
     return {
       keyspace,
@@ -401,12 +399,6 @@ class AtomicRun {
       transaction,
       script: undefined,
     };
-  }
-
-  /** A SELECT in an EXEC takes effect only after the commit, but its scripts must see it. */
-  #sessionInKeyspace(): Session {
-    const { keyspace, session } = this.#call;
-    return session.keyspace === keyspace ? session : { ...session, keyspace };
   }
 
   /** Returns the end of the attempt if a key could not be read or a watched key has changed. */

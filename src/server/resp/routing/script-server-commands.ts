@@ -19,10 +19,7 @@ export function executorOf(server: RespServerInfo, store: Store, log: Log): Prog
     // The client is connected to another node, so its commands get a session of their own.
     const account = { ...call.caller.account, name: '' };
     const from = { id: 0, remoteAddress: '', localAddress: '', connectedAtMs: 0, account };
-    const session = Object.assign(newSession(from), call.caller, {
-      account,
-      keyspace: call.keyspace,
-    });
+    const session = Object.assign(newSession(from), call.caller, { account });
     return runForScript(call, { server, session, store });
   };
   return transactionExecutor({
@@ -33,6 +30,10 @@ export function executorOf(server: RespServerInfo, store: Store, log: Log): Prog
   });
 }
 
+/**
+ * Runs a command of the server for a script. Its keyspace is that of `call`, not of the session,
+ * because a SELECT in an EXEC changes the session only after the commit.
+ */
 export function runForScript(
   call: Call,
   { server, session, store }: Pick<ClientCall, 'server' | 'session' | 'store'>,
