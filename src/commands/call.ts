@@ -1,9 +1,9 @@
 // What a data command gets: its arguments, the keys, and a place for its other effects. The same
 // handler runs in two surroundings, and cannot tell which node it is on:
 //
-//                      keys                              effects
-//   a single command   quorum reads and writes           happen at once
-//   in a transaction   the leader's view, or a copy      are recorded in a journal
+//                           keys                           effects
+//   outside a transaction   quorum reads and writes        happen at once
+//   in a transaction        the leader's view, or a copy   are recorded in a journal
 //
 // A transaction is an EXEC, a script, or a single command that needs the leader, such as HSET.
 
@@ -51,7 +51,10 @@ export interface Keys {
   nowMs(): number;
   get(request: GetRequest): MaybePromise<GetOutcome>;
   write(request: WriteRequest): MaybePromise<WriteOutcome>;
-  /** Whether a request that was rejected with OVERLOADED may be sent again. */
+  /**
+   * Whether a request that was rejected with OVERLOADED may be sent again. Absent in a transaction,
+   * which was admitted as a whole.
+   */
   readonly mayRetry?: boolean;
   /**
    * Runs a command as a transaction of its own. RENAME and a few others call this when they meet a

@@ -20,6 +20,24 @@ const BARRIERS = new Set([
   // A channel's messages must not overtake the reply that confirms the subscription.
   ...['subscribe', 'psubscribe', 'ssubscribe', 'unsubscribe', 'punsubscribe', 'sunsubscribe'],
 ]);
+/** Barrier commands that nevertheless need no store. */
+const NEEDS_NO_STORE = ['hello', 'select', 'unwatch'];
+/**
+ * Commands that do not update a key's access time. As in Redis, inspecting a key does not count as
+ * using it. A new value has its own timestamp, and a script's commands touch their own keys.
+ */
+const NOT_TOUCHING = new Set([
+  ...['set', 'setex', 'psetex', 'mset', 'kv.put'],
+  ...['exists', 'type', 'ttl', 'pttl', 'expiretime', 'pexpiretime', 'watch', 'del', 'unlink'],
+  ...['object|encoding', 'object|freq', 'object|idletime', 'object|refcount', 'memory|usage'],
+  ...['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro', 'spublish', 'ssubscribe'],
+]);
+/** Maximum number of keys of one command that statistics sample. */
+const SAMPLED_KEYS_MAX = 1_024;
+/** Maximum number of hashed bytes. For a longer key, only both ends and the length are hashed. */
+const HASHED_BYTES_MAX = 64;
+const FNV_START = 0x811c9dc5;
+const FNV_PRIME = 0x01000193;
 
 /**
  * Returns the keys among `args`, in order and with duplicates. The arity must have been checked.
@@ -84,11 +102,6 @@ export function addsData({ flags, keys }: CommandSpec): boolean {
   return keys.first !== 0 && flags.includes('denyoom');
 }
 
-/** Maximum number of hashed bytes. For a longer key, only both ends and the length are hashed. */
-const HASHED_BYTES_MAX = 64;
-const FNV_START = 0x811c9dc5;
-const FNV_PRIME = 0x01000193;
-
 /** Returns the FNV-1a hash of a key, folded to 30 bits. */
 export function keyHash(key: Buffer): number {
   const { length } = key;
@@ -100,13 +113,7 @@ export function keyHash(key: Buffer): number {
   return (hash ^ (hash >>> 15)) & 0x3fffffff;
 }
 
-/** Barrier commands that nevertheless need no store. */
-const NEEDS_NO_STORE = ['hello', 'select', 'unwatch'];
-
-/**
- * Whether a command cannot run in a transaction or script, because it needs all keys or the dots of
- * writes.
- */
+/** Whether a command cannot run in a transaction, as it needs all keys or the dots of writes. */
 export function needsWholeStore(command: CommandSpec): boolean {
   const { name } = command;
   return (isBarrier(command) && !NEEDS_NO_STORE.includes(name)) || name.startsWith('kv.');
@@ -116,20 +123,6 @@ export function needsWholeStore(command: CommandSpec): boolean {
 export function tracksReads({ flags }: CommandSpec): boolean {
   return !flags.includes('write');
 }
-
-/**
- * Commands that do not update a key's access time. As in Redis, inspecting a key does not count as
- * using it. A new value has its own timestamp, and a script's commands touch their own keys.
- */
-const NOT_TOUCHING = new Set([
-  ...['set', 'setex', 'psetex', 'mset', 'kv.put'],
-  ...['exists', 'type', 'ttl', 'pttl', 'expiretime', 'pexpiretime', 'watch', 'del', 'unlink'],
-  ...['object|encoding', 'object|freq', 'object|idletime', 'object|refcount', 'memory|usage'],
-  ...['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro', 'spublish', 'ssubscribe'],
-]);
-
-/** Maximum number of keys of one command that statistics sample. */
-const SAMPLED_KEYS_MAX = 1_024;
 
 /** Records the use of the keys of a command, for eviction. */
 export function touchKeys({ args, caller, command, environment, keyspace }: Call): void {
@@ -147,6 +140,7 @@ export function sampleKeys({ args, command }: Call): readonly Buffer[] {
   return keys.length > SAMPLED_KEYS_MAX ? keys.slice(0, SAMPLED_KEYS_MAX) : keys;
 }
 
+/** Whether the command publishes a message. */
 export function isMessage({ name }: CommandSpec): boolean {
   return name === 'publish' || name === 'spublish';
 }

@@ -1,5 +1,5 @@
-// What a command does besides changing keys. For a single command the server performs these effects
-// at once. In a transaction they are recorded in a journal (transactions/journal.ts).
+// What a command does besides changing keys. Outside of a transaction the server performs these
+// effects at once. In a transaction they are recorded in a journal (transactions/journal.ts).
 
 import type { Denial } from '../access/rights.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
@@ -29,7 +29,7 @@ export interface HitCounts {
   keyspaceMisses: number;
 }
 
-/** Whether a command was sent by itself, in a transaction, or by a script. */
+/** Whether a command was sent by itself, after MULTI, or by a script. */
 export type DeniedIn = 'toplevel' | 'multi' | 'lua';
 
 /** Returns the time until a value expires, which is at least 1 ms; 0 if it never does. */

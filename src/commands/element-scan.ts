@@ -1,11 +1,10 @@
 // The arguments and the reply of HSCAN, SSCAN and ZSCAN. The cursor is a position in the order of
 // hashes (datatypes/tree/hashed-tree.ts), so a scan returns each element that stays exactly once.
+// SCAN parses its cursor in the same way.
 
-import { type Glob, literalPrefix, parseClientGlob } from '../base/glob.ts';
-import type { Slot } from '../base/ids.ts';
+import { type Glob, parseClientGlob } from '../base/glob.ts';
 import { integer64 } from '../base/integer64.ts';
 import type { ScanStep } from '../datatypes/tree/hashed-tree.ts';
-import { slotOf } from '../ring/slot.ts';
 import { fail, failSyntax, optionOf, parseInteger } from './arguments.ts';
 import type { Reply } from './replies/reply.ts';
 
@@ -16,6 +15,10 @@ const OMITTING_OPTIONS = new Map([
   ['novalues', 'HSCAN'],
   ['noscores', 'ZSCAN'],
 ]);
+/** A longer cursor is rejected, even if it is mostly leading zeros. */
+const CURSOR_BYTES_MAX = 64;
+/** The syntax of `strtoull` in C, whose text ends at a zero byte. */
+const C_INTEGER = /^[\t-\r ]*([+-]?)(\d+)(?:\0|$)/;
 
 export interface Scanned<Element> {
   /** Returns undefined for a missing key. */
@@ -58,11 +61,6 @@ export function scanElements<Element>(args: readonly Buffer[], scanned: Scanned<
   return [String(step.cursor), items];
 }
 
-/** A longer cursor is rejected, even if it is mostly leading zeros. */
-const CURSOR_BYTES_MAX = 64;
-/** The syntax of `strtoull` in C, whose text ends at a zero byte. */
-const C_INTEGER = /^[\t-\r ]*([+-]?)(\d+)(?:\0|$)/;
-
 /**
  * Returns undefined if the word is not a cursor. Redis rejects a negative 64-bit integer, and
  * passes every other spelling to `strtoull`, in which a negative number wraps around. A cursor
@@ -75,16 +73,4 @@ export function parseCursor(word: Buffer): number | undefined {
   const [, sign, digits] = C_INTEGER.exec(word.toString('latin1')) ?? [];
   if (digits === undefined || BigInt(digits) >= 2n ** 64n) return undefined;
   return Number(BigInt.asUintN(64, BigInt(sign + digits)));
-}
-
-/**
- * Returns the only slot that can hold keys matching a pattern with a hash tag, such as `{user1}:*`,
- * or undefined if the keys may be in any slot.
- */
-export function onlySlotOf(pattern: Buffer): Slot | undefined {
-  const prefix = literalPrefix(pattern);
-  if (prefix.length === pattern.length) return slotOf(pattern);
-  const opening = prefix.indexOf('{');
-  const closing = opening < 0 ? -1 : prefix.indexOf('}', opening + 1);
-  return closing > opening + 1 ? slotOf(prefix) : undefined;
 }

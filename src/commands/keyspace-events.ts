@@ -154,7 +154,7 @@ function eventOfExpiry([at, ...conditions]: readonly Buffer[]): EventName {
   return at?.toString('latin1') === '0' ? 'persist' : 'expire';
 }
 
-/** Returns the keyspace if the channel is one on which keyspace-events.ts publishes. */
+/** Returns the keyspace whose events a channel carries, if it carries any. */
 export function keyspaceOfEventChannel(channel: string): number | undefined {
   const digits = /^__key(?:space|event)@(\d+)__:/.exec(channel)?.[1];
   return digits === undefined ? undefined : Number(digits);

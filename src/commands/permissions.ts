@@ -1,5 +1,5 @@
 // Rejects commands that a user may not run, with the errors of Redis. Users with full access skip
-// these checks.
+// these checks. Permissions are also encoded here for their way to the leader.
 
 import {
   type ChannelUse,

@@ -5,7 +5,7 @@
 //   2. The client's node submits it again as a waiter. The leader then runs it after each write to
 //      its keys (replication/leader/waiters.ts), and it declines for as long as it finds nothing.
 //
-// In a transaction or script it never waits, and replies as if its time were up.
+// In an EXEC or a script it never waits, and replies as if its time were up.
 
 import { Collection } from '../../datatypes/collection.ts';
 import type { CollectionType } from '../../datatypes/head.ts';
@@ -25,7 +25,7 @@ export interface Blocking {
   readonly timeoutMs: number;
   /** The command that waits, if it differs from the original: XREAD replaces `$` by an id. */
   readonly args?: readonly Buffer[];
-  /** The reply in a transaction or script. */
+  /** The reply in an EXEC or a script. */
   readonly otherwise?: Reply;
 }
 

@@ -1,5 +1,5 @@
 // The keys of a command on collections. Such a command always runs on the leader, alone or as a
-// part of a transaction or script, and its handler is synchronous:
+// part of an EXEC or a script, and its handler is synchronous:
 //
 //   run: onLeader(({ args }, keys) => (keys.read(args[1], 'list') === undefined ? 0 : 1))
 //

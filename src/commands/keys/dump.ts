@@ -1,4 +1,4 @@
-// DUMP and RESTORE for collections. transfer-commands.ts has their rows, and handles strings.
+// DUMP and RESTORE for collections. transfer.ts has their rows, and handles strings.
 
 import { badBytes } from '../../base/bytes.ts';
 import { Collection } from '../../datatypes/collection.ts';

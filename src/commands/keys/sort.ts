@@ -20,11 +20,11 @@ import { optionOf, parseInteger } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import type { KeySpec } from '../command-spec.ts';
-import { onlySlotOf } from '../element-scan.ts';
 import { firstKeyAnd, oneKey } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import { SYNTAX_ERROR } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
+import { onlySlotOf } from './pattern-slot.ts';
 
 interface SortOptions {
   isDescending: boolean;

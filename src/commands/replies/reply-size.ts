@@ -1,4 +1,4 @@
-// The limit on the size of a reply, which is the same for every command, transaction and script.
+// The limit on the size of a reply, which is the same for every command and transaction.
 //
 // The strings of a reply are views of stored values until the reply is encoded, so a reply that
 // repeats a value a thousand times is measured, and refused, before it takes any memory. A command

@@ -1,7 +1,6 @@
 import { strict as assert } from 'node:assert';
 import { describe, test } from 'node:test';
-import type { Reply } from './reply.ts';
-import { error, map, OK, simple } from './reply.ts';
+import { error, map, OK, type Reply, simple } from './reply.ts';
 import { RespWriter } from './resp-writer.ts';
 
 function written(reply: Reply, protocol: 2 | 3): string {

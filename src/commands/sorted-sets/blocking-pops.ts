@@ -1,4 +1,4 @@
-// BZPOPMIN, BZPOPMAX and BZMPOP: the blocking forms of commands/sorted-sets/pops.ts.
+// BZPOPMIN, BZPOPMAX and BZMPOP: the blocking forms of the commands in pops.ts.
 
 import { block, blocking, updateOrWait } from '../access/blocking.ts';
 import type { CollectionKeys } from '../access/collection-keys.ts';

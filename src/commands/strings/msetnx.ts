@@ -1,4 +1,4 @@
-// MSETNX, which sets several keys atomically and so runs on the leader like a transaction.
+// MSETNX, which sets several keys atomically and so runs on the leader as a transaction.
 
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { runAtomically } from '../access/collection-keys.ts';

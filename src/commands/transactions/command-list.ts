@@ -1,4 +1,4 @@
-// The commands of a transaction or script call, in the encoding in which they travel to the leader.
+// The commands of a transaction, in the encoding in which they travel to the leader.
 // A queued SET takes about 30 bytes here, and ten times as much as an array of Buffers.
 //
 //   (varint number of words │ bytes word*)*

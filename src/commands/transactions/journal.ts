@@ -1,6 +1,6 @@
-// What the commands of a transaction or script do besides changing keys: statistics, MONITOR lines,
-// keyspace events and messages. The commands may run several times, and on another node, so they
-// only record these effects. The client's node performs them once, after the commit
+// What the commands of a transaction do besides changing keys: statistics, MONITOR lines, keyspace
+// events and messages. The commands may run several times, and on another node, so they only record
+// these effects. The client's node performs them once, after the commit
 // (server/resp/routing/replay-journal.ts).
 
 import type { Denial } from '../../access/rights.ts';
@@ -51,7 +51,7 @@ export interface JournalContent {
   readonly keyspaceMisses: number;
 }
 
-/** Maximum size of the MONITOR lines of one transaction or script. */
+/** Maximum size of the MONITOR lines of one transaction. */
 const MONITORED_BYTES_MAX = 16 * 1024 * 1024;
 /** These entries remain true when the writes of their commands are undone. */
 const STATISTICS = new Set(['call', 'rejected', 'error', 'slow', 'hot', 'denied', 'read']);

@@ -7,7 +7,7 @@
 //   kind 0, commands  u16 flags │ text rights │ u32 libraries │ text event classes
 //                     │ text monitored address │ varint slow log threshold + 1, or 0
 //                     │ varint seed │ u8 0, or u8 1 and bytes subscriptions
-//                     │ commands (commands/transactions/command-list.ts)
+//                     │ commands (command-list.ts)
 //   kind 1, commit    for each version: u8 0 read │ u8 1 deleted │ u8 2, bytes value, varint expiry
 //
 //   result     u8 0 done │ varint hits │ varint misses │ reply │ journal entries as one reply
@@ -36,7 +36,7 @@ interface ProgramHead {
 export interface CommandsProgram extends ProgramHead {
   readonly kind: 'commands';
   readonly flags: ProgramFlags;
-  /** The user's permissions; see AccessControl.exportRights(). */
+  /** The user's permissions; see PermissionCodec. */
   readonly rights: string;
   /** The checksum of the function libraries that the client's node has. */
   readonly libraries: number;

@@ -9,7 +9,7 @@
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
-import { onlySlotOf } from '../../../commands/element-scan.ts';
+import { onlySlotOf } from '../../../commands/keys/pattern-slot.ts';
 import { readFailedReply, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
 import { slotOf } from '../../../ring/slot.ts';

@@ -13,7 +13,8 @@ import { parseClientGlob } from '../../../base/glob.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { ManyKeys } from '../../../commands/access/many-keys.ts';
-import { onlySlotOf, parseCursor } from '../../../commands/element-scan.ts';
+import { parseCursor } from '../../../commands/element-scan.ts';
+import { onlySlotOf } from '../../../commands/keys/pattern-slot.ts';
 import {
   describeFailedWrite,
   isFailedWrite,

@@ -1,5 +1,5 @@
 // MULTI, EXEC, DISCARD, WATCH and UNWATCH. Between MULTI and EXEC, run-command.ts queues every
-// other command. The code in routing/ executes them.
+// other command. routing/exec.ts executes them.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { allKeys } from '../../../commands/key-specs.ts';

@@ -112,7 +112,7 @@ export interface PipelineDependencies {
   readonly commandMemory: SharedBudget;
   readonly clock: Clock;
   readonly log: Log;
-  /** A hash seed that clients cannot guess; see command-keys.ts. */
+  /** A hash seed that clients cannot guess; see key-groups.ts. */
   readonly hashSeed: number;
   /** Cache of command lookups, keyed by the Buffer of the name; see CommandNameCache. */
   readonly foundByName: WeakMap<Buffer, Found<ServerCommand>>;

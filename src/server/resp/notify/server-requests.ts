@@ -6,7 +6,9 @@
 //   1 count    varint how many │ bytes name*     → varint* listeners of each
 //   2 names                                      → varint how many │ bytes name*
 //   3 events   (bytes channel │ bytes message)*  → nothing: what has happened to keys
-//   5 and 6 are in notify/write-notifier.ts, 7 to 9 in shared/
+//
+// The kinds 5 and 6 are in write-notifier.ts, 7 is in session/shared-settings.ts, 8 to 10 are in
+// commands/client-filter.ts, and 16 to 20 are in script-requests.ts.
 
 import {
   ByteReader,

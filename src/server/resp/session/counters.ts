@@ -75,7 +75,6 @@ export function freshCounters(): RespCounters {
  * Maximum number of distinct error prefixes that are counted, because scripts can invent prefixes.
  */
 const ERROR_WORDS_MAX = 128;
-
 const ERROR_WORD_BYTES_MAX = 64;
 
 /** Counts `count` error replies with this text for INFO errorstats. */

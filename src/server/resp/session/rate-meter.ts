@@ -30,7 +30,7 @@ export class RateMeter {
   }
 }
 
-/** Returns the number of commands that have run, including commands in transactions and scripts. */
+/** Returns the number of commands that have run, including commands in transactions. */
 export function totalCalls({ byCommand }: RespCounters): number {
   return byCommand.values().reduce((sum, { calls }) => sum + calls, 0);
 }

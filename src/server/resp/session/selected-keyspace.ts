@@ -1,4 +1,4 @@
-// Finds the keyspace that SELECT names, for connections, transactions and scripts.
+// Finds the keyspace that SELECT names, for connections and transactions.
 
 import { printable } from '../../../base/byte-text.ts';
 import { integer64 } from '../../../base/integer64.ts';
