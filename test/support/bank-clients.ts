@@ -32,7 +32,7 @@ type Commands = readonly (readonly string[])[];
 export class BankClients {
   /** Number of acknowledged transfers. */
   done = 0;
-  /** The error replies to transfers. Broken connections are not listed. */
+  /** The first error reply of each failed transfer. Broken connections are not listed. */
   readonly errors: string[] = [];
   readonly #cluster: RunningCluster;
   readonly #random = new SimRandom(1);
@@ -117,9 +117,11 @@ export class BankClients {
     const startMs = performance.now();
     const request = random.chance(0.5)
       ? transact(connection, commands)
-      : connection.send(...scriptCallOf(commands));
-    const reply = await request.catch(unlessBug);
-    if (reply instanceof ReplyError) this.errors.push(reply.text);
+      : Promise.all([connection.send(...scriptCallOf(commands))]);
+    const replies = await request.catch(unlessBug);
+    const reply = replies?.at(-1);
+    const error = replies?.find((each) => each instanceof ReplyError);
+    if (error !== undefined) this.errors.push(error.text);
     const outcome =
       reply === undefined ? 'unknown' : outcomeOf(reply instanceof ReplyError ? reply : 0);
     const resultOf = (step: Step, at: number) => {
@@ -139,7 +141,7 @@ export class BankClients {
   async #retry(commands: Commands): Promise<readonly RespValue[]> {
     const connection = await this.#cluster.connect(0);
     const attempt = async () => {
-      const reply = await transact(connection, commands);
+      const reply = (await transact(connection, commands)).at(-1);
       return reply instanceof ReplyError && outcomeOf(reply) !== 'ok' ? undefined : reply;
     };
     const replies = await until('a transaction', attempt).finally(() => connection.close());
@@ -147,9 +149,9 @@ export class BankClients {
   }
 }
 
-async function transact(connection: RespConnection, commands: Commands): Promise<RespValue> {
-  const replies = [['MULTI'], ...commands, ['EXEC']].map((words) => connection.send(...words));
-  return (await Promise.all(replies)).at(-1) as RespValue;
+/** Returns the replies to MULTI, to each command and to EXEC. */
+function transact(connection: RespConnection, commands: Commands): Promise<RespValue[]> {
+  return Promise.all([['MULTI'], ...commands, ['EXEC']].map((words) => connection.send(...words)));
 }
 
 /** Ignores the failure of a connection, and rethrows anything else. */

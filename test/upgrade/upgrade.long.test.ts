@@ -139,7 +139,8 @@ class Clients {
     deepEqual(unexplained, []);
     ok(ofOthers.length <= IN_FLIGHT_MAX, `${ofOthers.length} requests`);
     deepEqual(load.wrongReads, []);
-    const errors = this.#takeErrorReplies();
+    // Only the restarted node replies LOADING, to clients that connect before it is ready.
+    const errors = this.#takeErrorReplies().filter((error) => !/\bLOADING\b/.test(error));
     // A graceful stop hands the log over, so it leaves no transaction with an unknown outcome.
     if (signal === 'SIGTERM') deepEqual(errors, []);
     else for (const error of errors) match(error, /INDETERMINATE/);
