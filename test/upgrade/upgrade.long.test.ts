@@ -311,13 +311,18 @@ class Clients {
   }
 }
 
-/** Waits until a new cluster has elected the leaders of both kinds of keyspaces. */
+/**
+ * Waits until a new cluster has elected the leaders of both kinds of keyspaces. The script spans
+ * slots, so the change of topology that the first such request causes precedes the load.
+ */
 async function waitForLeaders(cluster: RunningCluster): Promise<void> {
   for (const node of ALL) {
     const connection = await cluster.connect(node);
     for (const { database } of QUEUES) {
       await connection.send('SELECT', database);
-      await until('a leader responds', async () => (await connection.send('LLEN', 'none')) === 0);
+      await until('a leader runs a script', async () => {
+        return (await connection.send('EVAL', "return redis.call('LLEN', 'x')", 2, 'x', 'y')) === 0;
+      });
     }
     await connection.close();
   }
