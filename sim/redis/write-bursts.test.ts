@@ -29,3 +29,24 @@ test('pipelines of large values wait for flushes', async () => {
   for (const { client } of clients) client.close();
   await world.settle(cluster.closeAll());
 });
+
+test('a coordinator admits no writes while its own commit log is far behind', async () => {
+  const world = new SimWorld(1);
+  const cluster = await RedisCluster.started(world, 3, { storage: {}, antiEntropyMs: 3_600_000 });
+  // The two other replicas acknowledge each write, so no client waits for this disk.
+  world.node('n1').directory.setPace({ syncMs: 100 });
+  const node = cluster.node('n1') as Node;
+  const [client, reader] = [cluster.connect('n1'), cluster.connect('n1')];
+  const value = 'x'.repeat(1_000_000);
+  const syncedBytes = () => node.metrics().engine.logBytesWritten;
+  const syncedBefore = syncedBytes();
+  let backlogMax = 0;
+  for (let count = 1; count <= 20; count++) {
+    assert.equal(await world.settle(client.send('SET', `${count}`, value), 60_000), 'OK');
+    backlogMax = Math.max(backlogMax, count * value.length - (syncedBytes() - syncedBefore));
+    assert.equal(await world.settle(reader.send('EXISTS', 'other')), 0);
+  }
+  assert.ok(backlogMax > 5e6 && backlogMax < 11e6, `${backlogMax} bytes have waited for a sync`);
+  for (const each of [client, reader]) each.close();
+  await world.settle(cluster.closeAll());
+});

@@ -33,7 +33,7 @@ export interface RunOptions {
 
 /** Resolves when a signal has stopped the node; rejects if it could not start. */
 export async function runNode(config: NodeConfig, options: RunOptions): Promise<void> {
-  governMainHeap();
+  governMainHeap(config.storage.memoryBytes);
   fitCommandsToMemory(config.storage.memoryBytes ?? Number.POSITIVE_INFINITY);
   const log = nodeLog({ node: config.member.name, level: config.logLevel });
   process.on('exit', () => log.flush());

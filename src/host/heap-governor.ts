@@ -62,13 +62,19 @@ interface Policy {
 }
 
 const MAIN_THREAD: Policy = { youngBytes: 12 * MIB, oldBytes: 24 * MIB, servesRequests: true };
+/**
+ * A small node keeps its memtables and its cache full, so they leave no room for peaks of garbage.
+ * It collects twice as often.
+ */
+const SMALL_NODE: Policy = { youngBytes: 6 * MIB, oldBytes: 12 * MIB, servesRequests: true };
+const SMALL_NODE_BYTES = 128 * MIB;
 const JOB_THREAD: Policy = { youngBytes: 4 * MIB, oldBytes: 8 * MIB, servesRequests: false };
 
 let governor: HeapGovernor | undefined;
 let uncheckedBytes = 0;
 
 /** Starts the governor. Call it once on the main thread of a node, before other threads start. */
-export function governMainHeap(): void {
+export function governMainHeap(memoryBytes = Number.POSITIVE_INFINITY): void {
   // The heap is small, so by default V8 would leave so little headroom that it marked ten times a
   // second.
   setFlagsFromString('--heap-growing-percent=300');
@@ -78,7 +84,7 @@ export function governMainHeap(): void {
   // Buffers are freed by the collection itself, so that their size is exact after it.
   setFlagsFromString('--no-concurrent-array-buffer-sweeping');
   setFlagsFromString('--expose-gc');
-  governor ??= new HeapGovernor(MAIN_THREAD);
+  governor ??= new HeapGovernor(memoryBytes < SMALL_NODE_BYTES ? SMALL_NODE : MAIN_THREAD);
 }
 
 /** Starts the governor on the background job thread. It has no effect without governMainHeap(). */

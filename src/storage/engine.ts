@@ -131,6 +131,8 @@ export interface Engine extends Reader {
   write(changes: readonly Change[], time?: number, use?: SpaceUse): Written;
   /** Whether flushes are so far behind that the last memtable is in use. */
   readonly isBacklogged: boolean;
+  /** Whether megabytes of writes wait for the commit log, and take memory until they are synced. */
+  readonly isSyncBehind: boolean;
   /** Whether a write was rejected with OVERLOADED and no flush has finished since. */
   readonly isStalled: boolean;
   /**

@@ -197,6 +197,10 @@ export class LogStructuredEngine implements Engine {
     return this.#recovered.memory;
   }
 
+  get isSyncBehind(): boolean {
+    return this.#log.isBehind;
+  }
+
   get isBacklogged(): boolean {
     return this.#memtables.sealedCount >= this.#limits.sealedMax;
   }

@@ -141,6 +141,8 @@ test('a tour of the console', requires('chromium'), async (t) => {
     const pairs = Array.from({ length: 600 }, (_, at) => [`old:${at}`, 'x']);
     await redis.send('MSET', ...pairs.flat(), 'older', 'x', '', 'of the empty key');
     await go('data/default');
+    // The page of the previous key has the same button, and a change of page closes its dialog.
+    await until('no key is open', () => browser.evaluate(`!document.querySelector('.key-head')`));
     await browser.click('Bulk delete…');
     await browser.type('Pattern', 'old:*');
     await browser.click('Count keys');

@@ -16,6 +16,9 @@
 // background work (hints, comparisons, purging) pauses while requests are being rejected, but for
 // no more than a few seconds at a time, because an overload may never end.
 //
+// A write can succeed through other replicas before the local commit log has synced it. It then
+// holds no permit, but still takes memory. So no write is admitted while that log is behind.
+//
 // A process that was paused (SIGSTOP, a suspended machine) finds stale requests on its sockets when
 // it resumes. Their senders may have given up, and other clients may have written since. The node's
 // servers therefore reject writes for a short time.
@@ -25,6 +28,7 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { type EditName, evaluateEdit } from '../../datatypes/strings/edit.ts';
 import type { Clock } from '../../host/host.ts';
 import type { WriteRequest } from '../../protocol/request.ts';
+import type { Engine } from '../../storage/engine.ts';
 import { LatencyQuantile } from './latency-quantile.ts';
 
 export type RequestClass = 'write' | 'read' | 'comparison' | 'scan';
@@ -120,11 +124,16 @@ const STOPPED = new KvorumError(
  */
 const SAME_MOMENT_MS = 0.001;
 
+type WatchedEngine = Pick<
+  Engine,
+  'isBacklogged' | 'isSyncBehind' | 'durableSequence' | 'whenDurable'
+>;
+
 export class Admission implements Gate {
   /** Number of rejected requests per class. */
   readonly refused: Record<RequestClass, number> = { write: 0, read: 0, comparison: 0, scan: 0 };
   readonly #clock: Clock;
-  readonly #engine: Pick<Gate, 'isBacklogged'>;
+  readonly #engine: WatchedEngine | undefined;
   readonly #limit = new ConcurrencyLimit();
   /** Number of permits in use. */
   #inFlight = 0;
@@ -139,6 +148,7 @@ export class Admission implements Gate {
   /** The first of the rejections that have followed each other within COOLDOWN_MS. */
   #refusingSinceMs = 0;
   #onFree: (() => void) | undefined;
+  #isAwaitingSync = false;
   #ticks = 0;
   #awakeMs = Number.POSITIVE_INFINITY;
   #wokeMs = Number.NEGATIVE_INFINITY;
@@ -146,13 +156,13 @@ export class Admission implements Gate {
   #earlier = 0;
   #earlierMs = Number.NEGATIVE_INFINITY;
 
-  constructor(clock: Clock, engine: Pick<Gate, 'isBacklogged'> = { isBacklogged: false }) {
+  constructor(clock: Clock, engine?: WatchedEngine) {
     this.#clock = clock;
     this.#engine = engine;
   }
 
   get isBacklogged(): boolean {
-    return this.#engine.isBacklogged;
+    return this.#engine?.isBacklogged === true;
   }
 
   /** Number of requests in flight. Eight batched requests count as one. */
@@ -187,7 +197,22 @@ export class Admission implements Gate {
   }
 
   isFull(kind: 'read' | 'write'): boolean {
-    return this.#load >= this.#limit.value * SHARES[kind] || this.#bytes >= BYTES_MAX;
+    if (this.#load >= this.#limit.value * SHARES[kind] || this.#bytes >= BYTES_MAX) return true;
+    return kind === 'write' && this.#isSyncBehind();
+  }
+
+  /** While the result is true, each sync is treated like a permit that becomes free. */
+  #isSyncBehind(): boolean {
+    const engine = this.#engine;
+    if (!engine?.isSyncBehind) return false;
+    if (this.#isAwaitingSync) return true;
+    this.#isAwaitingSync = true;
+    const onSync = () => {
+      this.#isAwaitingSync = false;
+      this.#notifyIfFree();
+    };
+    engine.whenDurable(engine.durableSequence() + 1).then(onSync, onSync);
+    return true;
   }
 
   get #load(): number {
@@ -236,7 +261,11 @@ export class Admission implements Gate {
   leave(bytes: number): void {
     this.#inFlight -= 1;
     this.#bytes -= bytes;
-    if (this.#onFree === undefined || this.isFull('write')) return;
+    this.#notifyIfFree();
+  }
+
+  #notifyIfFree(): void {
+    if (this.#onFree === undefined || (this.isFull('write') && this.isFull('read'))) return;
     const callBack = this.#onFree;
     this.#onFree = undefined;
     callBack();

@@ -84,6 +84,8 @@ const BATCH_BYTES_INITIAL = 64 * 1024;
  * a time, and discarded buffers would become old-generation garbage.
  */
 const SPARE_WRITERS_MAX = 6;
+/** A good disk syncs a backlog of this size in a few tens of milliseconds. */
+const BACKLOG_BYTES_MAX = 8 * 1024 * 1024;
 const DONE = Promise.resolve();
 
 export class CommitLog {
@@ -135,6 +137,13 @@ export class CommitLog {
 
   get durableSequence(): number {
     return this.#durableSequence;
+  }
+
+  /** See Engine.isSyncBehind. */
+  get isBehind(): boolean {
+    // One batch is being synced and another is filling, even if the disk keeps up.
+    if (this.#queue.length <= 2 || this.#state !== 'open') return false;
+    return this.#queue.reduce((sum, { bytes }) => sum + bytes.length, 0) >= BACKLOG_BYTES_MAX;
   }
 
   get state(): EngineStats['state'] {

@@ -54,7 +54,7 @@ export class AdmissionQueue {
   readonly #resumeWaiters = (): void => {
     const { gate } = this.#store;
     for (const waiter of this.#waiting) {
-      if (gate.isFull('write')) break;
+      if (gate.isFull('write') && gate.isFull('read')) break;
       if (!gate.isFull(waiter.admissionClass)) this.#resume(waiter);
     }
     if (this.#waiting.size > 0) gate.whenFree(this.#onFree);

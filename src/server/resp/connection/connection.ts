@@ -497,7 +497,7 @@ export class Connection implements Waiter {
 
   #mustQueue(args: readonly Buffer[]): boolean {
     const { gate } = this.#dependencies.store;
-    if (this.#isRejecting || !gate.isFull('read')) return false;
+    if (this.#isRejecting || !(gate.isFull('read') || gate.isFull('write'))) return false;
     const kind = this.#pipeline.admissionClassOf(args);
     if (kind === undefined || !gate.isFull(kind)) return false;
     this.#admissionClass = kind;
