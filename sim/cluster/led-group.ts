@@ -13,7 +13,7 @@ import { readHeader, readMessage } from '../../src/protocol/wire.ts';
 import type { EngineOptions } from '../../src/storage/open-engine.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { LATEST as keyspace, SimCluster } from './cluster.ts';
-import { registerRunner } from './test-programs.ts';
+import { registerRunner } from './test-transactions.ts';
 
 export const KEY = Buffer.from('k');
 

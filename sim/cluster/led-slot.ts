@@ -8,7 +8,7 @@ import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { type ClusterOptions, SimCluster } from './cluster.ts';
-import { registerRunner } from './test-programs.ts';
+import { registerRunner } from './test-transactions.ts';
 
 /** A key that is also a hash tag: all keys with this prefix are in the same slot. */
 export const KEY = Buffer.from('{slot}');

@@ -45,7 +45,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'the reply to a waiter that was served is dropped',
     oracle: /^not exactly once:/,
-    file: `${LOG}/blocked-programs.ts`,
+    file: `${LOG}/blocked-commands.ts`,
     text: 'return outcomeOf(request, result);',
     becomes: "return result.kind === 'executed' ? { kind: 'waited' } : outcomeOf(request, result);",
   },

@@ -7,7 +7,7 @@ import type { Node } from '../../src/node/node.ts';
 import type { Change } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
 import { SimCluster } from '../cluster/cluster.ts';
-import { type Item, registerRunner, transact } from '../cluster/test-programs.ts';
+import { type Item, registerRunner, transact } from '../cluster/test-transactions.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 

@@ -11,7 +11,7 @@ import type { Request } from '../../src/protocol/messages.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { KEY as key, loseRequests, requestsIn, startLedGroup } from '../cluster/led-group.ts';
-import { type Item, transact } from '../cluster/test-programs.ts';
+import { type Item, transact } from '../cluster/test-transactions.ts';
 import { RedisScenario } from '../redis/test-scenario.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 

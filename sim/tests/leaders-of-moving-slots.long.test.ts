@@ -11,7 +11,7 @@ import { slotOf } from '../../src/ring/slot.ts';
 import { FILLING, SWITCHING } from '../../src/topology/topology.ts';
 import { SimCluster } from '../cluster/cluster.ts';
 import { KEY, put, textOf } from '../cluster/led-slot.ts';
-import { type Item, registerRunner, transact } from '../cluster/test-programs.ts';
+import { type Item, registerRunner, transact } from '../cluster/test-transactions.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 

@@ -7,7 +7,7 @@ import { hasCode } from '../../src/base/errors.ts';
 import type { NodeId } from '../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { findRoles, KEY, put, started, textOf } from '../cluster/led-slot.ts';
-import { type Item, transact } from '../cluster/test-programs.ts';
+import { type Item, transact } from '../cluster/test-transactions.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { PlainPipeline } from '../workloads/plain-pipeline.ts';
 

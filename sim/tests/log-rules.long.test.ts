@@ -15,7 +15,7 @@ import { FILLING, SWITCHING } from '../../src/topology/topology.ts';
 import { LATEST as keyspace, TINY_STORAGE } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { KEY as key, loseRequests, startLedGroup } from '../cluster/led-group.ts';
-import { type Item, registerRunner, transact } from '../cluster/test-programs.ts';
+import { type Item, registerRunner, transact } from '../cluster/test-transactions.ts';
 
 const LINEARIZABLE = { ...DEFAULT_KEYSPACE, isLinearizable: true, isSloppy: false };
 const GROUP = { keyspace, members: [0, 1, 2] };

@@ -10,7 +10,7 @@ import { intentKeyOf } from '../../src/replication/leader/old-intents.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { LATEST } from '../cluster/cluster.ts';
 import { started } from '../cluster/led-slot.ts';
-import { transact } from '../cluster/test-programs.ts';
+import { transact } from '../cluster/test-transactions.ts';
 
 interface Leftover {
   /** Whether the old leader wrote the first key before it died. */

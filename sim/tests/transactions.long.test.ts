@@ -8,7 +8,7 @@ import { withChangedMember } from '../../src/topology/steps.ts';
 import type { AgreedTopology } from '../../src/topology/topology.ts';
 import { LATEST } from '../cluster/cluster.ts';
 import { findRoles, started } from '../cluster/led-slot.ts';
-import { type Item, transact } from '../cluster/test-programs.ts';
+import { type Item, transact } from '../cluster/test-transactions.ts';
 import { ReplyError, type Word } from '../redis/redis-client.ts';
 import { RedisCluster } from '../redis/redis-cluster.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';

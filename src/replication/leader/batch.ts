@@ -38,10 +38,10 @@ import type { HandOver } from './hand-over.ts';
 import type { LogCounters } from './log-counters.ts';
 import { findIntent, finishIntent } from './old-intents.ts';
 import type { PendingCopies } from './pending-copies.ts';
-import { ProgramExecution, type ProgramSetting } from './program-execution.ts';
 import { type ClientQueue, type Proposal, waitOf } from './proposal.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
 import type { ReplyFinder } from './reply-lookup.ts';
+import { ProgramExecution, type ProgramSetting } from './transaction-execution.ts';
 import { type Waiters, Wakeups } from './waiters.ts';
 import { WriteSet } from './write-set.ts';
 

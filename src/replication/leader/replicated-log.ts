@@ -44,7 +44,7 @@ import { extraMs, transferMs } from '../load/admission.ts';
 import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { BlockedPrograms } from './blocked-programs.ts';
+import { BlockedPrograms } from './blocked-commands.ts';
 import { respondToCheck } from './check.ts';
 import { Driver } from './driver.ts';
 import { Forwarding } from './forwarding.ts';

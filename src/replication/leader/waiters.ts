@@ -3,7 +3,7 @@
 // first.
 //
 // A proposal waits for at most a few seconds, and its node then sends it again
-// (blocked-programs.ts). That finds a deposed leader, a moved slot and a key that a plain write has
+// (blocked-commands.ts). That finds a deposed leader, a moved slot and a key that a plain write has
 // replaced, and it bounds how long the leader keeps a waiter whose node has vanished. Between two
 // proposals a waiter is away: it keeps its place, and the waiters behind it are not served.
 
