@@ -1,9 +1,9 @@
-// Transactions for simulated nodes that run no Redis server. A program is a list of keys, each with
-// the value to write, or without a value if the key is only read.
+// Transactions for simulated nodes that run no Redis server. A transaction is a list of keys, each
+// with the value to write, or without a value if the key is only read.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { Node } from '../../src/node/node.ts';
-import type { ProgramRunner } from '../../src/protocol/execution.ts';
+import type { TransactionRunner } from '../../src/protocol/execution.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 
 export type Item = readonly [key: string, value?: string];
@@ -14,9 +14,9 @@ export interface Transacted {
   readonly seen: readonly string[];
 }
 
-/** Lets a node run the programs of transact(). Pass it as the cluster option `onStart`. */
+/** Lets a node run the transactions of transact(). Pass it as the cluster option `onStart`. */
 export async function registerRunner(node: Node): Promise<void> {
-  node.programs.setRunner(runItems);
+  node.transactions.setRunner(runItems);
 }
 
 export async function transact(
@@ -25,14 +25,14 @@ export async function transact(
   items: readonly Item[],
 ): Promise<Transacted> {
   const slot = slotOf(Buffer.from(items[0]?.[0] ?? ''));
-  const program = Buffer.from(JSON.stringify(items));
-  const outcome = await node.programs.submit({ keyspace, slot, program });
+  const transaction = Buffer.from(JSON.stringify(items));
+  const outcome = await node.transactions.submit({ keyspace, slot, transaction });
   const seen = outcome.kind === 'executed' ? JSON.parse(outcome.result.toString()) : [];
   return { kind: outcome.kind, seen };
 }
 
-const runItems: ProgramRunner = (program, execution) => {
-  const seen = (JSON.parse(program.toString()) as readonly Item[]).map(([name, text]) => {
+const runItems: TransactionRunner = (transaction, execution) => {
+  const seen = (JSON.parse(transaction.toString()) as readonly Item[]).map(([name, text]) => {
     const [keyspace, key] = [execution.keyspace.number, Buffer.from(name)];
     const found = execution.get(key);
     if (typeof text === 'string') {

@@ -75,7 +75,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a plain command does not wait for an open script',
     file: 'src/server/resp/connection/command-order.ts',
-    text: "return claim.effect === 'ordered' || this.#admittedPrograms === 0;",
+    text: "return claim.effect === 'ordered' || this.#admittedTransactions === 0;",
     becomes: 'return true;',
   },
   {

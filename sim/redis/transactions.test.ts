@@ -267,7 +267,7 @@ test('a script does not time out while it waits behind others of its pipeline', 
   deepEqual(replies, counts);
 });
 
-test('without a majority, programs are refused and say that nothing was written', async () => {
+test('without a majority, transactions are refused, and nothing is written', async () => {
   for (const name of ['n2', 'n3']) cluster.crash(name);
   await world.runFor(5_000);
   const commands = [

@@ -334,11 +334,16 @@ test('a delete whose leader is lost is not repeated behind a later command', asy
 
 test('the commands behind a refused command are refused too', async () => {
   const { world, node, edit, read } = await startLedGroup();
-  // A node runs no program until its server has started.
-  node('n1').programs.setRunner(undefined as never);
+  // A node runs no transaction until its server has started.
+  node('n1').transactions.setRunner(undefined as never);
   const stream = {};
-  const program = Buffer.from(JSON.stringify([[`${key}`, 'first']]));
-  const running = node('n2').programs.submit({ keyspace, slot: slotOf(key), program, stream });
+  const transaction = Buffer.from(JSON.stringify([[`${key}`, 'first']]));
+  const running = node('n2').transactions.submit({
+    keyspace,
+    slot: slotOf(key),
+    transaction,
+    stream,
+  });
   const appending = edit('n2', 'append', ' second', stream);
   await world.runFor(50);
   await registerRunner(node('n1'));

@@ -24,7 +24,7 @@ test('pipelined commands of all nodes run once each, in the order of their strea
   }
 });
 
-test('the groups of a node share their frames and syncs, and idle groups send nothing', async () => {
+test('the groups of a node share frames and syncs, and idle groups send nothing', async () => {
   const keyspaces = Array.from({ length: 12 }, (_, index) => {
     return { ...DEFAULT_KEYSPACE, number: index as KeyspaceNumber, name: `group-${index}` };
   });
@@ -209,8 +209,8 @@ test('flushes and purges remove logged writes, and spare later ones', async () =
 test('a result that is longer than a frame reaches the node of its client', async () => {
   const { world, node } = await started();
   const result = Buffer.alloc(25 * 1024 * 1024, 'result');
-  node('n1').programs.setRunner(() => result);
-  const request = { keyspace, slot: 0 as Slot, program: Buffer.from('any') };
-  const outcome = await world.settle(node('n2').programs.submit(request));
+  node('n1').transactions.setRunner(() => result);
+  const request = { keyspace, slot: 0 as Slot, transaction: Buffer.from('any') };
+  const outcome = await world.settle(node('n2').transactions.submit(request));
   ok(outcome.kind === 'executed' && outcome.result.equals(result));
 });

@@ -18,8 +18,8 @@ import {
   type MemberStatus,
   NO_FAST_PATH,
   NO_LIMITS,
-  type ProgramRunner,
   type Store,
+  type TransactionRunner,
   type WriteRequest,
 } from '../node/store.ts';
 import type { Topology } from '../topology/topology.ts';
@@ -40,7 +40,7 @@ export class StartingStore implements Store {
   /** The link to the servers, which is passed to the node when it opens. */
   readonly servers = new ServerLink();
   #node: Node | undefined;
-  #runner: ProgramRunner | undefined;
+  #runner: TransactionRunner | undefined;
   readonly cluster: ClusterInfo = {
     route: (keyspace, slot) => this.#requireNode().cluster.route(keyspace, slot),
     status: () => this.node?.cluster.status() ?? this.#startingStatus(),
@@ -50,12 +50,12 @@ export class StartingStore implements Store {
     nodeDataCenter: (id) => this.node?.cluster.nodeDataCenter(id) ?? '',
   };
 
-  readonly programs: Store['programs'] = {
-    submit: async (request) => await this.#requireNode().programs.submit(request),
-    wait: (request) => this.#requireNode().programs.wait(request),
+  readonly transactions: Store['transactions'] = {
+    submit: async (request) => await this.#requireNode().transactions.submit(request),
+    wait: (request) => this.#requireNode().transactions.wait(request),
     setRunner: (runner) => {
       this.#runner = runner;
-      this.#node?.programs.setRunner(runner);
+      this.#node?.transactions.setRunner(runner);
     },
   };
 
@@ -77,7 +77,7 @@ export class StartingStore implements Store {
 
   set node(node: Node) {
     this.#node = node;
-    if (this.#runner !== undefined) node.programs.setRunner(this.#runner);
+    if (this.#runner !== undefined) node.transactions.setRunner(this.#runner);
   }
 
   get keyspaces(): Store['keyspaces'] {

@@ -16,7 +16,11 @@ import { GOSSIP_PRESETS, type GossipPresetName } from '../membership/gossip-pres
 import { Merger } from '../merge/merger.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { callPeer, type Peers } from '../protocol/cluster-view.ts';
-import type { ProgramOutcome, ProgramRequest, Programs } from '../protocol/execution.ts';
+import type {
+  TransactionOutcome,
+  TransactionRequest,
+  Transactions,
+} from '../protocol/execution.ts';
 import { type Keyspace, refuseDropped } from '../protocol/keyspace.ts';
 import { FastPath } from '../replication/batch/fast-path.ts';
 import { Coordinator } from '../replication/coordinator/coordinator.ts';
@@ -146,7 +150,7 @@ export class Node implements Store {
   readonly firstDecision: FirstDecision;
   readonly partitioning: Partitioner;
   readonly plain: FastPath;
-  readonly programs: Programs;
+  readonly transactions: Transactions;
   readonly backup: Backup;
   readonly limits: SizeLimits;
   readonly servers: ServerLink;
@@ -208,7 +212,7 @@ export class Node implements Store {
     this.#merger = new Merger(host);
     this.#coordinator = new Coordinator(context, this.#merger);
     const replicatedLog = this.#coordinator.log;
-    this.programs = {
+    this.transactions = {
       setRunner: (runner) => replicatedLog.setRunner(runner),
       submit: (request) => this.#submit(request),
       wait: (request) => replicatedLog.wait(request),
@@ -465,10 +469,10 @@ export class Node implements Store {
     });
   }
 
-  /** Counts a program as one write. */
-  async #submit(request: ProgramRequest): Promise<ProgramOutcome> {
+  /** Counts a transaction as one write. */
+  async #submit(request: TransactionRequest): Promise<TransactionOutcome> {
     const submit = () => this.#coordinator.log.submit(request);
-    return await this.#writes.measure(request.program.length, submit);
+    return await this.#writes.measure(request.transaction.length, submit);
   }
 
   /** Rejects a write before it is applied anywhere if its copies would not fit in a message. */

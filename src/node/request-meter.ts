@@ -6,7 +6,7 @@ import type { Admission, RequestClass } from '../replication/load/admission.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
 import { Histogram, type OutcomeCounts } from './metrics.ts';
 
-/** A program that was executed counts like a write that is `ok`. */
+/** A transaction that was executed counts like a write that is `ok`. */
 interface Measured<Kind> {
   readonly kind: Kind | ('ok' extends Kind ? 'executed' : never);
 }

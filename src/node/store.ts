@@ -3,7 +3,7 @@
 
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
-import type { Programs } from '../protocol/execution.ts';
+import type { Transactions } from '../protocol/execution.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { Partitioning } from '../protocol/partitioning.ts';
 import type {
@@ -43,13 +43,13 @@ export {
 } from '../protocol/consistency-level.ts';
 export {
   type Execution,
-  PROGRAM_BYTES_MAX,
-  type ProgramOutcome,
-  type ProgramRequest,
-  type ProgramRunner,
-  type Programs,
   type RunningWait,
   type StoredPages,
+  TRANSACTION_BYTES_MAX,
+  type TransactionOutcome,
+  type TransactionRequest,
+  type TransactionRunner,
+  type Transactions,
   type WaitedKey,
   type WaitOutcome,
   type WaitRequest,
@@ -164,7 +164,7 @@ export interface Store {
   /** Writes a key. Throws or rejects like Coordinator.write. */
   write(request: WriteRequest): MaybePromise<WriteOutcome>;
   /** Transactions and scripts, which the leader of their keys runs. */
-  readonly programs: Programs;
+  readonly transactions: Transactions;
   /** Decides whether a transaction or script may span slots. */
   readonly partitioning: Partitioning;
   /** The fast path, which batches simple reads and writes. */

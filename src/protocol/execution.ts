@@ -1,10 +1,11 @@
 // The interface between the servers and the replicated log (replication/leader/). A server submits
-// a program, such as a transaction or a script, as opaque bytes. The leader of the program's slot
-// passes these bytes to the runner that its own server has registered, and logs the writes.
+// a transaction, such as a transaction or a script, as opaque bytes. The leader of the
+// transaction's slot passes these bytes to the runner that its own server has registered, and logs
+// the writes.
 //
-// A program may run several times before it is logged, for example because a key was not in memory
-// or a follower had a newer version. Only the writes and the result of the last run count, so a
-// runner must have no other effects.
+// A transaction may run several times before it is logged, for example because a key was not in
+// memory or a follower had a newer version. Only the writes and the result of the last run count,
+// so a runner must have no other effects.
 
 import type { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
@@ -22,38 +23,38 @@ import type {
   WriteRequest,
 } from './request.ts';
 
-/** Maximum size of a program, and of the encoded objects that one program writes. */
-export const PROGRAM_BYTES_MAX = 21 * 1024 * 1024;
+/** Maximum size of a transaction, and of the encoded objects that one transaction writes. */
+export const TRANSACTION_BYTES_MAX = 21 * 1024 * 1024;
 
-export interface Programs {
+export interface Transactions {
   /**
-   * Runs a program atomically on the leader of its slot. Rejects with NO_SUCH_KEYSPACE,
+   * Runs a transaction atomically on the leader of its slot. Rejects with NO_SUCH_KEYSPACE,
    * VALUE_TOO_LARGE, and any KvorumError that the runner throws; nothing was written then.
    */
-  submit(request: ProgramRequest): Promise<ProgramOutcome>;
+  submit(request: TransactionRequest): Promise<TransactionOutcome>;
   /**
-   * Runs a program now and after each write to one of the given keys, until it does not decline.
-   * Programs that wait for the same key run in the order in which they were blocked.
+   * Runs a transaction now and after each write to one of the given keys, until it does not
+   * decline. Transactions that wait for the same key run in the order in which they were blocked.
    */
   wait(request: WaitRequest): RunningWait;
-  /** Registers the function that runs programs when this node is the leader. */
-  setRunner(runner: ProgramRunner): void;
+  /** Registers the function that runs transactions when this node is the leader. */
+  setRunner(runner: TransactionRunner): void;
 }
 
-export interface ProgramRequest {
+export interface TransactionRequest {
   readonly keyspace: KeyspaceNumber;
   /** The slot of the first key, which selects the leader. */
   readonly slot: Slot;
   /** Must not change until the outcome is known. */
-  readonly program: Buffer;
-  /** Time that the program may take in addition to the request timeout. */
+  readonly transaction: Buffer;
+  /** Time that the transaction may take in addition to the request timeout. */
   readonly extraMs?: number | undefined;
   readonly stream?: CommandStream | undefined;
-  /** Whether the program is one command that cannot write; see CommandStream.isSequential. */
+  /** Whether the transaction is one command that cannot write; see CommandStream.isSequential. */
   readonly isSingleRead?: boolean | undefined;
 }
 
-export interface WaitRequest extends Pick<ProgramRequest, 'keyspace' | 'slot' | 'program'> {
+export interface WaitRequest extends Pick<TransactionRequest, 'keyspace' | 'slot' | 'transaction'> {
   readonly keys: readonly WaitedKey[];
   /** The cluster time at which the leader first found nothing for the command. */
   readonly blockedAtMs: number;
@@ -64,36 +65,39 @@ export interface WaitRequest extends Pick<ProgramRequest, 'keyspace' | 'slot' | 
 
 export interface WaitedKey {
   readonly key: Buffer;
-  /** If a program declines, the key has nothing for the other programs with this need either. */
+  /**
+   * If a transaction declines, the key has nothing for the other transactions with this need
+   * either.
+   */
   readonly need: string;
 }
 
 export interface RunningWait {
-  /** Rejects like Programs.submit. */
+  /** Rejects like Transactions.submit. */
   readonly outcome: Promise<WaitOutcome>;
   /** Ends the wait early. The outcome is still `executed` if the leader was faster. */
   cancel(): void;
 }
 
-/** `waited`: the time is up or the wait was cancelled, and the program has had no effect. */
-export type WaitOutcome = ProgramOutcome | { readonly kind: 'waited' };
+/** `waited`: the time is up or the wait was cancelled, and the transaction has had no effect. */
+export type WaitOutcome = TransactionOutcome | { readonly kind: 'waited' };
 
-export type ProgramOutcome =
+export type TransactionOutcome =
   | {
       readonly kind: 'executed';
       readonly result: Buffer;
-      /** Undefined if the program wrote nothing. */
+      /** Undefined if the transaction wrote nothing. */
       readonly receipt: WriteReceipt | undefined;
     }
   | NotApplied
   | Extract<WriteOutcome, { kind: 'indeterminate' }>;
 
 /**
- * Runs a program and returns its result, which may have any size. If it throws or rejects with a
- * KvorumError, its writes are undone. While a returned promise is pending, the group executes
+ * Runs a transaction and returns its result, which may have any size. If it throws or rejects with
+ * a KvorumError, its writes are undone. While a returned promise is pending, the group executes
  * nothing else, and `execution` stays valid.
  */
-export type ProgramRunner = (program: Buffer, execution: Execution) => MaybePromise<Buffer>;
+export type TransactionRunner = (transaction: Buffer, execution: Execution) => MaybePromise<Buffer>;
 
 /** The pages of one collection. Their changes are undone and logged like the writes of keys. */
 export interface StoredPages extends Pages {
@@ -103,7 +107,9 @@ export interface StoredPages extends Pages {
   moveTo(key: Buffer): boolean;
 }
 
-/** The keyspace as one run of a program sees it: with all earlier commands and its own writes. */
+/**
+ * The keyspace as one run of a transaction sees it: with all earlier commands and its own writes.
+ */
 export interface Execution {
   readonly keyspace: Keyspace;
   /** Cluster time in milliseconds since 1970. It does not advance during the run. */
@@ -113,7 +119,7 @@ export interface Execution {
    * discarded, and repeated when all such keys are loaded, so the runner may return early.
    */
   readonly isIncomplete: boolean;
-  /** The number of commands that follow the program in its stream, and may run with it. */
+  /** The number of commands that follow the transaction in its stream, and may run with it. */
   readonly laterCommandCount: number;
   /** Reads a key. Throws the error of refusalOf(). */
   get(key: Buffer): Exclude<GetOutcome, NoResponse>;
@@ -124,7 +130,7 @@ export interface Execution {
   write(request: WriteRequest): Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }>;
   /** Returns the pages of the key's collection, or with NO_PAGES those of a new collection. */
   pagesOf(key: Buffer, id: CollectionId): StoredPages;
-  /** Returns the reason why the program cannot use keys of the slot, or undefined if it can. */
+  /** Returns the reason why the transaction cannot use keys of the slot, or undefined if it can. */
   refusalOf(slot: Slot): KvorumError | undefined;
   /**
    * Loads keys so that reading them does not make the run incomplete. Returns undefined if they are
@@ -134,9 +140,9 @@ export interface Execution {
   /** Returns a function that undoes the writes made after this call. Takes constant time. */
   checkpoint(): () => void;
   /**
-   * Undoes the program's writes, and marks it as one that the submitter will send again in another
-   * form. Its result is delivered. The commands of its stream that were submitted before that
-   * result arrived are not executed: their outcome is `not-applied` with `isSkipped`.
+   * Undoes the transaction's writes, and marks it as one that the submitter will send again in
+   * another form. Its result is delivered. The commands of its stream that were submitted before
+   * that result arrived are not executed: their outcome is `not-applied` with `isSkipped`.
    */
   decline(): void;
 }

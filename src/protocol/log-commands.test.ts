@@ -45,11 +45,11 @@ const COMMANDS = (
   [
     { kind: 'get', slot, key },
     { kind: 'write', slot, request },
-    { kind: 'program', slot, program: key },
+    { kind: 'transaction', slot, transaction: key },
     { kind: 'barrier', epoch: 4, above: 2 ** 52 },
     { kind: 'barrier', epoch: 0, above: 0, lookup: { sender: 2 ** 48, numbers: [7, 9] } },
     {
-      ...{ kind: 'program', slot, program: key },
+      ...{ kind: 'transaction', slot, transaction: key },
       wait: { sender: 2 ** 48, ticket: 2 ** 51, isLast: true, keys: [{ key, need: 'list' }] },
     },
   ] satisfies Command[]

@@ -6,7 +6,7 @@ import { ERROR_CODES, KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
 import { readVector, writeVector } from '../causality/version-vector.ts';
 import type { MemberIndex } from './addressing.ts';
-import type { ProgramOutcome, WaitedKey } from './execution.ts';
+import type { TransactionOutcome, WaitedKey } from './execution.ts';
 import { oneOf, readDot, readMany, readSlot, writeDot } from './field-codec.ts';
 import { readWriteRequest, writeWriteRequest } from './message-codec.ts';
 import {
@@ -31,15 +31,15 @@ export type Command =
   | { readonly kind: 'get'; readonly slot: Slot; readonly key: Buffer }
   | { readonly kind: 'write'; readonly slot: Slot; readonly request: WriteRequest }
   | {
-      readonly kind: 'program';
+      readonly kind: 'transaction';
       readonly slot: Slot;
-      readonly program: Buffer;
+      readonly transaction: Buffer;
       readonly wait?: Wait;
     }
   | PageCommand
   | Barrier;
 
-/** Makes a program wait until its keys are written (replication/leader/waiters.ts). */
+/** Makes a transaction wait until its keys are written (replication/leader/waiters.ts). */
 export interface Wait {
   /** Together these identify the waiter. Lower tickets are served first. */
   readonly sender: number;
@@ -80,7 +80,7 @@ export interface Barrier {
 export type Result =
   | Exclude<GetOutcome, NoResponse>
   | Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }>
-  | (Extract<ProgramOutcome, { kind: 'executed' }> & { readonly isDeclined: boolean })
+  | (Extract<TransactionOutcome, { kind: 'executed' }> & { readonly isDeclined: boolean })
   /** The barrier was passed by an entry with this position. */
   | { readonly kind: 'passed'; readonly position: number; readonly foundReplies?: FoundReplies }
   /** The command was rejected, and nothing was written. */
@@ -108,7 +108,7 @@ export interface ForwardedCommand {
   readonly attempt: { readonly sender: number; readonly number: number; readonly ageMs: number };
 }
 
-const COMMANDS = ['get', 'write', 'program', 'barrier', 'pages'] as const;
+const COMMANDS = ['get', 'write', 'transaction', 'barrier', 'pages'] as const;
 const RESULTS = [
   ...(['found', 'missing', 'ok', 'condition-failed', 'executed', 'passed', 'failed'] as const),
   ...(['refused', 'late', 'skipped', 'unknown', 'waited'] as const),
@@ -166,8 +166,8 @@ function writeCommand(w: ByteWriter, command: Command): void {
   w.u16(command.slot);
   if (command.kind === 'write') writeWriteRequest(w, command.request);
   else if (command.kind === 'pages') writeTask(w, command.task);
-  else w.bytes(command.kind === 'get' ? command.key : command.program);
-  if (command.kind === 'program') writeWait(w, command.wait);
+  else w.bytes(command.kind === 'get' ? command.key : command.transaction);
+  if (command.kind === 'transaction') writeWait(w, command.wait);
 }
 
 function writeWait(w: ByteWriter, wait: Wait | undefined): void {
@@ -214,8 +214,8 @@ function readCommand(r: ByteReader): Command {
     return { kind, slot, request };
   }
   if (kind === 'get') return { kind, slot, key: r.bytes() };
-  const [program, wait] = [r.bytes(), readWait(r)];
-  return wait === undefined ? { kind, slot, program } : { kind, slot, program, wait };
+  const [transaction, wait] = [r.bytes(), readWait(r)];
+  return wait === undefined ? { kind, slot, transaction } : { kind, slot, transaction, wait };
 }
 
 export function encodeResults(results: readonly Result[]): Buffer {

@@ -139,7 +139,7 @@ export type Change =
       readonly kind: 'put';
       readonly value: Buffer;
       readonly expiresAt: PutExpiry;
-      /** See LiveValue. Only a program on the leader may set this. */
+      /** See LiveValue. Only a transaction on the leader may set this. */
       readonly isCollection?: true | undefined;
     }
   /** Writes a tombstone if the key has a live value; otherwise condition-failed. */
@@ -174,7 +174,7 @@ export interface NotApplied extends Progress {
    * write.
    */
   readonly why?: { readonly code: ErrorCode; readonly message: string };
-  /** Set if the only reason is that an earlier program of the stream was declined. */
+  /** Set if the only reason is that an earlier transaction of the stream was declined. */
   readonly isSkipped?: true;
 }
 

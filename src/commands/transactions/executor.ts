@@ -7,7 +7,7 @@ import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Log } from '../../host/host.ts';
-import type { Execution, ProgramRunner } from '../../protocol/execution.ts';
+import type { Execution, TransactionRunner } from '../../protocol/execution.ts';
 import type { GetRequest, WriteRequest } from '../../protocol/request.ts';
 import {
   type Call,
@@ -26,12 +26,12 @@ import { Journal, type JournalContent } from './journal.ts';
 import { hasSameValues, isUntouched } from './key-version.ts';
 import { callsFunction, declaredKeys, runCommands, type TransactionScope } from './run-commands.ts';
 import {
-  type CommandsProgram,
-  type CommitProgram,
-  decodeProgram,
+  type CommandsMessage,
+  type CommitMessage,
+  decodeTransaction,
   encodeResult,
-  type Program,
-  type ProgramResult,
+  type TransactionMessage,
+  type TransactionResult,
 } from './transaction-codec.ts';
 
 export interface ExecutorDependencies {
@@ -41,7 +41,7 @@ export interface ExecutorDependencies {
   readonly log: Log;
 }
 
-/** A larger program loads its keys first, because it would take too long to repeat. */
+/** A larger transaction loads its keys first, because it would take too long to repeat. */
 const REPEATED_WORDS_MAX = 1_000;
 /** Number of keys that are loaded between two checks of the time slice. */
 const LOAD_BATCH_SIZE = 1_000;
@@ -54,7 +54,7 @@ export const SINGLE_SLOT_ONLY = new KvorumError(
   'Nothing was done. Give the keys a common hash tag, as in {user1}:a.',
 );
 
-export function transactionExecutor(dependencies: ExecutorDependencies): ProgramRunner {
+export function transactionExecutor(dependencies: ExecutorDependencies): TransactionRunner {
   return (bytes, execution) => {
     const { clock, work } = dependencies.environment;
     return work.run(clock, () => new LeaderRun(dependencies, bytes, execution).run());
@@ -63,18 +63,18 @@ export function transactionExecutor(dependencies: ExecutorDependencies): Program
 
 class LeaderRun implements TransactionKeys {
   readonly #dependencies: ExecutorDependencies;
-  readonly #program: Program;
+  readonly #message: TransactionMessage;
   readonly #execution: Execution;
   #hasUsedSlot = false;
 
   constructor(dependencies: ExecutorDependencies, bytes: Buffer, execution: Execution) {
     this.#dependencies = dependencies;
-    this.#program = decodeProgram(bytes);
+    this.#message = decodeTransaction(bytes);
     this.#execution = execution;
   }
 
   run(): MaybePromise<Buffer> {
-    const { otherSlot, wordCount } = this.#program;
+    const { otherSlot, wordCount } = this.#message;
     const refusal = otherSlot === undefined ? undefined : this.#execution.refusalOf(otherSlot);
     if (refusal !== undefined) throw refusal;
     const undo = this.#execution.checkpoint();
@@ -90,7 +90,9 @@ class LeaderRun implements TransactionKeys {
     }
   }
 
-  /** Returns the result of a run that has thrown. A bug fails this program, not the whole group. */
+  /**
+   * Returns the result of a run that has thrown. A bug fails this transaction, not the whole group.
+   */
   #fail(thrown: unknown, undo: () => void): Buffer {
     if (thrown instanceof KvorumError) throw thrown;
     if (thrown === DECLINED) {
@@ -105,25 +107,25 @@ class LeaderRun implements TransactionKeys {
 
   #loadDeclaredKeys(): MaybePromise<void> {
     const { environment } = this.#dependencies;
-    const program = this.#program;
-    const keys = program.versions.map(({ key }) => key);
-    const declared = program.kind === 'commands' ? declaredKeys(environment, program.commands) : [];
+    const message = this.#message;
+    const keys = message.versions.map(({ key }) => key);
+    const declared = message.kind === 'commands' ? declaredKeys(environment, message.commands) : [];
     const batches = inBatches([keys, declared], LOAD_BATCH_SIZE);
     return new TimeSlices(environment.clock).forEach(batches, (batch) =>
       this.#execution.load(batch),
     );
   }
 
-  #runIfUnchanged(): MaybePromise<ProgramResult> {
-    const program = this.#program;
+  #runIfUnchanged(): MaybePromise<TransactionResult> {
+    const message = this.#message;
     const execution = this.#execution;
-    const isCurrent = program.kind === 'commit' ? hasSameValues : isUntouched;
+    const isCurrent = message.kind === 'commit' ? hasSameValues : isUntouched;
     let hasChanged = false;
     const checking =
-      program.versions.length === 0
+      message.versions.length === 0
         ? undefined
         : new TimeSlices(this.#dependencies.environment.clock).forEach(
-            program.versions,
+            message.versions,
             (version) => {
               // All keys are read, so that one repetition finds all of them in memory.
               if (!isCurrent(execution.keyspace, version, execution.get(version.key)))
@@ -132,11 +134,11 @@ class LeaderRun implements TransactionKeys {
           );
     return thenOrNow(checking, () => {
       if (hasChanged) return { kind: 'changed' };
-      return program.kind === 'commit' ? this.#commit(program) : this.#runCommands(program);
+      return message.kind === 'commit' ? this.#commit(message) : this.#runCommands(message);
     });
   }
 
-  #commit({ versions, changes }: CommitProgram): MaybePromise<ProgramResult> {
+  #commit({ versions, changes }: CommitMessage): MaybePromise<TransactionResult> {
     const { merge, number: keyspace } = this.#execution.keyspace;
     const slices = new TimeSlices(this.#dependencies.environment.clock);
     const writing = slices.forEach(versions.entries(), ([at, { key, context }]) => {
@@ -148,18 +150,18 @@ class LeaderRun implements TransactionKeys {
     return thenOrNow(writing, () => ({ kind: 'done', reply: null, journal: EMPTY_JOURNAL }));
   }
 
-  #runCommands(program: CommandsProgram): MaybePromise<ProgramResult> {
+  #runCommands(message: CommandsMessage): MaybePromise<TransactionResult> {
     const { environment, permissions, runServerCommand } = this.#dependencies;
-    const { commands, flags, seed, subscriptions } = program;
+    const { commands, flags, seed, subscriptions } = message;
     const { isHttp, isMulti, isNoLoop, isNoTouch, isOutOfMemory, isTracked, mayWait } = flags;
     const libraries = environment.scripts.libraries.checksumOf(environment.node.libraries);
     // One of the two nodes has not yet learned of a FUNCTION LOAD.
-    if (program.libraries !== libraries && callsFunction(environment, commands)) throw DECLINED;
-    const { eventClasses, monitoredAddress, slowerThanUs } = program.journal;
+    if (message.libraries !== libraries && callsFunction(environment, commands)) throw DECLINED;
+    const { eventClasses, monitoredAddress, slowerThanUs } = message.journal;
     const journal = new Journal({ eventClasses, monitoredAddress, slowerThanUs, isNoLoop });
     const replySize = new ReplySize();
     const blocking = flags.isWaiting ? 'waiting' : flags.mayBlock ? 'first' : undefined;
-    const account = permissions.decode(program.rights);
+    const account = permissions.decode(message.rights);
     const scope: TransactionScope = {
       keyspace: this.#execution.keyspace.number,
       keys: this,
@@ -181,8 +183,8 @@ class LeaderRun implements TransactionKeys {
       script: undefined,
     };
     return thenOrNow(runCommands(scope, { commands, isMulti }), (reply: Reply) => {
-      // The replies to a pipeline are in memory together. A declined program is sent again alone,
-      // and so is each command that follows it.
+      // The replies to a pipeline are in memory together. A declined transaction is sent again
+      // alone, and so is each command that follows it.
       const { laterCommandCount } = this.#execution;
       if (!flags.isWaiting && !replySize.fitsTimes(1 + laterCommandCount)) throw DECLINED;
       return { kind: 'done', reply, journal };
@@ -207,18 +209,18 @@ class LeaderRun implements TransactionKeys {
   }
 
   prepare({ args, command }: Call): Promise<void> | undefined {
-    if (!(this.#program as CommandsProgram).flags.mayWait) return undefined;
+    if (!(this.#message as CommandsMessage).flags.mayWait) return undefined;
     return this.#execution.load(keysOf(command, args));
   }
 
   /** A slow script waits for the disk, because it would take too long to repeat. */
   #loadIfSlow(key: Buffer): Promise<void> | undefined {
-    const program = this.#program as CommandsProgram;
-    return program.flags.mayWait ? this.#execution.load([key]) : undefined;
+    const message = this.#message as CommandsMessage;
+    return message.flags.mayWait ? this.#execution.load([key]) : undefined;
   }
 
   refusalOf(slot: Slot): KvorumError | undefined {
-    const { flags, slot: firstSlot } = this.#program as CommandsProgram;
+    const { flags, slot: firstSlot } = this.#message as CommandsMessage;
     const isFirst = !this.#hasUsedSlot;
     this.#hasUsedSlot = true;
     if (slot === firstSlot) return undefined;

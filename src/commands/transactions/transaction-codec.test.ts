@@ -6,12 +6,12 @@ import type { Slot } from '../../base/ids.ts';
 import { errorWithBytes, map, OK, type Reply, simple } from '../replies/reply.ts';
 import { CommandList, readCommands } from './command-list.ts';
 import {
-  decodeProgram,
   decodeResult,
-  encodeProgram,
+  decodeTransaction,
   encodeResult,
-  type Program,
-  type ProgramResult,
+  encodeTransaction,
+  type TransactionMessage,
+  type TransactionResult,
 } from './transaction-codec.ts';
 
 const KEY = Buffer.from('key');
@@ -21,7 +21,7 @@ for (const args of COMMANDS) list.add(args, []);
 
 const version = { key: KEY, version: '1:2:0:7', context: [] };
 const head = { slot: 16_383 as Slot, wordCount: 5 };
-const PROGRAMS: readonly Program[] = [
+const TRANSACTIONS: readonly Transaction[] = [
   {
     kind: 'commands',
     ...{ ...head, otherSlot: 0 as Slot, versions: [version] },
@@ -58,7 +58,7 @@ const EVERY_REPLY: Reply = [
   { kind: 'null-array' },
   { kind: 'encoded', resp2: [Buffer.of(1)], resp3: [Buffer.of(2)] },
 ];
-const RESULTS: readonly ProgramResult[] = [
+const RESULTS: readonly TransactionResult[] = [
   { kind: 'changed' },
   { kind: 'declined' },
   {
@@ -68,15 +68,15 @@ const RESULTS: readonly ProgramResult[] = [
   },
 ];
 
-test('programs, their commands and their results are decoded as they were encoded', () => {
-  deepEqual(PROGRAMS.map(encodeProgram).map(decodeProgram), PROGRAMS);
+test('transactions, their commands and their results are decoded as they were encoded', () => {
+  deepEqual(TRANSACTIONS.map(encodeTransaction).map(decodeTransaction), TRANSACTIONS);
   deepEqual([...readCommands(list.bytes)], COMMANDS);
   deepEqual(RESULTS.map(encodeResult).map(decodeResult), RESULTS);
 });
 
-test('malformed programs and results are rejected with BAD_BYTES', () => {
+test('malformed transactions and results are rejected with BAD_BYTES', () => {
   const decoders = [
-    [PROGRAMS.map(encodeProgram), decodeProgram],
+    [TRANSACTIONS.map(encodeTransaction), decodeTransaction],
     [RESULTS.map(encodeResult), decodeResult],
     [[list.bytes], (bytes: Buffer) => [...readCommands(bytes)]],
   ] as const;

@@ -1,7 +1,7 @@
-// The programs that a Redis server submits to the log, and their results. Neither is stored: the
-// log holds only the objects that a program writes.
+// The transactions that a Redis server submits to the log, and their results. Neither is stored:
+// the log holds only the objects that a transaction writes.
 //
-//   program    u8 kind │ varint slot │ varint other slot + 1, or 0 │ varint words │ versions │ body
+//   message    u8 kind │ varint slot │ varint other slot + 1, or 0 │ varint words │ versions │ body
 //   versions   varint count │ (bytes key │ text version │ context)*
 //
 //   kind 0, commands  u16 flags │ text rights │ u32 libraries │ text event classes
@@ -22,18 +22,18 @@ import { readReply, writeReply } from '../replies/reply-codec.ts';
 import type { JournalContent, JournalEntry, JournalOptions } from './journal.ts';
 import type { KeyVersion } from './key-version.ts';
 
-interface ProgramHead {
+interface MessageHead {
   readonly slot: Slot;
-  /** A second slot that the program is known to use. */
+  /** A second slot that the transaction is known to use. */
   readonly otherSlot: Slot | undefined;
-  /** The size of the program, from which its duration is estimated. */
+  /** The size of the transaction, from which its duration is estimated. */
   readonly wordCount: number;
-  /** The program runs only if these keys are unchanged. */
+  /** The transaction runs only if these keys are unchanged. */
   readonly versions: readonly KeyVersion[];
 }
 
 /** A transaction or a single command, for the leader to run. */
-export interface CommandsProgram extends ProgramHead {
+export interface CommandsMessage extends MessageHead {
   readonly kind: 'commands';
   readonly flags: ProgramFlags;
   /** The user's permissions; see PermissionCodec. */
@@ -48,7 +48,7 @@ export interface CommandsProgram extends ProgramHead {
 }
 
 /** The writes that the client's node has computed from the keys in `versions`. */
-export interface CommitProgram extends ProgramHead {
+export interface CommitMessage extends MessageHead {
   readonly kind: 'commit';
   /** The change of each key in `versions`; undefined if the key was only read. */
   readonly changes: readonly (CommittedChange | undefined)[];
@@ -58,7 +58,7 @@ export type CommittedChange =
   | { readonly kind: 'put'; readonly value: Buffer; readonly expiresAt: number }
   | { readonly kind: 'delete' };
 
-export type Program = CommandsProgram | CommitProgram;
+export type TransactionMessage = CommandsMessage | CommitMessage;
 
 const FLAG_NAMES = [
   /** The commands were queued after MULTI, and the reply is the array of their replies. */
@@ -81,36 +81,36 @@ const FLAG_NAMES = [
   'isWaiting',
 ] as const;
 
-export type ProgramFlags = Readonly<Record<(typeof FLAG_NAMES)[number], boolean>>;
+export type TransactionFlags = Readonly<Record<(typeof FLAG_NAMES)[number], boolean>>;
 
-export type ProgramResult =
+export type TransactionResult =
   | { readonly kind: 'done'; readonly reply: Reply; readonly journal: JournalContent }
   /** A key in `versions` has changed, and nothing was done. */
   | { readonly kind: 'changed' }
-  /** The leader cannot run the program without waiting, and nothing was done. */
+  /** The leader cannot run the transaction without waiting, and nothing was done. */
   | { readonly kind: 'declined' };
 
 const RESULT_KINDS = ['done', 'changed', 'declined'] as const;
-/** Room for the fields before the commands of a typical program. */
+/** Room for the fields before the commands of a typical transaction. */
 const HEAD_BYTES = 64;
 /** Room for the journal of a typical result. */
 const RESULT_HEAD_BYTES = 256;
 
-export function encodeProgram(program: Program): Buffer {
-  const isCommit = program.kind === 'commit';
-  const w = new ByteWriter(HEAD_BYTES + (isCommit ? 0 : program.commands.length));
+export function encodeTransaction(message: TransactionMessage): Buffer {
+  const isCommit = message.kind === 'commit';
+  const w = new ByteWriter(HEAD_BYTES + (isCommit ? 0 : message.commands.length));
   w.u8(isCommit ? 1 : 0);
-  w.varint(program.slot);
-  w.varint((program.otherSlot ?? -1) + 1);
-  w.varint(program.wordCount);
-  w.varint(program.versions.length);
-  for (const { key, version, context } of program.versions) {
+  w.varint(message.slot);
+  w.varint((message.otherSlot ?? -1) + 1);
+  w.varint(message.wordCount);
+  w.varint(message.versions.length);
+  for (const { key, version, context } of message.versions) {
     w.bytes(key);
     w.text(version);
     writeVector(w, context);
   }
-  if (isCommit) for (const change of program.changes) writeChange(w, change);
-  else writeCommands(w, program);
+  if (isCommit) for (const change of message.changes) writeChange(w, change);
+  else writeCommands(w, message);
   return w.view();
 }
 
@@ -121,25 +121,25 @@ function writeChange(w: ByteWriter, change: CommittedChange | undefined): void {
   w.varint(change.expiresAt);
 }
 
-function writeCommands(w: ByteWriter, program: CommandsProgram): void {
-  const { flags, journal } = program;
+function writeCommands(w: ByteWriter, message: CommandsMessage): void {
+  const { flags, journal } = message;
   w.u16(FLAG_NAMES.reduce((bits, name, at) => (flags[name] ? bits | (1 << at) : bits), 0));
-  w.text(program.rights);
-  w.u32(program.libraries);
+  w.text(message.rights);
+  w.u32(message.libraries);
   w.text(journal.eventClasses);
   w.text(journal.monitoredAddress);
   w.varint(Math.min(Math.max(journal.slowerThanUs + 1, 0), Number.MAX_SAFE_INTEGER));
-  w.varint(program.seed);
-  w.u8(program.subscriptions === undefined ? 0 : 1);
-  if (program.subscriptions !== undefined) w.bytes(program.subscriptions);
-  w.raw(program.commands);
+  w.varint(message.seed);
+  w.u8(message.subscriptions === undefined ? 0 : 1);
+  if (message.subscriptions !== undefined) w.bytes(message.subscriptions);
+  w.raw(message.commands);
 }
 
-/** Returns a program whose keys and values are views of `bytes`. Throws BAD_BYTES. */
-export function decodeProgram(bytes: Buffer): Program {
+/** Returns a transaction whose keys and values are views of `bytes`. Throws BAD_BYTES. */
+export function decodeTransaction(bytes: Buffer): TransactionMessage {
   const r = new ByteReader(bytes);
   const kind = r.u8();
-  if (kind > 1) throw badBytes(`${kind} is not the kind of a program`);
+  if (kind > 1) throw badBytes(`${kind} is not the kind of a transaction`);
   const slot = r.varint() as Slot;
   const other = r.varint();
   const otherSlot = other === 0 ? undefined : ((other - 1) as Slot);
@@ -176,18 +176,20 @@ function readChange(r: ByteReader): CommittedChange | undefined {
   return kind === 1 ? { kind: 'delete' } : undefined;
 }
 
-/** The decoded flags by their bits, because nearly all programs have one of a few combinations. */
-const knownFlags: ProgramFlags[] = [];
+/**
+ * The decoded flags by their bits, because nearly all transactions have one of a few combinations.
+ */
+const knownFlags: TransactionFlags[] = [];
 
-function flagsOf(bits: number): ProgramFlags {
-  if (bits >= 2 ** FLAG_NAMES.length) throw badBytes(`a program has the unknown flags ${bits}`);
+function flagsOf(bits: number): TransactionFlags {
+  if (bits >= 2 ** FLAG_NAMES.length) throw badBytes(`a transaction has the unknown flags ${bits}`);
   knownFlags[bits] ??= Object.fromEntries(
     FLAG_NAMES.map((name, at) => [name, (bits & (1 << at)) !== 0]),
-  ) as ProgramFlags;
+  ) as TransactionFlags;
   return knownFlags[bits];
 }
 
-export function encodeResult(result: ProgramResult): Buffer {
+export function encodeResult(result: TransactionResult): Buffer {
   // A buffer that grows step by step would take twice the memory of a large reply.
   const bytes = result.kind === 'done' ? bytesOf(result.reply) : 0;
   const w = new ByteWriter(RESULT_HEAD_BYTES + bytes + (bytes >>> 4));
@@ -201,16 +203,16 @@ export function encodeResult(result: ProgramResult): Buffer {
 }
 
 /** Returns a result whose strings are views of `bytes`. Throws BAD_BYTES. */
-export function decodeResult(bytes: Buffer): ProgramResult {
+export function decodeResult(bytes: Buffer): TransactionResult {
   const r = new ByteReader(bytes);
   const kind = RESULT_KINDS[r.u8()];
-  if (kind === undefined) throw badBytes('the result of a program has an unknown kind');
+  if (kind === undefined) throw badBytes('the result of a transaction has an unknown kind');
   if (kind !== 'done') return { kind };
   const keyspaceHits = r.varint();
   const keyspaceMisses = r.varint();
   const reply = readReply(r);
   const entries = readReply(r) as readonly JournalEntry[];
   r.end();
-  if (!Array.isArray(entries)) throw badBytes('the journal of a program is not a list');
+  if (!Array.isArray(entries)) throw badBytes('the journal of a transaction is not a list');
   return { kind, reply, journal: { entries, keyspaceHits, keyspaceMisses } };
 }

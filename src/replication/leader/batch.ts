@@ -13,7 +13,7 @@ import type { NodeId, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import type { Merger } from '../../merge/merger.ts';
-import type { ProgramRunner } from '../../protocol/execution.ts';
+import type { TransactionRunner } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Barrier, Command, Result } from '../../protocol/log-commands.ts';
 import {
@@ -41,7 +41,7 @@ import type { PendingCopies } from './pending-copies.ts';
 import { type ClientQueue, type Proposal, waitOf } from './proposal.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
 import type { ReplyFinder } from './reply-lookup.ts';
-import { ProgramExecution, type ProgramSetting } from './transaction-execution.ts';
+import { TransactionExecution, type TransactionSetting } from './transaction-execution.ts';
 import { type Waiters, Wakeups } from './waiters.ts';
 import { WriteSet } from './write-set.ts';
 
@@ -54,8 +54,9 @@ const BATCH_READ_BYTES = 16 * 1024 * 1024;
  */
 const RUNS_BEFORE_BLOCKING = 8;
 /**
- * Programs pause for the node's other work every few milliseconds. A batch goes on for this long
- * nevertheless, because each batch costs a check and a commit. All its commands see the same time.
+ * Transactions pause for the node's other work every few milliseconds. A batch goes on for this
+ * long nevertheless, because each batch costs a check and a commit. All its commands see the same
+ * time.
  */
 const BATCH_MS = 20;
 /** Maximum number of waiters that a batch serves. */
@@ -71,7 +72,7 @@ export interface BatchDependencies {
   readonly replies: RememberedReplies;
   readonly replyFinder: ReplyFinder;
   /** Undefined until a server has registered its runner. */
-  readonly runner: () => ProgramRunner | undefined;
+  readonly runner: () => TransactionRunner | undefined;
 }
 
 /** The state of a leadership that its batches share. */
@@ -127,7 +128,7 @@ export class Batch {
   readonly #reads: BatchReads;
   readonly #checkedBy: NodeId[];
   readonly #need: QuorumRequirement;
-  readonly #programSetting: ProgramSetting;
+  readonly #transactionSetting: TransactionSetting;
   /** The slots that the current write set has used, and the slots that have an intent. */
   #slots = new Set<Slot>();
   readonly #intents = new Set<Slot>();
@@ -152,7 +153,7 @@ export class Batch {
     this.#reads = new BatchReads(context, { keyspace: this.#keyspace, term }, overlay);
     this.#checkedBy = [view.nodeId(view.self)];
     this.#need = this.#readNeed();
-    this.#programSetting = {
+    this.#transactionSetting = {
       partitioning: context.partitioning,
       reads: this.#reads,
       cleanSlots: setting.cleanSlots,
@@ -405,7 +406,7 @@ export class Batch {
         replies.isFenced(options.attempt)
       ) &&
       this.#setting.term <= (options.termMax ?? Number.POSITIVE_INFINITY) &&
-      (command.kind !== 'program' || runner() !== undefined) &&
+      (command.kind !== 'transaction' || runner() !== undefined) &&
       (command.kind === 'barrier' ? this.#mayPass(command) : this.#mayExecuteIn(command.slot));
     if (!isAdmitted) proposal.refuse();
     return isAdmitted;
@@ -433,7 +434,7 @@ export class Batch {
         const result = runPageTask(this.#dependencies.context, writeSet, command);
         return { kind: 'executed', result, receipt: undefined, isDeclined: false };
       }
-      const running = this.#runProgram(writeSet, proposal, command);
+      const running = this.#runTransaction(writeSet, proposal, command);
       return running instanceof Promise ? running.catch(fail) : running;
     } catch (error) {
       return fail(error);
@@ -449,16 +450,16 @@ export class Batch {
     writeSet.isIncomplete = true;
   }
 
-  #runProgram(
+  #runTransaction(
     writeSet: WriteSet,
     proposal: Proposal,
-    { slot, program }: Extract<Command, { kind: 'program' }>,
+    { slot, transaction }: Extract<Command, { kind: 'transaction' }>,
   ) {
-    const execution = new ProgramExecution(this.#programSetting, writeSet, {
+    const execution = new TransactionExecution(this.#transactionSetting, writeSet, {
       home: slot,
       laterCommandCount: proposal.queue.countOpenAfter(proposal),
     });
-    const result = (this.#dependencies.runner() as ProgramRunner)(program, execution);
+    const result = (this.#dependencies.runner() as TransactionRunner)(transaction, execution);
     if (result instanceof Promise) return result.then((each) => execution.finish(each));
     return execution.finish(result);
   }

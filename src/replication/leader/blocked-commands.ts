@@ -17,7 +17,7 @@ const LATE_PROPOSALS_MAX = 2;
 const CANCEL_AGAIN_MS = 25;
 /** Tickets are times in this unit, so that the waiters of one millisecond keep their order. */
 const TICKETS_PER_MS = 1_000;
-const NO_PROGRAM = Buffer.alloc(0);
+const NO_TRANSACTION = Buffer.alloc(0);
 
 export interface BlockedDependencies {
   readonly clock: Clock;
@@ -40,7 +40,7 @@ interface State {
   isCancelled: boolean;
 }
 
-export class BlockedPrograms {
+export class BlockedCommands {
   readonly #dependencies: BlockedDependencies;
   #lastTicket = 0;
   #count = 0;
@@ -99,7 +99,7 @@ export class BlockedPrograms {
     while (proposal?.isDone === false) {
       if (proposal.state === 'pending') proposal.finish({ kind: 'waited' });
       const wait = { sender, ticket, ms: 0, isLast: true, keys: [] };
-      await start({ ...request, program: NO_PROGRAM }, wait).result;
+      await start({ ...request, transaction: NO_TRANSACTION }, wait).result;
       if (!proposal.isDone) await sleep(clock, CANCEL_AGAIN_MS);
     }
   }

@@ -1,7 +1,7 @@
 // Chooses and encodes the replies that an entry carries. remembered-replies.ts has their format.
 
 import { ByteWriter } from '../../base/bytes.ts';
-import { PROGRAM_BYTES_MAX } from '../../protocol/execution.ts';
+import { TRANSACTION_BYTES_MAX } from '../../protocol/execution.ts';
 import { encodeResults, type ReplyLookup, type Result } from '../../protocol/log-commands.ts';
 import type { ClientQueue, Proposal } from './proposal.ts';
 import type { Attempt } from './remembered-replies.ts';
@@ -39,7 +39,7 @@ export function encodeReplies(
     w.bytes(results);
   };
   write(marker, UNKNOWN);
-  const room = Math.min(ENTRY_REPLY_BYTES_MAX, PROGRAM_BYTES_MAX - itemBytes);
+  const room = Math.min(ENTRY_REPLY_BYTES_MAX, TRANSACTION_BYTES_MAX - itemBytes);
   // A read could be repeated, but would then see the later writes of its own connection.
   const writingQueues = new Set<ClientQueue>();
   for (const { hasWritten, proposal, result } of executed.toReversed()) {

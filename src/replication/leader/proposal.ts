@@ -78,7 +78,7 @@ export class Proposal {
   /** Whether repeating the proposal could repeat a write. */
   get mayHaveWritten(): boolean {
     if (this.state === 'logged') return this.hasWritten;
-    return this.command.kind === 'write' || this.command.kind === 'program';
+    return this.command.kind === 'write' || this.command.kind === 'transaction';
   }
 
   finish(result: ProposalResult): void {
@@ -107,7 +107,7 @@ export class Proposal {
 }
 
 export function waitOf({ command }: Proposal): Wait | undefined {
-  return command.kind === 'program' ? command.wait : undefined;
+  return command.kind === 'transaction' ? command.wait : undefined;
 }
 
 export class ClientQueue {

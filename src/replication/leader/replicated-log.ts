@@ -13,12 +13,12 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import {
-  PROGRAM_BYTES_MAX,
-  type ProgramOutcome,
-  type ProgramRequest,
-  type ProgramRunner,
-  type Programs,
   type RunningWait,
+  TRANSACTION_BYTES_MAX,
+  type TransactionOutcome,
+  type TransactionRequest,
+  type TransactionRunner,
+  type Transactions,
   type WaitRequest,
 } from '../../protocol/execution.ts';
 import { refuseDropped } from '../../protocol/keyspace.ts';
@@ -44,7 +44,7 @@ import { extraMs, transferMs } from '../load/admission.ts';
 import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { BlockedPrograms } from './blocked-commands.ts';
+import { BlockedCommands } from './blocked-commands.ts';
 import { respondToCheck } from './check.ts';
 import { Driver } from './driver.ts';
 import { Forwarding } from './forwarding.ts';
@@ -92,7 +92,7 @@ type Submission = Pick<
   readonly stream?: CommandStream | undefined;
 };
 
-export class ReplicatedLog implements Programs {
+export class ReplicatedLog implements Transactions {
   readonly counters = createLogCounters();
   readonly #context: ReplicationContext;
   readonly #driver: Driver;
@@ -102,8 +102,8 @@ export class ReplicatedLog implements Programs {
   readonly #leaders: Leaders;
   readonly #forwarding: Forwarding;
   readonly #router: Router;
-  readonly #blocked: BlockedPrograms;
-  #runner: ProgramRunner | undefined;
+  readonly #blocked: BlockedCommands;
+  #runner: TransactionRunner | undefined;
 
   constructor(context: ReplicationContext, { clocks, merger }: LogDependencies) {
     // The origin of this clock is random, and differs after each start.
@@ -143,7 +143,7 @@ export class ReplicatedLog implements Programs {
         return this.#shortage(group, command, options.home) === undefined;
       },
     });
-    this.#blocked = this.#createBlockedPrograms(context, replies.sender);
+    this.#blocked = this.#createBlockedCommands(context, replies.sender);
     this.#context = context;
     this.#driver = driver;
     this.#recovery = recovery;
@@ -200,21 +200,21 @@ export class ReplicatedLog implements Programs {
     return !this.#shortage(group, { kind: 'write', slot, request }, home);
   }
 
-  setRunner(runner: ProgramRunner): void {
+  setRunner(runner: TransactionRunner): void {
     this.#runner = runner;
   }
 
-  async submit(request: ProgramRequest): Promise<ProgramOutcome> {
-    const { keyspace, slot, program, stream, isSingleRead } = request;
+  async submit(request: TransactionRequest): Promise<TransactionOutcome> {
+    const { keyspace, slot, transaction, stream, isSingleRead } = request;
     refuseDropped(this.#context.view.keyspace(keyspace));
     this.#context.view.refuseOverruled(keyspace);
-    if (program.length > PROGRAM_BYTES_MAX) {
-      const why = `a transaction or script has more than ${PROGRAM_BYTES_MAX} bytes`;
+    if (transaction.length > TRANSACTION_BYTES_MAX) {
+      const why = `a transaction or script has more than ${TRANSACTION_BYTES_MAX} bytes`;
       throw new KvorumError('VALUE_TOO_LARGE', why, 'Nothing was written. Send less at a time.');
     }
     this.#context.traffic.note(slot);
-    const command = { kind: 'program', slot, program } as const;
-    const moreMs = (request.extraMs ?? 0) + transferMs(program.length);
+    const command = { kind: 'transaction', slot, transaction } as const;
+    const moreMs = (request.extraMs ?? 0) + transferMs(transaction.length);
     const submission = { command, keyspace, stream, isSingleRead, extraMs: moreMs };
     const result = await this.#run(submission);
     return result.kind === 'executed' ? result : this.#failureOf(submission, result);
@@ -236,22 +236,25 @@ export class ReplicatedLog implements Programs {
     return this.#blocked.wait(request);
   }
 
-  #createBlockedPrograms({ clock }: ReplicationContext, sender: number): BlockedPrograms {
-    return new BlockedPrograms({
+  #createBlockedCommands({ clock }: ReplicationContext, sender: number): BlockedCommands {
+    return new BlockedCommands({
       ...{ clock, sender },
-      start: ({ keyspace, program, slot }, { ms, ...wait }) => {
-        // A cancellation has no program, and must not fail.
-        if (program.length > 0) refuseDropped(this.#context.view.keyspace(keyspace));
+      start: ({ keyspace, transaction, slot }, { ms, ...wait }) => {
+        // A cancellation has no transaction, and must not fail.
+        if (transaction.length > 0) refuseDropped(this.#context.view.keyspace(keyspace));
         const { promise, resolve } = Promise.withResolvers<ProposalResult>();
-        const command = { kind: 'program', slot, program, wait } as const;
+        const command = { kind: 'transaction', slot, transaction, wait } as const;
         return {
           proposal: this.#enqueue({ command, keyspace, extraMs: ms }, resolve),
           result: promise,
         };
       },
-      outcomeOf: ({ keyspace, program, slot }, result) => {
+      outcomeOf: ({ keyspace, transaction, slot }, result) => {
         if (result.kind === 'executed') return result;
-        return this.#failureOf({ command: { kind: 'program', slot, program }, keyspace }, result);
+        return this.#failureOf(
+          { command: { kind: 'transaction', slot, transaction }, keyspace },
+          result,
+        );
       },
     });
   }

@@ -55,9 +55,10 @@ export class ReplyFinder {
   async lookUp(group: Group, open: readonly OpenProposal[]): Promise<Proposal[]> {
     const nowMs = this.#context.clock.monotonicMs();
     const proposals = open.map(({ proposal }) => proposal);
-    // Clients of programs may wait longer, because the reply can hold a proposal that was popped.
+    // Clients of transactions may wait longer, because the reply can hold a proposal that was
+    // popped.
     const isPatient = ({ command, state }: Proposal) =>
-      command.kind === 'program' && state === 'sent';
+      command.kind === 'transaction' && state === 'sent';
     if (proposals.every((proposal) => proposal.options.deadlineMs <= nowMs && !isPatient(proposal)))
       return proposals;
     for (const proposal of proposals) {

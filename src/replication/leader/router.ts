@@ -278,7 +278,7 @@ export class Router {
 
 /** Returns the approximate size of the encoded command. */
 function sizeOf(command: Command): number {
-  if (command.kind === 'program') return 32 + command.program.length;
+  if (command.kind === 'transaction') return 32 + command.transaction.length;
   if (command.kind === 'pages') return 32 + sizeOfTask(command.task);
   if (command.kind === 'write') {
     return 32 + command.request.key.length + carriedBytesOf(command.request);

@@ -1,5 +1,5 @@
-// A write set as one run of a program sees it (protocol/execution.ts). It admits each slot that the
-// program uses beyond its first.
+// A write set as one run of a transaction sees it (protocol/execution.ts). It admits each slot that
+// the transaction uses beyond its first.
 
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
@@ -19,8 +19,8 @@ import type { WriteSet } from './write-set.ts';
 
 type Partitioning = ReplicationContext['partitioning'];
 
-/** What the programs of one batch share. */
-export interface ProgramSetting {
+/** What the transactions of one batch share. */
+export interface TransactionSetting {
   readonly partitioning: Partitioning;
   readonly reads: BatchReads;
   /** See BatchSetting. */
@@ -36,18 +36,18 @@ interface SlotKey {
   readonly key: Buffer;
 }
 
-export class ProgramExecution implements Execution {
+export class TransactionExecution implements Execution {
   readonly keyspace: Keyspace;
   readonly nowMs: number;
   readonly laterCommandCount: number;
-  readonly #setting: ProgramSetting;
+  readonly #setting: TransactionSetting;
   readonly #writeSet: WriteSet;
   readonly #home: Slot;
   #isDeclined = false;
   #admission: ReturnType<Partitioning['admit']> | 'unasked' = 'unasked';
 
   constructor(
-    setting: ProgramSetting,
+    setting: TransactionSetting,
     writeSet: WriteSet,
     { home, laterCommandCount }: { home: Slot; laterCommandCount: number },
   ) {

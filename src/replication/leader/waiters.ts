@@ -1,6 +1,6 @@
-// The blocked commands of one leader. A waiter is a proposal whose program runs after each command
-// that writes one of its keys, in the same batch, until it does not decline. The oldest ticket goes
-// first.
+// The blocked commands of one leader. A waiter is a proposal whose transaction runs after each
+// command that writes one of its keys, in the same batch, until it does not decline. The oldest
+// ticket goes first.
 //
 // A proposal waits for at most a few seconds, and its node then sends it again
 // (blocked-commands.ts). That finds a deposed leader, a moved slot and a key that a plain write has

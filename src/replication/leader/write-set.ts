@@ -22,7 +22,7 @@ import { commandLimits } from '../../datatypes/command-memory.ts';
 import { type CollectionId, sizeOfValue } from '../../datatypes/envelope.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
-import { PROGRAM_BYTES_MAX } from '../../protocol/execution.ts';
+import { TRANSACTION_BYTES_MAX } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { ANCHOR, type PageAt, pageKey } from '../../protocol/page-keys.ts';
 import type {
@@ -218,18 +218,18 @@ export class WriteSet implements Author {
   }
 
   /**
-   * Applies a write. The writes of a program depend on everything that it has read, so none of them
-   * is blind. Throws the errors of decide() and nextObject(), and has then changed nothing.
+   * Applies a write. The writes of a transaction depend on everything that it has read, so none of
+   * them is blind. Throws the errors of decide() and nextObject(), and has then changed nothing.
    */
   write(
     slot: Slot,
     request: WriteRequest,
-    isInProgram: boolean,
+    isInTransaction: boolean,
   ): Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }> {
     const { coverage, keyspace, writeReceipt } = this.#options;
     const read = this.#read(slot, request.key);
     const known = this.#settled(read);
-    const isExact = coverage === 'all' || (isInProgram && coverage === 'all-but-sloppy');
+    const isExact = coverage === 'all' || (isInTransaction && coverage === 'all-but-sloppy');
     const decideOn = isExact ? decide : decideOnStaleCopy;
     const shown = this.#asDecidedOn(read, known, request);
     const decision = decideOn(keyspace, shown, request, this.nowMs);
@@ -240,7 +240,7 @@ export class WriteSet implements Author {
     const { condition, context: seen } = request;
     const isBehind = condition === 'unchanged' && seen && !descends(known.context, seen);
     const ownOrder = isBehind ? 'blind' : orderOf(request, previous, coverage);
-    const order = isInProgram && !isMiss ? 'derived' : ownOrder;
+    const order = isInTransaction && !isMiss ? 'derived' : ownOrder;
     // The merged value replaces all siblings, so none of them is rewritten with a new expiry.
     const effect = shown === known ? decision.effect : undefined;
     const isCollection = request.change.kind === 'put' ? request.change.isCollection : undefined;
@@ -319,7 +319,7 @@ export class WriteSet implements Author {
     const siblings = [{ dot, time, expiresAt: 0, isTombstone: bytes === undefined, value }];
     const object = { context: written === undefined ? mergeVectors(seen, [dot]) : seen, siblings };
     const size = value.length + PAGE_METADATA_BYTES + CONTEXT_ENTRY_BYTES_MAX * seen.length;
-    if (size > PROGRAM_BYTES_MAX) throw this.#fail(`writes an element of ${size} bytes`);
+    if (size > TRANSACTION_BYTES_MAX) throw this.#fail(`writes an element of ${size} bytes`);
     const isNew = page.id > this.start && page.id <= this.position;
     this.#record(name, { at, object, encoded: undefined, bytes: size, isNew, checkpoint: 0 });
   }
@@ -354,7 +354,7 @@ export class WriteSet implements Author {
     let [position, w] = [this.start + 1, new ByteWriter()];
     for (const [name, { at, bytes, isNew, object }] of this.#writes) {
       if (!isNew) continue;
-      if (w.length >= AHEAD_ENTRY_BYTES || w.length + bytes > PROGRAM_BYTES_MAX) {
+      if (w.length >= AHEAD_ENTRY_BYTES || w.length + bytes > TRANSACTION_BYTES_MAX) {
         yield { position, items: w.view() };
         [position, w] = [position + 1, new ByteWriter()];
       }
@@ -542,7 +542,7 @@ export class WriteSet implements Author {
     const before = this.#writes.get(name);
     const otherBytes = this.bytes - this.#newPageBytes;
     const used = written.isNew ? this.#newPageBytes : otherBytes - this.#bytesBefore;
-    const max = written.isNew ? NEW_PAGE_BYTES_MAX : PROGRAM_BYTES_MAX;
+    const max = written.isNew ? NEW_PAGE_BYTES_MAX : TRANSACTION_BYTES_MAX;
     if (used + sizeOf(written) - sizeOf(before) > max)
       throw this.#fail(`writes more than ${max} bytes`);
     written.checkpoint = this.#checkpoint;

@@ -25,7 +25,7 @@ const NO_STORE = {
     status: () => ({ members: [], owners: [], self: '' }),
   },
   wallMs: () => 0,
-  programs: { setRunner: () => undefined },
+  transactions: { setRunner: () => undefined },
   gate: new TestGate(),
   servers: new ServerLink(),
 } as unknown as Store;

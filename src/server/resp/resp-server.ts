@@ -197,7 +197,7 @@ class ListeningServer implements RespServer, RespServerInfo {
         handleServerRequest(this, request)
       );
     });
-    options.store.programs.setRunner(executorOf(this, options.store, options.log));
+    options.store.transactions.setRunner(executorOf(this, options.store, options.log));
     this.#notices = new SlotNotices(options.store);
     this.ownSlots = new OwnSlots(options.store);
     this.blockedClients = new BlockedClients(servers, options.clock);

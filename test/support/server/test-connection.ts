@@ -95,7 +95,7 @@ export class TestConnection {
     this.server.clock = { ...nodeClock(), wallMs: () => store.wallMs() };
     this.server.ownSlots = new OwnSlots(store);
     this.server.node = store;
-    store.programs.setRunner(executorOf(this.server, store, silentLog));
+    store.transactions.setRunner(executorOf(this.server, store, silentLog));
   }
 
   /** Runs one line with the quoting rules of inline commands. */

@@ -17,8 +17,8 @@ import {
   type ListRequest,
   NO_FAST_PATH,
   NO_LIMITS,
-  type ProgramOutcome,
   type Store,
+  type TransactionOutcome,
   type WriteOutcome,
   type WriteRequest,
 } from '../../../src/node/store.ts';
@@ -42,8 +42,8 @@ export class NodeStore extends StartingStore {
   #started: Promise<Node> | undefined;
   #inFlight = 0;
   #isRunning = false;
-  /** Settles when the program ends that waits for the server's real timers or threads. */
-  #waitingProgram: Promise<unknown> | undefined;
+  /** Settles when the transaction ends that waits for the server's real timers or threads. */
+  #waitingTransaction: Promise<unknown> | undefined;
 
   /** `settings` apply to both keyspaces. */
   constructor(settings: Partial<Keyspace> = {}) {
@@ -56,17 +56,17 @@ export class NodeStore extends StartingStore {
     super(cluster.topology, cluster.topology.members[0] as ClusterMember, () => this.nowMs);
     this.#world = world;
     this.#cluster = cluster;
-    const { setRunner } = this.programs;
-    this.programs.setRunner = (runner) => {
-      setRunner((program, execution) => this.#holdWorldDuring(runner(program, execution)));
+    const { setRunner } = this.transactions;
+    this.transactions.setRunner = (runner) => {
+      setRunner((transaction, execution) => this.#holdWorldDuring(runner(transaction, execution)));
     };
-    this.programs.submit = async (request) => {
-      const injected = this.nextWrites.shift() as ProgramOutcome | undefined;
-      return injected ?? (await this.#runNow((node) => node.programs.submit(request)));
+    this.transactions.submit = async (request) => {
+      const injected = this.nextWrites.shift() as TransactionOutcome | undefined;
+      return injected ?? (await this.#runNow((node) => node.transactions.submit(request)));
     };
-    const { wait } = this.programs;
+    const { wait } = this.transactions;
     // Virtual time runs on, so a wait with a timeout ends at once.
-    this.programs.wait = (request) => {
+    this.transactions.wait = (request) => {
       const { outcome, cancel } = wait(request);
       return { outcome: this.#run(() => outcome), cancel };
     };
@@ -140,8 +140,8 @@ export class NodeStore extends StartingStore {
 
   #holdWorldDuring(result: MaybePromise<Buffer>): MaybePromise<Buffer> {
     if (!(result instanceof Promise)) return result;
-    this.#waitingProgram = Promise.allSettled([result]).then(() => {
-      this.#waitingProgram = undefined;
+    this.#waitingTransaction = Promise.allSettled([result]).then(() => {
+      this.#waitingTransaction = undefined;
     });
     return result;
   }
@@ -150,8 +150,10 @@ export class NodeStore extends StartingStore {
     if (this.#isRunning) return;
     this.#isRunning = true;
     while (this.#inFlight > 0) {
-      await this.#world.runUntil(() => this.#inFlight === 0 || this.#waitingProgram !== undefined);
-      await this.#waitingProgram;
+      await this.#world.runUntil(
+        () => this.#inFlight === 0 || this.#waitingTransaction !== undefined,
+      );
+      await this.#waitingTransaction;
     }
     this.#isRunning = false;
   }

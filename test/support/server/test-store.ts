@@ -33,13 +33,13 @@ import {
   NO_LIMITS,
   type OwnedRange,
   type PreparedReplies,
-  type ProgramOutcome,
-  type ProgramRequest,
-  type ProgramRunner,
-  type Programs,
   type Route,
   type Store,
   type StoredPages,
+  type TransactionOutcome,
+  type TransactionRequest,
+  type TransactionRunner,
+  type Transactions,
   type WriteOk,
   type WriteOutcome,
   type WriteReceipt,
@@ -128,17 +128,17 @@ export class TestStore implements Store, ClusterInfo {
   #entries = this.keyspaces.map(() => new Map<string, StoredEntry>());
 
   readonly #pages = new Map<string, Buffer>();
-  #runner: ProgramRunner | undefined;
-  #lastProgram: Promise<unknown> = Promise.resolve();
-  readonly programs: Programs = {
+  #runner: TransactionRunner | undefined;
+  #lastTransaction: Promise<unknown> = Promise.resolve();
+  readonly transactions: Transactions = {
     setRunner: (runner) => {
       this.#runner = runner;
     },
     // Waiters are a part of the log, so sim/redis/ tests them.
     wait: () => ({ outcome: Promise.resolve({ kind: 'waited' }), cancel: () => undefined }),
     submit: (request) => {
-      const outcome = this.#lastProgram.then(() => this.#execute(request));
-      this.#lastProgram = Promise.allSettled([outcome]);
+      const outcome = this.#lastTransaction.then(() => this.#execute(request));
+      this.#lastTransaction = Promise.allSettled([outcome]);
       return outcome;
     },
   };
@@ -188,9 +188,13 @@ export class TestStore implements Store, ClusterInfo {
     return { kind: 'ok', dot, context: [], previous, receipt: this.receipt() };
   }
 
-  async #execute({ keyspace, program, slot: firstSlot }: ProgramRequest): Promise<ProgramOutcome> {
+  async #execute({
+    keyspace,
+    transaction,
+    slot: firstSlot,
+  }: TransactionRequest): Promise<TransactionOutcome> {
     const injected = this.nextWrites.shift();
-    if (injected) return injected as ProgramOutcome;
+    if (injected) return injected as TransactionOutcome;
     const held = this.#entries[keyspace]!;
     const undoSteps: (() => unknown)[] = [];
     const undoTo = (length: number) => {
@@ -213,7 +217,7 @@ export class TestStore implements Store, ClusterInfo {
       decline: () => undoTo(0),
     };
     try {
-      const result = await this.#runner!(program, execution);
+      const result = await this.#runner!(transaction, execution);
       return {
         kind: 'executed',
         result,

@@ -2,7 +2,8 @@
 //
 // Only a few parameters can be changed, and a change applies to all nodes
 // (session/shared-settings.ts, and for `maxmemory` Store.limits). Any parameter may be "set" to the
-// value that it has, because many programs state what they rely on: `CONFIG SET appendonly yes`.
+// value that it has, because many transactions state what they rely on: `CONFIG SET appendonly
+// yes`.
 
 import { parseClientGlob } from '../../../base/glob.ts';
 import { INT64_MAX, integer64 } from '../../../base/integer64.ts';

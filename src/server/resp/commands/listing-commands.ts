@@ -1,4 +1,4 @@
-// KV.KEYSPACES and KV.SCAN list the contents of a cluster, for programs that copy all of it.
+// KV.KEYSPACES and KV.SCAN list the contents of a cluster, for transactions that copy all of it.
 //
 //   KV.KEYSPACES                              → [number, name, keys] of each keyspace
 //   KV.SCAN cursor [COUNT n] [MATCH pattern] [SLOTS from to]

@@ -5,13 +5,13 @@ import { type Claim, CommandOrder, type ScheduledCommand } from './command-order
 
 /**
  * Parses a claim: `r a` reads key a, `w a` writes it, and `o a` is an ordered command on it. `b` is
- * a barrier, `p` a program, `f` a free command and `q` a queued command.
+ * a barrier, `p` a transaction, `f` a free command and `q` a queued command.
  */
 function claimOf(text: string): Claim {
   const [kind, ...keys] = text.split(' ');
   if (kind === 'b') return { kind: 'barrier' };
   if (kind === 'f') return { kind: 'free' };
-  if (kind === 'p') return { kind: 'program' };
+  if (kind === 'p') return { kind: 'transaction' };
   if (kind === 'q') return { kind: 'queued' };
   const effect = kind === 'r' ? 'read' : kind === 'o' ? 'ordered' : 'write';
   return { kind: 'keyed', effect, keys: keys.map((key) => Buffer.from(key)) };

@@ -10,12 +10,12 @@
 //   be retried or written by another node.
 // - ordered (INCR): keyed, but consecutive commands share a group, because they go to the leader
 //   one behind the other (session/command-sequence.ts).
-// - program (MULTI, EXEC, EVAL): may use any key, and goes to the leader in the same way. It waits
-//   for all earlier commands that do not, and all later commands that do not wait for it.
+// - transaction (MULTI, EXEC, EVAL): may use any key, and goes to the leader in the same way. It
+//   waits for all earlier commands that do not, and all later commands that do not wait for it.
 // - barrier (SCAN, SELECT, AUTH): waits until all earlier commands have finished; all later
 //   commands wait until it has finished.
 // - free (PING, CLIENT REPLY): starts after all earlier commands have started, and before any later
-//   command starts. Only a queued command (after MULTI, or rejected) may overtake a program.
+//   command starts. Only a queued command (after MULTI, or rejected) may overtake a transaction.
 //
 // A command can also be blocked by something outside this order, namely earlier requests on the
 // fast path. It keeps its position, and does not start before unblock() is called.
@@ -26,7 +26,7 @@ import { KeyGroups } from './key-groups.ts';
 export type Claim =
   | { readonly kind: 'keyed'; readonly effect: Effect; readonly keys: readonly Buffer[] }
   | { readonly kind: 'barrier' }
-  | { readonly kind: 'program' }
+  | { readonly kind: 'transaction' }
   | { readonly kind: 'free' }
   | { readonly kind: 'queued' };
 
@@ -72,11 +72,11 @@ export class CommandOrder<Item> {
   #held: ScheduledCommand<Item>[] = [];
   #unfinished = 0;
   #waiting = 0;
-  /** Number of admitted commands that are neither ordered nor programs. */
+  /** Number of admitted commands that are neither ordered nor transactions. */
   #unordered = 0;
-  /** Number of programs that are admitted, and that are admitted or held. */
-  #admittedPrograms = 0;
-  #programs = 0;
+  /** Number of transactions that are admitted, and that are admitted or held. */
+  #admittedTransactions = 0;
+  #transactions = 0;
   #isBarrierRunning = false;
 
   /** `seed` seeds the hash table and must not be guessable by clients. */
@@ -96,13 +96,13 @@ export class CommandOrder<Item> {
 
   /** Whether a command on this key would start at once, whatever its effect. */
   isKeyFree(key: Buffer): boolean {
-    if (this.#isBarrierRunning || this.#held.length > 0 || this.#programs > 0) return false;
+    if (this.#isBarrierRunning || this.#held.length > 0 || this.#transactions > 0) return false;
     return this.#lastGroups.find(keyHash(key)) === undefined;
   }
 
   /** Whether a command on this key would wait for a leader unless it went to the leader too. */
   isBehindLeader(key: Buffer): boolean {
-    return this.#programs > 0 || this.#lastGroups.find(keyHash(key))?.effect === 'ordered';
+    return this.#transactions > 0 || this.#lastGroups.find(keyHash(key))?.effect === 'ordered';
   }
 
   /**
@@ -117,7 +117,7 @@ export class CommandOrder<Item> {
       isBlocked,
       waitsFor: 0,
     };
-    if (claim.kind === 'program') this.#programs++;
+    if (claim.kind === 'transaction') this.#transactions++;
     if (this.#held.length > 0 || !this.#isAdmissible(scheduled)) this.#held.push(scheduled);
     else scheduled.mayStart = this.#admit(scheduled);
     return scheduled;
@@ -127,7 +127,7 @@ export class CommandOrder<Item> {
   finish(scheduled: ScheduledCommand<Item>): readonly ScheduledCommand<Item>[] {
     let ready: readonly ScheduledCommand<Item>[] = NOTHING;
     this.#count(scheduled.claim, -1);
-    if (scheduled.claim.kind === 'program') this.#programs--;
+    if (scheduled.claim.kind === 'transaction') this.#transactions--;
     if (scheduled.claim.kind === 'barrier') this.#isBarrierRunning = false;
     for (const group of scheduled.groups) {
       if (--group.unfinished === 0) ready = this.#promoteNextGroup(group, ready);
@@ -159,16 +159,17 @@ export class CommandOrder<Item> {
 
   #isAdmissible({ claim, isBlocked }: ScheduledCommand<Item>): boolean {
     if (this.#isBarrierRunning) return false;
-    if (claim.kind === 'keyed') return claim.effect === 'ordered' || this.#admittedPrograms === 0;
+    if (claim.kind === 'keyed')
+      return claim.effect === 'ordered' || this.#admittedTransactions === 0;
     if (isBlocked || this.#waiting > 0) return false;
-    if (claim.kind === 'program') return this.#unordered === 0;
-    if (claim.kind === 'free') return this.#admittedPrograms === 0;
+    if (claim.kind === 'transaction') return this.#unordered === 0;
+    if (claim.kind === 'free') return this.#admittedTransactions === 0;
     return claim.kind === 'queued' || this.#unfinished === 0;
   }
 
   #count(claim: Claim, change: 1 | -1): void {
     this.#unfinished += change;
-    if (claim.kind === 'program') this.#admittedPrograms += change;
+    if (claim.kind === 'transaction') this.#admittedTransactions += change;
     else if (claim.kind !== 'keyed' || claim.effect !== 'ordered') this.#unordered += change;
   }
 

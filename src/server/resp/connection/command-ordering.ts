@@ -1,14 +1,14 @@
 // Tells which commands can keep their order by going to the leader one behind the other
 // (session/command-sequence.ts), instead of waiting for the replies to earlier commands. Apart from
-// programs, such a command makes exactly one request for one key.
+// transactions, such a command makes exactly one request for one key.
 
 import type { ServerCommand } from '../session/client-call.ts';
 
 /**
  * `leader`: the command goes to the leader anyway. `optional`: it needs no leader, but takes that
- * path behind other such commands. `program`: it may use any keys, or begins a transaction.
+ * path behind other such commands. `transaction`: it may use any keys, or begins a transaction.
  */
-export type Ordering = 'leader' | 'optional' | 'program';
+export type Ordering = 'leader' | 'optional' | 'transaction';
 
 const ORDERINGS = new Map<string, Ordering>([
   ...each('leader', 'incr decr incrby decrby incrbyfloat append setrange setbit bitfield'),
@@ -16,7 +16,7 @@ const ORDERINGS = new Map<string, Ordering>([
   ...each('leader', 'expire pexpire expireat pexpireat persist'),
   ...each('optional', 'get set setex psetex strlen getrange substr exists type'),
   ...each('optional', 'getbit bitcount bitpos bitfield_ro ttl pttl expiretime pexpiretime'),
-  ...each('program', 'multi exec msetnx eval evalsha eval_ro evalsha_ro fcall fcall_ro'),
+  ...each('transaction', 'multi exec msetnx eval evalsha eval_ro evalsha_ro fcall fcall_ro'),
 ]);
 /** With these options, SET depends on the previous value. */
 const DEPENDENT_OPTIONS = ['nx', 'xx', 'get', 'keepttl'];
@@ -32,9 +32,9 @@ export function orderingOf(command: ServerCommand, args: readonly Buffer[]): Ord
   if (run?.isOnLeader)
     return keys.first > 0 && keys.last === keys.first && !keys.countAt && !keys.find
       ? 'leader'
-      : 'program';
+      : 'transaction';
   const ordering = ORDERINGS.get(name);
-  if (ordering === undefined || ordering === 'program') return ordering;
+  if (ordering === undefined || ordering === 'transaction') return ordering;
   if (keys.last === -1 && args.length > 2) return undefined;
   if (name === 'getex' && args.length === 2) return 'optional';
   return name === 'set' && args.length > 3 ? orderingOfSet(args) : ordering;

@@ -140,7 +140,7 @@ const COMPARED_KEYS_MAX = 8;
 const ENDS_TRANSACTION = ['exec', 'discard', 'reset'];
 const FREE: Claim = { kind: 'free' };
 const QUEUED: Claim = { kind: 'queued' };
-const PROGRAM: Claim = { kind: 'program' };
+const TRANSACTION: Claim = { kind: 'transaction' };
 const BARRIER: Claim = { kind: 'barrier' };
 /**
  * Entries whose replies are written are removed from the front of the queue in batches of this
@@ -747,8 +747,8 @@ export class Pipeline {
    */
   #claimOf({ command, args, ticket }: Pending): Claim {
     if (command === undefined || (this.#isQueueing && command.name !== 'multi')) return QUEUED;
-    const isProgram = orderingOf(command, args) === 'program';
-    if (isProgram) return ticket === undefined ? BARRIER : PROGRAM;
+    const isTransaction = orderingOf(command, args) === 'transaction';
+    if (isTransaction) return ticket === undefined ? BARRIER : TRANSACTION;
     if (ticket !== undefined)
       return { kind: 'keyed', effect: 'ordered', keys: keysOf(command, args) };
     if (isBarrier(command)) return BARRIER;

@@ -50,7 +50,7 @@ async function awaitKeys(call: ClientCall, first: BlockedReply): Promise<Reply> 
         { ...call, args: args.length > 0 ? args : call.args },
         (request) => {
           const limitMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs;
-          wait = store.programs.wait({ ...request, keys, blockedAtMs, timeoutMs: limitMs });
+          wait = store.transactions.wait({ ...request, keys, blockedAtMs, timeoutMs: limitMs });
           if (ending !== undefined) wait.cancel();
           return wait.outcome;
         },

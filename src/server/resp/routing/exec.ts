@@ -29,7 +29,7 @@ export interface ClosedTransaction {
   readonly watched: readonly WatchedKey[];
 }
 
-/** Runs EXEC. Rejects with the errors of Programs.submit and Store.get. */
+/** Runs EXEC. Rejects with the errors of Transactions.submit and Store.get. */
 export async function exec(
   call: ClientCall,
   { transaction, watched }: ClosedTransaction,

@@ -1,5 +1,5 @@
-// Performs the effects of a committed program (commands/transactions/journal.ts) on the client's
-// own node.
+// Performs the effects of a committed transaction (commands/transactions/journal.ts) on the
+// client's own node.
 
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';

@@ -2,9 +2,9 @@
 // request: the leader runs the commands (commands/transactions/executor.ts) and returns their reply
 // and journal.
 //
-// The leader executes nothing else while it runs a program, so it declines a program that would
-// have to wait, such as a slow script. This node then runs the commands itself, on private copies
-// of the keys, and the leader commits the writes if those keys are unchanged. After repeated
+// The leader executes nothing else while it runs a transaction, so it declines a transaction that
+// would have to wait, such as a slow script. This node then runs the commands itself, on private
+// copies of the keys, and the leader commits the writes if those keys are unchanged. After repeated
 // conflicts the leader is told to wait after all, so that a slow script on a busy key cannot
 // starve. So it is for a script with many undeclared keys, each of which would cost this node a
 // round trip, and for a script that uses collections.
@@ -37,18 +37,18 @@ import {
   type TransactionScope,
 } from '../../../commands/transactions/run-commands.ts';
 import {
-  type CommandsProgram,
+  type CommandsMessage,
   decodeResult,
-  encodeProgram,
-  type Program,
-  type ProgramResult,
+  encodeTransaction,
+  type TransactionMessage,
+  type TransactionResult,
 } from '../../../commands/transactions/transaction-codec.ts';
 import { sleep } from '../../../host/host.ts';
 import {
   type CommandStream,
   findKeyspaceByNumber,
   type Keyspace,
-  PROGRAM_BYTES_MAX,
+  TRANSACTION_BYTES_MAX,
   type WaitOutcome,
   type WaitRequest,
   type WriteReceipt,
@@ -81,19 +81,19 @@ export interface AtomicWork {
 }
 
 type SubmitWaiter = (
-  request: Pick<WaitRequest, 'keyspace' | 'slot' | 'program' | 'isReadOnly'>,
+  request: Pick<WaitRequest, 'keyspace' | 'slot' | 'transaction' | 'isReadOnly'>,
 ) => Promise<WaitOutcome>;
 
 /** The result of a waiter that was not served. */
 export const WAITED: Reply = { kind: 'null-array' };
 
 type Attempt =
-  | ProgramResult
+  | TransactionResult
   /** A key that the commands have read on this node changed before the commit. */
   | { readonly kind: 'conflict' }
   | { readonly kind: 'failed'; readonly reply: Reply };
 
-/** Number of conflicts after which the leader runs a slow program itself. */
+/** Number of conflicts after which the leader runs a slow transaction itself. */
 const CONFLICTS_MAX = 2;
 /** The pause after a leader that may wait has declined, during which a topology can arrive. */
 const DECLINE_PAUSE_MS = 100;
@@ -104,11 +104,11 @@ const UNDECLARED_KEYS_MAX = 256;
  * may reject reads when a few hundred are in flight.
  */
 const READ_BATCH_SIZE = 128;
-/** The time that a program gets for each word, about ten times what an idle machine needs. */
+/** The time that a transaction gets for each word, about ten times what an idle machine needs. */
 const MS_PER_WORD = 0.2;
 /**
- * The time that a program gets for each command that its connection has pipelined before it. That
- * is how long a script may run without a pause.
+ * The time that a transaction gets for each command that its connection has pipelined before it.
+ * That is how long a script may run without a pause.
  */
 const MS_PER_EARLIER_COMMAND = 30;
 /** The additional time for a command of the category @slow, which may use whole collections. */
@@ -124,7 +124,7 @@ const KEEPS_DECLINING = replyOf(
     'undeclared key in each run; nothing was done',
 );
 
-/** Runs `work` atomically. Rejects with the errors of Programs.submit and Store.get. */
+/** Runs `work` atomically. Rejects with the errors of Transactions.submit and Store.get. */
 export function runAtomically(call: ClientCall, work: AtomicWork): Promise<Reply> {
   return new AtomicRun(call, work).run();
 }
@@ -217,15 +217,15 @@ class AtomicRun {
 
   #runOnLeader(): MaybePromise<Attempt> {
     if (!this.#suitsLeader) return { kind: 'declined' };
-    const program = this.#toProgram();
-    const bytes = encodeProgram(program);
-    // The writes of a program may be much smaller than its commands.
-    if (bytes.length > PROGRAM_BYTES_MAX && !this.#needsLeader) return { kind: 'declined' };
+    const message = this.#toMessage();
+    const bytes = encodeTransaction(message);
+    // The writes of a transaction may be much smaller than its commands.
+    if (bytes.length > TRANSACTION_BYTES_MAX && !this.#needsLeader) return { kind: 'declined' };
     if (this.#call.isTracked) this.#trackDeclaredKeys();
-    return this.#submit(program, bytes);
+    return this.#submit(message, bytes);
   }
 
-  #toProgram(): CommandsProgram {
+  #toMessage(): CommandsMessage {
     const { isTracked, server, session, store } = this.#call;
     const { commands, isOutOfMemory, multi } = this.#work;
     const journal = this.#journalOptions();
@@ -281,26 +281,26 @@ class AtomicRun {
     }
   }
 
-  async #submit(program: Program, bytes: Buffer): Promise<Attempt> {
+  async #submit(message: TransactionMessage, bytes: Buffer): Promise<Attempt> {
     const { store, ticket } = this.#call;
-    const mayWait = program.kind === 'commands' && program.flags.mayWait;
+    const mayWait = message.kind === 'commands' && message.flags.mayWait;
     const earlier = Math.min(ticket?.countEarlier() ?? 0, this.#call.server.limits.inFlightMax);
     // A script may wait for a thread as long as it may then run.
     const extraMs =
-      Math.floor(program.wordCount * MS_PER_WORD) +
+      Math.floor(message.wordCount * MS_PER_WORD) +
       earlier * MS_PER_EARLIER_COMMAND +
       (mayWait ? 2 * this.#call.server.scripts.slow.limitMs : 0) +
       (this.#work.extraMs ?? 0);
     const keyspace = this.#keyspace.number;
-    const { slot } = program;
+    const { slot } = message;
     const { blocking, isReadOnly, script, multi } = this.#work;
     const isSingleRead = isReadOnly && script === undefined && multi === undefined;
     const submit = (stream?: CommandStream) => {
-      const request = { keyspace, slot, program: bytes, extraMs, stream, isSingleRead };
-      return store.programs.submit(request);
+      const request = { keyspace, slot, transaction: bytes, extraMs, stream, isSingleRead };
+      return store.transactions.submit(request);
     };
     const outcome = await (typeof blocking === 'function'
-      ? blocking({ keyspace, slot, program: bytes, isReadOnly })
+      ? blocking({ keyspace, slot, transaction: bytes, isReadOnly })
       : (ticket?.send(submit) ?? submit()));
     if (outcome.kind === 'waited') return { kind: 'failed', reply: WAITED };
     if (outcome.kind !== 'executed') return { kind: 'failed', reply: this.#failureReply(outcome) };
@@ -311,14 +311,15 @@ class AtomicRun {
     return result;
   }
 
-  /** A program that cannot write fails like a read, which clients retry. */
+  /** A transaction that cannot write fails like a read, which clients retry. */
   #failureReply(outcome: FailedWrite): Reply {
     if (!this.#work.isReadOnly) return writeFailedReply(outcome);
     return leaderReadFailedReply(outcome);
   }
 
   /**
-   * The programs of one slot run one after the other here, so they conflict only with other nodes.
+   * The transactions of one slot run one after the other here, so they conflict only with other
+   * nodes.
    */
   async #runHereAlone(): Promise<Attempt> {
     const { server, ticket } = this.#call;
@@ -367,7 +368,7 @@ class AtomicRun {
     // On this node, the commands register each key with client tracking before they read it.
     this.#trackedKeys = undefined;
     const commit = keys.toCommit();
-    const committed = commit && (await this.#submit(commit, encodeProgram(commit)));
+    const committed = commit && (await this.#submit(commit, encodeTransaction(commit)));
     if (committed?.kind === 'changed') return { kind: 'conflict' };
     return committed?.kind === 'failed' ? committed : { kind: 'done', reply, journal };
   }

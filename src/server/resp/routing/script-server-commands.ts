@@ -7,14 +7,14 @@ import { isMessage } from '../../../commands/command-keys.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { transactionExecutor } from '../../../commands/transactions/executor.ts';
 import type { Log } from '../../../host/host.ts';
-import type { ProgramRunner, Store } from '../../../node/store.ts';
+import type { Store, TransactionRunner } from '../../../node/store.ts';
 import { checkChannelName, reachIn } from '../notify/channels.ts';
 import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import { newSession } from '../session/session.ts';
 
 /** Returns the function that executes the transactions for which this node is the leader. */
-export function executorOf(server: RespServerInfo, store: Store, log: Log): ProgramRunner {
+export function executorOf(server: RespServerInfo, store: Store, log: Log): TransactionRunner {
   const runServerCommand = (call: Call) => {
     // The client is connected to another node, so its commands get a session of their own.
     const account = { ...call.caller.account, name: '' };

@@ -1,6 +1,6 @@
-// The keys of a program that runs on the client's own node, such as a slow script. Each key is read
-// once from a quorum, and writes stay private. Afterwards the leader commits all writes together,
-// unless another client has changed one of the keys (optimistic concurrency control).
+// The keys of a transaction that runs on the client's own node, such as a slow script. Each key is
+// read once from a quorum, and writes stay private. Afterwards the leader commits all writes
+// together, unless another client has changed one of the keys (optimistic concurrency control).
 
 import type { KvorumError } from '../../../base/errors.ts';
 import { hasExpired } from '../../../base/expiry.ts';
@@ -9,7 +9,7 @@ import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { DECLINED, type TransactionKeys } from '../../../commands/call.ts';
 import { type KnownOutcome, versionOf } from '../../../commands/transactions/key-version.ts';
 import type {
-  CommitProgram,
+  CommitMessage,
   CommittedChange,
 } from '../../../commands/transactions/transaction-codec.ts';
 import { checkHeldBytes, commandLimits } from '../../../datatypes/command-memory.ts';
@@ -34,7 +34,7 @@ export interface StagedKeysOptions {
   readonly keyspace: Keyspace;
   /** The slot of the first declared key, if any. */
   readonly slot: Slot | undefined;
-  /** Returns the reason why the program cannot use a second slot, if any. */
+  /** Returns the reason why the transaction cannot use a second slot, if any. */
   crossSlotRefusal(): KvorumError | undefined;
   /** Called with the first slot if none was declared. Reads wait for the result. May throw. */
   onFirstSlot(slot: Slot): Promise<void> | undefined;
@@ -69,8 +69,8 @@ export class StagedKeys implements TransactionKeys {
   /** Whether the run was abandoned because it has used a collection. */
   needsLeader = false;
   /**
-   * The outcome of a read that had no response. The program must not commit then, because a script
-   * stops at such a read, and would leave half of its writes.
+   * The outcome of a read that had no response. The transaction must not commit then, because a
+   * script stops at such a read, and would leave half of its writes.
    */
   unread: NoResponse | undefined;
   /** The error of a read that was rejected, which prevents the commit likewise. */
@@ -85,7 +85,7 @@ export class StagedKeys implements TransactionKeys {
   #undo: Map<StagedKey, KeyState> | undefined;
   /** Number of staged writes, which gives each a unique dot. */
   #writeCount = 0;
-  /** Size of the values in `#keys`. Once it exceeds its limit, the program is rejected. */
+  /** Size of the values in `#keys`. Once it exceeds its limit, the transaction is rejected. */
   #heldBytes = 0;
   #keyCountMax = Number.POSITIVE_INFINITY;
 
@@ -157,10 +157,10 @@ export class StagedKeys implements TransactionKeys {
   }
 
   /**
-   * Returns the program that commits the writes, or undefined if there is nothing to check. Throws
-   * VALUE_TOO_LARGE, or the error of a rejected read.
+   * Returns the transaction that commits the writes, or undefined if there is nothing to check.
+   * Throws VALUE_TOO_LARGE, or the error of a rejected read.
    */
-  toCommit(): CommitProgram | undefined {
+  toCommit(): CommitMessage | undefined {
     if (this.#readError !== undefined) throw this.#readError;
     this.#hold(0);
     const all = [...this.#keys.values()];

@@ -2,7 +2,7 @@
 // them. Each such command takes a ticket when it arrives. It may send its request as soon as all
 // earlier tickets have sent theirs, and the log executes the requests of one stream in that order.
 //
-// A leader may decline a program (server/resp/routing/run-atomically.ts), and then skips the
+// A leader may decline a transaction (server/resp/routing/run-atomically.ts), and then skips the
 // requests that follow it. The sequence recovers by running the tickets that are open at that
 // moment one at a time.
 
@@ -136,7 +136,8 @@ export class CommandSequence {
     outcome: Result,
   ): MaybePromise<Result> {
     if (outcome.isSkipped !== true) return outcome;
-    // The outcome of the declined program may be late or lost, so the skip begins the recovery too.
+    // The outcome of the declined transaction may be late or lost, so the skip begins the recovery
+    // too.
     if (entry.number > this.#serialUntil) this.#beginSerial();
     return this.#send(entry, request);
   }
