@@ -21,7 +21,7 @@ for (const args of COMMANDS) list.add(args, []);
 
 const version = { key: KEY, version: '1:2:0:7', context: [] };
 const head = { slot: 16_383 as Slot, wordCount: 5 };
-const TRANSACTIONS: readonly Transaction[] = [
+const TRANSACTIONS: readonly TransactionMessage[] = [
   {
     kind: 'commands',
     ...{ ...head, otherSlot: 0 as Slot, versions: [version] },

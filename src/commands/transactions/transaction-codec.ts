@@ -35,7 +35,7 @@ interface MessageHead {
 /** A transaction or a single command, for the leader to run. */
 export interface CommandsMessage extends MessageHead {
   readonly kind: 'commands';
-  readonly flags: ProgramFlags;
+  readonly flags: TransactionFlags;
   /** The user's permissions; see PermissionCodec. */
   readonly rights: string;
   /** The checksum of the function libraries that the client's node has. */
