@@ -21,7 +21,7 @@ test('waiters of all nodes are served in their order, also after many renewals',
   );
 });
 
-test('a waiter keeps its place between two of its jobs', async () => {
+test('a waiter keeps its place between two of its proposals', async () => {
   const first = await s.block('n2', 'BLPOP place 0');
   await world.runFor(500);
   const second = await s.block('n1', 'BLPOP place 0');
