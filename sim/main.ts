@@ -11,6 +11,7 @@
 //   npm run sim -- --trees              the pages of collections under all faults; with --moves too
 //   npm run sim -- --redis              clients speak RESP: transactions, scripts, pub/sub, caches
 //   npm run sim -- --serial             strict serializability under all faults; with --moves too
+//   npm run sim -- --raft               random schedules of the Raft model, on one core
 //   npm run sim -- --mutants            puts each known bug into the code; a test or one of --seeds
 //                                       seeds (40) must notice it
 //   npm run sim -- --mutants --write    also records in mutants/killers.json what noticed it
@@ -20,6 +21,8 @@
 import { availableParallelism } from 'node:os';
 import { Command } from 'commander';
 import { messageOf } from '../src/base/errors.ts';
+import { formatCounterexample } from './models/model-search.ts';
+import { searchRandomly } from './models/raft/random-search.ts';
 import { describeKiller, mayBeStale, readKillers, writeKillers } from './mutants/killers.ts';
 import type { Mutant } from './mutants/mutant.ts';
 import { MUTANTS, mutantNamed } from './mutants/mutants.ts';
@@ -41,6 +44,7 @@ interface Options {
   readonly redis?: boolean;
   readonly serial?: boolean;
   readonly trees?: boolean;
+  readonly raft?: boolean;
   readonly mutant?: string;
   readonly mutants?: boolean;
   readonly refresh?: boolean;
@@ -66,6 +70,7 @@ const program = new Command('sim')
   .option('--redis', 'clients speak RESP: transactions, scripts, pub/sub, events and caches')
   .option('--serial', 'check that transactions, scripts and counters are strictly serializable')
   .option('--trees', 'check that collections keep their members and leave no pages behind')
+  .option('--raft', 'check only the Raft core, in its model, and print a short trace of a failure')
   .option('--mutant <name>', 'inject this known bug into the code first')
   .option('--mutants', 'try all known bugs, and print what detected each')
   .option('--refresh', 'find and record the killers that are missing or stale')
@@ -93,7 +98,8 @@ const order: WorkerRequest = {
   isTrees: options.trees,
   ...(options.mutant === undefined ? {} : workerRequestFor(mutantNamed(options.mutant))),
 };
-if (options.mutants) await runMutants(MUTANTS);
+if (options.raft) runRaftModel();
+else if (options.mutants) await runMutants(MUTANTS);
 else if (options.refresh) await runMutants(MUTANTS.filter(needsRefresh));
 else if (options.seed !== undefined) await runOne(Number(options.seed));
 else if (options.mutant !== undefined) await runMutants([mutantNamed(options.mutant)]);
@@ -122,6 +128,21 @@ async function runMany(): Promise<void> {
   };
   await runWorkers({ order, take, done });
   for (const line of [...tally.coverage(), ...tally.summary(seconds())]) console.log(line);
+}
+
+function runRaftModel(): void {
+  const [first, seeds] = options.seed === undefined ? [from, count] : [Number(options.seed), 1];
+  let states = 0;
+  for (let seed = first; seed < first + seeds; seed++) {
+    const run = searchRandomly(seed);
+    states += run.states;
+    if (run.counterexample === undefined) continue;
+    const trace = formatCounterexample(run.shrink(run.counterexample));
+    console.log(`seed ${seed}, ${run.end.members.length} members: ${trace}`);
+    process.exitCode = 1;
+    return;
+  }
+  console.log(`${seeds} seeds from ${first}: ${states} states without a violation`);
 }
 
 function print(report: Report): void {

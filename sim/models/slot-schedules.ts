@@ -3,6 +3,7 @@
 // when deletes are frequent, so the rates vary between runs by a factor of ten.
 
 import { SimRandom } from '../world/sim-random.ts';
+import { EventRates } from './model-search.ts';
 import { type Change, type Quorums, SlotMoves, type Violation } from './slot-moves.ts';
 import { sizeOf } from './slot-node.ts';
 import type { Rule } from './slot-rules.ts';
@@ -63,9 +64,6 @@ const RATES = {
   deliver: [200, 500],
 } as const;
 
-type EventKind = keyof typeof RATES;
-const KINDS = Object.keys(RATES) as EventKind[];
-
 export function runSchedule(seed: number, shape: Shape, without?: Rule): Outcome {
   return new Schedule(seed, shape, without).run();
 }
@@ -74,8 +72,7 @@ class Schedule {
   readonly #random: SimRandom;
   readonly #shape: Shape;
   readonly #model: SlotMoves;
-  readonly #rates: readonly number[];
-  readonly #sum: number;
+  readonly #rates: EventRates<keyof typeof RATES>;
   readonly #lossRate: number;
   readonly #repeatRate: number;
   readonly #cancelRate: number;
@@ -88,8 +85,7 @@ class Schedule {
     this.#shape = shape;
     const first = firstTopology(shape.lists[0] as NodeSet);
     this.#model = new SlotMoves(NODES, first, shape.quorums, without);
-    this.#rates = KINDS.map((kind) => random.pick<number>(RATES[kind]));
-    this.#sum = this.#rates.reduce((sum, rate) => sum + rate);
+    this.#rates = new EventRates(random, RATES);
     this.#lossRate = random.pick([0, 0.1, 0.3, 0.5]);
     this.#repeatRate = random.pick([0.02, 0.1, 0.5]);
     this.#cancelRate = random.pick([0, 0.01, 0.05]);
@@ -108,7 +104,7 @@ class Schedule {
     const model = this.#model;
     const random = this.#random;
     const one = random.between(0, NODES - 1);
-    switch (this.#kind()) {
+    switch (this.#rates.pickKind()) {
       case 'request':
         if (random.chance(0.35)) model.write(one, random.chance(this.#deleteRate));
         else model.read(one);
@@ -149,13 +145,6 @@ class Schedule {
       case 'deliver':
         this.#deliver();
     }
-  }
-
-  #kind(): EventKind {
-    let left = this.#random.unit() * this.#sum;
-    let index = 0;
-    while (left >= (this.#rates[index] as number)) left -= this.#rates[index++] as number;
-    return KINDS[index] as EventKind;
   }
 
   #memberOf(set: NodeSet): number {

@@ -5,100 +5,19 @@ import type { Mutant } from './mutant.ts';
 
 const CHECK = 'src/replication/leader/check.ts';
 const WRITE_SET = 'src/replication/leader/write-set.ts';
-const ELECTION = 'src/raft/election.ts';
 const EXECUTOR = 'src/replication/leader/executor.ts';
-const FOLLOWER = 'src/raft/follower.ts';
 const FORWARDING = 'src/replication/leader/forwarding.ts';
 const HAND_OVER = 'src/replication/leader/hand-over.ts';
-const LEADER = 'src/raft/leader.ts';
 const READS = 'src/replication/leader/batch-reads.ts';
 const STORE = 'src/replication/leader/log-store.ts';
 const BATCH = 'src/replication/leader/batch.ts';
 
 const RAFT: readonly Mutant[] = [
   {
-    name: 'an entry is applied before it is committed',
-    file: 'src/raft/member.ts',
-    text: ' && position <= committed',
-    becomes: '',
-  },
-  {
-    name: 'a term is promised before that is durable',
-    file: ELECTION,
-    text: "{ kind: 'sync', input: { kind: 'reply-synced', ticket, reply } }",
-    becomes: "{ kind: 'reply', ticket, reply }",
-  },
-  {
     name: 'a restart forgets the terms that were promised',
     file: STORE,
     text: 'const header = { term: v.varint(),',
     becomes: 'const header = { term: 0 * v.varint(),',
-  },
-  {
-    name: 'a member votes twice in a term',
-    file: ELECTION,
-    text: 'term <= promisedBy(raft, view)',
-    becomes: 'term < promisedBy(raft, view)',
-  },
-  {
-    name: 'a vote goes to an older log',
-    file: ELECTION,
-    text: ' || !isElectable(raft, last, view))',
-    becomes: ')',
-  },
-  {
-    name: 'a follower accepts entries although it has promised a later term',
-    file: FOLLOWER,
-    text: 'if (term < raft.log.term) return false;',
-    becomes: '',
-  },
-  {
-    name: 'a follower confirms an entry before it is durable',
-    file: FOLLOWER,
-    text: "{ kind: 'sync', input: { kind: 'reply-synced', ticket, reply } }",
-    becomes: "{ kind: 'reply', ticket, reply }",
-  },
-  {
-    name: 'a new leader executes before it has applied an entry of its own term',
-    file: LEADER,
-    text: ' && termOf(applied) === log.term',
-    becomes: '',
-  },
-  {
-    name: 'an entry of an earlier term is committed by counting its copies',
-    file: LEADER,
-    text: 'if (termOf(position) !== raft.log.term) return false;',
-    becomes: '',
-  },
-  {
-    name: 'an entry is trimmed before a majority has applied it',
-    file: LEADER,
-    text: 'Math.min(raft.leader.visible, released)',
-    becomes: 'Math.min(raft.committed, released)',
-  },
-  {
-    name: 'a member with a lost disk counts towards a majority',
-    file: 'src/raft/majority.ts',
-    text: 'if (trusted >= needed) return true;',
-    becomes: 'if (trusted >= 0) return true;',
-  },
-  {
-    name: 'a late trusted reply vouches for the entries of an untrusted reply',
-    file: LEADER,
-    text: 'holders.set(member, trustedMatched >= position);',
-    becomes: 'holders.set(member, trustedMatched > 0);',
-  },
-  {
-    name: 'a leader counts what a member had applied before it lost its disk',
-    file: LEADER,
-    text: '{ matched: 0, trustedMatched: 0, applied: 0 }',
-    becomes: '{}',
-  },
-  {
-    name: 'a leader counts a reply that was in flight when its sender lost its disk',
-    file: LEADER,
-    text: 'if (sent.attempt < follower.attemptMin) return;',
-    becomes: '',
   },
 ];
 
@@ -138,12 +57,6 @@ const EXECUTION: readonly Mutant[] = [
     file: READS,
     text: 'if (logged !== undefined) {',
     becomes: 'if (false) {',
-  },
-  {
-    name: 'a command is acknowledged when it is committed, before it is applied',
-    file: LEADER,
-    text: 'Math.min(byMajority, raft.committed)',
-    becomes: 'raft.committed',
   },
   {
     name: 'a read does not wait for the write that it shows',

@@ -13,6 +13,7 @@ import { PARTITION_MUTANTS } from './partition-mutants.ts';
 import { QUEUE_MUTANTS } from './queue-mutants.ts';
 import { QUORUM_MUTANTS } from './quorum-mutants.ts';
 import { RACE_MUTANTS } from './race-mutants.ts';
+import { RAFT_MUTANTS } from './raft-mutants.ts';
 import { RECLAIM_MUTANTS } from './reclaim-mutants.ts';
 import { REDIS_MUTANTS } from './redis-mutants.ts';
 import { REGRESSION_MUTANTS } from './regression-mutants.ts';
@@ -33,6 +34,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...QUEUE_MUTANTS,
   ...QUORUM_MUTANTS,
   ...RACE_MUTANTS,
+  ...RAFT_MUTANTS,
   ...RECLAIM_MUTANTS,
   ...REDIS_MUTANTS,
   ...REGRESSION_MUTANTS,

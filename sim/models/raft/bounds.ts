@@ -1,0 +1,76 @@
+// The bounds of the exhaustive searches. No search can afford all kinds of events at once, so each
+// has a subject. A prelude leads to a situation that lies too deep for a search from the start.
+
+import type { Bounds } from './exhaustive-search.ts';
+
+/** The candidate wins with one vote, and its requests to the third member are lost. */
+function electionOf(candidate: number, voter: number): string[] {
+  const third = 3 - candidate - voter;
+  const round = [
+    `lose ${candidate}→${third}`,
+    `deliver ${candidate}→${voter}`,
+    `deliver ${voter}→${candidate}`,
+  ];
+  return [`${candidate} campaign`, ...round, ...round];
+}
+
+/** The searches of CI. */
+export const SMALL_BOUNDS: Readonly<Record<string, Bounds>> = {
+  'two candidates compete': { start: 'empty', budget: { campaign: 2 }, delays: 1 },
+  'a leader is replaced after a crash': {
+    start: 'led',
+    budget: { propose: 1, crash: 1, campaign: 1 },
+    delays: 1,
+  },
+  'messages are lost and repeated': {
+    start: 'led',
+    budget: { propose: 1, lose: 1, repeat: 1, tick: 1 },
+    delays: 1,
+  },
+  'a crash loses what is not synced': {
+    start: 'led',
+    budget: { propose: 1, crash: 1, trim: 1 },
+    delays: 1,
+    slowChores: ['apply', 'sync', 'release'],
+  },
+  'a disk is rolled back': { start: 'led', budget: { propose: 1, 'roll-back': 1 }, delays: 0 },
+  'a follower loses the only copy of an object': {
+    start: 'led',
+    prelude: ['0 propose', 'lose 0→2', 'deliver 0→1', 'deliver 1→0', 'deliver 0→1', '1 apply'],
+    budget: { 'lose-disk': 1 },
+    delays: 0,
+    slowChores: ['apply'],
+  },
+  // Figure 8 in Ongaro, Ousterhout: "In Search of an Understandable Consensus Algorithm".
+  'a leader replicates an entry of an earlier term': {
+    start: 'led',
+    prelude: [
+      ...['0 propose', 'lose 0→1', 'lose 0→2', '0 crash'],
+      ...[...electionOf(2, 1), 'lose 2→0', 'lose 2→1', '2 crash'],
+      ...[...electionOf(0, 1), 'lose 0→2'],
+    ],
+    budget: { campaign: 1 },
+    delays: 2,
+  },
+};
+
+/** The searches of the release suite. */
+export const LARGE_BOUNDS: Readonly<Record<string, Bounds>> = {
+  'a disk is lost and a leader replaced': {
+    start: 'led',
+    budget: { propose: 1, 'lose-disk': 1, campaign: 1 },
+    delays: 0,
+  },
+  'two candidates compete, and two messages are delayed': {
+    start: 'empty',
+    budget: { campaign: 2 },
+    delays: 2,
+  },
+  'two entries overtake each other': { start: 'led', budget: { propose: 2 }, delays: 3 },
+  'a leader is replaced while disks are slow': {
+    start: 'led',
+    budget: { propose: 1, crash: 1, campaign: 1 },
+    delays: 0,
+    slowChores: ['sync'],
+  },
+};
