@@ -130,9 +130,9 @@ export class DiskLossGuard {
 
   /** Runs checks serially, so that no check counts a copy that another check destroys. */
   #enqueueCheck(loss: DiskLoss): Promise<boolean> {
-    const turn = this.#lastCheck.then(() => this.#check(loss));
-    this.#lastCheck = turn;
-    return turn;
+    const check = this.#lastCheck.then(() => this.#check(loss));
+    this.#lastCheck = check;
+    return check;
   }
 
   async #check(loss: DiskLoss): Promise<boolean> {

@@ -34,7 +34,7 @@ export interface RaceOptions {
 }
 
 /** Number of races that run concurrently, so that they share batches. */
-const LANES = 12;
+const WORKERS = 12;
 const JITTERY_LINK = { delayMsMean: 0.3, tailChance: 0.05, tailMs: 4 };
 const CLOCK_OFFSET_MS_MAX = 2_000;
 /** The mean time between the starts of two commands: about one round trip with a sync. */
@@ -164,7 +164,7 @@ class RaceRunner {
   }
 
   /**
-   * Runs the items in `LANES` concurrent lanes. `connect(side)` returns the lane's connection for
+   * Runs the items in `WORKERS` concurrent lanes. `connect(side)` returns the worker's connection for
    * that side to a random node.
    */
   async #inLanes<Item, Result>(
@@ -174,13 +174,13 @@ class RaceRunner {
     const cluster = this.#cluster;
     const results: Result[] = [];
     const queue = items.entries();
-    const lane = async () => {
+    const worker = async () => {
       const clients = [0, 1, 2].map(() => cluster.names.map((name) => cluster.connect(name)));
       const connect = (side: number) => this.#random.pick(clients[side] as RedisClient[]);
       for (const [index, item] of queue) results[index] = await run(item, connect);
       for (const client of clients.flat()) client.close();
     };
-    await Promise.all(Array.from({ length: LANES }, lane));
+    await Promise.all(Array.from({ length: WORKERS }, worker));
     return results;
   }
 

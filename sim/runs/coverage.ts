@@ -52,7 +52,7 @@ const COUNTERS: Readonly<Record<string, (metrics: NodeMetrics) => number>> = {
   'a write is not applied': ({ writes }) => writes['not-applied'],
   'a condition fails': ({ writes }) => writes['condition-failed'],
   'a leader is elected': ({ log }) => log.electionsWon,
-  'a turn waits for the disk': ({ log }) => log.reruns.disk,
+  'a batch waits for the disk': ({ log }) => log.reruns.disk,
   'a check finds a newer value': ({ log }) => log.reruns.newer,
   'a command runs without a majority': ({ log }) => log.direct,
   'a context is closed': ({ objects }) => objects.contextsClosed,
