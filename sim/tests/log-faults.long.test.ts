@@ -199,3 +199,19 @@ test('commands fail at once while one member is down and another is rebuilding',
   match(String(outcome.why?.message), /being rebuilt/);
   equal(node('n1').metrics().log.electionsWon, 1);
 });
+
+test('a member whose commit log has failed still reports to a member with a new disk', async () => {
+  const { world, cluster, write, read } = await start(3);
+  equal(await write('n1', appendOf('0')), 'ok');
+  await world.runFor(1_000);
+  world.node('n3').directory.failNextSync();
+  equal(await write('n1', putOf('plain'), 'other'), 'ok');
+  await world.runUntil(() => cluster.isPoisoned('n3'));
+  cluster.crash('n2');
+  world.node('n2').wipeDisk();
+  await world.settle(cluster.start('n2'));
+  await world.runFor(200);
+  await world.runUntil(() => cluster.slotsRebuilding('n2') === 0);
+  equal(await write('n1', appendOf('1')), 'ok');
+  equal(await read('n2'), '01');
+});

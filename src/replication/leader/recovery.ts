@@ -68,12 +68,14 @@ export class Recovery {
   async report(member: MemberIndex): Promise<Reply> {
     const { context, driver, groups } = this.#dependencies;
     for (const group of groups.all) driver.step(group, { kind: 'resync', member });
-    const states = [...context.logs.logs].flatMap(({ id, state }) => {
-      const isShared = state !== EMPTY_LOG && id.members.includes(member);
-      return isShared ? [{ ...id, ...reportOf(state) }] : [];
+    const shared = [...context.logs.logs].filter(({ id, state }) => {
+      return state !== EMPTY_LOG && id.members.includes(member);
     });
-    // The member votes for no older log, so a crash must not take the reported entries away.
-    await context.engine.whenDurable(context.engine.lastSequence());
+    const states = shared.map(({ id, state }) => ({ ...id, ...reportOf(state) }));
+    // The member votes for no older log, so a crash must not take the reported entries away. The
+    // report waits for no other write, because a failed disk would then keep the member untrusted.
+    const sequence = shared.reduce((last, log) => Math.max(last, log.sequence), 0);
+    await context.engine.whenDurable(sequence);
     return { kind: 'log-states', groups: states };
   }
 
