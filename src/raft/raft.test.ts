@@ -230,3 +230,15 @@ test('a leader forgets what a member with a lost disk has confirmed', () => {
   s.sync(A);
   deepEqual([s.at(A).committed, s.at(A).leader?.visible], [position, position - 1]);
 });
+
+// A member of release 13e39e46 keeps the settled position of a request that its disk has refused,
+// but not the committed position. As a leader, it then sends both.
+test('a follower takes a settled entry for committed', () => {
+  const s = startLed();
+  const position = s.propose(A);
+  s.step(A, { kind: 'flush' });
+  const [ticket] = s.take(A, 'send', B) as [Send];
+  const request = { ...ticket.request, committed: position - 1, settled: position };
+  s.step(B, { kind: 'request', from: A, request, ticket });
+  equal(s.at(B).applied, position);
+});
