@@ -50,3 +50,20 @@ test('a coordinator admits no writes while its own commit log is far behind', as
   for (const each of [client, reader]) each.close();
   await world.settle(cluster.closeAll());
 });
+
+test('a node serves its clients while other nodes fill its slow commit log', async () => {
+  const world = new SimWorld(1);
+  const cluster = await RedisCluster.started(world, 3, { storage: {}, antiEntropyMs: 3_600_000 });
+  world.node('n1').directory.setPace({ syncMs: 5_000 });
+  const [client, loader] = [cluster.connect('n1'), cluster.connect('n2')];
+  const value = 'x'.repeat(1_000_000);
+  for (let count = 0; count < 14; count++) {
+    assert.equal(await world.settle(loader.send('SET', `${count}`, value)), 'OK');
+  }
+  for (let count = 0; count < 3; count++) {
+    assert.equal(await world.settle(client.send('SET', 'small', `${count}`), 60_000), 'OK');
+  }
+  world.node('n1').directory.setPace({ syncMs: 1 });
+  for (const each of [client, loader]) each.close();
+  await world.settle(cluster.closeAll(), 60_000);
+});

@@ -63,7 +63,7 @@ export class RequestMeter<Kind extends string> {
 
   /** Records the start of an admitted request that is part of a batch. */
   begin(bytes: number): void {
-    this.#admission.enterBatch(bytes);
+    this.#admission.enterBatch(this.#class, bytes);
   }
 
   /** Records the end of `count` requests of a batch, which together carried `bytes`. */

@@ -202,8 +202,8 @@ test('reports when all requests that were in flight at a given time have finishe
   const { clock } = world.node('n2').boot();
   const startMs = clock.monotonicMs();
   entered.enter('write', 0);
-  entered.enterBatch(0);
-  entered.enterBatch(0);
+  entered.enterBatch('read', 0);
+  entered.enterBatch('read', 0);
   await world.runFor(10);
   entered.countEarlier();
   const laterMs = clock.monotonicMs();
@@ -248,7 +248,7 @@ test('batched requests take whole permits after a slow batch or a rejection', as
     entered.leaveBatch(1, 0, tookMs, clock.monotonicMs());
     return entered.isFull('write');
   };
-  for (let i = 0; i < 1_000; i++) entered.enterBatch(0);
+  for (let i = 0; i < 1_000; i++) entered.enterBatch('read', 0);
   assert.equal(await isFullAfter(0, 20), false);
   assert.equal(await isFullAfter(0, 300), true);
   assert.equal(await isFullAfter(600, 20), true);

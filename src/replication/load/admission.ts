@@ -17,7 +17,9 @@
 // no more than a few seconds at a time, because an overload may never end.
 //
 // A write can succeed through other replicas before the local commit log has synced it. It then
-// holds no permit, but still takes memory. So no write is admitted while that log is behind.
+// holds no permit, but still takes memory. So while that log is behind, only a small allowance of
+// unsynced writes is admitted. The writes of other nodes can keep the log behind, and without the
+// allowance they would shut out the clients of this node.
 //
 // A process that was paused (SIGSTOP, a suspended machine) finds stale requests on its sockets when
 // it resumes. Their senders may have given up, and other clients may have written since. The node's
@@ -55,6 +57,10 @@ const SLOW_BATCH_MS = 250;
 const HARD_LIMIT_FACTOR = 2;
 /** No further write is admitted while writes with this many bytes of values are in flight. */
 const BYTES_MAX = 64 * 1024 * 1024;
+/** The allowance for writes while the commit log is behind. It is small beside that backlog. */
+const UNSYNCED_BYTES_MAX = 512 * 1024;
+/** Memory of an unsynced write in addition to its value. */
+const WRITE_BYTES = 1_024;
 /** How long background work pauses after a rejection. */
 const COOLDOWN_MS = 1_000;
 /** While rejections go on, background work alternates between these two periods. */
@@ -126,7 +132,7 @@ const SAME_MOMENT_MS = 0.001;
 
 type WatchedEngine = Pick<
   Engine,
-  'isBacklogged' | 'isSyncBehind' | 'durableSequence' | 'whenDurable'
+  'isBacklogged' | 'isSyncBehind' | 'lastSequence' | 'durableSequence' | 'whenDurable'
 >;
 
 export class Admission implements Gate {
@@ -149,6 +155,8 @@ export class Admission implements Gate {
   #refusingSinceMs = 0;
   #onFree: (() => void) | undefined;
   #isAwaitingSync = false;
+  /** The part of UNSYNCED_BYTES_MAX that is in use. */
+  #unsyncedBytes = 0;
   #ticks = 0;
   #awakeMs = Number.POSITIVE_INFINITY;
   #wokeMs = Number.NEGATIVE_INFINITY;
@@ -204,7 +212,7 @@ export class Admission implements Gate {
   /** While the result is true, each sync is treated like a permit that becomes free. */
   #isSyncBehind(): boolean {
     const engine = this.#engine;
-    if (!engine?.isSyncBehind) return false;
+    if (this.#unsyncedBytes < UNSYNCED_BYTES_MAX || !engine?.isSyncBehind) return false;
     if (this.#isAwaitingSync) return true;
     this.#isAwaitingSync = true;
     const onSync = () => {
@@ -213,6 +221,18 @@ export class Admission implements Gate {
     };
     engine.whenDurable(engine.durableSequence() + 1).then(onSync, onSync);
     return true;
+  }
+
+  /** A write that finds the commit log behind uses the allowance until that backlog is synced. */
+  #countUnsynced(bytes: number): void {
+    const engine = this.#engine;
+    if (!engine?.isSyncBehind) return;
+    this.#unsyncedBytes += WRITE_BYTES + bytes;
+    const release = () => {
+      this.#unsyncedBytes -= WRITE_BYTES + bytes;
+      this.#notifyIfFree();
+    };
+    engine.whenDurable(engine.lastSequence()).then(release, release);
   }
 
   get #load(): number {
@@ -255,6 +275,7 @@ export class Admission implements Gate {
     if (this.#inFlight >= permits || isTooMuch) throw this.#recordRejection(kind);
     this.#inFlight += 1;
     this.#bytes += bytes;
+    if (kind === 'write') this.#countUnsynced(bytes);
   }
 
   /** Releases a permit. `bytes` must be the value that was passed to enter(). */
@@ -292,10 +313,11 @@ export class Admission implements Gate {
   }
 
   /** Admits a request to a batch. Call it only if isFull() is false. */
-  enterBatch(bytes: number): void {
+  enterBatch(kind: RequestClass, bytes: number): void {
     this.#inFlight += BATCHED_PERMIT;
     this.#batched += 1;
     this.#bytes += bytes;
+    if (kind === 'write') this.#countUnsynced(bytes);
   }
 
   /** Releases the permits of `count` batched requests that carried `bytes` in total. */
