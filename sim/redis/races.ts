@@ -164,8 +164,8 @@ class RaceRunner {
   }
 
   /**
-   * Runs the items in `WORKERS` concurrent lanes. `connect(side)` returns the worker's connection for
-   * that side to a random node.
+   * Runs the items in `WORKERS` concurrent lanes. `connect(side)` returns the worker's connection
+   * for that side to a random node.
    */
   async #inLanes<Item, Result>(
     items: readonly Item[],
