@@ -276,6 +276,7 @@ export class ReplicaSets {
 
 /** Whether some slots already have another level than `keyspace`, and either level is a name. */
 function changesNamedLevel(view: ClusterView, keyspace: Keyspace): boolean {
+  if (!view.isMigrating) return false;
   const changed = view.slotsWhere((slot) => {
     const own = view.keyspace(keyspace.number, slot);
     const levels = [own.r, own.w, keyspace.r, keyspace.w];
