@@ -3,7 +3,7 @@
 // exact and the same on every machine.
 //
 //   npm run bench -- gossip the preset lan npm run bench -- gossip --preset wan --to 100
-//   npm run bench -- gossip --write updates docs/reference/benchmarks.md and docs/gossip.svg
+//   npm run bench -- gossip --write updates docs/reference/benchmarks.md and gossip.svg
 //
 //   rounds      intervals until all nodes have received a new heartbeat: median of ten heartbeats
 //   half, all   seconds after a node stops until half of the others, or all of them, mark it as
@@ -24,11 +24,11 @@ import { median } from './median.ts';
 const HELP = `npm run bench -- gossip
   --preset lan       or loopback, wan
   --to 1000          the maximum number of nodes
-  --write            writes the results into docs/reference/benchmarks.md and docs/gossip.svg`;
+  --write            writes the results into docs/reference/benchmarks.md and gossip.svg`;
 
 const SIZES = [10, 30, 100, 300, 1_000];
 const LOSS_RATES = [0, 0.05, 0.2];
-const PLOT = fileURLToPath(new URL('../docs/gossip.svg', import.meta.url));
+const PLOT = fileURLToPath(new URL('../docs/reference/gossip.svg', import.meta.url));
 
 /** Node-seconds in which false positives are counted: 1.4 node-hours. */
 const QUIET_NODE_SECONDS = 5_000;

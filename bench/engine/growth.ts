@@ -3,7 +3,7 @@
 //
 //   npm run bench -- growth from 100,000 to 10,000,000 keys npm run bench -- growth --to 1000000
 //   --only kvorum,classic-level
-//   npm run bench -- growth --write updates docs/reference/benchmarks.md and docs/growth.svg
+//   npm run bench -- growth --write updates docs/reference/benchmarks.md and growth.svg
 //
 // Memtables always have their usual size, so the smallest number of keys fits into memory alone.
 // "Cached" means that the cache can hold all data, "uncached" that it can hold a quarter.
@@ -26,11 +26,11 @@ const HELP = `npm run bench -- growth
   --to 10000000      the maximum number of keys
   --only kvorum      a comma-separated list of engines
   --under DIR        the directory for the data; by default the temporary directory
-  --write            writes the results into docs/reference/benchmarks.md and docs/growth.svg`;
+  --write            writes the results into docs/reference/benchmarks.md and growth.svg`;
 
 const SIZES = [100_000, 300_000, 1_000_000, 3_000_000, 10_000_000] as const;
 const SECONDS_MAX = 60;
-const PLOT = fileURLToPath(new URL('../../docs/growth.svg', import.meta.url));
+const PLOT = fileURLToPath(new URL('../../docs/reference/growth.svg', import.meta.url));
 
 interface Cost {
   readonly title: string;
