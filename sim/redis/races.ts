@@ -1,7 +1,7 @@
 // Oracle "no serial order": on a healthy cluster, two commands that race on one key must give the
 // same result as one of their two serial orders. The replies, final values and expiries are
 // compared with those from running the commands sequentially on a single node.
-// redis-difference.test.ts checks that a single node behaves like Redis.
+// test/differential/ checks that a single node behaves like Redis.
 //
 // Healthy means that no node or message is lost. Links have random delays and clocks are skewed, so
 // that each step of one command can fall between any two steps of the other.

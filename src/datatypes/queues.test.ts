@@ -1,5 +1,5 @@
-// Lists and streams on tiny pages, against arrays. server/resp/differential/ compares their
-// commands with redis-server.
+// Lists and streams on tiny pages, against arrays. test/differential/ compares their commands with
+// redis-server.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';

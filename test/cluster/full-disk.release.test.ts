@@ -99,8 +99,8 @@ test('a node with a full disk reports it, serves reads and recovers', PREREQUISI
     for (const text of filler.errors) {
       const [, free] = / disk. (\d+) MB of 110 MB are free on this node's /.exec(text) ?? [];
       // The node rejected writes while the disk still had space. How much of the reserve is used
-      // between two space checks depends on the machine's speed, so space-watch.test.ts asserts in
-      // simulated time that half of the reserve remains.
+      // between two space checks depends on the machine's speed, so space-watch.long.test.ts
+      // asserts in simulated time that half of the reserve remains.
       ok(Number(free) > 0 && Number(free) <= 38, text);
       match(
         text,
