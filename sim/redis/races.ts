@@ -164,7 +164,7 @@ class RaceRunner {
   }
 
   /**
-   * Runs the items in `WORKERS` concurrent lanes. `connect(side)` returns the worker's connection
+   * Runs the items in `WORKERS` concurrent loops. `connect(side)` returns the worker's connection
    * for that side to a random node.
    */
   async #inLanes<Item, Result>(
