@@ -26,7 +26,7 @@ test('a waiter keeps its place between two of its proposals', async () => {
   await world.runFor(500);
   const second = await s.block('n1', 'BLPOP place 0');
   world.network.setLink('n1', 'n2', { delayMsMin: 200 });
-  // The first job has ended after a second, and its node does not know that yet.
+  // The first proposal has ended after a second, and its node does not know that yet.
   await world.runFor(400);
   await s.run('n1', 'RPUSH place a b');
   world.network.healAll();
