@@ -7,11 +7,11 @@
 import { enableCompileCache } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { Command, CommanderError } from 'commander';
+import { badOption, KvorumError } from '../base/errors.ts';
 import { KVORUM_VERSION } from '../base/versions.ts';
 import { adviseOnRedisSetting } from '../config/redis-settings.ts';
 import { EXIT, EXIT_CODES_HELP, exitCodeOf } from './exit-code.ts';
 import { printError } from './output.ts';
-import { badOption, KvorumError } from '../base/errors.ts';
 
 interface CommandRow {
   readonly name: string;

@@ -10,6 +10,7 @@
 
 import { createHash } from 'node:crypto';
 import type { Definitions } from '../../api/maintenance.ts';
+import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { libraryName } from '../../commands/scripts/library-name.ts';
 import {
@@ -21,7 +22,6 @@ import {
 } from './backup-store.ts';
 import type { ClusterKeyspace } from './cluster-copies.ts';
 import { type ManifestFile, readIndex, type StoredPart } from './slot-file.ts';
-import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
 
 export interface Manifest {
   readonly format: 1;

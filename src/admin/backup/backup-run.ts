@@ -5,6 +5,7 @@ import { hasCode, messageOf } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { KVORUM_VERSION } from '../../base/versions.ts';
 import { withCollections } from '../../node/store.ts';
+import { formatRanges, type Progress } from '../progress.ts';
 import {
   type BackupDirectory,
   dataFileName,
@@ -20,7 +21,6 @@ import { isOwnBackup, refuseOtherCluster } from './backup-origin.ts';
 import type { BackupStore, StoreWriter } from './backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
 import { checkFile, hashFile, type ManifestFile, SlotFileWriter } from './slot-file.ts';
-import { formatRanges, type Progress } from '../progress.ts';
 
 /** Counts of the data fetched for a backup. */
 export interface FetchCounts {

@@ -9,8 +9,8 @@
 
 import { readdir, readFile, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { splitInlineWords } from '../../base/inline-words.ts';
 import { badOption, KvorumError } from '../../base/errors.ts';
+import { splitInlineWords } from '../../base/inline-words.ts';
 
 /** Maximum manifest size, enough for ten thousand files. */
 const MANIFEST_BYTES_MAX = 1024 * 1024;

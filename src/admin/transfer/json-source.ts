@@ -1,5 +1,6 @@
 // Reads a JSON file of entries, in UTF-8 or UTF-16.
 
+import { badOption } from '../../base/errors.ts';
 import { ContentDigest } from '../../server/content-digest.ts';
 import { isEntry, isUnsupportedKey, type SourceItem } from './entry.ts';
 import { formatEntryLine, parseEntry } from './json-entries.ts';
@@ -10,7 +11,6 @@ import { PieceJoiner } from './piece-joiner.ts';
 import type { SourceContent } from './source-content.ts';
 import { stagedParts } from './staged-collections.ts';
 import type { StagingArea } from './staging-area.ts';
-import { badOption } from '../../base/errors.ts';
 
 /**
  * Adds the file's entries to `content`. Rejects with BAD_OPTION, which names the line, or with
