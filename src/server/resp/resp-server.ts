@@ -322,6 +322,9 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.settings.close();
     // Other nodes see this node as alive until it has closed everything, so it keeps listening
     // meanwhile.
+    if (Iterator.from(this.sessions()).some(({ notices }) => notices?.how === 'asks-others')) {
+      await sleep(this.clock, this.#notices.untilLeaveMs());
+    }
     if (this.#notices.leave()) {
       await this.#drainClients('asks-others', (session) => this.#notices.notifyOfMove(session));
     }

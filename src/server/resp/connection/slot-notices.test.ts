@@ -104,3 +104,14 @@ test('a client is asked to reconnect unless its connection state would be lost',
   deepEqual(plain.heard[0]?.slice(2), [0, null]);
   deepEqual([...moved.heard, ...watching.heard], []);
 });
+
+test('a node announces its stop half a turn away from the notices of all nodes', () => {
+  const store = new TestStore();
+  const notices = new SlotNotices(store);
+  for (let step = 0; step < 50; step++) {
+    store.nowMs += 130;
+    const waitMs = notices.untilLeaveMs();
+    ok(waitMs >= 0 && waitMs < 1_000);
+    equal(Math.abs(notices.untilTurnMs() - waitMs) % 1_000, 500);
+  }
+});

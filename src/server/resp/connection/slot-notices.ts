@@ -62,6 +62,14 @@ export class SlotNotices {
     return roundMs - ((this.#store.wallMs() - ownMs) % roundMs);
   }
 
+  /**
+   * Returns the milliseconds until this node may announce that it stops. That is midway between two
+   * turns, because another node may be handing slots to a node that has just returned.
+   */
+  untilLeaveMs(): number {
+    return (1.5 * TURN_MS - (this.#store.wallMs() % TURN_MS)) % TURN_MS;
+  }
+
   /** Whether this node has given up slots since the last call. */
   detectMovedSlots(): boolean {
     const tag = this.#store.cluster.ownersTag();
