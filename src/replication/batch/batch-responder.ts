@@ -30,7 +30,15 @@ export class BatchResponder {
   }
 
   /** Resolves when all copies are durable. Throws or rejects if one of them cannot be stored. */
-  storeMany({ keyspace, items }: ItemsRequest): MaybePromise<Reply> {
+  storeMany(request: ItemsRequest): MaybePromise<Reply> {
+    const { stalls } = this.#context;
+    if (!stalls.holdsBatches) return this.#storeAll(request);
+    // Copy the items, because the frame buffer is reused during the wait.
+    const held = { ...request, items: Buffer.from(request.items) };
+    return stalls.stallBatch(held.items.length, () => this.#storeAll(held));
+  }
+
+  #storeAll({ keyspace, items }: ItemsRequest): MaybePromise<Reply> {
     const { rebuild, view } = this.#context;
     const reader = new ItemReader(keyspace, items);
     const storing: StoreProgress = { keyspace: view.keyspace(keyspace), lastSequence: 0 };
@@ -146,7 +154,9 @@ export class BatchResponder {
     durable: MaybePromise<void>,
     single: readonly Promise<OtherCopy | undefined>[],
   ): Promise<Reply> {
-    const others = await Promise.all(single);
+    const storing = Promise.all(single);
+    this.#context.stalls.countItems(single.length, storing);
+    const others = await storing;
     await durable;
     return { kind: 'stored-many', others: others.filter((other) => other !== undefined) };
   }

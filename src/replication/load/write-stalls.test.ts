@@ -2,7 +2,7 @@ import { deepEqual, equal, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { OWNER, put, TestServer } from '../../../test/support/storage/test-engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
-import { STALLED_BYTES_MAX, WriteStalls } from './write-stalls.ts';
+import { ITEMS_IN_PROGRESS_MAX, STALLED_BYTES_MAX, WriteStalls } from './write-stalls.ts';
 
 const OVERLOADED = { code: 'OVERLOADED' };
 
@@ -37,4 +37,25 @@ test('the wait for a hung disk is bounded in bytes and in time', async () => {
   const stalled = Promise.resolve(stalls.run(STALLED_BYTES_MAX, () => write('large')));
   throws(() => stalls.run(1, () => write('small')), OVERLOADED);
   await server.world.settle(rejects(stalled, OVERLOADED), 3_000);
+});
+
+test('a batch waits as a whole, behind stalled writes and many items in progress', async () => {
+  const { server, stalls, write } = await startStalled(10);
+  const items = Promise.withResolvers<void>();
+  stalls.countItems(ITEMS_IN_PROGRESS_MAX, items.promise);
+  equal(stalls.holdsBatches, true);
+  let attempts = 0;
+  const batch = stalls.stallBatch(80, () => ++attempts);
+  await server.settle(Promise.resolve(stalls.run(80, () => write('item'))));
+  equal(attempts, 0);
+  items.resolve();
+  equal(await server.settle(batch), 1);
+  equal(stalls.holdsBatches, false);
+});
+
+test('a batch that finds no room in time is rejected without an attempt', async () => {
+  const { server, stalls } = await startStalled(1e9);
+  stalls.countItems(ITEMS_IN_PROGRESS_MAX, new Promise(() => undefined));
+  const batch = stalls.stallBatch(80, () => 'written');
+  await server.world.settle(rejects(batch, OVERLOADED), 3_000);
 });

@@ -6,8 +6,12 @@
 // The wait is bounded in time and in bytes. The limit on bytes matters on a slow replica, because
 // coordinators do not wait for more than W replicas and keep sending. They store hints for the
 // writes that it rejects.
+//
+// Such a replica also gets batches, whose items it must write one by one while the engine slows
+// writes down. A write in progress takes thirty times the memory of a small item, so batches wait
+// here as a whole while many writes are in progress.
 
-import { hasCode } from '../../base/errors.ts';
+import { hasCode, KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Clock } from '../../host/host.ts';
 import type { Engine } from '../../storage/engine.ts';
@@ -36,6 +40,14 @@ const REQUEST_BYTES = 1_024;
  */
 const POLL_MS = 2;
 
+/** Number of items in progress beyond which further batches wait. */
+export const ITEMS_IN_PROGRESS_MAX = 2_048;
+const NO_ROOM = new KvorumError(
+  'OVERLOADED',
+  'the node receives writes faster than it can store them',
+  'Retry after a short wait.',
+);
+
 interface StalledWrite extends PromiseWithResolvers<unknown> {
   readonly write: () => unknown;
   readonly bytes: number;
@@ -47,7 +59,10 @@ export class WriteStalls {
   readonly #dependencies: WriteStallsDependencies;
   /** The stalled writes, oldest first. */
   readonly #queue: StalledWrite[] = [];
+  /** The stalled batches, oldest first. They follow the writes, among which are their items. */
+  readonly #batches: StalledWrite[] = [];
   #bytes = 0;
+  #itemsInProgress = 0;
   #isPolling = false;
 
   constructor(dependencies: WriteStallsDependencies) {
@@ -68,13 +83,41 @@ export class WriteStalls {
     }
   }
 
-  #stall<T>(error: unknown, carriedBytes: number, write: () => MaybePromise<T>): Promise<T> {
+  /** Whether a batch that arrives must use stallBatch(). */
+  get holdsBatches(): boolean {
+    return (this.#batches.length > 0 || !this.#hasRoomForBatch) && this.#mayRetry(NO_ROOM);
+  }
+
+  get #hasRoomForBatch(): boolean {
+    return this.#queue.length === 0 && this.#itemsInProgress < ITEMS_IN_PROGRESS_MAX;
+  }
+
+  /** Calls `write` when there is room for a batch. Throws or rejects with OVERLOADED. */
+  stallBatch<T>(bytes: number, write: () => MaybePromise<T>): Promise<T> {
+    return this.#stall(NO_ROOM, bytes, write, this.#batches);
+  }
+
+  /** Counts the items of a batch that are written one by one, until `written` settles. */
+  countItems(count: number, written: Promise<unknown>): void {
+    this.#itemsInProgress += count;
+    const end = () => {
+      this.#itemsInProgress -= count;
+    };
+    written.then(end, end);
+  }
+
+  #stall<T>(
+    error: unknown,
+    carriedBytes: number,
+    write: () => MaybePromise<T>,
+    queue = this.#queue,
+  ): Promise<T> {
     if (!this.#mayRetry(error) || this.#bytes >= STALLED_BYTES_MAX) throw error;
     const { clock, requestMs } = this.#dependencies;
     const bytes = REQUEST_BYTES + carriedBytes;
     const untilMs = clock.monotonicMs() + WAIT_SHARE * requestMs;
     const stalled = { ...Promise.withResolvers<unknown>(), write, bytes, untilMs };
-    this.#queue.push(stalled);
+    queue.push(stalled);
     this.#bytes += bytes;
     this.#pollLater();
     return stalled.promise as Promise<T>;
@@ -86,10 +129,11 @@ export class WriteStalls {
   }
 
   #pollLater(): void {
-    if (this.#isPolling || this.#queue.length === 0) return;
+    if (this.#isPolling || this.#queue.length + this.#batches.length === 0) return;
     this.#isPolling = true;
     this.#dependencies.clock.after(POLL_MS, () => {
       this.#retryAll();
+      this.#startBatches();
       this.#isPolling = false;
       this.#pollLater();
     });
@@ -104,6 +148,17 @@ export class WriteStalls {
       this.#queue.shift();
       this.#bytes -= first.bytes;
       void this.#retry(first, isLast);
+    }
+  }
+
+  #startBatches(): void {
+    const nowMs = this.#dependencies.clock.monotonicMs();
+    for (let first = this.#batches[0]; first !== undefined; first = this.#batches[0]) {
+      if (!this.#hasRoomForBatch && nowMs < first.untilMs) return;
+      this.#batches.shift();
+      this.#bytes -= first.bytes;
+      if (this.#hasRoomForBatch) void this.#retry(first, true);
+      else first.reject(NO_ROOM);
     }
   }
 
