@@ -5,6 +5,7 @@
 import { existsSync } from 'node:fs';
 import * as nodeModule from 'node:module';
 import { fileURLToPath } from 'node:url';
+import { applyAllocatorSettings, passAllocatorSettings } from './allocator.js';
 import { isAbleNode, NODE_MIN } from './node-version.js';
 import { endWithNpm, handleSignalsAsInit } from './parent.js';
 
@@ -15,6 +16,8 @@ const SOURCE = fileURLToPath(new URL('../src/cli/kvorum.ts', import.meta.url));
  */
 const COMPILE_CACHE = fileURLToPath(new URL('../../.cache/kvorum', import.meta.url));
 
+if (process.argv[2] === 'start') applyAllocatorSettings();
+if (process.argv[2] === 'dev') passAllocatorSettings();
 handleSignalsAsInit();
 endWithNpm();
 if (existsSync(SOURCE)) {

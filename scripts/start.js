@@ -2,9 +2,11 @@
 // dev`: `npm start -- --nodes 5`.
 
 import { join } from 'node:path';
+import { passAllocatorSettings } from '../bin/allocator.js';
 import { endWithNpm } from '../bin/parent.js';
 import { ROOT } from './checkout.js';
 import { runProgram } from './program.js';
 
 endWithNpm();
+passAllocatorSettings();
 await runProgram(join(ROOT, 'src/cli/kvorum.ts'), ['dev', ...process.argv.slice(2)]);

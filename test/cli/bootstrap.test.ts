@@ -190,3 +190,23 @@ test('a failed installation is explained', async () => {
   match(await explained('npm error code EUSAGE'), /package-lock.json disagree/);
   match(await explained('something else'), /something else[\s\S]*manually/);
 });
+
+test('a node gets the allocator settings, and keeps its process ID', requires('linux'), () =>
+  withDirectory(async (directory) => {
+    const file = join(directory, 'program.mjs');
+    await writeFile(
+      file,
+      `import { readFileSync } from 'node:fs';
+      import { applyAllocatorSettings } from '${BIN}/allocator.js';
+      applyAllocatorSettings();
+      const atStart = readFileSync('/proc/self/environ', 'utf8').split('\\0');
+      const settings = atStart.filter((each) => /^MALLOC_(ARENA|MMAP)/.test(each)).sort();
+      console.log(process.pid, process.execArgv.join(), process.argv[2], ...settings);`,
+    );
+    const env = { MALLOC_ARENA_MAX: '3' };
+    const args = ['--no-addons', file, 'start'];
+    const { pid, stderr, stdout } = spawnSync(process.execPath, args, { env, encoding: 'utf8' });
+    equal(stdout, `${pid} --no-addons start MALLOC_ARENA_MAX=3 MALLOC_MMAP_THRESHOLD_=262144\n`);
+    equal(stderr, '');
+  }),
+);

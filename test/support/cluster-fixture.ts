@@ -19,6 +19,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { ALLOCATOR_SETTINGS } from '../../bin/allocator.js';
 import { type Address, joinAddress } from '../../src/base/ids.ts';
 import { type ConnectionOptions, RespConnection } from '../../src/client/resp-connection.ts';
 import { HTTP_OFFSET, PEER_OFFSET } from '../../src/config/member-list.ts';
@@ -189,7 +190,7 @@ export class RunningNode {
     const start = ['start', ...this.#flags, '--stop-with-parent'];
     const [command = '', ...args] = [...this.site.launcher, ...program, ...start];
     const child = spawn(command, args, {
-      env: { ...cleanEnvironment(), ...this.env },
+      env: { ...ALLOCATOR_SETTINGS, ...cleanEnvironment(), ...this.env },
       stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
     });
     this.#process = child;

@@ -1,0 +1,29 @@
+// Configures the memory allocator of a node. By default, glibc gives each thread an arena of its
+// own, and keeps freed buffers of up to 32 MiB in them, which adds about 35 MB to a busy node. The
+// allocator reads its settings only when a process starts.
+
+/** Settings of the user take precedence. Other C libraries ignore these variables. */
+export const ALLOCATOR_SETTINGS = {
+  MALLOC_ARENA_MAX: '1',
+  MALLOC_MMAP_THRESHOLD_: String(256 * 1024),
+  MALLOC_TRIM_THRESHOLD_: String(4 * 1024 * 1024),
+};
+
+/** Passes the settings to the processes that this process starts. Returns whether any was unset. */
+export function passAllocatorSettings() {
+  const unset = Object.entries(ALLOCATOR_SETTINGS).filter(([name]) => !(name in process.env));
+  Object.assign(process.env, Object.fromEntries(unset));
+  return unset.length > 0;
+}
+
+/**
+ * Replaces this process with the same command under the settings. The process ID and the standard
+ * streams stay, but an IPC channel would be closed, so such a process is left to its parent.
+ */
+export function applyAllocatorSettings() {
+  const mayReplace = process.platform === 'linux' && process.channel === undefined;
+  if (!passAllocatorSettings() || !mayReplace || process.execve === undefined) return;
+  if (process.permission?.has('child') === false) return;
+  const { argv, execArgv, execPath } = process;
+  process.execve(execPath, [execPath, ...execArgv, ...argv.slice(1)], process.env);
+}
