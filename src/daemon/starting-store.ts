@@ -52,6 +52,7 @@ export class StartingStore implements Store {
 
   readonly transactions: Store['transactions'] = {
     submit: async (request) => await this.#requireNode().transactions.submit(request),
+    propose: (request) => this.node?.transactions.propose(request) ?? false,
     wait: (request) => this.#requireNode().transactions.wait(request),
     setRunner: (runner) => {
       this.#runner = runner;

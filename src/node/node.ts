@@ -215,6 +215,7 @@ export class Node implements Store {
     this.transactions = {
       setRunner: (runner) => replicatedLog.setRunner(runner),
       submit: (request) => this.#submit(request),
+      propose: (request) => this.plain.logged.propose(request),
       wait: (request) => replicatedLog.wait(request),
     };
     const meters = { gets: this.#gets, puts: this.#writes };

@@ -44,6 +44,8 @@ export {
 export {
   type Execution,
   type RunningWait,
+  type SingleCommandOutcome,
+  type SingleCommandRequest,
   type StoredPages,
   TRANSACTION_BYTES_MAX,
   type TransactionOutcome,

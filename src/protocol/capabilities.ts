@@ -13,6 +13,8 @@
 export const CAPABILITIES = {
   /** Frame headers with disk states (disk-state.ts). */
   'disk-states': 16,
+  /** Single commands (commands/transactions/single-command.ts). */
+  'single-commands': 21,
   /** Counters whose base is marked as an overwrite (causality/counter-format.ts). */
   'counter-overwrites': 31,
 } as const;

@@ -15,6 +15,7 @@ import type { Pages } from '../datatypes/tree/pages.ts';
 import type { Keyspace } from './keyspace.ts';
 import type {
   CommandStream,
+  Failure,
   GetOutcome,
   NoResponse,
   NotApplied,
@@ -32,6 +33,11 @@ export interface Transactions {
    * VALUE_TOO_LARGE, and any KvorumError that the runner throws; nothing was written then.
    */
   submit(request: TransactionRequest): Promise<TransactionOutcome>;
+  /**
+   * Like submit(), for a single command, and without a promise. Returns false, and does nothing, if
+   * this node is overloaded or a member has a release without single commands.
+   */
+  propose(request: SingleCommandRequest): boolean;
   /**
    * Runs a transaction now and after each write to one of the given keys, until it does not
    * decline. Transactions that wait for the same key run in the order in which they were blocked.
@@ -53,6 +59,19 @@ export interface TransactionRequest {
   /** Whether the transaction is one command that cannot write; see CommandStream.isSequential. */
   readonly isSingleRead?: boolean | undefined;
 }
+
+export interface SingleCommandRequest extends TransactionRequest {
+  /**
+   * Runs the command without the log, if there is no majority when its turn comes. Never rejects.
+   * Undefined if the command must fail then.
+   */
+  readonly runDirectly: (() => Promise<unknown>) | undefined;
+  /** Called once, and never before propose() has returned. */
+  onOutcome(outcome: SingleCommandOutcome): void;
+}
+
+/** `direct`: runDirectly() has finished. `failed`: the error with which submit() would reject. */
+export type SingleCommandOutcome = TransactionOutcome | Failure | { readonly kind: 'direct' };
 
 export interface WaitRequest extends Pick<TransactionRequest, 'keyspace' | 'slot' | 'transaction'> {
   readonly keys: readonly WaitedKey[];
@@ -126,8 +145,12 @@ export interface Execution {
   /**
    * Writes a key, and copies what it keeps of the request. Each write gets its own dot. Throws
    * VALUE_TOO_LARGE, TOO_MANY_SIBLINGS and the error of refusalOf(), and has then changed nothing.
+   * `isAlone` means that the write is the whole transaction, and so depends on no earlier read.
    */
-  write(request: WriteRequest): Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }>;
+  write(
+    request: WriteRequest,
+    isAlone?: boolean,
+  ): Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }>;
   /** Returns the pages of the key's collection, or with NO_PAGES those of a new collection. */
   pagesOf(key: Buffer, id: CollectionId): StoredPages;
   /** Returns the reason why the transaction cannot use keys of the slot, or undefined if it can. */

@@ -5,7 +5,7 @@
 //
 // A command without words stands for a command that the client's own node runs after the commit.
 
-import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter, VARINT_BYTES_MAX } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
 import { slotOf } from '../../ring/slot.ts';
 
@@ -24,8 +24,7 @@ export class CommandList {
   /** Appends a copy of a command. */
   add(args: readonly Buffer[], keys: readonly Buffer[]): void {
     this.wordCount += args.length;
-    this.#writer.varint(args.length);
-    for (const word of args) this.#writer.bytes(word);
+    writeCommand(this.#writer, args);
     for (const key of keys) this.declare(key);
   }
 
@@ -36,6 +35,18 @@ export class CommandList {
     this.slot ??= slot;
     if (slot !== this.slot) this.otherSlot = slot;
   }
+}
+
+export function writeCommand(w: ByteWriter, args: readonly Buffer[]): void {
+  w.varint(args.length);
+  for (const word of args) w.bytes(word);
+}
+
+/** Returns the room that writeCommand() needs. */
+export function sizeOfCommand(args: readonly Buffer[]): number {
+  let bytes = VARINT_BYTES_MAX;
+  for (const word of args) bytes += VARINT_BYTES_MAX + word.length;
+  return bytes;
 }
 
 /** Yields the words of each command as views of `bytes`. Throws BAD_BYTES. */

@@ -25,6 +25,7 @@ import { TimeSlices } from '../time-slices.ts';
 import { Journal, type JournalContent } from './journal.ts';
 import { hasSameValues, isUntouched } from './key-version.ts';
 import { callsFunction, declaredKeys, runCommands, type TransactionScope } from './run-commands.ts';
+import { isSingleCommand, SingleCommands } from './single-command.ts';
 import {
   type CommandsMessage,
   type CommitMessage,
@@ -55,10 +56,37 @@ export const SINGLE_SLOT_ONLY = new KvorumError(
 );
 
 export function transactionExecutor(dependencies: ExecutorDependencies): TransactionRunner {
-  return (bytes, execution) => {
-    const { clock, work } = dependencies.environment;
-    return work.run(clock, () => new LeaderRun(dependencies, bytes, execution).run());
+  const { environment, log, permissions } = dependencies;
+  const singles = new SingleCommands(environment, permissions.decode(''));
+  const run = (bytes: Buffer, execution: Execution): MaybePromise<Buffer> => {
+    const undo = execution.checkpoint();
+    try {
+      const result = isSingleCommand(bytes)
+        ? singles.run(bytes, execution)
+        : new LeaderRun(dependencies, bytes, execution).run();
+      if (!(result instanceof Promise)) return result;
+      return result.catch((thrown) => resultOfThrown(thrown, { execution, log, undo }));
+    } catch (thrown) {
+      return resultOfThrown(thrown, { execution, log, undo });
+    }
   };
+  return (bytes, execution) => environment.work.run(environment.clock, () => run(bytes, execution));
+}
+
+/** Returns the result of a run that has thrown. A bug fails the transaction, not the whole group. */
+function resultOfThrown(
+  thrown: unknown,
+  { execution, log, undo }: { execution: Execution; log: Log; undo: () => void },
+): Buffer {
+  if (thrown instanceof KvorumError) throw thrown;
+  if (thrown === DECLINED) {
+    // An incomplete run has seen wrong values, and its repetition may succeed.
+    if (!execution.isIncomplete) execution.decline();
+    return encodeResult({ kind: 'declined' });
+  }
+  undo();
+  const reply = replyOfFailure(thrown, { name: 'exec' }, log);
+  return encodeResult({ kind: 'done', reply, journal: EMPTY_JOURNAL });
 }
 
 class LeaderRun implements TransactionKeys {
@@ -77,32 +105,11 @@ class LeaderRun implements TransactionKeys {
     const { otherSlot, wordCount } = this.#message;
     const refusal = otherSlot === undefined ? undefined : this.#execution.refusalOf(otherSlot);
     if (refusal !== undefined) throw refusal;
-    const undo = this.#execution.checkpoint();
-    try {
-      const loading = wordCount > REPEATED_WORDS_MAX ? this.#loadDeclaredKeys() : undefined;
-      const result = thenOrNow(
-        thenOrNow(loading, () => this.#runIfUnchanged()),
-        encodeResult,
-      );
-      return result instanceof Promise ? result.catch((each) => this.#fail(each, undo)) : result;
-    } catch (thrown) {
-      return this.#fail(thrown, undo);
-    }
-  }
-
-  /**
-   * Returns the result of a run that has thrown. A bug fails this transaction, not the whole group.
-   */
-  #fail(thrown: unknown, undo: () => void): Buffer {
-    if (thrown instanceof KvorumError) throw thrown;
-    if (thrown === DECLINED) {
-      // An incomplete run has seen wrong values, and its repetition may succeed.
-      if (!this.#execution.isIncomplete) this.#execution.decline();
-      return encodeResult({ kind: 'declined' });
-    }
-    undo();
-    const reply = replyOfFailure(thrown, { name: 'exec' }, this.#dependencies.log);
-    return encodeResult({ kind: 'done', reply, journal: EMPTY_JOURNAL });
+    const loading = wordCount > REPEATED_WORDS_MAX ? this.#loadDeclaredKeys() : undefined;
+    return thenOrNow(
+      thenOrNow(loading, () => this.#runIfUnchanged()),
+      encodeResult,
+    );
   }
 
   #loadDeclaredKeys(): MaybePromise<void> {

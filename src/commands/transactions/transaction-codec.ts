@@ -9,6 +9,7 @@
 //                     │ varint seed │ u8 0, or u8 1 and bytes subscriptions
 //                     │ commands (command-list.ts)
 //   kind 1, commit    for each version: u8 0 read │ u8 1 deleted │ u8 2, bytes value, varint expiry
+//   kind 2 is a single command, which has a shorter format (single-command.ts)
 //
 //   result     u8 0 done │ varint hits │ varint misses │ reply │ journal entries as one reply
 //              u8 1 changed
@@ -93,8 +94,9 @@ export type TransactionResult =
 const RESULT_KINDS = ['done', 'changed', 'declined'] as const;
 /** Room for the fields before the commands of a typical transaction. */
 const HEAD_BYTES = 64;
-/** Room for the journal of a typical result. */
-const RESULT_HEAD_BYTES = 256;
+/** Room for the parts of a typical result that are not strings, and for each journal entry. */
+const RESULT_HEAD_BYTES = 40;
+const ENTRY_BYTES = 24;
 
 export function encodeTransaction(message: TransactionMessage): Buffer {
   const isCommit = message.kind === 'commit';
@@ -191,7 +193,10 @@ function flagsOf(bits: number): TransactionFlags {
 
 export function encodeResult(result: TransactionResult): Buffer {
   // A buffer that grows step by step would take twice the memory of a large reply.
-  const bytes = result.kind === 'done' ? bytesOf(result.reply) : 0;
+  const bytes =
+    result.kind === 'done'
+      ? bytesOf(result.reply) + ENTRY_BYTES * result.journal.entries.length
+      : 0;
   const w = new ByteWriter(RESULT_HEAD_BYTES + bytes + (bytes >>> 4));
   w.u8(RESULT_KINDS.indexOf(result.kind));
   if (result.kind !== 'done') return w.view();

@@ -232,6 +232,7 @@ export class RemotePeers implements Peers, Receiver {
 
   allSupport(capability: Capability): boolean | undefined {
     const { present } = this.#dependencies.map;
+    if (present.every((member) => this.supports(member, capability))) return true;
     return combineSupport(present.map((member) => this.supports(member, capability)));
   }
 

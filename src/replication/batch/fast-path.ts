@@ -40,13 +40,13 @@ const DELETE = { kind: 'delete' } as const;
 export class FastPath implements FastPathRequests {
   readonly counters = createFastPathCounters();
   readonly copies: FastPathCopies;
+  readonly logged: LoggedRequests;
   readonly #context: ReplicationContext;
   readonly #coordinator: Coordinator;
   readonly #sets: ReplicaSets;
   readonly #reads: PlainReads;
   readonly #writes: PlainWrites;
   readonly #forwarder: PlainForwarder;
-  readonly #logged: LoggedRequests;
   readonly #key = new KeySpan();
   /** Accepts the requests that another node has forwarded and admitted as a batch. */
   readonly forwarded: LocalRequests = {
@@ -86,7 +86,7 @@ export class FastPath implements FastPathRequests {
     this.#reads = new PlainReads(dependencies);
     this.#writes = new PlainWrites(dependencies);
     this.#forwarder = new PlainForwarder(dependencies);
-    this.#logged = new LoggedRequests(dependencies);
+    this.logged = new LoggedRequests(dependencies);
   }
 
   get(keyspace: KeyspaceNumber, span: ByteSpan, replies: PreparedReplies): boolean {
@@ -95,7 +95,7 @@ export class FastPath implements FastPathRequests {
     if (declineReason !== undefined) return this.#decline(declineReason);
     const key = this.#locate(keyspace, span);
     if (rules.keyspace.isLinearizable) {
-      return this.#countLogged(this.#logged.get(rules.keyspace, key, replies));
+      return this.#countLogged(this.logged.get(rules.keyspace, key, replies));
     }
     const set = this.#setForClient(rules, key, replies);
     if (set === undefined) {
@@ -124,7 +124,7 @@ export class FastPath implements FastPathRequests {
         value: Buffer.from(value.view()),
         expiresAt: value.expiresAt,
       } as const;
-      return this.#countLogged(this.#logged.write(rules.keyspace, key, change, replies));
+      return this.#countLogged(this.logged.write(rules.keyspace, key, change, replies));
     }
     const set = this.#setForClient(rules, key, replies);
     if (set === undefined) {
@@ -140,7 +140,7 @@ export class FastPath implements FastPathRequests {
     const declineReason = this.#declineReason(rules, 'write');
     if (declineReason !== undefined) return this.#decline(declineReason);
     const key = this.#locate(keyspace, span);
-    return this.#countLogged(this.#logged.write(rules.keyspace, key, DELETE, replies));
+    return this.#countLogged(this.logged.write(rules.keyspace, key, DELETE, replies));
   }
 
   load(keyspace: KeyspaceNumber, span: ByteSpan): Promise<void> | undefined {

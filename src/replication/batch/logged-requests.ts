@@ -1,48 +1,81 @@
-// Passes the fast-path requests that need a leader to the replicated log: deletes, and everything
-// in linearizable keyspaces. The log batches them itself, so their prepared replies are
-// placeholders.
+// Passes requests that need a leader to the replicated log, without a promise for each write: single
+// commands, and from the fast path the deletes and everything in linearizable keyspaces. The log
+// batches them itself, so their prepared replies are placeholders.
 
-import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
+import type { SingleCommandOutcome, SingleCommandRequest } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { Change, PreparedReplies } from '../../protocol/request.ts';
+import type {
+  Change,
+  Failure,
+  GetRequest,
+  PreparedReplies,
+  WriteOutcome,
+} from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { NO_CONTEXT, NO_DOT, NO_RECEIPT } from './plain-forwarder.ts';
-import type { BatchMeter } from './put-batch.ts';
-
-type Outcome = Exclude<Parameters<PreparedReplies['correct']>[1], { kind: 'failed' }>;
 
 export class LoggedRequests {
   readonly #dependencies: BatchDependencies;
+  /** The deliveries of the outcomes that the log has reported in its current step. */
+  #due: (() => void)[] = [];
 
   constructor(dependencies: BatchDependencies) {
     this.#dependencies = dependencies;
   }
 
+  /** Implements Transactions.propose(). */
+  propose(request: SingleCommandRequest): boolean {
+    const { context, coordinator, meters } = this.#dependencies;
+    const { admission, clock, peers } = context;
+    if (admission.isFull('write') || peers.allSupport('single-commands') !== true) return false;
+    const bytes = request.transaction.length;
+    const startMs = clock.monotonicMs();
+    const onOutcome = (outcome: SingleCommandOutcome) => {
+      this.#deliver(() => {
+        meters.puts.end(countedAs(request, outcome), 1, bytes, startMs);
+        request.onOutcome(outcome);
+      });
+    };
+    meters.puts.begin(bytes);
+    try {
+      coordinator.log.propose(request, onOutcome);
+    } catch (error) {
+      onOutcome({ kind: 'failed', error });
+    }
+    return true;
+  }
+
   /** Implements FastPathRequests.get(). */
   get(keyspace: Keyspace, key: KeySpan, replies: PreparedReplies): boolean {
-    const { coordinator, meters } = this.#dependencies;
     if (!this.#mayServe(keyspace, key, replies)) return false;
     const request = { keyspace: key.keyspace, key: Buffer.from(key.view()), stream: replies };
-    const number = replies.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false, true);
-    void this.#run({ replies, number, meter: meters.gets, bytes: 0 }, () =>
-      coordinator.get(request),
-    );
+    void this.#read(request, replies, replies.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false, true));
     return true;
   }
 
   /** Implements FastPathRequests.put() and delete(). `change` must have its own memory. */
   write(keyspace: Keyspace, key: KeySpan, change: Change, replies: PreparedReplies): boolean {
-    const { coordinator, meters } = this.#dependencies;
+    const { context, coordinator, meters } = this.#dependencies;
     if (!this.#mayServe(keyspace, key, replies)) return false;
     const stream = keyspace.isLinearizable ? replies : undefined;
     const request = { keyspace: key.keyspace, key: Buffer.from(key.view()), change, stream };
     const number = replies.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT);
     const bytes = change.kind === 'put' ? change.value.length : 0;
-    void this.#run({ replies, number, meter: meters.puts, bytes }, () =>
-      coordinator.write(request),
-    );
+    const startMs = context.clock.monotonicMs();
+    const onOutcome = (outcome: WriteOutcome | Failure) => {
+      this.#deliver(() => {
+        meters.puts.end(outcome.kind === 'failed' ? 'error' : outcome.kind, 1, bytes, startMs);
+        replies.correct(number, outcome);
+      });
+    };
+    meters.puts.begin(bytes);
+    try {
+      coordinator.proposeWrite(request, onOutcome);
+    } catch (error) {
+      onOutcome({ kind: 'failed', error });
+    }
     return true;
   }
 
@@ -52,23 +85,37 @@ export class LoggedRequests {
     return mayForward || view.primaries(keyspace, slot).includes(view.self);
   }
 
-  async #run<Each extends Outcome>(
-    { replies, number, meter, bytes }: PendingReply<Each['kind']>,
-    request: () => MaybePromise<Each>,
-  ): Promise<void> {
-    const startMs = this.#dependencies.context.clock.monotonicMs();
-    meter.begin(bytes);
+  async #read(request: GetRequest, replies: PreparedReplies, number: number): Promise<void> {
+    const { context, coordinator, meters } = this.#dependencies;
+    const startMs = context.clock.monotonicMs();
+    meters.gets.begin(0);
     // A reply must not be corrected before the caller knows its number, even after an error.
-    const start = async () => await request();
+    const start = async () => await coordinator.get(request);
     const outcome = await start().catch((error) => ({ kind: 'failed', error }) as const);
-    meter.end(outcome.kind === 'failed' ? 'error' : outcome.kind, 1, bytes, startMs);
+    meters.gets.end(outcome.kind === 'failed' ? 'error' : outcome.kind, 1, 0, startMs);
     replies.correct(number, outcome);
+  }
+
+  /**
+   * Delivers an outcome after the current step of the log, together with all others of that step,
+   * because a connection then starts its next commands.
+   */
+  #deliver(delivery: () => void): void {
+    if (this.#due.push(delivery) > 1) return;
+    void Promise.resolve().then(() => {
+      const due = this.#due;
+      this.#due = [];
+      for (const each of due) each();
+    });
   }
 }
 
-interface PendingReply<Kind extends string> {
-  readonly replies: PreparedReplies;
-  readonly number: number;
-  readonly meter: BatchMeter<Kind>;
-  readonly bytes: number;
+/** Returns the outcome under which the metrics count a single command. */
+function countedAs({ runDirectly }: SingleCommandRequest, outcome: SingleCommandOutcome) {
+  // The direct write has been counted as a request of its own.
+  if (outcome.kind === 'direct') return 'forwarded';
+  if (outcome.kind === 'failed') return 'error';
+  if (outcome.kind !== 'executed') return outcome.kind;
+  const isOnString = runDirectly !== undefined;
+  return isOnString && outcome.receipt === undefined ? 'condition-failed' : 'ok';
 }

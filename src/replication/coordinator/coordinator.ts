@@ -28,6 +28,7 @@ import { availableFallbacks, localFirst } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { noProgress, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type {
+  Failure,
   GetOutcome,
   GetRequest,
   Receipt,
@@ -177,6 +178,16 @@ export class Coordinator {
     if (!isLogged(request, located.keyspace)) return this.#writeDirectly(request, located, endMs);
     const direct = () => this.#writeWithoutMajority(request);
     return this.#writeLogged(request, located, { direct });
+  }
+
+  /**
+   * Like write(), for a write that needs the log and has neither a context nor a consistency level.
+   * See ReplicatedLog.proposeWrite().
+   */
+  proposeWrite(request: WriteRequest, onOutcome: (outcome: WriteOutcome | Failure) => void): void {
+    const { at, keyspace } = this.#placement.locate(request);
+    const direct = keyspace.isLinearizable ? undefined : () => this.#writeWithoutMajority(request);
+    this.log.proposeWrite(request, { slot: at.slot, direct }, onOutcome);
   }
 
   async #writeLogged(

@@ -14,11 +14,12 @@ import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import {
   type RunningWait,
+  type SingleCommandOutcome,
+  type SingleCommandRequest,
   TRANSACTION_BYTES_MAX,
   type TransactionOutcome,
   type TransactionRequest,
   type TransactionRunner,
-  type Transactions,
   type WaitRequest,
 } from '../../protocol/execution.ts';
 import { refuseDropped } from '../../protocol/keyspace.ts';
@@ -33,6 +34,7 @@ import {
 } from '../../protocol/quorum-requirement.ts';
 import type {
   CommandStream,
+  Failure,
   GetOutcome,
   GetRequest,
   NotApplied,
@@ -92,7 +94,7 @@ type Submission = Pick<
   readonly stream?: CommandStream | undefined;
 };
 
-export class ReplicatedLog implements Transactions {
+export class ReplicatedLog {
   readonly counters = createLogCounters();
   readonly #context: ReplicationContext;
   readonly #driver: Driver;
@@ -204,7 +206,23 @@ export class ReplicatedLog implements Transactions {
     this.#runner = runner;
   }
 
+  /** See Transactions.submit(). */
   async submit(request: TransactionRequest): Promise<TransactionOutcome> {
+    const submission = this.#submissionOf(request, undefined);
+    const result = await this.#run(submission);
+    return result.kind === 'executed' ? result : this.#failureOf(submission, result);
+  }
+
+  /** Like submit(), but throws the errors of the request, and reports in the middle of a step. */
+  propose(request: SingleCommandRequest, onOutcome: (outcome: SingleCommandOutcome) => void): void {
+    const submission = this.#submissionOf(request, request.runDirectly);
+    this.#enqueue(submission, (result) => {
+      const isDone = result.kind === 'executed' || result.kind === 'direct';
+      onOutcome(isDone ? result : this.#outcomeOfFailure(submission, result));
+    });
+  }
+
+  #submissionOf(request: TransactionRequest, runDirectly: Submission['runDirectly']): Submission {
     const { keyspace, slot, transaction, stream, isSingleRead } = request;
     refuseDropped(this.#context.view.keyspace(keyspace));
     this.#context.view.refuseOverruled(keyspace);
@@ -215,9 +233,7 @@ export class ReplicatedLog implements Transactions {
     this.#context.traffic.note(slot);
     const command = { kind: 'transaction', slot, transaction } as const;
     const moreMs = (request.extraMs ?? 0) + transferMs(transaction.length);
-    const submission = { command, keyspace, stream, isSingleRead, extraMs: moreMs };
-    const result = await this.#run(submission);
-    return result.kind === 'executed' ? result : this.#failureOf(submission, result);
+    return { command, keyspace, stream, isSingleRead, runDirectly, extraMs: moreMs };
   }
 
   /**
@@ -273,21 +289,36 @@ export class ReplicatedLog implements Transactions {
   }
 
   /** Writes a key on its leader. Rejects with errors in the request, and like `routing.direct`. */
-  async write(request: WriteRequest, routing: Routing<WriteOutcome>): Promise<WriteOutcome> {
+  write(request: WriteRequest, routing: Routing<WriteOutcome>): Promise<WriteOutcome> {
+    return new Promise((resolve, reject) => {
+      this.proposeWrite(request, routing, (outcome) => {
+        if (outcome.kind === 'failed') reject(outcome.error);
+        else resolve(outcome);
+      });
+    });
+  }
+
+  /** Like write(), but reports to a callback, in the middle of a step. */
+  proposeWrite(
+    request: WriteRequest,
+    { direct, lateMs = 0, slot }: Routing<WriteOutcome>,
+    onOutcome: (outcome: WriteOutcome | Failure) => void,
+  ): void {
     const { keyspace, home, stream } = request;
-    const command = { kind: 'write', slot: routing.slot, request } as const;
-    const moreMs = extraMs(request) - (routing.lateMs ?? 0);
-    const submission = { command, keyspace, home, stream, extraMs: moreMs };
-    const result = await this.#route(submission, routing);
-    switch (result.kind) {
-      case 'ok':
-      case 'condition-failed':
-      case 'not-applied':
-      case 'indeterminate':
-        return result;
-      default:
-        return this.#failureOf(submission, result);
-    }
+    const command = { kind: 'write', slot, request } as const;
+    const runDirectly =
+      direct &&
+      (() => {
+        this.counters.direct += 1;
+        const fail = (error: unknown) => onOutcome({ kind: 'failed', error });
+        return Promise.resolve().then(direct).then(onOutcome, fail);
+      });
+    const moreMs = extraMs(request) - lateMs;
+    const submission = { command, keyspace, home, stream, runDirectly, extraMs: moreMs };
+    this.#enqueue(submission, (result) => {
+      if (result.kind === 'ok' || result.kind === 'condition-failed') onOutcome(result);
+      else if (result.kind !== 'direct') onOutcome(this.#outcomeOfFailure(submission, result));
+    });
   }
 
   #route<Outcome>(submission: Submission, { direct, isDirect }: Routing<Outcome>) {
@@ -320,6 +351,15 @@ export class ReplicatedLog implements Transactions {
   async #pass(group: Group, command: Barrier): Promise<number | undefined> {
     const result = await this.#run({ command, keyspace: group.id.keyspace, group });
     return result.kind === 'passed' ? result.position : undefined;
+  }
+
+  /** Like #failureOf(), but returns the errors in the request. */
+  #outcomeOfFailure(submission: Submission, result: ProposalResult) {
+    try {
+      return this.#failureOf(submission, result);
+    } catch (error) {
+      return { kind: 'failed', error } as const;
+    }
   }
 
   /** Returns the outcome of a command that did not succeed. Throws errors in the request. */

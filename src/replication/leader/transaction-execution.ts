@@ -67,8 +67,8 @@ export class TransactionExecution implements Execution {
     return this.#writeSet.get(this.#enter(key), key);
   }
 
-  write(request: WriteRequest) {
-    return this.#writeSet.write(this.#enter(request.key), request, true);
+  write(request: WriteRequest, isAlone = false) {
+    return this.#writeSet.write(this.#enter(request.key), request, !isAlone);
   }
 
   pagesOf(key: Buffer, id: CollectionId): StoredPages {

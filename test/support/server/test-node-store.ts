@@ -64,7 +64,19 @@ export class NodeStore extends StartingStore {
       const injected = this.nextWrites.shift() as TransactionOutcome | undefined;
       return injected ?? (await this.#runNow((node) => node.transactions.submit(request)));
     };
-    const { wait } = this.transactions;
+    const { propose, wait } = this.transactions;
+    this.transactions.propose = (request) => {
+      if (this.nextWrites.length > 0) return false;
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const onOutcome = request.onOutcome.bind(request);
+      request.onOutcome = (outcome) => {
+        resolve();
+        onOutcome(outcome);
+      };
+      if (!propose(request)) return false;
+      void this.#run(() => promise);
+      return true;
+    };
     // Virtual time runs on, so a wait with a timeout ends at once.
     this.transactions.wait = (request) => {
       const { outcome, cancel } = wait(request);

@@ -134,6 +134,7 @@ export class TestStore implements Store, ClusterInfo {
     setRunner: (runner) => {
       this.#runner = runner;
     },
+    propose: () => false,
     // Waiters are a part of the log, so sim/redis/ tests them.
     wait: () => ({ outcome: Promise.resolve({ kind: 'waited' }), cancel: () => undefined }),
     submit: (request) => {

@@ -4,6 +4,11 @@
 import type { Reply } from '../../../commands/replies/reply.ts';
 import type { ServerCommand } from '../session/client-call.ts';
 import type { Ticket } from '../session/command-sequence.ts';
+import type { ScheduledCommand } from './command-order.ts';
+import type { Ordering } from './command-ordering.ts';
+
+/** Stands for the reply of a command that has taken the short path to the leader. */
+export const SENT: Reply = { kind: 'silence' };
 
 export interface Pending {
   /** The command to run; undefined if it was rejected with `reply`. */
@@ -12,6 +17,9 @@ export interface Pending {
   reply: Reply;
   /** Set if the command keeps its order by going to the leader behind earlier commands. */
   ticket: Ticket | undefined;
+  ordering: Ordering | undefined;
+  /** The command's place in the order of its connection, unless it has finished at once. */
+  scheduled: ScheduledCommand<Pending> | undefined;
   /** Fast-path replies numbered below this value precede this reply. */
   fastPathEnd: number;
   /** Bytes reserved in the shared budget, which are released if the command never starts. */
@@ -41,6 +49,8 @@ export function pendingOf(
     args,
     reply,
     ticket: undefined,
+    ordering: undefined,
+    scheduled: undefined,
     fastPathEnd: 0,
     reservedBytes: 0,
     queuedSinceMs: 0,

@@ -21,6 +21,7 @@
 // a command that changes the session starts after all earlier commands and before all later ones.
 
 import type { ByteSpan } from '../../../base/bytes.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Found } from '../../../commands/command-index.ts';
 import { isBarrier, keysOf, usesKeys } from '../../../commands/command-keys.ts';
 import {
@@ -53,7 +54,7 @@ import type { RespServerInfo } from '../session/server-state.ts';
 import { type Session, stopBlocking } from '../session/session.ts';
 import { type Claim, CommandOrder, type Effect, type ScheduledCommand } from './command-order.ts';
 import { orderingOf } from './command-ordering.ts';
-import { canJoin, type Pending, pendingOf } from './pending-command.ts';
+import { canJoin, type Pending, pendingOf, SENT } from './pending-command.ts';
 import { findRejection, LOADING } from './refusal.ts';
 
 /** Finds and runs commands: see command-table.ts and run-command.ts. */
@@ -388,19 +389,19 @@ export class Pipeline {
   ): void {
     const pending = pendingOf(command, args, reply);
     pending.reservedBytes = reservedBytes;
-    if (command !== undefined) this.#trackTransaction(command);
-    if (command !== undefined && this.#takesTicket(command, args)) {
-      pending.ticket = this.#sequence.takeTicket();
+    if (command !== undefined) {
+      this.#trackTransaction(command);
+      pending.ordering = orderingOf(command, args);
+      if (this.#takesTicket(command, pending)) pending.ticket = this.#sequence.takeTicket();
     }
     if (this.#order.isIdle && this.#fastPath.count === 0 && !this.#pauseBefore(pending)) {
       this.#isStartingCommand = true;
-      const promise = this.#start(pending);
+      this.#start(pending);
       this.#isStartingCommand = false;
-      if (promise === undefined) this.#writeOrAppend(pending);
+      if (pending.isDone) this.#writeOrAppend(pending);
       else {
         this.#push(pending);
-        const scheduled = this.#order.arrive(pending, this.#claimOf(pending));
-        this.#await(promise, scheduled);
+        pending.scheduled = this.#order.arrive(pending, this.#claimOf(pending));
       }
       if (this.#afterStartCallbacks.length > 0) {
         for (const run of this.#afterStartCallbacks.splice(0)) this.afterReplies(run);
@@ -411,17 +412,17 @@ export class Pipeline {
     const claim = this.#claimOf(pending);
     const isBlocked = this.#mustWaitForFastPath(claim);
     const scheduled = this.#order.arrive(pending, claim, isBlocked);
+    pending.scheduled = scheduled;
     if (isBlocked) this.#blocked.push(scheduled);
     if (scheduled.mayStart) this.#startAll([scheduled], null);
     else pending.queuedSinceMs = this.#dependencies.clock.monotonicMs();
   }
 
-  #takesTicket(command: ServerCommand, args: readonly Buffer[]): boolean {
+  #takesTicket(command: ServerCommand, { args, ordering }: Pending): boolean {
     const { name } = command;
     if (this.#isQueueing && name !== 'multi') return false;
     // Without a ticket it is a barrier, so the commands behind it wait for as long as it blocks.
     if (command.run?.mayBlock?.(args)) return false;
-    const ordering = orderingOf(command, args);
     // A command that waits for the node to be ready would not start in order.
     if (ordering === undefined || !this.#dependencies.isReady()) return false;
     if (ordering === 'optional') return this.#order.isBehindLeader(args[1] as Buffer);
@@ -477,10 +478,8 @@ export class Pipeline {
     return found;
   }
 
-  /**
-   * Runs a command. Returns a promise for its reply, or undefined if it completed synchronously.
-   */
-  #start(pending: Pending): Promise<Reply> | undefined {
+  /** Runs a command. Unless it is done afterwards, it must be given its place in the order. */
+  #start(pending: Pending): void {
     const { session } = this.#dependencies;
     const modeBefore = session.replyMode;
     if (modeBefore === 'skip-next') session.replyMode = 'skipping';
@@ -490,11 +489,12 @@ export class Pipeline {
     pending.isSilent = modeBefore !== 'on' && session.replyMode !== 'on';
     if (session.replyMode === 'skipping') session.replyMode = 'on';
     pending.protocol = session.protocol;
-    if (result instanceof Promise) return result;
-    pending.ticket?.end();
-    pending.reply = result;
-    pending.isDone = true;
-    return undefined;
+    if (result instanceof Promise) this.#takeReply(pending, result);
+    else if (result !== SENT) {
+      pending.ticket?.end();
+      pending.reply = result;
+      pending.isDone = true;
+    }
   }
 
   /** Releases the memory of a large command when it ends, even if its client has disconnected. */
@@ -507,7 +507,8 @@ export class Pipeline {
     else release();
   }
 
-  #runCommand({ command, args, reply, ticket }: Pending): Reply | Promise<Reply> {
+  #runCommand(pending: Pending): Reply | Promise<Reply> {
+    const { command, args, reply, ticket } = pending;
     const { session, store, server, commands } = this.#dependencies;
     // The command was parsed while a QUIT before it was waiting.
     if (session.isQuitting && command !== undefined) return SILENCE;
@@ -520,8 +521,14 @@ export class Pipeline {
     if (isQueued || (mayWait(command) && !this.#dependencies.isReady())) {
       return this.#whenReady(command, args);
     }
+    const isForLeader = pending.ordering === 'leader' || command.run?.isOnLeader === true;
+    const onReply =
+      isForLeader && pending.reservedBytes === 0
+        ? (each: MaybePromise<Reply>) => this.#takeReply(pending, each)
+        : undefined;
+    const usage = this.#usage;
     try {
-      return commands.run({ command, args, session, store, server, ticket, usage: this.#usage });
+      return commands.run({ command, args, session, store, server, ticket, usage, onReply });
     } catch (thrown) {
       return this.#replyOfThrown(thrown, command);
     }
@@ -552,15 +559,20 @@ export class Pipeline {
     }
   }
 
-  #await(promise: Promise<Reply>, scheduled: ScheduledCommand<Pending>): void {
-    promise.then(
-      (reply) => this.#settle(scheduled, reply),
-      (thrown) => this.#settle(scheduled, this.#replyOfThrown(thrown, scheduled.item.command)),
+  #takeReply(pending: Pending, reply: MaybePromise<Reply>): void {
+    if (!(reply instanceof Promise)) {
+      this.#settle(pending, reply);
+      return;
+    }
+    reply.then(
+      (each) => this.#settle(pending, each),
+      (thrown) => this.#settle(pending, this.#replyOfThrown(thrown, pending.command)),
     );
   }
 
-  #settle(scheduled: ScheduledCommand<Pending>, reply: Reply): void {
+  #settle(pending: Pending, reply: Reply): void {
     if (this.#isClosed) return;
+    const scheduled = pending.scheduled as ScheduledCommand<Pending>;
     if (isStreamed(reply)) {
       scheduled.item.streamReply = () => this.#streamReply(scheduled, reply);
       this.#writeDone();
@@ -659,13 +671,10 @@ export class Pipeline {
         return;
       }
       if (isAfterFailure && this.#isTooLate(scheduled.item)) scheduled.item.reply = TOO_LATE;
-      const promise = this.#start(scheduled.item);
-      if (promise === undefined) {
-        this.#unfinished -= 1;
-        queue.push(...this.#order.finish(scheduled));
-      } else {
-        this.#await(promise, scheduled);
-      }
+      this.#start(scheduled.item);
+      if (!scheduled.item.isDone) continue;
+      this.#unfinished -= 1;
+      queue.push(...this.#order.finish(scheduled));
     }
   }
 
@@ -745,10 +754,9 @@ export class Pipeline {
    * Returns the command's ordering claim. Commands after MULTI are only queued, in order of
    * arrival.
    */
-  #claimOf({ command, args, ticket }: Pending): Claim {
+  #claimOf({ command, args, ordering, ticket }: Pending): Claim {
     if (command === undefined || (this.#isQueueing && command.name !== 'multi')) return QUEUED;
-    const isTransaction = orderingOf(command, args) === 'transaction';
-    if (isTransaction) return ticket === undefined ? BARRIER : TRANSACTION;
+    if (ordering === 'transaction') return ticket === undefined ? BARRIER : TRANSACTION;
     if (ticket !== undefined)
       return { kind: 'keyed', effect: 'ordered', keys: keysOf(command, args) };
     if (isBarrier(command)) return BARRIER;

@@ -7,6 +7,7 @@ import { sampleKeys, touchKeys } from '../../../commands/command-keys.ts';
 import { monitorLine } from '../../../commands/logged-words.ts';
 import { isError, type Reply } from '../../../commands/replies/reply.ts';
 import { routeCommand } from '../routing/route-command.ts';
+import { type OnReply, sendSingleCommand } from '../routing/single-command.ts';
 import type { ClientCall } from '../session/client-call.ts';
 import { callsOf, countError, countTime, isNextTimed } from '../session/counters.ts';
 
@@ -21,29 +22,17 @@ const SHOWN_AFTERWARDS = new Set(['select', 'exec', 'reset']);
  * reply is a part of the reply to EXEC.
  */
 export function runRecorded(call: ClientCall, isQueued = false): MaybePromise<Reply> {
-  const { args, command, server, session } = call;
-  const { clock, counters, diagnostics } = server;
-  const isShownFirst = !diagnostics.hasMonitors || !SHOWN_AFTERWARDS.has(command.name);
+  const { command, server } = call;
+  const isShownFirst = !server.diagnostics.hasMonitors || !SHOWN_AFTERWARDS.has(command.name);
   if (isShownFirst) showToMonitors(call);
-  if (command.keys.first !== 0 && isNextTimed(callsOf(counters, command))) {
-    for (const key of sampleKeys(call)) diagnostics.hotKeys.record(session.keyspace, key);
-  }
-  touchKeys(call);
-  const fromMs = clock.monotonicMs();
-  /** `reply` is undefined if the handler has thrown. */
+  recordKeys(call);
+  const fromMs = server.clock.monotonicMs();
   const finish = (reply?: Reply) => {
-    const tookMs = Math.max(0, clock.monotonicMs() - fromMs - session.blockedMs);
-    session.blockedMs = 0;
-    const counts = callsOf(counters, command);
-    countTime(counts, tookMs);
-    if (reply === undefined || isError(reply)) counts.failed += 1;
+    recordEnd(call, fromMs, reply);
     // The pipeline counts the errors that it sends.
     if (isQueued && reply !== undefined && isError(reply) && !reply.isCounted) {
-      countError(counters, reply.text, 1);
+      countError(server.counters, reply.text, 1);
     }
-    diagnostics.slowLog.offer(args, tookMs, session);
-    // WAIT is slow by request.
-    if (command.name !== 'wait') diagnostics.latency.offer(command.flags, tookMs);
     if (!isShownFirst) showToMonitors(call);
   };
   let reply: Reply | Promise<Reply> | undefined;
@@ -52,10 +41,48 @@ export function runRecorded(call: ClientCall, isQueued = false): MaybePromise<Re
     return reply;
   } finally {
     // As in Redis, INFO does not include itself, and CONFIG RESETSTAT is the first call.
-    callsOf(counters, command).calls += 1;
+    callsOf(server.counters, command).calls += 1;
     if (reply instanceof Promise) reply.then(finish, () => finish());
     else finish(reply);
   }
+}
+
+/** Like runRecorded(), on the short path: see sendSingleCommand(). */
+export function sendRecorded(call: ClientCall, onReply: OnReply): boolean {
+  const fromMs = call.server.clock.monotonicMs();
+  const isSent = sendSingleCommand(call, (reply) => {
+    if (reply instanceof Promise) {
+      const finish = (each?: Reply) => recordEnd(call, fromMs, each);
+      reply.then(finish, () => finish());
+    } else recordEnd(call, fromMs, reply);
+    onReply(reply);
+  });
+  if (!isSent) return false;
+  recordKeys(call);
+  callsOf(call.server.counters, call.command).calls += 1;
+  return true;
+}
+
+function recordKeys(call: ClientCall): void {
+  const { command, server, session } = call;
+  if (command.keys.first !== 0 && isNextTimed(callsOf(server.counters, command))) {
+    for (const key of sampleKeys(call)) server.diagnostics.hotKeys.record(session.keyspace, key);
+  }
+  touchKeys(call);
+}
+
+/** `reply` is undefined if the handler has thrown. */
+function recordEnd(call: ClientCall, fromMs: number, reply: Reply | undefined): void {
+  const { args, command, server, session } = call;
+  const { clock, counters, diagnostics } = server;
+  const tookMs = Math.max(0, clock.monotonicMs() - fromMs - session.blockedMs);
+  session.blockedMs = 0;
+  const counts = callsOf(counters, command);
+  countTime(counts, tookMs);
+  if (reply === undefined || isError(reply)) counts.failed += 1;
+  diagnostics.slowLog.offer(args, tookMs, session);
+  // WAIT is slow by request.
+  if (command.name !== 'wait') diagnostics.latency.offer(command.flags, tookMs);
 }
 
 function showToMonitors({ args, command, server, session }: ClientCall): void {

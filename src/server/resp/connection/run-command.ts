@@ -3,7 +3,7 @@
 // an earlier rejected SELECT, key and value size limits, and redirection. After MULTI it only
 // queues the command.
 
-import { type Slot, splitAddress } from '../../../base/ids.ts';
+import { splitAddress } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import {
   addsData,
@@ -23,13 +23,15 @@ import { isListening } from '../notify/channels.ts';
 import { isNextTracked } from '../notify/tracking.ts';
 import { clientCall, type ReceivedCommand } from '../routing/client-keys.ts';
 import { placeLocalCommand, recordScriptUse } from '../routing/local-commands.ts';
+import { commonSlot } from '../routing/single-command.ts';
 import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 import { callsOf } from '../session/counters.ts';
 import { keyspaceOf, type OpenTransaction, recordRejection } from '../session/open-transaction.ts';
 import { countsAsWrite } from '../session/paused-writes.ts';
 import { findSelected } from '../session/selected-keyspace.ts';
 import type { Session } from '../session/session.ts';
-import { runRecorded } from './recorded-call.ts';
+import { SENT } from './pending-command.ts';
+import { runRecorded, sendRecorded } from './recorded-call.ts';
 
 /** Commands that run immediately even after MULTI. MULTI and WATCH then return their own errors. */
 const RUNS_IN_TRANSACTION = new Set(['exec', 'discard', 'multi', 'watch', 'reset', 'quit']);
@@ -39,7 +41,10 @@ const SECOND_KEYSPACE = error(
   'ERR the keys of a transaction must be in one database: send one transaction for each database',
 );
 
-/** Executes and counts a command. The result rejects only if the store does. */
+/**
+ * Executes and counts a command. The result rejects only if the store does. It is SENT if the reply
+ * will be passed to `received.onReply`.
+ */
 export function runCommand(received: ReceivedCommand): MaybePromise<Reply> {
   const { command, server, session, store } = received;
   const pauseEnd = server.diagnostics.pauseOf(command, session, () =>
@@ -47,7 +52,8 @@ export function runCommand(received: ReceivedCommand): MaybePromise<Reply> {
   );
   if (pauseEnd !== undefined) {
     // Skip the command if the client has disconnected meanwhile, or a subscription would never end.
-    return pauseEnd.then(() => (session.isClosed ? null : runCommand(received)));
+    const paused = { ...received, onReply: undefined };
+    return pauseEnd.then(() => (session.isClosed ? null : runCommand(paused)));
   }
   const call = clientCall(received);
   if (session.clientDetector.isUndecided) {
@@ -58,6 +64,7 @@ export function runCommand(received: ReceivedCommand): MaybePromise<Reply> {
     if (isError(earlyReply)) callsOf(server.counters, command).rejected += 1;
     return earlyReply;
   }
+  if (received.onReply !== undefined && sendRecorded(call, received.onReply)) return SENT;
   const isTracked = session.tracking && isNextTracked(session.tracking, command.name);
   if (store.limits.isOn && addsData(command)) return runWithRoom(call);
   return runRecorded(isTracked && tracksReads(command) ? clientCall(received, true) : call);
@@ -231,12 +238,4 @@ export function maybeMoved(call: ClientCall, keys: readonly Buffer[]): Reply | u
 
 function mayHaveStaleSlotMap({ clientDetector, isAlone, transaction, watched }: Session): boolean {
   return isAlone && clientDetector.mayBeOutdated && transaction === undefined && watched.size === 0;
-}
-
-function commonSlot(keys: readonly Buffer[]): Slot | undefined {
-  const slot = slotOf(keys[0] as Buffer);
-  for (let at = 1; at < keys.length; at++) {
-    if (slotOf(keys[at] as Buffer) !== slot) return undefined;
-  }
-  return slot;
 }

@@ -35,6 +35,8 @@ import { runOnLeader } from './run-atomically.ts';
 export interface ReceivedCommand
   extends Pick<ClientCall, 'command' | 'args' | 'session' | 'store' | 'server'> {
   readonly ticket?: Ticket | undefined;
+  /** Set if the command may take the short path (single-command.ts), and then gets its reply. */
+  readonly onReply?: ((reply: MaybePromise<Reply>) => void) | undefined;
   /** Records the largest value that was read, so that the pipeline can limit its concurrency. */
   readonly usage?: { valueBytes: number } | undefined;
 }

@@ -53,7 +53,7 @@ import {
   type WaitRequest,
   type WriteReceipt,
 } from '../../../node/store.ts';
-import type { ClientCall } from '../session/client-call.ts';
+import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 import { replayJournal } from './replay-journal.ts';
 import { runForScript } from './script-server-commands.ts';
 import { StagedKeys } from './staged-keys.ts';
@@ -134,9 +134,7 @@ export function runOnLeader(call: ClientCall, blocking?: AtomicWork['blocking'])
   const { command } = call;
   const commands = listOfCall(call, keysOf(command, call.args));
   const isReadOnly = !command.flags.includes('write');
-  const { categories } = command;
-  const isSlow = categories.includes('@slow') && !categories.includes('@string') && !blocking;
-  const extraMs = isSlow ? SLOW_COMMAND_MS : 0;
+  const extraMs = blocking ? 0 : extraMsOfCommand(command);
   return runAtomically(call, {
     commands,
     isReadOnly,
@@ -144,6 +142,16 @@ export function runOnLeader(call: ClientCall, blocking?: AtomicWork['blocking'])
     extraMs,
     blocking,
   });
+}
+
+/** Returns the time that a command gets in addition to the request timeout. */
+export function extraMsOfCommand({ categories }: ServerCommand): number {
+  return categories.includes('@slow') && !categories.includes('@string') ? SLOW_COMMAND_MS : 0;
+}
+
+/** Returns the time that a command gets for the commands that are pipelined before it. */
+export function extraMsOfPipeline({ server, ticket }: ClientCall): number {
+  return Math.min(ticket?.countEarlier() ?? 0, server.limits.inFlightMax) * MS_PER_EARLIER_COMMAND;
 }
 
 /** Returns the list that consists of the command of `call`. */
@@ -284,11 +292,10 @@ class AtomicRun {
   async #submit(message: TransactionMessage, bytes: Buffer): Promise<Attempt> {
     const { store, ticket } = this.#call;
     const mayWait = message.kind === 'commands' && message.flags.mayWait;
-    const earlier = Math.min(ticket?.countEarlier() ?? 0, this.#call.server.limits.inFlightMax);
     // A script may wait for a thread as long as it may then run.
     const extraMs =
       Math.floor(message.wordCount * MS_PER_WORD) +
-      earlier * MS_PER_EARLIER_COMMAND +
+      extraMsOfPipeline(this.#call) +
       (mayWait ? 2 * this.#call.server.scripts.slow.limitMs : 0) +
       (this.#work.extraMs ?? 0);
     const keyspace = this.#keyspace.number;

@@ -26,6 +26,13 @@ export interface Ticket {
     request: (stream: CommandStream) => MaybePromise<Result>,
   ): MaybePromise<Result>;
   /**
+   * Like send(), if the request can leave at once, and without a second attempt. Returns false if
+   * it cannot, or if `request` does.
+   */
+  trySend(request: (stream: CommandStream) => boolean): boolean;
+  /** Must be called before send() if the leader has declined or skipped the request of trySend(). */
+  recover(): void;
+  /**
    * Waits until all earlier tickets have ended, and holds back later tickets until this ticket
    * ends. A command needs this if it takes more than one request.
    */
@@ -77,6 +84,8 @@ export class CommandSequence {
     this.#firstUnsent ??= entry;
     return {
       send: (request) => this.#send(entry, request),
+      trySend: (request) => this.#trySend(entry, request),
+      recover: () => this.#recover(entry),
       runAlone: () => {
         this.#beginSerial();
         return this.#whenFirst(entry);
@@ -121,13 +130,27 @@ export class CommandSequence {
     entry: Entry,
     request: (stream: CommandStream) => MaybePromise<Result>,
   ): MaybePromise<Result> {
-    // A request that runs alone needs no order, and a new stream cannot be skipped.
-    if (entry.number <= this.#serialUntil) this.#stream = newStream();
-    const outcome = request(this.#stream);
-    entry.isSent = true;
-    this.#advance();
+    const outcome = request(this.#streamOf(entry));
+    this.#noteSent(entry);
     if (!(outcome instanceof Promise)) return this.#resendIfSkipped(entry, request, outcome);
     return outcome.then((each) => this.#resendIfSkipped(entry, request, each));
+  }
+
+  #trySend(entry: Entry, request: (stream: CommandStream) => boolean): boolean {
+    if (!this.#maySend(entry) || !request(this.#streamOf(entry))) return false;
+    this.#noteSent(entry);
+    return true;
+  }
+
+  #streamOf({ number }: Entry): CommandStream {
+    // A request that runs alone needs no order, and a new stream cannot be skipped.
+    if (number <= this.#serialUntil) this.#stream = newStream();
+    return this.#stream;
+  }
+
+  #noteSent(entry: Entry): void {
+    entry.isSent = true;
+    this.#advance();
   }
 
   #resendIfSkipped<Result extends Outcome>(
@@ -138,8 +161,12 @@ export class CommandSequence {
     if (outcome.isSkipped !== true) return outcome;
     // The outcome of the declined transaction may be late or lost, so the skip begins the recovery
     // too.
-    if (entry.number > this.#serialUntil) this.#beginSerial();
+    this.#recover(entry);
     return this.#send(entry, request);
+  }
+
+  #recover(entry: Entry): void {
+    if (entry.number > this.#serialUntil) this.#beginSerial();
   }
 
   #beginSerial(): void {
