@@ -162,7 +162,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the large replies of a pipeline are produced together',
-    file: 'src/commands/transactions/executor.ts',
+    file: 'src/commands/transactions/run-commands.ts',
     text: 'fitsTimes(1 + laterCommandCount)',
     becomes: 'fitsTimes(1)',
   },

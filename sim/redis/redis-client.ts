@@ -62,6 +62,8 @@ export class RedisClient {
   readonly #world: SimWorld;
   readonly #pending: Pending[] = [];
   #socket: SimSocket | undefined;
+  /** The commands that sendTogether() collects. */
+  #unsent: Buffer[] | undefined;
   #isSubscribed = false;
   #isMonitor = false;
 
@@ -109,7 +111,17 @@ export class RedisClient {
       onReply(reply);
     };
     this.#pending.push({ command, confirmations, resolve });
-    this.#socket.toServer(encodeCommand(words));
+    if (this.#unsent === undefined) this.#socket.toServer(encodeCommand(words));
+    else this.#unsent.push(encodeCommand(words));
+  }
+
+  /** Like send() for each command, but all commands arrive in one chunk. */
+  sendTogether(commands: readonly (readonly Word[])[]): Promise<Value[]> {
+    this.#unsent = [];
+    const replies = commands.map((words) => this.send(...words));
+    this.#socket?.toServer(Buffer.concat(this.#unsent));
+    this.#unsent = undefined;
+    return Promise.all(replies);
   }
 
   close(): void {

@@ -24,7 +24,13 @@ import { ReplySize } from '../replies/reply-size.ts';
 import { TimeSlices } from '../time-slices.ts';
 import { Journal, type JournalContent } from './journal.ts';
 import { hasSameValues, isUntouched } from './key-version.ts';
-import { callsFunction, declaredKeys, runCommands, type TransactionScope } from './run-commands.ts';
+import {
+  callsFunction,
+  declaredKeys,
+  declineLargePipeline,
+  runCommands,
+  type TransactionScope,
+} from './run-commands.ts';
 import { isSingleCommand, SingleCommands } from './single-command.ts';
 import {
   type CommandsMessage,
@@ -190,10 +196,7 @@ class LeaderRun implements TransactionKeys {
       script: undefined,
     };
     return thenOrNow(runCommands(scope, { commands, isMulti }), (reply: Reply) => {
-      // The replies to a pipeline are in memory together. A declined transaction is sent again
-      // alone, and so is each command that follows it.
-      const { laterCommandCount } = this.#execution;
-      if (!flags.isWaiting && !replySize.fitsTimes(1 + laterCommandCount)) throw DECLINED;
+      if (!flags.isWaiting) declineLargePipeline(replySize, this.#execution);
       return { kind: 'done', reply, journal };
     });
   }

@@ -5,7 +5,8 @@
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import { type Call, type Environment, type Transaction, withCommand } from '../call.ts';
+import type { Execution } from '../../protocol/execution.ts';
+import { type Call, DECLINED, type Environment, type Transaction, withCommand } from '../call.ts';
 import type { Command } from '../command.ts';
 import { isScript, keysOf, sampleKeys, touchKeys, tracksReads, usesKeys } from '../command-keys.ts';
 import type { CommandSpec } from '../command-spec.ts';
@@ -52,6 +53,14 @@ export function runCommands(
       )
     : runHandler(call);
   return thenOrNow(reply, (each) => scope.transaction.replySize.check(each));
+}
+
+/**
+ * The replies to a pipeline are in memory together. A declined transaction is sent again alone, and
+ * so is each command that follows it.
+ */
+export function declineLargePipeline(size: ReplySize, { laterCommandCount }: Execution): void {
+  if (!size.fitsTimes(1 + laterCommandCount)) throw DECLINED;
 }
 
 /** Runs the handler of a command in a transaction. */

@@ -11,20 +11,19 @@ import type { Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Execution } from '../../protocol/execution.ts';
 import type { GetRequest, WriteRequest } from '../../protocol/request.ts';
-import {
-  type Call,
-  type Caller,
-  DECLINED,
-  type Environment,
-  type Permissions,
-  type Transaction,
-  type TransactionKeys,
+import type {
+  Call,
+  Caller,
+  Environment,
+  Permissions,
+  Transaction,
+  TransactionKeys,
 } from '../call.ts';
 import type { Command } from '../command.ts';
 import { ReplySize } from '../replies/reply-size.ts';
 import { readCommand, sizeOfCommand, writeCommand } from './command-list.ts';
 import { Journal, type JournalOptions } from './journal.ts';
-import { commandOf } from './run-commands.ts';
+import { commandOf, declineLargePipeline } from './run-commands.ts';
 import { encodeResult } from './transaction-codec.ts';
 
 const KIND = 2;
@@ -96,8 +95,7 @@ export class SingleCommands {
     transaction.isAlone = call.transaction === undefined;
     return thenOrNow(run(call), (reply) => {
       replySize.check(reply);
-      // The replies to a pipeline are in memory together.
-      if (!replySize.fitsTimes(1 + execution.laterCommandCount)) throw DECLINED;
+      declineLargePipeline(replySize, execution);
       return encodeResult({ kind: 'done', reply, journal });
     });
   }
