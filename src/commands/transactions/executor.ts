@@ -79,7 +79,9 @@ export function transactionExecutor(dependencies: ExecutorDependencies): Transac
   return (bytes, execution) => environment.work.run(environment.clock, () => run(bytes, execution));
 }
 
-/** Returns the result of a run that has thrown. A bug fails the transaction, not the whole group. */
+/**
+ * Returns the result of a run that has thrown. A bug fails the transaction, not the whole group.
+ */
 function resultOfThrown(
   thrown: unknown,
   { execution, log, undo }: { execution: Execution; log: Log; undo: () => void },

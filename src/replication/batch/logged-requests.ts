@@ -1,6 +1,6 @@
-// Passes requests that need a leader to the replicated log, without a promise for each write: single
-// commands, and from the fast path the deletes and everything in linearizable keyspaces. The log
-// batches them itself, so their prepared replies are placeholders.
+// Passes requests that need a leader to the replicated log, without a promise for each write:
+// single commands, and from the fast path the deletes and everything in linearizable keyspaces. The
+// log batches them itself, so their prepared replies are placeholders.
 
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { SingleCommandOutcome, SingleCommandRequest } from '../../protocol/execution.ts';

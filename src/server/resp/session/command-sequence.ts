@@ -30,7 +30,9 @@ export interface Ticket {
    * it cannot, or if `request` does.
    */
   trySend(request: (stream: CommandStream) => boolean): boolean;
-  /** Must be called before send() if the leader has declined or skipped the request of trySend(). */
+  /**
+   * Must be called before send() if the leader has declined or skipped the request of trySend().
+   */
   recover(): void;
   /**
    * Waits until all earlier tickets have ended, and holds back later tickets until this ticket
