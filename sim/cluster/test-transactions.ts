@@ -1,12 +1,16 @@
 // Transactions for simulated nodes that run no Redis server. A transaction is a list of keys, each
-// with the value to write, or without a value if the key is only read.
+// with the value to write, or without a value if the key is only read. A number in the list
+// is a pause in milliseconds, as a large transaction makes between its time slices.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
+import type { MaybePromise } from '../../src/base/maybe-promise.ts';
+import { type Clock, type Host, sleep } from '../../src/host/host.ts';
 import type { Node } from '../../src/node/node.ts';
-import type { TransactionRunner } from '../../src/protocol/execution.ts';
+import type { Execution } from '../../src/protocol/execution.ts';
+import type { CommandStream } from '../../src/protocol/request.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 
-export type Item = readonly [key: string, value?: string];
+export type Item = readonly [key: string, value?: string] | number;
 
 export interface Transacted {
   readonly kind: 'executed' | 'not-applied' | 'indeterminate';
@@ -15,31 +19,42 @@ export interface Transacted {
 }
 
 /** Lets a node run the transactions of transact(). Pass it as the cluster option `onStart`. */
-export async function registerRunner(node: Node): Promise<void> {
-  node.transactions.setRunner(runItems);
+export async function registerRunner(node: Node, _name: string, { clock }: Host): Promise<void> {
+  node.transactions.setRunner((transaction, execution) => {
+    return runItems(JSON.parse(transaction.toString()), { clock, execution, seen: [] });
+  });
 }
 
 export async function transact(
   node: Node,
   keyspace: KeyspaceNumber,
   items: readonly Item[],
+  stream?: CommandStream,
 ): Promise<Transacted> {
-  const slot = slotOf(Buffer.from(items[0]?.[0] ?? ''));
+  const slot = slotOf(Buffer.from(items.find((item) => typeof item !== 'number')?.[0] ?? ''));
   const transaction = Buffer.from(JSON.stringify(items));
-  const outcome = await node.transactions.submit({ keyspace, slot, transaction });
+  const outcome = await node.transactions.submit({ keyspace, slot, transaction, stream });
   const seen = outcome.kind === 'executed' ? JSON.parse(outcome.result.toString()) : [];
   return { kind: outcome.kind, seen };
 }
 
-const runItems: TransactionRunner = (transaction, execution) => {
-  const seen = (JSON.parse(transaction.toString()) as readonly Item[]).map(([name, text]) => {
+function runItems(
+  items: readonly Item[],
+  run: { readonly clock: Clock; readonly execution: Execution; readonly seen: string[] },
+): MaybePromise<Buffer> {
+  const { clock, execution, seen } = run;
+  for (const [index, item] of items.entries()) {
+    if (typeof item === 'number') {
+      return sleep(clock, item).then(() => runItems(items.slice(index + 1), run));
+    }
+    const [name, text] = item;
     const [keyspace, key] = [execution.keyspace.number, Buffer.from(name)];
     const found = execution.get(key);
     if (typeof text === 'string') {
       const change = { kind: 'put', value: Buffer.from(text), expiresAt: 0 } as const;
       execution.write({ keyspace, key, change });
     }
-    return found.kind === 'found' ? String(found.values[0]?.value) : found.kind;
-  });
+    seen.push(found.kind === 'found' ? String(found.values[0]?.value) : found.kind);
+  }
   return Buffer.from(JSON.stringify(seen));
-};
+}

@@ -186,8 +186,8 @@ const SURROUNDINGS: readonly Mutant[] = [
   {
     name: 'a slot that is being rebuilt fails the commands of other slots',
     file: EXECUTOR,
-    text: 'if (batch.proposals.length === 1) batch.proposals[0]?.finish(UNTRUSTED);',
-    becomes: 'for (const proposal of batch.proposals) proposal.finish(UNTRUSTED);',
+    text: "if (end === 'untrusted' && proposals.length === 1) proposals[0]?.finish(UNTRUSTED);",
+    becomes: "if (end === 'untrusted') for (const each of proposals) each.finish(UNTRUSTED);",
   },
   {
     name: 'a group executes in a new slot before the former group has stopped',

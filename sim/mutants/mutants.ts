@@ -5,6 +5,7 @@ import { CAUSALITY_MUTANTS } from './causality-mutants.ts';
 import { EVICTION_MUTANTS } from './eviction-mutants.ts';
 import { FORWARD_MUTANTS } from './forward-mutants.ts';
 import { KEYSPACE_MUTANTS } from './keyspace-mutants.ts';
+import { LOCK_MUTANTS } from './lock-mutants.ts';
 import { LOG_MUTANTS } from './log-mutants.ts';
 import { MOVE_MUTANTS } from './move-mutants.ts';
 import type { Mutant } from './mutant.ts';
@@ -27,6 +28,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CAUSALITY_MUTANTS,
   ...EVICTION_MUTANTS,
   ...KEYSPACE_MUTANTS,
+  ...LOCK_MUTANTS,
   ...LOG_MUTANTS,
   ...MOVE_MUTANTS,
   ...PAGE_MUTANTS,

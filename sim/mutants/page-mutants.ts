@@ -90,7 +90,7 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'the last entry with the new pages of a large result is not logged',
     file: WRITE_SET,
-    text: '    }\n    yield { position, items: w.view() };\n  }',
+    text: '    }\n    yield names;\n  }',
     becomes: '    }\n  }',
   },
 ];

@@ -10,7 +10,7 @@
 
 import type { Socket } from 'node:net';
 import type { Address } from '../../src/base/ids.ts';
-import type { Host } from '../../src/host/host.ts';
+import { type Host, sleep } from '../../src/host/host.ts';
 import type { Node } from '../../src/node/node.ts';
 import { AccessControl } from '../../src/server/access/access-control.ts';
 import { Passwords } from '../../src/server/access/passwords.ts';
@@ -31,6 +31,11 @@ import { SimSocket } from './sim-socket.ts';
 export interface RedisClusterOptions extends Omit<ClusterOptions, 'onStart' | 'onUsers'> {
   /** The configuration of every Redis server. */
   readonly server?: Pick<RespServerOptions, 'limits' | 'redirect' | 'notifyKeyspaceEvents'>;
+  /**
+   * Returns how long a leader takes to run a transaction, half before and half after its commands.
+   * Computation takes no virtual time, so no transaction is large without this.
+   */
+  readonly runMsOf?: (transaction: Buffer) => number;
 }
 
 /** The Redis server of one node, from its start to its stop or crash. */
@@ -53,7 +58,7 @@ export class RedisCluster extends SimCluster {
   constructor(world: SimWorld, size: number, options: RedisClusterOptions = {}) {
     super(world, size, {
       ...options,
-      onStart: (node, name, host) => this.#startServer({ node, name, host }, options.server),
+      onStart: (node, name, host) => this.#startServer({ node, name, host }, options),
       onUsers: (users, name) => this.server(name)?.info.access.follow(users),
       onEnd: (node, name) => {
         this.#servers.get(name)?.listener.resetAll();
@@ -106,7 +111,7 @@ export class RedisCluster extends SimCluster {
 
   async #startServer(
     { node, name, host }: { readonly node: Node; readonly name: string; readonly host: Host },
-    options: RedisClusterOptions['server'],
+    { runMsOf, server: options }: RedisClusterOptions,
   ): Promise<void> {
     const { clock, random, log } = host;
     const access = new AccessControl({
@@ -114,6 +119,7 @@ export class RedisCluster extends SimCluster {
       changeUsers: (change) => node.members.changeUsers(change),
     });
     access.follow(node.topology.users ?? []);
+    if (runMsOf !== undefined) slowDownRunner(node, host, runMsOf);
     const listener = new SimListener(`${name}:7000` as Address, host);
     const server = await startRespServer({
       ...{ address: listener.address, store: node, access, clock, random, log, ...options },
@@ -121,6 +127,25 @@ export class RedisCluster extends SimCluster {
     });
     this.#servers.set(name, { server, listener, host });
   }
+}
+
+function slowDownRunner(
+  { transactions }: Node,
+  { clock }: Host,
+  runMsOf: (bytes: Buffer) => number,
+) {
+  const setRunner = transactions.setRunner.bind(transactions);
+  transactions.setRunner = (runner) => {
+    setRunner((transaction, execution) => {
+      const halfMs = runMsOf(transaction) / 2;
+      if (halfMs === 0) return runner(transaction, execution);
+      return sleep(clock, halfMs).then(async () => {
+        const result = await runner(transaction, execution);
+        await sleep(clock, halfMs);
+        return result;
+      });
+    });
+  };
 }
 
 class SimListener implements Listening {

@@ -3,6 +3,7 @@
 // profile, membership changes included. The final values are read while one node is down, so the
 // remaining majority must have every acknowledged change and must serve it.
 
+import { crc32 } from 'node:zlib';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
 import { TINY_STORAGE } from '../cluster/cluster.ts';
 import { DiskLossGuard, isHealthy } from '../faults/disk-loss-guard.ts';
@@ -54,6 +55,7 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
   const cluster = await RedisCluster.started(world, options.nodes ?? size, {
     keyspaces,
     storage: random.chance(TINY_CHANCE) ? { ...TINY_STORAGE, sealedMax: 6 } : {},
+    runMsOf,
     onEnd: (node, name) => {
       coverage.addMetrics(node.metrics());
       if (node.metrics().slotsRebuilding > 0) lossGuard?.noteRebuilding(name);
@@ -118,6 +120,12 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
     virtualMs: world.nowMs,
     tail: findings.length === 0 ? [] : world.traceLines(),
   };
+}
+
+/** Makes one transaction in 32 so slow that it is set apart, in each of its runs. */
+function runMsOf(transaction: Buffer): number {
+  const hash = crc32(transaction);
+  return hash % 32 === 0 ? 60 + ((hash >>> 8) % 100) : 0;
 }
 
 /** Shows the workloads what the disks hold, one random disk at a time. */

@@ -54,6 +54,7 @@ const COUNTERS: Readonly<Record<string, (metrics: NodeMetrics) => number>> = {
   'a leader is elected': ({ log }) => log.electionsWon,
   'a batch waits for the disk': ({ log }) => log.reruns.disk,
   'a check finds a newer value': ({ log }) => log.reruns.newer,
+  'a transaction is set apart': ({ log }) => log.largeTransactions,
   'a command runs without a majority': ({ log }) => log.direct,
   'a context is closed': ({ objects }) => objects.contextsClosed,
   'digests differ, and lead to keys': ({ antiEntropy }) => antiEntropy.slotsRepaired,

@@ -35,6 +35,15 @@ export function lastPositionOf(term: number): number {
   return firstPositionOf(term + 1) - 1;
 }
 
+/**
+ * Returns the position after which a large transaction numbers its writes until it is logged
+ * (renumbering.ts). A leader begins batches only in the first half of its term, so the log never
+ * gets here.
+ */
+export function provisionalStartOf(term: number): number {
+  return firstPositionOf(term) + (POSITIONS_PER_TERM / 4) * 3;
+}
+
 /** Returns the highest position that the context covers, or 0 if it covers no logged write. */
 export function positionIn(context: VersionVector): number {
   for (const { actor, counter } of context) {

@@ -15,6 +15,8 @@ export const CAPABILITIES = {
   'disk-states': 16,
   /** Single commands (commands/transactions/single-command.ts). */
   'single-commands': 21,
+  /** Commands that a leader may defer (log-commands.ts). */
+  'deferred-commands': 23,
   /** Counters whose base is marked as an overwrite (causality/counter-format.ts). */
   'counter-overwrites': 31,
 } as const;

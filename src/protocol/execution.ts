@@ -113,8 +113,8 @@ export type TransactionOutcome =
 
 /**
  * Runs a transaction and returns its result, which may have any size. If it throws or rejects with
- * a KvorumError, its writes are undone. While a returned promise is pending, the group executes
- * nothing else, and `execution` stays valid.
+ * a KvorumError, its writes are undone. A run whose promise is pending for long is abandoned: its
+ * next use of a key throws, and the transaction begins again beside the other commands, with locks.
  */
 export type TransactionRunner = (transaction: Buffer, execution: Execution) => MaybePromise<Buffer>;
 
@@ -160,6 +160,11 @@ export interface Execution {
    * in memory. Only a run that is too long to repeat needs this.
    */
   load(keys: Iterable<Buffer>): Promise<void> | undefined;
+  /**
+   * Announces a long run. Unless the transaction already runs beside the other commands, this throws
+   * a KvorumError, and the transaction begins again there.
+   */
+  runApart(): void;
   /** Returns a function that undoes the writes made after this call. Takes constant time. */
   checkpoint(): () => void;
   /**

@@ -56,7 +56,9 @@ const COMMANDS = (
 ).map((command, index) => {
   const termMax = index === 0 ? Number.POSITIVE_INFINITY : index - 1;
   const attempt = { sender: 2 ** 48, number: index + 1, ageMs: 3 };
-  return { command, stream: index, leftMs: 3_000, termMax, home: index < 2 ? 'east' : '', attempt };
+  const deferral = (['unsupported', 'allowed', 'done'] as const)[index % 3]!;
+  const home = index < 2 ? 'east' : '';
+  return { command, stream: index, leftMs: 3_000, termMax, home, deferral, attempt };
 });
 
 const written = { ...receipt, settled: Promise.resolve() };
@@ -74,6 +76,7 @@ const RESULTS: Result[] = [
   },
   { kind: 'failed', error: new KvorumError('CROSS_SLOT', 'why', 'Fix it.') },
   ...(['refused', 'late', 'skipped', 'unknown', 'waited'] as const).map((kind) => ({ kind })),
+  { kind: 'deferred' },
 ];
 
 test('commands and results round-trip', () => {

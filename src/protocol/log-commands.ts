@@ -90,9 +90,16 @@ export type Result =
 /**
  * `refused`: the command was not executed, and may be sent again. `late`: it was not executed in
  * time. `skipped`: see NotApplied.isSkipped. `unknown`: it may or may not take effect. `waited`: it
- * has waited without effect.
+ * has waited without effect. `deferred`: it was not executed, and should be sent again alone and
+ * with more time.
  */
-type Unfinished = 'refused' | 'late' | 'skipped' | 'unknown' | 'waited';
+type Unfinished = 'refused' | 'late' | 'skipped' | 'unknown' | 'waited' | 'deferred';
+
+/**
+ * `allowed`: the result may be `deferred`. `done`: the command has been deferred. `unsupported`:
+ * a node on its way lacks the capability `deferred-commands`.
+ */
+export type Deferral = (typeof DEFERRALS)[number];
 
 export interface ForwardedCommand {
   readonly command: Command;
@@ -104,6 +111,7 @@ export interface ForwardedCommand {
   readonly termMax: number;
   /** The data center of the node that the client is connected to. */
   readonly home: string;
+  readonly deferral: Deferral;
   /** Identifies this transmission of the command, which left its first node `ageMs` earlier. */
   readonly attempt: { readonly sender: number; readonly number: number; readonly ageMs: number };
 }
@@ -111,8 +119,9 @@ export interface ForwardedCommand {
 const COMMANDS = ['get', 'write', 'transaction', 'barrier', 'pages'] as const;
 const RESULTS = [
   ...(['found', 'missing', 'ok', 'condition-failed', 'executed', 'passed', 'failed'] as const),
-  ...(['refused', 'late', 'skipped', 'unknown', 'waited'] as const),
+  ...(['refused', 'late', 'skipped', 'unknown', 'waited', 'deferred'] as const),
 ] as const;
+const DEFERRALS = ['unsupported', 'allowed', 'done'] as const;
 const HAS_RECEIPT = 1;
 const IS_DECLINED = 2;
 const SETTLED = Promise.resolve();
@@ -121,7 +130,7 @@ export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
   const w = new ByteWriter(128 * commands.length);
   w.varint(commands.length);
   let lastHome = '';
-  for (const { command, stream, leftMs, termMax, home, attempt } of commands) {
+  for (const { command, stream, leftMs, termMax, home, deferral, attempt } of commands) {
     w.varint(attempt.sender);
     w.varint(attempt.number);
     w.varint(attempt.ageMs);
@@ -129,7 +138,7 @@ export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
     w.varint(leftMs);
     w.varint(termMax === Number.POSITIVE_INFINITY ? 0 : termMax + 1);
     // Nearly all commands of a message have the same home.
-    w.u8(Number(home !== lastHome));
+    w.u8(Number(home !== lastHome) | (DEFERRALS.indexOf(deferral) << 1));
     if (home !== lastHome) w.text(home);
     lastHome = home;
     writeCommand(w, command);
@@ -144,9 +153,11 @@ export function decodeCommands(bytes: Buffer): ForwardedCommand[] {
   const commands = readMany(r, () => {
     const attempt = { sender: r.varint(), number: r.varint(), ageMs: r.varint() };
     const [stream, leftMs, term] = [r.varint(), r.varint(), r.varint()];
-    if (r.u8() === 1) home = r.text();
+    const flags = r.u8();
+    if (flags & 1) home = r.text();
+    const deferral = oneOf(DEFERRALS, flags >> 1, 'deferral');
     const termMax = term === 0 ? Number.POSITIVE_INFINITY : term - 1;
-    return { stream, leftMs, termMax, home, attempt, command: readCommand(r) };
+    return { stream, leftMs, termMax, home, deferral, attempt, command: readCommand(r) };
   });
   r.end();
   return commands;

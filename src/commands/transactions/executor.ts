@@ -113,6 +113,7 @@ class LeaderRun implements TransactionKeys {
     const { otherSlot, wordCount } = this.#message;
     const refusal = otherSlot === undefined ? undefined : this.#execution.refusalOf(otherSlot);
     if (refusal !== undefined) throw refusal;
+    if ((this.#message as Partial<CommandsMessage>).flags?.mayWait) this.#execution.runApart();
     const loading = wordCount > REPEATED_WORDS_MAX ? this.#loadDeclaredKeys() : undefined;
     return thenOrNow(
       thenOrNow(loading, () => this.#runIfUnchanged()),

@@ -39,7 +39,7 @@ export interface Written {
   readonly encoded: Buffer | undefined;
   /** At least the size of the encoded object. */
   readonly bytes: number;
-  /** Whether this is a page of a collection that the same batch has created. */
+  /** Whether this is a page of a collection that the same large transaction has created. */
   readonly isNew: boolean;
   /** The write set's number of checkpoints at the time of the write. */
   checkpoint: number;
@@ -47,6 +47,9 @@ export interface Written {
 
 /** The writes of one batch, by nameOfKey(). */
 export type Writes = ReadonlyMap<string, Written>;
+
+/** The writes of the entries that are not applied yet, the newest first. It never changes. */
+export type Overlay = readonly { readonly position: number; readonly writes: Writes }[];
 
 export interface KeyRead {
   readonly at: KeyAt;
@@ -71,8 +74,6 @@ interface PageNames {
 export class BatchReads {
   /** Whether reads wait for the disk, because repeating the batch for each of them costs more. */
   isBlocking = false;
-  /** Whether a run has created more pages than fit into one entry. */
-  isOversized = false;
   /** The highest position that any object or watermark claims to have seen. */
   highestPosition = 0;
   /** Whether the local copies of all keys count (raft/majority.ts). */
@@ -85,7 +86,7 @@ export class BatchReads {
   readonly #context: ReplicationContext;
   readonly #keyspace: Keyspace;
   readonly #term: number;
-  readonly #overlay: readonly Writes[];
+  readonly #overlay: () => Overlay;
   readonly #keys = new Map<string, KeyRead>();
   /** Making and hashing a name costs more than the rest of an access to a page. */
   readonly #pageNames = new Map<CollectionId, PageNames>();
@@ -94,11 +95,11 @@ export class BatchReads {
   #fetches: (() => Promise<unknown>)[] = [];
   #inProgress: Promise<unknown>[] = [];
 
-  /** `overlay` has the writes of the entries that are not applied yet, the newest first. */
+  /** `overlay` returns the present overlay, because a large transaction outlasts other batches. */
   constructor(
     context: ReplicationContext,
     { keyspace, term }: { readonly keyspace: Keyspace; readonly term: number },
-    overlay: readonly Writes[],
+    overlay: () => Overlay,
   ) {
     this.#context = context;
     this.#keyspace = keyspace;
@@ -130,14 +131,18 @@ export class BatchReads {
     const at = { keyspace: this.#keyspace.number, slot, key: Buffer.from(key) };
     const read: KeyRead = { at, name, object: undefined, bytes: 0, merged: undefined };
     this.#keys.set(name, read);
+    // An entry may be applied, and leave the overlay, while an older copy is read from disk.
+    const overlay = this.#overlay();
     if (this.#inProgress.length >= READS_AT_ONCE && !this.isBlocking) {
-      this.#fetches.push(async () => this.#completeLater(read, await readCopy(this.#context, at)));
+      this.#fetches.push(async () => {
+        this.#completeLater(read, await readCopy(this.#context, at), overlay);
+      });
       return read;
     }
     const stored = readCopy(this.#context, at, this.isBlocking);
     if (stored instanceof Promise)
-      this.waitFor(stored.then((each) => this.#completeLater(read, each)));
-    else this.#complete(read, stored);
+      this.waitFor(stored.then((each) => this.#completeLater(read, each, overlay)));
+    else this.#complete(read, stored, overlay);
     return read;
   }
 
@@ -173,11 +178,11 @@ export class BatchReads {
   }
 
   /** Drops a copy that arrives beyond the limit on reads. load() then leaves out its key. */
-  #completeLater(read: KeyRead, found: Stored | undefined | 'unreadable'): void {
-    if (this.bytes <= commandLimits().heldBytesMax) this.#complete(read, found);
+  #completeLater(read: KeyRead, found: Stored | undefined | 'unreadable', overlay: Overlay): void {
+    if (this.bytes <= commandLimits().heldBytesMax) this.#complete(read, found, overlay);
   }
 
-  #complete(read: KeyRead, found: Stored | undefined | 'unreadable'): void {
+  #complete(read: KeyRead, found: Stored | undefined | 'unreadable', overlay: Overlay): void {
     const { rebuild, replica, watermarks } = this.#context;
     const { at, name } = read;
     const stored = found === 'unreadable' ? undefined : found;
@@ -188,7 +193,7 @@ export class BatchReads {
     if (isPlain) this.sequence = Math.max(this.sequence, stored?.sequence ?? 0);
     read.bytes = stored?.value.length ?? 0;
     let logged: Written | undefined;
-    for (const writes of this.#overlay) logged ??= writes.get(name);
+    for (const { writes } of overlay) logged ??= writes.get(name);
     if (logged !== undefined) {
       object = mergeCopies(this.#keyspace, logged.object, object);
       read.bytes = Math.max(read.bytes, logged.bytes);

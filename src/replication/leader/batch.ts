@@ -6,6 +6,9 @@
 //
 // Each repetition knows more keys than the one before, and no key is checked twice, so a key that
 // is written all the time cannot hold up a batch.
+//
+// A proposal that takes too long, or needs a locked key, is undone and leaves the batch
+// (large-transactions.ts). A large transaction then runs as the only proposal of another batch.
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -29,12 +32,14 @@ import { countAlive } from '../quorum/located-key.ts';
 import { coverageOf } from '../quorum/read-coverage.ts';
 import type { ReadCoverage } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { BatchReads, nameOfKey, type Writes, type Written } from './batch-reads.ts';
+import { BatchReads, nameOfKey, type Overlay, type Written } from './batch-reads.ts';
 import type { Checker, CheckFailure } from './check.ts';
 import type { Driver } from './driver.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
 import type { HandOver } from './hand-over.ts';
+import type { LockSet } from './key-locks.ts';
+import type { LargeTransactions, Obstacle } from './large-transactions.ts';
 import type { LogCounters } from './log-counters.ts';
 import { findIntent, finishIntent } from './old-intents.ts';
 import type { PendingCopies } from './pending-copies.ts';
@@ -43,7 +48,7 @@ import type { RememberedReplies } from './remembered-replies.ts';
 import type { ReplyFinder } from './reply-lookup.ts';
 import { TransactionExecution, type TransactionSetting } from './transaction-execution.ts';
 import { type Waiters, Wakeups } from './waiters.ts';
-import { WriteSet } from './write-set.ts';
+import { type CollectionIds, WriteSet } from './write-set.ts';
 
 /** A batch takes no further proposal once it has written or read this much. */
 const BATCH_BYTES = 1024 * 1024;
@@ -59,6 +64,11 @@ const RUNS_BEFORE_BLOCKING = 8;
  * time.
  */
 const BATCH_MS = 20;
+/**
+ * A transaction that has not ended after this time is set apart, and its work so far is lost. A
+ * transaction that has been deferred is probably large, and gets less time.
+ */
+const LARGE_MS = { first: 50, deferred: 5 };
 /** Maximum number of waiters that a batch serves. */
 const BATCH_WAITERS_MAX = 1_024;
 
@@ -84,11 +94,22 @@ export interface BatchSetting {
   readonly cleanSlots: Set<Slot>;
   readonly copies: PendingCopies;
   readonly freezes: Freezes;
-  /** See pages/log-ahead.ts. */
-  readonly logAhead: (writeSet: WriteSet) => Promise<boolean>;
-  readonly overlay: readonly Writes[];
+  readonly ids: CollectionIds;
+  readonly large: LargeTransactions;
+  readonly overlay: () => Overlay;
   readonly diskFull: KvorumError | undefined;
   readonly waiters: Waiters;
+  /** Set for the batch of a large transaction. */
+  readonly apart: Apart | undefined;
+}
+
+export interface Apart {
+  readonly locks: LockSet;
+  /**
+   * Gives the write set its place in the log, and calls `log` there if `isValid` still holds.
+   * Resolves with whether it has done so.
+   */
+  commit(writeSet: WriteSet, steps: { isValid(): boolean; log(): void }): Promise<boolean>;
 }
 
 export interface ExecutedProposal {
@@ -104,8 +125,9 @@ export type LogWriteSet = (writeSet: WriteSet, executed: readonly ExecutedPropos
 
 /**
  * `outranked`: the data or a barrier requires positions above `Batch.requiredPosition`.
+ * `interrupted`: the proposals that remain in the batch must run in another batch.
  */
-export type BatchEnd = 'logged' | 'outranked' | CheckFailure;
+export type BatchEnd = 'logged' | 'outranked' | 'interrupted' | CheckFailure;
 
 export class Batch {
   /** The proposals of the batch, and the proposals that it has left for the next batch. */
@@ -133,6 +155,8 @@ export class Batch {
   #slots = new Set<Slot>();
   readonly #intents = new Set<Slot>();
   #isConfirmed = false;
+  /** Whether a transaction has been abandoned, and may still be using the write set. */
+  #isInterrupted = false;
 
   constructor(
     dependencies: BatchDependencies,
@@ -164,15 +188,17 @@ export class Batch {
 
   /** Runs the proposals, and calls `log` in the same tick in which it has last validated them. */
   async run(log: LogWriteSet): Promise<BatchEnd> {
-    const { checker, group, term } = this.#setting;
+    const { apart, checker, group, term } = this.#setting;
     const { reruns } = this.#dependencies.counters;
     const reads = this.#reads;
     for (let runs = 1; ; runs++) {
-      reads.isBlocking ||= runs > RUNS_BEFORE_BLOCKING;
+      reads.isBlocking ||= runs > (apart === undefined ? RUNS_BEFORE_BLOCKING : 1);
       if (group.leadership?.term !== term) return 'unconfirmed';
+      if (apart !== undefined && this.proposals.length === 0) return 'interrupted';
       const writeSet = this.#newWriteSet();
       const running = this.#runProposals(writeSet, [], new Set());
       const executed = running instanceof Promise ? await running : running;
+      if (this.#isInterrupted) return 'interrupted';
       if (this.#isOutranked()) return 'outranked';
       this.hasLoaded ||= reads.isFetching;
       const bytesMax = this.proposals.length > 1 ? BATCH_READ_BYTES : commandLimits().heldBytesMax;
@@ -194,19 +220,23 @@ export class Batch {
       const durable = this.#whenReadsAreDurable();
       if (durable !== undefined && !(await reads.waitForDisk(durable))) return 'unconfirmed';
       if (group.leadership?.term !== term) return 'unconfirmed';
-      if (!this.#isStillValid(executed)) continue;
-      if (writeSet.isOversized && !(await this.#logAhead(writeSet, executed))) return 'unconfirmed';
-      assert(!reads.hasUnchecked, 'a majority has checked every key that a command has read');
-      assert(reads.highestPosition <= lastOf(group.log), 'the data has no position beyond the log');
-      log(writeSet, executed);
+      const isValid = () => this.#isStillValid(writeSet, executed);
+      if (!isValid()) {
+        if (apart === undefined) continue;
+        return 'interrupted';
+      }
+      const logChecked = () => {
+        assert(!reads.hasUnchecked, 'a majority has checked every key that a command has read');
+        assert(
+          reads.highestPosition <= lastOf(group.log),
+          'the data has no position beyond the log',
+        );
+        log(writeSet, executed);
+      };
+      if (apart === undefined) logChecked();
+      else if (!(await apart.commit(writeSet, { isValid, log: logChecked }))) return 'interrupted';
       return 'logged';
     }
-  }
-
-  async #logAhead(writeSet: WriteSet, executed: readonly ExecutedProposal[]): Promise<boolean> {
-    const { group, logAhead, term } = this.#setting;
-    const isLogged = await logAhead(writeSet);
-    return isLogged && group.leadership?.term === term && this.#isStillValid(executed);
   }
 
   /** See BatchReads.waitingSinceMs. */
@@ -240,8 +270,16 @@ export class Batch {
     );
   }
 
-  /** Whether no client has given up, and no slot has moved, while the batch was waiting. */
-  #isStillValid(executed: readonly ExecutedProposal[]): boolean {
+  /**
+   * Whether no client has given up, no slot has moved, and no large transaction has taken a key,
+   * while the batch was waiting.
+   */
+  #isStillValid(writeSet: WriteSet, executed: readonly ExecutedProposal[]): boolean {
+    const { apart, large } = this.#setting;
+    if (apart === undefined && large.locks.isAnyLocked(writeSet.writes.keys())) return false;
+    if (apart !== undefined && !large.locks.isOpen(apart.locks)) return false;
+    // A reply look-up in another batch may have reported the large transaction as not executed.
+    if (apart !== undefined && this.proposals.some((each) => this.#isFenced(each))) return false;
     const nowMs = this.#dependencies.context.clock.monotonicMs();
     if (executed.some(({ proposal }) => proposal.isDone || proposal.options.deadlineMs <= nowMs))
       return false;
@@ -259,9 +297,16 @@ export class Batch {
     return position !== undefined;
   }
 
+  readonly #claim = (name: string): boolean => {
+    const { apart, large } = this.#setting;
+    if (this.#isInterrupted) return false;
+    if (apart === undefined) return !large.locks.isLocked(name);
+    return this.proposals[0]?.isDone === false && large.locks.acquire(apart.locks, name);
+  };
+
   #newWriteSet(): WriteSet {
     const { context, merger } = this.#dependencies;
-    const { diskFull, freezes, group } = this.#setting;
+    const { apart, diskFull, freezes, group, ids } = this.#setting;
     const keyspace = this.#keyspace;
     const { durability } = keyspace;
     const { epoch } = context.view;
@@ -274,6 +319,9 @@ export class Batch {
       diskFull,
       freezes,
       position: lastOf(group.log),
+      isApart: apart !== undefined,
+      ids,
+      claim: this.#claim,
       coverage: this.#coverage(),
       readReceipt: { fallbacks: [], durability, epoch, nodes: this.#checkedBy },
       writeReceipt: { fallbacks: [], durability, epoch, nodes: this.appliedBy, settled },
@@ -292,7 +340,9 @@ export class Batch {
       } catch (error) {
         // The disks are full, for example. No command may see half of the transaction.
         if (!(error instanceof KvorumError)) throw error;
-        for (const proposal of this.proposals) proposal.finish({ kind: 'failed', error });
+        // After a lock, the commands of the slot meet that lock themselves.
+        const failed = writeSet.obstacle === undefined ? this.proposals : [];
+        for (const proposal of failed) proposal.finish({ kind: 'failed', error });
         writeSet.undoTo(0);
         this.#slots.delete(slot);
       }
@@ -309,6 +359,8 @@ export class Batch {
     const { proposals } = this;
     const { waiters } = this.#setting;
     const wakeups = new Wakeups(waiters);
+    // The blocked commands of a large transaction's keys are served when its locks are released.
+    const hasWaiters = () => waiters.size > 0 && this.#setting.apart === undefined;
     const taken: Proposal[] = [];
     let next = 0;
     const { clock } = this.#dependencies.context;
@@ -326,6 +378,7 @@ export class Batch {
     };
     const advance = (): MaybePromise<ExecutedProposal[]> => {
       for (;;) {
+        if (this.#isInterrupted) return end();
         const isFull = writeSet.bytes >= BATCH_BYTES || this.#reads.bytes >= BATCH_READ_BYTES;
         if ((isFull && executed.length > 0) || wakeups.served.size >= BATCH_WAITERS_MAX)
           return end();
@@ -344,7 +397,14 @@ export class Batch {
         const running = declined.has(proposal.queue)
           ? SKIPPED
           : this.#runProposal(writeSet, proposal);
-        const note = (outcome: Result) => {
+        const note = (outcome: Result | undefined) => {
+          // A blocked command is never set apart, and fails instead.
+          const isPostponed =
+            waiter === undefined ? writeSet.obstacle : writeSet.obstacle === 'locked';
+          if (outcome === undefined || isPostponed) {
+            if (this.#postpone(writeSet, proposal)) taken.pop();
+            return;
+          }
           const slots = this.#writtenSlots(writeSet);
           const result = (slots && this.#refuseUncopiable(writeSet, slots)) ?? outcome;
           const isDeclined = result.kind === 'executed' && result.isDeclined;
@@ -352,13 +412,43 @@ export class Batch {
           if (waiter !== undefined) wakeups.served.add(waiter);
           if (isDeclined) declined.add(proposal.queue);
           executed.push({ proposal, result, hasWritten: writeSet.hasWritten, slots });
-          if (waiters.size > 0) wakeups.signal(writeSet.writtenNames);
+          if (hasWaiters()) wakeups.signal(writeSet.writtenNames);
         };
-        if (running instanceof Promise) return running.then(note).then(afterPause);
+        if (running instanceof Promise)
+          return this.#unlessLarge(proposal, running).then(note).then(afterPause);
         note(running);
       }
     };
     return advance();
+  }
+
+  /** Resolves with undefined if the transaction takes so long that it must be set apart. */
+  #unlessLarge(proposal: Proposal, running: Promise<Result>): Promise<Result | undefined> {
+    if (this.#setting.apart !== undefined || waitOf(proposal) !== undefined) return running;
+    const { promise, reject, resolve } = Promise.withResolvers<Result | undefined>();
+    const ms = proposal.deferral === 'done' ? LARGE_MS.deferred : LARGE_MS.first;
+    const timer = this.#dependencies.context.clock.after(ms, () => {
+      this.#isInterrupted = true;
+      resolve(undefined);
+    });
+    void running.finally(() => timer.cancel()).then(resolve, reject);
+    return promise;
+  }
+
+  /** Undoes a proposal that must run later. Returns whether it has left the batch's proposals. */
+  #postpone(writeSet: WriteSet, proposal: Proposal): boolean {
+    const { apart, large } = this.#setting;
+    const wait = waitOf(proposal);
+    const obstacle = this.#isInterrupted ? 'large' : (writeSet.obstacle as Obstacle);
+    writeSet.undoTo(0);
+    if (wait !== undefined) {
+      large.serveLater(wait.keys.map(({ key }) => nameOfKey(key)));
+      return false;
+    }
+    // A large transaction has filled the batch with its reads.
+    this.#isInterrupted ||= apart !== undefined || obstacle === 'large';
+    if (apart === undefined) large.hold(proposal, obstacle);
+    return apart === undefined;
   }
 
   #writtenSlots(writeSet: WriteSet): ReadonlySet<Slot> | undefined {
@@ -393,23 +483,23 @@ export class Batch {
 
   /** Returns whether the proposal may be executed now. Otherwise it has been ended or refused. */
   #admit(proposal: Proposal): boolean {
-    const { context, replies, runner } = this.#dependencies;
+    const { context, runner } = this.#dependencies;
     const { command, queue, options } = proposal;
     if (options.deadlineMs <= context.clock.monotonicMs()) proposal.finish({ kind: 'late' });
     if (queue.isBehindDecline(proposal)) proposal.finish(SKIPPED);
     if (proposal.isDone) return false;
     const isAdmitted =
       !queue.isBehindRefusal(proposal) &&
-      !(
-        options.attempt !== undefined &&
-        proposal.mayHaveWritten &&
-        replies.isFenced(options.attempt)
-      ) &&
+      !this.#isFenced(proposal) &&
       this.#setting.term <= (options.termMax ?? Number.POSITIVE_INFINITY) &&
       (command.kind !== 'transaction' || runner() !== undefined) &&
       (command.kind === 'barrier' ? this.#mayPass(command) : this.#mayExecuteIn(command.slot));
     if (!isAdmitted) proposal.refuse();
     return isAdmitted;
+  }
+
+  #isFenced({ mayHaveWritten, options: { attempt } }: Proposal): boolean {
+    return attempt !== undefined && mayHaveWritten && this.#dependencies.replies.isFenced(attempt);
   }
 
   #mayPass({ above, epoch }: Barrier): boolean {

@@ -1,7 +1,8 @@
 // The leader of a group. It executes the queued proposals in batches (batch.ts) and logs one entry
 // for each batch. The next batch begins at once, on top of the entries that are not applied yet, so
 // while one batch is being checked, earlier batches are being committed and applied. A busy leader
-// waits instead (batch-pacer.ts).
+// waits instead (batch-pacer.ts). Large transactions run beside the batches, and are logged between
+// two of them (large-transactions.ts).
 //
 // Invariants:
 //
@@ -13,7 +14,9 @@
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../causality/position.ts';
+import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import { isEverywhere, mayExecute, membersWith } from '../../raft/leader.ts';
@@ -22,18 +25,26 @@ import type { Backlog } from '../../raft/state.ts';
 import { transferMs } from '../load/admission.ts';
 import { Freezes } from '../pages/freezes.ts';
 import { logAhead } from '../pages/log-ahead.ts';
-import { Batch, type BatchDependencies, type ExecutedProposal } from './batch.ts';
+import {
+  type Apart,
+  Batch,
+  type BatchDependencies,
+  type BatchEnd,
+  type ExecutedProposal,
+} from './batch.ts';
 import { BatchPacer } from './batch-pacer.ts';
-import type { Writes } from './batch-reads.ts';
+import type { Overlay } from './batch-reads.ts';
 import { Checker } from './check.ts';
 import { encodeReplies, highestOf, lookupOf } from './entry-replies.ts';
 import type { Group, Leadership } from './group.ts';
+import type { LockSet } from './key-locks.ts';
+import { LargeTransactions } from './large-transactions.ts';
 import { LeaderLog } from './leader-log.ts';
 import { ClientQueue, Proposal, waitOf } from './proposal.ts';
 import type { Attempt } from './remembered-replies.ts';
 import { hasCopies, requiredCopiesOf } from './required-copies.ts';
 import { Waiters } from './waiters.ts';
-import type { WriteSet } from './write-set.ts';
+import type { CollectionIds, WriteSet } from './write-set.ts';
 
 /**
  * Maximum number of proposals in a batch, which bounds the time for which it blocks the event loop.
@@ -41,6 +52,8 @@ import type { WriteSet } from './write-set.ts';
 const BATCH_PROPOSALS_MAX = 1_024;
 /** A batch begins only while fewer entries than this are uncommitted. Meanwhile the queue grows. */
 const UNCOMMITTED_MAX = 2;
+/** A large transaction is renumbered for this long before the node's other work gets a tick. */
+const RENUMBER_MS = 20;
 const UNTRUSTED = {
   kind: 'failed',
   error: new KvorumError(
@@ -78,9 +91,17 @@ export class Executor implements Leadership {
   readonly #end = Promise.withResolvers<void>();
   readonly #cleanSlots = new Set<Slot>();
   readonly #freezes: Freezes;
+  readonly #ids: CollectionIds = { last: 0 };
+  readonly #large = new LargeTransactions({
+    runApart: (proposal, locks) => this.#runApart(proposal, locks),
+    resume: (proposals, keys) => this.#resume(proposals, keys),
+  });
+  /** The batches of the large transactions that are not logged yet. */
+  readonly #apart = new Set<Batch>();
+  /** The large transactions that wait to append an entry. Each takes the place of a batch. */
+  readonly #appending: (() => void)[] = [];
   #queue: Proposal[] = [];
-  /** The writes of the entries that are not applied yet, the newest first. */
-  #overlay: { readonly position: number; readonly writes: Writes }[] = [];
+  #overlay: Overlay = [];
   #logged: LoggedBatch[] = [];
   #batch: Batch | undefined;
   /** Maximum number of proposals in the next batch. It is low after a batch has run in vain. */
@@ -132,7 +153,8 @@ export class Executor implements Leadership {
     const { clock, requestMs } = this.#dependencies.context;
     const group = this.#group;
     const limitMs = clock.monotonicMs() - requestMs;
-    const isBatchStuck = this.#batch !== undefined && this.#batch.waitingSinceMs < limitMs;
+    let isBatchStuck = this.#batch !== undefined && this.#batch.waitingSinceMs < limitMs;
+    for (const batch of this.#apart) isBatchStuck ||= batch.waitingSinceMs < limitMs;
     const { applyingSinceMs, syncingSinceMs } = group;
     const isApplyStuck =
       applyingSinceMs < limitMs &&
@@ -214,6 +236,9 @@ export class Executor implements Leadership {
     this.#leaderLog.retained.close();
     log.debug('leadership ended', { keyspace: group.id.keyspace, term: this.term, why });
     this.#waiters.close();
+    this.#large.close();
+    for (const { proposals } of this.#apart) for (const proposal of proposals) proposal.refuse();
+    for (const proceed of this.#appending.splice(0)) proceed();
     this.#giveUp(this.#logged.splice(0));
     // The proposals of a running batch are refused when it returns, and those behind them must
     // wait.
@@ -255,7 +280,8 @@ export class Executor implements Leadership {
   }
 
   #mayBeginBatch(): boolean {
-    if (this.#queue.length === 0 || this.#batch !== undefined) return false;
+    if (this.#queue.length + this.#appending.length === 0) return false;
+    if (this.#batch !== undefined) return false;
     const { raft } = this.#group;
     const { committed, log } = raft;
     if (!this.isLeading || this.#retirement !== undefined) return false;
@@ -265,29 +291,14 @@ export class Executor implements Leadership {
   }
 
   async #runBatch(): Promise<void> {
-    const group = this.#group;
-    if (lastOf(group.log) - firstPositionOf(this.term) > POSITIONS_PER_TERM / 2) {
+    if (this.#lastUsedPosition - firstPositionOf(this.term) > POSITIONS_PER_TERM / 2) {
       return void this.retire('the positions of its term are running out');
     }
     const diskFull = this.#diskFullError();
     if (diskFull === 'only-here') return void this.retire('its disk is full');
-    const setting = {
-      group,
-      term: this.term,
-      checker: this.#checker,
-      cleanSlots: this.#cleanSlots,
-      copies: this.#leaderLog.copies,
-      freezes: this.#freezes,
-      logAhead: this.#logAhead,
-      overlay: this.#overlay.map(({ writes }) => writes),
-      diskFull,
-      waiters: this.#waiters,
-    };
-    const batch = new Batch(
-      this.#dependencies,
-      setting,
-      this.#queue.splice(0, this.#batchProposals),
-    );
+    const proceed = this.#appending.shift();
+    if (proceed !== undefined) return proceed();
+    const batch = this.#newBatch(this.#queue.splice(0, this.#batchProposals), diskFull);
     this.#batch = batch;
     const end = await batch.run((writeSet, executed) => this.#log(batch, writeSet, executed));
     this.#batch = undefined;
@@ -297,28 +308,135 @@ export class Executor implements Leadership {
       BATCH_PROPOSALS_MAX,
       2 * (isWasteful ? batch.proposals.length || 1 : this.#batchProposals),
     );
+    // The proposals before a large transaction do not wait for further large transactions.
+    if (end === 'interrupted') this.#batchProposals = Math.max(1, batch.proposals.length);
     if (end === 'untrusted') {
       // The check does not tell which slots are being rebuilt, so only a proposal that is alone
       // fails.
       this.#batchProposals = Math.max(1, batch.proposals.length >> 1);
-      if (batch.proposals.length === 1) batch.proposals[0]?.finish(UNTRUSTED);
     }
     const unexecuted = end === 'logged' ? batch.left : [...batch.proposals, ...batch.left];
     if (unexecuted.length > 0) this.#queue = [...unexecuted, ...this.#queue];
     if (end === 'logged') for (const key of batch.unservedKeys) this.#waiters.wakeKey(key);
-    if (end === 'unconfirmed') this.resign('no majority confirms its term');
-    if (end === 'outranked') {
-      this.#dependencies.driver.noteTerm(group, termOf(batch.requiredPosition));
-      void this.retire('its data has later positions than its log');
-    }
+    this.#noteEnd(batch, end);
     if (this.isLeading) this.#proceed();
     else this.#refuseQueue();
   }
 
-  readonly #logAhead = (writeSet: WriteSet): Promise<boolean> => {
-    const leading = { group: this.#group, log: this.#leaderLog, term: this.term };
-    return logAhead(this.#dependencies.context, leading, writeSet);
-  };
+  get #lastUsedPosition(): number {
+    return Math.max(lastOf(this.#group.log), this.#ids.last);
+  }
+
+  #newBatch(proposals: readonly Proposal[], diskFull: KvorumError | undefined, apart?: Apart) {
+    const setting = {
+      group: this.#group,
+      term: this.term,
+      checker: this.#checker,
+      cleanSlots: this.#cleanSlots,
+      copies: this.#leaderLog.copies,
+      freezes: this.#freezes,
+      ids: this.#ids,
+      large: this.#large,
+      overlay: () => this.#overlay,
+      diskFull,
+      waiters: this.#waiters,
+      apart,
+    };
+    return new Batch(this.#dependencies, setting, proposals);
+  }
+
+  #noteEnd({ proposals, requiredPosition }: Batch, end: BatchEnd): void {
+    if (end === 'untrusted' && proposals.length === 1) proposals[0]?.finish(UNTRUSTED);
+    if (end === 'unconfirmed') this.resign('no majority confirms its term');
+    if (end === 'outranked') {
+      this.#dependencies.driver.noteTerm(this.#group, termOf(requiredPosition));
+      void this.retire('its data has later positions than its log');
+    }
+  }
+
+  /** Runs a large transaction. Resolves with its proposal if that must run again. */
+  async #runApart(proposal: Proposal, locks: LockSet): Promise<readonly Proposal[]> {
+    const diskFull = this.#diskFullError();
+    const batch: Batch = this.#newBatch(
+      [proposal],
+      diskFull === 'only-here' ? undefined : diskFull,
+      {
+        locks,
+        commit: (writeSet, steps) => this.#commitApart(batch, writeSet, steps),
+      },
+    );
+    this.#dependencies.counters.largeTransactions += 1;
+    this.#apart.add(batch);
+    const end = await batch.run((writeSet, executed) => {
+      this.#apart.delete(batch);
+      this.#log(batch, writeSet, executed);
+    });
+    this.#apart.delete(batch);
+    // The proposal may have gone to another leader.
+    if (!this.isLeading) return [];
+    this.#noteEnd(batch, end);
+    return end === 'logged' ? [] : batch.proposals;
+  }
+
+  /** See Apart.commit(). */
+  async #commitApart(
+    batch: Batch,
+    writeSet: WriteSet,
+    { isValid, log }: Parameters<Apart['commit']>[1],
+  ): Promise<boolean> {
+    const { clock } = this.#dependencies.context;
+    const betweenBatches = (work: () => MaybePromise<void>) => this.#betweenBatches(batch, work);
+    const ahead = { betweenBatches, clock, group: this.#group, isValid, log: this.#leaderLog };
+    try {
+      if (writeSet.isOversized && !(await logAhead(ahead, writeSet))) return false;
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+      if (isValid())
+        for (const proposal of batch.proposals) proposal.finish({ kind: 'failed', error });
+      return false;
+    }
+    let isLogged = false;
+    await betweenBatches(async () => {
+      let sinceMs = clock.monotonicMs();
+      for (const _ of writeSet.renumber(this.#lastUsedPosition)) {
+        if (clock.monotonicMs() - sinceMs < RENUMBER_MS) continue;
+        await sleep(clock, 0);
+        sinceMs = clock.monotonicMs();
+      }
+      isLogged = isValid();
+      if (isLogged) log();
+    });
+    return isLogged;
+  }
+
+  /** Calls `work` in place of the next batch, unless the leadership ends first. */
+  async #betweenBatches(batch: Batch, work: () => MaybePromise<void>): Promise<void> {
+    if (!this.isLeading) return;
+    await new Promise<void>((resolve) => {
+      this.#appending.push(() => {
+        if (this.isLeading) this.#batch = batch;
+        resolve();
+      });
+      this.#schedule();
+    });
+    if (this.#batch !== batch) return;
+    try {
+      if (this.isLeading) await work();
+    } finally {
+      this.#batch = undefined;
+      if (this.isLeading) this.#proceed();
+      else this.#refuseQueue();
+    }
+  }
+
+  #resume(proposals: readonly Proposal[], keys: readonly Iterable<string>[]): void {
+    const queued = this.#queue.splice(0);
+    if (this.#waiters.size > 0) {
+      for (const names of keys) for (const name of names) this.#waiters.wakeKey(name);
+    }
+    this.#queue = [...this.#queue, ...proposals, ...queued];
+    this.#schedule();
+  }
 
   /** Returns the error for writes that need space, or `only-here` if another leader would do. */
   #diskFullError(): KvorumError | 'only-here' | undefined {
@@ -368,7 +486,7 @@ export class Executor implements Leadership {
         if (!isStalled) void this.retire(error.message);
         return;
       }
-      this.#overlay.unshift({ position, writes: writeSet.writes });
+      this.#overlay = [{ position, writes: writeSet.writes }, ...this.#overlay];
     }
     batch.noteLogged();
     counters.batches += 1;

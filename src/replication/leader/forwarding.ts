@@ -98,6 +98,7 @@ export class Forwarding {
       for (let index = 0; index < results.length; index++) {
         const result = results[index] as Result;
         if (result.kind === 'refused') proposals[index]?.refuse();
+        else if (result.kind === 'deferred') proposals[index]?.defer();
         else if (result.kind !== 'unknown') proposals[index]?.finish(result);
       }
       const unknown = sent.filter((_, index) => results[index]?.kind === 'unknown');
@@ -122,8 +123,11 @@ export class Forwarding {
     const sentMs = context.clock.monotonicMs();
     let [stream, longestMs, hops] = [0, 0, 0];
     let queue: ClientQueue | undefined;
+    const mayDefer = context.peers.supports(member, 'deferred-commands');
     const commands = encodeCommands(
-      sent.map(({ proposal: { command, queue: own, options }, attempt: first }) => {
+      sent.map(({ proposal, attempt: first }) => {
+        const { command, queue: own, options } = proposal;
+        const deferral = mayDefer ? proposal.deferral : 'unsupported';
         const ageMs = Math.ceil((sentMs - first.sentMs) * DRIFT_FACTOR);
         const attempt = { sender: first.sender, number: first.number, ageMs };
         const leftMs = Math.max(0, Math.floor(options.deadlineMs - sentMs));
@@ -134,7 +138,7 @@ export class Forwarding {
         const ownMax =
           options.termMax ??
           (command.kind === 'get' || command.kind === 'barrier' ? Infinity : termMax);
-        return { command, stream, leftMs, termMax: ownMax, home: options.home, attempt };
+        return { command, stream, leftMs, termMax: ownMax, home: options.home, deferral, attempt };
       }),
     );
     const { keyspace, members } = group.id;

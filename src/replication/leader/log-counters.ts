@@ -6,6 +6,8 @@ export interface LogCounters {
   /** Number of batches that this node has executed as a leader, and of their commands. */
   batches: number;
   commands: number;
+  /** Number of times that this node has set a transaction apart (large-transactions.ts). */
+  largeTransactions: number;
   /** Number of times that a batch ran again, by the reason. */
   readonly reruns: { disk: number; newer: number };
   /** Number of commands that ran without the log, because it was not available. */
@@ -13,5 +15,12 @@ export interface LogCounters {
 }
 
 export function createLogCounters(): LogCounters {
-  return { electionsWon: 0, batches: 0, commands: 0, reruns: { disk: 0, newer: 0 }, direct: 0 };
+  return {
+    electionsWon: 0,
+    batches: 0,
+    commands: 0,
+    largeTransactions: 0,
+    reruns: { disk: 0, newer: 0 },
+    direct: 0,
+  };
 }

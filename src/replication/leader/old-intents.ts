@@ -18,6 +18,7 @@ import type { Sibling } from '../../causality/stored-object.ts';
 import { covers, readVector, type VersionVector } from '../../causality/version-vector.ts';
 import { oneOf, readMany } from '../../protocol/field-codec.ts';
 import { bytesWithCrc, CLOSING_BRACE, slotOf } from '../../ring/slot.ts';
+import { nameOfKey } from './batch-reads.ts';
 import type { WriteSet } from './write-set.ts';
 
 const FORMAT = 1;
@@ -25,8 +26,11 @@ const KEY_PREFIX = '\0kvorum:intent:';
 
 /** Returns the stored intent of a slot, if there is one. */
 export function findIntent(writeSet: WriteSet, slot: Slot): Sibling | undefined {
-  const latest = latestOf(writeSet.objectOf(slot, intentKeyOf(slot)));
-  return latest !== undefined && isLive(latest, 0) ? latest : undefined;
+  // No intent is written any more, so the absence of an intent needs no lock.
+  const latest = latestOf(writeSet.peek(slot, intentKeyOf(slot)));
+  if (latest === undefined || !isLive(latest, 0)) return undefined;
+  writeSet.claim(nameOfKey(intentKeyOf(slot)));
+  return latest;
 }
 
 /**

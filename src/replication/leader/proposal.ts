@@ -7,13 +7,18 @@
 //   groups, because no leader orders two groups. That wait does not count against its deadline.
 // - Once a proposal is refused, so are the proposals behind it. They all leave again, in their
 //   order.
+// - A proposal that the leader has deferred (large-transactions.ts) leaves again alone, with more
+//   time. The wait for its result does not count against the deadlines of later proposals.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Link } from '../../base/linked-list.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { Command, Result, Wait } from '../../protocol/log-commands.ts';
+import type { Command, Deferral, Result, Wait } from '../../protocol/log-commands.ts';
 import type { Group } from './group.ts';
 import type { Attempt } from './remembered-replies.ts';
+
+/** The additional time of a deferred proposal. It exceeds the highest time limit of a script. */
+export const DEFERRED_MS = 90_000;
 
 /** `direct`: the log is not available, and the caller has run the command without it. */
 export type ProposalResult = Result | { readonly kind: 'direct' };
@@ -56,6 +61,7 @@ export class Proposal {
   /** The proposal's place in its client queue. */
   readonly number: number;
   state: ProposalState = 'pending';
+  deferral: Deferral = 'allowed';
   /** Whether the proposal has left its client queue, and has neither finished nor been refused. */
   isOpen = false;
   /** Whether the logged proposal has written anything. */
@@ -93,7 +99,21 @@ export class Proposal {
 
   /** Returns a proposal that was not executed to its client queue. */
   refuse(): void {
-    if (!this.isDone) this.queue.refuse(this);
+    if (this.isDone) return;
+    // The additional time is not for waiting for another leader.
+    if (this.deferral === 'done') {
+      this.deferral = 'allowed';
+      this.options.deadlineMs -= DEFERRED_MS;
+    }
+    this.queue.refuse(this);
+  }
+
+  /** Like refuse(), but the proposal leaves again alone, and with more time. */
+  defer(): void {
+    if (this.isDone) return;
+    this.deferral = 'done';
+    this.options.deadlineMs += DEFERRED_MS;
+    this.queue.refuse(this, 'deferred');
   }
 
   /** Ends a proposal that may have been executed, but whose result is lost. */
@@ -122,6 +142,8 @@ export class ClientQueue {
    * it, so that the proposals of a pipeline do not time out one after the other.
    */
   heldSinceMs: number | undefined;
+  /** The monotonic time since which the waiting proposals wait for a deferred proposal. */
+  deferredSinceMs: number | undefined;
   /**
    * Called when the waiting proposals may leave. Undefined for proposals that another node retries.
    */
@@ -152,10 +174,11 @@ export class ClientQueue {
     return this.#count;
   }
 
-  /** Extends the deadlines of the waiting proposals by the time that another group has taken. */
+  /** Extends the deadlines of the waiting proposals by the time for which they were held. */
   resume(nowMs: number): void {
-    const heldMs = nowMs - (this.heldSinceMs ?? nowMs);
+    const heldMs = nowMs - Math.min(this.heldSinceMs ?? nowMs, this.deferredSinceMs ?? nowMs);
     this.heldSinceMs = undefined;
+    this.deferredSinceMs = undefined;
     for (const { options } of this.waiting) options.deadlineMs += heldMs;
   }
 
@@ -185,10 +208,15 @@ export class ClientQueue {
     this.#declinedFrom = Math.min(this.#declinedFrom, number);
   }
 
-  refuse(proposal: Proposal): void {
-    this.#refusedFrom = Math.min(this.#refusedFrom, proposal.number);
+  /** Keeps the open proposals behind this proposal from being executed. */
+  refuseAfter({ number }: Proposal): void {
+    this.#refusedFrom = Math.min(this.#refusedFrom, number);
+  }
+
+  refuse(proposal: Proposal, kind: 'refused' | 'deferred' = 'refused'): void {
+    this.refuseAfter(proposal);
     if (this.#onReady === undefined) {
-      proposal.finish({ kind: 'refused' });
+      proposal.finish({ kind });
       return;
     }
     proposal.state = 'pending';
@@ -211,5 +239,6 @@ export class ClientQueue {
     this.#refusedFrom = Number.POSITIVE_INFINITY;
     this.executor = undefined;
     if (this.waiting.length > 0) this.#onReady(this, isRetry);
+    else this.deferredSinceMs = undefined;
   }
 }

@@ -90,7 +90,7 @@ export class Router {
     const results: Result[] = new Array(commands.length);
     let [queue, lastStream, open] = [new ClientQueue(), commands[0]?.stream, commands.length];
     const proposals = commands.map(
-      ({ attempt: sent, command, home, leftMs, stream, termMax }, index) => {
+      ({ attempt: sent, command, deferral, home, leftMs, stream, termMax }, index) => {
         if (stream !== lastStream) queue = new ClientQueue();
         lastStream = stream;
         const onResult = (result: Result) => {
@@ -110,6 +110,7 @@ export class Router {
           onResult,
         };
         const proposal = new Proposal(options as ProposalOptions, queue);
+        proposal.deferral = deferral;
         queue.open(proposal);
         this.#track(proposal);
         return proposal;
@@ -164,7 +165,8 @@ export class Router {
     const { context, isAvailable, leaders } = this.#dependencies;
     const { waiting } = queue;
     const isFollowing = !queue.isIdle;
-    if (!isFollowing && queue.heldSinceMs !== undefined) queue.resume(context.clock.monotonicMs());
+    const isHeld = queue.heldSinceMs !== undefined || queue.deferredSinceMs !== undefined;
+    if (!isFollowing && isHeld) queue.resume(context.clock.monotonicMs());
     let firstGroup: Group | undefined;
     let isOneGroup = true;
     let areReads = true;
@@ -176,6 +178,8 @@ export class Router {
         count += 1;
         continue;
       }
+      const isDeferred = proposal.deferral === 'done';
+      if (queue.deferredSinceMs !== undefined || (isDeferred && !queue.isIdle)) break;
       const group = this.#groupOf(proposal);
       firstGroup ??= group;
       isOneGroup &&= group === firstGroup;
@@ -201,6 +205,7 @@ export class Router {
         this.#runDirectly(proposal);
         break;
       }
+      if (isDeferred) queue.deferredSinceMs = context.clock.monotonicMs();
       const message = messages.get(group) ?? { proposals: [], bytes: 0 };
       messages.set(group, message);
       message.proposals.push(proposal);
@@ -245,9 +250,10 @@ export class Router {
       for (const { queue } of proposals) queue.executor = undefined;
       // The results of a message return together, so each proposal that waits has its own.
       const { forwarding } = this.#dependencies;
+      const mayWait = (proposal: Proposal) => waitOf(proposal) || proposal.deferral === 'done';
       for (const proposal of proposals)
-        if (waitOf(proposal)) void forwarding.send(group, destination, [proposal]);
-      const others = proposals.filter((proposal) => !waitOf(proposal));
+        if (mayWait(proposal)) void forwarding.send(group, destination, [proposal]);
+      const others = proposals.filter((proposal) => !mayWait(proposal));
       if (others.length > 0) void forwarding.send(group, destination, others);
     } else for (const proposal of proposals) proposal.refuse();
   }
@@ -267,6 +273,7 @@ export class Router {
     forwarding.sweep(nowMs);
     for (const proposal of this.#unfinished.toArray()) {
       if (proposal.options.deadlineMs > nowMs || proposal.state === 'sent') continue;
+      if (!proposal.isOpen && proposal.queue.deferredSinceMs !== undefined) continue;
       proposal.finish({
         kind: proposal.state === 'logged' && proposal.hasWritten ? 'unknown' : 'late',
       });

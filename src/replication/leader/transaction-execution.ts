@@ -13,7 +13,7 @@ import type { WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { WriteSetPages } from '../pages/write-set-pages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { BatchReads } from './batch-reads.ts';
+import { type BatchReads, nameOfKey } from './batch-reads.ts';
 import { intentKeyOf } from './old-intents.ts';
 import type { WriteSet } from './write-set.ts';
 
@@ -89,10 +89,15 @@ export class TransactionExecution implements Execution {
     for (const key of keys) {
       const slot = slotOf(key);
       if (this.refusalOf(slot) !== undefined) continue;
+      this.#writeSet.claim(nameOfKey(key));
       wanted.push({ slot, key });
       if (!this.#setting.cleanSlots.has(slot)) wanted.push({ slot, key: intentKeyOf(slot) });
     }
     return this.#load(wanted);
+  }
+
+  runApart(): void {
+    this.#writeSet.runApart();
   }
 
   checkpoint(): () => void {

@@ -10,16 +10,18 @@ import { encodeObject, hasCollection } from '../../causality/object-format.ts';
 import {
   LOG,
   lastPositionOf,
-  limitPosition,
   positionIn,
+  provisionalStartOf,
   termOf,
 } from '../../causality/position.ts';
+import { type Renumbering, renumbered } from '../../causality/renumbering.ts';
 import { EMPTY_OBJECT, isLive, latestOf, liveSiblings } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
 import { descends, mergeVectors } from '../../causality/version-vector.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import { type CollectionId, sizeOfValue } from '../../datatypes/envelope.ts';
+import type { Steps } from '../../datatypes/steps.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { TRANSACTION_BYTES_MAX } from '../../protocol/execution.ts';
@@ -55,6 +57,7 @@ import {
   type Written,
 } from './batch-reads.ts';
 import { ITEM_HEAD_BYTES, writeItem, writeObjectItem } from './items.ts';
+import type { Obstacle } from './large-transactions.ts';
 
 /** The servers accept shorter keys. This is the limit of the format. */
 const KEY_BYTES_MAX = 2 ** 16 - 1;
@@ -66,12 +69,21 @@ const METADATA_GROWTH_MAX = 128;
 /** The size of a page's object in addition to its bytes and the context that it had. */
 const PAGE_METADATA_BYTES = 40;
 const CONTEXT_ENTRY_BYTES_MAX = 17;
-/** Maximum size of the collections that one batch creates, and of each entry with their pages. */
+/** Maximum size of the collections that one transaction creates, and of each entry with pages. */
 const NEW_PAGE_BYTES_MAX = 256 * 1024 * 1024;
 const AHEAD_ENTRY_BYTES = 4 * 1024 * 1024;
 const NO_BYTES = Buffer.alloc(0);
 /** Ends a command in a write set that will be made again, so no client sees this error. */
 const PAGE_NOT_LOADED = new KvorumError('OVERLOADED', 'a page is on disk', 'Retry the request.');
+/** Ends a command that the leader runs again later, so no client sees this error either. */
+const POSTPONED = new KvorumError('OVERLOADED', 'the command has to wait', 'Retry the request.');
+/** Number of objects that are renumbered in one step. */
+const STEP_OBJECTS = 256;
+
+/** The highest id that a leader has given to a collection, also in runs that were not logged. */
+export interface CollectionIds {
+  last: number;
+}
 
 export interface WriteSetOptions {
   readonly context: ReplicationContext;
@@ -81,6 +93,11 @@ export interface WriteSetOptions {
   readonly freezes: Freezes;
   /** The last position in the log. */
   readonly position: number;
+  /** Whether this is the write set of a large transaction, whose positions are provisional. */
+  readonly isApart: boolean;
+  readonly ids: CollectionIds;
+  /** Returns whether the key or page may be used. A large transaction thereby locks it. */
+  readonly claim: (name: string) => boolean;
   /** Which acknowledged writes the check is certain to find. */
   readonly coverage: ReadCoverage;
   /** The error for writes that need disk space, if the group has none. */
@@ -100,24 +117,30 @@ export class WriteSet implements Author {
   isIncomplete = false;
   /** Why the current command must fail as a whole, even if it goes on. */
   failure: KvorumError | undefined;
+  /** Why the current command must run again later, in spite of its failure. */
+  obstacle: Obstacle | undefined;
   readonly #options: WriteSetOptions;
+  /** An object that has seen a later position cannot be written in this term. */
+  readonly #readableMax: number;
   readonly #writes = new Map<string, Written>();
   /** The writes of the current command, each with what it has replaced. */
   #undo: { readonly name: string; readonly before: Written | undefined }[] = [];
   /** Counts the checkpoints. A key needs only one undo record between two of them. */
   #checkpoint = 0;
   #bytesBefore = 0;
-  /** The part of `bytes` that belongs to the pages of collections that this write set creates. */
+  /** The collections that a large transaction has created, and their part of `bytes`. */
+  #newIds: Set<CollectionId> | undefined;
   #newPageBytes = 0;
-  #hasReserved = false;
+  #hasCreatedCollection = false;
   #lastRead: KeyRead | undefined;
   #pageVersion: Pick<Sibling, 'dot' | 'time'> | undefined;
 
   constructor(options: WriteSetOptions) {
     this.#options = options;
     this.nowMs = options.context.view.wallMs();
-    this.position = options.position;
-    if (options.reads.isOversized) this.#reservePositions();
+    const { isApart, position } = options;
+    this.position = isApart ? provisionalStartOf(termOf(position)) : position;
+    this.#readableMax = this.position;
   }
 
   get writes(): Writes {
@@ -137,7 +160,7 @@ export class WriteSet implements Author {
     return this.#options.position;
   }
 
-  /** Whether the pages of new collections must be logged ahead of the entry (takeNewPages). */
+  /** Whether the pages of new collections must be logged ahead of the entry (newPages). */
   get isOversized(): boolean {
     return this.#newPageBytes > AHEAD_ENTRY_BYTES;
   }
@@ -161,6 +184,23 @@ export class WriteSet implements Author {
     this.#checkpoint += 1;
     this.#bytesBefore = this.bytes - this.#newPageBytes;
     this.failure = undefined;
+    this.obstacle = undefined;
+    this.#hasCreatedCollection = false;
+  }
+
+  /** Throws unless the write set belongs to a large transaction. See Execution.runApart(). */
+  runApart(): void {
+    if (!this.#options.isApart) throw this.#postpone('large');
+  }
+
+  /** Throws if a large transaction has locked the key. Every use of a key or page implies this. */
+  claim(name: string): void {
+    if (!this.#options.claim(name)) throw this.#postpone('locked');
+  }
+
+  #postpone(obstacle: Obstacle): KvorumError {
+    this.obstacle ??= obstacle;
+    return (this.failure ??= POSTPONED);
   }
 
   /** Undoes the writes of the current command after the first `count`. */
@@ -176,7 +216,7 @@ export class WriteSet implements Author {
   }
 
   nextDot(): Dot {
-    if (this.position === lastPositionOf(termOf(this.#options.position))) {
+    if (this.position >= lastPositionOf(termOf(this.#options.position))) {
       throw this.#fail('makes too many writes');
     }
     this.position += 1;
@@ -188,7 +228,7 @@ export class WriteSet implements Author {
     return keyspace.isLinearizable ? this.position : context.replica.nextTime();
   }
 
-  /** Starts to read a key, and returns whether it is known already. */
+  /** Starts to read a key without claiming it, and returns whether it is known already. */
   prefetch(slot: Slot, key: Buffer): boolean {
     const read = this.#options.reads.read(nameOfKey(key), slot, key);
     return read.object !== undefined && this.#mergedOf(read) !== undefined;
@@ -197,6 +237,11 @@ export class WriteSet implements Author {
   /** Returns the current object of a key. */
   objectOf(slot: Slot, key: Buffer): StoredObject {
     return this.#current(this.#read(slot, key));
+  }
+
+  /** Like objectOf(), but does not claim the key, so the object may be outdated. */
+  peek(slot: Slot, key: Buffer): StoredObject {
+    return this.#current(this.#read(slot, key, false));
   }
 
   /** Returns the object of a key before this write set. */
@@ -289,9 +334,9 @@ export class WriteSet implements Author {
 
   /** Returns the object of a page before this write set. Throws if it must be loaded first. */
   pageBefore(at: PageAt, name = this.#nameOfPage(at)): StoredObject {
-    const { position, reads } = this.#options;
+    const { reads } = this.#options;
     const { object } = this.#readPage(name, at);
-    if (object !== undefined && reads.highestPosition <= position) return object;
+    if (object !== undefined && reads.highestPosition <= this.#readableMax) return object;
     this.isIncomplete = true;
     throw PAGE_NOT_LOADED;
   }
@@ -309,6 +354,7 @@ export class WriteSet implements Author {
   writePage(page: PageAt, bytes: Buffer | undefined): void {
     const { context, keyspace, reads } = this.#options;
     const name = reads.nameOfPage(page);
+    this.claim(name);
     for (const freeze of this.freezes.of(page.slot, page.id)) this.#keepFrozen(page, freeze);
     const { dot, time } = (this.#pageVersion ??= { dot: this.nextDot(), time: this.nextTime() });
     const written = this.#writes.get(name);
@@ -320,7 +366,7 @@ export class WriteSet implements Author {
     const object = { context: written === undefined ? mergeVectors(seen, [dot]) : seen, siblings };
     const size = value.length + PAGE_METADATA_BYTES + CONTEXT_ENTRY_BYTES_MAX * seen.length;
     if (size > TRANSACTION_BYTES_MAX) throw this.#fail(`writes an element of ${size} bytes`);
-    const isNew = page.id > this.start && page.id <= this.position;
+    const isNew = this.#newIds?.has(page.id) === true;
     this.#record(name, { at, object, encoded: undefined, bytes: size, isNew, checkpoint: 0 });
   }
 
@@ -349,35 +395,70 @@ export class WriteSet implements Author {
     if (this.#options.diskFull !== undefined) throw (this.failure = this.#options.diskFull);
   }
 
-  /** Removes the pages of new collections, and yields them as entries at the reserved positions. */
-  *takeNewPages(): Generator<{ readonly position: number; readonly items: Buffer }> {
-    let [position, w] = [this.start + 1, new ByteWriter()];
-    for (const [name, { at, bytes, isNew, object }] of this.#writes) {
-      if (!isNew) continue;
-      if (w.length >= AHEAD_ENTRY_BYTES || w.length + bytes > TRANSACTION_BYTES_MAX) {
-        yield { position, items: w.view() };
-        [position, w] = [position + 1, new ByteWriter()];
+  /** Yields the names of the pages of new collections, in parts that each fit into an entry. */
+  *newPages(): Generator<string[]> {
+    let [names, partBytes]: [string[], number] = [[], 0];
+    for (const [name, written] of this.#writes) {
+      if (!written.isNew) continue;
+      const bytes = sizeOf(written);
+      if (partBytes >= AHEAD_ENTRY_BYTES || partBytes + bytes > TRANSACTION_BYTES_MAX) {
+        yield names;
+        [names, partBytes] = [[], 0];
       }
-      const dot = { actor: LOG, counter: position };
-      const siblings = object.siblings.map((sibling) => ({ ...sibling, dot }));
-      const context = limitPosition(object.context, position);
-      writeItem(w, at.slot, at.key, encodeObject({ context, siblings }));
-      this.#put(name, undefined);
+      names.push(name);
+      partBytes += bytes;
     }
-    yield { position, items: w.view() };
+    yield names;
   }
 
+  /** Returns the items of an entry at `position` with the pages. */
+  encodeAhead(names: readonly string[], position: number): Buffer {
+    const w = new ByteWriter(AHEAD_ENTRY_BYTES);
+    const renumbering = this.#renumbering(() => position);
+    for (const name of names) {
+      const { at, object } = this.#writes.get(name) as Written;
+      writeObjectItem(w, at, renumbered(object, renumbering));
+    }
+    return w.view();
+  }
+
+  /** Removes pages that have been logged ahead. */
+  forget(names: readonly string[]): void {
+    for (const name of names) this.#put(name, undefined);
+  }
+
+  /** Replaces the provisional positions of a large transaction with the positions after `last`. */
+  *renumber(last: number): Steps<void> {
+    const distance = this.#readableMax - last;
+    const renumbering = this.#renumbering((position) => position - distance);
+    this.position -= distance;
+    let count = 0;
+    for (const [name, written] of this.#writes) {
+      const object = renumbered(written.object, renumbering);
+      this.#writes.set(name, writtenKey(written.at, object, encodeObject(object)));
+      if (++count % STEP_OBJECTS === 0) yield;
+    }
+  }
+
+  #renumbering(finalOf: Renumbering['finalOf']): Renumbering {
+    return {
+      finalOf: (position) => (position > this.#readableMax ? finalOf(position) : position),
+      hasTimes: this.keyspace.isLinearizable,
+    };
+  }
+
+  /** An id is a position of the term. It is stored in values, and thus never provisional. */
   newCollectionId(): CollectionId {
-    if (this.position === this.start) this.#reservePositions();
-    return this.nextDot().counter;
-  }
-
-  /**
-   * Skips the positions that takeNewPages() may need. They must precede all dots of the write set.
-   */
-  #reservePositions(): void {
-    this.position += NEW_PAGE_BYTES_MAX / AHEAD_ENTRY_BYTES + 1;
-    this.#hasReserved = true;
+    const { ids, isApart } = this.#options;
+    this.#hasCreatedCollection = true;
+    if (isApart) {
+      ids.last = Math.max(ids.last, this.start) + 1;
+      (this.#newIds ??= new Set()).add(ids.last);
+    } else {
+      this.position = Math.max(this.position, ids.last);
+      ids.last = this.nextDot().counter;
+    }
+    return ids.last;
   }
 
   #nameOfPage(at: PageAt): string {
@@ -386,6 +467,7 @@ export class WriteSet implements Author {
 
   #readPage(name: string, at: PageAt): KeyRead {
     const { reads } = this.#options;
+    this.claim(name);
     const known = reads.find(name);
     if (known !== undefined) return known;
     if (reads.bytes > commandLimits().heldBytesMax) throw this.#failRead();
@@ -411,28 +493,28 @@ export class WriteSet implements Author {
     return w.view();
   }
 
-  #read(slot: Slot, key: Buffer): KeyRead {
-    const { position, reads } = this.#options;
+  #read(slot: Slot, key: Buffer, isClaimed = true): KeyRead {
+    const { reads } = this.#options;
     if (key.length > KEY_BYTES_MAX) {
       throw new KvorumError('KEY_TOO_LONG', `a key has ${key.length} bytes`, 'Use a shorter key.');
     }
     // A command usually reads and then writes one key, and making its name takes long.
     const last = this.#lastRead;
     const name = last !== undefined && isSameKey(last.at.key, key) ? last.name : nameOfKey(key);
+    if (isClaimed) this.claim(name);
     // The batch may have loaded those bytes for later commands, so a known key is never refused.
     if (reads.bytes > commandLimits().heldBytesMax && reads.find(name) === undefined) {
       throw this.#failRead();
     }
     const read = reads.read(name, slot, key);
     this.#lastRead = read;
-    if (read.object === undefined || reads.highestPosition > position) this.isIncomplete = true;
+    if (read.object === undefined || reads.highestPosition > this.#readableMax)
+      this.isIncomplete = true;
     return read;
   }
 
   #current({ name, object }: KeyRead): StoredObject {
-    const { position, reads } = this.#options;
-    // An object that has seen later positions cannot be written in this term.
-    const before = reads.highestPosition > position ? undefined : object;
+    const before = this.#options.reads.highestPosition > this.#readableMax ? undefined : object;
     return this.#writes.get(name)?.object ?? before ?? EMPTY_OBJECT;
   }
 
@@ -543,14 +625,14 @@ export class WriteSet implements Author {
     const otherBytes = this.bytes - this.#newPageBytes;
     const used = written.isNew ? this.#newPageBytes : otherBytes - this.#bytesBefore;
     const max = written.isNew ? NEW_PAGE_BYTES_MAX : TRANSACTION_BYTES_MAX;
-    if (used + sizeOf(written) - sizeOf(before) > max)
+    if (used + sizeOf(written) - sizeOf(before) > max) {
+      // Only a large transaction logs the pages of its new collections ahead.
+      if (this.#hasCreatedCollection && !this.#options.isApart) this.obstacle ??= 'large';
       throw this.#fail(`writes more than ${max} bytes`);
+    }
     written.checkpoint = this.#checkpoint;
     if (before?.checkpoint !== this.#checkpoint) this.#undo.push({ name, before });
     this.#put(name, written, before);
-    if (!this.isOversized || this.#hasReserved) return;
-    this.#options.reads.isOversized = true;
-    this.isIncomplete = true;
   }
 
   #put(name: string, written: Written | undefined, before = this.#writes.get(name)): void {

@@ -214,6 +214,7 @@ export class TestStore implements Store, ClusterInfo {
       pagesOf: (_, id) => this.#pagesOf(id, undoSteps),
       refusalOf: (slot) => (slot === firstSlot ? undefined : this.partitioning.refusal(keyspace)),
       load: () => undefined,
+      runApart: () => undefined,
       checkpoint: () => undoTo.bind(undefined, undoSteps.length),
       decline: () => undoTo(0),
     };

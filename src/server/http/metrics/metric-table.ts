@@ -48,6 +48,10 @@ const LOG_ROWS = defineMetrics((_, node) => node, {
     'Batches in which this node has executed them.',
     (node) => node.log.batches,
   ],
+  kvorum_leader_large_transactions_total: [
+    'Times that a command, transaction or script ran beside the batches, with locks on its keys.',
+    (node) => node.log.largeTransactions,
+  ],
   'kvorum_leader_reruns_total{reason}': [
     'Times that a batch ran again, because a key was on disk or a follower had a newer value.',
     (node) => node.log.reruns,

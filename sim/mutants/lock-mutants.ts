@@ -1,0 +1,68 @@
+// Mutants of the rules for large transactions (replication/leader/large-transactions.ts).
+
+import type { Mutant } from './mutant.ts';
+
+const LEADER = 'src/replication/leader';
+
+export const LOCK_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a command uses a key that a large transaction has locked',
+    file: `${LEADER}/batch.ts`,
+    text: 'return !large.locks.isLocked(name);',
+    becomes: 'return true;',
+  },
+  {
+    name: 'a batch writes a key that was locked while it was being checked',
+    file: `${LEADER}/batch.ts`,
+    text: 'large.locks.isAnyLocked(writeSet.writes.keys())',
+    becomes: 'false',
+  },
+  {
+    name: 'a large transaction is logged after it has lost its locks',
+    file: `${LEADER}/batch.ts`,
+    text: '!large.locks.isOpen(apart.locks)',
+    becomes: 'false',
+  },
+  {
+    name: 'a large transaction is logged after a reply look-up has fenced it',
+    file: `${LEADER}/batch.ts`,
+    text: 'this.proposals.some((each) => this.#isFenced(each))',
+    becomes: 'false',
+  },
+  {
+    name: 'a younger large transaction takes the locks of an older one',
+    file: `${LEADER}/key-locks.ts`,
+    text: 'this.#sets.indexOf(holder) < age',
+    becomes: 'false',
+  },
+  {
+    name: 'a large transaction misses the entries that are logged after its start',
+    file: `${LEADER}/executor.ts`,
+    text: 'overlay: () => this.#overlay,',
+    becomes: 'overlay: ((overlay) => () => overlay)(this.#overlay),',
+  },
+  {
+    name: 'a large transaction keeps its provisional positions',
+    file: `${LEADER}/write-set.ts`,
+    text: 'const distance = this.#readableMax - last;',
+    becomes: 'const distance = 0;',
+  },
+  {
+    name: 'a pipelined command overtakes a deferred command',
+    file: `${LEADER}/router.ts`,
+    text: 'queue.deferredSinceMs !== undefined || (isDeferred && !queue.isIdle)',
+    becomes: 'false',
+  },
+  {
+    name: 'a deferred command keeps its deadline',
+    file: `${LEADER}/proposal.ts`,
+    text: 'this.options.deadlineMs += DEFERRED_MS;',
+    becomes: '',
+  },
+  {
+    name: 'the blocked clients of a large transaction are not served',
+    file: `${LEADER}/executor.ts`,
+    text: 'for (const name of names) this.#waiters.wakeKey(name);',
+    becomes: 'void names;',
+  },
+];

@@ -1,0 +1,197 @@
+// Tests the transactions that a leader sets apart: who waits for them, and that they stay atomic.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import type { CommandStream } from '../../src/protocol/request.ts';
+import { DEFERRED_MS } from '../../src/replication/leader/proposal.ts';
+import { LATEST as keyspace } from '../cluster/cluster.ts';
+import { KEY, startLedGroup } from '../cluster/led-group.ts';
+import { type Item, transact } from '../cluster/test-transactions.ts';
+import { membersFrom, PageScenario } from '../redis/test-page-scenario.ts';
+import { LINEAR } from '../workloads/linearizable-clients.ts';
+
+/** This is longer than two request timeouts. */
+const LONG_MS = 7_000;
+
+async function begin(definition = DEFAULT_KEYSPACE) {
+  const group = await startLedGroup(3, definition);
+  /** The labels of the transactions, in the order of their results. */
+  const order: string[] = [];
+  const run = async (name: string, label: string, items: Item[], stream?: CommandStream) => {
+    const { kind, seen } = await transact(group.node(name), keyspace, items, stream);
+    order.push(label);
+    return kind === 'executed' ? seen : kind;
+  };
+  const apartCount = () => group.node('n1').metrics().log.largeTransactions;
+  return { ...group, order, run, apartCount };
+}
+
+for (const name of ['n1', 'n2']) {
+  test(`only its own keys and pipeline wait for a large transaction from ${name}`, async () => {
+    const { world, order, run, apartCount } = await begin();
+    const stream = {};
+    const large = run(name, 'large', [['k', 'large'], LONG_MS, ['late', 'large']], stream);
+    const behind = run(name, 'behind', [['unrelated', 'x'], ['late']], stream);
+    const sameTick = run(name, 'other', [['other', 'x']]);
+    await world.runFor(200);
+    const waiting = ['n1', 'n2', 'n3'].map((from) => run(from, 'waiting', [['k']]));
+    for (let count = 0; count < 30; count++) {
+      await world.settle(run(`n${1 + (count % 3)}`, 'other', [['late', `${count}`]]));
+    }
+    const results = await world.settle(Promise.all([large, behind, sameTick, ...waiting]));
+    deepEqual(order.slice(0, 31), Array(31).fill('other'));
+    deepEqual(results, [
+      ['0', '29'],
+      ['missing', 'large'],
+      ['missing'],
+      ...Array(3).fill(['large']),
+    ]);
+    equal(apartCount(), 1);
+  });
+}
+
+test('a large transaction is logged above the entries that have overtaken it', async () => {
+  const { world, node, run, read } = await begin({ ...LINEAR, number: keyspace });
+  const tokenOf = async (key: string) => {
+    const found = await world.settle(node('n2').get({ keyspace, key: Buffer.from(key) }));
+    return found.kind === 'found' ? (found.receipt.token as number) : Number.NaN;
+  };
+  const large = run('n2', 'large', [['k', 'large'], 1_000]);
+  await world.runFor(200);
+  await world.settle(run('n3', 'other', [['during', 'x']]));
+  await world.settle(large);
+  await world.settle(run('n3', 'other', [['after', 'x']]));
+  const tokens = [await tokenOf('during'), await tokenOf('k'), await tokenOf('after')];
+  deepEqual(tokens, [tokens[0], tokens[0]! + 1, tokens[0]! + 2]);
+  equal(await read('n3'), 'large');
+});
+
+test('a batch is not logged if a large transaction has taken its key meanwhile', async () => {
+  const { world, run, read, apartCount } = await begin();
+  for (const to of ['n2', 'n3']) world.network.setLink('n1', to, { delayMsMin: 100 });
+  const large = run('n1', 'large', [200, ['k', 'large'], 500]);
+  await world.runUntil(() => apartCount() === 1);
+  await world.runFor(150);
+  // The check of this batch is under way when the large transaction reads the key.
+  const small = run('n1', 'small', [['k', 'small']]);
+  deepEqual(await world.settle(Promise.all([large, small])), [['0'], ['large']]);
+  equal(await read('n1', {}), 'small');
+});
+
+test('a large transaction sees an entry that is logged after its start', async () => {
+  const { world, run, apartCount } = await begin();
+  const large = run('n1', 'large', [300, ['k', 'large']]);
+  await world.runUntil(() => apartCount() === 1);
+  for (const to of ['n2', 'n3']) world.network.setLink('n1', to, { delayMsMin: 250 });
+  const small = run('n1', 'small', [['k', 'small']]);
+  deepEqual(await world.settle(Promise.all([large, small])), [['small'], ['0']]);
+});
+
+test('of two large transactions that want the keys of each other, the older one wins', async () => {
+  const { world, order, run } = await begin();
+  const older = run('n2', 'older', [['a', 'older'], 2_000, ['b', 'older'], 1_000]);
+  await world.runFor(200);
+  const younger = run('n3', 'younger', [['b', 'younger'], 2_000, ['a', 'younger']]);
+  const wounded = run('n1', 'wounded', [['c'], 500, ['a']]);
+  const separate = run('n1', 'separate', [['d', 'x'], 500]);
+  const results = await world.settle(Promise.all([older, younger, separate, wounded]));
+  deepEqual(order.slice(0, 2), ['separate', 'older']);
+  deepEqual(results.slice(0, 2), [
+    ['missing', 'missing'],
+    ['older', 'older'],
+  ]);
+});
+
+test('a large transaction that has lost its locks is not logged', async () => {
+  const { world, run } = await begin();
+  const older = run('n1', 'older', [1_000, ['k', 'older'], 2_000]);
+  await world.runFor(200);
+  const younger = run('n1', 'younger', [['k', 'younger'], 1_500]);
+  deepEqual(await world.settle(Promise.all([older, younger])), [['0'], ['older']]);
+});
+
+test('a large transaction finishes although its key is written all the time', async () => {
+  const { world, node, run, edit, apartCount } = await begin();
+  let isDone = false;
+  const large = run('n2', 'large', [['k'], 500, ['copy', 'x']]).finally(() => (isDone = true));
+  const change = { kind: 'put', value: KEY, expiresAt: 0 } as const;
+  const repeat = async (write: () => Promise<string>) => {
+    for (; !isDone; await world.sleep(10)) equal(await write(), 'ok');
+  };
+  const plain = repeat(async () => (await node('n3').write({ keyspace, key: KEY, change })).kind);
+  await world.settle(Promise.all([large, plain, repeat(() => edit('n3', 'append', '.'))]));
+  ok(Array.isArray(await large));
+  equal(apartCount(), 1);
+});
+
+test('a large transaction whose leader crashes is applied once and as a whole', async () => {
+  const { world, cluster, run, apartCount } = await begin();
+  const large = run('n2', 'large', [['k', 'large'], 2_000, ['b', 'large']]);
+  await world.runUntil(() => apartCount() === 1);
+  await world.settle(run('n3', 'other', [['other', 'x']]));
+  cluster.crash('n1');
+  deepEqual(await world.settle(large), ['0', 'missing']);
+  deepEqual(await world.settle(run('n3', 'read', [['k'], ['b']])), ['large', 'large']);
+});
+
+test('a large transaction that its node has looked up and sent again runs once', async () => {
+  const { world, run, apartCount } = await begin();
+  const large = run('n2', 'large', [['k', 'large'], 2_000]);
+  await world.runUntil(() => apartCount() === 1);
+  world.network.reset('n1', 'n2');
+  deepEqual(await world.settle(large), ['0']);
+  equal(apartCount(), 2);
+});
+
+test('a transaction that exceeds the time limit applies nothing, and frees its keys', async () => {
+  const { world, run, read } = await begin();
+  const steps = Array.from({ length: 2 * (DEFERRED_MS / 1_000) }, () => [1_000, ['k'] as const]);
+  equal(await world.settle(run('n1', 'large', [['k', 'large'], ...steps.flat()])), 'not-applied');
+  await world.runFor(1_000);
+  equal(await read('n2', {}), '0');
+});
+
+const runMsOf = (transaction: Buffer) => (transaction.includes('large') ? 1_000 : 0);
+
+test('blocked clients are served by a large transaction, before later commands', async () => {
+  const { world, cluster } = await PageScenario.begin(3, { runMsOf });
+  const [blocked, pusher, popper] = cluster.names.map((name) => cluster.connect(name));
+  const popping = blocked!.send('BLPOP', 'list', 0);
+  await world.runFor(100);
+  const pushing = pusher!.send('RPUSH', 'list', 'large', 'second');
+  await world.runFor(800);
+  const replies = await world.settle(Promise.all([popping, pushing, popper!.send('LPOP', 'list')]));
+  deepEqual(replies, [['list', 'large'], 2, 'second']);
+});
+
+test('the increments of a large transaction add up with earlier and later ones', async () => {
+  const scenario = await PageScenario.begin(3, { runMsOf });
+  equal(await scenario.send('n1', 'INCR', 'n'), 1);
+  const commands = [['MULTI'], ['INCR', 'n'], ['INCR', 'n'], ['INCR', 'large'], ['EXEC']];
+  deepEqual(await scenario.sendAll('n2', commands), [2, 3, 1]);
+  equal(await scenario.send('n3', 'INCR', 'n'), 4);
+  await scenario.crash('n1');
+  deepEqual(await scenario.send('n2', 'MGET', 'n', 'large'), ['4', '1']);
+});
+
+test('pages that are logged ahead survive the entries and sweeps between them', async () => {
+  const scenario = await PageScenario.begin(3, { runMsOf });
+  const { world, cluster } = scenario;
+  const members = membersFrom(0, 45, 100_000);
+  await scenario.add('n1', 'z', members);
+  const [copier, other] = [cluster.connect('n2'), cluster.connect('n3')];
+  let [isDone, count] = [false, 0];
+  const copying = copier.send('COPY', 'z', 'large').finally(() => (isDone = true));
+  await world.runFor(1_030);
+  while (!isDone) {
+    await scenario.add('n3', `new${count}`, membersFrom(0, 20));
+    equal(await world.settle(other.send('INCR', 'n')), ++count);
+  }
+  equal(await copying, 1);
+  ok(count > 1, 'other entries were logged meanwhile');
+  await world.runFor(3_000);
+  await scenario.expect('n3', 'large', members);
+  for (let at = 0; at < count; at++) await scenario.expect('n2', `new${at}`, membersFrom(0, 20));
+  await scenario.expectNoLeftovers();
+});

@@ -1,0 +1,36 @@
+// A large transaction writes under provisional positions (position.ts), because other entries are
+// logged while it runs. Its objects get their final positions just before they are logged.
+
+import type { Dot } from './dot.ts';
+import { LOG } from './position.ts';
+import type { Counter, Sibling, StoredObject } from './stored-object.ts';
+
+export interface Renumbering {
+  /** Returns the final position for a provisional position, and any other position unchanged. */
+  finalOf(position: number): number;
+  /** Whether times are positions too, as in a linearizable keyspace. */
+  readonly hasTimes: boolean;
+}
+
+export function renumbered(object: StoredObject, { finalOf, hasTimes }: Renumbering): StoredObject {
+  const dotOf = (dot: Dot) =>
+    dot.actor === LOG ? { actor: LOG, counter: finalOf(dot.counter) } : dot;
+  const timeOf = (time: number) => (hasTimes ? finalOf(time) : time);
+  const counterOf = (counter: Counter): Counter => ({
+    ...counter,
+    baseTime: timeOf(counter.baseTime),
+    expiryTime: timeOf(counter.expiryTime),
+    shares: counter.shares.map((share) => {
+      if (share.actor !== LOG) return share;
+      const { from, last, seen } = share;
+      return { ...share, from: finalOf(from), last: finalOf(last), seen: finalOf(seen) };
+    }),
+  });
+  const siblingOf = (sibling: Sibling): Sibling => {
+    const moved = { ...sibling, dot: dotOf(sibling.dot), time: timeOf(sibling.time) };
+    return sibling.counter === undefined
+      ? moved
+      : { ...moved, counter: counterOf(sibling.counter) };
+  };
+  return { context: object.context.map(dotOf), siblings: object.siblings.map(siblingOf) };
+}
