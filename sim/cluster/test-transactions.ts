@@ -2,9 +2,10 @@
 // with the value to write, or without a value if the key is only read. A number in the list
 // is a pause in milliseconds, as a large transaction makes between its time slices.
 
+import { ok } from 'node:assert/strict';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { MaybePromise } from '../../src/base/maybe-promise.ts';
-import { type Clock, type Host, sleep } from '../../src/host/host.ts';
+import { type Host, sleep } from '../../src/host/host.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { Execution } from '../../src/protocol/execution.ts';
 import type { CommandStream } from '../../src/protocol/request.ts';
@@ -19,9 +20,9 @@ export interface Transacted {
 }
 
 /** Lets a node run the transactions of transact(). Pass it as the cluster option `onStart`. */
-export async function registerRunner(node: Node, _name: string, { clock }: Host): Promise<void> {
+export async function registerRunner(node: Node, _name?: string, host?: Host): Promise<void> {
   node.transactions.setRunner((transaction, execution) => {
-    return runItems(JSON.parse(transaction.toString()), { clock, execution, seen: [] });
+    return runItems(JSON.parse(transaction.toString()), { host, execution, seen: [] });
   });
 }
 
@@ -40,12 +41,13 @@ export async function transact(
 
 function runItems(
   items: readonly Item[],
-  run: { readonly clock: Clock; readonly execution: Execution; readonly seen: string[] },
+  run: { readonly host: Host | undefined; readonly execution: Execution; readonly seen: string[] },
 ): MaybePromise<Buffer> {
-  const { clock, execution, seen } = run;
+  const { host, execution, seen } = run;
   for (const [index, item] of items.entries()) {
     if (typeof item === 'number') {
-      return sleep(clock, item).then(() => runItems(items.slice(index + 1), run));
+      ok(host, 'a pause needs the host of the node');
+      return sleep(host.clock, item).then(() => runItems(items.slice(index + 1), run));
     }
     const [name, text] = item;
     const [keyspace, key] = [execution.keyspace.number, Buffer.from(name)];

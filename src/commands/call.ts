@@ -129,7 +129,7 @@ export interface Transaction {
   readonly replySize: ReplySize;
   /**
    * Whether a command may use a worker thread or other nodes. If not, it throws DECLINED instead,
-   * because the leader executes nothing else meanwhile.
+   * because it would hold up its batch or its keys meanwhile.
    */
   readonly mayWait: boolean;
   /** Whether `maxmemory` was reached when the client's node received the transaction. */

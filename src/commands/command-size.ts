@@ -13,7 +13,7 @@ import { error, type Reply } from './replies/reply.ts';
 
 /**
  * Maximum number of words in one transaction: 100,000 commands such as `SET key value EX 60 NX`.
- * The leader executes nothing else during a transaction, and needs a few seconds for this many.
+ * The leader needs a few seconds for this many.
  */
 export const QUEUED_WORDS_MAX = 600_000;
 

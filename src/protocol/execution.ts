@@ -161,8 +161,8 @@ export interface Execution {
    */
   load(keys: Iterable<Buffer>): Promise<void> | undefined;
   /**
-   * Announces a long run. Unless the transaction already runs beside the other commands, this throws
-   * a KvorumError, and the transaction begins again there.
+   * Announces a long run. Unless the transaction already runs beside the other commands, this
+   * throws a KvorumError, and the transaction begins again there.
    */
   runApart(): void;
   /** Returns a function that undoes the writes made after this call. Takes constant time. */

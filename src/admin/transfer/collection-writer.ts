@@ -41,7 +41,7 @@ export interface ReadyCollection extends Omit<StagedCollection, 'envelope'> {
 
 type Words = Parameters<Send>;
 
-/** The leader executes nothing else during a RESTORE, so a larger collection goes in batches. */
+/** A RESTORE is held in memory as a whole, so a larger collection goes in batches. */
 const RESTORED_MAX = { count: 5_000, bytes: 1024 * 1024 } as const;
 /** A large collection counts as this size, which limits how many are built at once. */
 const LARGE_BYTES = 4 * 1024 * 1024;
@@ -184,7 +184,7 @@ function elementWords(part: CollectionPart): Words {
 
 /** Lua can unpack this many words. A longer command is sent by itself. */
 const SCRIPT_COMMAND_WORDS_MAX = 4_000;
-/** The leader executes nothing else during a script, and stops a script that takes too long. */
+/** The leader stops a script that takes too long. */
 const SCRIPT_LIMITS = { count: 100, bytes: 256 * 1024 } as const;
 
 async function writeStreamParts(write: Send, key: string, parts: readonly CollectionPart[]) {

@@ -72,7 +72,7 @@ export interface ThreadHost extends Pick<ScriptHost, 'isAllowed' | 'log'> {
 
 /**
  * The range of a script's time limit. In Redis `busy-reply-threshold` never ends a script, so a
- * value below its default must not end one here either. A script may hold up a leader that long.
+ * value below its default must not end one here either. A script may lock its keys that long.
  */
 export const TIME_LIMIT_MS = { min: 5_000, max: 60_000 };
 /** Maximum number of script threads. More would take CPU time from other requests. */

@@ -2,12 +2,12 @@
 // request: the leader runs the commands (commands/transactions/executor.ts) and returns their reply
 // and journal.
 //
-// The leader executes nothing else while it runs a transaction, so it declines a transaction that
-// would have to wait, such as a slow script. This node then runs the commands itself, on private
-// copies of the keys, and the leader commits the writes if those keys are unchanged. After repeated
-// conflicts the leader is told to wait after all, so that a slow script on a busy key cannot
-// starve. So it is for a script with many undeclared keys, each of which would cost this node a
-// round trip, and for a script that uses collections.
+// A transaction holds up its keys while the leader runs it, so the leader declines a transaction
+// that would have to wait, such as a slow script. This node then runs the commands itself, on
+// private copies of the keys, and the leader commits the writes if those keys are unchanged. After
+// repeated conflicts the leader is told to wait after all, so that a slow script on a busy key
+// cannot starve. So it is for a script with many undeclared keys, each of which would cost this
+// node a round trip, and for a script that uses collections.
 //
 //   leader ──declined──► this node ──► commit ──conflict──► leader … ──► leader, which may wait
 
