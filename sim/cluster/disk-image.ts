@@ -5,6 +5,7 @@ import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../../src/base/ids
 import { SLOT_COUNT } from '../../src/base/ids.ts';
 import type { Dot } from '../../src/causality/dot.ts';
 import { decodeObject } from '../../src/causality/object-format.ts';
+import { LOG } from '../../src/causality/position.ts';
 import type { StoredObject } from '../../src/causality/stored-object.ts';
 import { covers } from '../../src/causality/version-vector.ts';
 import { loadVote } from '../../src/consensus/acceptor.ts';
@@ -12,8 +13,10 @@ import type { Host } from '../../src/host/host.ts';
 import { GOSSIP_PRESETS } from '../../src/membership/gossip-preset.ts';
 import { ClusterMap } from '../../src/node/cluster-map.ts';
 import { baseContext } from '../../src/node/stored-state.ts';
+import { ItemReader } from '../../src/protocol/batch-items.ts';
 import type { DiskState } from '../../src/protocol/disk-state.ts';
 import { type PageAt, pageAt } from '../../src/protocol/page-keys.ts';
+import type { LogStore } from '../../src/replication/leader/log-store.ts';
 import { HintStore } from '../../src/replication/replica/hint-store.ts';
 import { loadPurgeState } from '../../src/replication/tombstone-gc/tombstone-collector.ts';
 import { slotOf } from '../../src/ring/slot.ts';
@@ -36,6 +39,10 @@ export interface DiskContents {
 export interface DiskImage extends DiskContents {
   /** The pages of collections, by nameOfPage(). They are not among `objects`. */
   readonly pages: ReadonlyMap<string, StoredObject>;
+  /**
+   * The objects in the entries of the replicated logs, applied or not, by the name of their key.
+   */
+  readonly logged: ReadonlyMap<string, readonly StoredObject[]>;
   /** The topology that the node would use after a start. */
   readonly topology: PlacedTopology;
   /**
@@ -70,7 +77,7 @@ export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage
   const topology = owner.topologyOf(engine.identity.topology);
   const { clock, random } = host;
   const view = new ClusterMap({ topology, self, preset: GOSSIP_PRESETS.lan, clock, random });
-  const { rollback, watermarks } = await loadPurgeState(baseContext(host, view, engine, 0));
+  const { logs, rollback, watermarks } = await loadPurgeState(baseContext(host, view, engine, 0));
   const objects = new Map<string, StoredObject>();
   const pages = new Map<string, StoredObject>();
   const counts = new Map<string, number>();
@@ -94,6 +101,7 @@ export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage
   return {
     objects,
     pages,
+    logged: loggedObjectsIn(logs),
     absent,
     counts,
     hinted,
@@ -104,6 +112,19 @@ export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage
     accepted,
     hasFlushed,
   };
+}
+
+function loggedObjectsIn({ logs }: LogStore): Map<string, StoredObject[]> {
+  const logged = new Map<string, StoredObject[]>();
+  for (const { id, state } of logs) {
+    for (const { items } of state.entries) {
+      for (const reader = new ItemReader(id.keyspace, items); reader.next(); ) {
+        const objects = logged.getOrInsert(nameOf(id.keyspace, reader.key.view()), []);
+        objects.push(decodeObject(reader.value.view()));
+      }
+    }
+  }
+  return logged;
 }
 
 async function readObjects(
@@ -135,6 +156,12 @@ export function objectOn({ objects, absent }: DiskContents, name: string): Store
 /** Whether the disk has the write, or knows that it is obsolete. */
 export function knows(image: DiskContents, name: string, dot: Dot): boolean {
   return covers(objectOn(image, name).context, dot);
+}
+
+/** Like knows(), but a logged write also counts while it is only in the log, and marks its key. */
+export function knowsOrMarks(image: DiskImage, name: string, dot: Dot): boolean {
+  const logged = dot.actor === LOG ? image.logged.get(name) : undefined;
+  return knows(image, name, dot) || (logged ?? []).some(({ context }) => covers(context, dot));
 }
 
 /**

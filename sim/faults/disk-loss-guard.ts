@@ -146,6 +146,8 @@ export class DiskLossGuard {
     const isWide = COPIES_LEFT_MIN[fate] > 1 && keyspaces.some(({ n }) => n > 4);
     const copiesMin = COPIES_LEFT_MIN[fate] + Number(isWide);
     const images = await this.#inspector.inspectAll();
+    // The last batch may hold an entry whose write is acknowledged, but in none of the objects.
+    if (fate === 'rotten-log' && images.get(name)?.logged.size !== 0) return false;
     const isRedundant = isReplaced
       ? this.#hasCopiesOfAcknowledged(images, name, copiesMin, isCalm)
       : this.#hasCopiesOfAll(images, name, copiesMin);

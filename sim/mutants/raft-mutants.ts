@@ -10,6 +10,7 @@ const LOG_STATE = 'src/raft/log-state.ts';
 const MAJORITY = 'src/raft/majority.ts';
 const MEMBER = 'src/raft/member.ts';
 const TRUST = 'src/raft/trust.ts';
+const VISIBILITY = 'src/raft/visibility.ts';
 
 const ELECTION_MUTANTS: readonly Mutant[] = [
   {
@@ -154,10 +155,18 @@ const APPLY_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
-    name: 'a command is acknowledged when it is committed, before it is applied',
-    file: LEADER,
-    text: 'Math.min(byMajority, raft.committed)',
-    becomes: 'raft.committed',
+    name: 'a member that marks no keys counts before it has applied the entry',
+    file: VISIBILITY,
+    text: 'view.marksKeys(member) ?',
+    becomes: 'true ?',
+  },
+  {
+    name: 'a member marks only the entries that it knows to be committed',
+    file: VISIBILITY,
+    text: 'markedEntriesOf({ applied, log }: Raft): LogEntry[] {\n  return log.entries.filter(',
+    becomes:
+      'markedEntriesOf({ applied, committed, log }: Raft): LogEntry[] {\n' +
+      '  return log.entries.filter(({ position }) => position <= committed).filter(',
   },
   {
     name: 'a leader counts its own objects before they are durable',
@@ -168,7 +177,7 @@ const APPLY_MUTANTS: readonly Mutant[] = [
   {
     name: 'an entry is trimmed before a majority has applied it',
     file: LEADER,
-    text: 'Math.min(raft.leader.visible, released)',
+    text: 'Math.min(raft.leader.applied, released)',
     becomes: 'Math.min(raft.committed, released)',
   },
   {

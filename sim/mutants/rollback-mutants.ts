@@ -39,7 +39,7 @@ export const ROLLBACK_MUTANTS: readonly Mutant[] = [
     becomes: 'durable',
   },
   {
-    name: 'a reply leaves before the disk states of the followers are stored',
+    name: 'an entry is applied without the disk states of the followers',
     file: 'src/replication/leader/driver.ts',
     text: 'rollback.savePeers(group.id.members);',
     becomes: '',

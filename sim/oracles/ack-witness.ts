@@ -15,7 +15,7 @@ import { majority } from '../../src/protocol/consistency-level.ts';
 import type { WriteReceipt } from '../../src/protocol/request.ts';
 import type { PlacedTopology } from '../../src/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
-import { type DiskImage, knows } from '../cluster/disk-image.ts';
+import { type DiskImage, knowsOrMarks } from '../cluster/disk-image.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 import type { DiskInspector } from './disk-inspector.ts';
@@ -121,7 +121,7 @@ export class AckWitness {
     const held = [...disks].flatMap(([node, disk]) => {
       // A concurrent flush may have removed a fallback's copy in the meantime.
       const isFlushed = fallbacks.includes(node) && disk.hasFlushed(keyspace, dot);
-      return knows(disk, name, dot) || hasDropped(node) || isFlushed ? [node] : [];
+      return knowsOrMarks(disk, name, dot) || hasDropped(node) || isFlushed ? [node] : [];
     });
     const falselyCounted = counted.filter(
       (node) => !fallbacks.includes(node) && !held.includes(node),

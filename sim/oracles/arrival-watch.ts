@@ -12,7 +12,7 @@
 import { majority } from '../../src/protocol/consistency-level.ts';
 import { FILLING, type PlacedTopology } from '../../src/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
-import { type DiskImage, knows, slotAtOf } from '../cluster/disk-image.ts';
+import { type DiskImage, knowsOrMarks, slotAtOf } from '../cluster/disk-image.ts';
 import type { DiskInspector } from './disk-inspector.ts';
 import type { History, WriteRecord } from './history.ts';
 import { readSetsOf, replicasOf } from './topology-history.ts';
@@ -87,7 +87,7 @@ export class ArrivalWatch {
       const [readers = []] = readSetsOf(topology, name);
       const { dot } = write;
       if (dot === undefined) continue;
-      const have = readers.filter((node) => knows(disks.get(node) as DiskImage, name, dot));
+      const have = readers.filter((node) => knowsOrMarks(disks.get(node) as DiskImage, name, dot));
       // R is a majority in all simulated keyspaces, and N − R + 1 copies meet every read quorum.
       if (have.length > readers.length - majority(readers.length)) continue;
       const what = `${name} = ${write.value ?? 'a delete'}`;

@@ -11,7 +11,7 @@ import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { covers } from '../../src/causality/version-vector.ts';
 import type { GetOutcome } from '../../src/node/store.ts';
 import { LATEST, type SimCluster } from '../cluster/cluster.ts';
-import { knows } from '../cluster/disk-image.ts';
+import { knowsOrMarks } from '../cluster/disk-image.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 import type { DiskInspector } from './disk-inspector.ts';
 import { type History, isAfter, mayHaveMissed, type WriteRecord } from './history.ts';
@@ -169,7 +169,7 @@ export class ReadWitness {
     try {
       const disks = await inspector.inspectAll();
       for (const { value, dot } of values) {
-        if (nodes.some((node) => knows(disks.get(node)!, name, dot))) continue;
+        if (nodes.some((node) => knowsOrMarks(disks.get(node)!, name, dot))) continue;
         history.violations.push(
           `premature: ${name} = ${value} was returned by [${nodes}] before it was durable`,
         );

@@ -190,8 +190,8 @@ test('a value that a read returns is durable on a majority of disks', async () =
   await world.runFor(1);
   equal(await world.settle(textOf(node(leader), key)), 'shown');
   const isOnDisk = async (name: string) => {
-    const { objects } = await cluster.durableContents(name);
-    return objects.has(`${keyspace}/${key}`);
+    const { logged, objects } = await cluster.durableContents(name);
+    return objects.has(`${keyspace}/${key}`) || logged.has(`${keyspace}/${key}`);
   };
   const onDisk = await world.settle(Promise.all(cluster.names.map(isOnDisk)));
   ok(onDisk.filter((is) => is).length >= 2, `${onDisk}`);

@@ -119,7 +119,10 @@ test('an entry of an earlier term is committed only with one of the current term
   });
   await world.runUntil(() => holders.size === 2, 20_000);
   await world.runFor(100);
-  deepEqual([await appending, (await read('n1')).length], ['indeterminate', 1]);
+  // A quorum read would wait for the undecided entry.
+  const own = await world.settle(node('n1').get({ keyspace, key, r: 1 }));
+  const length = own.kind === 'found' && own.values[0]?.value.length;
+  deepEqual([await appending, length], ['indeterminate', 1]);
   heal();
   await world.runFor(3_000);
   equal((await read('n2')).length, 1 + large.length);
@@ -129,8 +132,8 @@ test('an entry that only its leader has applied outlives that leader', async () 
   const { world, cluster, append, read, restart } = await startLedGroup();
   cluster.crash('n3');
   const heal = loseRequests(world, (each) => each.kind === 'log-append' && !each.entries.length);
-  const appending = append('n1', '1');
-  equal(await appending, 'indeterminate');
+  equal(await append('n1', '1'), 'ok');
+  await world.runFor(1_000);
   for (const name of ['n1', 'n2']) cluster.crash(name);
   heal();
   for (const name of ['n1', 'n3']) await restart(name);
@@ -159,6 +162,8 @@ test('a flush covers an entry that a follower applies later', async () => {
   const { world, node, append } = await startLedGroup();
   const heal = loseRequests(world, ({ kind }, _, to) => kind === 'log-append' && to === 'n3');
   equal(await append('n1', '1'), 'ok');
+  // The commit must not share a frame with the flush, which would be lost with it.
+  await world.runFor(20);
   equal(await world.settle(node('n1').flush(keyspace)), true);
   heal();
   await world.runFor(3_000);
@@ -182,10 +187,13 @@ test('a command is not sent again if no leader remembers whether it has run', as
   equal(await append('n2', '1'), 'ok');
   world.network.setLink('n1', 'n2', { lossChance: 1 });
   const appending = edit('n2', 'append', '2');
-  await world.runFor(200);
-  for (const name of ['n1', 'n3']) cluster.crash(name);
+  // The restarts do not overlap, so that n2 has a majority for its reply look-up.
+  for (const name of ['n3', 'n1']) {
+    await world.runFor(200);
+    cluster.crash(name);
+    await world.settle(cluster.start(name));
+  }
   world.network.healAll();
-  await world.settle(Promise.all(['n1', 'n3'].map((name) => cluster.start(name))));
   equal(await world.settle(appending), 'indeterminate');
   equal(await read('n3'), '012');
 });

@@ -98,10 +98,28 @@ test('a restored node that has run beside a witness does not vote for a stale lo
   await scenario.assertNothingIsLost(token);
 });
 
-test('a witness remembers a state through a power cut right after the reply', async () => {
+test('a leader that loses power after the reply restores its write at its start', async () => {
   const scenario = await Scenario.begin();
   const restore = scenario.snapshot();
   const token = await scenario.writeWithoutN3();
+  scenario.cluster.crash('n1');
+  restore();
+  await scenario.start('n1', 'n2');
+  await scenario.world.runFor(200);
+  scenario.cluster.crash('n1');
+  await scenario.start('n3');
+  await scenario.world.runFor(3_000);
+  equal(await scenario.read('n3'), 'new');
+  ok((await scenario.write('n3', 'next')) > token, 'fencing tokens keep growing');
+});
+
+test('a witness remembers a state through a power cut right after the apply', async () => {
+  const scenario = await Scenario.begin();
+  const restore = scenario.snapshot();
+  const token = await scenario.writeWithoutN3();
+  const syncs = () => scenario.node('n1').metrics().engine.syncs;
+  const before = syncs();
+  await scenario.world.runUntil(() => syncs() > before);
   scenario.cluster.crash('n1');
   restore();
   await scenario.start('n1', 'n2');

@@ -7,7 +7,7 @@ import type { Host } from '../host/host.ts';
 import { PURGE_KEYSPACE } from '../protocol/keyspace.ts';
 import { NO_SIZE_LIMIT } from '../protocol/size-limit.ts';
 import { LimitSettings } from '../replication/eviction/limit-settings.ts';
-import { LOG_SLOT, type LogStore } from '../replication/leader/log-store.ts';
+import { LOG_SLOT } from '../replication/leader/log-store.ts';
 import type { BaseContext } from '../replication/replica/base-context.ts';
 import { type HintLimits, HintStore } from '../replication/replica/hint-store.ts';
 import { OwnActor } from '../replication/replica/own-actor.ts';
@@ -66,7 +66,7 @@ export async function loadContext(
   purging.rollback.start();
   const rebuild = new RebuildState(context);
   await rebuild.load();
-  discardUnreadableLogs(engine, purging.logs, unreadable);
+  discardUnreadableLogs({ ...purging, engine, rebuild }, unreadable);
   const actor = new OwnActor(engine, view.nodeNumber(view.self), rebuild);
   return { ...context, ...purging, hints, rebuild, actor };
 }
@@ -81,10 +81,17 @@ export async function loadLimitSettings(
   return new LimitSettings(configured, { saved, save });
 }
 
-/** Discards the stored logs if a part of them is unreadable. This node then recovers them. */
-function discardUnreadableLogs(engine: Engine, logs: LogStore, unreadable: ReadonlySet<Slot>) {
+/**
+ * Discards the stored logs if a part of them is unreadable. This node then recovers them, and also
+ * rebuilds its slots, because the logs may have held acknowledged writes that it had not applied.
+ */
+function discardUnreadableLogs(
+  { engine, logs, rebuild }: Pick<ReplicaContext, 'engine' | 'logs' | 'rebuild'>,
+  unreadable: ReadonlySet<Slot>,
+) {
   if (!unreadable.has(LOG_SLOT) && !engine.damagedSlots(PURGE_KEYSPACE).has(LOG_SLOT)) return;
   try {
+    rebuild.distrust();
     logs.discardLoaded();
   } catch (error) {
     // The disk is full. The logs are still not used, and the next start detects the damage again.

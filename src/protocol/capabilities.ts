@@ -19,6 +19,8 @@ export const CAPABILITIES = {
   'deferred-commands': 23,
   /** Counters whose base is marked as an overwrite (causality/counter-format.ts). */
   'counter-overwrites': 31,
+  /** Plain requests wait for the keys of logged, unapplied entries (raft/visibility.ts). */
+  'key-marks': 32,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

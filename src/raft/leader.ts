@@ -1,9 +1,9 @@
 // The leader's side of replication: it appends entries, sends them to the followers, and decides
 // when an entry is committed, visible and settled (state.ts).
 //
-// Clients get their replies only when an entry is visible. That costs a second round trip, which
-// shares its messages and syncs with the next entry. In return, plain reads and writes need to know
-// nothing about the log.
+// The replies to clients do not wait for an entry to be applied. So a leader that expects another
+// entry announces a commit together with that entry, and each member then applies the one and logs
+// the other with a single sync.
 
 import { assert } from '../base/assert.ts';
 import { firstPositionOf, termOf } from '../causality/position.ts';
@@ -14,6 +14,7 @@ import { isMajority, majorityOf } from './majority.ts';
 import { applyCommitted, changeLog, liveOthersOf, stepDown } from './member.ts';
 import type { Backlog, Follower, Leader, Pace, Raft, Send, Step, Synced, View } from './state.ts';
 import { isTrusted } from './trust.ts';
+import { shownBy } from './visibility.ts';
 
 /** Maximum number of unanswered requests to one follower. */
 const REQUESTS_MAX = 4;
@@ -29,7 +30,8 @@ export function becomeLeader(step: Step): void {
     ...{ requests: 0, attempt: 0, attemptMin: 0, isFailing: false, pause: undefined },
   });
   const followers = id.members.filter((member) => member !== self).map(createFollower);
-  raft.leader = { visible: settled, own: { member: self, matched: 0, applied: 0 }, followers };
+  const own = { member: self, matched: 0, applied: 0 };
+  raft.leader = { visible: settled, applied: settled, announced: raft.committed, own, followers };
   actions.push({ kind: 'elected', term: log.term });
   const epoch = Math.max(view.epoch, epochOf(log));
   changeLog(step, withEntry(log, { position: firstPositionOf(log.term), epoch, items: NO_ITEMS }));
@@ -45,6 +47,15 @@ export function propose(step: Step, entry: LogEntry): void {
   assert(mayExecute(step.raft), 'a leader executes after it has applied an entry of its own term');
   changeLog(step, withEntry(step.raft.log, entry));
   syncOwn(step);
+  announce(step);
+}
+
+/** Applies the committed entries, and has the next `flush` tell the followers to do the same. */
+export function announce(step: Step): void {
+  const { committed, leader } = step.raft;
+  if (leader === undefined || leader.announced === committed) return;
+  leader.announced = committed;
+  applyCommitted(step);
 }
 
 /** A candidate or leader counts itself like any other member: when its disk has confirmed. */
@@ -130,13 +141,16 @@ export function advance(step: Step): void {
   const last = log.entries.findLast(({ position }) => {
     return position <= raft.committed || isCommittable(step, leader, position);
   });
-  if (last !== undefined && last.position > raft.committed) {
-    raft.committed = last.position;
-    applyCommitted(step);
-  }
-  const applied = [leader.own, ...leader.followers].map((each) => each.applied);
-  const byMajority = applied.sort((a, b) => b - a)[majorityOf(id.members, view) - 1] as number;
-  leader.visible = Math.max(leader.visible, Math.min(byMajority, raft.committed));
+  raft.committed = Math.max(raft.committed, last?.position ?? 0);
+  const members = [leader.own, ...leader.followers];
+  const reachedByMajority = (positions: number[]) => {
+    const position = positions.sort((a, b) => b - a)[majorityOf(id.members, view) - 1] as number;
+    return Math.min(position, raft.committed);
+  };
+  const shown = reachedByMajority(members.map((each) => shownBy(each, view)));
+  leader.visible = Math.max(leader.visible, shown);
+  leader.applied = Math.max(leader.applied, reachedByMajority(members.map((each) => each.applied)));
+  if (!view.expectsEntry || leader.visible < raft.committed) announce(step);
   actions.push({ kind: 'progress' });
 }
 
@@ -153,14 +167,9 @@ function isCommittable({ raft, view }: Step, leader: Leader, position: number): 
 
 export function settle({ raft }: Step, released: number): void {
   if (raft.leader === undefined) return;
-  const until = Math.min(raft.leader.visible, released);
+  const until = Math.min(raft.leader.applied, released);
   const last = raft.log.entries.findLast(({ position }) => position <= until);
   raft.settled = Math.max(raft.settled, last?.position ?? 0);
-}
-
-/** Returns the members that have durably applied the entry at `position`. */
-export function membersWith({ followers, own }: Leader, position: number): MemberIndex[] {
-  return [own, ...followers].filter((each) => each.applied >= position).map((each) => each.member);
 }
 
 /** Whether no further member is going to apply the entry at `position` soon. */
@@ -194,8 +203,8 @@ export function hasNews(raft: Raft, view: View): boolean {
 }
 
 /** A new settled position alone waits for the next entry or tick. */
-function hasNewsFor({ committed, log }: Raft, follower: Follower): boolean {
-  return follower.sent < lastOf(log) || follower.sentCommitted < committed;
+function hasNewsFor({ leader, log }: Raft, follower: Follower): boolean {
+  return follower.sent < lastOf(log) || follower.sentCommitted < (leader as Leader).announced;
 }
 
 function isReceptive(raft: Raft, { member, pause, requests }: Follower, view: View): boolean {

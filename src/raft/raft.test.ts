@@ -16,7 +16,7 @@ const ID = { keyspace: 0 as KeyspaceNumber, members: [A, B, C] };
 const VIEW: View = {
   ...{ isPresent: () => true, isAlive: () => true, isDiskFull: () => false },
   ...{ epoch: 0, fence: 0, mayLead: true, leader: undefined, isLoyal: false },
-  retainedAfter: () => undefined,
+  ...{ retainedAfter: () => undefined, marksKeys: () => true, expectsEntry: false },
 };
 
 class Script {
@@ -141,7 +141,7 @@ test('a leader proposes nothing before it has applied an entry of its own term',
   equal(s.propose(A), firstPositionOf(1) + 1);
 });
 
-test('an entry is committed, visible, settled and trimmed in this order', () => {
+test('an entry is visible at its commit, and is settled and trimmed after it is applied', () => {
   const s = startLed();
   const position = s.propose(A);
   const reached = () => {
@@ -153,11 +153,37 @@ test('an entry is committed, visible, settled and trimmed in this order', () => 
   s.sync(A);
   deepEqual(reached(), [false, false, false, false]);
   s.exchange(A, B);
-  deepEqual(reached(), [true, false, false, false]);
+  deepEqual(reached(), [true, true, false, false]);
   s.exchange(A, B);
   s.step(A, { kind: 'release', position: position - 1 });
   deepEqual([s.at(A).leader?.visible, s.at(A).settled], [position, position - 1]);
   deepEqual(reached(), [true, true, true, true]);
+});
+
+test('a member that marks no keys counts only when it has applied the entry', () => {
+  const s = startLed();
+  s.view = { ...VIEW, marksKeys: (member) => member !== B, expectsEntry: true };
+  const position = s.propose(A);
+  s.exchange(A, B);
+  deepEqual([s.at(A).committed, s.at(A).leader?.visible], [position, position - 1]);
+  s.exchange(A, B);
+  equal(s.at(A).leader?.visible, position);
+});
+
+test('a commit waits for the expected entry, or for the announcement', () => {
+  const s = startLed();
+  s.view = { ...VIEW, expectsEntry: true };
+  const applied = () => [s.at(A).applied, s.at(B).applied];
+  const first = s.propose(A);
+  s.exchange(A, B);
+  deepEqual([s.at(A).leader?.visible, s.request(A, B)], [first, []]);
+  deepEqual(applied(), [first - 1, first - 1]);
+  const second = s.propose(A);
+  s.exchange(A, B);
+  deepEqual(applied(), [first, first]);
+  s.step(A, { kind: 'announce' });
+  s.exchange(A, B);
+  deepEqual(applied(), [second, second]);
 });
 
 test('a follower skips settled entries, and the group then needs no ticks', () => {
@@ -228,7 +254,7 @@ test('a leader forgets what a member with a lost disk has confirmed', () => {
   s.report(A, B);
   for (const response of late) s.step(A, response);
   s.sync(A);
-  deepEqual([s.at(A).committed, s.at(A).leader?.visible], [position, position - 1]);
+  deepEqual([s.at(A).committed, s.at(A).leader?.applied], [position, position - 1]);
 });
 
 // A member of release 13e39e46 keeps the settled position of a request that its disk has refused,

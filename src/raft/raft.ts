@@ -19,6 +19,7 @@ import { campaign, countOwnVote, countVote, defeat, timeOutBallot, vote } from '
 import { acceptLeader, answerAppends, append } from './follower.ts';
 import {
   advance,
+  announce,
   flush,
   noteAppended,
   noteSynced,
@@ -69,7 +70,7 @@ function copyOf(raft: Raft): Raft {
   if (ballot !== undefined) copy.ballot = { ...ballot };
   if (leader !== undefined) {
     const followers = leader.followers.map((follower) => ({ ...follower }));
-    copy.leader = { visible: leader.visible, own: { ...leader.own }, followers };
+    copy.leader = { ...leader, own: { ...leader.own }, followers };
   }
   return copy;
 }
@@ -110,6 +111,8 @@ function handle(step: Step, input: Input): unknown {
       return settle(step, input.position);
     case 'trim':
       return changeLog(step, raft.log);
+    case 'announce':
+      return announce(step);
     case 'flush':
       return flush(step);
     case 'tick':
@@ -172,6 +175,7 @@ function assertInvariants(before: Raft, raft: Raft): void {
   if (leader === undefined) return;
   assert(raft.ballot === undefined, 'a leader is no candidate');
   assert(termOf(lastOf(log)) === log.term, 'a leader has promised no later term than its own');
-  assert(settled <= leader.visible, 'an entry is settled only when a majority has applied it');
+  assert(settled <= leader.applied, 'an entry is settled only when a majority has applied it');
+  assert(leader.applied <= leader.visible, 'an entry that a majority has applied is visible');
   assert(leader.visible <= committed, 'only committed entries are visible');
 }

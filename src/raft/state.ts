@@ -4,8 +4,9 @@
 //   base ≤ applied ≤ committed ≤ last          base ≤ settled ≤ visible ≤ committed
 //
 //   committed   a majority has the entry durably in its log; every member then applies it
-//   visible     a majority has durably applied it, so that every read quorum finds its objects
-//   settled     it is visible, and the leader needs it for nothing else, so it may be trimmed
+//   visible     no quorum can miss it, so clients get their replies (visibility.ts)
+//   settled     a majority has durably applied it, and the leader needs it for nothing else, so it
+//               may be trimmed
 
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type {
@@ -76,6 +77,10 @@ export interface Ballot {
 
 export interface Leader {
   visible: number;
+  /** The position up to which a majority has durably applied the log. */
+  applied: number;
+  /** A commit beyond this position waits for the next entry, to share its messages and syncs. */
+  announced: number;
   readonly own: Progress;
   readonly followers: readonly Follower[];
 }
@@ -114,6 +119,10 @@ export type Pace = 'fast' | 'slow';
 /** What a step may read about the world around the group. It does not change during the step. */
 export interface View extends Membership {
   isDiskFull(member: MemberIndex): boolean;
+  /** Whether the member is known to mark the keys of its unapplied entries (visibility.ts). */
+  marksKeys(member: MemberIndex): boolean;
+  /** Whether this node leads, and has commands that are likely to give another entry soon. */
+  readonly expectsEntry: boolean;
   /** The epoch of this node's topology. */
   readonly epoch: number;
   /** This node has durably promised to elect no leader in the terms up to this one. */
@@ -172,10 +181,12 @@ export type Input =
   | { readonly kind: 'resign'; readonly why: string }
   /** Ends an `apply` action. The position is that of the last applied entry, or 0 for none. */
   | { readonly kind: 'applied'; readonly position: number }
-  /** The leader's driver needs no entry up to this position, so the visible ones are settled. */
+  /** The leader's driver needs no entry up to this position, once a majority has applied it. */
   | { readonly kind: 'release'; readonly position: number }
   /** Removes the entries that are settled and applied. Every other change of the log does, too. */
   | { readonly kind: 'trim' }
+  /** The expected entry is late, so the commits that wait for it are applied and sent alone. */
+  | { readonly kind: 'announce' }
   /** Sends new entries and commits. It is due when hasNews() holds. */
   | { readonly kind: 'flush' }
   /** Retries what has failed, and spreads the settled position. See paceOf(). */

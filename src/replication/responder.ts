@@ -8,7 +8,7 @@ import { SlotSet } from '../base/slot-set.ts';
 import { encodeObject, readVersion } from '../causality/object-format.ts';
 import { EMPTY_OBJECT, type ObjectVersion } from '../causality/siblings.ts';
 import type { StoredObject } from '../causality/stored-object.ts';
-import type { KeyAt } from '../protocol/addressing.ts';
+import type { KeyAt, MemberIndex } from '../protocol/addressing.ts';
 import type { ConsensusReply, ConsensusRequest } from '../protocol/consensus-messages.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type {
@@ -73,7 +73,7 @@ export class Responder {
   constructor(context: ReplicationContext, services: Services) {
     this.#context = context;
     this.#services = services;
-    this.#batches = new BatchResponder(context, (request) => this.#store(request));
+    this.#batches = new BatchResponder(context, (request, sender) => this.#store(request, sender));
   }
 
   /**
@@ -89,9 +89,32 @@ export class Responder {
 
   #tryRespond(request: Request, lateMs: number, senderNode: number): MaybePromise<Reply> {
     try {
-      return this.#respond(request, lateMs, senderNode);
+      const applying = this.#whenApplied(request, senderNode);
+      if (applying === undefined) return this.#respond(request, lateMs, senderNode);
+      return applying.then(() => this.#respond(request, lateMs, senderNode));
     } catch (error) {
       return refusal(error);
+    }
+  }
+
+  /**
+   * Makes a read wait for the entries that may be acknowledged but are not in the copies yet
+   * (key-marks.ts). Backups and rebuilds begin with the digests. Batches test each of their keys.
+   */
+  #whenApplied(request: Request, senderNode: number): Promise<void> | undefined {
+    const { replica, view } = this.#context;
+    switch (request.kind) {
+      case 'read-version':
+      case 'read-object':
+        return replica.marks.whenApplied(request, { sender: view.memberNumbered(senderNode) });
+      case 'list-slots':
+      case 'count-keys':
+      case 'compare-digests':
+        return replica.marks.whenAllApplied(request.keyspace, {
+          sender: view.memberNumbered(senderNode),
+        });
+      default:
+        return undefined;
     }
   }
 
@@ -101,9 +124,9 @@ export class Responder {
       this.#services;
     switch (request.kind) {
       case 'store-copy':
-        return this.#store(request);
+        return this.#store(request, view.memberNumbered(senderNode));
       case 'store-many':
-        return this.#batches.storeMany(request);
+        return this.#batches.storeMany(request, view.memberNumbered(senderNode));
       case 'compare-many':
         return this.#batches.compareMany(request);
       case 'store-hint':
@@ -200,7 +223,15 @@ export class Responder {
     return { kind: 'version', version };
   }
 
-  #store(request: StoreRequest): MaybePromise<Reply> {
+  /**
+   * The reply must report the logged writes that the coordinator has missed, so marks come first.
+   */
+  #store(request: StoreRequest, sender: MemberIndex | undefined): MaybePromise<Reply> {
+    const applying = this.#context.replica.marks.whenApplied(request, { sender });
+    return applying?.then(() => this.#storeNow(request)) ?? this.#storeNow(request);
+  }
+
+  #storeNow(request: StoreRequest): MaybePromise<Reply> {
     const { rebuild, view } = this.#context;
     const keyspace = view.keyspace(request.keyspace);
     // While a slot is filling, its current primaries are responsible for earlier writes.

@@ -41,7 +41,9 @@ const neverPersisting = withResults(({ actions }) => {
 });
 
 const acknowledgingCommits = withResults(({ raft }) => {
-  if (raft.leader !== undefined) raft.leader.visible = raft.committed;
+  if (raft.leader === undefined) return;
+  raft.leader.visible = raft.committed;
+  raft.leader.applied = raft.committed;
 });
 
 const applyingAllEntries: Core = (raft, input, view) => {

@@ -55,7 +55,10 @@ export function searchExhaustively(bounds: Bounds): Coverage {
   const { budget, delays, slowChores = [] } = bounds;
   const immediate = CHORES.filter((chore) => !slowChores.includes(chore));
   const members = [0, 1, 2];
-  const setup = { step, members, immediate, hasLargeEntries: true, retainsEntries: false };
+  const setup = {
+    ...{ step, members, immediate, hasLargeEntries: true, retainsEntries: false },
+    ...{ marking: members, expectsEntries: false },
+  };
   const plain = modelOf(setup);
   const bounded = Object.keys(budget) as Kind[];
   const unbounded = [...UNBOUNDED, ...slowChores];

@@ -15,6 +15,7 @@ import {
   isPossible,
   type Member,
   type Message,
+  marksOf,
   PLAIN_KINDS,
   type Reaction,
   react,
@@ -122,6 +123,7 @@ function eventsOfMember(
     case 'rebuild': {
       const { isRebuilding, isRecovering } = member.written;
       if (!isRebuilding || (isRecovering && mayCountLostObjects(group, member))) return [];
+      if (group.members.some((other) => other !== member && holdsUpRebuild(other))) return [];
       return [eventOf({ kind, objects: group.members.flatMap(({ durable }) => durable.objects) })];
     }
     case 'lose-disk':
@@ -149,8 +151,15 @@ function isReporting({ members, messages }: Group, from: number, { raft, run }: 
 function mayCountLostObjects({ members, messages }: Group, { raft: { self } }: Member): boolean {
   if (messages.some(({ from, kind }) => kind === 'response' && from === self)) return true;
   return members.some(({ raft: { leader } }) => {
-    return leader?.followers.some((each) => each.member === self && each.applied > leader.visible);
+    return leader?.followers.some((each) => each.member === self && each.applied > leader.applied);
   });
+}
+
+/** A member compares its copies when the entries that mark their keys are durably applied. */
+function holdsUpRebuild(member: Member): boolean {
+  const { durable, marking, raft, written } = member;
+  const isSyncing = marking.includes(raft.self) && written.objects !== durable.objects;
+  return isSyncing || marksOf(member).length > 0;
 }
 
 function isDamaged({ isRebuilding, isRecovering }: Disk): boolean {

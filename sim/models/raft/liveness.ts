@@ -11,7 +11,7 @@ import { CHORES } from './member.ts';
 const ROUNDS_MAX = 16;
 /** No round of the correct core comes close to this number of events. */
 const EVENTS_MAX = 5_000;
-const WORK: readonly Kind[] = [...CHORES, 'deliver', 'ask', 'rebuild', 'trim'];
+const WORK: readonly Kind[] = [...CHORES, 'announce', 'deliver', 'ask', 'rebuild', 'trim'];
 
 /** The names of the violations. */
 export type LivenessName = 'no progress' | 'never idle';

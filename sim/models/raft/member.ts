@@ -21,6 +21,7 @@ import type {
   View,
 } from '../../../src/raft/state.ts';
 import { reportOf } from '../../../src/raft/trust.ts';
+import { markedEntriesOf } from '../../../src/raft/visibility.ts';
 
 /** What does not change during a schedule. */
 export interface Setup {
@@ -33,6 +34,10 @@ export interface Setup {
   readonly hasLargeEntries: boolean;
   /** Whether a leader keeps its settled entries for followers, which otherwise skip them. */
   readonly retainsEntries: boolean;
+  /** The members that mark the keys of their unapplied entries, unlike release 13e39e46. */
+  readonly marking: readonly number[];
+  /** Whether a leader always holds a commit back for the next entry. */
+  readonly expectsEntries: boolean;
 }
 
 export interface Disk {
@@ -45,7 +50,7 @@ export interface Disk {
   readonly isRebuilding: boolean;
 }
 
-export interface Member {
+export interface Member extends Pick<Setup, 'marking' | 'expectsEntries'> {
   raft: Raft;
   /** Number of restarts. A response reaches only the process that has asked. */
   run: number;
@@ -88,7 +93,7 @@ export type Chore = (typeof CHORES)[number];
 export const PLAIN_KINDS = [
   ...CHORES,
   ...(['apply-one', 'fail-apply', 'sync-one', 'propose', 'tick', 'trim', 'timeout'] as const),
-  ...(['resign', 'crash', 'snapshot', 'lose-disk', 'roll-back'] as const),
+  ...(['announce', 'resign', 'crash', 'snapshot', 'lose-disk', 'roll-back'] as const),
 ] as const;
 export type PlainKind = (typeof PLAIN_KINDS)[number];
 
@@ -123,7 +128,9 @@ const LARGE_ITEMS = Buffer.alloc(1024 * 1024);
 /** The members of a new cluster cannot tell their empty disks from lost disks. */
 export function createMember(setup: Setup, self: number, isNewCluster: boolean): Member {
   const disk = { ...EMPTY_DISK, isRecovering: isNewCluster };
-  return { ...processOn(disk, setup, self), run: 0, snapshot: disk, formerDisks: [] };
+  const { expectsEntries, marking } = setup;
+  const process = processOn(disk, setup, self);
+  return { ...process, expectsEntries, marking, run: 0, snapshot: disk, formerDisks: [] };
 }
 
 function processOn(disk: Disk, { members }: Setup, self: number) {
@@ -138,11 +145,13 @@ function processOn(disk: Disk, { members }: Setup, self: number) {
 /**
  * The view has no leader to be loyal to, so that pre-votes prevent as few elections as possible.
  */
-export function viewOf({ retained, suspects }: Member): View {
+export function viewOf({ expectsEntries, marking, retained, suspects }: Member): View {
   return {
     isPresent: () => true,
     isAlive: (member) => !suspects.includes(member),
     isDiskFull: () => false,
+    marksKeys: (member) => marking.includes(member),
+    expectsEntry: expectsEntries,
     epoch: 0,
     fence: 0,
     mayLead: true,
@@ -154,6 +163,12 @@ export function viewOf({ retained, suspects }: Member): View {
       return { previous, entries: entriesAfter(retained.entries, previous) };
     },
   };
+}
+
+/** Returns the positions of the entries for which plain requests wait on the member. */
+export function marksOf({ marking, raft }: Member, process = raft): number[] {
+  if (!marking.includes(raft.self)) return [];
+  return markedEntriesOf(process).map(({ position }) => position);
 }
 
 /** Whether the event can happen to the member, and would change something. */
@@ -172,7 +187,9 @@ export function isPossible(member: Member, kind: PlainKind): boolean {
     case 'sync-one':
       return syncs.length > 0;
     case 'release':
-      return raft.leader !== undefined && raft.leader.visible > raft.settled;
+      return raft.leader !== undefined && raft.leader.applied > raft.settled;
+    case 'announce':
+      return raft.leader !== undefined && raft.leader.announced < raft.committed;
     case 'propose':
       return mayExecute(raft);
     case 'tick':
@@ -233,6 +250,7 @@ class Driver {
       case 'report':
       case 'campaign':
         return this.#step(stimulus);
+      case 'announce':
       case 'flush':
       case 'trim':
       case 'timeout':

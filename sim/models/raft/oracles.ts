@@ -1,13 +1,15 @@
 // The safety properties of the replicated log. They read the history and the disks, and use none of
-// the core's rules. Each oracle is named after its violation, and returns a description of it.
+// the core's rules except for which entries mark their keys. Each oracle is named after its
+// violation, and returns a description of it.
 //
 // All of them hold with lost and rolled-back disks too, provided that the members that have not
 // recovered and rebuilt are always a minority (group.ts).
 
 import { firstPositionOf, termOf } from '../../../src/causality/position.ts';
 import { lastOf } from '../../../src/raft/log-state.ts';
+import { createRaft } from '../../../src/raft/raft.ts';
 import { formatPosition, type History, lastCommitOf, pathTo } from './history.ts';
-import type { Disk, Member } from './member.ts';
+import { type Disk, type Member, marksOf } from './member.ts';
 
 interface Evidence {
   readonly members: readonly Member[];
@@ -137,9 +139,16 @@ export function checkOracles(
   }
 }
 
-/** Whether a plain read on this member cannot return a value from before the entry. */
-function isFoundByRead({ durable }: Member, position: number): boolean {
-  return durable.objects.includes(position);
+/**
+ * Whether a plain read on this member cannot return a value from before the entry, now or after a
+ * crash.
+ */
+function isFoundByRead(member: Member, position: number): boolean {
+  const { durable, raft, written } = member;
+  if (durable.objects.includes(position)) return true;
+  const isFoundNow = written.objects.includes(position) || marksOf(member).includes(position);
+  const restarted = createRaft({ ...raft, log: durable.log });
+  return isFoundNow && marksOf(member, restarted).includes(position);
 }
 
 function isMajority(members: readonly Member[], isSuch: (member: Member) => boolean): boolean {

@@ -46,12 +46,15 @@ for (const [name, bounds] of Object.entries(LARGE_BOUNDS)) {
 }
 
 test('a long counterexample shrinks to the events that matter', () => {
-  const options = { step: CANARIES['stale read'], oracles: ['stale read'] } as const;
+  const options = { step: CANARIES['trimmed too early'], oracles: ['trimmed too early'] } as const;
   for (let seed = 1; seed <= CANARY_SEEDS_MAX; seed++) {
     const { counterexample, shrink } = searchRandomly(seed, options);
     if (counterexample === undefined || counterexample.trace.length < 60) continue;
     const short = shrink(counterexample);
-    ok(short.violation.startsWith('stale read:') && short.trace.length < 40, short.trace.join());
+    ok(
+      short.violation.startsWith('trimmed too early:') && short.trace.length < 40,
+      short.trace.join(),
+    );
     return;
   }
   fail('no counterexample is long');

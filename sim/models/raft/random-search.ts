@@ -43,6 +43,7 @@ const RATES: Record<Kind, readonly number[]> = {
   sync: [10, 200],
   'sync-one': [20, 200],
   release: [0, 100],
+  announce: [5, 100],
   trim: [0, 30],
   tick: [2, 10],
   propose: [0, 5, 20],
@@ -61,16 +62,20 @@ const DISK_KINDS: readonly Kind[] = ['sync', 'sync-one'];
 
 export function searchRandomly(seed: number, options: RandomOptions = {}): RandomRun {
   const random = new SimRandom(seed);
+  const members = random.pick([
+    [0, 1, 2],
+    [0, 1, 2],
+    [0, 1, 2],
+    [0, 1, 2, 3, 4],
+    [0, 1, 2, 3],
+    [0, 1],
+  ]);
+  const isUpgrading = random.chance(0.3);
   const setup: Setup = {
     step: options.step ?? step,
-    members: random.pick([
-      [0, 1, 2],
-      [0, 1, 2],
-      [0, 1, 2],
-      [0, 1, 2, 3, 4],
-      [0, 1, 2, 3],
-      [0, 1],
-    ]),
+    members,
+    marking: members.filter(() => !isUpgrading || random.chance(0.5)),
+    expectsEntries: random.chance(0.3),
     immediate: CHORES.filter(() => random.chance(0.5)),
     hasLargeEntries: random.chance(0.5),
     retainsEntries: random.chance(0.3),

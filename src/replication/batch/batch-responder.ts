@@ -8,7 +8,7 @@ import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { descends } from '../../causality/version-vector.ts';
-import type { KeyAt } from '../../protocol/addressing.ts';
+import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -17,31 +17,36 @@ import type { ReplicationContext } from '../replica/context.ts';
 import { DIFFERS, FastPathCopies, ON_DISK } from '../replica/fast-path-copies.ts';
 import { RebuildChecks } from './rebuild-checks.ts';
 
+/** Handles a request to store a single copy. */
+type StoreCopy = (request: StoreRequest, sender: MemberIndex | undefined) => MaybePromise<Reply>;
+
 export class BatchResponder {
   readonly #context: ReplicationContext;
   readonly #copies: FastPathCopies;
-  readonly #store: (request: StoreRequest) => MaybePromise<Reply>;
+  readonly #store: StoreCopy;
 
-  /** The `store` callback handles a request to store a single copy. */
-  constructor(context: ReplicationContext, store: (request: StoreRequest) => MaybePromise<Reply>) {
+  constructor(context: ReplicationContext, store: StoreCopy) {
     this.#context = context;
     this.#copies = new FastPathCopies(context, context.replica);
     this.#store = store;
   }
 
   /** Resolves when all copies are durable. Throws or rejects if one of them cannot be stored. */
-  storeMany(request: ItemsRequest): MaybePromise<Reply> {
+  storeMany(request: ItemsRequest, sender: MemberIndex | undefined): MaybePromise<Reply> {
     const { stalls } = this.#context;
-    if (!stalls.holdsBatches) return this.#storeAll(request);
+    if (!stalls.holdsBatches) return this.#storeAll(request, sender);
     // Copy the items, because the frame buffer is reused during the wait.
     const held = { ...request, items: Buffer.from(request.items) };
-    return stalls.stallBatch(held.items.length, () => this.#storeAll(held));
+    return stalls.stallBatch(held.items.length, () => this.#storeAll(held, sender));
   }
 
-  #storeAll({ keyspace, items }: ItemsRequest): MaybePromise<Reply> {
+  #storeAll(
+    { keyspace, items }: ItemsRequest,
+    sender: MemberIndex | undefined,
+  ): MaybePromise<Reply> {
     const { rebuild, view } = this.#context;
     const reader = new ItemReader(keyspace, items);
-    const storing: StoreProgress = { keyspace: view.keyspace(keyspace), lastSequence: 0 };
+    const storing: StoreProgress = { keyspace: view.keyspace(keyspace), sender, lastSequence: 0 };
     let checks: RebuildChecks | undefined;
     while (reader.next()) {
       const { key } = reader;
@@ -66,10 +71,10 @@ export class BatchResponder {
 
   /** `isKnown` means that this node cannot have lost a write that the coordinator is missing. */
   #storeItem(storing: StoreProgress, { index, key, value }: ItemReader, isKnown: boolean): void {
-    const { view } = this.#context;
+    const { replica, view } = this.#context;
     // The sender may have a newer topology, in which this node is about to hold the slot.
     if (!view.isChanging && isStray(view, storing.keyspace, key.slot)) throw slotNotHeldError();
-    const sequence = isKnown ? this.#copies.merge(key, value) : 0;
+    const sequence = isKnown && !replica.marks.isMarked(key) ? this.#copies.merge(key, value) : 0;
     if (sequence > 0) {
       storing.lastSequence = sequence;
       return;
@@ -78,7 +83,7 @@ export class BatchResponder {
     // disk.
     const at = { keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) };
     const object = Buffer.from(value.view());
-    const single = this.#storeOne(index, { kind: 'store-copy', ...at, object });
+    const single = this.#storeOne(index, { kind: 'store-copy', ...at, object }, storing.sender);
     // Prevents an unhandled rejection: the promise is not awaited if a later item is rejected.
     single.catch(() => undefined);
     (storing.single ??= []).push(single);
@@ -95,13 +100,14 @@ export class BatchResponder {
    * at the moment. Copies on disk are read concurrently.
    */
   compareMany({ keyspace, items }: ItemsRequest): MaybePromise<Reply> {
-    const { rebuild, view } = this.#context;
+    const { rebuild, replica, view } = this.#context;
     const reader = new ItemReader(keyspace, items);
     const compared: CompareResult = { differing: [], lastSequence: 0 };
     let reads: Promise<void>[] | undefined;
     while (reader.next()) {
       const { key, value, index } = reader;
-      const sequence = rebuild.isRebuilding(key) ? DIFFERS : this.#copies.compare(key, value);
+      const mayBeStale = rebuild.isRebuilding(key) || replica.marks.isMarked(key);
+      const sequence = mayBeStale ? DIFFERS : this.#copies.compare(key, value);
       if (sequence !== ON_DISK) {
         addResult(compared, index, sequence);
         continue;
@@ -142,8 +148,12 @@ export class BatchResponder {
     return durable === undefined ? reply : durable.then(() => reply);
   }
 
-  async #storeOne(index: number, request: StoreRequest): Promise<OtherCopy | undefined> {
-    const reply = await this.#store(request);
+  async #storeOne(
+    index: number,
+    request: StoreRequest,
+    sender: MemberIndex | undefined,
+  ): Promise<OtherCopy | undefined> {
+    const reply = await this.#store(request, sender);
     if (reply.kind !== 'stored') return undefined;
     const { context } = reply;
     const sent = readVersion(new ByteReader(request.object)).context;
@@ -181,6 +191,7 @@ const ALL_STORED: Reply = { kind: 'stored-many', others: [] };
 
 interface StoreProgress {
   readonly keyspace: Keyspace;
+  readonly sender: MemberIndex | undefined;
   /** Sequence number of the latest copy that was stored on the fast path. */
   lastSequence: number;
   /** The copies that are stored individually. */

@@ -26,6 +26,7 @@ export class PlainReads {
     const { context, copies, meters, openPuts, scheduler, sets } = this.#dependencies;
     const { r } = set;
     if (sets.readableOf(set).length < r - 1 || openPuts.isResumed(key)) return false;
+    if (context.replica.marks.isMarked(key)) return false;
     this.#maybeSendEarly(set);
     const peeked = copies.peek(key);
     if (peeked === 'other') return false;

@@ -38,7 +38,7 @@ export function handleDirectReads(
   while (reader.next()) {
     const { index, key } = reader;
     const wantsValue = isValueWanted(reader.value);
-    if (!reply.mayServe(key)) continue;
+    if (!reply.mayServe(key) || context.replica.marks.isMarked(key)) continue;
     if (wantsValue) traffic.note(key.slot);
     const peeked = engine.peek(key, found);
     if (peeked === 'absent') reply.addAbsent(index, key, wantsValue);

@@ -15,6 +15,7 @@ import { hasNews } from '../../raft/leader.ts';
 import { bytesOf } from '../../raft/log-state.ts';
 import { paceOf, step } from '../../raft/raft.ts';
 import type { Action, Input, Pace, Reply, Request, Send, Synced } from '../../raft/state.ts';
+import { markedEntriesOf } from '../../raft/visibility.ts';
 import type { SpaceUse } from '../../storage/engine-key.ts';
 import { transferMs } from '../load/admission.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -27,6 +28,11 @@ import type { RememberedReplies } from './remembered-replies.ts';
  * while only a follower that is down or failing is behind.
  */
 const TICK_MS: Readonly<Record<Pace, number>> = { fast: 50, slow: 500 };
+/**
+ * Maximum time for which a commit waits for the next entry. Plain requests for its keys wait as
+ * long, and the check of a busy leader's next batch usually takes less.
+ */
+const ANNOUNCE_MS = 5;
 /** Fraction of the request timeout for which a pre-vote waits for a silent leader. */
 const PRE_VOTE_SHARE = 1 / 3;
 
@@ -42,6 +48,7 @@ export class Driver {
   readonly #ticking = { fast: new Set<Group>(), slow: new Set<Group>() };
   readonly #tickTimers = new Map<Pace, Timer>();
   readonly #ballotTimers = new Map<Group, Timer>();
+  readonly #announceTimers = new Map<Group, Timer>();
   #isStopped = false;
 
   constructor(context: ReplicationContext, replies: RememberedReplies) {
@@ -64,7 +71,9 @@ export class Driver {
     const { actions, raft } = step(group.raft, input, group.view);
     const first = actions[0];
     if (first?.kind === 'persist') this.#context.logs.save(group.stored, first.log, use);
+    const hasOtherMarks = raft.log !== group.log || raft.applied !== group.raft.applied;
     group.raft = raft;
+    if (hasOtherMarks) this.#context.replica.marks.follow(group, markedEntriesOf(raft));
     this.#schedule(group);
     for (const action of actions) this.#perform(group, action);
   }
@@ -198,7 +207,7 @@ export class Driver {
     const noteApplied = (entry: LogEntry) => {
       if (entry.replies !== undefined) this.#replies.add(entry.replies);
       // The entry was committed on the disks of other members. The evidence of that becomes durable
-      // together with the entry's objects, and thus before any client gets a reply.
+      // together with the entry's objects, and thus before the entry is settled.
       rollback.savePeers(group.id.members);
       position = entry.position;
     };
@@ -236,9 +245,22 @@ export class Driver {
       if (this.#sending.size === 0) this.#context.clock.atTickEnd(this.#flush);
       this.#sending.add(group);
     }
+    this.#scheduleAnnouncement(group);
     const pace = this.#isStopped ? undefined : paceOf(raft, view);
     if (pace === 'fast') this.#tickSoon(group, 'fast');
     if (pace !== undefined && raft.leader !== undefined) this.#tickSoon(group, 'slow');
+  }
+
+  #scheduleAnnouncement(group: Group): void {
+    const { committed, leader } = group.raft;
+    const timer = this.#announceTimers.get(group);
+    if (leader === undefined || leader.announced === committed) {
+      timer?.cancel();
+      this.#announceTimers.delete(group);
+    } else if (timer === undefined) {
+      const announce = () => this.step(group, { kind: 'announce' });
+      this.#announceTimers.set(group, this.#context.clock.after(ANNOUNCE_MS, announce));
+    }
   }
 
   readonly #flush = (): void => {

@@ -9,7 +9,7 @@
 // - Nothing is executed before this node has applied an entry of its own term, and thereby all
 //   entries of earlier leaders.
 // - No result leaves, not even that of a read or an error, before all entries that it may have seen
-//   are visible (raft/state.ts).
+//   are visible (raft/visibility.ts).
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -19,9 +19,10 @@ import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../causality/pos
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
-import { isEverywhere, mayExecute, membersWith } from '../../raft/leader.ts';
+import { isEverywhere, mayExecute } from '../../raft/leader.ts';
 import { bytesOf, epochOf, lastOf } from '../../raft/log-state.ts';
 import type { Backlog } from '../../raft/state.ts';
+import { copiesOf, membersWith } from '../../raft/visibility.ts';
 import { transferMs } from '../load/admission.ts';
 import { Freezes } from '../pages/freezes.ts';
 import { logAhead } from '../pages/log-ahead.ts';
@@ -42,7 +43,7 @@ import { LargeTransactions } from './large-transactions.ts';
 import { LeaderLog } from './leader-log.ts';
 import { ClientQueue, Proposal, waitOf } from './proposal.ts';
 import type { Attempt } from './remembered-replies.ts';
-import { hasCopies, requiredCopiesOf } from './required-copies.ts';
+import { hasCopies, isMetByMajority, requiredCopiesOf } from './required-copies.ts';
 import { Waiters } from './waiters.ts';
 import type { CollectionIds, WriteSet } from './write-set.ts';
 
@@ -132,6 +133,11 @@ export class Executor implements Leadership {
 
   get isLeading(): boolean {
     return this.#group.leadership === this;
+  }
+
+  get expectsEntry(): boolean {
+    if (this.#queue.length === 0 && this.#batch === undefined) return false;
+    return this.#retirement === undefined && mayExecute(this.#group.raft);
   }
 
   enqueue(proposals: readonly Proposal[]): void {
@@ -522,8 +528,9 @@ export class Executor implements Leadership {
     if (raft.leader === undefined || visible < position) return false;
     const isCopied = !hasEntry || copies.isCopied(position);
     const members = membersWith(raft.leader, position);
-    if (members.length !== batch.appliedBy.length) {
-      batch.appliedBy.splice(0, Infinity, ...members.map((member) => view.nodeId(member)));
+    const holders = copiesOf(raft, position, this.#group.view);
+    if (holders.length > batch.appliedBy.length) {
+      batch.appliedBy.splice(0, Infinity, ...holders.map((member) => view.nodeId(member)));
     }
     const hasAll = members.length === this.#group.id.members.length;
     let [lastNeed, isLastMet]: [QuorumRequirement | undefined, boolean] = [undefined, false];
@@ -536,8 +543,10 @@ export class Executor implements Leadership {
       }
       const need =
         hasWritten && !hasAll ? requiredCopiesOf(view, this.#group, proposal) : undefined;
-      if (need !== undefined && need !== lastNeed)
-        [lastNeed, isLastMet] = [need, hasCopies(view, need, members)];
+      if (need !== undefined && need !== lastNeed) {
+        lastNeed = need;
+        isLastMet = isMetByMajority(view, need, this.#group) || hasCopies(view, need, members);
+      }
       if (need === undefined || isLastMet) proposal.finish(result);
       return !proposal.isDone;
     });

@@ -11,6 +11,7 @@ import { liveOthersOf } from '../../raft/member.ts';
 import { createRaft } from '../../raft/raft.ts';
 import type { Raft, View } from '../../raft/state.ts';
 import { isElectable, isTrusted } from '../../raft/trust.ts';
+import { markedEntriesOf } from '../../raft/visibility.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { StoredLog } from './log-store.ts';
 
@@ -18,7 +19,7 @@ import type { StoredLog } from './log-store.ts';
 export const LOYALTY_MS = 250;
 
 /** The role of this node while it leads the group. The driver calls it. */
-export interface Leadership extends Pick<View, 'retainedAfter'> {
+export interface Leadership extends Pick<View, 'retainedAfter' | 'expectsEntry'> {
   readonly term: number;
   /** More entries are committed or visible, or a member has confirmed more entries. */
   onProgress(): void;
@@ -62,6 +63,7 @@ export class Group {
     this.isMember = id.members.includes(self);
     this.view = createView(context, this);
     this.raft = createRaft({ id: this.id, self, log: this.stored.state, unheard });
+    context.replica.marks.follow(this, markedEntriesOf(this.raft));
   }
 
   get log(): LogState {
@@ -102,12 +104,16 @@ export class Group {
   }
 }
 
-function createView({ clock, logs, view }: ReplicationContext, group: Group): View {
+function createView({ clock, logs, peers, view }: ReplicationContext, group: Group): View {
   return {
     isPresent: (member) => view.isPresent(member),
     isAlive: (member) => view.isAlive(member),
     isDiskFull: (member) => view.isDiskFull(member),
     retainedAfter: (position, member) => group.leadership?.retainedAfter(position, member),
+    marksKeys: (member) => peers.supports(member, 'key-marks') === true,
+    get expectsEntry() {
+      return group.leadership?.expectsEntry === true;
+    },
     get epoch() {
       return view.epoch;
     },

@@ -1,5 +1,5 @@
 // The log as its leader uses it. The Raft core replicates the entries. This file decides when the
-// log is too long, and releases a visible entry for trimming once its objects have reached the
+// log is too long, and releases an applied entry for trimming once its objects have reached the
 // other side of a migration or are also in a later committed entry (pending-copies.ts).
 
 import { KvorumError } from '../../base/errors.ts';
@@ -33,7 +33,9 @@ export class LeaderLog {
   readonly #context: ReplicationContext;
   readonly #driver: Driver;
   readonly #group: Group;
-  /** When `visible` last advanced or had nothing to wait for. */
+  /** The entries up to here are applied by a majority, as of the last call of settle(). */
+  #applied: number;
+  /** When `#applied` last advanced or had nothing to wait for. */
   #progressMs: number;
 
   /** `onCopied` is called when an attempt to reach the other side of a migration has ended. */
@@ -45,6 +47,7 @@ export class LeaderLog {
     this.copies = new PendingCopies(group, handOver, onCopied);
     this.retained = new RetainedEntries(context.logs.retention, group.log);
     this.visible = group.raft.settled;
+    this.#applied = group.raft.settled;
     this.#progressMs = context.clock.monotonicMs();
   }
 
@@ -54,7 +57,7 @@ export class LeaderLog {
     const { log } = this.#group;
     const entry = { position, epoch: Math.max(view.epoch, epochOf(log)), items, replies };
     this.#driver.step(this.#group, { kind: 'propose', entry }, use);
-    if (this.visible >= lastOf(log)) this.#progressMs = clock.monotonicMs();
+    if (this.#applied >= lastOf(log)) this.#progressMs = clock.monotonicMs();
     this.retained.add(entry);
   }
 
@@ -62,10 +65,11 @@ export class LeaderLog {
   settle(): void {
     const { leader, settled } = this.#group.raft;
     if (leader === undefined) return;
-    if (leader.visible > this.visible) this.#progressMs = this.#context.clock.monotonicMs();
+    if (leader.applied > this.#applied) this.#progressMs = this.#context.clock.monotonicMs();
     this.visible = leader.visible;
+    this.#applied = leader.applied;
     const position = this.copies.advance() - 1;
-    if (Math.min(this.visible, position) <= settled) return;
+    if (Math.min(this.#applied, position) <= settled) return;
     this.#driver.step(this.#group, { kind: 'release', position });
   }
 
@@ -74,7 +78,7 @@ export class LeaderLog {
     const { clock, requestMs } = this.#context;
     const { log } = this.#group;
     const limitMs = requestMs + transferMs(bytesOf(log.entries));
-    return this.visible < lastOf(log) && clock.monotonicMs() - this.#progressMs > limitMs;
+    return this.#applied < lastOf(log) && clock.monotonicMs() - this.#progressMs > limitMs;
   }
 
   /** Whether the log is too long for another batch of commands. */

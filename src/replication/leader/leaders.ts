@@ -173,7 +173,9 @@ export class Leaders {
     const isBehind = () => group.isMember && group.hasLostLog;
     if (group.log.entries.length === 0 && !isBehind()) return;
     const { clock } = this.#dependencies.context;
-    const timer = clock.about(ORPHAN_MS, () => {
+    // Plain requests may be waiting for these entries, so the timer follows the last message.
+    const leftMs = group.heardMs + ORPHAN_MS - clock.monotonicMs();
+    const timer = clock.about(leftMs > 0 ? Math.max(leftMs, BACKOFF_MS) : ORPHAN_MS, () => {
       this.#watched.delete(group);
       if (group.leadership !== undefined) return;
       this.#dependencies.driver.step(group, { kind: 'tick', pace: 'slow' });

@@ -2,8 +2,8 @@
 // as counters, conditions, deletes, transactions and scripts, and for all requests in linearizable
 // keyspaces. docs/internals/replicated-log.md explains it.
 //
-//   router ──► leader: execute ──────► check ──► commit ──► apply ──► reply
-//   router.ts  batch.ts, write-set.ts  check.ts  driver.ts  apply.ts  executor.ts
+//   router ──► leader: execute ──────► check ──► commit ──► reply ─────► apply
+//   router.ts  batch.ts, write-set.ts  check.ts  driver.ts  executor.ts  apply.ts
 //
 // This file assembles the parts, and translates between client requests and proposals.
 
@@ -42,6 +42,7 @@ import type {
   WriteRequest,
 } from '../../protocol/request.ts';
 import { lastOf } from '../../raft/log-state.ts';
+import { markedEntriesOf } from '../../raft/visibility.ts';
 import { extraMs, transferMs } from '../load/admission.ts';
 import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive } from '../quorum/located-key.ts';
@@ -63,6 +64,9 @@ import { Router } from './router.ts';
 
 /** Maximum time for which a flush suspends elections. A flush that takes longer is repeated. */
 const FLUSH_HOLD_MS = 1_000;
+
+/** A barrier that passes when the entries that the leader has are settled. */
+const SETTLE: Barrier = { kind: 'barrier', epoch: 0, above: 0 };
 
 const NO_LEADER: NonNullable<NotApplied['why']> = {
   code: 'NOT_ENOUGH_REPLICAS',
@@ -125,10 +129,12 @@ export class ReplicatedLog {
     const handOver = new HandOver(context, groups, pass);
     const runner = () => this.#runner;
     const { counters } = this;
+    const settle = (group: Group) => pass(group, SETTLE);
+    context.replica.marks.passBarrier = (id) => settle(groups.named(id));
     const leaders = new Leaders(
       { context, counters, driver, merger, groups, handOver, runner, replies, replyFinder },
       recovery,
-      (group) => pass(group, { kind: 'barrier', epoch: 0, above: 0 }),
+      settle,
     );
     const forwarding = new Forwarding({
       context,
@@ -154,11 +160,19 @@ export class ReplicatedLog {
     this.#leaders = leaders;
     this.#forwarding = forwarding;
     context.rebuild.onDistrust = () => recovery.distrust();
+    // The stored entries must mark their keys before the first request arrives.
+    for (const { id, state } of [...context.logs.logs]) {
+      if (state.entries.length > 0 && groups.isKnown(id)) groups.named(id);
+    }
   }
 
   start(): void {
     this.#recovery.start();
     this.followTopology();
+    // This node may have the last copy of an acknowledged entry, if another disk was rolled back.
+    for (const group of [...this.#groups.all]) {
+      if (markedEntriesOf(group.raft).length > 0) void this.#pass(group, SETTLE);
+    }
   }
 
   /** Looks after the stored logs, whose groups this node may know only from a later topology. */

@@ -41,6 +41,14 @@ export function requiredCopiesOf(
   }
 }
 
+/** Whether every majority of the group meets the requirement, as it does with the default W. */
+export function isMetByMajority(view: ClusterView, need: QuorumRequirement, group: Group): boolean {
+  return need.every((share) => {
+    const others = group.id.members.filter((member) => !countsTowardShare(share, view, member));
+    return group.majority - others.length >= share.needed;
+  });
+}
+
 export function hasCopies(
   view: ClusterView,
   need: QuorumRequirement,

@@ -19,6 +19,7 @@ import {
   type PeerCall,
   type PeerResponse,
 } from '../../protocol/cluster-view.ts';
+import { majority } from '../../protocol/consistency-level.ts';
 import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
 import type { Request } from '../../protocol/messages.ts';
 import {
@@ -264,13 +265,17 @@ class ResponseCollector implements PeerCall, PendingRead {
   }
 
   /**
-   * Reads the local copy. The copy counts toward the quorum immediately if it is in memory,
-   * otherwise after the disk read.
+   * Reads the local copy. The copy counts toward the quorum immediately if it is in memory
+   * and not marked, otherwise after the wait.
    */
   readLocal(): void {
     const { replica } = this.#context;
     try {
-      const bytes = replica.read(this.task.keyspace, this.task.at);
+      const { at, keyspace, quorum } = this.task;
+      const replicas = quorum.need.reduce((sum, { needed }) => sum + needed, 0);
+      const isWeak = replicas + majority(keyspace.n) <= keyspace.n;
+      const applying = replica.marks.whenApplied(at, { isWeak });
+      const bytes = applying?.then(() => replica.read(keyspace, at)) ?? replica.read(keyspace, at);
       if (!(bytes instanceof Promise)) {
         this.#acceptLocal(bytes);
         return;

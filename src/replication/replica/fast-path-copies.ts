@@ -123,7 +123,7 @@ export class FastPathCopies implements FoundCopy {
    */
   put(keyspace: Keyspace, key: KeySpan, value: FastPathValue, items: BatchItems): number {
     const { actor } = this.#context;
-    if (actor.isStale || !this.#replica.isFree(key)) return 0;
+    if (actor.isStale || !this.#replica.isFree(key) || this.#replica.isAwaitingLog(key)) return 0;
     this.durable = undefined;
     this.hasEarlierIncarnations = false;
     const put = this.written;

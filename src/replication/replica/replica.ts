@@ -50,6 +50,7 @@ import {
 import { type SlotRecord, WrittenSlots } from './dead-slots.ts';
 import type { Hint, HintStore, NeededHint } from './hint-store.ts';
 import { KeyLocks } from './key-locks.ts';
+import { KeyMarks } from './key-marks.ts';
 import { type Author, encodeChecked, mayOrder, nextObject, replacement } from './next-object.ts';
 import type { OwnActor } from './own-actor.ts';
 import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
@@ -157,6 +158,7 @@ export class Replica {
    * watermark.
    */
   onWidened: ((at: KeyAt) => void) | undefined;
+  readonly marks: KeyMarks;
   readonly #engine: Engine;
   readonly #clock: Clock;
   readonly #view: ClusterView;
@@ -165,6 +167,8 @@ export class Replica {
   readonly #watermarks: PurgeWatermarks;
   readonly #writer: CopyWriter;
   readonly #keyLocks = new KeyLocks();
+  /** Keeps the order of the writes that wait for a mark. The applying needs the key lock itself. */
+  readonly #waitingWrites = new KeyLocks();
   readonly #watch: ObjectSizeMonitor;
   readonly #writtenSlots = new WrittenSlots();
   readonly #author: Author = {
@@ -174,6 +178,7 @@ export class Replica {
   #time: HybridTime = 0;
 
   constructor(context: ReplicaContext) {
+    this.marks = new KeyMarks(context);
     this.#engine = context.engine;
     this.#clock = context.clock;
     this.#view = context.view;
@@ -218,6 +223,11 @@ export class Replica {
     return this.#keyLocks.isFree(key);
   }
 
+  /** Whether a plain write of the key would have to wait for the log, or behind such a write. */
+  isAwaitingLog(key: KeySpan): boolean {
+    return this.marks.isMarked(key) || !this.#waitingWrites.isFree(key);
+  }
+
   reportSizesTo(listener: SizeListener | undefined): void {
     this.#writer.sizes = listener;
   }
@@ -252,9 +262,25 @@ export class Replica {
   /**
    * Applies a write to the local copy as its coordinator. If the deadline passes first, the write
    * is never applied. Throws or rejects with HINTS_FULL and the errors of Engine.write and
-   * checkObjectGrowth.
+   * checkObjectGrowth. The write follows the logged writes that have marked the key.
    */
   write(
+    keyspace: Keyspace,
+    at: KeyAt,
+    request: WriteRequest,
+    writeOptions: ReplicaWriteOptions,
+  ): MaybePromise<LocallyAppliedWrite | Refusal | TooLate> {
+    const write = () => this.#write(keyspace, at, request, writeOptions);
+    const isReady = this.marks.whenApplied(at)?.then(
+      () => true,
+      () => false,
+    );
+    return this.#waitingWrites.take(at, () => {
+      return isReady === undefined ? write() : isReady.then((is) => (is ? write() : TOO_LATE));
+    });
+  }
+
+  #write(
     keyspace: Keyspace,
     at: KeyAt,
     request: WriteRequest,
@@ -665,7 +691,7 @@ export class Replica {
     request: WriteRequest,
     writeOptions: ReplicaWriteOptions,
   ) {
-    return this.#actor.renewed().then(() => this.write(keyspace, at, request, writeOptions));
+    return this.#actor.renewed().then(() => this.#write(keyspace, at, request, writeOptions));
   }
 }
 

@@ -82,6 +82,7 @@ export async function countKeys(
   keyspace: KeyspaceNumber,
 ): Promise<number> {
   const { view } = context;
+  await context.replica.marks.whenAllApplied(keyspace);
   let total = 0;
   const pending: ReturnType<typeof sendToEach>[] = [];
   for (const [leader, slots] of slotsByLeader(context, keyspace)) {
@@ -257,6 +258,7 @@ async function localListing(
   request: SlotsRequest,
 ): Promise<Listing | undefined> {
   try {
+    await context.replica.marks.whenAllApplied(request.keyspace);
     return await listLocalKeys(context, request);
   } catch (error) {
     if (error instanceof KvorumError) return undefined;

@@ -1,0 +1,103 @@
+// Mutants of the marks that let a leader reply at the commit (src/raft/visibility.ts). Each lets
+// one kind of request miss an acknowledged entry, or wait for ever.
+
+import type { Mutant } from './mutant.ts';
+
+export const MARK_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a batched read uses the marked copy of its coordinator',
+    file: 'src/replication/batch/plain-reads.ts',
+    text: 'if (context.replica.marks.isMarked(key)) return false;',
+    becomes: '',
+  },
+  {
+    name: 'a read uses the marked copy of its coordinator',
+    file: 'src/replication/quorum/quorum-reader.ts',
+    text: 'replica.marks.whenApplied(at, { isWeak })',
+    becomes: 'undefined',
+  },
+  {
+    name: 'a replica confirms the version of a marked key',
+    file: 'src/replication/batch/batch-responder.ts',
+    text: ' || replica.marks.isMarked(key);',
+    becomes: ';',
+  },
+  {
+    name: 'a replica reports the version of a marked key',
+    file: 'src/replication/responder.ts',
+    text: 'return replica.marks.whenApplied(request, {',
+    becomes: 'return void ({}, {',
+  },
+  {
+    name: 'a batched write does not wait for the mark on its coordinator',
+    file: 'src/replication/replica/fast-path-copies.ts',
+    text: ' || this.#replica.isAwaitingLog(key)',
+    becomes: '',
+  },
+  {
+    name: 'a write does not wait for the mark on its coordinator',
+    file: 'src/replication/replica/replica.ts',
+    text: 'this.marks.whenApplied(at)?.then(',
+    becomes: 'undefined?.then(',
+  },
+  {
+    name: 'a replica stores a batched write of a marked key at once',
+    file: 'src/replication/batch/batch-responder.ts',
+    text: ' && !replica.marks.isMarked(key)',
+    becomes: '',
+  },
+  {
+    name: 'a replica stores a write of a marked key at once',
+    file: 'src/replication/responder.ts',
+    text: 'this.#context.replica.marks.whenApplied(request, { sender })',
+    becomes: 'undefined',
+  },
+  {
+    name: 'a listing uses the marked copies of its coordinator',
+    file: 'src/replication/scan/key-listing.ts',
+    text: 'await context.replica.marks.whenAllApplied(request.keyspace);',
+    becomes: '',
+  },
+  {
+    name: 'a replica lists its marked copies',
+    file: 'src/replication/responder.ts',
+    text: "      case 'list-slots':\n      case 'count-keys':",
+    becomes: "      case 'count-keys':",
+  },
+  {
+    name: 'a rebuild compares marked copies',
+    file: 'src/replication/responder.ts',
+    text: "      case 'count-keys':\n      case 'compare-digests':",
+    becomes: "      case 'count-keys':",
+  },
+  {
+    name: 'a member marks no keys after a restart',
+    file: 'src/replication/leader/group.ts',
+    text: 'context.replica.marks.follow(this, markedEntriesOf(this.raft));',
+    becomes: '',
+  },
+  {
+    name: 'a mark expires although a majority is alive',
+    file: 'src/replication/replica/key-marks.ts',
+    text: 'if (!isMinority && !isWeak) return false;',
+    becomes: '',
+  },
+  {
+    name: 'a barrier ends no marks',
+    file: 'src/replication/replica/key-marks.ts',
+    text: 'if (mark.entry.position <= settled) this.#remove(mark);',
+    becomes: '',
+  },
+  {
+    name: 'a leader takes every member to mark keys',
+    file: 'src/replication/leader/group.ts',
+    text: "peers.supports(member, 'key-marks') === true",
+    becomes: 'true',
+  },
+  {
+    name: 'marks count towards a W above a majority',
+    file: 'src/replication/leader/required-copies.ts',
+    text: 'group.majority - others.length >= share.needed',
+    becomes: 'true',
+  },
+];

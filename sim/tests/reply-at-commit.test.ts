@@ -1,0 +1,225 @@
+// A logged command is acknowledged at its commit, and marks keep plain requests from missing it
+// (src/raft/visibility.ts). The tests count what a command costs, and try each way to observe a
+// copy.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { ByteReader } from '../../src/base/bytes.ts';
+import { ReplyError } from '../../src/client/reply-parser.ts';
+import type { Node } from '../../src/node/node.ts';
+import { CAPABILITIES, CAPABILITY_BYTES } from '../../src/protocol/capabilities.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { readHeader } from '../../src/protocol/wire.ts';
+import { LATEST as keyspace } from '../cluster/cluster.ts';
+import { KEY as key, loseRequests, requestsIn, startLedGroup } from '../cluster/led-group.ts';
+import { RedisCluster } from '../redis/redis-cluster.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+type Words = readonly (string | number)[];
+
+/** Starts a cluster in which n1 leads. */
+async function start() {
+  const world = new SimWorld(1);
+  const cluster = await RedisCluster.started(world, 3);
+  /** Sends the commands in one pipeline, and returns the last reply. */
+  const send = async (name: string, ...commands: readonly Words[]) => {
+    const client = cluster.connect(name);
+    return (await Promise.all(commands.map((words) => client.send(...words)))).at(-1);
+  };
+  const run = (name: string, ...commands: readonly Words[]) =>
+    world.settle(send(name, ...commands));
+  equal(await run('n1', ['INCR', 'k']), 1);
+  await world.runFor(200);
+  return { world, cluster, send, run };
+}
+
+/**
+ * n1 acknowledges the command when n2 has logged it, and crashes before n2 learns of the commit. n3
+ * knows nothing of it. So n2 and n3 form a quorum whose copies are all stale.
+ */
+async function acknowledgeAndCrash(command: Words = ['INCR', 'k']) {
+  const fixture = await start();
+  const { cluster, run, world } = fixture;
+  // The logged write has the latest timestamp, so a SET that misses it would lose.
+  world.node('n1').quartz.jump(5_000);
+  equal(await run('n1', ['SET', 'k', 1]), 'OK');
+  await world.runFor(200);
+  const stop = loseRequests(world, (request, _from, to) => {
+    return request.kind === 'log-append' && (to === 'n3' || request.entries.length === 0);
+  });
+  ok(typeof (await run('n1', command)) === 'number');
+  cluster.crash('n1');
+  stop();
+  return fixture;
+}
+
+test('a lone command takes two round trips and one sync in sequence', async () => {
+  const { world, cluster, send, run } = await start();
+  const script = "return redis.call('INCR', KEYS[1])";
+  const commands: Record<string, readonly Words[]> = {
+    INCR: [['INCR', 'k']],
+    DEL: [['DEL', 'old']],
+    HSET: [['HSET', 'hash', 'field', 'value']],
+    EXEC: [['MULTI'], ['INCR', 'k'], ['INCR', 'k'], ['EXEC']],
+    EVAL: [['EVAL', script, 1, 'k']],
+  };
+  await run('n1', ...(commands.EVAL as readonly Words[]));
+  const STEP_MS = 10;
+  /** Only the counted step takes time, so the latency is a multiple of it. */
+  const count = async (step: 'round trips' | 'syncs', name: string, words: readonly Words[]) => {
+    const delayMsMin = step === 'syncs' ? 0 : STEP_MS / 2;
+    world.network.setQuality({ delayMsMin, delayMsMean: 0, tailChance: 0 });
+    for (const each of cluster.names) {
+      const { directory } = world.node(each);
+      directory.randomLatencyMs = (meanMs) => meanMs;
+      directory.setPace({ readMs: 0, appendMs: 0, syncMs: step === 'syncs' ? STEP_MS : 0 });
+    }
+    // A node reads the clock of the leader before the first command that it forwards.
+    await run(name, ['SET', 'old', 'value'], ['DEL', 'hash']);
+    await world.runFor(200);
+    const fromMs = world.nowMs;
+    const tookMs = await world.settle(send(name, ...words).then(() => world.nowMs - fromMs));
+    return Math.round(tookMs / STEP_MS);
+  };
+  for (const [command, words] of Object.entries(commands)) {
+    const counts = [];
+    for (const name of ['n1', 'n2']) {
+      counts.push(await count('round trips', name, words), await count('syncs', name, words));
+    }
+    deepEqual(counts, [2, 1, 3, 1], `${command} on the leader, and through a follower`);
+  }
+});
+
+test('under load, a batch costs each member one sync and each follower one append', async () => {
+  const { world, cluster, node, edit } = await startLedGroup();
+  world.network.setQuality({ delayMsMin: 1, delayMsMean: 0, tailChance: 0 });
+  world.node('n1').quartz.setBusy(0.9);
+  const load = (count: number) => {
+    const writing = Array.from({ length: count }, (_, i) => {
+      return world.sleep(i).then(() => edit('n1', 'append', '.'));
+    });
+    return world.settle(Promise.all(writing));
+  };
+  await load(250);
+  let appends = 0;
+  world.network.onFrame = (_from, to, frame) => {
+    if (to === 'n2')
+      appends += requestsIn(frame).filter(({ kind }) => kind === 'log-append').length;
+  };
+  const totals = () => [
+    node('n1').metrics().log.batches,
+    ...cluster.running().map((each) => each.metrics().engine.syncs),
+  ];
+  const before = totals();
+  await load(300);
+  const [batches = 0, ...syncs] = totals().map((total, at) => total - (before[at] as number));
+  const costs = [appends, ...syncs].map((cost) => Math.round(cost / batches));
+  deepEqual(costs, [1, 1, 1, 1], `${batches} batches, ${appends} appends, syncs: ${syncs}`);
+});
+
+for (const name of ['n2', 'n3']) {
+  test(`a GET through ${name} waits for a command that no live member has applied`, async () => {
+    const { run } = await acknowledgeAndCrash();
+    equal(await run(name, ['GET', 'k']), '2');
+  });
+
+  test(`a SET through ${name} replaces a command that no live member has applied`, async () => {
+    const { run, world } = await acknowledgeAndCrash();
+    equal(await run(name, ['SET', 'k', 10]), 'OK');
+    await world.runFor(2_000);
+    equal(await run(name, ['GET', 'k']), '10');
+  });
+
+  test(`KEYS through ${name} waits for a command that no live member has applied`, async () => {
+    const { run } = await acknowledgeAndCrash(['INCR', 'new']);
+    deepEqual(await run(name, ['KEYS', 'new']), ['new']);
+  });
+}
+
+test('other keys do not wait for a mark, and a waiting read starts the election', async () => {
+  const { cluster, run } = await acknowledgeAndCrash();
+  const elections = () => cluster.running().map((node) => node.metrics().log.electionsWon);
+  equal(await run('n2', ['SET', '{k}other', 'v'], ['GET', '{k}other']), 'v');
+  deepEqual(elections(), [0, 0]);
+  equal(await run('n2', ['GET', 'k']), '2');
+  deepEqual(elections(), [1, 0]);
+});
+
+test('a member marks the keys of its log again after a restart', async () => {
+  const { cluster, run, world } = await acknowledgeAndCrash();
+  const stop = loseRequests(world, ({ kind }) => kind === 'log-vote');
+  cluster.crash('n2');
+  await world.settle(cluster.start('n2'));
+  await world.runUntil(() => cluster.wouldSendTo('n3', 'n2'));
+  ok((await run('n3', ['GET', 'k'])) instanceof ReplyError);
+  stop();
+  await world.runFor(2_000);
+  equal(await run('n3', ['GET', 'k']), '2');
+});
+
+test('a follower that is cut off from its leader serves a marked key', async () => {
+  const { world, edit, read } = await startLedGroup();
+  loseRequests(world, (request, _from, to) => {
+    return request.kind === 'log-append' && to === 'n2' && request.entries.length === 0;
+  });
+  equal(await world.settle(edit('n1', 'append', '1')), 'ok');
+  await world.runFor(20);
+  world.network.partition(['n1'], ['n2']);
+  await world.runFor(10_000);
+  equal(await read('n2'), '01');
+});
+
+test('without a majority, a marked key is served after a bounded wait', async () => {
+  const { cluster, world } = await acknowledgeAndCrash();
+  cluster.crash('n3');
+  await world.runUntil(() => !cluster.wouldSendTo('n2', 'n3') && !cluster.wouldSendTo('n2', 'n1'));
+  const change = { kind: 'put', value: Buffer.from('10'), expiresAt: 0 } as const;
+  const writing = (cluster.node('n2') as Node).write({ keyspace, key, change, w: 1 });
+  equal((await world.settle(writing)).kind, 'ok');
+});
+
+test('a rebuild waits for the entries that mark keys on its source', async () => {
+  const { world, cluster, edit, read, restart } = await startLedGroup();
+  world.network.partition(['n1'], ['n3']);
+  const stop = loseRequests(world, (request) => {
+    return request.kind === 'log-vote' || (request.kind === 'log-append' && !request.entries[0]);
+  });
+  equal(await world.settle(edit('n1', 'append', '1')), 'ok');
+  for (const name of ['n1', 'n2']) cluster.crash(name);
+  world.node('n1').directory.wipe();
+  world.network.healAll();
+  for (const name of ['n2', 'n1']) await restart(name);
+  await world.runFor(8_000);
+  ok((cluster.slotsRebuilding('n1') as number) > 0, 'only the log of n2 has the write');
+  stop();
+  await world.runUntil(() => cluster.isRebuilt());
+  cluster.crash('n2');
+  equal(await read('n3'), '01');
+});
+
+/** Returns the number of round trips that a command takes on n1. */
+async function countRoundTrips({ edit, world }: Awaited<ReturnType<typeof startLedGroup>>) {
+  world.network.setQuality({ delayMsMin: 50, delayMsMean: 0, tailChance: 0 });
+  await world.runFor(2_000);
+  const fromMs = world.nowMs;
+  equal(await world.settle(edit('n1', 'append', '1')), 'ok');
+  return Math.round((world.nowMs - fromMs) / 100);
+}
+
+test('the reply waits for the apply on members of release 13e39e46', async () => {
+  const fixture = await startLedGroup();
+  const old = new Set(['n2']);
+  const bit = CAPABILITIES['key-marks'];
+  fixture.world.network.onFrame = (from, _to, frame) => {
+    if (!old.has(from)) return;
+    const { bits } = readHeader(new ByteReader(frame)).capabilities;
+    frame[frame.indexOf(bits.subarray(0, CAPABILITY_BYTES)) + (bit >> 3)]! &= ~(1 << (bit & 7));
+  };
+  equal(await countRoundTrips(fixture), 2);
+  old.add('n3');
+  equal(await countRoundTrips(fixture), 3);
+});
+
+test('the reply waits for the apply if W is above a majority', async () => {
+  equal(await countRoundTrips(await startLedGroup(3, { ...DEFAULT_KEYSPACE, w: 3 })), 3);
+});

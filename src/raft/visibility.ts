@@ -1,0 +1,48 @@
+// The rule that says when clients get their replies. All functions are pure.
+//
+// A member _shows_ an entry if no plain request can use its copies as they were before the entry:
+//
+// - it has durably applied the entry, or
+// - it has the entry durably in its log, and marks the keys of the entries that it has not applied.
+//   Plain requests wait for a marked key (replication/replica/key-marks.ts).
+//
+// A committed entry is _visible_ when a majority shows it, because every read quorum and every
+// write quorum then meets it. If all members mark keys, that is the moment of its commit. A member
+// of release 13e39e46 marks none, and counts one round trip later.
+//
+// A member loses a mark if it skips the entry, and by then only a majority must have applied it. So
+// marks stand in for a majority, but for no further copies.
+
+import type { MemberIndex } from '../protocol/addressing.ts';
+import type { LogEntry } from '../protocol/log-messages.ts';
+import { majorityOf } from './majority.ts';
+import type { Leader, Progress, Raft, View } from './state.ts';
+
+/** Returns the entries whose keys this member marks. After a start, that is its whole log. */
+export function markedEntriesOf({ applied, log }: Raft): LogEntry[] {
+  return log.entries.filter(({ position }) => position > applied);
+}
+
+/** Returns the position up to which the member shows the leader's entries. */
+export function shownBy({ applied, matched, member }: Progress, view: View): number {
+  return view.marksKeys(member) ? Math.max(matched, applied) : applied;
+}
+
+/** Returns the members that have durably applied the entry at `position`. */
+export function membersWith({ followers, own }: Leader, position: number): MemberIndex[] {
+  return [own, ...followers].filter((each) => each.applied >= position).map((each) => each.member);
+}
+
+/**
+ * Returns the members that count as the copies of a visible entry, which are at least a majority.
+ */
+export function copiesOf({ id, leader }: Raft, position: number, view: View): MemberIndex[] {
+  const { followers, own } = leader as Leader;
+  const members = membersWith(leader as Leader, position);
+  const majority = majorityOf(id.members, view);
+  for (const each of [own, ...followers]) {
+    const isMarking = each.applied < position && shownBy(each, view) >= position;
+    if (isMarking && members.length < majority) members.push(each.member);
+  }
+  return members;
+}
