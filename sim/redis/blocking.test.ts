@@ -2,13 +2,16 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { RemotePeers } from '../../src/node/transport/remote-peers.ts';
 import type { ReplyError, Value } from './redis-client.ts';
 import { QueueScenario } from './test-queue-scenario.ts';
+
+type Asked = Parameters<RemotePeers['supports']>;
 
 const s = await QueueScenario.start();
 const { world } = s;
 
-test('waiters of all nodes are served in their order, also after many renewals', async () => {
+test('waiters of all nodes are served in their order, also after a long wait', async () => {
   const nodes = ['n3', 'n1', 'n2', 'n2', 'n1', 'n3'];
   const waiters = [];
   for (const node of nodes) waiters.push(await s.block(node, 'BLPOP other fair 0'));
@@ -21,9 +24,13 @@ test('waiters of all nodes are served in their order, also after many renewals',
   );
 });
 
-test('a waiter keeps its place between two of its proposals', async () => {
+test('a waiter keeps its place between two of its proposals', async ({ mock }) => {
+  // A waiter is not held on a leader of release 13e39e46.
+  const { supports } = RemotePeers.prototype;
+  mock.method(RemotePeers.prototype, 'supports', function (this: RemotePeers, ...args: Asked) {
+    return args[1] !== 'held-waits' && supports.apply(this, args);
+  });
   const first = await s.block('n2', 'BLPOP place 0');
-  await world.runFor(500);
   const second = await s.block('n1', 'BLPOP place 0');
   world.network.setLink('n1', 'n2', { delayMsMin: 200 });
   // The first proposal has ended after a second, and its node does not know that yet.

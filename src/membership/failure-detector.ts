@@ -10,7 +10,8 @@
 // phi is the suspicion level of `ArrivalWindow`, plus one for each round with a failed request
 // since the last response. A member is therefore also down if other nodes relay its heartbeats but
 // it does not respond to this node. A broken connection counts immediately. Independently of its
-// state, a member is `slow` if its response time is high.
+// state, a member is `slow` if its response time is high, and `silent` from the time at which a
+// request has waited in vain for any response until the next response.
 //
 // A pause of this node's own process does not count against the other members. Each node decides
 // for itself, and its verdicts are never gossiped.
@@ -51,6 +52,9 @@ interface MemberRecord {
   arrivedMs: number | undefined;
   /** Monotonic time of the last heartbeat or response; undefined if there was none. */
   receivedMs: number | undefined;
+  /** Monotonic time of the last response. */
+  respondedMs: number;
+  isSilent: boolean;
   hasLeft: boolean;
   isBroken: boolean;
   /** Number of rounds with a failed request since the last response. */
@@ -93,6 +97,8 @@ export class FailureDetector {
         arrivals: new ArrivalWindow(this.#preset.intervalMs),
         arrivedMs: undefined,
         receivedMs: undefined,
+        respondedMs: Number.NEGATIVE_INFINITY,
+        isSilent: false,
         hasLeft: false,
         isBroken: false,
         failures: 0,
@@ -121,6 +127,21 @@ export class FailureDetector {
     if (state !== 'unheard' || isBroken) return false;
     const { answerMs, pauseMs } = this.#preset;
     return nowMs - (this.#firstTickMs ?? nowMs) < pauseMs + answerMs;
+  }
+
+  isSilent(member: number): boolean {
+    return this.#recordOf(member).isSilent;
+  }
+
+  /**
+   * Records that a request has waited for the member since `sinceMs`, while this process was
+   * running. Returns for how much of that time the member has responded to nothing.
+   */
+  recordWait(member: number, sinceMs: number, nowMs: number): number {
+    const record = this.#recordOf(member);
+    const unansweredMs = nowMs - Math.max(sinceMs, record.respondedMs);
+    record.isSilent ||= unansweredMs >= this.#preset.silenceMs;
+    return unansweredMs;
   }
 
   /** Returns whether a live member responds late or misses deadlines. */
@@ -187,6 +208,8 @@ export class FailureDetector {
     this.detectOwnPause(nowMs);
     const record = this.#recordOf(member);
     record.receivedMs = nowMs;
+    record.respondedMs = nowMs;
+    record.isSilent = false;
     record.failures = 0;
     record.isBroken = false;
     if (tookMs !== undefined) this.#measure(record, tookMs);

@@ -18,6 +18,11 @@ export interface GossipPreset {
   readonly answerMs: number;
   /** Additional silence that is not suspicious yet, for a busy event loop or a resent packet. */
   readonly pauseMs: number;
+  /**
+   * A member that responds to nothing for this long, while a request of the replicated log waits
+   * for it, is `silent`. It outlasts the stalls of a busy event loop and two resent packets.
+   */
+  readonly silenceMs: number;
   /** Lower bound for the assumed standard deviation of the time between heartbeats. */
   readonly deviationMsMin: number;
   /**
@@ -36,6 +41,7 @@ export const GOSSIP_PRESETS = {
     fanOut: 3,
     answerMs: 400,
     pauseMs: 1_400,
+    silenceMs: 1_100,
     deviationMsMin: 80,
     slowMs: 250,
     messageBytesMax: 8_192,
@@ -46,6 +52,7 @@ export const GOSSIP_PRESETS = {
     fanOut: 3,
     answerMs: 500,
     pauseMs: 1_400,
+    silenceMs: 1_100,
     deviationMsMin: 80,
     slowMs: 250,
     messageBytesMax: 1_400,
@@ -56,6 +63,7 @@ export const GOSSIP_PRESETS = {
     fanOut: 3,
     answerMs: 2_000,
     pauseMs: 4_000,
+    silenceMs: 4_000,
     deviationMsMin: 300,
     slowMs: 1_500,
     messageBytesMax: 1_400,

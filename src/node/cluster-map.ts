@@ -310,6 +310,10 @@ export class ClusterMap implements ClusterView {
     });
   }
 
+  isSilent(member: MemberIndex): boolean {
+    return this.gossip.detector.isSilent(member);
+  }
+
   isSlow(member: MemberIndex): boolean {
     return this.gossip.detector.isSlow(member);
   }

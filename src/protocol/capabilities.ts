@@ -13,6 +13,8 @@
 export const CAPABILITIES = {
   /** Frame headers with disk states (disk-state.ts). */
   'disk-states': 16,
+  /** Waiters that a leader holds under a lease (replication/leader/wait-leases.ts). */
+  'held-waits': 19,
   /** Single commands (commands/transactions/single-command.ts). */
   'single-commands': 21,
   /** Commands that a leader may defer (log-commands.ts). */

@@ -93,6 +93,11 @@ export interface ClusterView {
    */
   fallbacks(keyspace: Keyspace, slot: Slot): readonly MemberIndex[];
   isAlive(member: MemberIndex): boolean;
+  /**
+   * Whether the member has responded to nothing for a while, although a request waited for it (see
+   * PeerCall.endsOnSilence). That is known sooner than that it is down, but is less certain.
+   */
+  isSilent(member: MemberIndex): boolean;
   /** Whether the member seems down only because this node has just started. */
   isUnknown(member: MemberIndex): boolean;
   /** Whether no member started before this node, allowing for the time that startup takes. */
@@ -249,8 +254,18 @@ export interface Lost {
  */
 export interface PeerCall {
   readonly request: Request;
-  /** Timeout in milliseconds, after which members that have not responded count as lost. */
+  /**
+   * Timeout in milliseconds, after which members that have not responded count as lost. With
+   * Infinity, the request costs nothing while it waits, and the caller must watch the members.
+   */
   readonly budgetMs: number;
+  /** Called synchronously with a function that makes the members count as lost at once. */
+  readonly onOpen?: (giveUp: () => void) => void;
+  /**
+   * Whether the request's only member counts as lost as soon as it is down or silent. A member
+   * that is late is probed meanwhile, so it may take the whole budget if it responds to the probes.
+   */
+  readonly endsOnSilence?: boolean;
   /**
    * Called once for each member that the request was sent to, and never synchronously within
    * sendRequest().
@@ -310,26 +325,21 @@ export interface Peers extends RequestSender {
   requestThrough(members: readonly MemberIndex[], call: RelayableCall): void;
 }
 
-/**
- * Sends a request to one member and resolves with its response. Never rejects. With `onBroken`, it
- * goes on waiting if the connection breaks; see PeerCall.waitsForDeadline.
- */
+export type CallOptions = Pick<
+  PeerCall,
+  'endsOnSilence' | 'onOpen' | 'onSlow' | 'waitsForDeadline'
+>;
+
+/** Sends a request to one member and resolves with its response. Never rejects. */
 export function callPeer(
   peers: RequestSender,
   member: MemberIndex,
   request: Request,
   budgetMs: number,
-  onBroken?: () => void,
+  options?: CallOptions,
 ): Promise<PeerResponse> {
   return new Promise((resolve) => {
     const onResponse = (_: MemberIndex, response: PeerResponse) => resolve(response);
-    const waitsForDeadline = onBroken !== undefined;
-    peers.sendRequest([member], {
-      request,
-      budgetMs,
-      waitsForDeadline,
-      onResponse,
-      onSlow: onBroken,
-    });
+    peers.sendRequest([member], { request, budgetMs, onResponse, ...options });
   });
 }

@@ -46,6 +46,8 @@ export interface Wait {
   readonly ticket: number;
   /** Whether the waiter gives up its place when this command has waited. */
   readonly isLast: boolean;
+  /** Whether the command waits beyond its deadline, until it is served or cancelled. */
+  readonly isHeld?: boolean;
   /** Without keys, the command only cancels the waiter. */
   readonly keys: readonly WaitedKey[];
 }
@@ -182,7 +184,7 @@ function writeCommand(w: ByteWriter, command: Command): void {
 }
 
 function writeWait(w: ByteWriter, wait: Wait | undefined): void {
-  w.u8(wait === undefined ? 0 : 1 + Number(wait.isLast));
+  w.u8(wait === undefined ? 0 : wait.isHeld ? 3 : 1 + Number(wait.isLast));
   if (wait === undefined) return;
   w.varint(wait.sender);
   w.varint(wait.ticket);
@@ -198,7 +200,7 @@ function readWait(r: ByteReader): Wait | undefined {
   if (flag === 0) return undefined;
   const [sender, ticket] = [r.varint(), r.varint()];
   const keys = readMany(r, () => ({ key: r.bytes(), need: r.text() }));
-  return { sender, ticket, isLast: flag === 2, keys };
+  return { sender, ticket, isLast: flag === 2, keys, ...(flag === 3 && { isHeld: true }) };
 }
 
 function writeNumbers(w: ByteWriter, numbers: readonly number[]): void {

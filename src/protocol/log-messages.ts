@@ -29,6 +29,7 @@ export type LogRequest =
   | AppendRequest
   | CheckRequest
   | ExecuteRequest
+  | RenewRequest
   /** Fetches the next part of a long `log-executed`. Reply: `log-executed`. */
   | { readonly kind: 'log-results'; readonly token: number }
   /** Reads the state of the groups that sender and receiver share. Reply: `log-states`. */
@@ -83,11 +84,22 @@ export interface ExecuteRequest extends GroupId {
   readonly commands: Buffer;
 }
 
+/** Renews the lease on the sender's waiters (leader/wait-leases.ts). Reply: `log-renewed`. */
+export interface RenewRequest {
+  readonly kind: 'log-renew';
+  /** See Sent in messages.ts. */
+  readonly sentMs: number;
+  /** The sender and the numbers of the attempts that wait; no numbers if they have not changed. */
+  readonly sender: number;
+  readonly numbers: readonly number[];
+}
+
 export type LogReply =
   | VoteReply
   | AppendReply
   | CheckReply
   | ExecuteReply
+  | RenewReply
   | { readonly kind: 'log-states'; readonly groups: readonly GroupState[] }
   /** `term` is the highest term of the keyspace that the node knows. */
   | { readonly kind: 'log-fenced'; readonly term: number };
@@ -132,6 +144,14 @@ export interface ExecuteReply {
   readonly token: number;
 }
 
+export interface RenewReply {
+  readonly kind: 'log-renewed';
+  /** False if the request must be repeated with its numbers. */
+  readonly isRenewed: boolean;
+  /** The listed attempts that do not wait on the receiver. */
+  readonly missing: readonly number[];
+}
+
 export interface GroupState extends GroupId {
   readonly term: number;
   readonly last: number;
@@ -146,6 +166,11 @@ export function writeLogRequest(w: ByteWriter, request: LogRequest): void {
   if (request.kind === 'log-fence') {
     w.u8(request.keyspace);
     w.varint(request.term);
+    return;
+  }
+  if (request.kind === 'log-renew') {
+    const { numbers, sender, sentMs } = request;
+    for (const number of [sentMs, sender, numbers.length].concat(numbers)) w.varint(number);
     return;
   }
   writeGroupId(w, request);
@@ -177,6 +202,9 @@ export function readLogRequest(r: ByteReader, kind: LogRequest['kind']): LogRequ
   if (kind === 'log-state') return { kind };
   if (kind === 'log-results') return { kind, token: r.u32() };
   if (kind === 'log-fence') return { kind, keyspace: readKeyspace(r), term: r.varint() };
+  if (kind === 'log-renew') {
+    return { kind, sentMs: r.varint(), sender: r.varint(), numbers: readMany(r, () => r.varint()) };
+  }
   const { keyspace, members } = readGroupId(r);
   if (kind === 'log-execute') {
     return { kind, keyspace, members, sentMs: r.varint(), hops: r.u8(), commands: r.bytes() };
@@ -208,6 +236,12 @@ export function writeLogReply(w: ByteWriter, reply: LogReply): void {
     }
     return;
   }
+  if (reply.kind === 'log-renewed') {
+    w.u8(Number(reply.isRenewed));
+    w.varint(reply.missing.length);
+    for (const number of reply.missing) w.varint(number);
+    return;
+  }
   w.varint(reply.term);
   if (reply.kind === 'log-fenced') return;
   if (reply.kind === 'log-executed') {
@@ -235,6 +269,9 @@ export function readLogReply(r: ByteReader, kind: LogReply['kind']): LogReply {
   if (kind === 'log-states') {
     const groups = readMany(r, () => ({ ...readGroupId(r), term: r.varint(), last: r.varint() }));
     return { kind, groups };
+  }
+  if (kind === 'log-renewed') {
+    return { kind, isRenewed: r.u8() === 1, missing: readMany(r, () => r.varint()) };
   }
   const term = r.varint();
   if (kind === 'log-fenced') return { kind, term };

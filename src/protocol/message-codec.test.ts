@@ -101,6 +101,7 @@ const REQUESTS: Request[] = [
   { kind: 'log-results', token: 2 ** 32 - 1 },
   { kind: 'log-state' },
   { kind: 'log-fence', keyspace, term: 2 ** 27 },
+  { kind: 'log-renew', sentMs: 2 ** 45, sender: 2 ** 44, numbers: [1, 300] },
   { kind: 'read-clock' },
   {
     kind: 'exchange-usage',
@@ -156,6 +157,7 @@ const REPLIES: Reply[] = [
   { kind: 'log-executed', term: 7, leader: undefined, token: 2 ** 32 - 1, results: key },
   { kind: 'log-states', groups: [{ ...group, term: 7, last: 2 ** 52 }] },
   { kind: 'log-fenced', term: 7 },
+  { kind: 'log-renewed', isRenewed: true, missing: [300] },
   {
     kind: 'got',
     outcome: { kind: 'missing', context, receipt: { ...receipt, durability: 'fsync', token: 9 } },

@@ -277,6 +277,7 @@ const REQUESTS: Formats<Request> = {
   'log-results': [49, logRequest('log-results')],
   'log-state': [50, logRequest('log-state')],
   'log-fence': [51, logRequest('log-fence')],
+  'log-renew': [56, logRequest('log-renew')],
 };
 
 /** The numbers 10 and 26 to 29 are unused. */
@@ -348,6 +349,7 @@ const REPLIES: Formats<Reply> = {
   'log-executed': [41, logReply('log-executed')],
   'log-states': [42, logReply('log-states')],
   'log-fenced': [43, logReply('log-fenced')],
+  'log-renewed': [48, logReply('log-renewed')],
 };
 
 /** The numbers of the kinds that carry batches. */

@@ -177,6 +177,7 @@ export class Responder {
       case 'log-append':
       case 'log-check':
       case 'log-execute':
+      case 'log-renew':
       case 'log-results':
       case 'log-state':
       case 'log-fence':

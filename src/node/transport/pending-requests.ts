@@ -1,7 +1,7 @@
 // The pending requests of this node to its peers, by id. Ids are consecutive and requests last
 // milliseconds, so the id modulo the table size directly gives the index of a request. A Map costs
 // twice as much here, because of the garbage that it leaves when entries are added and removed all
-// the time.
+// the time. Requests without a deadline may last for days, and are kept apart from the table.
 
 import { assert } from '../../base/assert.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -16,6 +16,7 @@ export interface PendingRequest {
   readonly members: readonly MemberIndex[];
   /** Bit i is set while members[i] has not responded. Never 0 for a request in the table. */
   waiting: number;
+  readonly sentMs: number;
   readonly deadlineMs: number;
   /** The time at which to call onSlow; Infinity if it has been called or is not wanted. */
   slowMs: number;
@@ -41,6 +42,7 @@ export class PendingRequests {
    * The table's entries. The length is a power of two, and at most half of the entries are in use.
    */
   #slots = new Array<PendingRequest | undefined>(SLOTS_MIN).fill(undefined);
+  readonly #unlimited = new Map<number, PendingRequest>();
   #size = 0;
   #lastId: number;
 
@@ -49,6 +51,7 @@ export class PendingRequests {
     this.#lastId = lastId;
   }
 
+  /** The number of requests that have a deadline. */
   get size(): number {
     return this.#size;
   }
@@ -69,18 +72,22 @@ export class PendingRequests {
       "the number of recipients must fit the request's bit mask",
     );
     if (this.#size * 2 >= this.#slots.length) this.#grow();
-    const id = this.#nextId();
+    const id = this.nextId();
     const open: PendingRequest = {
       id,
       call,
       members,
       waiting: 2 ** count - 1,
+      sentMs: nowMs,
       deadlineMs: nowMs + call.budgetMs,
       slowMs: nowMs + (call.slowAfterMs ?? Number.POSITIVE_INFINITY),
       relay,
     };
-    this.#slots[this.#slotOf(id)] = open;
-    this.#size += 1;
+    if (call.budgetMs === Number.POSITIVE_INFINITY) this.#unlimited.set(id, open);
+    else {
+      this.#slots[this.#slotOf(id)] = open;
+      this.#size += 1;
+    }
     return open;
   }
 
@@ -88,11 +95,12 @@ export class PendingRequests {
    * Marks `member` as done, with or without a response. Returns undefined if it was not awaited.
    */
   settle(id: number, member: MemberIndex): PeerCall | undefined {
-    const open = this.#slots[this.#slotOf(id)];
-    if (open === undefined || open.id !== id) return undefined;
-    if (!isWaitingFor(open, member)) return undefined;
+    const slotted = this.#slots[this.#slotOf(id)];
+    const open = slotted?.id === id ? slotted : this.#unlimited.get(id);
+    if (open === undefined || !isWaitingFor(open, member)) return undefined;
     open.waiting &= ~(1 << open.members.indexOf(member));
-    if (open.waiting === 0) {
+    if (open.waiting === 0 && open !== slotted) this.#unlimited.delete(id);
+    else if (open.waiting === 0) {
       this.#slots[this.#slotOf(id)] = undefined;
       this.#size -= 1;
     }
@@ -107,13 +115,18 @@ export class PendingRequests {
 
   /** Returns a copy of the pending requests, so that the table may change during iteration. */
   list(): PendingRequest[] {
+    return [...this.listWithDeadline(), ...this.#unlimited.values()];
+  }
+
+  listWithDeadline(): PendingRequest[] {
     return this.#slots.filter((open) => open !== undefined);
   }
 
-  #nextId(): number {
+  /** Returns an id that no pending request has. */
+  nextId(): number {
     let id = this.#lastId;
     do id = (id + 1) >>> 0;
-    while (this.#slots[this.#slotOf(id)] !== undefined);
+    while (this.#slots[this.#slotOf(id)] !== undefined || this.#unlimited.has(id));
     this.#lastId = id;
     return id;
   }

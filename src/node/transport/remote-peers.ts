@@ -54,6 +54,12 @@ import { SilentPeers } from './silent-peers.ts';
 import { UnknownMembers } from './unknown-members.ts';
 
 const SWEEP_INTERVAL_MS = 20;
+/** A longer gap between two sweeps is a stall of this process, which may have unread responses. */
+const OWN_STALL_MS = 200;
+/** A member for which a request with `endsOnSilence` waits is probed at this interval. */
+const PROBE_MS = 250;
+/** How long a node that gossip reports as down may still respond, because it may be stopping. */
+const FAREWELL_MS = 500;
 
 /**
  * How long to wait for the replies to a relayed request before contacting the members directly:
@@ -141,6 +147,10 @@ export class RemotePeers implements Peers, Receiver {
   #handlers: MessageHandlers | undefined;
   #endpoint: Endpoint | undefined;
   #isSweeping = false;
+  /** The monotonic time at which the last stall of this process ended. */
+  #awakeSinceMs = Number.NEGATIVE_INFINITY;
+  /** The monotonic time of the last probe, by member. */
+  readonly #probedMs: number[] = [];
 
   constructor(dependencies: RemotePeersDependencies) {
     this.#dependencies = dependencies;
@@ -205,6 +215,7 @@ export class RemotePeers implements Peers, Receiver {
         queueMicrotask(() => this.#settle(id, member, response));
       }
     }
+    call.onOpen?.(() => this.#reportAllLost(id, members));
     this.#sweepSoon();
   }
 
@@ -620,8 +631,11 @@ export class RemotePeers implements Peers, Receiver {
   #sweepSoon(): void {
     if (this.#isSweeping) return;
     this.#isSweeping = true;
-    this.#dependencies.clock.after(SWEEP_INTERVAL_MS, () => {
+    const { clock } = this.#dependencies;
+    const fromMs = clock.monotonicMs();
+    clock.after(SWEEP_INTERVAL_MS, () => {
       this.#isSweeping = false;
+      if (clock.monotonicMs() - fromMs > OWN_STALL_MS) this.#awakeSinceMs = clock.monotonicMs();
       this.#sweep();
       if (this.#pendingRequests.size > 0) this.#sweepSoon();
     });
@@ -629,7 +643,8 @@ export class RemotePeers implements Peers, Receiver {
 
   #sweep(): void {
     const nowMs = this.#dependencies.clock.monotonicMs();
-    for (const open of this.#pendingRequests.list()) {
+    for (const open of this.#pendingRequests.listWithDeadline()) {
+      if (open.call.endsOnSilence) this.#watch(open, nowMs);
       if (open.slowMs <= nowMs) {
         open.slowMs = Number.POSITIVE_INFINITY;
         open.call.onSlow?.();
@@ -641,10 +656,28 @@ export class RemotePeers implements Peers, Receiver {
     }
   }
 
+  /** Probes the member of a late request, and ends the request if the member is down or silent. */
+  #watch({ id, members, sentMs }: PendingRequest, nowMs: number): void {
+    const { map } = this.#dependencies;
+    const member = members[0] as MemberIndex;
+    const sinceMs = Math.max(sentMs, this.#awakeSinceMs);
+    const unansweredMs = map.gossip.detector.recordWait(member, sinceMs, nowMs);
+    const isDown = !map.isAlive(member) && nowMs - sentMs >= FAREWELL_MS;
+    if (isDown || map.isSilent(member)) this.#reportAllLost(id, members);
+    else if (unansweredMs >= PROBE_MS && nowMs - (this.#probedMs[member] ?? 0) >= PROBE_MS) {
+      this.#probedMs[member] = nowMs;
+      // Every reply counts as a response, so the probe need not be a pending request.
+      const requestId = this.#pendingRequests.nextId();
+      this.#message.clear();
+      writeMessage(this.#message, { kind: 'request', requestId, request: { kind: 'read-clock' } });
+      this.#enqueue(member);
+    }
+  }
+
   /** Reports to the failure detector the members that let a request time out. */
   #reportTimeouts(open: PendingRequest, nowMs: number): void {
     const { detector } = this.#dependencies.map.gossip;
-    const sentMs = open.deadlineMs - open.call.budgetMs;
+    const { sentMs } = open;
     const recipients = open.relay === undefined ? open.members : [open.relay.delegate];
     for (const member of recipients) {
       if (!isWaitingFor(open, member)) continue;
@@ -659,6 +692,7 @@ const SLOT_INDEPENDENT: ReadonlySet<Request['kind']> = new Set([
   ...(['exchange-topology', 'prepare', 'accept', 'read-birth', 'ask-server'] as const),
   'read-clock',
   'log-state',
+  'log-renew',
   'reserve-stop',
   'exchange-usage',
 ]);

@@ -1,16 +1,16 @@
-// Keeps the blocked commands of this node's clients waiting on their leaders (waiters.ts). Each
-// wait is a series of short proposals with one ticket, so a new leader finds the waiters in their
-// old order.
+// Keeps the blocked commands of this node's clients waiting on their leaders (waiters.ts). A leader
+// holds a waiter until it is served or cancelled, or until something changes. The waiter is then
+// submitted again with the same ticket, so a new leader finds the waiters in their old order.
 
-import { type Clock, sleep } from '../../host/host.ts';
+import { type Clock, sleep, type Timer } from '../../host/host.ts';
 import type { RunningWait, WaitOutcome, WaitRequest } from '../../protocol/execution.ts';
 import type { Wait } from '../../protocol/log-commands.ts';
 import type { Proposal, ProposalResult } from './proposal.ts';
 
-/** The duration of one proposal. With many waiters it grows, so that renewals stay cheap. */
-const PERIOD_MS_MIN = 1_000;
-const PERIOD_MS_MAX = 5_000;
-const PERIOD_MS_PER_WAITER = 1;
+/** How long a proposal waits if it is not held: behind a relay, or on release 13e39e46. */
+const PERIOD_MS = 1_000;
+/** The longest time for which a timer is set, because timers have 31 bits. */
+const TIMER_MS_MAX = 2 ** 30;
 /** After this many proposals in a row that no leader took in time, the client gets an error. */
 const LATE_PROPOSALS_MAX = 2;
 /** A cancellation is repeated after this time, because it may have overtaken its proposal. */
@@ -38,12 +38,13 @@ interface State {
   readonly ticket: number;
   proposal: Proposal | undefined;
   isCancelled: boolean;
+  /** Cancels a held waiter at its timeout. */
+  timer?: Timer;
 }
 
 export class BlockedCommands {
   readonly #dependencies: BlockedDependencies;
   #lastTicket = 0;
-  #count = 0;
 
   constructor(dependencies: BlockedDependencies) {
     this.#dependencies = dependencies;
@@ -57,29 +58,24 @@ export class BlockedCommands {
       proposal: undefined,
       isCancelled: false,
     };
-    this.#count += 1;
     return {
-      outcome: this.#renewUntilDone(state).finally(() => (this.#count -= 1)),
+      outcome: this.#submitUntilDone(state).finally(() => state.timer?.cancel()),
       cancel: () => void this.#cancel(state),
     };
   }
 
-  async #renewUntilDone(state: State): Promise<WaitOutcome> {
+  async #submitUntilDone(state: State): Promise<WaitOutcome> {
     const { clock, outcomeOf, sender, start } = this.#dependencies;
     const { request, ticket } = state;
     const endMs = clock.monotonicMs() + request.timeoutMs;
     for (let lateProposals = 0; ; ) {
       const leftMs = Math.ceil(endMs - clock.monotonicMs());
       if (leftMs <= 0 || state.isCancelled) return { kind: 'waited' };
-      const wantedMs = Math.max(PERIOD_MS_MIN, this.#count * PERIOD_MS_PER_WAITER);
-      const ms = Math.min(leftMs, wantedMs, PERIOD_MS_MAX);
-      const started = start(request, {
-        sender,
-        ticket,
-        ms,
-        isLast: ms === leftMs,
-        keys: request.keys,
-      });
+      const ms = Math.min(leftMs, PERIOD_MS);
+      const isLast = ms === leftMs;
+      if (!isLast && state.timer === undefined) this.#cancelAt(state, endMs);
+      const { keys } = request;
+      const started = start(request, { sender, ticket, ms, isLast, isHeld: !isLast, keys });
       state.proposal = started.proposal;
       const result = await started.result;
       const isLost = result.kind === 'late' || (result.kind === 'unknown' && request.isReadOnly);
@@ -88,6 +84,16 @@ export class BlockedCommands {
         return outcomeOf(request, result);
       }
     }
+  }
+
+  #cancelAt(state: State, endMs: number): void {
+    const { clock } = this.#dependencies;
+    const leftMs = endMs - clock.monotonicMs();
+    if (leftMs === Number.POSITIVE_INFINITY) return;
+    state.timer = clock.after(Math.min(leftMs, TIMER_MS_MAX), () => {
+      if (leftMs > TIMER_MS_MAX) this.#cancelAt(state, endMs);
+      else void this.#cancel(state);
+    });
   }
 
   /** A proposal that has been served already is not cancelled, so its element is not lost. */

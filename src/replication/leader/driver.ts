@@ -191,6 +191,7 @@ export class Driver {
     peers.sendRequest([to], {
       request,
       budgetMs: requestMs + transferMs(bytes),
+      endsOnSilence: request.kind === 'log-vote',
       onResponse: (_, response) => {
         const isReply = response.kind === 'log-voted' || response.kind === 'log-appended';
         const reply = isReply ? response : undefined;

@@ -122,8 +122,11 @@ export class Executor implements Leadership {
     this.#freezes = new Freezes(context.clock);
     this.#checker = new Checker(dependencies, group, term);
     this.#pacer = new BatchPacer(context, group);
-    const { clock, requestMs } = context;
-    this.#waiters = new Waiters({ clock, requestMs, wake: (proposal) => this.#wake(proposal) });
+    this.#waiters = new Waiters({
+      ...{ context, replies: dependencies.replies },
+      wake: (proposal) => this.#wake(proposal),
+      onReview: () => this.#stepDownIfHung(),
+    });
     this.#leaderLog = new LeaderLog(dependencies, group, () => this.onProgress());
     dependencies.counters.electionsWon += 1;
     group.leadership = this;

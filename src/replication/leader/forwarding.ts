@@ -3,18 +3,18 @@
 // shows that it was not executed, so no command is executed twice.
 
 import { KvorumError } from '../../base/errors.ts';
-import { LinkedList } from '../../base/linked-list.ts';
 import { lastPositionOf } from '../../causality/position.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
+import { type CallOptions, callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import {
+  type Command,
   decodeResults,
   encodeCommands,
   encodeResults,
   type Result,
 } from '../../protocol/log-commands.ts';
 import type { ExecuteReply } from '../../protocol/log-messages.ts';
-import type { Reply } from '../../protocol/messages.ts';
+import type { Reply, Request } from '../../protocol/messages.ts';
 import { transferMs } from '../load/admission.ts';
 import { GRACE_MS } from '../quorum/forwarder.ts';
 import type { LeaderClocks } from '../quorum/leader-clocks.ts';
@@ -23,14 +23,14 @@ import type { Driver } from './driver.ts';
 import type { Group } from './group.ts';
 import type { PassBarrier } from './hand-over.ts';
 import type { Leaders } from './leaders.ts';
-import type { ClientQueue, Proposal } from './proposal.ts';
+import { type ClientQueue, type Proposal, waitOf } from './proposal.ts';
 import { type Attempt, DRIFT_FACTOR, type RememberedReplies } from './remembered-replies.ts';
 import type { ReplyFinder } from './reply-lookup.ts';
+import { type HeldAttempt, Lease, LeaseRenewer, leaseMs } from './wait-leases.ts';
 
 /** Results are sent in parts of this size. */
 const PART_BYTES = 8 * 1024 * 1024;
-/** How long a node that gossip reports as down may still respond, because it may be stopping. */
-const FAREWELL_MS = 500;
+const ENDS_ON_SILENCE: CallOptions = { endsOnSilence: true };
 
 interface ForwardingDependencies {
   readonly context: ReplicationContext;
@@ -44,18 +44,14 @@ interface ForwardingDependencies {
 
 interface SentProposal {
   readonly proposal: Proposal;
-  readonly attempt: Attempt;
-}
-
-interface InFlight {
-  readonly member: MemberIndex;
-  readonly sentMs: number;
-  readonly giveUp: () => void;
+  attempt: Attempt;
 }
 
 export class Forwarding {
   readonly #dependencies: ForwardingDependencies;
-  readonly #inFlight = new LinkedList<InFlight>();
+  /** The leases that this node has granted, and those that it renews, by member. */
+  readonly #leases: Lease[] = [];
+  readonly #renewers: LeaseRenewer[] = [];
   /** The parts of long results that their nodes have not fetched yet, by token. */
   readonly #unfetched = new Map<number, Buffer>();
 
@@ -63,12 +59,8 @@ export class Forwarding {
     this.#dependencies = dependencies;
   }
 
-  /** Stops waiting for members that are down, although their connections have not broken. */
-  sweep(nowMs: number): void {
-    const { view } = this.#dependencies.context;
-    for (const { giveUp, member, sentMs } of this.#inFlight.toArray()) {
-      if (!view.isAlive(member) && nowMs - sentMs >= FAREWELL_MS) giveUp();
-    }
+  leaseOf(member: MemberIndex): Lease {
+    return (this.#leases[member] ??= new Lease(this.#dependencies.context, member));
   }
 
   /**
@@ -123,10 +115,17 @@ export class Forwarding {
     const sentMs = context.clock.monotonicMs();
     let [stream, longestMs, hops] = [0, 0, 0];
     let queue: ClientQueue | undefined;
+    // A waiter has a message of its own. It is not held through a relay, which has no lease for it.
+    const waiter = sent[0] as SentProposal;
+    const isHeld =
+      waitOf(waiter.proposal)?.isHeld === true &&
+      waiter.proposal.options.attempt === undefined &&
+      context.peers.supports(member, 'held-waits') === true;
     const mayDefer = context.peers.supports(member, 'deferred-commands');
     const commands = encodeCommands(
       sent.map(({ proposal, attempt: first }) => {
-        const { command, queue: own, options } = proposal;
+        const { queue: own, options } = proposal;
+        const command = isHeld ? proposal.command : withoutHold(proposal.command);
         const deferral = mayDefer ? proposal.deferral : 'unsupported';
         const ageMs = Math.ceil((sentMs - first.sentMs) * DRIFT_FACTOR);
         const attempt = { sender: first.sender, number: first.number, ageMs };
@@ -145,17 +144,49 @@ export class Forwarding {
     const build = (theirMs: number) => {
       return { kind: 'log-execute', keyspace, members, sentMs: theirMs, hops, commands } as const;
     };
-    const { promise, resolve } = Promise.withResolvers<PeerResponse>();
-    const inFlight = { member, sentMs, giveUp: () => resolve({ kind: 'lost', wasSent: true }) };
-    const link = this.#inFlight.add(inFlight);
-    // These writes must wait for a later term anyway, and a live leader replies before that.
-    const { isLinearizable } = context.view.keyspace(keyspace);
-    const proposals = sent.map(({ proposal }) => proposal);
-    const mayWait = isLinearizable && proposals.some((proposal) => proposal.mayHaveWritten);
-    const onBroken = () => void this.#outlast(group, termMax, proposals).then(inFlight.giveUp);
+    if (isHeld) return this.#hold(member, waiter, build);
     const budgetMs = longestMs + GRACE_MS;
-    void clocks.forward(member, build, budgetMs, mayWait ? onBroken : undefined).then(resolve);
-    return promise.finally(() => this.#inFlight.remove(link));
+    const { isLinearizable } = context.view.keyspace(keyspace);
+    if (!isLinearizable || !sent.some(({ proposal }) => proposal.mayHaveWritten)) {
+      return clocks.forward(member, build, budgetMs, ENDS_ON_SILENCE);
+    }
+    // If the connection breaks, these writes must wait for a later term anyway, and a live leader
+    // replies before that.
+    const proposals = sent.map(({ proposal }) => proposal);
+    let giveUp: (() => void) | undefined;
+    return clocks.forward(member, build, budgetMs, {
+      endsOnSilence: true,
+      waitsForDeadline: true,
+      onOpen: (end) => (giveUp = end),
+      onSlow: () => void this.#outlast(group, termMax, proposals).then(giveUp),
+    });
+  }
+
+  /** Sends a waiter, and awaits its result under this node's lease instead of a deadline. */
+  async #hold(
+    member: MemberIndex,
+    waiter: SentProposal,
+    build: (sentMs: number) => Request,
+  ): Promise<PeerResponse> {
+    const { clocks, context } = this.#dependencies;
+    const renewer = (this.#renewers[member] ??= new LeaseRenewer(context, clocks, member));
+    const { attempt, proposal } = waiter;
+    const startMs = context.clock.monotonicMs();
+    let held: HeldAttempt | undefined;
+    const onOpen = (giveUp: () => void) => {
+      if (held !== undefined) renewer.remove(held);
+      held = { attempt, giveUp };
+      renewer.add(held);
+    };
+    proposal.suspendDeadline();
+    const response = await clocks.forward(member, build, Number.POSITIVE_INFINITY, { onOpen });
+    if (held !== undefined) waiter.attempt = renewer.remove(held);
+    // The leader may log the proposal until the lease ends. A quick refusal gains no time.
+    const nowMs = context.clock.monotonicMs();
+    const isLost = response.kind === 'lost' && response.wasSent;
+    const hasWaited = isLost || waiter.attempt.sentMs > startMs;
+    proposal.resumeDeadline(hasWaited ? nowMs + leaseMs(context) : 0);
+    return response;
   }
 
   /** Returns undefined if a part is lost. */
@@ -184,7 +215,10 @@ export class Forwarding {
     if (group.leadership !== undefined) return;
     if (leader === undefined || leader === view.self) leaders.forget(group, member);
     // If the leader cannot be reached from here, the member goes on relaying.
-    else group.leader = group.id.members.includes(leader) && view.isAlive(leader) ? leader : member;
+    else {
+      const isReachable = group.id.members.includes(leader) && group.view.isAlive(leader);
+      group.leader = isReachable ? leader : member;
+    }
   }
 
   /**
@@ -240,4 +274,9 @@ export class Forwarding {
     clock.after(requestMs + transferMs(PART_BYTES), () => this.#unfetched.delete(token));
     return { results: results.subarray(0, PART_BYTES), token };
   }
+}
+
+function withoutHold(command: Command): Command {
+  if (command.kind !== 'transaction' || !command.wait?.isHeld) return command;
+  return { ...command, wait: { ...command.wait, isHeld: false } };
 }

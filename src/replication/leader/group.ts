@@ -107,7 +107,7 @@ export class Group {
 function createView({ clock, logs, peers, view }: ReplicationContext, group: Group): View {
   return {
     isPresent: (member) => view.isPresent(member),
-    isAlive: (member) => view.isAlive(member),
+    isAlive: (member) => view.isAlive(member) && !view.isSilent(member),
     isDiskFull: (member) => view.isDiskFull(member),
     retainedAfter: (position, member) => group.leadership?.retainedAfter(position, member),
     marksKeys: (member) => peers.supports(member, 'key-marks') === true,

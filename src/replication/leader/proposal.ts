@@ -16,6 +16,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Command, Deferral, Result, Wait } from '../../protocol/log-commands.ts';
 import type { Group } from './group.ts';
 import type { Attempt } from './remembered-replies.ts';
+import type { Lease } from './wait-leases.ts';
 
 /** The additional time of a deferred proposal. It exceeds the highest time limit of a script. */
 export const DEFERRED_MS = 90_000;
@@ -37,6 +38,8 @@ export interface ProposalOptions {
   /** For a proposal from another node: that node, and the attempt that it has passed on. */
   readonly from?: MemberIndex | undefined;
   readonly attempt?: Attempt | undefined;
+  /** For a proposal from another node that is to be held as a waiter: the lease of that node. */
+  readonly lease?: Lease | undefined;
   /** The highest term in which the proposal may be executed. */
   readonly termMax?: number | undefined;
   /** Runs the command without the log. Never rejects. */
@@ -54,6 +57,12 @@ export interface ProposalOptions {
  */
 type ProposalState = 'pending' | 'sent' | 'logged' | 'done';
 
+/** Ends the proposals whose deadline has passed. */
+export interface Deadlines {
+  watch(proposal: Proposal): void;
+  unwatch(proposal: Proposal): void;
+}
+
 export class Proposal {
   readonly options: ProposalOptions;
   readonly command: Command;
@@ -66,7 +75,7 @@ export class Proposal {
   isOpen = false;
   /** Whether the logged proposal has written anything. */
   hasWritten = false;
-  onDone: ((proposal: Proposal) => void) | undefined;
+  deadlines: Deadlines | undefined;
   /** The proposal's link in the router's list of unfinished proposals. */
   link: Link<Proposal> | undefined;
 
@@ -92,9 +101,19 @@ export class Proposal {
     this.state = 'done';
     if (result.kind === 'executed' && result.isDeclined) this.queue.decline(this);
     if (result.kind === 'late' || result.kind === 'unknown') this.queue.heldSinceMs = undefined;
-    this.onDone?.(this);
+    this.deadlines?.unwatch(this);
     this.options.onResult(result);
     this.queue.close(this);
+  }
+
+  /** Suspends the deadline of a held waiter, so that no timer visits it. */
+  suspendDeadline(): void {
+    this.deadlines?.unwatch(this);
+  }
+
+  resumeDeadline(deadlineMs: number): void {
+    this.options.deadlineMs = Math.max(this.options.deadlineMs, deadlineMs);
+    if (!this.isDone) this.deadlines?.watch(this);
   }
 
   /** Returns a proposal that was not executed to its client queue. */

@@ -438,6 +438,8 @@ export class ReplicatedLog {
     const driver = this.#driver;
     if (request.kind === 'log-state') return this.#recovery.report(sender);
     if (request.kind === 'log-results') return this.#forwarding.nextPart(request.token);
+    if (request.kind === 'log-renew')
+      return this.#forwarding.leaseOf(sender).renew(request, lateMs);
     if (request.kind === 'log-fence') return this.#fence(request.keyspace, request.term);
     const group = this.#groups.isKnown(request) ? this.#groups.named(request) : undefined;
     if (!group?.isMember || this.#context.view.isOverruled(request.keyspace)) {

@@ -1,7 +1,7 @@
 // Takes proposals from their client queues to the leaders of their groups, at the end of each
 // event-loop tick, and ends the proposals whose time is up.
 
-import { type Link, LinkedList } from '../../base/linked-list.ts';
+import { LinkedList } from '../../base/linked-list.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type Command, decodeCommands, type Result } from '../../protocol/log-commands.ts';
@@ -16,7 +16,7 @@ import type { Forwarding } from './forwarding.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
 import type { Destination, Leaders } from './leaders.ts';
-import { ClientQueue, Proposal, type ProposalOptions, waitOf } from './proposal.ts';
+import { ClientQueue, type Deadlines, Proposal, type ProposalOptions, waitOf } from './proposal.ts';
 
 /** Pause before refused proposals leave again. */
 const RETRY_MS = 10;
@@ -45,7 +45,7 @@ interface Outgoing {
   bytes: number;
 }
 
-export class Router {
+export class Router implements Deadlines {
   readonly #dependencies: RouterDependencies;
   readonly #queues = new WeakMap<CommandStream, ClientQueue>();
   readonly #unfinished = new LinkedList<Proposal>();
@@ -58,7 +58,7 @@ export class Router {
     this.#dependencies = dependencies;
   }
 
-  /** Whether any command of this node or of another node waits for its result here. */
+  /** Whether any command of this node or of another node waits here, except as a waiter. */
   get isBusy(): boolean {
     return !this.#unfinished.isEmpty;
   }
@@ -71,7 +71,7 @@ export class Router {
       if (stream !== undefined) this.#queues.set(stream, queue);
     }
     const proposal = new Proposal(options, queue);
-    this.#track(proposal);
+    this.watch(proposal);
     if (!this.#pausing.has(queue)) this.#schedule(queue);
     return proposal;
   }
@@ -107,12 +107,16 @@ export class Router {
           termMax,
           attempt: { sender: sent.sender, number: sent.number, sentMs: sentMs - sent.ageMs },
           from: sender,
+          lease:
+            command.kind === 'transaction' && command.wait?.isHeld
+              ? forwarding.leaseOf(sender)
+              : undefined,
           onResult,
         };
         const proposal = new Proposal(options as ProposalOptions, queue);
         proposal.deferral = deferral;
         queue.open(proposal);
-        this.#track(proposal);
+        this.watch(proposal);
         return proposal;
       },
     );
@@ -258,19 +262,20 @@ export class Router {
     } else for (const proposal of proposals) proposal.refuse();
   }
 
-  #track(proposal: Proposal): void {
-    proposal.link = this.#unfinished.add(proposal);
-    proposal.onDone = this.#forget;
+  watch(proposal: Proposal): void {
+    proposal.link ??= this.#unfinished.add(proposal);
+    proposal.deadlines = this;
     this.#sweeper ??= this.#dependencies.context.clock.after(SWEEP_MS, () => this.#sweep());
   }
 
-  readonly #forget = (proposal: Proposal): void =>
-    this.#unfinished.remove(proposal.link as Link<Proposal>);
+  unwatch(proposal: Proposal): void {
+    if (proposal.link !== undefined) this.#unfinished.remove(proposal.link);
+    proposal.link = undefined;
+  }
 
   #sweep(): void {
-    const { context, forwarding } = this.#dependencies;
+    const { context } = this.#dependencies;
     const nowMs = context.clock.monotonicMs();
-    forwarding.sweep(nowMs);
     for (const proposal of this.#unfinished.toArray()) {
       if (proposal.options.deadlineMs > nowMs || proposal.state === 'sent') continue;
       if (!proposal.isOpen && proposal.queue.deferredSinceMs !== undefined) continue;

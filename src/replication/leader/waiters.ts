@@ -2,17 +2,30 @@
 // command that writes one of its keys, in the same batch, until it does not decline. The oldest
 // ticket goes first.
 //
-// A proposal waits for at most a few seconds, and its node then sends it again
-// (blocked-commands.ts). That finds a deposed leader, a moved slot and a key that a plain write has
-// replaced, and it bounds how long the leader keeps a waiter whose node has vanished. Between two
-// proposals a waiter is away: it keeps its place, and the waiters behind it are not served.
+// A held waiter has no timer. It stays until it is served or cancelled, or until the lease of its
+// node ends (wait-leases.ts). Any other proposal waits until shortly before its deadline. After
+// either, a waiter is away until its node sends it again (blocked-commands.ts): it keeps its place,
+// and the waiters behind it are not served.
+//
+// One review a second, for all waiters together, finds what no command of this leader announces:
+//
+//   a later topology, in which a slot may have moved   all held waiters are sent again
+//   a plain write to a key, or its expiry              the waiters of that key run
+//   a later leader, or a lost majority                 the waiters of one key run, and are checked
 
-import type { Clock, Timer } from '../../host/host.ts';
+import { decodeObject } from '../../causality/object-format.ts';
+import type { Timer } from '../../host/host.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
 import type { Wait } from '../../protocol/log-commands.ts';
+import { slotOf } from '../../ring/slot.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { readCopy } from './check.ts';
 import { type Proposal, waitOf } from './proposal.ts';
+import type { RememberedReplies } from './remembered-replies.ts';
 
 /** How long a waiter keeps its place between two of its proposals. */
 const AWAY_MS = 500;
+const REVIEW_MS = 1_000;
 
 interface Waiter {
   readonly name: string;
@@ -21,11 +34,17 @@ interface Waiter {
   readonly needs: ReadonlyMap<string, string>;
   /** The proposal that waits or, while the waiter is away, that has waited last. */
   proposal: Proposal;
+  isHeld: boolean;
   timer: Timer | undefined;
 }
 
 /** The waiters of one key. */
 interface Line {
+  readonly name: string;
+  readonly at: KeyAt;
+  readonly stopListening: () => void;
+  /** The cluster time at which the key expires, as of the last review that read it. */
+  expiresAt: number;
   waiters: Set<Waiter>;
   /** The highest ticket that was added, and whether all tickets were added in their order. */
   lastTicket: number;
@@ -35,8 +54,10 @@ interface Line {
 }
 
 export interface WaitersDependencies {
-  readonly clock: Clock;
-  readonly requestMs: number;
+  readonly context: ReplicationContext;
+  readonly replies: RememberedReplies;
+  /** Called before each review. It may end the leadership. */
+  readonly onReview: () => void;
   /** Requests a batch that serves the keys of the proposal. */
   readonly wake: (proposal: Proposal) => void;
 }
@@ -45,6 +66,11 @@ export class Waiters {
   readonly #dependencies: WaitersDependencies;
   readonly #byName = new Map<string, Waiter>();
   readonly #lines = new Map<string, Line>();
+  /** The lines whose key is new or has changed since the last review. */
+  readonly #changed = new Set<Line>();
+  /** No key of a line expires before this cluster time. */
+  #expiresAt = Number.POSITIVE_INFINITY;
+  #reviewTimer: Timer | undefined;
 
   constructor(dependencies: WaitersDependencies) {
     this.#dependencies = dependencies;
@@ -59,7 +85,8 @@ export class Waiters {
    * that.
    */
   add(proposal: Proposal, wait: Wait): void {
-    const { clock, requestMs, wake } = this.#dependencies;
+    const { context, wake } = this.#dependencies;
+    const { clock, requestMs } = context;
     const known = this.#byName.get(nameOf(wait));
     if (wait.keys.length === 0) {
       if (known !== undefined) this.#dismiss(known);
@@ -68,16 +95,21 @@ export class Waiters {
     }
     const waiter = known ?? this.#enter(proposal, wait);
     const previous = waiter.proposal;
+    this.#unhold(waiter);
     waiter.proposal = proposal;
     if (previous !== proposal) previous.finish({ kind: 'waited' });
     waiter.timer?.cancel();
-    // The rest of the proposal's time is for the commit.
-    const waitMs = Math.max(0, proposal.options.deadlineMs - requestMs - clock.monotonicMs());
-    waiter.timer = clock.after(waitMs, () => {
-      if (wait.isLast) this.#leave(waiter);
-      else waiter.timer = clock.after(AWAY_MS, () => this.#dismiss(waiter));
-      proposal.finish({ kind: 'waited' });
-    });
+    waiter.timer = undefined;
+    if (wait.isHeld) this.#hold(waiter);
+    else {
+      // The rest of the proposal's time is for the commit.
+      const waitMs = Math.max(0, proposal.options.deadlineMs - requestMs - clock.monotonicMs());
+      waiter.timer = clock.after(waitMs, () => {
+        if (wait.isLast) this.#dismiss(waiter);
+        else this.#release(waiter);
+      });
+    }
+    if (this.#reviewTimer === undefined) this.#reviewLater();
     wake(proposal);
   }
 
@@ -85,11 +117,14 @@ export class Waiters {
   remove(proposal: Proposal): void {
     const wait = waitOf(proposal);
     const waiter = wait && this.#byName.get(nameOf(wait));
-    if (waiter?.proposal === proposal) this.#leave(waiter);
+    if (waiter?.proposal !== proposal) return;
+    if (waiter.isHeld) proposal.resumeDeadline(this.#deadlineOf(proposal));
+    this.#leave(waiter);
   }
 
   /** Ends all waits, because the leadership has ended. */
   close(): void {
+    this.#reviewTimer?.cancel();
     for (const waiter of this.#byName.values()) {
       this.#leave(waiter);
       waiter.proposal.finish({ kind: 'waited' });
@@ -117,24 +152,116 @@ export class Waiters {
       line.waiters = new Set([...line.waiters].sort((a, b) => a.ticket - b.ticket));
     line.isSorted = true;
     const unmet = new Set<string>();
-    for (const { proposal, needs } of line.waiters) {
+    for (const waiter of line.waiters) {
+      const { proposal, needs } = waiter;
       const need = needs.get(key) as string;
       if (served.has(proposal) || unmet.has(need)) continue;
+      if (waiter.isHeld) this.#prepare(waiter);
       if (!proposal.isDone) yield proposal;
       if (!served.has(proposal)) unmet.add(need);
       if (unmet.size >= line.needs.size) return;
     }
   }
 
+  #hold(waiter: Waiter): void {
+    const { attempt, lease } = waiter.proposal.options;
+    waiter.isHeld = true;
+    waiter.proposal.suspendDeadline();
+    if (attempt !== undefined) lease?.add(attempt, () => this.#release(waiter));
+  }
+
+  #unhold(waiter: Waiter): void {
+    const { attempt, lease } = waiter.proposal.options;
+    if (waiter.isHeld && attempt !== undefined) lease?.remove(attempt);
+    waiter.isHeld = false;
+  }
+
+  /** Ends the waiter's proposal. The waiter is then away. */
+  #release(waiter: Waiter): void {
+    this.#unhold(waiter);
+    waiter.timer?.cancel();
+    waiter.timer = this.#dependencies.context.clock.after(AWAY_MS, () => this.#dismiss(waiter));
+    waiter.proposal.finish({ kind: 'waited' });
+  }
+
+  /** Gives a held waiter a deadline for its run, or releases it if it must not run. */
+  #prepare(waiter: Waiter): void {
+    const { proposal } = waiter;
+    const { options } = proposal;
+    options.lease?.releaseIfRestarted();
+    // A reply look-up fences all earlier attempts of its node. A refusal would cost the place.
+    const isFenced = options.attempt && this.#dependencies.replies.isFenced(options.attempt);
+    if (isFenced || proposal.isDone) this.#release(waiter);
+    else options.deadlineMs = Math.max(options.deadlineMs, this.#deadlineOf(proposal));
+  }
+
+  #deadlineOf({ options }: Proposal): number {
+    const { clock, requestMs } = this.#dependencies.context;
+    return options.lease?.endMs ?? clock.monotonicMs() + requestMs;
+  }
+
+  #reviewLater(): void {
+    const { context, onReview } = this.#dependencies;
+    const { epoch } = context.view;
+    this.#reviewTimer = context.clock.after(REVIEW_MS, () => {
+      onReview();
+      this.#reviewTimer = undefined;
+      if (this.#byName.size === 0) return;
+      this.#reviewLater();
+      if (context.view.epoch === epoch) this.#review();
+      else for (const waiter of this.#byName.values()) if (waiter.isHeld) this.#release(waiter);
+    });
+  }
+
+  #review(): void {
+    const nowMs = this.#dependencies.context.view.wallMs();
+    if (this.#expiresAt <= nowMs) {
+      this.#expiresAt = Number.POSITIVE_INFINITY;
+      for (const line of this.#lines.values()) {
+        if (line.expiresAt <= nowMs) this.#changed.add(line);
+        else this.#expiresAt = Math.min(this.#expiresAt, line.expiresAt);
+      }
+    }
+    // The keys take turns, so that a plain write which has not reached this node is found too.
+    const next = this.#lines.values().next().value as Line;
+    this.#lines.delete(next.name);
+    this.#lines.set(next.name, next);
+    for (const line of this.#changed.add(next)) {
+      void this.#readExpiry(line, nowMs);
+      this.wakeKey(line.name);
+    }
+    this.#changed.clear();
+  }
+
+  async #readExpiry(line: Line, nowMs: number): Promise<void> {
+    const stored = await readCopy(this.#dependencies.context, line.at);
+    const siblings = typeof stored === 'object' ? decodeObject(stored.value).siblings : [];
+    const times = siblings.map(({ expiresAt }) => expiresAt).filter((time) => time > nowMs);
+    line.expiresAt = Math.min(...times);
+    this.#expiresAt = Math.min(this.#expiresAt, line.expiresAt);
+  }
+
+  #openLine(name: string, { options: { keyspace } }: Proposal): Line {
+    const key = Buffer.from(name, 'latin1');
+    const at = { keyspace, slot: slotOf(key), key };
+    const { listeners } = this.#dependencies.context.replica;
+    const line: Line = {
+      ...{ name, at, expiresAt: Number.POSITIVE_INFINITY },
+      ...{ waiters: new Set(), lastTicket: 0, isSorted: true, needs: new Map() },
+      stopListening: listeners.add(at, () => this.#changed.add(line)),
+    };
+    this.#lines.set(name, line);
+    this.#changed.add(line);
+    return line;
+  }
+
   #enter(proposal: Proposal, wait: Wait): Waiter {
     const { ticket } = wait;
     const needs = new Map(wait.keys.map(({ key, need }) => [key.toString('latin1'), need]));
-    const waiter = { name: nameOf(wait), ticket, needs, proposal, timer: undefined };
+    const waiter = { name: nameOf(wait), ticket, needs, proposal, isHeld: false, timer: undefined };
     this.#byName.set(waiter.name, waiter);
     for (const [key, need] of needs) {
-      const empty = { waiters: new Set<Waiter>(), lastTicket: 0, isSorted: true, needs: new Map() };
-      const line: Line = this.#lines.get(key) ?? empty;
-      this.#lines.set(key, line);
+      const line = this.#lines.get(key) ?? this.#openLine(key, proposal);
       line.waiters.add(waiter);
       line.isSorted &&= ticket >= line.lastTicket;
       line.lastTicket = Math.max(line.lastTicket, ticket);
@@ -144,6 +271,7 @@ export class Waiters {
   }
 
   #leave(waiter: Waiter): void {
+    this.#unhold(waiter);
     waiter.timer?.cancel();
     this.#byName.delete(waiter.name);
     for (const [key, need] of waiter.needs) {
@@ -152,7 +280,10 @@ export class Waiters {
       line.waiters.delete(waiter);
       if (count === 0) line.needs.delete(need);
       else line.needs.set(need, count);
-      if (line.waiters.size === 0) this.#lines.delete(key);
+      if (line.waiters.size > 0) continue;
+      this.#lines.delete(key);
+      this.#changed.delete(line);
+      line.stopListening();
     }
   }
 

@@ -10,7 +10,7 @@
 // the clock response.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
+import { type CallOptions, callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Refused, Request } from '../../protocol/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
@@ -58,14 +58,14 @@ export class LeaderClocks {
   }
 
   /**
-   * Forwards a write. `build` receives the value for `sentMs`, and `onBroken` is as for callPeer().
+   * Forwards a write. `build` receives the value for `sentMs`, and `options` are for callPeer().
    * A write that arrives too late is rejected with OVERLOADED. The promise never rejects.
    */
   async forward(
     member: MemberIndex,
     build: (sentMs: number) => Request,
     budgetMs: number,
-    onBroken?: () => void,
+    options?: CallOptions,
   ): Promise<PeerResponse> {
     const { clock, peers } = this.#context;
     const begunMs = clock.monotonicMs();
@@ -77,7 +77,7 @@ export class LeaderClocks {
       const requestedMs = clock.monotonicMs();
       const leftMs = begunMs + budgetMs - requestedMs;
       if (leftMs <= 0) break;
-      const response = await callPeer(peers, member, build(sentMs), leftMs, onBroken);
+      const response = await callPeer(peers, member, build(sentMs), leftMs, options);
       if (response.kind !== 'clock') return response;
       const ownMs = clock.monotonicMs();
       this.#readings.set(member, { theirMs: response.ms, ownMs, tookMs: ownMs - requestedMs });
@@ -104,7 +104,8 @@ export class LeaderClocks {
   async #requestReading(member: MemberIndex): Promise<void> {
     const { clock, peers, requestMs } = this.#context;
     const requestedMs = clock.monotonicMs();
-    const response = await callPeer(peers, member, { kind: 'read-clock' }, requestMs);
+    const request = { kind: 'read-clock' } as const;
+    const response = await callPeer(peers, member, request, requestMs, { endsOnSilence: true });
     if (response.kind !== 'clock') return;
     const ownMs = clock.monotonicMs();
     const known = this.#readings.get(member);

@@ -49,6 +49,7 @@ import {
 } from './copy-writer.ts';
 import { type SlotRecord, WrittenSlots } from './dead-slots.ts';
 import type { Hint, HintStore, NeededHint } from './hint-store.ts';
+import { KeyListeners } from './key-listeners.ts';
 import { KeyLocks } from './key-locks.ts';
 import { KeyMarks } from './key-marks.ts';
 import { type Author, encodeChecked, mayOrder, nextObject, replacement } from './next-object.ts';
@@ -159,6 +160,7 @@ export class Replica {
    */
   onWidened: ((at: KeyAt) => void) | undefined;
   readonly marks: KeyMarks;
+  readonly listeners = new KeyListeners();
   readonly #engine: Engine;
   readonly #clock: Clock;
   readonly #view: ClusterView;
@@ -243,6 +245,7 @@ export class Replica {
       this.#writer.notePage({ keyspace: at.keyspace, slot: at.slot, key: at.view() });
       return;
     }
+    if (this.listeners.hasSlot(at)) this.listeners.notify(at, at.view());
     this.#writer.sizes?.recordFastPathWrite(at, before, written);
     const { dotActor: actor, dotCounter: counter } = written;
     this.onChange?.({ keyspace: at.keyspace, key: at.view(), actor, counter });
@@ -679,6 +682,7 @@ export class Replica {
   #noteStep(keyspace: Keyspace, at: KeyAt, { before, after }: ObjectChange): void {
     this.#writtenSlots.note(at);
     this.#watch.note(keyspace, at, before, after);
+    if (this.listeners.hasSlot(at)) this.listeners.notify(at, at.key);
     if (this.onChange === undefined || isPage(at)) return;
     const [last, ...others] = after.siblings;
     const { actor = 0, counter = 0 } = others.length > 0 ? {} : (last?.dot ?? {});

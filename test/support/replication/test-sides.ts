@@ -185,6 +185,7 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
     hasClients: () => false,
     isUnknown: () => false,
     isSlow: () => false,
+    isSilent: () => false,
     isDiskFull: () => false,
     isRebuilding: () => false,
     wallMs: () => clock.wallMs(),

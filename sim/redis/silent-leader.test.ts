@@ -1,0 +1,109 @@
+// A leader that hangs or is cut off from one member is replaced or bypassed before gossip reports
+// it as down, and a leader that is only slow keeps its term. All times are virtual.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Value } from './redis-client.ts';
+import { QueueScenario } from './test-queue-scenario.ts';
+
+const RESUMED_MS_MAX = 1_500;
+const PAUSE_MS = 100;
+
+/** Starts three nodes with the request timeout of real nodes. */
+const start = () => QueueScenario.start(3, { requestMs: 3_000 });
+
+/**
+ * Increments a counter from each of the nodes while `fault` runs, and asserts that every command
+ * succeeds and runs once. Returns the longest wait for a reply, and the number of elections.
+ */
+async function incrementDuring(s: QueueScenario, nodes: string[], fault: () => Promise<void>) {
+  const { cluster, world } = s;
+  const countElections = () =>
+    cluster.running().reduce((sum, node) => sum + node.metrics().log.electionsWon, 0);
+  const electionsBefore = countElections();
+  await s.run('n1', 'DEL count');
+  const replies: Value[] = [];
+  let [isOver, longestMs] = [false, 0];
+  const clients = nodes.map(async (name) => {
+    const client = cluster.connect(name);
+    while (!isOver) {
+      const fromMs = world.nowMs;
+      replies.push(await client.send('INCR', 'count'));
+      longestMs = Math.max(longestMs, world.nowMs - fromMs);
+      await world.sleep(PAUSE_MS);
+    }
+    client.close();
+  });
+  await world.runFor(300);
+  await fault();
+  isOver = true;
+  await world.settle(Promise.all(clients));
+  deepEqual(
+    replies.toSorted((a, b) => Number(a) - Number(b)),
+    replies.map((_, index) => index + 1),
+  );
+  equal(await s.run(nodes[0] as string, 'GET count'), `${replies.length}`);
+  return { longestMs, elections: countElections() - electionsBefore };
+}
+
+test('writes resume soon after the leader is paused, and run once', async () => {
+  for (const nodes of [['n2', 'n3'], ['n3']]) {
+    const s = await start();
+    const { longestMs, elections } = await incrementDuring(s, nodes, async () => {
+      // The leader stops when it has sent an entry, so a command is committed without a reply.
+      let frames = 0;
+      s.world.network.onFrame = (from, _, frame) => {
+        if (from !== 'n1' || !frame.includes('count') || ++frames !== 3) return;
+        s.world.after(0, 'the leader is paused', () => s.world.node('n1').pause());
+      };
+      await s.world.runFor(3_000);
+      s.world.node('n1').resume();
+      await s.world.runFor(500);
+    });
+    ok(longestMs > 1_000 && longestMs <= RESUMED_MS_MAX, `a command took ${longestMs} ms`);
+    equal(elections, 1);
+  }
+});
+
+test('writes resume soon after any link is cut, under the same leader', async () => {
+  const s = await start();
+  for (const link of ['n1 n2', 'n1 n3', 'n2 n3']) {
+    const { longestMs, elections } = await incrementDuring(s, ['n1', 'n2', 'n3'], async () => {
+      const [one, other] = link.split(' ') as [string, string];
+      s.world.network.partition([one], [other]);
+      await s.world.runFor(6_000);
+      s.world.network.healAll();
+      await s.world.runFor(2_000);
+    });
+    ok(longestMs <= RESUMED_MS_MAX, `without the link ${link}, a command took ${longestMs} ms`);
+    equal(elections, 0);
+  }
+});
+
+test('a leader keeps its term through stalls of any node, and over slow links', async () => {
+  const s = await start();
+  const { world } = s;
+  const { elections } = await incrementDuring(s, ['n2'], async () => {
+    for (const [name, ms] of [
+      ['n1', 800],
+      ['n1', 800],
+      ['n2', 1_300],
+    ] as const) {
+      world.network.setQuality({ delayMsMin: 30 });
+      // The node stalls while the command of n2 is on its way.
+      let isSent = false;
+      world.network.onFrame = (from, _, frame) =>
+        (isSent ||= from === 'n2' && frame.includes('count'));
+      await world.runUntil(() => isSent);
+      world.node(name).pause();
+      await world.runFor(ms);
+      world.node(name).resume();
+      await world.runFor(500);
+    }
+    // A command takes longer than a silence lasts, but the leader responds meanwhile.
+    world.network.setQuality({ delayMsMin: 220 });
+    await world.runFor(5_000);
+    world.network.setQuality({ delayMsMin: 1 });
+  });
+  equal(elections, 0);
+});
