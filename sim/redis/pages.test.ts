@@ -83,6 +83,8 @@ test('a leader that has missed pages gets them from a follower', async () => {
   equal(await scenario.send('n2', 'INCR', 'n'), 1);
   await scenario.start('n3');
   equal(await scenario.send('n2', 'INCR', 'n'), 2);
+  // Unsettled entries would make n1 a candidate.
+  await scenario.world.runFor(200);
   await scenario.crash('n2');
   ok((await scenario.pagesOn('n3')).all < (await scenario.pagesOn('n1')).all);
   await scenario.expect('n3', 'z', MEMBERS.toSpliced(70, 1));

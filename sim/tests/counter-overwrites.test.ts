@@ -29,6 +29,7 @@ test('a text, a counter and an overwrite on three isolated nodes leave a value',
   world.network.isolate('n1');
   await whenDown('n2', 'n1');
   await write('n2', editOf('add', '1'));
+  await world.runFor(100);
   world.network.isolate('n2');
   for (const a of cluster.names) for (const b of cluster.names) if (a !== b) await whenDown(a, b);
   await write('n3', putOf('300'), { w: 1, returnPrevious: true });

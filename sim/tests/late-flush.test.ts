@@ -142,6 +142,12 @@ async function startPartlyApplied(isLost: (request: AppendRequest, to: string) =
 for (const [members, isLost] of Object.entries(LOST_APPENDS)) {
   test(`a purge does not tear a transaction that ${members} has applied`, async () => {
     const { world, cluster, heal, readWhole, restart } = await startPartlyApplied(isLost);
+    if (members === 'only the leader') {
+      // The followers compare no digests while they mark the keys, so no purge round ends.
+      await world.runFor(12_000);
+      for (const node of cluster.running()) equal(node.metrics().purging.watermarksRaised, 0);
+      for (const name of cluster.names) cluster.crash(name);
+    }
     // Each node loses power when its watermark is durable, before the keys are erased on disk.
     await world.runUntil(() => {
       for (const name of cluster.names) {

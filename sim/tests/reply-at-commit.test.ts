@@ -12,15 +12,16 @@ import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { readHeader } from '../../src/protocol/wire.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
 import { KEY as key, loseRequests, requestsIn, startLedGroup } from '../cluster/led-group.ts';
+import { transact } from '../cluster/test-transactions.ts';
 import { RedisCluster } from '../redis/redis-cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 type Words = readonly (string | number)[];
 
 /** Starts a cluster in which n1 leads. */
-async function start() {
+async function start(definition = DEFAULT_KEYSPACE) {
   const world = new SimWorld(1);
-  const cluster = await RedisCluster.started(world, 3);
+  const cluster = await RedisCluster.started(world, 3, { keyspaces: [definition], storage: {} });
   /** Sends the commands in one pipeline, and returns the last reply. */
   const send = async (name: string, ...commands: readonly Words[]) => {
     const client = cluster.connect(name);
@@ -28,7 +29,7 @@ async function start() {
   };
   const run = (name: string, ...commands: readonly Words[]) =>
     world.settle(send(name, ...commands));
-  equal(await run('n1', ['INCR', 'k']), 1);
+  equal(await run('n1', ['INCR', 'first']), 1);
   await world.runFor(200);
   return { world, cluster, send, run };
 }
@@ -37,11 +38,9 @@ async function start() {
  * n1 acknowledges the command when n2 has logged it, and crashes before n2 learns of the commit. n3
  * knows nothing of it. So n2 and n3 form a quorum whose copies are all stale.
  */
-async function acknowledgeAndCrash(command: Words = ['INCR', 'k']) {
-  const fixture = await start();
+async function acknowledgeAndCrash(command: Words = ['INCR', 'k'], definition = DEFAULT_KEYSPACE) {
+  const fixture = await start(definition);
   const { cluster, run, world } = fixture;
-  // The logged write has the latest timestamp, so a SET that misses it would lose.
-  world.node('n1').quartz.jump(5_000);
   equal(await run('n1', ['SET', 'k', 1]), 'OK');
   await world.runFor(200);
   const stop = loseRequests(world, (request, _from, to) => {
@@ -76,7 +75,7 @@ test('a lone command takes two round trips and one sync in sequence', async () =
     }
     // A node reads the clock of the leader before the first command that it forwards.
     await run(name, ['SET', 'old', 'value'], ['DEL', 'hash']);
-    await world.runFor(200);
+    await world.runFor(2_000);
     const fromMs = world.nowMs;
     const tookMs = await world.settle(send(name, ...words).then(() => world.nowMs - fromMs));
     return Math.round(tookMs / STEP_MS);
@@ -124,10 +123,12 @@ for (const name of ['n2', 'n3']) {
   });
 
   test(`a SET through ${name} replaces a command that no live member has applied`, async () => {
-    const { run, world } = await acknowledgeAndCrash();
+    // A SET that has missed the command would become its sibling.
+    const siblings = { ...DEFAULT_KEYSPACE, conflictRule: 'siblings' } as const;
+    const { cluster, run, world } = await acknowledgeAndCrash(['APPEND', 'k', '+'], siblings);
     equal(await run(name, ['SET', 'k', 10]), 'OK');
-    await world.runFor(2_000);
-    equal(await run(name, ['GET', 'k']), '10');
+    const found = await world.settle((cluster.node(name) as Node).get({ keyspace, key }));
+    deepEqual(found.kind === 'found' && found.values.map(({ value }) => `${value}`), ['10']);
   });
 
   test(`KEYS through ${name} waits for a command that no live member has applied`, async () => {
@@ -158,15 +159,20 @@ test('a member marks the keys of its log again after a restart', async () => {
 });
 
 test('a follower that is cut off from its leader serves a marked key', async () => {
-  const { world, edit, read } = await startLedGroup();
+  const { world, node, edit, read } = await startLedGroup();
   loseRequests(world, (request, _from, to) => {
     return request.kind === 'log-append' && to === 'n2' && request.entries.length === 0;
   });
   equal(await world.settle(edit('n1', 'append', '1')), 'ok');
   await world.runFor(20);
   world.network.partition(['n1'], ['n2']);
-  await world.runFor(10_000);
+  // n3 keeps hearing from n1, so n2 wins no election.
+  const writing = Array.from({ length: 60 }, (_, i) => {
+    return world.sleep(100 * i).then(() => transact(node('n1'), keyspace, [['other', 'value']]));
+  });
+  await world.runFor(5_000);
   equal(await read('n2'), '01');
+  await world.settle(Promise.all(writing));
 });
 
 test('without a majority, a marked key is served after a bounded wait', async () => {
