@@ -89,6 +89,7 @@ export function parseEventClasses(text: string): string | undefined {
 }
 
 export function isEventEnabled(classes: string, event: EventName): boolean {
+  if (classes === '') return false;
   const letter = CLASS_OF[event];
   return classes.includes(letter) || (classes.includes('A') && ALL_CLASSES.includes(letter));
 }

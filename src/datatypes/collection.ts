@@ -11,7 +11,7 @@ import {
 } from './head.ts';
 import { NO_BYTES } from './tree/node.ts';
 import { PageChanges } from './tree/page-changes.ts';
-import { PAGE_SIZES, type PageSizes, type Pages } from './tree/pages.ts';
+import { PAGE_SIZES, type Pages } from './tree/pages.ts';
 import { EMPTY_ROOT, Tree } from './tree/tree.ts';
 
 const FIRST_ENCODINGS: Readonly<Record<CollectionType, Encoding>> = {
@@ -33,7 +33,7 @@ export class Collection {
   #saved: Head;
   #isTouched = false;
 
-  private constructor(head: Head, pages: Pages, sizes: PageSizes) {
+  constructor(head: Head, pages: Pages, sizes = PAGE_SIZES) {
     this.format = head.format;
     this.type = head.type;
     this.encoding = head.encoding;
@@ -86,13 +86,18 @@ export class Collection {
     return this.#trees[index]!;
   }
 
-  /** Passes the changed pages to storage, and returns the new head. The object stays usable. */
+  /** Like savePages(), but returns the encoded head. */
   save(): Buffer {
+    return encodeHead(this.savePages());
+  }
+
+  /** Passes the changed pages to storage, and returns the new head. The object stays usable. */
+  savePages(): Head {
     const { format, type, encoding, metadata } = this;
     const roots = this.#trees.map((tree) => tree.root);
     this.#pages.save();
     this.#isTouched = false;
     this.#saved = { format, type, encoding, nextPage: this.#pages.nextPage, metadata, roots };
-    return encodeHead(this.#saved);
+    return this.#saved;
   }
 }

@@ -4,8 +4,16 @@
 //
 // The first byte is neither a digit nor a sign, so the value is never taken for a counter.
 
-import { ByteReader, ByteWriter, badBytes } from '../base/bytes.ts';
-import { type CollectionType, pageBytesOfHead, typeOfHead } from './head.ts';
+import { ByteReader, ByteWriter, badBytes, storeVarint } from '../base/bytes.ts';
+import {
+  type CollectionType,
+  decodeHead,
+  encodeHead,
+  type Head,
+  pageBytesOfHead,
+  typeOfHead,
+} from './head.ts';
+import { varintBytes } from './tree/node.ts';
 
 const FORMAT = 1;
 const FRONT_BYTES_MAX = 9;
@@ -18,6 +26,12 @@ export const NO_PAGES: CollectionId = 0;
 export interface Envelope {
   readonly id: CollectionId;
   readonly head: Buffer;
+}
+
+/** An envelope whose head is decoded too. */
+export interface DecodedValue {
+  readonly id: CollectionId;
+  readonly head: Head;
 }
 
 export type ValueType = 'string' | CollectionType;
@@ -36,6 +50,20 @@ export function decodeEnvelope(value: Buffer): Envelope {
   const format = r.u8();
   if (format !== FORMAT) throw badBytes(`a collection has format ${format}; expected ${FORMAT}`);
   return { id: r.varint(), head: r.rest() };
+}
+
+/** Encodes a head directly into its envelope, so that its bytes are copied only once. */
+export function encodeValue({ id, head }: DecodedValue): Buffer {
+  const value = encodeHead(head, 1 + varintBytes(id));
+  value[0] = FORMAT;
+  storeVarint(value, 1, id);
+  return value;
+}
+
+/** Returns views of `value`. Throws BAD_BYTES. */
+export function decodeValue(value: Buffer): DecodedValue {
+  const { id, head } = decodeEnvelope(value);
+  return { id, head: decodeHead(head) };
 }
 
 interface Value {

@@ -30,16 +30,18 @@ export interface Head {
   readonly roots: readonly Root[];
 }
 
-export function encodeHead({ format, type, encoding, nextPage, metadata, roots }: Head): Buffer {
+/** The result begins with `frontBytes` uninitialized bytes, which the caller must fill. */
+export function encodeHead(decoded: Head, frontBytes = 0): Buffer {
+  const { format, type, encoding, nextPage, metadata, roots } = decoded;
   let length = 3 + varintBytes(nextPage) + varintBytes(metadata.length) + metadata.length;
   for (const { node, count, bytes } of roots) {
     length += varintBytes(count) + varintBytes(bytes) + varintBytes(node.length) + node.length;
   }
-  const head = Buffer.allocUnsafe(length);
-  head[0] = format;
-  head[1] = COLLECTION_TYPES.indexOf(type);
-  head[2] = ENCODINGS.indexOf(encoding);
-  let at = storeVarint(head, 3, nextPage);
+  const head = Buffer.allocUnsafe(frontBytes + length);
+  head[frontBytes] = format;
+  head[frontBytes + 1] = COLLECTION_TYPES.indexOf(type);
+  head[frontBytes + 2] = ENCODINGS.indexOf(encoding);
+  let at = storeVarint(head, frontBytes + 3, nextPage);
   at = storeBytes(head, storeVarint(head, at, metadata.length), metadata);
   for (const { node, count, bytes } of roots) {
     at = storeVarint(head, storeVarint(head, at, count), bytes);

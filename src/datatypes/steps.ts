@@ -44,6 +44,11 @@ export function* collectRanges<Item>(
   count: number,
   itemsOf: (start: number, end: number) => readonly Item[],
 ): Steps<Item[]> {
+  if (count > 0 && count <= STEP_ELEMENTS) {
+    const only = itemsOf(0, count);
+    checkHeld(only.length);
+    return only.slice();
+  }
   const items: Item[] = [];
   yield* forEachRange(count, (start, end) => checkHeld(items.push(...itemsOf(start, end))));
   return items;

@@ -11,6 +11,7 @@ import type { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { CollectionId } from '../datatypes/envelope.ts';
+import type { HeadCache } from '../datatypes/head-cache.ts';
 import type { Pages } from '../datatypes/tree/pages.ts';
 import type { Keyspace } from './keyspace.ts';
 import type {
@@ -140,6 +141,8 @@ export interface Execution {
   readonly isIncomplete: boolean;
   /** The number of commands that follow the transaction in its stream, and may run with it. */
   readonly laterCommandCount: number;
+  /** Shared by all runs of a batch. */
+  readonly heads: HeadCache;
   /** Reads a key. Throws the error of refusalOf(). */
   get(key: Buffer): Exclude<GetOutcome, NoResponse>;
   /**

@@ -31,17 +31,18 @@ export function slotOfBytes(bytes: Buffer, from: number, length: number): Slot {
     const byte = bytes[i] as number;
     // The brace is detected inside the CRC loop, because a separate search would take as long as
     // the CRC itself.
-    if (byte === OPENING_BRACE) return slotOfTagged(bytes.subarray(from, end), i - from);
+    if (byte === OPENING_BRACE) return slotOfTagged(bytes, from, i, end);
     crc = next(crc, byte);
   }
   return (crc % SLOT_COUNT) as Slot;
 }
 
-/** Computes the slot of a key with a `{`, the first of which is at `opening`. */
-function slotOfTagged(key: Buffer, opening: number): Slot {
-  const closing = key.indexOf(CLOSING_BRACE, opening + 1);
-  const isTag = closing > opening + 1;
-  const crc = isTag ? crc16(key, opening + 1, closing) : crc16(key, 0, key.length);
+/** Computes the slot of the key from `from` to before `end`, whose first `{` is at `opening`. */
+function slotOfTagged(bytes: Buffer, from: number, opening: number, end: number): Slot {
+  let closing = opening + 1;
+  while (closing < end && bytes[closing] !== CLOSING_BRACE) closing++;
+  const isTag = closing > opening + 1 && closing < end;
+  const crc = isTag ? crc16(bytes, opening + 1, closing) : crc16(bytes, from, end);
   return (crc % SLOT_COUNT) as Slot;
 }
 

@@ -11,7 +11,13 @@
 import { assert } from '../../base/assert.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { Collection } from '../../datatypes/collection.ts';
-import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
+import {
+  decodeEnvelope,
+  decodeValue,
+  encodeEnvelope,
+  encodeValue,
+  NO_PAGES,
+} from '../../datatypes/envelope.ts';
 import { type CollectionType, pagesOfHead } from '../../datatypes/head.ts';
 import type { Steps } from '../../datatypes/steps.ts';
 import { pagesOfPage } from '../../datatypes/tree/node.ts';
@@ -105,6 +111,8 @@ interface Opened {
   readonly key: Buffer;
   readonly collection: Collection;
   readonly pages: StoredPages;
+  /** The stored value with the collection's head; undefined until a new collection is saved. */
+  value: Buffer | undefined;
   /** `default` until the collection has replaced the key's previous value. */
   expiresAt: 'keep' | 'default';
 }
@@ -159,7 +167,7 @@ export class CollectionKeys {
     this.#publishIfNew(key);
     const pages = this.#execution.pagesOf(key, NO_PAGES);
     const collection = Collection.create(type, pages);
-    this.#remember({ key, collection, pages, expiresAt: 'default' });
+    this.#remember({ key, collection, pages, value: undefined, expiresAt: 'default' });
     return collection;
   }
 
@@ -252,9 +260,13 @@ export class CollectionKeys {
       if (this.delete(key)) this.publish('del', key);
       return;
     }
-    const head = collection.save();
-    const value = encodeEnvelope({ id: pages.id, head });
+    // The pages get their id when the first of them is saved.
+    const head = collection.savePages();
+    const decoded = { id: pages.id, head };
+    const value = encodeValue(decoded);
     this.#write(key, { kind: 'put', value, expiresAt, isCollection: true });
+    this.#execution.heads.set(value, decoded, opened.value);
+    opened.value = value;
     opened.expiresAt = 'keep';
   }
 
@@ -288,12 +300,15 @@ export class CollectionKeys {
 
   #open(key: Buffer, live: LiveValue | undefined): Collection | Buffer | undefined {
     if (live?.isCollection !== true) return live?.value;
-    const { id, head } = decodeEnvelope(live.value);
-    const pages = this.#execution.pagesOf(key, id);
-    const collection = Collection.open(head, pages);
+    const { value } = live;
+    const execution = this.#execution;
+    let decoded = execution.heads.get(value);
+    if (decoded === undefined) execution.heads.set(value, (decoded = decodeValue(value)));
+    const pages = execution.pagesOf(key, decoded.id);
+    const collection = new Collection(decoded.head, pages);
     const { replySize } = this.#transaction;
     replySize.elementBytes = Math.max(replySize.elementBytes, collection.averageElementBytes);
-    this.#remember({ key, collection, pages, expiresAt: 'keep' });
+    this.#remember({ key, collection, pages, value, expiresAt: 'keep' });
     return collection;
   }
 
@@ -306,7 +321,7 @@ export class CollectionKeys {
   }
 
   #find(key: Buffer): Opened | undefined {
-    if (this.#first?.key.equals(key)) return this.#first;
+    if (isOpenedAt(this.#first, key)) return this.#first;
     return this.#others?.get(key.toString('latin1'));
   }
 
@@ -317,7 +332,7 @@ export class CollectionKeys {
   }
 
   #forget(key: Buffer): void {
-    if (this.#first?.key.equals(key)) this.#first = undefined;
+    if (isOpenedAt(this.#first, key)) this.#first = undefined;
     else this.#others?.delete(key.toString('latin1'));
   }
 }
@@ -329,6 +344,10 @@ export function throwReply(reply: Reply): never {
 
 export function throwWrongType(): never {
   return throwReply(WRONG_TYPE);
+}
+
+function isOpenedAt(opened: Opened | undefined, key: Buffer): boolean {
+  return opened !== undefined && (opened.key === key || opened.key.equals(key));
 }
 
 function ofType(found: Collection | Buffer | undefined, type: CollectionType) {

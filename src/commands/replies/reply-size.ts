@@ -7,7 +7,7 @@
 // Only a streamed array on its way to a client has no limit, because it is never in memory at once.
 
 import { KvorumError } from '../../base/errors.ts';
-import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import { bytesOf, isStreamed, type Reply, type StreamedArray } from './reply.ts';
 
@@ -88,7 +88,8 @@ export class ReplySize {
 
   /** Returns a reply with all items of a streamed array. Rejects with ReplyTooLarge. */
   collect(reply: MaybePromise<Reply>): MaybePromise<Reply> {
-    return thenOrNow(reply, (each) => (isStreamed(each) ? this.#collectItems(each) : each));
+    if (reply instanceof Promise) return reply.then((each) => this.collect(each));
+    return isStreamed(reply) ? this.#collectItems(reply) : reply;
   }
 
   async #collectItems({ next }: StreamedArray): Promise<Reply> {

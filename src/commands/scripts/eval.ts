@@ -16,14 +16,7 @@ import { error, isError, type Refused, type Reply } from '../replies/reply.ts';
 import { TimeSlices } from '../time-slices.ts';
 import { type LibraryFunction, libraryErrorReply } from './libraries.ts';
 import { runScript } from './run-script.ts';
-import {
-  isLongText,
-  isSha,
-  type Script,
-  type ScriptCall,
-  scriptOf,
-  sha1Of,
-} from './script-cache.ts';
+import { isLongText, isSha, type Script, type ScriptCall, scriptOf } from './script-cache.ts';
 import { unknownCommand } from './script-commands.ts';
 import { ScriptAborted } from './script-host.ts';
 import type { Scripts } from './scripts.ts';
@@ -187,7 +180,7 @@ function resolveScriptByText(call: Call): MaybePromise<Script | Refused> {
   const { scripts } = call.environment;
   const text = call.args[1] as Buffer;
   if (isLongText(text)) declineUnlessMayWait(call);
-  const sha = sha1Of(text);
+  const sha = scripts.known.shaOf(text);
   return scripts.known.find(sha) ?? addScript(scripts, scriptOf(Buffer.from(text), false, sha));
 }
 

@@ -6,7 +6,7 @@
 // random numbers and clock readings as before, so no command runs twice. A script that exceeds its
 // budget between two suspensions restarts in the same way on a worker thread (slow-scripts.ts).
 
-import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { sleep } from '../../host/host.ts';
 import { type Call, declineUnlessMayWait, type Transaction, takeSeed } from '../call.ts';
 import { error, type Reply } from '../replies/reply.ts';
@@ -238,9 +238,9 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   }
 
   #runCommand(words: readonly string[], protocol: Protocol): MaybePromise<ScriptValue> {
-    return thenOrNow(this.#calls.run(words.map(toBuffer), protocol), (reply) => {
-      return toScriptValue(reply, protocol);
-    });
+    const reply = this.#calls.run(words.map(toBuffer), protocol);
+    if (!(reply instanceof Promise)) return toScriptValue(reply, protocol);
+    return reply.then((each) => toScriptValue(each, protocol));
   }
 
   isAllowed(words: readonly string[]): boolean | undefined {

@@ -19,3 +19,10 @@ test('scripts that came with EVAL evict each other, but never a loaded script', 
   for (const script of large) cache.add(script);
   equal(kept(large), 16);
 });
+
+test('a text of the same length as a cached script has its own SHA-1', () => {
+  const cache = new ScriptCache();
+  const [cached, other] = [scriptNamed('a', 20, false), scriptNamed('b', 20, false)];
+  cache.add(cached);
+  deepEqual([cache.shaOf(cached.text), cache.shaOf(other.text)], [cached.sha, other.sha]);
+});

@@ -54,11 +54,19 @@ export class ScriptCache {
   evictedCount = 0;
   readonly #loaded = new Map<string, Script>();
   readonly #evaluated = new Map<string, Script>();
+  /** For each length of text, the cached script that was added last. */
+  readonly #byLength = new Map<number, Script>();
   #loadedBytes = 0;
   #evaluatedBytes = 0;
 
   get size(): number {
     return this.#loaded.size + this.#evaluated.size;
+  }
+
+  /** Like sha1Of(). Comparing a text with a cached script is much faster than hashing it. */
+  shaOf(text: Buffer): string {
+    const similar = this.#byLength.get(text.length);
+    return similar?.text.equals(text) ? similar.sha : sha1Of(text);
   }
 
   /** Returns the cached script with this SHA-1, which must be in lower case. */
@@ -80,10 +88,12 @@ export class ScriptCache {
       this.#loadedBytes += bytes;
       this.#forget(sha);
       this.#loaded.set(sha, script);
+      this.#byLength.set(text.length, script);
       return true;
     }
     this.#forget(sha);
     this.#evaluated.set(sha, script);
+    this.#byLength.set(text.length, script);
     this.#evaluatedBytes += text.length;
     for (const oldest of this.#evaluated.keys()) {
       const isFull = this.#evaluated.size > EVALUATED_MAX;
@@ -97,18 +107,27 @@ export class ScriptCache {
   remove(sha: string): void {
     const loaded = this.#loaded.get(sha);
     if (loaded !== undefined) this.#loadedBytes -= loaded.text.length + ENTRY_OVERHEAD_BYTES;
+    this.#forgetLength(loaded);
     this.#loaded.delete(sha);
     this.#forget(sha);
   }
 
   #forget(sha: string): void {
-    this.#evaluatedBytes -= this.#evaluated.get(sha)?.text.length ?? 0;
+    const evaluated = this.#evaluated.get(sha);
+    this.#evaluatedBytes -= evaluated?.text.length ?? 0;
+    this.#forgetLength(evaluated);
     this.#evaluated.delete(sha);
+  }
+
+  #forgetLength(script: Script | undefined): void {
+    if (script === undefined || this.#byLength.get(script.text.length) !== script) return;
+    this.#byLength.delete(script.text.length);
   }
 
   clear(): void {
     this.#loaded.clear();
     this.#evaluated.clear();
+    this.#byLength.clear();
     this.#loadedBytes = 0;
     this.#evaluatedBytes = 0;
   }

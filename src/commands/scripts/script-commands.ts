@@ -58,6 +58,42 @@ interface ScriptMode {
   readonly isOutOfMemory: boolean;
 }
 
+/** What the flags and the name of a command mean for a script. */
+interface Rules {
+  readonly isWrite: boolean;
+  readonly isMessage: boolean;
+  readonly addsData: boolean;
+  /** Whether Redis forbids the command in a script. */
+  readonly isForbidden: boolean;
+  /** Whether Redis allows the command in a script, and Kvorum does not. */
+  readonly isUnsupported: boolean;
+  /** Whether the reply depends on the node. */
+  readonly needsClientNode: boolean;
+  /** Whether a failure that Redis does not have aborts the script. */
+  readonly isChange: boolean;
+}
+
+/** The rules are derived only once, because that takes longer than many a handler. */
+const RULES = new WeakMap<CommandSpec, Rules>();
+
+function rulesOf(command: CommandSpec): Rules {
+  const known = RULES.get(command);
+  if (known !== undefined) return known;
+  const { flags, keys, name } = command;
+  const rules: Rules = {
+    isWrite: flags.includes('write'),
+    isMessage: isMessage(command),
+    addsData: flags.includes('denyoom'),
+    // As in Redis 7.2, a blocking command is allowed, and does not wait.
+    isForbidden: flags.includes('noscript') && !flags.includes('blocking'),
+    isUnsupported: (needsWholeStore(command) && !LISTINGS.has(name)) || name === 'swapdb',
+    needsClientNode: keys.first === 0 && !SAME_ON_ALL_NODES.has(name),
+    isChange: flags.includes('write') || name === 'select',
+  };
+  RULES.set(command, rules);
+  return rules;
+}
+
 export class ScriptCommands {
   readonly #call: Call;
   readonly #transaction: Transaction;
@@ -93,38 +129,33 @@ export class ScriptCommands {
     if (found.kind !== 'command') {
       return this.#reject(unknownCommand(String(words[0])));
     }
-    const { command } = found;
-    const reply = this.#runCommand(command, words, protocol);
-    const isChange = command.flags.includes('write') || command.name === 'select';
-    return isChange ? thenOrNow(reply, abortIfRefused) : reply;
-  }
-
-  #runCommand(
-    command: CommandSpec,
-    words: readonly Buffer[],
-    protocol: 2 | 3,
-  ): Reply | Promise<Reply> {
-    const call = withCommand(this.#call, command, words);
+    const call = withCommand(this.#call, found.command, words);
     call.script = this.#state;
     this.#state.protocol = protocol;
-    const refused = this.#findRejection(call);
-    if (refused !== undefined) return this.#reject(refused, command);
-    if (command.keys.first === 0 && !SAME_ON_ALL_NODES.has(command.name)) {
-      declineUnlessMayWait(call);
-    }
-    const toRefusal = (thrown: unknown) => this.#reject(toErrorReply(thrown));
+    const rules = rulesOf(call.command);
+    const reply = this.#runCommand(call, rules);
+    return rules.isChange ? thenOrNow(reply, abortIfRefused) : reply;
+  }
+
+  #runCommand(call: Call, rules: Rules): Reply | Promise<Reply> {
+    const refused = this.#findRejection(call, rules);
+    if (refused !== undefined) return this.#reject(refused, call.command);
+    if (rules.needsClientNode) declineUnlessMayWait(call);
     try {
-      if (isMessage(command)) this.#countMessage(words);
-      const reply = runJournaled(call);
-      const { replySize } = this.#transaction;
-      // A write has been applied by now. Its reply is one value, or was checked before the write.
-      const check = (each: Reply) =>
-        command.flags.includes('write') ? each : replySize.check(each);
-      const complete = thenOrNow(replySize.collect(reply), check);
-      return complete instanceof Promise ? complete.catch(toRefusal) : complete;
+      if (rules.isMessage) this.#countMessage(call.args);
+      const reply = this.#transaction.replySize.collect(runJournaled(call));
+      if (!(reply instanceof Promise)) return this.#checkSize(reply, rules);
+      return reply
+        .then((each) => this.#checkSize(each, rules))
+        .catch((thrown) => this.#reject(toErrorReply(thrown)));
     } catch (thrown) {
-      return toRefusal(thrown);
+      return this.#reject(toErrorReply(thrown));
     }
+  }
+
+  /** A write has been applied by now. Its reply is one value, or was checked before the write. */
+  #checkSize(reply: Reply, { isWrite }: Rules): Reply {
+    return isWrite ? reply : this.#transaction.replySize.check(reply);
   }
 
   /** Counts a rejected command for INFO. */
@@ -135,17 +166,15 @@ export class ScriptCommands {
     return reply;
   }
 
-  #findRejection(call: Call): Reply | undefined {
+  #findRejection(call: Call, rules: Rules): Reply | undefined {
     const { args: words, command } = call;
-    const { arity, flags, run } = command;
+    const { arity, run } = command;
     const isWrongCount = arity < 0 ? words.length < -arity : words.length !== arity;
     if (isWrongCount || run === undefined) return WRONG_COUNT;
-    // As in Redis 7.2, a blocking command is allowed, and does not wait.
-    const isExempt = flags.includes('blocking') || isProtocolSample(command, words);
-    if (flags.includes('noscript') && !isExempt) return NOT_ALLOWED;
+    if (rules.isForbidden && !isProtocolSample(command, words)) return NOT_ALLOWED;
     const tooLarge = checkCommandSize(command, words);
     if (tooLarge !== undefined) return tooLarge;
-    if ((needsWholeStore(command) && !LISTINGS.has(command.name)) || command.name === 'swapdb') {
+    if (rules.isUnsupported) {
       const name = command.name.replace('|', ' ').toUpperCase();
       const why = `${name} is not supported in a script: send it as a separate command`;
       return replyOf('BAD_OPTION', why);
@@ -154,13 +183,13 @@ export class ScriptCommands {
     if (denial !== undefined) {
       return error(`ERR The user executing the script ${DENIALS[denial.kind]}`);
     }
-    const mayWrite = flags.includes('write') || isMessage(command);
+    const mayWrite = rules.isWrite || rules.isMessage;
     if (this.#isReadOnly && mayWrite) return READ_ONLY;
-    if (this.#isOutOfMemory && flags.includes('denyoom'))
+    if (this.#isOutOfMemory && rules.addsData)
       return error(errorText(OUT_OF_MEMORY.code, formatErrorWithFix(OUT_OF_MEMORY)));
-    if (flags.includes('write')) this.#isOutOfMemory = false;
+    if (rules.isWrite) this.#isOutOfMemory = false;
     const keys = keysOf(command, words);
-    for (const key of isMessage(command) ? [] : keys) {
+    for (const key of rules.isMessage ? [] : keys) {
       const refusal = this.#transaction.keys.refusalOf(slotOf(key));
       if (refusal !== undefined) throw new ScriptAborted(replyOfRefusal(refusal));
       if (mayWrite) this.#state.changedKeys.push(key);

@@ -248,13 +248,12 @@ function callLibraryFunction(
 }
 
 function toTable(words: readonly string[]): LuaTable {
-  const table = new LuaTable();
-  for (let at = 0; at < words.length; at++) {
-    const word = words[at] as string;
+  const items: LuaValue[] = [];
+  for (const word of words) {
     allocateString(word.length);
-    table.set(at + 1, word);
+    items.push(word);
   }
-  return table;
+  return LuaTable.fromSequence(items);
 }
 
 function errorText({ value }: LuaError): string {

@@ -3,6 +3,7 @@
 // byte, as in Lua.
 
 import { isUtf8 } from 'node:buffer';
+import { LOOP_BYTES_MAX } from '../../base/bytes.ts';
 import { formatErrorWithFix } from '../../base/errors.ts';
 import { isError, lineWithBytes, type Reply, type ReplyNode } from '../replies/reply.ts';
 import { checkReplySize, ReplyTooLarge } from '../replies/reply-size.ts';
@@ -114,7 +115,11 @@ function toByteString(text: string): string {
 }
 
 export function toBuffer(byteString: string): Buffer {
-  return Buffer.from(byteString, 'latin1');
+  const { length } = byteString;
+  if (length > LOOP_BYTES_MAX) return Buffer.from(byteString, 'latin1');
+  const bytes = Buffer.allocUnsafe(length);
+  for (let at = 0; at < length; at++) bytes[at] = byteString.charCodeAt(at);
+  return bytes;
 }
 
 /** Returns the approximate memory size of a value in bytes. */

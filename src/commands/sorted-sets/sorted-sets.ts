@@ -32,6 +32,7 @@ import {
 } from './sorted-set-keys.ts';
 
 const FLAGS = ['nx', 'xx', 'gt', 'lt', 'ch', 'incr'];
+const DIGIT_NINE = 0x39;
 
 export interface Addition extends AddOptions {
   readonly elements: readonly Scored[];
@@ -39,13 +40,19 @@ export interface Addition extends AddOptions {
   readonly countsChanges: boolean;
 }
 
+function flagOf(word: Buffer | undefined): string | undefined {
+  // The word is usually a score, and a score that begins with a digit need not become a string.
+  if (word === undefined || (word[0] as number) <= DIGIT_NINE) return undefined;
+  const option = optionOf(word);
+  return FLAGS.includes(option) ? option : undefined;
+}
+
 /** Parses ZADD. Redis parses ZINCRBY in the same way, as if it began with the flag INCR. */
 function parseAddition(args: readonly Buffer[], flags: string[]): Addition {
   let at = 2;
-  for (let flag = optionOf(args[at]); FLAGS.includes(flag); flag = optionOf(args[++at])) {
-    flags.push(flag);
-  }
-  const [nx, xx, gt, lt, ch = false, incr] = FLAGS.map((flag) => flags.includes(flag));
+  for (let flag = flagOf(args[at]); flag !== undefined; flag = flagOf(args[++at])) flags.push(flag);
+  const has = (flag: string) => flags.includes(flag);
+  const [nx, xx, gt, lt, incr] = [has('nx'), has('xx'), has('gt'), has('lt'), has('incr')];
   const left = args.length - at;
   if (left === 0 || left % 2 === 1) failSyntax();
   if (nx && xx) fail('XX and NX options at the same time are not compatible');
@@ -61,7 +68,7 @@ function parseAddition(args: readonly Buffer[], flags: string[]): Addition {
   }
   const only = nx ? 'new' : xx ? 'existing' : undefined;
   const direction = gt ? 'greater' : lt ? 'less' : undefined;
-  return { elements, only, direction, isIncrement: incr, countsChanges: ch };
+  return { elements, only, direction, isIncrement: incr, countsChanges: has('ch') };
 }
 
 /** Adds members to the command's first key, and returns the reply of ZADD. */

@@ -4,6 +4,7 @@
 import { assert } from '../../base/assert.ts';
 import { DEFAULT_ENCODING_LIMITS } from '../../datatypes/encoding-limits.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';
+import { HeadCache } from '../../datatypes/head-cache.ts';
 import type { StoredPages } from '../../protocol/execution.ts';
 import type { Change, LiveValue, WriteRequest } from '../../protocol/request.ts';
 import type { Call } from '../call.ts';
@@ -34,6 +35,7 @@ export function runDetached(command: Command, args: readonly Buffer[], keys: Det
   assert(command.run?.isOnLeader === true, 'a detached command needs nothing but its keys');
   const execution = {
     nowMs: keys.nowMs,
+    heads: new HeadCache(),
     pagesOf: (_: Buffer, id: CollectionId) => keys.pagesOf(id),
     get(key: Buffer) {
       const value = keys.get(key);

@@ -1,6 +1,9 @@
 // The id of a stream entry: 64 bits of milliseconds and 64 bits of sequence number, held as one
 // number. So ids are compared with `<`, and the next id is `id + 1n`.
 
+import { assert } from '../../base/assert.ts';
+import { badBytes } from '../../base/bytes.ts';
+
 export type StreamId = bigint;
 
 export const PART_MAX = 2n ** 64n - 1n;
@@ -31,18 +34,36 @@ export function parseId(word: Buffer, missingSequence = 0n): StreamId | undefine
   return ms <= PART_MAX && sequence <= PART_MAX ? streamId(ms, sequence) : undefined;
 }
 
+/** The methods of Buffer for 64-bit integers take several times as long as those of a DataView. */
+const idBytes = new Uint8Array(ID_BYTES);
+const idView = new DataView(idBytes.buffer);
+
 /** Returns `prefix` followed by the id in big-endian order, so that keys sort like ids. */
 export function keyOfId(id: StreamId, prefix?: Buffer): Buffer {
   const at = prefix?.length ?? 0;
   const key = Buffer.allocUnsafe(at + ID_BYTES);
   prefix?.copy(key);
-  key.writeBigUInt64BE(id >> 64n, at);
-  key.writeBigUInt64BE(id & PART_MAX, at + 8);
+  storeId(key, at, id);
   return key;
+}
+
+/** Stores an id at an offset of `target`, which must have room, and returns its end. */
+export function storeId(target: Buffer, at: number, id: StreamId): number {
+  assert(id >= MIN_ID && id <= MAX_ID, 'the id of a stream entry has 128 bits');
+  idView.setBigUint64(0, id >> 64n);
+  idView.setBigUint64(8, id);
+  for (let offset = 0; offset < ID_BYTES; offset++) target[at + offset] = idBytes[offset]!;
+  return at + ID_BYTES;
 }
 
 /** Reads the id at the end of a key. */
 export function idOfKey(key: Buffer): StreamId {
-  const at = key.length - ID_BYTES;
-  return streamId(key.readBigUInt64BE(at), key.readBigUInt64BE(at + 8));
+  return loadId(key, key.length - ID_BYTES);
+}
+
+/** Reads the id at an offset. Throws BAD_BYTES. */
+export function loadId(bytes: Buffer, at: number): StreamId {
+  if (at < 0 || at + ID_BYTES > bytes.length) throw badBytes('the id of a stream entry is cut off');
+  for (let offset = 0; offset < ID_BYTES; offset++) idBytes[offset] = bytes[at + offset]!;
+  return streamId(idView.getBigUint64(0), idView.getBigUint64(8));
 }

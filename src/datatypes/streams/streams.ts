@@ -8,7 +8,7 @@
 // Redis stores entries in blocks (its "nodes"), and approximate trimming removes only whole blocks.
 // Clients rely on the resulting lengths, so the same boundaries are recorded here.
 
-import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter, VARINT_BYTES_MAX } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { integer64 } from '../../base/integer64.ts';
 import type { Collection } from '../collection.ts';
@@ -20,11 +20,13 @@ import {
   ID_BYTES,
   idOfKey,
   keyOfId,
+  loadId,
   MAX_ID,
   MIN_ID,
   msOf,
   PART_MAX,
   type StreamId,
+  storeId,
   streamId,
 } from './stream-id.ts';
 
@@ -72,6 +74,9 @@ interface State extends StreamCounters {
   readonly nextNumber: number;
   readonly block: OpenBlock | undefined;
 }
+
+/** Four ids, five varints and a checksum. */
+const STATE_BYTES_MAX = 4 * ID_BYTES + 5 * VARINT_BYTES_MAX + 4;
 
 const EMPTY: State = {
   ...{ lastId: MIN_ID, maxDeletedId: MIN_ID, entriesAdded: 0n },
@@ -154,7 +159,9 @@ export class Stream {
       if (closed !== undefined) this.#blocks.set(keyOfId(closed.firstId), keyOfId(closed.lastId));
       this.#blocks.append([{ key, value: NO_BYTES }]);
     }
-    this.#update({ lastId: id, entriesAdded: this.#state.entriesAdded + 1n, block });
+    const { maxDeletedId, nextNumber } = this.#state;
+    const entriesAdded = this.#state.entriesAdded + 1n;
+    this.#setState({ lastId: id, maxDeletedId, entriesAdded, nextNumber, block });
   }
 
   get(id: StreamId): StreamEntry | undefined {
@@ -266,54 +273,69 @@ export class Stream {
   #blockWith({ id, words }: StreamEntry): OpenBlock {
     const { streamNodeBytes, streamNodeEntries } = this.#limits;
     const { block } = this.#state;
-    const names = words.filter((_, at) => at % 2 === 0);
-    const fields = names.reduce((sum, name) => (Math.imul(sum, 31) + crc32(name)) >>> 0, 1);
-    const bytes = words.reduce((sum, { length }) => sum + length, block?.bytes ?? 0);
+    let fields = 1;
+    let bytes = block?.bytes ?? 0;
+    for (let at = 0; at < words.length; at++) {
+      bytes += words[at]!.length;
+      if (at % 2 === 0) fields = (Math.imul(fields, 31) + crc32(words[at]!)) >>> 0;
+    }
     const isFull =
       (streamNodeBytes > 0 && bytes >= streamNodeBytes) ||
       (streamNodeEntries > 0 && (block?.entries ?? 0) >= streamNodeEntries);
-    const before = block && !isFull ? block : emptyBlock(id, names, fields);
+    const before = block && !isFull ? block : emptyBlock({ id, words }, fields);
+    const { firstId } = before;
+    // An entry has flags, its id relative to the block, its values, and the number of its items.
+    const count = words.length / 2;
     const hasOwnFields = fields !== before.fields;
-    const stored = hasOwnFields ? words : words.filter((_, at) => at % 2 === 1);
-    const numbers = [
-      ...[0n, msOf(id) - msOf(before.firstId), (id & PART_MAX) - (before.firstId & PART_MAX)],
-      ...(hasOwnFields ? [BigInt(names.length)] : []),
-      BigInt(stored.length + (hasOwnFields ? 4 : 3)),
-    ];
-    const added = sum(numbers.map(packedIntegerBytes)) + sum(stored.map(packedBytes));
-    return { ...before, entries: before.entries + 1, bytes: before.bytes + added, lastId: id };
+    const added =
+      packedIntegerBytes(0) +
+      packedIntegerBytes(Number(msOf(id) - msOf(firstId))) +
+      packedIntegerBytes(Number((id & PART_MAX) - (firstId & PART_MAX))) +
+      (hasOwnFields ? packedIntegerBytes(count) + packedBytesOf(words, 'fields') : 0) +
+      packedBytesOf(words, 'values') +
+      packedIntegerBytes(hasOwnFields ? 2 * count + 4 : count + 3);
+    const entries = before.entries + 1;
+    return { entries, bytes: before.bytes + added, fields: before.fields, firstId, lastId: id };
   }
 
   #update(changes: Partial<State>): void {
-    this.#state = { ...this.#state, ...changes };
-    this.collection.metadata = encodeState(this.#state);
+    this.#setState({ ...this.#state, ...changes });
+  }
+
+  #setState(state: State): void {
+    this.#state = state;
+    this.collection.metadata = encodeState(state);
   }
 }
 
 /** A listpack with its two counts, the number of fields, the fields and a terminator. */
-function emptyBlock(firstId: StreamId, names: readonly Buffer[], fields: number): OpenBlock {
-  const bytes = 13 + packedIntegerBytes(BigInt(names.length)) + sum(names.map(packedBytes));
-  return { entries: 0, bytes, fields, firstId, lastId: firstId };
+function emptyBlock({ id, words }: StreamEntry, fields: number): OpenBlock {
+  const bytes = 13 + packedIntegerBytes(words.length / 2) + packedBytesOf(words, 'fields');
+  return { entries: 0, bytes, fields, firstId: id, lastId: id };
+}
+
+/** Returns the size that the fields or the values of an entry have in a listpack. */
+function packedBytesOf(words: readonly Buffer[], part: 'fields' | 'values'): number {
+  let bytes = 0;
+  for (let at = part === 'fields' ? 0 : 1; at < words.length; at += 2) {
+    bytes += packedBytes(words[at]!);
+  }
+  return bytes;
 }
 
 /** Returns the size of an element in a listpack, with its header and its trailing length. */
 function packedBytes(word: Buffer): number {
   const { length } = word;
   const number = length > 0 && word[length - 1]! <= 0x39 ? integer64(word) : undefined;
-  if (number !== undefined) return packedIntegerBytes(number);
+  if (number !== undefined) return packedIntegerBytes(Number(number));
   const bytes = length + (length < 64 ? 1 : length < 4_096 ? 2 : 5);
   return bytes + (bytes < 128 ? 1 : bytes < 16_383 ? 2 : 3);
 }
 
-function packedIntegerBytes(integer: bigint): number {
-  const number = Number(integer);
+function packedIntegerBytes(number: number): number {
   if (number >= 0 && number < 128) return 2;
   const size = number < 0 ? -number - 1 : number;
   return size < 2 ** 12 ? 3 : size < 2 ** 15 ? 4 : size < 2 ** 23 ? 5 : size < 2 ** 31 ? 6 : 10;
-}
-
-function sum(numbers: readonly number[]): number {
-  return numbers.reduce((a, b) => a + b, 0);
 }
 
 function decodeEntry({ key, value }: Entry): StreamEntry {
@@ -323,17 +345,17 @@ function decodeEntry({ key, value }: Entry): StreamEntry {
 }
 
 function encodeState({ lastId, maxDeletedId, entriesAdded, nextNumber, block }: State): Buffer {
-  const w = new ByteWriter(96);
-  w.raw(keyOfId(lastId));
-  w.raw(keyOfId(maxDeletedId));
+  const w = new ByteWriter(STATE_BYTES_MAX);
+  writeId(w, lastId);
+  writeId(w, maxDeletedId);
   writeCount(w, entriesAdded);
   w.varint(nextNumber);
   w.varint(block?.entries ?? 0);
   if (block === undefined) return w.view();
   w.varint(block.bytes);
   w.u32(block.fields);
-  w.raw(keyOfId(block.firstId));
-  w.raw(keyOfId(block.lastId));
+  writeId(w, block.firstId);
+  writeId(w, block.lastId);
   return w.view();
 }
 
@@ -348,13 +370,18 @@ export function versionOfEntries({ metadata, roots: [entries = EMPTY_ROOT] }: He
 
 function decodeState(metadata: Buffer): State {
   const r = new ByteReader(metadata);
-  const [lastId, maxDeletedId, entriesAdded] = [readId(r), readId(r), readCount(r)];
+  const nextId = () => loadId(metadata, r.skip(ID_BYTES));
+  const [lastId, maxDeletedId, entriesAdded] = [nextId(), nextId(), readCount(r)];
   const [nextNumber, entries] = [r.varint(), r.varint()];
   const block =
     entries === 0
       ? undefined
-      : { entries, bytes: r.varint(), fields: r.u32(), firstId: readId(r), lastId: readId(r) };
+      : { entries, bytes: r.varint(), fields: r.u32(), firstId: nextId(), lastId: nextId() };
   return { lastId, maxDeletedId, entriesAdded, nextNumber, block };
+}
+
+function writeId(w: ByteWriter, id: StreamId): void {
+  w.advanceTo(storeId(w.reserve(ID_BYTES), w.length, id));
 }
 
 export function readId(r: ByteReader): StreamId {

@@ -49,6 +49,7 @@ export class PageChanges {
 
   /** Passes the changes to storage. Detached subtrees come last, since they may have new pages. */
   save(): void {
+    if (this.#changed === undefined && this.#detached === undefined) return;
     for (const [page, node] of this.#changed ?? []) {
       if (node === undefined) this.#pages.free(page);
       else this.#pages.write(page, node);

@@ -9,7 +9,7 @@ export type PageNumber = number;
 
 /**
  * The pages of one collection. Neither side modifies a buffer that it has passed or received. Only
- * Collection.save() calls the methods that change pages.
+ * Collection.savePages() calls the methods that change pages.
  */
 export interface Pages {
   /** May throw if the page is not in memory. The caller then abandons the open collection. */

@@ -44,7 +44,7 @@ export function setState(next: RunState): void {
 }
 
 /** State of a library that starts fresh in every run, such as the settings of cjson. */
-export class RunLocal<Value> {
+export class RunLocal<Value extends object> {
   readonly #create: () => Value;
 
   constructor(create: () => Value) {
@@ -53,8 +53,9 @@ export class RunLocal<Value> {
 
   get(): Value {
     state.locals ??= new Map();
-    if (!state.locals.has(this)) state.locals.set(this, this.#create());
-    return state.locals.get(this) as Value;
+    let value = state.locals.get(this) as Value | undefined;
+    if (value === undefined) state.locals.set(this, (value = this.#create()));
+    return value;
   }
 }
 

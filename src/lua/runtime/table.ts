@@ -62,6 +62,14 @@ export class LuaTable {
     return table;
   }
 
+  /**
+   * Creates the table that results from setting the keys 1 to n in order. No item may be nil, and
+   * the table takes ownership of the array.
+   */
+  static fromSequence(items: LuaValue[]): LuaTable {
+    return LuaTable.fromArray(items, ceilPowerOfTwo(items.length));
+  }
+
   static fromFields(fields: Readonly<Record<string, LuaValue>>): LuaTable {
     const table = new LuaTable();
     for (const [name, value] of Object.entries(fields)) table.set(name, value);

@@ -15,6 +15,7 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import { writeVector } from '../../causality/version-vector.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';
+import { HeadCache } from '../../datatypes/head-cache.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
@@ -66,6 +67,21 @@ export function nameOfKey(key: Buffer): string {
   return key.toString('latin1');
 }
 
+/** Each character holds 16 bits of a number, which is far cheaper than decimal digits. */
+function makePageName(slot: Slot, id: CollectionId, page: PageNumber): string {
+  return String.fromCharCode(
+    0x100,
+    slot,
+    id,
+    id / 2 ** 16,
+    id / 2 ** 32,
+    id / 2 ** 48,
+    page,
+    page / 2 ** 16,
+    page / 2 ** 32,
+  );
+}
+
 interface PageNames {
   readonly slot: Slot;
   readonly byPage: Map<PageNumber, string>;
@@ -83,6 +99,7 @@ export class BatchReads {
   bytes = 0;
   /** The monotonic time since which the batch has waited for the disk without progress. */
   waitingSinceMs = Number.POSITIVE_INFINITY;
+  readonly heads = new HeadCache();
   readonly #context: ReplicationContext;
   readonly #keyspace: Keyspace;
   readonly #term: number;
@@ -120,7 +137,7 @@ export class BatchReads {
     let names = this.#pageNames.get(id);
     if (names?.slot !== slot) this.#pageNames.set(id, (names = { slot, byPage: new Map() }));
     let name = names.byPage.get(page);
-    if (name === undefined) names.byPage.set(page, (name = `\u0100${slot}:${id}:${page}`));
+    if (name === undefined) names.byPage.set(page, (name = makePageName(slot, id, page)));
     return name;
   }
 

@@ -6,6 +6,7 @@ import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';
+import type { HeadCache } from '../../datatypes/head-cache.ts';
 import type { Execution, StoredPages } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Result } from '../../protocol/log-commands.ts';
@@ -61,6 +62,10 @@ export class TransactionExecution implements Execution {
 
   get isIncomplete(): boolean {
     return this.#writeSet.isIncomplete;
+  }
+
+  get heads(): HeadCache {
+    return this.#setting.reads.heads;
   }
 
   get(key: Buffer) {

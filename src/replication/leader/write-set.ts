@@ -292,11 +292,11 @@ export class WriteSet implements Author {
     // A string may be a view of a buffer that its caller reuses.
     const isReused = request.change.kind === 'put' && !isCollection;
     const value = isReused ? Buffer.from(decision.value) : decision.value;
-    const isSame = effect === decision.effect && value === decision.value && !isCollection;
     if (isCollection) this.#checkCollectionsAllowed();
+    const { expiresAt, isTombstone, kind } = decision;
     const { dot, object } = this.#store(
       read,
-      isSame ? decision : { ...decision, effect, value, isCollection },
+      { kind, seen: decision.seen, isTombstone, value, expiresAt, previous, effect, isCollection },
       order,
     );
     // A delete that found no value has deleted nothing, even if it has written a tombstone.

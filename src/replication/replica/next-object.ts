@@ -65,10 +65,12 @@ export function nextObject(
   const { effect, expiresAt, isTombstone, value } = decision;
   const kept = effect === 'expire' ? rewriteOlderSiblings(known, decision, options) : known;
   const dot = author.nextDot();
-  const string: Sibling = { dot, time: author.nextTime(), expiresAt, isTombstone, value };
+  const time = author.nextTime();
   const isCollection =
     effect === 'expire' ? decision.previous?.isCollection : decision.isCollection;
-  const plain = isCollection ? { ...string, isCollection } : string;
+  const plain: Sibling = isCollection
+    ? { dot, time, expiresAt, isTombstone, value, isCollection }
+    : { dot, time, expiresAt, isTombstone, value };
   const keepsLatest = keyspace.conflictRule === 'latest';
   const successor = { order, effect, mayCount, mayMarkOverwrite, keepsLatest, purgedTime, nowMs };
   const sibling = successorOf(known, plain, successor);

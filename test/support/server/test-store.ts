@@ -8,6 +8,7 @@ import { crc32 } from '../../../src/base/checksum.ts';
 import { KvorumError } from '../../../src/base/errors.ts';
 import type { Address, ClusterId, KeyspaceNumber, NodeId, Slot } from '../../../src/base/ids.ts';
 import type { Actor } from '../../../src/causality/dot.ts';
+import { HeadCache } from '../../../src/datatypes/head-cache.ts';
 import { ServerLink } from '../../../src/node/server-link.ts';
 import {
   type Change,
@@ -204,6 +205,7 @@ export class TestStore implements Store, ClusterInfo {
     const execution: Execution = {
       ...{ keyspace: this.keyspaces[keyspace]!, nowMs: this.nowMs, isIncomplete: false },
       laterCommandCount: 0,
+      heads: new HeadCache(),
       get: (key) => this.#get({ keyspace, key }),
       write: (request) => {
         const name = request.key.toString('latin1');
