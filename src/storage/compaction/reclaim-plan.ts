@@ -59,7 +59,7 @@ const READ_COST = 1 / 4;
  * A step must free at least this fraction of a full table, because each step also writes a
  * manifest.
  */
-const FREED_SHARE_MIN = 1 / 64;
+export const FREED_SHARE_MIN = 1 / 64;
 /** Margin for estimation error, as a fraction of the table size. */
 const ERROR_SHARE = 1 / 8;
 

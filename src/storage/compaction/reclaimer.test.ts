@@ -213,6 +213,21 @@ test('an idle engine frees its log, regardless of the memtable size limit', asyn
   for (const key of keys.filter(isKept)) deepEqual(await store.valuesOf(key), [noise(key, LARGE)]);
 });
 
+test('an idle engine frees the last few deleted values', async () => {
+  const store = new Store();
+  await store.restart({ tableBytesTarget: 1_024 * KIB });
+  const keys = await store.fill(SMALL, NEVER);
+  // The last quarter is below the eighth of a table that an early flush usually needs.
+  for (const deleted of [keys.filter((key) => key % 4 > 0), keys.filter((key) => key % 4 === 0)]) {
+    await store.runFor(40_000);
+    for (const key of deleted) await store.write(key, 0, NEVER);
+  }
+  await store.runFor(600_000);
+  const { tableBytes, flushes } = store.engine.stats();
+  ok(tableBytes < DATA_BYTES / 16, `${tableBytes} bytes remain in tables`);
+  equal(flushes, 3);
+});
+
 test('the siblings of a large object expire one at a time', async () => {
   const store = await Store.opened();
   const startMs = store.nowMs;

@@ -2,7 +2,8 @@
 // reclaimer updates the dead-byte estimates and wakes the compactor if a table is worth rewriting.
 // It also flushes the memtable early in two cases:
 //
-// - Writes have nearly stopped. The log keeps every expired and overwritten value until a flush.
+// - Writes have nearly stopped. The log keeps every expired and overwritten value until a flush,
+//   and the tables keep what the last writes have superseded.
 // - A small memtable supersedes a lot of table data, as deletes of large values do.
 
 import type { Clock, Timer } from '../../host/host.ts';
@@ -10,7 +11,7 @@ import type { MemtableStack } from '../memtable/memtable-stack.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import type { CompactionPlan, PlanOptions } from './compaction-plan.ts';
 import { DeadBytesEstimator } from './dead-bytes.ts';
-import { planReclaim } from './reclaim-plan.ts';
+import { FREED_SHARE_MIN, planReclaim } from './reclaim-plan.ts';
 
 export interface ReclaimerDependencies {
   readonly clock: Clock;
@@ -44,7 +45,7 @@ const WINDOW_MS = 10_000;
 const IDLE_SHARE = 1 / 64;
 /**
  * An early flush must free at least this fraction of a full table, to avoid creating many tiny
- * tables.
+ * tables. Less is enough if writes have nearly stopped and much of a small store is superseded.
  */
 const FLUSHED_SHARE_MIN = 1 / 8;
 /**
@@ -149,12 +150,15 @@ export class Reclaimer {
     this.#window = { startMs, logBytesWritten };
     this.#isIdle = written < IDLE_SHARE * options.tableBytesTarget;
     if (memtables.sealedCount > 0) return;
-    if (logBytes + replaced < FLUSHED_SHARE_MIN * options.tableBytesTarget) return;
+    const hasStopped = logBytes > WINDOWS_IN_LOG * written;
     const dataBytes = tables.set.bytes + tables.values.bytes;
-    const replacedMin = Math.max(
-      REPLACED_PER_LOGGED_BYTE * logBytes,
-      REPLACED_SHARE_MIN * dataBytes,
-    );
-    if (logBytes > WINDOWS_IN_LOG * written || replaced >= replacedMin) flush();
+    const isMuchReplaced =
+      replaced >= REPLACED_SHARE_MIN * dataBytes &&
+      replaced >= FREED_SHARE_MIN * options.tableBytesTarget;
+    const isDue =
+      logBytes + replaced < FLUSHED_SHARE_MIN * options.tableBytesTarget
+        ? hasStopped && isMuchReplaced
+        : hasStopped || (isMuchReplaced && replaced >= REPLACED_PER_LOGGED_BYTE * logBytes);
+    if (isDue) flush();
   }
 }
