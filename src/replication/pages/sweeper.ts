@@ -4,6 +4,10 @@
 // - A head is replaced in its copy, or an anchor changes. It then examines that collection at once.
 // - It walks over all collections of a slot: after its start, when a head expires, and some time
 //   after pages have changed. That finds what a crash, a failover or a stale copy has left behind.
+//
+// A walk over millions of pages takes minutes, so nothing waits for its end. Other slots are walked
+// meanwhile, and each step examines its collections again, which may have expired, or whose freeing
+// may have failed halfway.
 
 import { KvorumError } from '../../base/errors.ts';
 import { fanOut } from '../../base/fan-out.ts';
@@ -55,9 +59,15 @@ export class Sweeper implements PageListener {
   /** The time of the next walk in milliseconds since 1970, by numberOf() a slot. */
   readonly #dueMs = new Map<number, number>();
   readonly #suspects = new Map<string, Suspect>();
+  /** The examinations in progress, by nameOf() a collection. */
+  readonly #examinations = new Map<string, 'due' | 'begun'>();
+  /** The slots whose walks have not begun, by numberOf(). */
+  readonly #waitingWalks = new Map<number, SlotAt>();
+  /** The numberOf() of each slot that is being walked. */
+  readonly #runningWalks = new Set<number>();
   #workers = 0;
+  /** Number of steps that have freed pages. */
   #steps = 0;
-  /** Set from when a tick is scheduled until its walks have ended. */
   #timer: Timer | undefined;
   #isClosed = false;
 
@@ -104,7 +114,7 @@ export class Sweeper implements PageListener {
     const suspect = { keyspace, slot, id };
     this.#walkLater(suspect);
     if (!this.#isResponsible(suspect) || this.#suspects.size >= SUSPECTS_MAX) return;
-    this.#suspects.set(`${numberOf(suspect)}:${id}`, suspect);
+    this.#suspects.set(nameOf(suspect), suspect);
     if (this.#workers < WORKERS_MAX) void this.#work();
   }
 
@@ -136,8 +146,24 @@ export class Sweeper implements PageListener {
     }
   }
 
-  /** Frees what the collection does not need, as far as the local copy shows that. */
+  /** An examination in progress is repeated instead, so that no page is proposed twice at once. */
   async #examine(suspect: Suspect): Promise<void> {
+    const name = nameOf(suspect);
+    const isInProgress = this.#examinations.has(name);
+    this.#examinations.set(name, 'due');
+    if (isInProgress) return;
+    try {
+      while (this.#examinations.get(name) === 'due') {
+        this.#examinations.set(name, 'begun');
+        await this.#freeUnused(suspect);
+      }
+    } finally {
+      this.#examinations.delete(name);
+    }
+  }
+
+  /** Frees what the collection does not need, as far as the local copy shows that. */
+  async #freeUnused(suspect: Suspect): Promise<void> {
     const { view } = this.#context;
     const { id, slot } = suspect;
     const bytes = bytesOfPage(await this.#copyOf(suspect, pageKey({ slot, id, page: ANCHOR })));
@@ -173,10 +199,10 @@ export class Sweeper implements PageListener {
 
   async #step(suspect: Suspect, pages: readonly PageNumber[]): Promise<SweepState | undefined> {
     const { id, keyspace, slot } = suspect;
-    this.#steps += 1;
     const command = { kind: 'pages', slot, task: { kind: 'sweep', id, pages } } as const;
     const result = this.#isResponsible(suspect) ? await this.#submit(keyspace, command) : undefined;
     const state = result && SWEEP_STATES[result[0] as number];
+    if (state === 'freed' || state === 'trimming') this.#steps += 1;
     if (state !== 'freed') this.#walkLater(suspect);
     return state;
   }
@@ -216,46 +242,57 @@ export class Sweeper implements PageListener {
 
   #tickLater(): void {
     if (this.#isClosed || this.#dueMs.size === 0) return;
-    this.#timer ??= this.#context.clock.after(TICK_MS, () => void this.#tick());
+    this.#timer ??= this.#context.clock.after(TICK_MS, () => this.#tick());
   }
 
   /** A slot stays due while another node is responsible, because that node may fail. */
-  async #tick(): Promise<void> {
+  #tick(): void {
     const erasableMs = this.#context.view.erasableMs();
-    const due: SlotAt[] = [];
     for (const [number, dueMs] of this.#dueMs) {
+      if (dueMs > erasableMs || this.#runningWalks.has(number)) continue;
       const keyspace = Math.floor(number / SLOT_COUNT) as KeyspaceNumber;
       const at = { keyspace, slot: (number % SLOT_COUNT) as Slot };
-      if (dueMs > erasableMs) continue;
-      if (this.#isResponsible(at)) due.push(at);
+      if (this.#isResponsible(at)) this.#waitingWalks.set(number, at);
       else this.#dueMs.set(number, erasableMs + WALK_AFTER_MS);
     }
-    await fanOut(due, WALKS_MAX, (at) => {
-      this.#dueMs.delete(numberOf(at));
-      return this.#retryingLater(at, () => this.#walk(at));
-    });
+    while (this.#waitingWalks.size > 0 && this.#runningWalks.size < WALKS_MAX)
+      void this.#runWalks();
     this.#timer = undefined;
     this.#tickLater();
+  }
+
+  async #runWalks(): Promise<void> {
+    for (const [number, at] of this.#waitingWalks) {
+      this.#waitingWalks.delete(number);
+      this.#dueMs.delete(number);
+      this.#runningWalks.add(number);
+      await this.#retryingLater(at, () => this.#walk(at));
+      this.#runningWalks.delete(number);
+    }
   }
 
   /** Examines each collection that has a page in the slot, and skips most of its pages. */
   async #walk(at: SlotAt): Promise<void> {
     const { clock } = this.#context;
-    const { slot } = at;
-    let after: Buffer | undefined = keyBeforePages(slot);
-    let examined = new Set<CollectionId>();
+    let after: Buffer | undefined = keyBeforePages(at.slot);
+    let limits = WALKING_STEP;
     while (after !== undefined) {
       const [fromMs, steps] = [clock.monotonicMs(), this.#steps];
-      const { next, pages } = await this.#scan(at, after, WALKING_STEP);
+      const { next, pages } = await this.#scan(at, after, limits);
       const ids = new Set(pages.filter(({ isFreed }) => !isFreed).map(({ id }) => id));
-      await Promise.all([...ids.difference(examined)].map((id) => this.#examine({ ...at, id })));
-      examined = ids;
+      await fanOut([...ids], WORKERS_MAX, (id) => this.#examine({ ...at, id }));
       const last = pages.at(-1);
       after = next !== undefined && last && ids.has(last.id) ? keyAfterRun(last.key) : next;
+      // Freed pages cannot be skipped, because any page among them may have been left behind.
+      limits = ids.size === 0 ? FREEING_STEP : WALKING_STEP;
       const pauseMs = steps === this.#steps ? (clock.monotonicMs() - fromMs) * PAUSE_FACTOR : 0;
       await sleep(clock, Math.min(pauseMs, PAUSE_MS_MAX));
     }
   }
+}
+
+function nameOf(suspect: Suspect): string {
+  return `${numberOf(suspect)}:${suspect.id}`;
 }
 
 function numberOf({ keyspace, slot }: SlotAt): number {
