@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { checkPeaks, MIB, runLoad } from '../support/memory-load.ts';
-import { metricsOf } from '../support/node-metrics.ts';
+import { metricLinesOf, metricsOf } from '../support/node-metrics.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
@@ -21,6 +21,9 @@ const LOAD = { connections: 1, depth: 4 };
 const SLOW = { everyMs: 1_000, msMax: 900_000 };
 /** What an empty node keeps in tables and value files, with room to spare. */
 const EMPTY_BYTES_MAX = 4 * MIB;
+/** The metrics that show how far freeing, purging and compaction have come. */
+const SPACE_METRICS = /^kvorum_(engine|reap|floors|antientropy|refilling|groups_led|leader|hints)/;
+const LOG_LINES_SHOWN = 30;
 
 const nameOf = (number: number) => `job:${100_000_000 + number}`;
 
@@ -28,11 +31,24 @@ function batchAt<Item>(index: number, itemAt: (at: number) => Item): Item[] {
   return Array.from({ length: BATCH }, (_, at) => itemAt(index * BATCH + at));
 }
 
-async function dataBytesOf({ directory }: RunningNode): Promise<number> {
+/** Returns the names and sizes of the tables and value files. */
+async function dataFilesOf({ directory }: RunningNode) {
   const names = (await readdir(directory)).filter((name) => /\.kv(table|values)$/.test(name));
+  const sizeOf = async (name: string) => ({ name, size: (await stat(join(directory, name))).size });
   // Compaction may remove a file meanwhile.
-  const files = await Promise.allSettled(names.map((name) => stat(join(directory, name))));
-  return files.reduce((sum, each) => sum + (each.status === 'fulfilled' ? each.value.size : 0), 0);
+  const files = await Promise.allSettled(names.map(sizeOf));
+  return files.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : []));
+}
+
+async function dataBytesOf(node: RunningNode): Promise<number> {
+  return (await dataFilesOf(node)).reduce((sum, { size }) => sum + size, 0);
+}
+
+async function describeSpace(node: RunningNode): Promise<string> {
+  const files = (await dataFilesOf(node)).map(({ name, size }) => `${name}: ${size} bytes`);
+  const samples = (await metricLinesOf(node)).filter((line) => SPACE_METRICS.test(line));
+  const log = node.log.trimEnd().split('\n').slice(-LOG_LINES_SHOWN);
+  return [`${node.name} holds:`, ...files, ...samples, ...log].join('\n  ');
 }
 
 /** Starts a cluster. `step` reports the time and the space, and checks the peaks of memory. */
@@ -48,7 +64,14 @@ async function start(t: TestContext) {
     console.log(`${name}: ${ms} ms, ${disk}, ${checkPeaks(cluster.nodes, MEMORY_MIB * MIB)}`);
   };
   const isSmall = async () => (await largestBytes()) < EMPTY_BYTES_MAX;
-  const waitForSpace = () => step('space is back', () => until('it is freed', isSmall, SLOW));
+  const waitForSpace = async () => {
+    try {
+      await step('space is back', () => until('it is freed', isSmall, SLOW));
+    } catch (error) {
+      for (const node of cluster.nodes) console.log(await describeSpace(node).catch(String));
+      throw error;
+    }
+  };
   const first = cluster.nodes[0] as RunningNode;
   const redis = await first.connect({ timeoutMs: 60_000 });
   t.after(() => redis.close());

@@ -12,12 +12,17 @@ type Metrics = (sample: string, ifAbsent?: number) => number;
 
 const TIMEOUT_MS = 60_000;
 
-export async function metricsOf(node: RunningNode): Promise<Metrics> {
+/** Returns one line for each sample. */
+export async function metricLinesOf(node: RunningNode): Promise<string[]> {
   const url = new URL('/metrics', node.httpUrl);
   const page = await text(
     await openResponse({ url, method: 'GET', timeoutMs: TIMEOUT_MS, tls: node.tls }),
   );
-  const lines = page.split('\n').filter((line) => line !== '' && !line.startsWith('#'));
+  return page.split('\n').filter((line) => line !== '' && !line.startsWith('#'));
+}
+
+export async function metricsOf(node: RunningNode): Promise<Metrics> {
+  const lines = await metricLinesOf(node);
   const samples = new Map(
     lines.map((line) => {
       const space = line.lastIndexOf(' ');
