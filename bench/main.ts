@@ -22,6 +22,7 @@ import { expiry } from './cluster/expiry.ts';
 import { jobs } from './cluster/jobs.ts';
 import { nodeDown } from './cluster/node-down.ts';
 import { soak } from './cluster/soak.ts';
+import { targets } from './cluster/targets.ts';
 import { run as engine } from './engine/engine.ts';
 import { run as growth } from './engine/growth.ts';
 import { run as etcd } from './etcd.ts';
@@ -59,6 +60,7 @@ const STANDARD: Readonly<Record<string, Benchmark>> = {
 
 const OTHERS: Readonly<Record<string, Benchmark>> = {
   collections: onCluster(collections, 'lists, hashes and sorted sets, compared with Valkey'),
+  targets: onCluster(targets, 'commands that need a leader, compared with redis-server'),
   jobs: onCluster(jobs, 'BullMQ, compared with Valkey'),
   soak: onCluster(soak, 'the session store for 30 minutes at half its peak rate'),
   etcd: { run: etcd, summary: 'a linearizable keyspace compared with etcd' },

@@ -14,6 +14,7 @@ import { code, fixed } from './markdown.ts';
 import { Measurement } from './measurement.ts';
 import { type Defaults, Options } from './options.ts';
 import { KvorumSystem, type System, systemStarters } from './systems.ts';
+import { warmUp } from './warm-up.ts';
 
 export interface ClusterBenchmark {
   readonly name: string;
@@ -30,9 +31,6 @@ export interface Trial {
 
 /** The duration of the unmeasured load before the first round, as a share of a round. */
 const WARM_UP_SHARE = 0.5;
-/** A system is warm when its JIT compilers use less than this share of its CPU time. */
-const COMPILER_SHARE_MAX = 0.1;
-const WARM_UP_ROUNDS_MAX = 20;
 
 export async function runClusterBenchmark(
   benchmark: ClusterBenchmark,
@@ -142,18 +140,13 @@ export class BenchmarkRun {
   }
 
   /**
-   * Runs unmeasured rounds until the JIT compilers have little left to do. Each node compiles the
+   * Runs unmeasured rounds until the rate is steady. Each node compiles the
    * same code, so a larger cluster on the same cores takes longer to reach its steady rate.
    */
   async warmUp(label: string, trial: Trial, pipeline: number): Promise<void> {
-    const { system } = trial;
     const load = { pipeline, seconds: this.options.positive('seconds') };
-    for (let round = 0; round < WARM_UP_ROUNDS_MAX; round++) {
-      const [cpuMs, compilerMs] = [system.cpuMs(), system.compilerMs()];
-      await this.prepare(`${label}, warm-up`, trial, load);
-      const share = (system.compilerMs() - compilerMs) / (system.cpuMs() - cpuMs);
-      if (Number.isNaN(share) || share < COMPILER_SHARE_MAX) return;
-    }
+    const runRound = async () => (await this.prepare(`${label}, warm-up`, trial, load)).done;
+    await warmUp(trial.system, runRound);
   }
 
   /**
