@@ -157,7 +157,8 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     this.#isContinuing = true;
     return work.run(clock, () => {
       this.resume();
-      return this.#execute(run);
+      const time = this.#sliced?.time;
+      return time === undefined ? this.#execute(run) : time.charge(() => this.#execute(run));
     });
   }
 

@@ -1,5 +1,5 @@
 import { equal, throws } from 'node:assert/strict';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { shown, TestConnection } from '../../../test/support/server/test-connection.ts';
 import { TestStore } from '../../../test/support/server/test-store.ts';
 import { nodeClock } from '../../host/node-clock.ts';
@@ -18,16 +18,45 @@ test('lua-time-limit raises the time limit of scripts, but does not lower it', a
   }
 });
 
-test('a script is stopped when it has run for longer than the limit', () => {
-  let nowMs = 0;
-  const slow = new SlowScripts({ ...nodeClock(), monotonicMs: () => nowMs });
+function slicedScript(t: TestContext) {
+  const time = { nowMs: 0, cpuMs: 0 };
+  t.mock.method(process, 'threadCpuUsage', (before?: NodeJS.CpuUsage) => {
+    return { user: 1_000 * time.cpuMs - (before?.user ?? 0), system: 0 };
+  });
+  const slow = new SlowScripts({ ...nodeClock(), monotonicMs: () => time.nowMs });
   slow.limitMs = 20_000;
   const script = slow.addSliced({} as RunningJob['job']);
-  nowMs = 20_000;
+  const run = (passedMs: number, cpuMs: number) => {
+    script.time.charge(() => {
+      time.nowMs += passedMs;
+      time.cpuMs += cpuMs;
+    });
+  };
+  const expectStop = () => {
+    throws(
+      () => script.check(),
+      (thrown) => thrown instanceof ScriptAborted && /20000 ms/.test(String(shown(thrown.reply))),
+    );
+  };
+  return { time, script, run, expectStop };
+}
+
+test('a script is stopped when it has run for longer than the limit', (t) => {
+  const { time, script, run, expectStop } = slicedScript(t);
+  run(10_000, 10_000);
+  // Other clients are served, and then other processes take half of the processor.
+  time.nowMs += 15_000;
+  time.cpuMs += 15_000;
+  run(20_000, 10_000);
   script.check();
-  nowMs += 1;
-  throws(
-    () => script.check(),
-    (thrown) => thrown instanceof ScriptAborted && /20000 ms/.test(String(shown(thrown.reply))),
-  );
+  run(1, 1);
+  expectStop();
+});
+
+test('a script that mostly waits is stopped a minute after the limit', (t) => {
+  const { time, script, expectStop } = slicedScript(t);
+  time.nowMs = 80_000;
+  script.check();
+  time.nowMs += 1;
+  expectStop();
 });

@@ -75,6 +75,13 @@ export interface ThreadHost extends Pick<ScriptHost, 'isAllowed' | 'log'> {
  * value below its default must not end one here either. A script may lock its keys that long.
  */
 export const TIME_LIMIT_MS = { min: 5_000, max: 60_000 };
+/**
+ * The time limit counts processor time, so that a busy node stops no script that an idle node would
+ * finish. A script that mostly waits is stopped when it has exceeded the limit by this much.
+ */
+const WAITING_MS_MAX = 60_000;
+/** The shortest pause between two readings of a thread's processor time. */
+const CHECK_MS_MIN = 50;
 /** Maximum number of script threads. More would take CPU time from other requests. */
 const THREADS_MAX = 4;
 const IDLE_MS = 10_000;
@@ -94,6 +101,45 @@ function tooLong(limitMs: number): Reply {
   return error(
     `ERR the script ran for more than ${limitMs} ms and was terminated; nothing was done`,
   );
+}
+
+function millisOf({ user, system }: NodeJS.CpuUsage): number {
+  return (user + system) / 1_000;
+}
+
+/** The time that a script has used on the server's thread. */
+class RunTime {
+  readonly limitMs: number;
+  readonly #clock: Clock;
+  readonly #sinceMs: number;
+  #usedMs = 0;
+
+  constructor(clock: Clock, limitMs: number) {
+    this.limitMs = limitMs;
+    this.#clock = clock;
+    this.#sinceMs = clock.monotonicMs();
+  }
+
+  get elapsedMs(): number {
+    return this.#clock.monotonicMs() - this.#sinceMs;
+  }
+
+  /** Returns the time that is left if the script has also used `threadMs` on a worker thread. */
+  leftMs(threadMs = 0): number {
+    return this.limitMs - Math.max(this.#usedMs + threadMs, this.elapsedMs - WAITING_MS_MAX);
+  }
+
+  /** Calls `work`, and counts the time of its synchronous part. */
+  charge<Result>(work: () => Result): Result {
+    const [sinceMs, usage] = [this.#clock.monotonicMs(), process.threadCpuUsage()];
+    try {
+      return work();
+    } finally {
+      // In the simulator, work takes no time.
+      const passedMs = this.#clock.monotonicMs() - sinceMs;
+      this.#usedMs += Math.min(passedMs, millisOf(process.threadCpuUsage(usage)));
+    }
+  }
 }
 
 export class SlowScripts {
@@ -215,27 +261,23 @@ export class SlowScripts {
 export class SlicedScript {
   isKilled = false;
   readonly end: () => void;
-  readonly #clock: Clock;
+  readonly time: RunTime;
   readonly #job: RunningJob['job'];
-  readonly #sinceMs: number;
-  readonly #limitMs: number;
 
   constructor(clock: Clock, job: RunningJob['job'], options: { limitMs: number; end(): void }) {
     this.end = options.end;
-    this.#limitMs = options.limitMs;
-    this.#clock = clock;
+    this.time = new RunTime(clock, options.limitMs);
     this.#job = job;
-    this.#sinceMs = clock.monotonicMs();
   }
 
   get running(): RunningJob {
-    return { job: this.#job, forMs: this.#clock.monotonicMs() - this.#sinceMs };
+    return { job: this.#job, forMs: this.time.elapsedMs };
   }
 
   /** Throws ScriptAborted if the script must not continue. */
   check(): void {
     if (this.isKilled) throw new ScriptAborted(KILLED);
-    if (this.running.forMs > this.#limitMs) throw new ScriptAborted(tooLong(this.#limitMs));
+    if (this.time.leftMs() < 0) throw new ScriptAborted(tooLong(this.time.limitMs));
   }
 }
 
@@ -249,6 +291,9 @@ type Outcome = Done | Encoded | Checked;
 
 interface Run extends ThreadJob {
   readonly host: ThreadHost;
+  readonly time: RunTime;
+  /** The processor time that the thread had used before. */
+  readonly usedBeforeMs: Promise<number>;
   settle(outcome: Outcome | Error): void;
 }
 
@@ -276,7 +321,7 @@ class ScriptThread {
 
   async run(job: CheckJob | RunJob, host: ThreadHost, limitMs: number): Promise<Outcome> {
     this.#timer?.cancel();
-    this.#timer = this.#clock.after(limitMs, () => this.terminate(tooLong(limitMs)));
+    this.#timer = this.#clock.after(limitMs, () => void this.#checkTime());
     this.#worker.ref();
     const outcome = await new Promise<Outcome | Error>((settle) => {
       const message: ThreadJob = {
@@ -284,13 +329,30 @@ class ScriptThread {
         limits: commandLimits(),
         sinceMs: this.#clock.monotonicMs(),
       };
-      this.#run = { ...message, host, settle };
+      const time = new RunTime(this.#clock, limitMs);
+      this.#run = { ...message, host, time, usedBeforeMs: this.#usedMs(), settle };
       this.#worker.postMessage(message);
     });
     this.#run = undefined;
     this.#timer.cancel();
     if (outcome instanceof Error) throw outcome;
     return outcome;
+  }
+
+  /** A thread that has not started yet, or has exited, reports no time. */
+  #usedMs(): Promise<number> {
+    return this.#worker.cpuUsage().then(millisOf, () => 0);
+  }
+
+  async #checkTime(): Promise<void> {
+    const run = this.#run;
+    if (run === undefined) return;
+    const threadMs = (await this.#usedMs()) - (await run.usedBeforeMs);
+    if (run !== this.#run) return;
+    const leftMs = run.time.leftMs(threadMs);
+    if (leftMs <= 0) this.terminate(tooLong(run.time.limitMs));
+    else
+      this.#timer = this.#clock.after(Math.max(leftMs, CHECK_MS_MIN), () => void this.#checkTime());
   }
 
   get running(): RunningJob | undefined {
@@ -315,7 +377,7 @@ class ScriptThread {
   async #respond(request: ThreadRequest): Promise<void> {
     const run = this.#run;
     if (run === undefined || this.isTerminated) return;
-    const { host } = run;
+    const { host, time } = run;
     try {
       if (request.kind === 'refused') this.terminate(error(request.text));
       else if (request.kind === 'log') {
@@ -323,7 +385,7 @@ class ScriptThread {
         this.#send(undefined);
       } else if (request.kind === 'check') this.#send(host.isAllowed(request.words));
       else if (request.kind !== 'call') run.settle(request);
-      else this.#send(await host.call(request.words, request.protocol));
+      else this.#send(await time.charge(() => host.call(request.words, request.protocol)));
     } catch (thrown) {
       run.settle(thrown as Error);
       this.terminate(null);
