@@ -27,7 +27,9 @@ for (const seed of seedsFrom(1, 1)) {
 test('pages that a power cut has left behind are freed', async () => {
   const scenario = await PageScenario.begin();
   await scenario.add('n1', 'z', MEMBERS);
-  equal(await scenario.send('n1', 'PEXPIRE', 'z', 1_000), 1);
+  equal(await scenario.send('n1', 'PEXPIRE', 'z', 4_000), 1);
+  // An entry that is applied only after the start would itself make the sweeper look at the slot.
+  await scenario.world.runFor(3_000);
   for (const name of scenario.cluster.names) scenario.cluster.crash(name);
   await scenario.world.runFor(2_000);
   for (const name of ['n1', 'n2']) await scenario.world.settle(scenario.cluster.start(name));
