@@ -85,6 +85,8 @@ test('a batched request gets the same context and receipt as an unbatched one', 
   for (const key of ['here', 'gone', 'here']) assert.ok(pipeline.put(LATEST, key, 'value'));
   await world.settle(pipeline.done());
   await world.settle(Promise.resolve(node.write(deletion as WriteRequest)));
+  // A read of a key leaves its batch until the replicas have applied the logged delete.
+  await world.runFor(100);
   for (const key of ['here', 'gone', 'never']) assert.ok(pipeline.get(LATEST, key));
   await world.settle(pipeline.done());
   const contexts = pipeline.replies.map((response) => {

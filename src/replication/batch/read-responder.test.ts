@@ -21,7 +21,7 @@ test('only a primary with a complete slot reports that a key is absent', async (
     engine: { peek: () => 'absent' },
     rebuild: { isRebuilding: ({ slot }) => slot === REBUILDING },
     watermarks: { objectAt: () => EMPTY_OBJECT },
-    replica: { whenKept: () => undefined },
+    replica: { whenKept: () => undefined, marks: { isMarked: () => false } },
   });
   const [items, key] = [new BatchItems(), new KeySpan()];
   for (const slot of [REBUILDING, HELD, GIVEN_UP]) {
