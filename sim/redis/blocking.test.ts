@@ -31,6 +31,7 @@ test('a waiter keeps its place between two of its proposals', async ({ mock }) =
     return args[1] !== 'held-waits' && supports.apply(this, args);
   });
   const first = await s.block('n2', 'BLPOP place 0');
+  await world.runFor(500);
   const second = await s.block('n1', 'BLPOP place 0');
   world.network.setLink('n1', 'n2', { delayMsMin: 200 });
   // The first proposal has ended after a second, and its node does not know that yet.

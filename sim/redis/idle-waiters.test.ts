@@ -1,6 +1,6 @@
 // Waiters that a leader holds for long: they cost nothing, and still notice what happens.
 
-import { deepEqual, equal, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ReplyError } from './redis-client.ts';
 import { QueueScenario } from './test-queue-scenario.ts';
@@ -20,6 +20,16 @@ function loseFrame(node: string, text: string): void {
     network.onFrame = undefined;
     network.setLink(from, to, { lossChance: 1 });
     world.after(0, 'the link recovers', () => network.setLink(from, to, { lossChance: 0 }));
+  };
+}
+
+/** Blocks clients on so many keys that the review reaches no later key during a test. */
+async function blockOthers(node: string): Promise<() => void> {
+  const clients = Array.from({ length: 60 }, () => cluster.connect(node));
+  for (const [key, client] of clients.entries()) void client.send('BLPOP', `other${key}`, '0');
+  await world.runFor(100);
+  return () => {
+    for (const client of clients) client.close();
   };
 }
 
@@ -69,8 +79,7 @@ test('the work of an idle cluster does not depend on the number of blocked clien
 });
 
 test('a consumer among many learns that its stream has expired or was overwritten', async () => {
-  const others = [];
-  for (let key = 0; key < 30; key++) others.push(await s.block('n3', `BLPOP other${key} 0`));
+  const closeOthers = await blockOthers('n3');
   for (const [command, word] of [
     ['PEXPIRE gone 2500', 'NOGROUP'],
     ['SET gone text', 'WRONGTYPE'],
@@ -81,7 +90,7 @@ test('a consumer among many learns that its stream has expired or was overwritte
     await s.run('n3', command);
     equal(((await s.repliesOf([waiter]))[0] as ReplyError).word, word);
   }
-  for (const { client } of others) client.close();
+  closeOthers();
 });
 
 test('a waiter is served once although its proposal or its result is lost', async () => {
@@ -131,6 +140,7 @@ test('a leader drops the waiters that their node has given up', async () => {
   // With a later waiter the node renews its lease, and without one the lease ends.
   for (const isRenewed of [true, false]) {
     const [first, [node, other]] = [leader(), followers()];
+    const closeOthers = await blockOthers(other);
     const waiter = await s.block(node, 'BLPOP abandoned 0');
     await world.runFor(1_200);
     // The node loses its majority and fails the command, while the leader hears nothing of it.
@@ -147,6 +157,7 @@ test('a leader drops the waiters that their node has given up', async () => {
     equal(leader(), first);
     deepEqual(await s.pipeline(first, 'RPUSH abandoned x', 'LPOP abandoned'), [1, 'x']);
     later?.client.close();
+    closeOthers();
   }
 });
 
@@ -171,4 +182,15 @@ test('the waiters of a leader that does not hear of its successor are served', a
   await world.runFor(5_000);
   await s.run(node, 'RPUSH deposed x');
   deepEqual(await s.repliesOf([waiter]), [['deposed', 'x']]);
+});
+
+test('the waiters of a leader that has lost its majority get an error', async () => {
+  network.healAll();
+  await world.runFor(3_000);
+  for (const name of cluster.names) await s.run(name, 'RPUSH led x');
+  const waiter = await s.block(leader(), 'BLPOP isolated 0');
+  await world.runFor(1_500);
+  network.partition([leader()], followers());
+  match(((await s.repliesOf([waiter]))[0] as ReplyError).word, /^(ERR|NOREPLICAS)$/);
+  network.healAll();
 });

@@ -82,7 +82,9 @@ test('writes resume soon after any link is cut, under the same leader', async ()
 
 test('a leader keeps its term through stalls of any node, and over slow links', async () => {
   const s = await start();
-  const { world } = s;
+  const { cluster, world } = s;
+  const countLost = () => cluster.node('n2')?.metrics().peers.requestsLost;
+  const lostBefore = countLost();
   const { elections } = await incrementDuring(s, ['n2'], async () => {
     for (const [name, ms] of [
       ['n1', 800],
@@ -106,4 +108,5 @@ test('a leader keeps its term through stalls of any node, and over slow links', 
     world.network.setQuality({ delayMsMin: 1 });
   });
   equal(elections, 0);
+  equal(countLost(), lostBefore, 'n2 has given up a request to its leader');
 });
