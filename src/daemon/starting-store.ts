@@ -52,7 +52,7 @@ export class StartingStore implements Store {
 
   readonly transactions: Store['transactions'] = {
     submit: async (request) => await this.#requireNode().transactions.submit(request),
-    propose: (request) => this.node?.transactions.propose(request) ?? false,
+    propose: (request) => this.#servingNode?.transactions.propose(request) ?? false,
     wait: (request) => this.#requireNode().transactions.wait(request),
     setRunner: (runner) => {
       this.#runner = runner;
@@ -102,8 +102,7 @@ export class StartingStore implements Store {
   }
 
   get plain() {
-    const { node } = this;
-    return node === undefined || node.foreignClusters.isSuspended ? NO_FAST_PATH : node.plain;
+    return this.#servingNode?.plain ?? NO_FAST_PATH;
   }
 
   get(request: GetRequest) {
@@ -146,6 +145,11 @@ export class StartingStore implements Store {
     const { clusterId, epoch } = this.#topology;
     const nobody = { members: [this.#self], owners: [], isServing: false };
     return { clusterId, epoch, self: this.#self.id, ...nobody };
+  }
+
+  /** The node, unless it must reject clients. Their requests then reach #requireNode(). */
+  get #servingNode(): Node | undefined {
+    return this.#node?.foreignClusters.isSuspended ? undefined : this.#node;
   }
 
   #requireNode(): Node {

@@ -33,6 +33,7 @@ async function readOf(seen: StoredObject, sent: StoredObject) {
       isSlow: () => false,
     },
     replica: {
+      marks: { whenApplied: () => undefined },
       read: () => undefined,
       objectOf: () => EMPTY_OBJECT,
       merge: () => new Promise(() => {}),
