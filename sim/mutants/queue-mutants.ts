@@ -73,6 +73,12 @@ const MUTANTS: readonly Mutant[] = [
     becomes: 'this.endMs = Infinity;',
   },
   {
+    name: 'a cancelled waiter is sent to the next leader',
+    file: `${LOG}/blocked-commands.ts`,
+    text: 'proposal.isCancelled = true;',
+    becomes: '',
+  },
+  {
     name: 'a fenced waiter loses its place',
     file: `${LOG}/waiters.ts`,
     text: 'if (isFenced || proposal.isDone)',

@@ -110,3 +110,15 @@ test('a leader keeps its term through stalls of any node, and over slow links', 
   equal(elections, 0);
   equal(countLost(), lostBefore, 'n2 has given up a request to its leader');
 });
+
+test('the next leader pops nothing for a client that has left during the silence', async () => {
+  const s = await start();
+  const waiter = await s.block('n2', 'BLPOP left 0');
+  s.world.node('n1').pause();
+  const pushing = s.startPipeline('n3', 'RPUSH left x');
+  await s.world.runFor(300);
+  waiter.client.close();
+  await s.world.runFor(2_500);
+  deepEqual(await s.world.settle(pushing), [1]);
+  deepEqual(await s.run('n3', 'LRANGE left 0 -1'), ['x']);
+});

@@ -102,7 +102,9 @@ export class BlockedCommands {
     state.isCancelled = true;
     const { clock, sender, start } = this.#dependencies;
     const { proposal, request, ticket } = state;
-    while (proposal?.isDone === false) {
+    if (proposal === undefined) return;
+    proposal.isCancelled = true;
+    while (!proposal.isDone) {
       if (proposal.state === 'pending') proposal.finish({ kind: 'waited' });
       const wait = { sender, ticket, ms: 0, isLast: true, keys: [] };
       await start({ ...request, transaction: NO_TRANSACTION }, wait).result;

@@ -75,6 +75,8 @@ export class Proposal {
   isOpen = false;
   /** Whether the logged proposal has written anything. */
   hasWritten = false;
+  /** Whether this is a waiter whose client has stopped waiting. It does not leave again. */
+  isCancelled = false;
   deadlines: Deadlines | undefined;
   /** The proposal's link in the router's list of unfinished proposals. */
   link: Link<Proposal> | undefined;
@@ -118,6 +120,7 @@ export class Proposal {
 
   /** Returns a proposal that was not executed to its client queue. */
   refuse(): void {
+    if (this.isCancelled) this.finish({ kind: 'waited' });
     if (this.isDone) return;
     // The additional time is not for waiting for another leader.
     if (this.deferral === 'done') {
