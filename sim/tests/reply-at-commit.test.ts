@@ -8,9 +8,11 @@ import { ByteReader } from '../../src/base/bytes.ts';
 import { ReplyError } from '../../src/client/reply-parser.ts';
 import type { Node } from '../../src/node/node.ts';
 import { CAPABILITIES, CAPABILITY_BYTES } from '../../src/protocol/capabilities.ts';
-import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { readHeader } from '../../src/protocol/wire.ts';
+import { DEFAULT_KEYSPACE, PRESETS } from '../../src/protocol/keyspace.ts';
+import { readHeader, readMessage } from '../../src/protocol/wire.ts';
+import { withLibraries } from '../../src/topology/steps.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
+import { FakePeer } from '../cluster/fake-peer.ts';
 import { KEY as key, loseRequests, requestsIn, startLedGroup } from '../cluster/led-group.ts';
 import { transact } from '../cluster/test-transactions.ts';
 import { RedisCluster } from '../redis/redis-cluster.ts';
@@ -131,6 +133,14 @@ for (const name of ['n2', 'n3']) {
     deepEqual(found.kind === 'found' && found.values.map(({ value }) => `${value}`), ['10']);
   });
 
+  test(`a pipeline through ${name} keeps its order behind a mark`, async () => {
+    const { cluster, world } = await acknowledgeAndCrash();
+    const client = cluster.connect(name);
+    const commands = ['MGET k', 'SET k 10', 'GET k', 'SET k 20', 'INCR k', 'SET k 30', 'GET k'];
+    const replies = Promise.all(commands.map((command) => client.send(...command.split(' '))));
+    deepEqual(await world.settle(replies), [['2'], 'OK', '10', 'OK', 21, 'OK', '30']);
+  });
+
   test(`KEYS through ${name} waits for a command that no live member has applied`, async () => {
     const { run } = await acknowledgeAndCrash(['INCR', 'new']);
     deepEqual(await run(name, ['KEYS', 'new']), ['new']);
@@ -182,6 +192,75 @@ test('without a majority, a marked key is served after a bounded wait', async ()
   const change = { kind: 'put', value: Buffer.from('10'), expiresAt: 0 } as const;
   const writing = (cluster.node('n2') as Node).write({ keyspace, key, change, w: 1 });
   equal((await world.settle(writing)).kind, 'ok');
+});
+
+/** Of five members, only n3 survives with an acknowledged entry, and it then hears nobody. */
+async function isolateLastWitness() {
+  const fixture = await startLedGroup(5, { ...DEFAULT_KEYSPACE, ...PRESETS.quorum(5) });
+  const { cluster, edit, whenDown, world } = fixture;
+  const stop = loseRequests(world, (request, _from, to) => {
+    return request.kind === 'log-append' && (to > 'n3' || request.entries.length === 0);
+  });
+  equal(await world.settle(edit('n1', 'append', '1')), 'ok');
+  for (const name of ['n1', 'n2']) cluster.crash(name);
+  stop();
+  world.network.onFrame = undefined;
+  world.network.healAll();
+  world.network.isolate('n3');
+  for (const name of ['n1', 'n2', 'n4', 'n5']) await whenDown('n3', name);
+  return fixture;
+}
+
+test('a mark holds while the coordinator sees a majority that the replica does not', async () => {
+  const { cluster, read, world } = await isolateLastWitness();
+  const { network } = world;
+  // n3 learns neither from n4 nor from the gossip of n5 that n4 is alive.
+  network.onFrame = (from, to, frame) => {
+    if (to !== 'n3') return;
+    const r = new ByteReader(frame);
+    readHeader(r);
+    const isLost = from === 'n4' || (r.left > 0 && readMessage(r).kind === 'gossip');
+    network.setLink(from, to, { lossChance: Number(isLost) });
+  };
+  network.rejoin('n3');
+  await world.runFor(3_000);
+  deepEqual([cluster.wouldSendTo('n5', 'n3'), cluster.wouldSendTo('n3', 'n4')], [true, false]);
+  equal(await read('n5'), 'no-answer');
+  network.onFrame = undefined;
+  network.healAll();
+  await world.runFor(3_000);
+  equal(await read('n5'), '01');
+});
+
+test('a replica serves a marked key to a coordinator that sees no majority either', async () => {
+  const { cluster, node, whenDown, world } = await isolateLastWitness();
+  cluster.crash('n4');
+  await whenDown('n5', 'n4');
+  world.network.rejoin('n3');
+  await world.runFor(3_000);
+  equal((await world.settle(node('n5').get({ keyspace, key, r: 2 }))).kind, 'found');
+});
+
+test('a comparison that has waited for a mark is refused in a later topology', async () => {
+  const { world, cluster, node, edit } = await startLedGroup();
+  cluster.crash('n3');
+  const stop = loseRequests(world, (request) => {
+    return request.kind === 'log-vote' || (request.kind === 'log-append' && !request.entries[0]);
+  });
+  equal(await world.settle(edit('n1', 'append', '1')), 'ok');
+  const n3 = new FakePeer(world, cluster, 'n3');
+  const request = { kind: 'compare-digests', keyspace, from: 3, nodes: [] } as const;
+  await world.settle(n3.send('n2', { kind: 'request', requestId: 1, request }));
+  const { epoch } = node('n2').topology;
+  void node('n2').changeTopology((topology) => withLibraries(topology, () => ['library']));
+  await world.runUntil(() => node('n2').topology.epoch > epoch);
+  equal(n3.replies.length, 0);
+  stop();
+  await world.runUntil(() => n3.replies.length > 0);
+  deepEqual(
+    n3.replies.map((reply) => (reply.kind === 'refused' ? reply.code : reply.kind)),
+    ['NOT_ENOUGH_REPLICAS'],
+  );
 });
 
 test('a rebuild waits for the entries that mark keys on its source', async () => {

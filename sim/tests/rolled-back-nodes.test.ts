@@ -174,6 +174,8 @@ test('a witness keeps its evidence until the restored node has recorded the roll
   const { cluster, world } = scenario;
   const restore = scenario.snapshot();
   const token = await scenario.writeWithoutN3();
+  // Until the entry is settled, n1 would send it to n2 again, with or without the evidence.
+  await world.runFor(1_000);
   restore();
   world.network.isolate('n2');
   await scenario.start('n2');

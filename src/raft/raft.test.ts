@@ -225,6 +225,16 @@ test('a member with a lost disk votes for no log that lacks what it may have con
   equal(s.at(C).log.term, 0);
 });
 
+test('a member reports the log that it has lost, until it has caught up', () => {
+  const s = startLed();
+  s.loseDisk(B);
+  for (const from of [A, C]) s.report(from, B);
+  s.loseDisk(A);
+  for (const from of [B, C]) s.report(from, A);
+  s.campaign(C, A);
+  equal(s.at(C).log.term, 0);
+});
+
 test('a leader steps down when a report shows a later term', () => {
   const s = startLed();
   s.step(A, { kind: 'report', from: C, report: { term: 2, last: 0 } });
