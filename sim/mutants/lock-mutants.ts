@@ -30,6 +30,18 @@ export const LOCK_MUTANTS: readonly Mutant[] = [
     becomes: 'false',
   },
   {
+    name: 'a large transaction finds a key that expired before it was locked',
+    file: `${LEADER}/batch.ts`,
+    text: 'if (this.#hasMissedExpiry(writeSet)) continue;',
+    becomes: '',
+  },
+  {
+    name: 'a large transaction takes the keys of the commands before it in its batch',
+    file: `${LEADER}/batch.ts`,
+    text: 'if (!isLarge || !mayStart || earlier.length === 0) return false;',
+    becomes: 'if (earlier.length >= 0) return false;',
+  },
+  {
     name: 'a younger large transaction takes the locks of an older one',
     file: `${LEADER}/key-locks.ts`,
     text: 'this.#sets.indexOf(holder) < age',

@@ -6,7 +6,7 @@ import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { CommandStream } from '../../src/protocol/request.ts';
 import { DEFERRED_MS } from '../../src/replication/leader/proposal.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
-import { KEY, startLedGroup } from '../cluster/led-group.ts';
+import { KEY, requestsIn, startLedGroup } from '../cluster/led-group.ts';
 import { type Item, transact } from '../cluster/test-transactions.ts';
 import { membersFrom, PageScenario } from '../redis/test-page-scenario.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
@@ -125,6 +125,31 @@ test('a large transaction finishes although its key is written all the time', as
   equal(apartCount(), 1);
 });
 
+test('a command does not starve behind large transactions that keep taking its key', async () => {
+  const { world, order, run } = await begin();
+  const repeat = async (name: string) => {
+    for (let count = 0; count < 3; count++) await run(name, 'large', [['k', 'large'], 300]);
+  };
+  const large = Promise.all(['n1', 'n2', 'n3'].map(repeat));
+  await world.runFor(200);
+  await world.settle(Promise.all([large, run('n2', 'small', [['k', 'small']])]));
+  ok(order.indexOf('small') <= 3, `it has waited for ${order.indexOf('small')} transactions`);
+});
+
+test('a large transaction does not find a key that an earlier one has found expired', async () => {
+  const { world, cluster, node, run, whenDown } = await begin();
+  // While a replica is down, no expired key is erased.
+  cluster.crash('n3');
+  await whenDown('n1', 'n3');
+  const change = { kind: 'put', value: KEY, expiresAt: node('n1').wallMs() + 300 } as const;
+  await world.settle(node('n1').write({ keyspace, key: KEY, change }));
+  const large = run('n1', 'large', [500, ['k'], ['mark']]);
+  await world.runFor(400);
+  const small = await world.settle(run('n1', 'small', [['k'], ['mark', 'small']]));
+  deepEqual(small, ['missing', 'missing']);
+  deepEqual(await world.settle(large), ['missing', 'small']);
+});
+
 test('a large transaction whose leader crashes is applied once and as a whole', async () => {
   const { world, cluster, run, apartCount } = await begin();
   const large = run('n2', 'large', [['k', 'large'], 2_000, ['b', 'large']]);
@@ -173,6 +198,20 @@ test('the increments of a large transaction add up with earlier and later ones',
   equal(await scenario.send('n3', 'INCR', 'n'), 4);
   await scenario.crash('n1');
   deepEqual(await scenario.send('n2', 'MGET', 'n', 'large'), ['4', '1']);
+});
+
+test('the entry of a large result leaves all its new pages to the entries ahead', async () => {
+  const scenario = await PageScenario.begin(3, { runMsOf });
+  await scenario.add('n1', 'z', membersFrom(0, 45, 100_000));
+  const sizes: number[] = [];
+  scenario.world.network.onFrame = (_from, _to, frame) => {
+    const entries = requestsIn(frame).flatMap((each) => ('entries' in each ? each.entries : []));
+    for (const { items } of entries) if (items.includes('last write')) sizes.push(items.length);
+  };
+  const copy = [['MULTI'], ['COPY', 'z', 'large'], ['SET', 'k', 'last write'], ['EXEC']];
+  deepEqual(await scenario.sendAll('n2', copy), [1, 'OK']);
+  // Together with the other writes of a transaction, the pages could exceed the size of an entry.
+  ok(sizes.length > 0 && Math.max(...sizes) < 100_000, `its entry has ${sizes} bytes`);
 });
 
 test('pages that are logged ahead survive the entries and sweeps between them', async () => {

@@ -95,6 +95,20 @@ test('a resumed leader confirms its leadership before it serves a read', async (
   await world.settle(cluster.closeAll());
 });
 
+test('a leader that has not heard of its successor does not serve its own last write', async () => {
+  const setting = await started();
+  const { cluster, node, world } = setting;
+  const { leader, next } = await findRoles(setting);
+  await world.runFor(100);
+  world.node(leader).pause();
+  world.network.isolate(leader);
+  await world.runFor(3_000);
+  equal((await world.settle(node(next).write(put(KEY, 'second')))).kind, 'ok');
+  world.node(leader).resume();
+  equal(await world.settle(textOf(node(leader))), 'no-answer');
+  await world.settle(cluster.closeAll());
+});
+
 test('a node that lost its disk does not count in a leader election', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;

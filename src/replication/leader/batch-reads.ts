@@ -97,6 +97,8 @@ export class BatchReads {
   /** The local write that must be durable before anybody learns what the batch has read. */
   sequence = 0;
   bytes = 0;
+  /** The latest expiry time that had already passed when its key was read. */
+  passedExpiryMs = 0;
   /** The monotonic time since which the batch has waited for the disk without progress. */
   waitingSinceMs = Number.POSITIVE_INFINITY;
   readonly heads = new HeadCache();
@@ -224,6 +226,10 @@ export class BatchReads {
   #set(read: KeyRead, object: StoredObject): void {
     read.object = object;
     read.merged = undefined;
+    for (const { expiresAt } of object.siblings) {
+      const hasPassed = expiresAt > this.passedExpiryMs && expiresAt <= this.#context.view.wallMs();
+      if (hasPassed) this.passedExpiryMs = expiresAt;
+    }
     // In a linearizable keyspace, a later write must also get a greater timestamp.
     const time = this.#keyspace.isLinearizable ? (latestOf(object)?.time ?? 0) : 0;
     this.highestPosition = Math.max(this.highestPosition, positionIn(object.context), time);

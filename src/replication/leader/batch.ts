@@ -205,6 +205,7 @@ export class Batch {
       if (reads.isFetching) await reads.load(bytesMax);
       reruns.disk += Number(writeSet.isIncomplete);
       if (writeSet.isIncomplete) continue;
+      if (this.#hasMissedExpiry(writeSet)) continue;
       // The commit of an entry confirms the term, too.
       const hasEntry = writeSet.writes.size > 0 || this.#slots.size === 0;
       if (reads.hasUnchecked || !(this.#isConfirmed || hasEntry)) {
@@ -247,6 +248,14 @@ export class Batch {
   /** Records that the batch's entry is in the log. */
   noteLogged(): void {
     for (const slot of this.#slots) this.#setting.cleanSlots.add(slot);
+  }
+
+  /**
+   * Whether a key has expired between the start of a large transaction and its lock. Another batch
+   * may have found the key expired, so the transaction runs again at a later time, with its locks.
+   */
+  #hasMissedExpiry({ nowMs }: WriteSet): boolean {
+    return this.#setting.apart !== undefined && this.#reads.passedExpiryMs > nowMs;
   }
 
   #isOutranked(): boolean {
@@ -402,7 +411,10 @@ export class Batch {
           const isPostponed =
             waiter === undefined ? writeSet.obstacle : writeSet.obstacle === 'locked';
           if (outcome === undefined || isPostponed) {
-            if (this.#postpone(writeSet, proposal)) taken.pop();
+            if (this.#yieldsToEarlier(writeSet, proposal, executed)) {
+              taken.pop();
+              next -= 1;
+            } else if (this.#postpone(writeSet, proposal)) taken.pop();
             return;
           }
           const slots = this.#writtenSlots(writeSet);
@@ -433,6 +445,18 @@ export class Batch {
     });
     void running.finally(() => timer.cancel()).then(resolve, reject);
     return promise;
+  }
+
+  /**
+   * Ends the batch before a large transaction that could lock its keys at once, and returns whether
+   * it has done so. The earlier proposals must run again, and would starve if they met those locks.
+   */
+  #yieldsToEarlier(writeSet: WriteSet, proposal: Proposal, earlier: readonly ExecutedProposal[]) {
+    const isLarge = this.#isInterrupted || writeSet.obstacle === 'large';
+    const mayStart = proposal.deferral !== 'allowed' && waitOf(proposal) === undefined;
+    if (!isLarge || !mayStart || earlier.length === 0) return false;
+    this.#isInterrupted = true;
+    return true;
   }
 
   /** Undoes a proposal that must run later. Returns whether it has left the batch's proposals. */
