@@ -4,6 +4,7 @@
 import type { Mutant } from './mutant.ts';
 
 const WRITE_SET = 'src/replication/leader/write-set.ts';
+const CACHE = 'src/replication/pages/page-cache.ts';
 const FLUSHED = 'src/replication/pages/flushed-heads.ts';
 const SWEEP = 'src/replication/pages/sweep.ts';
 const SWEEPER = 'src/replication/pages/sweeper.ts';
@@ -15,6 +16,24 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
     file: 'src/replication/leader/batch-reads.ts',
     text: 'if (!isTrusted || !this.#isOwnWrite(at, object))',
     becomes: 'if (!isPage(at) && (!isTrusted || !this.#isOwnWrite(at, object)))',
+  },
+  {
+    name: 'a leader uses the cached pages of an earlier leadership',
+    file: CACHE,
+    text: 'entry === undefined || entry.owner !== owner',
+    becomes: 'entry === undefined',
+  },
+  {
+    name: 'cached pages outlast a change of the topology',
+    file: CACHE,
+    text: 'if (epoch === this.#epoch) return;',
+    becomes: 'if (epoch >= this.#epoch) return;',
+  },
+  {
+    name: 'cached pages outlast a flush',
+    file: CACHE,
+    text: 'if (positionIn(object.context) <= flushed) return undefined;',
+    becomes: '',
   },
   {
     name: 'a page that is written again keeps its bytes',

@@ -1,7 +1,8 @@
 // The keys that one batch of the executor has read, as they were before the batch. Each key is read
 // once: from the local copy, from the entries that are logged but not applied yet, and from what
 // the check (check.ts) has found. A batch that runs again therefore sees the same objects, or newer
-// ones that a follower has reported, and needs no second check for them.
+// ones that a follower has reported, and needs no second check for them. Pages that this leader has
+// written come from the page cache (pages/page-cache.ts) if they are there.
 
 import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -20,8 +21,9 @@ import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import { type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
-import { isPage, type PageAt, pageAt } from '../../protocol/page-keys.ts';
+import { isPage, type PageAt, pageAt, pageKey } from '../../protocol/page-keys.ts';
 import type { Stored } from '../../storage/engine-key.ts';
+import type { LeaderPages } from '../pages/page-cache.ts';
 import type { MergedValues } from '../quorum/merged-values.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { readCopy } from './check.ts';
@@ -87,6 +89,12 @@ interface PageNames {
   readonly byPage: Map<PageNumber, string>;
 }
 
+interface ReadSetting {
+  readonly keyspace: Keyspace;
+  readonly term: number;
+  readonly pages: LeaderPages;
+}
+
 export class BatchReads {
   /** Whether reads wait for the disk, because repeating the batch for each of them costs more. */
   isBlocking = false;
@@ -105,6 +113,7 @@ export class BatchReads {
   readonly #context: ReplicationContext;
   readonly #keyspace: Keyspace;
   readonly #term: number;
+  readonly #pages: LeaderPages;
   readonly #overlay: () => Overlay;
   readonly #keys = new Map<string, KeyRead>();
   /** Making and hashing a name costs more than the rest of an access to a page. */
@@ -117,12 +126,13 @@ export class BatchReads {
   /** `overlay` returns the present overlay, because a large transaction outlasts other batches. */
   constructor(
     context: ReplicationContext,
-    { keyspace, term }: { readonly keyspace: Keyspace; readonly term: number },
+    { keyspace, term, pages }: ReadSetting,
     overlay: () => Overlay,
   ) {
     this.#context = context;
     this.#keyspace = keyspace;
     this.#term = term;
+    this.#pages = pages;
     this.#overlay = overlay;
   }
 
@@ -165,6 +175,25 @@ export class BatchReads {
     return read;
   }
 
+  /** Like read(), for a page that the batch has not begun to read. */
+  readPage(name: string, page: PageAt): KeyRead {
+    const cached = this.#pages.get(name);
+    if (cached !== undefined) {
+      const { at, bytes, object } = cached;
+      const read: KeyRead = { at, name, object, bytes, merged: undefined };
+      this.#keys.set(name, read);
+      this.#count(read, object);
+      return read;
+    }
+    const read = this.read(name, page.slot, pageKey(page));
+    const { at, bytes, object } = read;
+    // A page that arrives later from the disk is left out, because an entry may have replaced it.
+    if (object !== undefined && this.isTrusted && this.#isOwnWrite(at, object)) {
+      this.#pages.set(name, { at, object, bytes });
+    }
+    return read;
+  }
+
   /** Returns the key if the batch has begun to read it. */
   find(name: string): KeyRead | undefined {
     return this.#keys.get(name);
@@ -202,7 +231,7 @@ export class BatchReads {
   }
 
   #complete(read: KeyRead, found: Stored | undefined | 'unreadable', overlay: Overlay): void {
-    const { rebuild, replica, watermarks } = this.#context;
+    const { rebuild, replica } = this.#context;
     const { at, name } = read;
     const stored = found === 'unreadable' ? undefined : found;
     let object = found === 'unreadable' ? EMPTY_OBJECT : replica.objectOf(at, stored?.value);
@@ -217,10 +246,16 @@ export class BatchReads {
       object = mergeCopies(this.#keyspace, logged.object, object);
       read.bytes = Math.max(read.bytes, logged.bytes);
     }
-    this.bytes += at.key.length + read.bytes;
-    this.highestPosition = Math.max(this.highestPosition, positionIn(watermarks.watermarkOf(at)));
-    this.#set(read, object);
+    this.#count(read, object);
     if (!isTrusted || !this.#isOwnWrite(at, object)) this.#unchecked.push(read);
+  }
+
+  /** Gives a key its first object, and counts its size and its positions. */
+  #count(read: KeyRead, object: StoredObject): void {
+    const watermark = this.#context.watermarks.watermarkOf(read.at);
+    this.bytes += read.at.key.length + read.bytes;
+    this.highestPosition = Math.max(this.highestPosition, positionIn(watermark));
+    this.#set(read, object);
   }
 
   #set(read: KeyRead, object: StoredObject): void {

@@ -27,6 +27,7 @@ import {
 } from '../../protocol/quorum-requirement.ts';
 import { epochOf, lastOf } from '../../raft/log-state.ts';
 import type { Freezes } from '../pages/freezes.ts';
+import type { LeaderPages, PageCache } from '../pages/page-cache.ts';
 import { runPageTask } from '../pages/page-tasks.ts';
 import { countAlive } from '../quorum/located-key.ts';
 import { coverageOf } from '../quorum/read-coverage.ts';
@@ -79,6 +80,7 @@ export interface BatchDependencies {
   readonly merger: Merger;
   readonly groups: Groups;
   readonly handOver: HandOver;
+  readonly pageCache: PageCache;
   readonly replies: RememberedReplies;
   readonly replyFinder: ReplyFinder;
   /** Undefined until a server has registered its runner. */
@@ -97,6 +99,7 @@ export interface BatchSetting {
   readonly ids: CollectionIds;
   readonly large: LargeTransactions;
   readonly overlay: () => Overlay;
+  readonly pages: LeaderPages;
   readonly diskFull: KvorumError | undefined;
   readonly waiters: Waiters;
   /** Set for the batch of a large transaction. */
@@ -165,7 +168,7 @@ export class Batch {
   ) {
     const { context } = dependencies;
     const { view } = context;
-    const { group, overlay, term } = setting;
+    const { group, overlay, pages, term } = setting;
     const first = proposals.find(({ command }) => command.kind !== 'barrier')?.command;
     this.proposals = proposals;
     this.#dependencies = dependencies;
@@ -174,7 +177,7 @@ export class Batch {
       group.id.keyspace,
       first && 'slot' in first ? first.slot : undefined,
     );
-    this.#reads = new BatchReads(context, { keyspace: this.#keyspace, term }, overlay);
+    this.#reads = new BatchReads(context, { keyspace: this.#keyspace, term, pages }, overlay);
     this.#checkedBy = [view.nodeId(view.self)];
     this.#need = this.#readNeed();
     this.#transactionSetting = {

@@ -18,6 +18,7 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../causality/position.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
+import { isPage } from '../../protocol/page-keys.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import { isEverywhere, mayExecute } from '../../raft/leader.ts';
 import { bytesOf, epochOf, lastOf } from '../../raft/log-state.ts';
@@ -26,6 +27,7 @@ import { copiesOf, membersWith } from '../../raft/visibility.ts';
 import { transferMs } from '../load/admission.ts';
 import { Freezes } from '../pages/freezes.ts';
 import { logAhead } from '../pages/log-ahead.ts';
+import type { LeaderPages } from '../pages/page-cache.ts';
 import {
   type Apart,
   Batch,
@@ -92,6 +94,7 @@ export class Executor implements Leadership {
   readonly #end = Promise.withResolvers<void>();
   readonly #cleanSlots = new Set<Slot>();
   readonly #freezes: Freezes;
+  readonly #pages: LeaderPages;
   readonly #ids: CollectionIds = { last: 0 };
   readonly #large = new LargeTransactions({
     runApart: (proposal, locks) => this.#runApart(proposal, locks),
@@ -120,6 +123,7 @@ export class Executor implements Leadership {
     this.#dependencies = dependencies;
     this.#group = group;
     this.#freezes = new Freezes(context.clock);
+    this.#pages = dependencies.pageCache.open();
     this.#checker = new Checker(dependencies, group, term);
     this.#pacer = new BatchPacer(context, group);
     this.#waiters = new Waiters({
@@ -347,6 +351,7 @@ export class Executor implements Leadership {
       ids: this.#ids,
       large: this.#large,
       overlay: () => this.#overlay,
+      pages: this.#pages,
       diskFull,
       waiters: this.#waiters,
       apart,
@@ -496,6 +501,9 @@ export class Executor implements Leadership {
         return;
       }
       this.#overlay = [{ position, writes: writeSet.writes }, ...this.#overlay];
+      writeSet.writes.forEach((written, name) => {
+        if (isPage(written.at)) this.#pages.set(name, written);
+      });
     }
     batch.noteLogged();
     counters.batches += 1;

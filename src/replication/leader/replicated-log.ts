@@ -44,6 +44,7 @@ import type {
 import { lastOf } from '../../raft/log-state.ts';
 import { markedEntriesOf } from '../../raft/visibility.ts';
 import { extraMs, transferMs } from '../load/admission.ts';
+import { PageCache } from '../pages/page-cache.ts';
 import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -131,8 +132,20 @@ export class ReplicatedLog {
     const { counters } = this;
     const settle = (group: Group) => pass(group, SETTLE);
     context.replica.marks.passBarrier = (id) => settle(groups.named(id));
+    const pageCache = new PageCache(context);
     const leaders = new Leaders(
-      { context, counters, driver, merger, groups, handOver, runner, replies, replyFinder },
+      {
+        context,
+        counters,
+        driver,
+        merger,
+        groups,
+        handOver,
+        pageCache,
+        runner,
+        replies,
+        replyFinder,
+      },
       recovery,
       settle,
     );

@@ -471,7 +471,7 @@ export class WriteSet implements Author {
     const known = reads.find(name);
     if (known !== undefined) return known;
     if (reads.bytes > commandLimits().heldBytesMax) throw this.#failRead();
-    return reads.read(name, at.slot, pageKey(at));
+    return reads.readPage(name, at);
   }
 
   /** Adds a key to the entry as it is, so that a majority gets it. */
