@@ -79,6 +79,12 @@ const MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
+    name: 'members that are rebuilding overrule a silent member',
+    file: `${LOG}/group.ts`,
+    text: 'responses, this.#membership);',
+    becomes: 'responses, this.view);',
+  },
+  {
     name: 'a fenced waiter loses its place',
     file: `${LOG}/waiters.ts`,
     text: 'if (isFenced || proposal.isDone)',

@@ -3,6 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { loseRequests } from '../cluster/led-group.ts';
 import type { Value } from './redis-client.ts';
 import { QueueScenario } from './test-queue-scenario.ts';
 
@@ -121,4 +122,26 @@ test('the next leader pops nothing for a client that has left during the silence
   await s.world.runFor(2_500);
   deepEqual(await s.world.settle(pushing), [1]);
   deepEqual(await s.run('n3', 'LRANGE left 0 -1'), ['x']);
+});
+
+test('members that are rebuilding wait for a silent leader that has the only copy', async () => {
+  const s = await start();
+  const { cluster, world } = s;
+  await s.run('n1', 'INCRBY count 41');
+  await world.runFor(3_000);
+  loseRequests(world, ({ kind }) => kind === 'compare-digests');
+  for (const name of ['n2', 'n3']) {
+    cluster.crash(name);
+    world.node(name).wipeDisk();
+  }
+  await world.settle(Promise.all([cluster.start('n2'), cluster.start('n3')]));
+  await world.runFor(1_000);
+  for (const name of ['n1', 'n2']) await s.run(name, 'INCR other');
+  await world.runFor(100);
+  world.node('n1').pause();
+  const replies = s.startPipeline('n2', 'INCR count');
+  await world.runFor(1_400);
+  world.node('n1').resume();
+  deepEqual(await world.settle(replies), [42]);
+  ok(cluster.slotsRebuilding('n2') && cluster.slotsRebuilding('n3'), 'a rebuild has ended');
 });

@@ -6,7 +6,7 @@
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { GroupId } from '../../protocol/log-messages.ts';
 import { type LogState, lastOf } from '../../raft/log-state.ts';
-import { isMajority, majorityOf, type Responses } from '../../raft/majority.ts';
+import { isMajority, type Membership, majorityOf, type Responses } from '../../raft/majority.ts';
 import { liveOthersOf } from '../../raft/member.ts';
 import { createRaft } from '../../raft/raft.ts';
 import type { Raft, View } from '../../raft/state.ts';
@@ -54,6 +54,8 @@ export class Group {
   syncingSinceMs = Number.POSITIVE_INFINITY;
   /** The monotonic time since which this node has had a committed entry to apply. */
   applyingSinceMs = Number.POSITIVE_INFINITY;
+  /** The members as gossip reports them. Unlike in `view`, a silent member is alive here. */
+  readonly #membership: Membership;
 
   /** See Raft.unheard for `unheard`. */
   constructor(context: ReplicationContext, id: GroupId, unheard: readonly MemberIndex[]) {
@@ -61,6 +63,7 @@ export class Group {
     this.stored = context.logs.logOf(id);
     this.id = this.stored.id;
     this.isMember = id.members.includes(self);
+    this.#membership = context.view;
     this.view = createView(context, this);
     this.raft = createRaft({ id: this.id, self, log: this.stored.state, unheard });
     context.replica.marks.follow(this, markedEntriesOf(this.raft));
@@ -88,8 +91,12 @@ export class Group {
     return majorityOf(this.id.members, this.view);
   }
 
+  /**
+   * Returns whether the responses to a check suffice. Members that are rebuilding do not overrule a
+   * member that is only silent, because it may have the only copy of a key.
+   */
   isMajority(responses: Responses): boolean {
-    return isMajority(this.id.members, responses, this.view);
+    return isMajority(this.id.members, responses, this.#membership);
   }
 
   liveOthers(): MemberIndex[] {
