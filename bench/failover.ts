@@ -5,16 +5,14 @@
 // Each of three nodes is killed (SIGKILL) and restarted in turn, so the leader is killed at least
 // once. Meanwhile a client of another node increments one counter, one command at a time.
 
-import { setTimeout as sleep } from 'node:timers/promises';
-import { ReplyError } from '../src/client/reply-parser.ts';
 import { type RunningCluster, startCluster } from '../test/support/cluster-fixture.ts';
+import { incrementFor } from './load/increment-gaps.ts';
 import { describeMachine } from './machine.ts';
 
 const NODES = 3;
 const WARM_UP_MS = 1_000;
 /** Longer than the failure detector takes, so that a second stall would be seen too. */
 const OBSERVED_MS = 5_000;
-const RETRY_MS = 5;
 
 export async function run(print: (line: string) => void): Promise<void> {
   print(describeMachine());
@@ -35,25 +33,8 @@ export async function run(print: (line: string) => void): Promise<void> {
 
 async function measureKill(cluster: RunningCluster, victim: number) {
   const connection = await cluster.connect((victim + 1) % NODES);
-  const incrementFor = async (ms: number) => {
-    const figures = { errors: 0, longestMs: 0 };
-    const endMs = performance.now() + ms;
-    for (let lastMs = performance.now(); lastMs < endMs; ) {
-      const reply = await connection.send('INCR', 'counter');
-      const nowMs = performance.now();
-      if (reply instanceof ReplyError) {
-        if (nowMs > endMs + ms) throw reply;
-        figures.errors += 1;
-        await sleep(RETRY_MS);
-      } else {
-        figures.longestMs = Math.max(figures.longestMs, nowMs - lastMs);
-        lastMs = nowMs;
-      }
-    }
-    return figures;
-  };
-  await incrementFor(WARM_UP_MS);
-  const [figures] = await Promise.all([incrementFor(OBSERVED_MS), cluster.kill(victim)]);
+  await incrementFor(connection, WARM_UP_MS);
+  const [gaps] = await Promise.all([incrementFor(connection, OBSERVED_MS), cluster.kill(victim)]);
   await connection.close();
-  return figures;
+  return gaps;
 }

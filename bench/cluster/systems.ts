@@ -6,6 +6,7 @@ import { RespConnection } from '../../src/client/resp-connection.ts';
 import {
   addressOf,
   type RunningCluster,
+  type RunningNode,
   startCluster,
 } from '../../test/support/cluster-fixture.ts';
 import { processMemory } from '../../test/support/process-memory.ts';
@@ -114,6 +115,15 @@ export class KvorumSystem extends System {
   stop(): Promise<void> {
     return this.#cluster.stop();
   }
+}
+
+/** Returns the first node that leads a group. */
+export async function findLeader(nodes: readonly RunningNode[]): Promise<RunningNode | undefined> {
+  for (const node of nodes) {
+    const metrics = await (await fetch(`${node.httpUrl}/metrics`)).text();
+    if (/^kvorum_groups_led\S* [1-9]/m.test(metrics)) return node;
+  }
+  return undefined;
 }
 
 export class ValkeySystem extends System {

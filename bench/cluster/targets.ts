@@ -1,5 +1,6 @@
 // Measures the commands that need a leader beside redis-server with two synced replicas, with the
-// CPU time that a request costs the leader and a follower.
+// CPU time that a request costs the leader and a follower, and how long faults of the leader stall
+// these commands.
 
 import { runClosedLoop } from '../load/closed-loop.ts';
 import { processorMs } from '../load/processor-time.ts';
@@ -8,11 +9,13 @@ import { median } from '../median.ts';
 import { JobQueue, loadBullmq } from '../workloads/job-queue.ts';
 import { COMMAND_ROWS, type CommandRow, KEY_COUNT } from '../workloads/leader-commands.ts';
 import type { BenchmarkRun, ClusterBenchmark } from './benchmark-run.ts';
+import { FAULTS, measureFaults } from './leader-faults.ts';
 import { fixed, table } from './markdown.ts';
-import { KvorumSystem, type System } from './systems.ts';
+import { findLeader, KvorumSystem, type System } from './systems.ts';
 import { warmUp } from './warm-up.ts';
 
 const ROWS = [...(Object.keys(COMMAND_ROWS) as (keyof typeof COMMAND_ROWS)[]), 'jobs', 'latency'];
+const ALL_ROWS = [...ROWS, ...Object.keys(FAULTS)];
 const HEADER = ['work', 'Kvorum', 'rival', '÷', 'leader µs', 'follower µs'];
 
 interface Pair {
@@ -28,7 +31,7 @@ export const targets: ClusterBenchmark = {
   name: 'targets',
   title: 'Commands that need a leader',
   defaults: {
-    only: ROWS.join(),
+    only: ALL_ROWS.join(),
     systems: '3,valkey',
     jobs: '1000',
     memory: 'default',
@@ -39,22 +42,34 @@ export const targets: ClusterBenchmark = {
     valkey: 'redis-server',
   },
   async measure(run) {
-    const names = run.options.subset('only', ROWS);
-    const [kvorum, rival] = await run.startSystems();
-    if (!(kvorum instanceof KvorumSystem) || rival === undefined) {
-      throw run.options.invalid('systems', 'a Kvorum cluster and a rival, such as 3,valkey');
-    }
-    const pair = { run, kvorum, rival };
-    const rows: string[][] = [];
-    for (const name of names) {
-      if (name === 'jobs') rows.push(await measureJobs(pair));
-      else if (name === 'latency') rows.push(await measureLatency(pair));
-      else rows.push(await measureCommand(pair, COMMAND_ROWS[name as keyof typeof COMMAND_ROWS]));
-    }
-    const conditions = `Operations per second; the rival is ${rival.name}. ${run.loadConditions}`;
-    return [conditions, '', ...table([HEADER, ...rows])];
+    const names = run.options.subset('only', ALL_ROWS);
+    const compared = names.filter((name) => ROWS.includes(name));
+    const faults = Object.entries(FAULTS).flatMap(([name, fault]) =>
+      names.includes(name) ? [fault] : [],
+    );
+    const lines = compared.length > 0 ? await measureBesideRival(run, compared) : [];
+    if (faults.length === 0) return lines;
+    await run.stopSystems();
+    if (lines.length > 0) lines.push('');
+    return [...lines, ...(await measureFaults(run, faults))];
   },
 };
+
+async function measureBesideRival(run: BenchmarkRun, names: readonly string[]): Promise<string[]> {
+  const [kvorum, rival] = await run.startSystems();
+  if (!(kvorum instanceof KvorumSystem) || rival === undefined) {
+    throw run.options.invalid('systems', 'a Kvorum cluster and a rival, such as 3,valkey');
+  }
+  const pair = { run, kvorum, rival };
+  const rows: string[][] = [];
+  for (const name of names) {
+    if (name === 'jobs') rows.push(await measureJobs(pair));
+    else if (name === 'latency') rows.push(await measureLatency(pair));
+    else rows.push(await measureCommand(pair, COMMAND_ROWS[name as keyof typeof COMMAND_ROWS]));
+  }
+  const conditions = `Operations per second; the rival is ${rival.name}. ${run.loadConditions}`;
+  return [conditions, '', ...table([HEADER, ...rows])];
+}
 
 async function measureCommand(pair: Pair, row: CommandRow): Promise<string[]> {
   const { run, kvorum, rival } = pair;
@@ -99,7 +114,8 @@ async function compare({ run, kvorum, rival }: Pair, label: string, round: Round
     return { count, rate: (1_000 * count) / (performance.now() - startMs) };
   };
   for (const system of [kvorum, rival]) await warmUp(system, async () => (await time(system)).rate);
-  const leader = await findLeader(kvorum);
+  // If no node leads a group yet, all nodes have the same role.
+  const leader = (await findLeader(kvorum.servers)) ?? kvorum.servers[0];
   const followers = kvorum.servers.filter((node) => node !== leader);
   const readCpuMs = () => ({
     leader: processorMs([leader?.pid as number]),
@@ -120,15 +136,6 @@ async function compare({ run, kvorum, rival }: Pair, label: string, round: Round
   const [own, theirs] = [median(rates.own), median(rates.rival)];
   const costs = [sums.leaderMs, sums.followerMs].map((ms) => fixed((1_000 * ms) / sums.count));
   return [label, fixed(own), fixed(theirs), fixed(own / theirs, 2), ...costs];
-}
-
-/** Returns the node that leads a group. If none does yet, all nodes have the same role. */
-async function findLeader({ servers }: KvorumSystem) {
-  for (const node of servers) {
-    const metrics = await (await fetch(`${node.httpUrl}/metrics`)).text();
-    if (/^kvorum_groups_led\S* [1-9]/m.test(metrics)) return node;
-  }
-  return servers[0];
 }
 
 /** Compares the median latencies of one connection, as a mean over the nodes. */

@@ -1,11 +1,11 @@
-// A TCP relay in front of a node's peer port, with which a test cuts all links to that node without
+// A TCP relay in front of a node's peer port, with which a test cuts links to that node without
 // special rights. The node binds 127.0.0.1 and advertises 127.0.0.2, where the relay listens. Nodes
 // send only on connections that they have opened, so the cut is one-way: the node still reaches the
 // others, but hears nothing. Connections stay open, as when a cable breaks.
 
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
-import type { TestContext } from 'node:test';
+import { joinAddress } from '../../src/base/ids.ts';
 import type { NodeSite, RunningNode } from './cluster-fixture.ts';
 
 /** The site of a node that is to get a relay. The second loopback address needs Linux. */
@@ -14,46 +14,67 @@ export const RELAYED_SITE: NodeSite = {
   launcher: [],
 };
 
-export class PeerRelay {
-  readonly #sockets = new Set<Socket>();
-  #isCut = false;
+interface Connection {
+  readonly sockets: readonly Socket[];
+  /** The first bytes from the node that opened the connection. They contain its address. */
+  preamble: Buffer | undefined;
+}
 
-  /** Opens the relay of a node at RELAYED_SITE, until the end of the test. */
-  static async open(owner: TestContext, { peerPort, site }: RunningNode): Promise<PeerRelay> {
+export class PeerRelay {
+  readonly #connections = new Set<Connection>();
+  #isCut: (connection: Connection) => boolean = () => false;
+
+  /** Opens the relay of a node at RELAYED_SITE, until the end of its owner, such as a test. */
+  static async open(
+    owner: { after(close: () => void): void },
+    { peerPort, site }: RunningNode,
+  ): Promise<PeerRelay> {
     const relay = new PeerRelay();
     const server = createServer({ noDelay: true }, (inbound) => {
-      const outbound = connect({ host: site.peerBindHost, port: peerPort, noDelay: true });
-      relay.#forward(inbound, outbound);
-      relay.#forward(outbound, inbound);
+      relay.#join(inbound, connect({ host: site.peerBindHost, port: peerPort, noDelay: true }));
     });
     owner.after(() => {
       server.close();
-      for (const socket of relay.#sockets) socket.destroy();
+      for (const { sockets } of relay.#connections) for (const socket of sockets) socket.destroy();
     });
     await once(server.listen(peerPort, site.peerHost), 'listening');
     return relay;
   }
 
-  cut(): void {
-    this.#isCut = true;
-    for (const socket of this.#sockets) socket.pause();
+  /** Cuts the links from all nodes, or only the link from `caller`, which must not use TLS. */
+  cut(caller?: RunningNode): void {
+    const address = caller && joinAddress(caller.site.peerHost, caller.peerPort);
+    this.#isCut = ({ preamble }) => address === undefined || preamble?.includes(address) === true;
+    for (const connection of this.#connections) this.#pauseIfCut(connection);
   }
 
   /** Ends the cut. The bytes that were held back are delivered late. */
   heal(): void {
-    this.#isCut = false;
-    for (const socket of this.#sockets) socket.resume();
+    this.#isCut = () => false;
+    for (const { sockets } of this.#connections) for (const socket of sockets) socket.resume();
   }
 
-  #forward(from: Socket, to: Socket): void {
-    this.#sockets.add(from);
-    from.on('data', (bytes) => to.write(bytes));
-    // A close follows every error.
-    from.on('error', () => undefined);
-    from.on('close', () => {
-      this.#sockets.delete(from);
-      to.destroy();
+  #join(inbound: Socket, outbound: Socket): void {
+    const connection: Connection = { sockets: [inbound, outbound], preamble: undefined };
+    this.#connections.add(connection);
+    forward(inbound, outbound);
+    forward(outbound, inbound);
+    inbound.once('data', (bytes: Buffer) => {
+      connection.preamble = bytes;
+      this.#pauseIfCut(connection);
     });
-    if (this.#isCut) from.pause();
+    inbound.on('close', () => this.#connections.delete(connection));
+    this.#pauseIfCut(connection);
   }
+
+  #pauseIfCut(connection: Connection): void {
+    if (this.#isCut(connection)) for (const socket of connection.sockets) socket.pause();
+  }
+}
+
+function forward(from: Socket, to: Socket): void {
+  from.on('data', (bytes) => to.write(bytes));
+  // A close follows every error.
+  from.on('error', () => undefined);
+  from.on('close', () => to.destroy());
 }
