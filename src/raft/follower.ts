@@ -33,7 +33,8 @@ export function append(step: Step, request: AppendRequest, { from, ticket }: Sen
   const isMatched = outcome === 'matched';
   raft.unanswered = [...raft.unanswered, { ticket, isMatched, isTrusted: isTrusted(raft, view) }];
   applyCommitted(step);
-  answerAppends(step);
+  // A reply that waits for the committed entries reports them as applied, which saves a request.
+  if (!raft.isApplying) answerAppends(step);
 }
 
 function store(step: Step, request: AppendRequest): 'matched' | 'mismatched' | 'overloaded' {
@@ -61,7 +62,7 @@ function store(step: Step, request: AppendRequest): 'matched' | 'mismatched' | '
 
 /** Even a request that changed nothing needs a sync, because it relies on earlier writes. */
 export function answerAppends({ actions, raft }: Step): void {
-  if (raft.isApplying || raft.unanswered.length === 0) return;
+  if (raft.unanswered.length === 0) return;
   const { applied, log } = raft;
   for (const { isMatched, isTrusted, ticket } of raft.unanswered) {
     const reply = { kind: 'log-appended', term: log.term, isTrusted, isMatched, applied } as const;

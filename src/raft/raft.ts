@@ -107,6 +107,8 @@ function handle(step: Step, input: Input): unknown {
       return stepDown(step, input.why);
     case 'applied':
       return noteApplied(step, input.position);
+    case 'apply-paused':
+      return answerAppends(step);
     case 'release':
       return settle(step, input.position);
     case 'trim':
@@ -144,7 +146,7 @@ function noteApplied(step: Step, position: number): void {
     if (raft.leader !== undefined) syncOwn(step);
     applyCommitted(step);
   }
-  answerAppends(step);
+  if (!raft.isApplying) answerAppends(step);
 }
 
 /** During the sync, this member may have promised a later term or lost its trust. */

@@ -181,6 +181,8 @@ export type Input =
   | { readonly kind: 'resign'; readonly why: string }
   /** Ends an `apply` action. The position is that of the last applied entry, or 0 for none. */
   | { readonly kind: 'applied'; readonly position: number }
+  /** An `apply` action takes long, so the replies to the leader do not wait for its end. */
+  | { readonly kind: 'apply-paused' }
   /** The leader's driver needs no entry up to this position, once a majority has applied it. */
   | { readonly kind: 'release'; readonly position: number }
   /** Removes the entries that are settled and applied. Every other change of the log does, too. */

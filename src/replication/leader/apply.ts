@@ -11,8 +11,13 @@ import { isCorruption } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FastPathCopies } from '../replica/fast-path-copies.ts';
 
-/** Number of objects that are merged before other work gets an event-loop tick. */
-const STEP_OBJECTS = 4_096;
+/**
+ * Number of objects that are merged before other work gets an event-loop tick. A batch usually
+ * takes one step. The steps of a large entry are short, because other commands need several ticks.
+ */
+const STEP_OBJECTS = { batch: 4_096, large: 512 };
+/** Only the entries of large commands and transactions exceed this size. */
+const LARGE_ENTRY_BYTES = 2 * 1024 * 1024;
 
 export class Applier {
   readonly #context: ReplicationContext;
@@ -25,17 +30,20 @@ export class Applier {
 
   /**
    * Returns undefined if all objects were merged at once. They are visible then, but not yet
-   * durable. Throws or rejects with the errors of Engine.write.
+   * durable. Calls `onPause` between the steps of a large entry. Throws or rejects with the errors
+   * of Engine.write.
    */
-  apply(keyspace: KeyspaceNumber, { epoch, items }: LogEntry): Promise<void> | undefined {
-    return this.#applyRest(new ItemReader(keyspace, items), epoch);
+  apply(keyspace: KeyspaceNumber, entry: LogEntry, onPause: () => void): Promise<void> | undefined {
+    return this.#applyRest(new ItemReader(keyspace, entry.items), entry, onPause);
   }
 
-  #applyRest(reader: ItemReader, epoch: number): Promise<void> | undefined {
+  #applyRest(reader: ItemReader, entry: LogEntry, onPause: () => void): Promise<void> | undefined {
     const { clock, view } = this.#context;
     const { key, value } = reader;
+    const { epoch, items } = entry;
     const keyspace = view.keyspace(key.keyspace);
     let reads: Promise<unknown>[] | undefined;
+    const countMax = items.length > LARGE_ENTRY_BYTES ? STEP_OBJECTS.large : STEP_OBJECTS.batch;
     for (let count = 0; reader.next(); count++) {
       // If the slot has moved away since, its new replicas have received the object from the
       // leader.
@@ -44,9 +52,12 @@ export class Applier {
         const merging = this.#merge(reader);
         if (merging !== undefined) (reads ??= []).push(merging);
       }
-      if (count < STEP_OBJECTS) continue;
+      if (count < countMax) continue;
       const pause = sleep(clock, 0);
-      return Promise.all([pause, ...(reads ?? [])]).then(() => this.#applyRest(reader, epoch));
+      return Promise.all([pause, ...(reads ?? [])]).then(() => {
+        onPause();
+        return this.#applyRest(reader, entry, onPause);
+      });
     }
     return reads && Promise.all(reads).then(() => undefined);
   }

@@ -222,9 +222,10 @@ export class Driver {
       this.step(group, { kind: 'applied', position });
       group.leadership?.onApplied();
     };
+    const onPause = () => this.step(group, { kind: 'apply-paused' });
     try {
       for (const entry of entries) {
-        const applying = this.#applier.apply(group.id.keyspace, entry);
+        const applying = this.#applier.apply(group.id.keyspace, entry, onPause);
         if (applying !== undefined) {
           void applying
             .then(() => noteApplied(entry))
