@@ -4,6 +4,7 @@
 import { equal } from 'node:assert/strict';
 import { ByteReader } from '../../src/base/bytes.ts';
 import type { Edit } from '../../src/datatypes/strings/edit.ts';
+import type { Host } from '../../src/host/host.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DISK_STATES_BYTES } from '../../src/protocol/disk-state.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
@@ -24,9 +25,13 @@ export async function startLedGroup(
   storage: EngineOptions = {},
 ) {
   const world = new SimWorld(1);
+  const hosts = new Map<string, Host>();
   const cluster = new SimCluster(world, size, {
     ...{ storage, keyspaces: [definition], antiEntropyMs: 3_600_000 },
-    onStart: registerRunner,
+    onStart: (node, name, host) => {
+      hosts.set(name, host);
+      return registerRunner(node, name, host);
+    },
   });
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   await world.runUntil(() => cluster.isRebuilt());
@@ -51,7 +56,7 @@ export async function startLedGroup(
   };
   equal(await append('n1', '0'), 'ok');
   await world.runFor(200);
-  return { world, cluster, node, edit, append, read, whenDown, restart };
+  return { world, cluster, hosts, node, edit, append, read, whenDown, restart };
 }
 
 export function requestsIn(frame: Buffer): Request[] {

@@ -60,6 +60,24 @@ export const LOCK_MUTANTS: readonly Mutant[] = [
     becomes: 'const distance = 0;',
   },
   {
+    name: 'a large transaction keeps positions that a batch has taken',
+    file: `${LEADER}/executor.ts`,
+    text: 'if (this.#lastUsedPosition > gapEnd)',
+    becomes: 'if (false)',
+  },
+  {
+    name: 'batches wait while a large transaction is renumbered',
+    file: `${LEADER}/executor.ts`,
+    text: 'this.#lastUsedPosition + writeSet.renumberingGap',
+    becomes: 'this.#lastUsedPosition',
+  },
+  {
+    name: 'a follower confirms no entry while it applies a large entry',
+    file: `${LEADER}/apply.ts`,
+    text: 'onPause();',
+    becomes: '',
+  },
+  {
     name: 'a pipelined command overtakes a deferred command',
     file: `${LEADER}/router.ts`,
     text: 'queue.deferredSinceMs !== undefined || (isDeferred && !queue.isIdle)',

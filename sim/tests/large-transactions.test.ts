@@ -24,7 +24,13 @@ async function begin(definition = DEFAULT_KEYSPACE) {
     return kind === 'executed' ? seen : kind;
   };
   const apartCount = () => group.node('n1').metrics().log.largeTransactions;
-  return { ...group, order, run, apartCount };
+  const tokenOf = async (key: string) => {
+    const found = await group.world.settle(
+      group.node('n2').get({ keyspace, key: Buffer.from(key) }),
+    );
+    return found.kind === 'found' ? (found.receipt.token as number) : Number.NaN;
+  };
+  return { ...group, order, run, apartCount, tokenOf };
 }
 
 for (const name of ['n1', 'n2']) {
@@ -52,11 +58,7 @@ for (const name of ['n1', 'n2']) {
 }
 
 test('a large transaction is logged above the entries that have overtaken it', async () => {
-  const { world, node, run, read } = await begin({ ...LINEAR, number: keyspace });
-  const tokenOf = async (key: string) => {
-    const found = await world.settle(node('n2').get({ keyspace, key: Buffer.from(key) }));
-    return found.kind === 'found' ? (found.receipt.token as number) : Number.NaN;
-  };
+  const { world, run, read, tokenOf } = await begin({ ...LINEAR, number: keyspace });
   const large = run('n2', 'large', [['k', 'large'], 1_000]);
   await world.runFor(200);
   await world.settle(run('n3', 'other', [['during', 'x']]));
@@ -65,6 +67,42 @@ test('a large transaction is logged above the entries that have overtaken it', a
   const tokens = [await tokenOf('during'), await tokenOf('k'), await tokenOf('after')];
   deepEqual(tokens, [tokens[0], tokens[0]! + 1, tokens[0]! + 2]);
   equal(await read('n3'), 'large');
+});
+
+test('a large transaction is renumbered again if a batch has taken its positions', async () => {
+  const { world, run, apartCount, tokenOf } = await begin({ ...LINEAR, number: keyspace });
+  for (const to of ['n2', 'n3']) world.network.setLink('n1', to, { delayMsMin: 100 });
+  const large = run('n1', 'large', [['k', 'large'], 200]);
+  await world.runUntil(() => apartCount() === 1);
+  await world.runFor(170);
+  // The check of this batch is under way when the large transaction is renumbered.
+  await world.settle(Promise.all([large, run('n1', 'other', [['during', 'x']])]));
+  equal(await tokenOf('k'), (await tokenOf('during')) + 1);
+});
+
+test('other commands go on while a large entry is renumbered and applied', async () => {
+  const { world, hosts, run } = await begin();
+  // A step of long work takes no simulated time, so the pause after it is lengthened instead.
+  let steps = 0;
+  for (const [name, { clock }] of hosts) {
+    const after = clock.after.bind(clock);
+    clock.after = (ms, callback) => {
+      if (ms === 0 && name === 'n1') steps += 1;
+      return after(ms === 0 ? 10 : ms, callback);
+    };
+  }
+  const value = 'v'.repeat(200);
+  const writes = Array.from({ length: 10_000 }, (_, at) => [`{k}${at}`, value] as const);
+  const large = run('n1', 'large', [100, ...writes]);
+  await world.runFor(100);
+  let longest = 0;
+  for (const endMs = world.nowMs + 600; world.nowMs < endMs; await world.runFor(10)) {
+    const before = steps;
+    await world.settle(run('n2', 'other', [['other', 'x']]));
+    longest = Math.max(longest, steps - before);
+  }
+  equal((await large).length, writes.length);
+  ok(steps >= 25 && longest <= 3, `a command has waited for ${longest} of ${steps} steps`);
 });
 
 test('a batch is not logged if a large transaction has taken its key meanwhile', async () => {
@@ -143,9 +181,9 @@ test('a large transaction does not find a key that an earlier one has found expi
   await whenDown('n1', 'n3');
   const change = { kind: 'put', value: KEY, expiresAt: node('n1').wallMs() + 300 } as const;
   await world.settle(node('n1').write({ keyspace, key: KEY, change }));
-  const large = run('n1', 'large', [500, ['k'], ['mark']]);
+  const large = run('n1', 'large', [500, ['k'], ['{k}mark']]);
   await world.runFor(400);
-  const small = await world.settle(run('n1', 'small', [['k'], ['mark', 'small']]));
+  const small = await world.settle(run('n1', 'small', [['k'], ['{k}mark', 'small']]));
   deepEqual(small, ['missing', 'missing']);
   deepEqual(await world.settle(large), ['missing', 'small']);
 });

@@ -51,8 +51,11 @@ export interface Written {
 /** The writes of one batch, by nameOfKey(). */
 export type Writes = ReadonlyMap<string, Written>;
 
+/** The writes of one entry, with their final positions. */
+export type LoggedWrites = Pick<Writes, 'get'>;
+
 /** The writes of the entries that are not applied yet, the newest first. It never changes. */
-export type Overlay = readonly { readonly position: number; readonly writes: Writes }[];
+export type Overlay = readonly { readonly position: number; readonly writes: LoggedWrites }[];
 
 export interface KeyRead {
   readonly at: KeyAt;
@@ -197,6 +200,11 @@ export class BatchReads {
   /** Returns the key if the batch has begun to read it. */
   find(name: string): KeyRead | undefined {
     return this.#keys.get(name);
+  }
+
+  /** Forgets the keys. A large transaction has many, and is kept until all members apply it. */
+  release(): void {
+    this.#keys.clear();
   }
 
   /** Makes load() wait for the promise, which must not reject. */

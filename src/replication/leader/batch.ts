@@ -49,7 +49,7 @@ import type { RememberedReplies } from './remembered-replies.ts';
 import type { ReplyFinder } from './reply-lookup.ts';
 import { TransactionExecution, type TransactionSetting } from './transaction-execution.ts';
 import { type Waiters, Wakeups } from './waiters.ts';
-import { type CollectionIds, WriteSet } from './write-set.ts';
+import { type CollectionIds, type EncodedWrites, WriteSet } from './write-set.ts';
 
 /** A batch takes no further proposal once it has written or read this much. */
 const BATCH_BYTES = 1024 * 1024;
@@ -112,7 +112,10 @@ export interface Apart {
    * Gives the write set its place in the log, and calls `log` there if `isValid` still holds.
    * Resolves with whether it has done so.
    */
-  commit(writeSet: WriteSet, steps: { isValid(): boolean; log(): void }): Promise<boolean>;
+  commit(
+    writeSet: WriteSet,
+    steps: { isValid(): boolean; log(entry: EncodedWrites): void },
+  ): Promise<boolean>;
 }
 
 export interface ExecutedProposal {
@@ -123,8 +126,12 @@ export interface ExecutedProposal {
   readonly slots: ReadonlySet<Slot> | undefined;
 }
 
-/** What the executor does with a write set that is complete and checked. */
-export type LogWriteSet = (writeSet: WriteSet, executed: readonly ExecutedProposal[]) => void;
+/** A write set that is complete and checked, and that the executor logs. */
+export interface CheckedBatch {
+  readonly writeSet: WriteSet;
+  readonly entry: EncodedWrites;
+  readonly executed: readonly ExecutedProposal[];
+}
 
 /**
  * `outranked`: the data or a barrier requires positions above `Batch.requiredPosition`.
@@ -190,7 +197,7 @@ export class Batch {
   }
 
   /** Runs the proposals, and calls `log` in the same tick in which it has last validated them. */
-  async run(log: LogWriteSet): Promise<BatchEnd> {
+  async run(log: (checked: CheckedBatch) => void): Promise<BatchEnd> {
     const { apart, checker, group, term } = this.#setting;
     const { reruns } = this.#dependencies.counters;
     const reads = this.#reads;
@@ -229,15 +236,15 @@ export class Batch {
         if (apart === undefined) continue;
         return 'interrupted';
       }
-      const logChecked = () => {
+      const logChecked = (entry: EncodedWrites) => {
         assert(!reads.hasUnchecked, 'a majority has checked every key that a command has read');
         assert(
           reads.highestPosition <= lastOf(group.log),
           'the data has no position beyond the log',
         );
-        log(writeSet, executed);
+        log({ writeSet, entry, executed });
       };
-      if (apart === undefined) logChecked();
+      if (apart === undefined) logChecked(writeSet.encode());
       else if (!(await apart.commit(writeSet, { isValid, log: logChecked }))) return 'interrupted';
       return 'logged';
     }
@@ -251,6 +258,7 @@ export class Batch {
   /** Records that the batch's entry is in the log. */
   noteLogged(): void {
     for (const slot of this.#slots) this.#setting.cleanSlots.add(slot);
+    if (this.#setting.apart !== undefined) this.#reads.release();
   }
 
   /**

@@ -33,10 +33,11 @@ import {
   Batch,
   type BatchDependencies,
   type BatchEnd,
+  type CheckedBatch,
   type ExecutedProposal,
 } from './batch.ts';
 import { BatchPacer } from './batch-pacer.ts';
-import type { Overlay } from './batch-reads.ts';
+import type { Overlay, Written } from './batch-reads.ts';
 import { Checker } from './check.ts';
 import { encodeReplies, highestOf, lookupOf } from './entry-replies.ts';
 import type { Group, Leadership } from './group.ts';
@@ -55,8 +56,6 @@ import type { CollectionIds, WriteSet } from './write-set.ts';
 const BATCH_PROPOSALS_MAX = 1_024;
 /** A batch begins only while fewer entries than this are uncommitted. Meanwhile the queue grows. */
 const UNCOMMITTED_MAX = 2;
-/** A large transaction is renumbered for this long before the node's other work gets a tick. */
-const RENUMBER_MS = 20;
 const UNTRUSTED = {
   kind: 'failed',
   error: new KvorumError(
@@ -313,7 +312,7 @@ export class Executor implements Leadership {
     if (proceed !== undefined) return proceed();
     const batch = this.#newBatch(this.#queue.splice(0, this.#batchProposals), diskFull);
     this.#batch = batch;
-    const end = await batch.run((writeSet, executed) => this.#log(batch, writeSet, executed));
+    const end = await batch.run((checked) => this.#log(batch, checked));
     this.#batch = undefined;
     this.#pacer.noteBatch(batch);
     const isWasteful = batch.hasLoaded && batch.left.length > 0;
@@ -381,9 +380,9 @@ export class Executor implements Leadership {
     );
     this.#dependencies.counters.largeTransactions += 1;
     this.#apart.add(batch);
-    const end = await batch.run((writeSet, executed) => {
+    const end = await batch.run((checked) => {
       this.#apart.delete(batch);
-      this.#log(batch, writeSet, executed);
+      this.#log(batch, checked);
     });
     this.#apart.delete(batch);
     // The proposal may have gone to another leader.
@@ -409,16 +408,21 @@ export class Executor implements Leadership {
         for (const proposal of batch.proposals) proposal.finish({ kind: 'failed', error });
       return false;
     }
+    const renumber = async (last: number) => {
+      const steps = writeSet.renumber(last);
+      for (let step = steps.next(); ; step = steps.next()) {
+        if (step.done) return step.value;
+        await sleep(clock, 0);
+      }
+    };
+    // Other batches go on meanwhile, in the gap. They wait only if the gap turns out too small.
+    const gapEnd = this.#lastUsedPosition + writeSet.renumberingGap;
+    let encoded = await renumber(gapEnd);
     let isLogged = false;
     await betweenBatches(async () => {
-      let sinceMs = clock.monotonicMs();
-      for (const _ of writeSet.renumber(this.#lastUsedPosition)) {
-        if (clock.monotonicMs() - sinceMs < RENUMBER_MS) continue;
-        await sleep(clock, 0);
-        sinceMs = clock.monotonicMs();
-      }
+      if (this.#lastUsedPosition > gapEnd) encoded = await renumber(this.#lastUsedPosition);
       isLogged = isValid();
-      if (isLogged) log();
+      if (isLogged) log(encoded);
     });
     return isLogged;
   }
@@ -464,7 +468,7 @@ export class Executor implements Leadership {
     return new KvorumError('DISK_FULL', 'too few replicas of the key have free disk space', fix);
   }
 
-  #log(batch: Batch, writeSet: WriteSet, executed: readonly ExecutedProposal[]): void {
+  #log(batch: Batch, { writeSet, entry, executed }: CheckedBatch): void {
     const { counters, replies } = this.#dependencies;
     const group = this.#group;
     let marker: Attempt | undefined;
@@ -481,8 +485,8 @@ export class Executor implements Leadership {
     });
     const hasEntry = writeSet.writes.size > 0 || hasBarrier;
     if (hasEntry) {
-      const position = Math.max(writeSet.position, lastOf(group.log) + 1);
-      const items = writeSet.encode();
+      const position = Math.max(entry.position, lastOf(group.log) + 1);
+      const { items, writes } = entry;
       marker = replies.newAttempt();
       const encoded = encodeReplies(executed, { itemBytes: items.length, marker });
       try {
@@ -500,9 +504,9 @@ export class Executor implements Leadership {
         if (!isStalled) void this.retire(error.message);
         return;
       }
-      this.#overlay = [{ position, writes: writeSet.writes }, ...this.#overlay];
-      writeSet.writes.forEach((written, name) => {
-        if (isPage(written.at)) this.#pages.set(name, written);
+      this.#overlay = [{ position, writes }, ...this.#overlay];
+      writeSet.writes.forEach(({ at }, name) => {
+        if (isPage(at)) this.#pages.set(name, writes.get(name) as Written);
       });
     }
     batch.noteLogged();

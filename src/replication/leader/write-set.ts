@@ -52,6 +52,7 @@ import {
 import {
   type BatchReads,
   type KeyRead,
+  type LoggedWrites,
   nameOfKey,
   type Writes,
   type Written,
@@ -78,11 +79,19 @@ const PAGE_NOT_LOADED = new KvorumError('OVERLOADED', 'a page is on disk', 'Retr
 /** Ends a command that the leader runs again later, so no client sees this error either. */
 const POSTPONED = new KvorumError('OVERLOADED', 'the command has to wait', 'Retry the request.');
 /** Number of objects that are renumbered in one step. */
-const STEP_OBJECTS = 256;
+const STEP_OBJECTS = 1_024;
 
 /** The highest id that a leader has given to a collection, also in runs that were not logged. */
 export interface CollectionIds {
   last: number;
+}
+
+/** A write set as it is logged. */
+export interface EncodedWrites {
+  /** The position of the last write. */
+  readonly position: number;
+  readonly items: Buffer;
+  readonly writes: LoggedWrites;
 }
 
 export interface WriteSetOptions {
@@ -427,22 +436,34 @@ export class WriteSet implements Author {
     for (const name of names) this.#put(name, undefined);
   }
 
-  /** Replaces the provisional positions of a large transaction with the positions after `last`. */
-  *renumber(last: number): Steps<void> {
+  /** The number of positions that other batches may need between the steps of renumber(). */
+  get renumberingGap(): number {
+    return this.#writes.size - (this.#writes.size % STEP_OBJECTS);
+  }
+
+  /**
+   * Returns the entry of a large transaction, with the positions after `last` in place of its
+   * provisional positions. It keeps no second copy of the objects, because the garbage collection
+   * for so many objects would stop the node.
+   */
+  *renumber(last: number): Steps<EncodedWrites> {
     const distance = this.#readableMax - last;
     const renumbering = this.#renumbering((position) => position - distance);
-    this.position -= distance;
+    const w = new ByteWriter(this.bytes);
     let count = 0;
-    for (const [name, written] of this.#writes) {
-      const object = renumbered(written.object, renumbering);
-      this.#writes.set(name, writtenKey(written.at, object, encodeObject(object)));
+    for (const { at, object } of this.#writes.values()) {
+      writeObjectItem(w, at, renumbered(object, renumbering));
       if (++count % STEP_OBJECTS === 0) yield;
     }
+    const writes = renumberedWrites(this.#writes, renumbering);
+    return { position: this.position - distance, items: w.view(), writes };
   }
 
   #renumbering(finalOf: Renumbering['finalOf']): Renumbering {
+    // The result outlives the write set, and must not keep it in memory.
+    const readableMax = this.#readableMax;
     return {
-      finalOf: (position) => (position > this.#readableMax ? finalOf(position) : position),
+      finalOf: (position) => (position > readableMax ? finalOf(position) : position),
       hasTimes: this.keyspace.isLinearizable,
     };
   }
@@ -483,14 +504,14 @@ export class WriteSet implements Author {
     this.#record(read.name, writtenKey(read.at, object, encoded));
   }
 
-  /** Returns the items of the entry. */
-  encode(): Buffer {
+  /** Returns the entry of a write set whose positions are final. */
+  encode(): EncodedWrites {
     const w = new ByteWriter(this.bytes);
     for (const { at, encoded, object } of this.#writes.values()) {
       if (encoded === undefined) writeObjectItem(w, at, object);
       else writeItem(w, at.slot, at.key, encoded);
     }
-    return w.view();
+    return { position: this.position, items: w.view(), writes: this.#writes };
   }
 
   #read(slot: Slot, key: Buffer, isClaimed = true): KeyRead {
@@ -679,6 +700,18 @@ function writtenKey(
   bytes = encoded?.length ?? 0,
 ): Written {
   return { at, object, encoded, bytes, isNew: false, checkpoint: 0 };
+}
+
+/** Renumbers an object only when it is looked up. */
+function renumberedWrites(writes: Writes, renumbering: Renumbering): LoggedWrites {
+  return {
+    get(name) {
+      const written = writes.get(name);
+      if (written === undefined) return undefined;
+      const { at, bytes, object } = written;
+      return writtenKey(at, renumbered(object, renumbering), undefined, bytes);
+    },
+  };
 }
 
 function sizeOf(written: Written | undefined): number {
