@@ -14,7 +14,7 @@ import { QueueScenario } from './test-queue-scenario.ts';
 
 const s = await QueueScenario.start();
 
-test('a batch decodes the head of a collection once, and logs the head and a page once', async (t) => {
+test('a batch decodes a head once, and logs the head and a page once', async (t) => {
   const fields = Array.from({ length: 200 }, (_, at) => [`f${at}`, 'v'.repeat(20)]);
   await s.send('n1', 'HSET', 'hash', 'n', '0', ...fields.flat());
   const client = await s.connect('n1', 'PING');
@@ -29,7 +29,7 @@ test('a batch decodes the head of a collection once, and logs the head and a pag
 
   const logged = { heads: 0, pages: 0 };
   for (const { result } of entries.calls) {
-    for (const items = new ItemReader(0 as KeyspaceNumber, result as Buffer); items.next(); ) {
+    for (const items = new ItemReader(0 as KeyspaceNumber, result!.items); items.next(); ) {
       logged[isPageSpan(items.key) ? 'pages' : 'heads'] += 1;
     }
   }

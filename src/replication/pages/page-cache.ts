@@ -17,7 +17,7 @@ import { positionIn } from '../../causality/position.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
-import type { MemoryBudget } from '../../storage/memory-budget.ts';
+import type { MemoryBudget } from '../../storage/engine.ts';
 import { bytesOfPage } from './anchor.ts';
 
 /** The fraction of the memory budget for each of the two generations. */
