@@ -43,6 +43,7 @@ export class Meter {
       wallMs: () => clock.wallMs(),
       wallUs: () => clock.wallUs(),
       busyMs: () => this.busyMs,
+      cpuMs: () => this.busyMs,
       after: (ms, run) => clock.after(ms, late(run)),
       about: (ms, run) => clock.about(ms, late(run)),
       atTickEnd: (run) => clock.atTickEnd(run),

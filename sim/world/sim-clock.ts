@@ -108,6 +108,11 @@ export class SimClock implements Clock {
     return this.#quartz.busyMs();
   }
 
+  /** A simulated node has its processor to itself. */
+  cpuMs(): number {
+    return this.busyMs();
+  }
+
   after(ms: number, run: () => void): Timer {
     return new SimTimer(ms, run, this, this.#quartz, this.#process);
   }

@@ -41,6 +41,11 @@ export interface Clock {
    * The difference over a period gives the node's utilization.
    */
   busyMs(): number;
+  /**
+   * Returns the milliseconds of processor time that this thread has used, since an arbitrary start.
+   * Unlike busy time, it leaves out the time that other processes took. A call is a system call.
+   */
+  cpuMs(): number;
   /** Calls `run` once, after at least `ms` milliseconds, and never synchronously. */
   after(ms: number, run: () => void): Timer;
   /**

@@ -26,6 +26,10 @@ export function nodeClock(): Clock {
     wallMs: () => Date.now(),
     wallUs: withDistinctTimes(microsecondWallClock()),
     busyMs: () => performance.eventLoopUtilization().active,
+    cpuMs() {
+      const { user, system } = process.threadCpuUsage();
+      return (user + system) / 1_000;
+    },
     after: (ms, run) => new NodeTimer(ms, run),
     about: (ms, run) =>
       ms < ROUNDING_STEP_MS ? new NodeTimer(ms, run) : joinRound(rounds, ms, run),

@@ -1,5 +1,5 @@
 import { equal, throws } from 'node:assert/strict';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { shown, TestConnection } from '../../../test/support/server/test-connection.ts';
 import { TestStore } from '../../../test/support/server/test-store.ts';
 import { nodeClock } from '../../host/node-clock.ts';
@@ -18,12 +18,10 @@ test('lua-time-limit raises the time limit of scripts, but does not lower it', a
   }
 });
 
-function slicedScript(t: TestContext) {
+function slicedScript() {
   const time = { nowMs: 0, cpuMs: 0 };
-  t.mock.method(process, 'threadCpuUsage', (before?: NodeJS.CpuUsage) => {
-    return { user: 1_000 * time.cpuMs - (before?.user ?? 0), system: 0 };
-  });
-  const slow = new SlowScripts({ ...nodeClock(), monotonicMs: () => time.nowMs });
+  const clock = { ...nodeClock(), monotonicMs: () => time.nowMs, cpuMs: () => time.cpuMs };
+  const slow = new SlowScripts(clock);
   slow.limitMs = 20_000;
   const script = slow.addSliced({} as RunningJob['job']);
   const run = (passedMs: number, cpuMs: number) => {
@@ -41,8 +39,8 @@ function slicedScript(t: TestContext) {
   return { time, script, run, expectStop };
 }
 
-test('a script is stopped when it has run for longer than the limit', (t) => {
-  const { time, script, run, expectStop } = slicedScript(t);
+test('a script is stopped when it has run for longer than the limit', () => {
+  const { time, script, run, expectStop } = slicedScript();
   run(10_000, 10_000);
   // Other clients are served, and then other processes take half of the processor.
   time.nowMs += 15_000;
@@ -53,8 +51,8 @@ test('a script is stopped when it has run for longer than the limit', (t) => {
   expectStop();
 });
 
-test('a script that mostly waits is stopped a minute after the limit', (t) => {
-  const { time, script, expectStop } = slicedScript(t);
+test('a script that mostly waits is stopped a minute after the limit', () => {
+  const { time, script, expectStop } = slicedScript();
   time.nowMs = 80_000;
   script.check();
   time.nowMs += 1;

@@ -131,13 +131,11 @@ class RunTime {
 
   /** Calls `work`, and counts the time of its synchronous part. */
   charge<Result>(work: () => Result): Result {
-    const [sinceMs, usage] = [this.#clock.monotonicMs(), process.threadCpuUsage()];
+    const sinceMs = this.#clock.cpuMs();
     try {
       return work();
     } finally {
-      // In the simulator, work takes no time.
-      const passedMs = this.#clock.monotonicMs() - sinceMs;
-      this.#usedMs += Math.min(passedMs, millisOf(process.threadCpuUsage(usage)));
+      this.#usedMs += this.#clock.cpuMs() - sinceMs;
     }
   }
 }

@@ -12,6 +12,10 @@ class LateClock implements Clock {
     return this.#nowMs;
   }
 
+  cpuMs(): number {
+    return 0;
+  }
+
   busyMs(): number {
     return 0;
   }

@@ -99,6 +99,15 @@ const guarantees: Record<string, (clock: Clock) => Promise<void>> = {
     ok(busyMs >= 0 && busyMs <= passedMs + 1, `${busyMs} of ${passedMs} ms`);
   },
 
+  'processor time never decreases and never exceeds the elapsed time': async (clock) => {
+    const [fromMs, cpuFromMs] = [clock.monotonicMs(), clock.cpuMs()];
+    await new Promise<void>((resolve) => clock.after(25, resolve));
+    const cpuMs = clock.cpuMs() - cpuFromMs;
+    const passedMs = clock.monotonicMs() - fromMs;
+    // The kernel may account a thread's time only at its timer ticks, which are up to 10 ms apart.
+    ok(cpuMs >= 0 && cpuMs <= passedMs + 10, `${cpuMs} of ${passedMs} ms`);
+  },
+
   'times in microseconds are distinct, and agree with the milliseconds': async (clock) => {
     const fromMs = clock.wallMs();
     const times = Array.from({ length: 500 }, () => clock.wallUs());

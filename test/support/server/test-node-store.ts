@@ -183,6 +183,7 @@ function withWallTime(clock: Clock, wallMs: () => number): Clock {
     wallUs: () => clock.wallUs(),
     monotonicMs: () => clock.monotonicMs(),
     busyMs: () => clock.busyMs(),
+    cpuMs: () => clock.cpuMs(),
     after: (ms, run) => clock.after(ms, run),
     about: (ms, run) => clock.about(ms, run),
     atTickEnd: (run) => clock.atTickEnd(run),
