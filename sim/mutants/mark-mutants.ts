@@ -49,7 +49,7 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica stores a write of a marked key at once',
     file: 'src/replication/responder.ts',
-    text: 'this.#context.replica.marks.whenApplied(request, { sender })',
+    text: 'this.#context.replica.marks.whenApplied(request, { sender, isWrite: true })',
     becomes: 'undefined',
   },
   {
@@ -67,8 +67,8 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a rebuild compares marked copies',
     file: 'src/replication/responder.ts',
-    text: "      case 'count-keys':\n      case 'compare-digests':",
-    becomes: "      case 'count-keys':",
+    text: 'return this.#whenComparable(request, view.memberNumbered(senderNode));',
+    becomes: 'return undefined;',
   },
   {
     name: 'a member marks no keys after a restart',
@@ -85,7 +85,7 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a barrier ends no marks',
     file: 'src/replication/replica/key-marks.ts',
-    text: 'if (mark.entry.position <= settled) this.#remove(mark);',
+    text: 'if (mark.entry.position <= settled) this.#drop(mark);',
     becomes: '',
   },
   {
@@ -99,5 +99,53 @@ export const MARK_MUTANTS: readonly Mutant[] = [
     file: 'src/replication/leader/required-copies.ts',
     text: 'group.majority - others.length >= share.needed',
     becomes: 'true',
+  },
+  {
+    name: 'a comparison outlasts its topology behind a mark',
+    file: 'src/replication/responder.ts',
+    text: 'if (view.epoch !== epoch) throw TOPOLOGY_CHANGED;',
+    becomes: '',
+  },
+  {
+    name: 'a replica without a majority ignores its marks for a coordinator with a majority',
+    file: 'src/replication/replica/key-marks.ts',
+    text: ' && !this.#needsMajority(each, options)',
+    becomes: '',
+  },
+  {
+    name: 'a read goes on after its coordinator has dropped a mark',
+    file: 'src/replication/quorum/quorum-reader.ts',
+    text: 'this.isOutdated = replica.marks.isDropped(at);',
+    becomes: '',
+  },
+  {
+    name: 'a replica vouches for the version of a key with a dropped mark',
+    file: 'src/replication/responder.ts',
+    text: ' || replica.marks.isDropped(at, version?.context)',
+    becomes: '',
+  },
+  {
+    name: 'a replica vouches for its listing despite a dropped mark',
+    file: 'src/replication/responder.ts',
+    text: 'this.#context.replica.marks.isAnyDropped(request.keyspace)',
+    becomes: 'false',
+  },
+  {
+    name: 'a replica compares its digests despite a dropped mark',
+    file: 'src/replication/responder.ts',
+    text: ', includesDropped: true',
+    becomes: '',
+  },
+  {
+    name: 'a replica stores a write of a key with a dropped mark without a read',
+    file: 'src/replication/responder.ts',
+    text: ' && !replica.marks.isDropped(request)',
+    becomes: '',
+  },
+  {
+    name: 'a member forgets the marks of the entries that it skips',
+    file: 'src/replication/leader/driver.ts',
+    text: 'marks.skip(group);',
+    becomes: 'void marks;',
   },
 ];

@@ -215,20 +215,20 @@ test('fencing tokens are greater than the timestamps of values from before the l
 });
 
 test('a migration waits for the unsettled entries of its groups', async () => {
-  const { world, cluster, edit, read } = await startLedGroup();
+  const { world, cluster, node, edit, read } = await startLedGroup();
   // The followers get the entry, so that every later leader has it, but never learn its fate.
-  let comparisons = 0;
-  const heal = loseRequests(world, (each, from) => {
-    if (each.kind === 'compare-digests' && from === 'n4') comparisons += 1;
+  const heal = loseRequests(world, (each) => {
     return each.kind === 'log-append' && each.entries.every(({ items }) => items.length === 0);
   });
   void edit('n1', 'append', '1');
   ok(await world.settle(cluster.join('n4')));
   await world.runUntil(() => cluster.topology.placement.moving !== undefined, 60_000);
-  comparisons = 0;
   await world.runFor(8_000);
-  // Marks would hold up a comparison too, but members of release 13e39e46 have none.
-  equal(comparisons, 0, 'the newcomer has begun to take its slots over');
+  // Marks would hold up the next stage too, but members of release 13e39e46 have none.
+  const { health } = node('n4').metrics();
+  for (const name of ['n1', 'n2', 'n3']) {
+    ok((health.get(name)?.epoch as number) < cluster.topology.epoch, `${name} reports the epoch`);
+  }
   const stages = cluster.topology.placement.moving?.stages;
   notEqual(stages, undefined);
   ok(stages?.every((stage) => stage <= FILLING));

@@ -2,16 +2,19 @@
 // (src/raft/visibility.ts). The tests count what a command costs, and try each way to observe a
 // copy.
 
-import { deepEqual, equal, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ByteReader } from '../../src/base/bytes.ts';
 import { ReplyError } from '../../src/client/reply-parser.ts';
 import type { Node } from '../../src/node/node.ts';
 import { CAPABILITIES, CAPABILITY_BYTES } from '../../src/protocol/capabilities.ts';
 import { DEFAULT_KEYSPACE, PRESETS } from '../../src/protocol/keyspace.ts';
-import { readHeader, readMessage } from '../../src/protocol/wire.ts';
+import type { Reply, Request } from '../../src/protocol/messages.ts';
+import { readHeader } from '../../src/protocol/wire.ts';
+import { slotOf } from '../../src/ring/slot.ts';
 import { withLibraries } from '../../src/topology/steps.ts';
-import { LATEST as keyspace } from '../cluster/cluster.ts';
+import { nodeNumberOf } from '../../src/topology/topology.ts';
+import { LATEST as keyspace, type SimCluster } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { KEY as key, loseRequests, requestsIn, startLedGroup } from '../cluster/led-group.ts';
 import { transact } from '../cluster/test-transactions.ts';
@@ -195,8 +198,8 @@ test('without a majority, a marked key is served after a bounded wait', async ()
 });
 
 /** Of five members, only n3 survives with an acknowledged entry, and it then hears nobody. */
-async function isolateLastWitness() {
-  const fixture = await startLedGroup(5, { ...DEFAULT_KEYSPACE, ...PRESETS.quorum(5) });
+async function isolateLastWitness(r = 3) {
+  const fixture = await startLedGroup(5, { ...DEFAULT_KEYSPACE, ...PRESETS.quorum(5), r });
   const { cluster, edit, whenDown, world } = fixture;
   const stop = loseRequests(world, (request, _from, to) => {
     return request.kind === 'log-append' && (to > 'n3' || request.entries.length === 0);
@@ -214,54 +217,144 @@ async function isolateLastWitness() {
 test('a mark holds while the coordinator sees a majority that the replica does not', async () => {
   const { cluster, read, world } = await isolateLastWitness();
   const { network } = world;
-  // n3 learns neither from n4 nor from the gossip of n5 that n4 is alive.
-  network.onFrame = (from, to, frame) => {
-    if (to !== 'n3') return;
-    const r = new ByteReader(frame);
-    readHeader(r);
-    const isLost = from === 'n4' || (r.left > 0 && readMessage(r).kind === 'gossip');
-    network.setLink(from, to, { lossChance: Number(isLost) });
-  };
   network.rejoin('n3');
-  await world.runFor(3_000);
+  network.partition(['n3'], ['n4']);
+  // Gossip through n5 shows that n4 is alive, until too many requests to it have failed.
+  const stop = loseRequests(world, ({ kind }) => kind === 'log-vote');
+  await world.runFor(10_000);
   deepEqual([cluster.wouldSendTo('n5', 'n3'), cluster.wouldSendTo('n3', 'n4')], [true, false]);
+  stop();
   equal(await read('n5'), 'no-answer');
-  network.onFrame = undefined;
   network.healAll();
   await world.runFor(3_000);
   equal(await read('n5'), '01');
 });
 
-test('a replica serves a marked key to a coordinator that sees no majority either', async () => {
-  const { cluster, node, whenDown, world } = await isolateLastWitness();
+test('a replica serves a marked key without a majority if R needs none', async () => {
+  const { cluster, read, whenDown, world } = await isolateLastWitness(2);
   cluster.crash('n4');
   await whenDown('n5', 'n4');
   world.network.rejoin('n3');
   await world.runFor(3_000);
-  equal((await world.settle(node('n5').get({ keyspace, key, r: 2 }))).kind, 'found');
+  equal(await read('n5'), '0');
 });
 
 test('a comparison that has waited for a mark is refused in a later topology', async () => {
   const { world, cluster, node, edit } = await startLedGroup();
+  const addLibrary = (name: string) => {
+    return node('n2').changeTopology((each) => withLibraries(each, (all) => [...all, name]));
+  };
+  // The first change needs all members.
+  await world.settle(addLibrary('first'));
   cluster.crash('n3');
   const stop = loseRequests(world, (request) => {
     return request.kind === 'log-vote' || (request.kind === 'log-append' && !request.entries[0]);
   });
   equal(await world.settle(edit('n1', 'append', '1')), 'ok');
-  const n3 = new FakePeer(world, cluster, 'n3');
-  const request = { kind: 'compare-digests', keyspace, from: 3, nodes: [] } as const;
-  await world.settle(n3.send('n2', { kind: 'request', requestId: 1, request }));
+  const comparing = impersonate(world, cluster, 'n3')(comparisonBy(cluster, 'n3'));
+  await world.runFor(20);
   const { epoch } = node('n2').topology;
-  void node('n2').changeTopology((topology) => withLibraries(topology, () => ['library']));
+  void addLibrary('second');
   await world.runUntil(() => node('n2').topology.epoch > epoch);
-  equal(n3.replies.length, 0);
   stop();
-  await world.runUntil(() => n3.replies.length > 0);
-  deepEqual(
-    n3.replies.map((reply) => (reply.kind === 'refused' ? reply.code : reply.kind)),
-    ['NOT_ENOUGH_REPLICAS'],
-  );
+  const reply = await world.settle(comparing);
+  match(reply.kind === 'refused' ? reply.why : reply.kind, /topology changed/);
 });
+
+/** Returns a function that sends a request to n2 in the name of a member that is down. */
+function impersonate(world: SimWorld, cluster: SimCluster, name: string) {
+  const peer = new FakePeer(world, cluster, name);
+  return async (request: Request): Promise<Reply> => {
+    const requestId = peer.replies.length;
+    await peer.send('n2', { kind: 'request', requestId, request });
+    while (peer.replies.length === requestId) await world.sleep(1);
+    return peer.replies[requestId] as Reply;
+  };
+}
+
+function comparisonBy(cluster: SimCluster, name: string): Request {
+  return { kind: 'compare-digests', keyspace, from: nodeNumberOf(cluster.idOf(name)), nodes: [] };
+}
+
+/**
+ * n1 acknowledges a write of two keys when n2 has logged it, and is then cut off from n2. n3 gets
+ * the entry only after `catchUp`, so the majority that applies it is not the one that committed it.
+ */
+async function cutOffLoggingFollower() {
+  const fixture = await startLedGroup();
+  const { node, world } = fixture;
+  const stop = loseRequests(world, (request, _from, to) => {
+    return request.kind === 'log-append' && (to === 'n3' || request.entries.length === 0);
+  });
+  const write = (...names: string[]) => {
+    return transact(
+      node('n1'),
+      keyspace,
+      names.map((name) => [name, 'new']),
+    );
+  };
+  await world.settle(write('k', '{k}second'));
+  world.network.partition(['n1'], ['n2']);
+  world.network.reset('n1', 'n2');
+  const catchUp = () => {
+    stop();
+    // n3 keeps hearing from n1, so n2 wins no election.
+    const keepWriting = async () => {
+      while (fixture.cluster.node('n1') !== undefined) {
+        void write('other');
+        await world.sleep(100);
+      }
+    };
+    void keepWriting();
+  };
+  return { ...fixture, catchUp };
+}
+
+test('a read begins again if its coordinator drops a mark', async () => {
+  const { catchUp, node, world } = await cutOffLoggingFollower();
+  const reading = node('n2').get({ keyspace, key });
+  await world.runFor(30);
+  catchUp();
+  const found = await world.settle(Promise.resolve(reading));
+  equal(found.kind === 'found' ? `${found.values[0]?.value}` : found.kind, 'new');
+});
+
+for (const cause of ['barrier', 'skip']) {
+  test(`a replica does not vouch for its copy after a ${cause}`, async () => {
+    const { catchUp, cluster, node, world } = await cutOffLoggingFollower();
+    const second = { keyspace, key: Buffer.from('{k}second') };
+    catchUp();
+    if (cause === 'skip') {
+      // The next leader has trimmed the entry.
+      await world.runFor(1_000);
+      cluster.crash('n1');
+      await world.settle(transact(node('n3'), keyspace, [['other', 'value']]));
+    } else {
+      equal((await world.settle(Promise.resolve(node('n2').get(second)))).kind, 'found');
+      cluster.crash('n1');
+      loseRequests(world, ({ kind }) => kind.startsWith('log-'));
+    }
+    world.network.healAll();
+    const send = impersonate(world, cluster, 'n1');
+    const at = { keyspace, slot: slotOf(key), key };
+    const isIncomplete = async (request: Request) => {
+      return 'isRebuilding' in (await world.settle(send(request)));
+    };
+    ok(await isIncomplete({ kind: 'read-version', ...at }));
+    const from = { slot: at.slot, hash: 0 };
+    ok(await isIncomplete({ kind: 'list-slots', keyspace, from, toSlot: at.slot, count: 1 }));
+    // Before it stores a copy, the replica reads the key from a quorum.
+    const stale = await world.settle(send({ kind: 'read-object', ...at }));
+    ok(stale.kind === 'object' && stale.object !== undefined);
+    await world.settle(send({ kind: 'store-copy', ...at, object: stale.object }));
+    ok(!(await isIncomplete({ kind: 'read-version', ...at })));
+    let reply: Reply | undefined;
+    void send(comparisonBy(cluster, 'n1')).then((each) => (reply = each));
+    await world.runFor(100);
+    equal(reply, undefined);
+    await world.runUntil(() => reply?.kind === 'digests', 3_000);
+  });
+}
 
 test('a rebuild waits for the entries that mark keys on its source', async () => {
   const { world, cluster, edit, read, restart } = await startLedGroup();

@@ -11,7 +11,8 @@
 // of release 13e39e46 marks none, and counts one round trip later.
 //
 // A member loses a mark if it skips the entry, and by then only a majority must have applied it. So
-// marks stand in for a majority, but for no further copies.
+// marks stand in for a majority, but for no further copies. key-marks.ts protects the requests that
+// are under way at that moment.
 
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { LogEntry } from '../protocol/log-messages.ts';

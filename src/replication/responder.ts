@@ -12,11 +12,13 @@ import type { KeyAt, MemberIndex } from '../protocol/addressing.ts';
 import type { ConsensusReply, ConsensusRequest } from '../protocol/consensus-messages.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type {
+  CompareRequest,
   HintRequest,
   RemoteWriteOutcome,
   Reply,
   Request,
   ReservationRequest,
+  SlotsRequest,
   StoreRequest,
   TopologyRequest,
   Watermarks,
@@ -38,6 +40,12 @@ import { countLocalKeys, listLocalKeys } from './replica/local-keys.ts';
 import type { MergeResult } from './replica/replica.ts';
 import type { FlushMember } from './tombstone-gc/flush-round.ts';
 import type { RoundMember } from './tombstone-gc/round-member.ts';
+
+const TOPOLOGY_CHANGED = new KvorumError(
+  'NOT_ENOUGH_REPLICAS',
+  'the topology changed while the request was waiting',
+  'Send it again.',
+);
 
 /** The components of this node that serve requests from other nodes. */
 export interface Services {
@@ -109,13 +117,23 @@ export class Responder {
         return replica.marks.whenApplied(request, { sender: view.memberNumbered(senderNode) });
       case 'list-slots':
       case 'count-keys':
-      case 'compare-digests':
         return replica.marks.whenAllApplied(request.keyspace, {
           sender: view.memberNumbered(senderNode),
         });
+      case 'compare-digests':
+        return this.#whenComparable(request, view.memberNumbered(senderNode));
       default:
         return undefined;
     }
+  }
+
+  /** Both sides of a comparison must have the same topology, also after the wait for marks. */
+  #whenComparable({ keyspace }: CompareRequest, sender: MemberIndex | undefined) {
+    const { replica, view } = this.#context;
+    const { epoch } = view;
+    return replica.marks.whenAllApplied(keyspace, { sender, includesDropped: true })?.then(() => {
+      if (view.epoch !== epoch) throw TOPOLOGY_CHANGED;
+    });
   }
 
   #respond(request: Request, lateMs: number, senderNode: number): MaybePromise<Reply> {
@@ -160,7 +178,7 @@ export class Responder {
           return thenOrNow(coordinator.writeForwarded(request, lateMs), wroteReply);
         });
       case 'list-slots':
-        return admission.run('scan', 0, () => listLocalKeys(this.#context, request));
+        return admission.run('scan', 0, () => this.#list(request));
       case 'open-purge':
         return rounds.open(request);
       case 'raise-watermarks':
@@ -217,10 +235,17 @@ export class Responder {
     return await this.#services.voter.handleRequest(request);
   }
 
+  async #list(request: SlotsRequest): Promise<Reply> {
+    const isIncomplete = this.#context.replica.marks.isAnyDropped(request.keyspace);
+    const listing = await listLocalKeys(this.#context, request);
+    return isIncomplete ? { ...listing, isRebuilding: true } : listing;
+  }
+
   #versionReply(at: KeyAt, found: Buffer | undefined): Reply {
     const { rebuild, replica } = this.#context;
     const version = versionOf(found, replica.objectOf(at, undefined));
-    if (rebuild.isRebuilding(at)) return { kind: 'version', version, isRebuilding: true };
+    const isIncomplete = rebuild.isRebuilding(at) || replica.marks.isDropped(at, version?.context);
+    if (isIncomplete) return { kind: 'version', version, isRebuilding: true };
     return { kind: 'version', version };
   }
 
@@ -228,18 +253,18 @@ export class Responder {
    * The reply must report the logged writes that the coordinator has missed, so marks come first.
    */
   #store(request: StoreRequest, sender: MemberIndex | undefined): MaybePromise<Reply> {
-    const applying = this.#context.replica.marks.whenApplied(request, { sender });
+    const applying = this.#context.replica.marks.whenApplied(request, { sender, isWrite: true });
     return applying?.then(() => this.#storeNow(request)) ?? this.#storeNow(request);
   }
 
   #storeNow(request: StoreRequest): MaybePromise<Reply> {
-    const { rebuild, view } = this.#context;
+    const { rebuild, replica, view } = this.#context;
     const keyspace = view.keyspace(request.keyspace);
     // While a slot is filling, its current primaries are responsible for earlier writes.
     const isKnown =
       !rebuild.isRebuilding(request) ||
       view.isFilling(view.keyspace(request.keyspace), request.slot);
-    if (isKnown) return this.#merge(keyspace, request);
+    if (isKnown && !replica.marks.isDropped(request)) return this.#merge(keyspace, request);
     // The reply reports which writes the coordinator was missing (see Coordinator.#repeatPut).
     const learned = this.#services.coordinator.learn(keyspace, request);
     return learned.then(() => this.#merge(keyspace, request));

@@ -73,7 +73,11 @@ export class Driver {
     if (first?.kind === 'persist') this.#context.logs.save(group.stored, first.log, use);
     const hasOtherMarks = raft.log !== group.log || raft.applied !== group.raft.applied;
     group.raft = raft;
-    if (hasOtherMarks) this.#context.replica.marks.follow(group, markedEntriesOf(raft));
+    if (hasOtherMarks) {
+      const { marks } = this.#context.replica;
+      if (actions.some(({ kind }) => kind === 'skipped')) marks.skip(group);
+      marks.follow(group, markedEntriesOf(raft));
+    }
     this.#schedule(group);
     for (const action of actions) this.#perform(group, action);
   }

@@ -86,6 +86,7 @@ export class QuorumReader {
       keyspace,
       at,
       quorum,
+      after: options.after,
       deadlineMs: options.deadlineMs,
       rotation: this.nextRotation(),
     };
@@ -110,8 +111,10 @@ export class QuorumReader {
   }
 
   #complete(collector: ResponseCollector): MaybePromise<ReadResult> {
-    const { quorum, keyspace } = collector.task;
+    const { after, at, deadlineMs, quorum, keyspace } = collector.task;
     if (!quorum.isDecided()) return quorum.noResponse();
+    if (collector.isOutdated)
+      return this.read(keyspace, at, { need: quorum.need, after, deadlineMs });
     const own = quorum.withAbsences(collector.own);
     const sources = quorum.sources(own);
     if (sources.length > 0) return this.#fetchAll(collector, own, sources);
@@ -206,6 +209,7 @@ interface ReadTask {
   readonly keyspace: Keyspace;
   readonly at: KeyAt;
   readonly quorum: ReadQuorum;
+  readonly after: VersionVector | undefined;
   readonly deadlineMs: number;
   /** A number that differs between reads and determines which replica is contacted first. */
   readonly rotation: number;
@@ -230,6 +234,11 @@ class ResponseCollector implements PeerCall, PendingRead {
   slowAfterMs = 0;
   budgetMs = 0;
   lateAtMs = 0;
+  /**
+   * Whether the local mark was dropped during the wait. The other replicas may have responded
+   * before they had its entry, so the read must begin again.
+   */
+  isOutdated = false;
   readonly task: ReadTask;
   readonly #context: ReplicationContext;
   readonly #hedger: Hedger;
@@ -274,7 +283,9 @@ class ResponseCollector implements PeerCall, PendingRead {
       const { at, keyspace, quorum } = this.task;
       const replicas = quorum.need.reduce((sum, { needed }) => sum + needed, 0);
       const isWeak = replicas + majority(keyspace.n) <= keyspace.n;
-      const applying = replica.marks.whenApplied(at, { isWeak });
+      const applying = replica.marks.whenApplied(at, { isWeak })?.then(() => {
+        this.isOutdated = replica.marks.isDropped(at);
+      });
       const bytes = applying?.then(() => replica.read(keyspace, at)) ?? replica.read(keyspace, at);
       if (!(bytes instanceof Promise)) {
         this.#acceptLocal(bytes);

@@ -5,17 +5,25 @@
 //
 // The next message of the leader usually ends the wait. Otherwise this node asks the group to pass
 // a barrier, which elects a leader if there is none, and reaches a leader through other members.
-// Each entry before the barrier is then applied by a majority or lost for good, and needs no mark.
+// Each entry before the barrier is then applied by a majority or lost for good.
+//
+// So a barrier _drops_ the marks of entries that this node has not applied, and so does skipping
+// them. A request that begins later meets the majority that has applied them. But a request that is
+// under way may have read the other replicas before they had the entry. So for one request timeout,
+// this node responds about the keys of a dropped mark like a replica that is being rebuilt.
 //
 // The keys of an entry are indexed only when a plain request arrives, so a node that serves only
 // logged commands does no work for each key.
 
-import type { ByteSpan } from '../../base/bytes.ts';
+import { ByteReader, type ByteSpan } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { readVersion } from '../../causality/object-format.ts';
+import { descends, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import type { GroupId, LogEntry } from '../../protocol/log-messages.ts';
+import { defaultRequirement } from '../../protocol/quorum-requirement.ts';
 import { KeySpan } from '../../storage/engine-key.ts';
 import type { BaseContext } from './base-context.ts';
 
@@ -44,6 +52,9 @@ interface Mark {
   readonly hashes: Set<number>;
   /** The slot of each indexed key. */
   readonly slots: Slot[];
+  isDropped: boolean;
+  /** The context of each key in the entry. Only a dropped mark needs them. */
+  contexts?: ReadonlyMap<string, VersionVector>;
 }
 
 export interface WaitOptions {
@@ -51,14 +62,16 @@ export interface WaitOptions {
   readonly sender?: MemberIndex | undefined;
   /** Whether the request is a read of so few replicas that it may miss a majority anyway. */
   readonly isWeak?: boolean;
+  /** Whether the request counts toward W instead of R. */
+  readonly isWrite?: boolean;
+  /** Whether the request also waits for dropped marks, because its reply cannot report them. */
+  readonly includesDropped?: boolean;
 }
 
 interface Waiter extends WaitOptions, PromiseWithResolvers<void> {
   /** The marks that the request has found on its arrival. */
   readonly marks: readonly Mark[];
-  /**
-   * The groups that had no majority then. The request cannot have heard from a majority of them.
-   */
+  /** The groups that had no majority then, and of which the request needs none. */
   readonly minorities: ReadonlySet<MarkingGroup>;
   readonly sinceMs: number;
 }
@@ -117,16 +130,54 @@ export class KeyMarks {
 
   /** Like whenApplied(), for a request that lists, counts or compares the keys of a keyspace. */
   whenAllApplied(keyspace: KeyspaceNumber, options: WaitOptions = {}): Promise<void> | undefined {
-    const marks = [...this.#marks].filter(({ group }) => group.id.keyspace === keyspace);
-    return this.#wait(marks, options);
+    return this.#wait(this.#marksIn(keyspace), options);
+  }
+
+  /**
+   * Whether the copy may lack an acknowledged write that a request under way relies on. `context`
+   * is that of the copy, if it is known: a later entry or a repair may have made up for the write.
+   */
+  isDropped(at: KeyAt, context = EMPTY_VECTOR): boolean {
+    const marks = this.#marks.size === 0 ? undefined : this.#marksOf(this.#span.of(at));
+    if (marks === undefined) return false;
+    return marks.some((mark) => {
+      if (!mark.isDropped) return false;
+      mark.contexts ??= contextsOf(mark);
+      return !descends(context, mark.contexts.get(at.key.toString('latin1')) ?? EMPTY_VECTOR);
+    });
+  }
+
+  /** Like isDropped(), for any key of a keyspace. */
+  isAnyDropped(keyspace: KeyspaceNumber): boolean {
+    return this.#marksIn(keyspace).some((mark) => mark.isDropped);
+  }
+
+  /** Drops the marks of a group that skips its entries. They are no longer in its log. */
+  skip(group: MarkingGroup): void {
+    for (const mark of this.#byGroup.get(group) ?? []) this.#drop(mark);
+    this.#byGroup.delete(group);
+  }
+
+  #marksIn(keyspace: KeyspaceNumber): Mark[] {
+    return [...this.#marks].filter(({ group }) => group.id.keyspace === keyspace);
   }
 
   #add(group: MarkingGroup, entry: LogEntry): Mark {
     const sinceMs = this.#context.clock.monotonicMs();
-    const mark: Mark = { group, entry, sinceMs, hashes: new Set(), slots: [] };
+    const mark: Mark = { group, entry, sinceMs, hashes: new Set(), slots: [], isDropped: false };
     this.#marks.add(mark);
     this.#unindexed.add(mark);
     return mark;
+  }
+
+  #drop(mark: Mark): void {
+    if (mark.isDropped) return;
+    mark.isDropped = true;
+    const { clock, requestMs } = this.#context;
+    clock.after(requestMs, () => {
+      this.#remove(mark);
+      this.#wake();
+    });
   }
 
   #remove(mark: Mark): void {
@@ -162,7 +213,11 @@ export class KeyMarks {
   #wait(marks: readonly Mark[], options: WaitOptions): Promise<void> | undefined {
     const { sender } = options;
     const groups = marks.map(({ group }) => group);
-    const minorities = new Set(groups.filter((group) => !this.#hasMajority(group, sender)));
+    const minorities = new Set(
+      groups.filter(
+        (each) => !this.#hasMajority(each, sender) && !this.#needsMajority(each, options),
+      ),
+    );
     const sinceMs = this.#context.clock.monotonicMs();
     const waiter = { ...Promise.withResolvers<void>(), ...options, marks, minorities, sinceMs };
     if (this.#mayProceed(waiter)) return undefined;
@@ -179,9 +234,22 @@ export class KeyMarks {
     return live.length >= majority;
   }
 
-  #mayProceed({ isWeak, marks, minorities, sender }: Waiter): boolean {
+  /**
+   * Whether another member has sent the request, and needs a majority for it. That member may reach
+   * a majority that this node does not see. If it does not, this node's reply would not help it.
+   */
+  #needsMajority({ id, majority }: MarkingGroup, { isWrite, sender }: WaitOptions): boolean {
+    const { view } = this.#context;
+    if (sender === undefined || !id.members.includes(sender)) return false;
+    const keyspace = view.keyspace(id.keyspace);
+    const need = defaultRequirement(keyspace, isWrite ? 'W' : 'R', view.dataCenterOf(sender)) ?? [];
+    return need.reduce((sum, { needed }) => sum + needed, 0) >= majority;
+  }
+
+  #mayProceed({ includesDropped, isWeak, marks, minorities, sender }: Waiter): boolean {
     return marks.every((mark) => {
       if (!this.#marks.has(mark)) return true;
+      if (mark.isDropped) return !includesDropped;
       const isMinority = minorities.has(mark.group) && !this.#hasMajority(mark.group, sender);
       if (!isMinority && !isWeak) return false;
       return this.#context.clock.monotonicMs() - mark.sinceMs >= BOUNDED_WAIT_MS;
@@ -212,7 +280,7 @@ export class KeyMarks {
     this.#wake();
     for (const waiter of this.#waiters) {
       for (const mark of waiter.marks) {
-        const isLate = this.#marks.has(mark) && nowMs - mark.sinceMs >= POLL_MS;
+        const isLate = this.#marks.has(mark) && !mark.isDropped && nowMs - mark.sinceMs >= POLL_MS;
         if (isLate && !this.#passing.has(mark.group)) void this.#settle(mark.group);
       }
       if (nowMs - waiter.sinceMs < requestMs) continue;
@@ -226,10 +294,19 @@ export class KeyMarks {
     const settled = (await this.passBarrier(group.id)) ?? 0;
     this.#passing.delete(group);
     for (const mark of this.#byGroup.get(group) ?? []) {
-      if (mark.entry.position <= settled) this.#remove(mark);
+      if (mark.entry.position <= settled) this.#drop(mark);
     }
     this.#wake();
   }
+}
+
+function contextsOf({ entry, group }: Mark): Map<string, VersionVector> {
+  const contexts = new Map<string, VersionVector>();
+  for (const reader = new ItemReader(group.id.keyspace, entry.items); reader.next(); ) {
+    const { context } = readVersion(new ByteReader(reader.value.view()));
+    contexts.set(reader.key.view().toString('latin1'), context);
+  }
+  return contexts;
 }
 
 /** FNV-1a, cut to 30 bits so that the result is a small integer for the JavaScript engine. */
