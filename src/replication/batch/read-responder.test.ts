@@ -7,6 +7,7 @@ import { BatchItems } from '../../protocol/batch-items.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { addReadItem, EntryReader } from '../../protocol/read-items.ts';
 import { KeySpan } from '../../storage/engine.ts';
+import type { KeyMarks } from '../replica/key-marks.ts';
 import { handleDirectReads } from './read-responder.ts';
 
 const [HELD, REBUILDING, GIVEN_UP] = [1, 2, 3] as [Slot, Slot, Slot];
@@ -21,7 +22,7 @@ test('only a primary with a complete slot reports that a key is absent', async (
     engine: { peek: () => 'absent' },
     rebuild: { isRebuilding: ({ slot }) => slot === REBUILDING },
     watermarks: { objectAt: () => EMPTY_OBJECT },
-    replica: { whenKept: () => undefined, marks: { isMarked: () => false } },
+    replica: { whenKept: () => undefined, marks: { isMarked: () => false } as unknown as KeyMarks },
   });
   const [items, key] = [new BatchItems(), new KeySpan()];
   for (const slot of [REBUILDING, HELD, GIVEN_UP]) {

@@ -9,6 +9,7 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
+import type { KeyMarks } from '../replica/key-marks.ts';
 import { noHedges } from './hedger.ts';
 import { QuorumReader } from './quorum-reader.ts';
 
@@ -33,7 +34,7 @@ async function readOf(seen: StoredObject, sent: StoredObject) {
       isSlow: () => false,
     },
     replica: {
-      marks: { whenApplied: () => undefined },
+      marks: { whenApplied: () => undefined } as unknown as KeyMarks,
       read: () => undefined,
       objectOf: () => EMPTY_OBJECT,
       merge: () => new Promise(() => {}),
