@@ -238,6 +238,20 @@ test('the increments of a large transaction add up with earlier and later ones',
   deepEqual(await scenario.send('n2', 'MGET', 'n', 'large'), ['4', '1']);
 });
 
+test('a large transaction that a flush overtakes runs again after the flush', async () => {
+  const scenario = await PageScenario.begin(3, { runMsOf });
+  const members = membersFrom(0, 20);
+  equal(await scenario.send('n1', 'INCRBY', 'n', 10), 10);
+  const add = ['ZADD', 'large', ...members.flatMap((member) => [0, member])];
+  const commands = [['MULTI'], ['INCR', 'n'], add, ['EXEC']];
+  const replies = scenario.cluster.connect('n2').sendTogether(commands);
+  await scenario.world.runFor(700);
+  equal(await scenario.send('n3', 'FLUSHDB'), 'OK');
+  deepEqual((await scenario.world.settle(replies)).at(-1), [1, members.length]);
+  await scenario.expect('n3', 'large', members);
+  await scenario.expectNoLeftovers();
+});
+
 test('the entry of a large result leaves all its new pages to the entries ahead', async () => {
   const scenario = await PageScenario.begin(3, { runMsOf });
   await scenario.add('n1', 'z', membersFrom(0, 45, 100_000));

@@ -34,6 +34,8 @@ export async function logAhead(
   for (const pages of writeSet.newPages()) {
     let position = Number.POSITIVE_INFINITY;
     const append = () => {
+      // The batch before may have passed a barrier, after which a moved slot gets no entry.
+      if (!isValid()) return;
       const next = lastOf(group.log) + 1;
       try {
         log.append({ position: next, items: writeSet.encodeAhead(pages, next) }, 'data');
