@@ -112,6 +112,9 @@ test('a command that visits many pages on the disk runs only a few times', async
   for (let from = 0; from < 1_500; from += 100)
     await scenario.add('n1', 'z', membersFrom(from, 100));
   await scenario.world.runFor(1_000);
+  // A restart empties the page cache.
+  scenario.cluster.crash('n1');
+  await scenario.start('n1');
   scenario.world.node('n1').directory.setPace({ memoryShare: 0 });
   const reruns = () => scenario.cluster.node('n1')?.metrics().log.reruns.disk as number;
   const before = reruns();
