@@ -214,6 +214,19 @@ test('the next leader replaces an uncommitted entry, and deposes its author', ()
   deepEqual(positions, [firstPositionOf(1), firstPositionOf(2)]);
 });
 
+test('a follower commits only the entries that match those of its leader', () => {
+  const s = startLed();
+  const position = s.propose(A);
+  s.campaign(B, C);
+  s.exchange(B, C, 2);
+  equal(s.at(B).committed, firstPositionOf(2));
+  // A request of limited size can end before the entry that conflicts.
+  const [ticket] = s.take(B, 'send', A) as [Send];
+  const request = { ...ticket.request, entries: [], committed: firstPositionOf(2) };
+  s.step(A, { kind: 'request', from: B, request, ticket });
+  deepEqual([s.at(A).log.term, s.at(A).applied], [2, position - 1]);
+});
+
 test('a member with a lost disk votes for no log that lacks what it may have confirmed', () => {
   const s = startLed();
   s.loseDisk(B);
