@@ -121,6 +121,36 @@ test('under load, a batch costs each member one sync and each follower one appen
   deepEqual(costs, [1, 1, 1, 1], `${batches} batches, ${appends} appends, syncs: ${syncs}`);
 });
 
+test('a series of commands shares its commits, unless its client reads in between', async () => {
+  const { world, send } = await start();
+  world.network.setQuality({ delayMsMin: 0.1, delayMsMean: 0, tailChance: 0 });
+  let announcements = 0;
+  world.network.onFrame = (_from, to, frame) => {
+    const appends = requestsIn(frame).filter((each) => each.kind === 'log-append');
+    if (to === 'n2') announcements += appends.filter(({ entries }) => entries.length === 0).length;
+  };
+  /** Returns how many of 300 commands had an append of their own for the commit. */
+  const repeat = async (...commands: readonly Words[]) => {
+    announcements = 0;
+    for (let count = 0; count < 300; count++) for (const words of commands) await send('n1', words);
+    return announcements;
+  };
+  await world.settle(repeat(['INCR', 'k']));
+  const inSeries = await world.settle(repeat(['INCR', 'k']));
+  ok(inSeries < 30, `${inSeries} commits were sent alone`);
+  let heldReads = 0;
+  const incrementAndRead = async () => {
+    for (let count = 0; count < 300; count++) {
+      const value = await send('n1', ['INCR', 'k']);
+      const fromMs = world.nowMs;
+      equal(await send('n1', ['GET', 'k']), String(value));
+      heldReads += Number(world.nowMs - fromMs > 4);
+    }
+  };
+  await world.settle(incrementAndRead());
+  ok(heldReads > 0 && heldReads < 15, `${heldReads} reads have waited for a held commit`);
+});
+
 for (const name of ['n2', 'n3']) {
   test(`a GET through ${name} waits for a command that no live member has applied`, async () => {
     const { run } = await acknowledgeAndCrash();

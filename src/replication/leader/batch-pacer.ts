@@ -2,6 +2,9 @@
 // a fixed cost in messages and syncs, which exceeds the work for ten small commands. So a leader
 // that is short of CPU time lets its queue grow until the previous entry is visible, unless the
 // round trips are long or its batches are large anyway.
+//
+// The pacer also notices clients that send each command right after the last reply. Their next
+// entry can carry the commit, which saves an append to each follower and a sync on each member.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -14,6 +17,15 @@ const PERIOD_MS = 100;
 const BUSY_SHARE = 0.35;
 /** The fixed cost matters little for a batch whose commands take this long. */
 const LARGE_BATCH_MS = 8;
+/** A batch that begins within this time after a reply continues a series. */
+const SERIES_GAP_MS = 4;
+/**
+ * A series of this many batches is expected to go on, and a longer gap cancels as many batches. If
+ * the client reads its key after each command, only one read in so many waits for a held commit.
+ */
+const SERIES_BATCHES = 128;
+/** A long series survives a few gaps, such as garbage collections. */
+const SERIES_BATCHES_MAX = 4 * SERIES_BATCHES;
 
 export class BatchPacer {
   readonly #context: ReplicationContext;
@@ -22,6 +34,8 @@ export class BatchPacer {
   #busyBeforeMs: number;
   #isBusyNearby = false;
   #wasLarge = false;
+  #repliedMs = Number.NEGATIVE_INFINITY;
+  #seriesBatches = 0;
 
   constructor(context: ReplicationContext, group: Group) {
     this.#context = context;
@@ -33,6 +47,21 @@ export class BatchPacer {
   /** Whether the next batch may begin before all entries are visible. */
   get mayOverlap(): boolean {
     return !this.#isBusyNearby || this.#wasLarge;
+  }
+
+  /** Whether another batch is likely to follow at once, although no proposal is queued. */
+  get isInSeries(): boolean {
+    return this.#seriesBatches >= SERIES_BATCHES;
+  }
+
+  noteReply(): void {
+    this.#repliedMs = this.#context.clock.monotonicMs();
+  }
+
+  noteBatchStart(): void {
+    const gapMs = this.#context.clock.monotonicMs() - this.#repliedMs;
+    const batches = this.#seriesBatches + (gapMs <= SERIES_GAP_MS ? 1 : -SERIES_BATCHES);
+    this.#seriesBatches = Math.min(Math.max(batches, 0), SERIES_BATCHES_MAX);
   }
 
   noteBatch({ hasLoaded, left, runMs }: Batch): void {

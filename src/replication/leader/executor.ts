@@ -142,7 +142,8 @@ export class Executor implements Leadership {
   }
 
   get expectsEntry(): boolean {
-    if (this.#queue.length === 0 && this.#batch === undefined) return false;
+    const isIdle = this.#queue.length === 0 && this.#batch === undefined;
+    if (isIdle && !this.#pacer.isInSeries) return false;
     return this.#retirement === undefined && mayExecute(this.#group.raft);
   }
 
@@ -312,6 +313,7 @@ export class Executor implements Leadership {
     if (proceed !== undefined) return proceed();
     const batch = this.#newBatch(this.#queue.splice(0, this.#batchProposals), diskFull);
     this.#batch = batch;
+    this.#pacer.noteBatchStart();
     const end = await batch.run((checked) => this.#log(batch, checked));
     this.#batch = undefined;
     this.#pacer.noteBatch(batch);
@@ -541,6 +543,7 @@ export class Executor implements Leadership {
     const { copies, visible } = this.#leaderLog;
     const { hasEntry, position, batch } = logged;
     if (raft.leader === undefined || visible < position) return false;
+    if (logged.waiting.length > 0) this.#pacer.noteReply();
     const isCopied = !hasEntry || copies.isCopied(position);
     const members = membersWith(raft.leader, position);
     const holders = copiesOf(raft, position, this.#group.view);
