@@ -36,7 +36,7 @@ export const SIBLINGS = SIBLINGS_KEYSPACE.number;
 export const KEYSPACES: readonly Keyspace[] = [DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE];
 
 const CLUSTER_ID = 'c0ffee'.padEnd(32, '0') as ClusterId;
-const REQUEST_MS = 1_000;
+export const REQUEST_MS = 1_000;
 /**
  * Idle time before a slot is purged. It is short enough that slots are purged while clients write
  * to them.

@@ -148,4 +148,10 @@ export const MARK_MUTANTS: readonly Mutant[] = [
     text: 'marks.skip(group);',
     becomes: 'void marks;',
   },
+  {
+    name: 'a restart ends the marks of skipped entries',
+    file: 'src/replication/leader/driver.ts',
+    text: 'logs.hasSkipped = true;',
+    becomes: '',
+  },
 ];

@@ -14,7 +14,7 @@ import { readHeader } from '../../src/protocol/wire.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { withLibraries } from '../../src/topology/steps.ts';
 import { nodeNumberOf } from '../../src/topology/topology.ts';
-import { LATEST as keyspace, type SimCluster } from '../cluster/cluster.ts';
+import { LATEST as keyspace, REQUEST_MS, type SimCluster } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { KEY as key, loseRequests, requestsIn, startLedGroup } from '../cluster/led-group.ts';
 import { transact } from '../cluster/test-transactions.ts';
@@ -385,6 +385,22 @@ for (const cause of ['barrier', 'skip']) {
     await world.runUntil(() => reply?.kind === 'digests', 3_000);
   });
 }
+
+test('a member that restarts right after a skip outlasts the requests under way', async () => {
+  const { catchUp, cluster, node, world } = await cutOffLoggingFollower();
+  catchUp();
+  await world.runFor(1_000);
+  cluster.crash('n1');
+  await world.settle(transact(node('n3'), keyspace, [['other', 'value']]));
+  const restartAfter = async (ms: number) => {
+    await world.runFor(ms);
+    cluster.crash('n2');
+    const fromMs = world.nowMs;
+    await world.settle(cluster.start('n2'));
+    return world.nowMs - fromMs >= REQUEST_MS;
+  };
+  deepEqual([await restartAfter(100), await restartAfter(500)], [true, false]);
+});
 
 test('a rebuild waits for the entries that mark keys on its source', async () => {
   const { world, cluster, edit, read, restart } = await startLedGroup();

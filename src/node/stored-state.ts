@@ -3,7 +3,7 @@
 
 import { KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
-import type { Host } from '../host/host.ts';
+import { type Host, sleep } from '../host/host.ts';
 import { PURGE_KEYSPACE } from '../protocol/keyspace.ts';
 import { NO_SIZE_LIMIT } from '../protocol/size-limit.ts';
 import { LimitSettings } from '../replication/eviction/limit-settings.ts';
@@ -67,6 +67,11 @@ export async function loadContext(
   const rebuild = new RebuildState(context);
   await rebuild.load();
   discardUnreadableLogs({ ...purging, engine, rebuild }, unreadable);
+  if (purging.logs.hasSkipped) {
+    // The requests that the lost marks would have protected time out meanwhile (key-marks.ts).
+    await sleep(context.clock, context.requestMs);
+    purging.logs.clearSkipped();
+  }
   const actor = new OwnActor(engine, view.nodeNumber(view.self), rebuild);
   return { ...context, ...purging, hints, rebuild, actor };
 }

@@ -49,6 +49,7 @@ export class Driver {
   readonly #tickTimers = new Map<Pace, Timer>();
   readonly #ballotTimers = new Map<Group, Timer>();
   readonly #announceTimers = new Map<Group, Timer>();
+  #skipTimer: Timer | undefined;
   #isStopped = false;
 
   constructor(context: ReplicationContext, replies: RememberedReplies) {
@@ -70,16 +71,28 @@ export class Driver {
   step(group: Group, input: Input, use: SpaceUse = 'drop'): void {
     const { actions, raft } = step(group.raft, input, group.view);
     const first = actions[0];
+    const isSkipping = actions.some(({ kind }) => kind === 'skipped');
+    if (isSkipping) this.#recordSkip(group);
     if (first?.kind === 'persist') this.#context.logs.save(group.stored, first.log, use);
     const hasOtherMarks = raft.log !== group.log || raft.applied !== group.raft.applied;
     group.raft = raft;
     if (hasOtherMarks) {
       const { marks } = this.#context.replica;
-      if (actions.some(({ kind }) => kind === 'skipped')) marks.skip(group);
+      if (isSkipping) marks.skip(group);
       marks.follow(group, markedEntriesOf(raft));
     }
     this.#schedule(group);
     for (const action of actions) this.#perform(group, action);
+  }
+
+  /** The marks of skipped entries do not survive a restart, so a start must wait instead. */
+  #recordSkip({ raft }: Group): void {
+    if (markedEntriesOf(raft).every(({ items }) => items.length === 0)) return;
+    const { clock, logs, requestMs } = this.#context;
+    this.#skipTimer?.cancel();
+    this.#skipTimer = clock.after(requestMs, () => logs.clearSkipped());
+    logs.hasSkipped = true;
+    logs.saveNode().catch(() => undefined);
   }
 
   /** Responds to a candidate or leader. Rejects with the errors of Engine.write. */

@@ -9,6 +9,7 @@
 // again, and trimmed entries leave no trail of removals that a start would have to scan.
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { readKeyspace, readMany } from '../../protocol/field-codec.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
@@ -33,6 +34,7 @@ const ENTRY = 9;
 /** This flag is always set. Only release 13e39e46 reads it. */
 const IS_ENABLED = 1;
 const IS_RECOVERING = 2;
+const HAS_SKIPPED = 4;
 
 /** The slot of keyspace 255 that holds the records. */
 export const LOG_SLOT = 0 as Slot;
@@ -49,6 +51,8 @@ export interface StoredLog {
 export class LogStore {
   /** Whether this node may have lost promises or entries (recovery.ts). */
   isRecovering: boolean;
+  /** Whether marked entries were skipped within the last request timeout (key-marks.ts). */
+  hasSkipped = false;
   readonly retention: Retention;
   readonly #engine: Engine;
   readonly #logs = new Map<string, StoredLog>();
@@ -94,6 +98,16 @@ export class LogStore {
     const { durable } = this.#engine.write([this.#nodePut(!this.#hasNodeRecord)], 0, 'drop');
     this.#hasNodeRecord = true;
     return durable;
+  }
+
+  /** Stores that the last skip is over. If that fails, the next start only takes longer. */
+  clearSkipped(): void {
+    this.hasSkipped = false;
+    try {
+      this.saveNode().catch(() => undefined);
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+    }
   }
 
   /**
@@ -170,12 +184,15 @@ export class LogStore {
     const flags = r.u8();
     this.#hasNodeRecord = true;
     this.isRecovering = (flags & IS_RECOVERING) !== 0;
+    this.hasSkipped = (flags & HAS_SKIPPED) !== 0;
     readMany(r, () => this.raiseFence(readKeyspace(r), r.varint()));
   }
 
   #nodePut(isFirst: boolean): Put {
     const w = new ByteWriter(32);
-    w.u8(IS_ENABLED | (this.isRecovering ? IS_RECOVERING : 0));
+    w.u8(
+      IS_ENABLED | (this.isRecovering ? IS_RECOVERING : 0) | (this.hasSkipped ? HAS_SKIPPED : 0),
+    );
     w.varint(this.#fences.size);
     for (const [keyspace, term] of this.#fences) {
       w.u8(keyspace);

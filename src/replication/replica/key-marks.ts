@@ -11,6 +11,7 @@
 // them. A request that begins later meets the majority that has applied them. But a request that is
 // under way may have read the other replicas before they had the entry. So for one request timeout,
 // this node responds about the keys of a dropped mark like a replica that is being rebuilt.
+// Skipped entries are gone after a restart, so a node that restarts in this time starts later.
 //
 // The keys of an entry are indexed only when a plain request arrives, so a node that serves only
 // logged commands does no work for each key.
