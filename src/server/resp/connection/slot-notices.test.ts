@@ -67,6 +67,22 @@ test('a stopping node gives up all slots, with unique notice numbers', async () 
   equal(notices.leave(), false, 'there is no other node');
 });
 
+test('a node that was removed from the cluster still names itself in its notices', async () => {
+  const store = new TestStore();
+  const notices = new SlotNotices(store);
+  const { session, heard } = await listener(store, ON);
+  notices.detectMovedSlots();
+  const heir = TEST_MEMBERS[1] as MemberStatus;
+  store.members = TEST_MEMBERS.slice(1);
+  store.owners = store.owners.map((range) => ({ ...range, owner: heir.id }));
+  ok(notices.detectMovedSlots());
+  notices.notifyOfMove(session);
+  ok(notices.leave());
+  notices.notifyOfMove(session);
+  const sources = heard.map(([, , moves]) => (moves as string[][])[0]?.[0]);
+  deepEqual(sources, [self, self]);
+});
+
 test('exactly one live node reports a dead node, once', async () => {
   const store = new TestStore();
   const notices = new SlotNotices(store);

@@ -39,7 +39,8 @@ export class SlotNotices {
   #tag = '';
   /** The slots for which clients contact this node. */
   #own: readonly OwnedRange[] = [];
-  /** This node's index in the member list. */
+  /** This node and its index, as the member list had them last. A removed node is not listed. */
+  #member: MemberStatus | undefined;
   #memberIndex = 0;
   #lastMove: Move | undefined;
   /** The time used in the last notice number. Each notice uses a different time. */
@@ -76,8 +77,7 @@ export class SlotNotices {
     if (tag === this.#tag) return false;
     this.#tag = tag;
     const previous = this.#own;
-    const status = this.#store.cluster.status();
-    this.#memberIndex = memberIndexOf(status);
+    const status = this.#status();
     this.#own = status.owners.filter(({ owner }) => owner === status.self);
     return this.#giveUp(status, previous, status.owners);
   }
@@ -91,7 +91,7 @@ export class SlotNotices {
     const tag = this.#store.cluster.ownersTag();
     if (tag === this.#tagOfAll) return [];
     this.#tagOfAll = tag;
-    const { members, owners, self } = this.#store.cluster.status();
+    const { members, owners, self } = this.#status();
     const previous = new Set(this.#all.map(({ owner }) => owner));
     this.#all = owners;
     const alive = members.filter(({ isAlive }) => isAlive);
@@ -109,7 +109,7 @@ export class SlotNotices {
    * has taken any over.
    */
   giveUpSlotsOf(dead: NodeId): boolean {
-    const status = this.#store.cluster.status();
+    const status = this.#status();
     return this.#giveUp(status, ALL_SLOTS, status.owners, dead);
   }
 
@@ -118,11 +118,7 @@ export class SlotNotices {
    * if there is no other node.
    */
   leave(): boolean {
-    return this.#giveUp(
-      this.#store.cluster.status(),
-      ALL_SLOTS,
-      this.#store.cluster.ownersWithoutSelf(),
-    );
+    return this.#giveUp(this.#status(), ALL_SLOTS, this.#store.cluster.ownersWithoutSelf());
   }
 
   #giveUp(
@@ -143,7 +139,7 @@ export class SlotNotices {
       }
     }
     if (slots.size === 0) return false;
-    this.#lastMove = { number: this.#nextNumber(status), status, from, slots };
+    this.#lastMove = { number: this.#nextNumber(), status, from, slots };
     return true;
   }
 
@@ -152,7 +148,8 @@ export class SlotNotices {
     if (this.#lastMove === undefined || session.notices?.how !== 'asks-others') return;
     const { from, number, slots, status } = this.#lastMove;
     const addressOf = (id: NodeId): string => {
-      const member = status.members.find((each) => each.id === id);
+      const member =
+        id === status.self ? this.#member : status.members.find((each) => each.id === id);
       if (member === undefined) return '';
       const { host, port } = clientEndpoint(member, status.self, session.localAddress);
       return joinAddress(host, port);
@@ -171,15 +168,18 @@ export class SlotNotices {
     const { keyspace, listening, notices, tracking, watched } = session;
     if (notices?.how !== 'reconnects' || notices.keyspace !== keyspace) return;
     if (listening !== undefined || tracking !== undefined || watched.size > 0) return;
-    session.push(['MOVING', this.#nextNumber(this.#store.cluster.status()), 0, null]);
+    session.push(['MOVING', this.#nextNumber(), 0, null]);
   }
 
-  #nextNumber(status: ClusterStatus): number {
+  #nextNumber(): number {
     this.#lastNoticeMs = Math.max(this.#lastNoticeMs + 1, this.#store.wallMs());
-    return this.#lastNoticeMs * NODES_MAX + (memberIndexOf(status) % NODES_MAX);
+    return this.#lastNoticeMs * NODES_MAX + (this.#memberIndex % NODES_MAX);
   }
-}
 
-function memberIndexOf({ members, self }: ClusterStatus): number {
-  return members.findIndex(({ id }) => id === self);
+  #status(): ClusterStatus {
+    const status = this.#store.cluster.status();
+    const index = status.members.findIndex(({ id }) => id === status.self);
+    if (index >= 0) [this.#member, this.#memberIndex] = [status.members[index], index];
+    return status;
+  }
 }
