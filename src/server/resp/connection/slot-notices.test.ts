@@ -67,14 +67,15 @@ test('a stopping node gives up all slots, with unique notice numbers', async () 
   equal(notices.leave(), false, 'there is no other node');
 });
 
-test('a node that was removed from the cluster still names itself in its notices', async () => {
+test('a node that was removed from the cluster still names itself in its notices', async (t) => {
   const store = new TestStore();
   const notices = new SlotNotices(store);
   const { session, heard } = await listener(store, ON);
   notices.detectMovedSlots();
   const heir = TEST_MEMBERS[1] as MemberStatus;
-  store.members = TEST_MEMBERS.slice(1);
   store.owners = store.owners.map((range) => ({ ...range, owner: heir.id }));
+  const status = { ...store.cluster.status(), members: TEST_MEMBERS.slice(1) };
+  t.mock.method(store.cluster, 'status', () => status);
   ok(notices.detectMovedSlots());
   notices.notifyOfMove(session);
   ok(notices.leave());
