@@ -366,10 +366,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   #noticeLater(): void {
     this.#noticesTimer = this.clock.after(this.#notices.untilTurnMs(), () => {
       if (this.#notices.detectMovedSlots()) {
-        for (const session of this.sessions()) {
-          this.#notices.notifyOfMove(session);
-          session.clientDetector.afterMove();
-        }
+        for (const session of this.sessions()) this.#notices.notifyOrRedirect(session);
       }
       this.#noticeLater();
     });

@@ -2,9 +2,10 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
-import { type KeyspaceNumber, SLOT_COUNT } from '../../../base/ids.ts';
+import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import type { MemberStatus, OwnedRange } from '../../../node/store.ts';
+import { OwnSlots } from '../session/cluster-client-detection.ts';
 import { SlotNotices } from './slot-notices.ts';
 
 /** Opens a connection, sends `line`, and collects the notices that the connection receives. */
@@ -36,6 +37,23 @@ test('subscribed clients are notified of the slots that moved and their new owne
   deepEqual(heard[0]?.[2], [[self, next, `${own.from}-${own.to}`]]);
   deepEqual(silent.heard, []);
   equal(notices.detectMovedSlots(), false, 'a move is reported once');
+});
+
+test('a cluster client is either notified or redirected', async () => {
+  const store = new TestStore();
+  const notices = new SlotNotices(store);
+  const own = new OwnSlots(store);
+  const clients = [await listener(store, ON), await listener(store, 'PING')];
+  ok(notices.leave());
+  const outcomes = clients.map(({ heard, session }) => {
+    for (let slot = 0; slot < 100; slot++) session.clientDetector.record(slot as Slot, own);
+    notices.notifyOrRedirect(session);
+    return { isNotified: heard.length > 0, isRedirected: session.clientDetector.mayBeOutdated };
+  });
+  deepEqual(outcomes, [
+    { isNotified: true, isRedirected: false },
+    { isNotified: false, isRedirected: true },
+  ]);
 });
 
 test('a stopping node gives up all slots, with unique notice numbers', async () => {

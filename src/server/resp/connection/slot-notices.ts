@@ -143,6 +143,15 @@ export class SlotNotices {
     return true;
   }
 
+  /**
+   * Makes a client learn of moved slots in one way only. After MOVED, node-redis reloads the slot
+   * map and closes the connection of a node without slots, which fails the requests in flight.
+   */
+  notifyOrRedirect(session: Session): void {
+    if (session.notices?.how === 'asks-others') this.notifyOfMove(session);
+    else session.clientDetector.afterMove();
+  }
+
   /** Sends the latest slot migration notice to a client that switches nodes on such notices. */
   notifyOfMove(session: Session): void {
     if (this.#lastMove === undefined || session.notices?.how !== 'asks-others') return;
