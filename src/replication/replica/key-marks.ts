@@ -153,7 +153,7 @@ export class KeyMarks {
     return this.#marksIn(keyspace).some((mark) => mark.isDropped);
   }
 
-  /** Drops the marks of a group that skips its entries. They are no longer in its log. */
+  /** Drops the marks of a group that skips its entries, and so removes them from its log. */
   skip(group: MarkingGroup): void {
     for (const mark of this.#byGroup.get(group) ?? []) this.#drop(mark);
     this.#byGroup.delete(group);

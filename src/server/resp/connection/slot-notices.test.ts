@@ -90,8 +90,8 @@ test('a node that was removed from the cluster still names itself in its notices
   const notices = new SlotNotices(store);
   const { session, heard } = await listener(store, ON);
   notices.detectMovedSlots();
-  const heir = TEST_MEMBERS[1] as MemberStatus;
-  store.owners = store.owners.map((range) => ({ ...range, owner: heir.id }));
+  const newOwner = TEST_MEMBERS[1] as MemberStatus;
+  store.owners = store.owners.map((range) => ({ ...range, owner: newOwner.id }));
   const status = { ...store.cluster.status(), members: TEST_MEMBERS.slice(1) };
   t.mock.method(store.cluster, 'status', () => status);
   ok(notices.detectMovedSlots());
