@@ -109,6 +109,11 @@ export interface Engine extends Reader {
    */
   peek(key: KeySpan, found: StoredSpan): PeekResult;
   /**
+   * Like peek(), for a caller that needs only the prefix of a value (expiry-filter.ts). Of a value
+   * in a value file, `found` then has only that prefix, and `found.omittedBytes` counts the rest.
+   */
+  peekPrefix(key: KeySpan, found: StoredSpan): PeekResult;
+  /**
    * Like get(), but blocks the event loop for reads of up to 64 KiB instead of waiting for them.
    */
   getBlocking(at: EngineKey): Stored | undefined | Promise<Stored | undefined>;

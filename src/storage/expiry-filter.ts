@@ -1,14 +1,16 @@
 // Lets flushes and compactions remove the expired parts of values even though the storage engine
 // does not know their format (like a compaction filter in RocksDB). The engine's owner passes the
-// filter to the background jobs and the expiry horizon to the engine.
+// filter to the background jobs and the expiry horizon to the engine. The filter also chooses the
+// prefix of a large value that stays in the table.
 
 import type { KeyspaceNumber } from '../base/ids.ts';
 import { NEVER, type TableEntry, VALUE } from './table-entry.ts';
+import type { ValueMetadata } from './values/value-pointer.ts';
 
 export { NEVER };
 
 /**
- * Finds and strips the expired parts of values. Both methods are pure and accept any bytes. Times
+ * Finds and strips the expired parts of values. All methods are pure and accept any bytes. Times
  * are milliseconds since 1970.
  */
 export interface ExpiryFilter {
@@ -20,9 +22,15 @@ export interface ExpiryFilter {
    * digest.
    */
   strip(keyspace: KeyspaceNumber, value: Buffer, horizonMs: number): Buffer;
+  /** Returns how many of the first bytes Engine.peekPrefix() needs, or 0 if it needs all. */
+  prefixLengthOf(keyspace: KeyspaceNumber, value: Buffer): number;
 }
 
-export const NO_EXPIRY: ExpiryFilter = { expiryOf: () => NEVER, strip: (_, value) => value };
+export const NO_EXPIRY: ExpiryFilter = {
+  expiryOf: () => NEVER,
+  strip: (_, value) => value,
+  prefixLengthOf: () => 0,
+};
 
 /** Applies a filter to the entries of one job, and counts the bytes that it removes. */
 export class ExpiryStripper {
@@ -40,6 +48,13 @@ export class ExpiryStripper {
    */
   expiryOf({ key, value }: TableEntry): number {
     return this.filter.expiryOf(key[0] as KeyspaceNumber, value);
+  }
+
+  /** Returns what the pointer to the value of `entry` repeats. The value must be inline. */
+  metadataOf(entry: TableEntry): ValueMetadata {
+    const { key, value } = entry;
+    const prefix = value.subarray(0, this.filter.prefixLengthOf(key[0] as KeyspaceNumber, value));
+    return { expiresAt: this.expiryOf(entry), prefix };
   }
 
   /** Returns `entry` itself if it is a removal or a pointer, or if nothing in it has expired. */

@@ -113,7 +113,7 @@ async function writeTable(
       entries += 1;
       const isLarge = entry.kind === VALUE && entry.value.length >= largeValueBytes;
       const kept = isLarge
-        ? toPointerEntry(entry, await large.put(entry.value), stripper.expiryOf(entry))
+        ? toPointerEntry(entry, await large.put(entry.value), stripper.metadataOf(entry))
         : entry;
       const writing = writer.add(kept);
       if (writing !== undefined) await writing;

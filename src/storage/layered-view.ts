@@ -31,6 +31,7 @@ import {
   temporaryTableKeyOf,
 } from './table-entry.ts';
 import type { LiveTable, TableSet } from './tables/table-set.ts';
+import { pointAtPrefix } from './values/value-pointer.ts';
 
 export interface Layers {
   /**
@@ -90,15 +91,16 @@ export class LayeredView implements Reader {
     return this.#runRead(() => this.#getFromTables(at, after));
   }
 
-  /** Looks up a key in memory without copying; see Engine.peek. */
-  peek(key: KeySpan, found: StoredSpan): PeekResult {
+  /** Looks up a key in memory without copying; see Engine.peek and Engine.peekPrefix. */
+  peek(key: KeySpan, found: StoredSpan, isPrefixEnough = false): PeekResult {
     const after = this.#drops.sequenceAt(key);
     const hash = this.#inMemory[0]?.hashOf(key);
     for (const memtable of this.#inMemory) {
       const kind = memtable.peek(key, found, hash);
       if (kind !== undefined) return isVisible(kind, found.sequence, after) ? 'found' : 'absent';
     }
-    return this.tables.all.length === 0 ? 'absent' : this.#peekTables(key, after, found);
+    if (this.tables.all.length === 0) return 'absent';
+    return this.#peekTables(key, after, found, isPrefixEnough);
   }
 
   /** Loads the table blocks of a key into the cache; see Engine.load. */
@@ -130,12 +132,18 @@ export class LayeredView implements Reader {
     });
   }
 
-  #peekTables(span: KeySpan, after: number, found: StoredSpan): PeekResult {
+  #peekTables(
+    span: KeySpan,
+    after: number,
+    found: StoredSpan,
+    isPrefixEnough: boolean,
+  ): PeekResult {
     const key = temporaryTableKeyOf(span);
     try {
       const kind = this.tables.peek({ key, hash: hashOfTableKey(key), after }, found);
       if (kind === undefined) return 'absent';
-      if (kind === 'on-disk' || kind === POINTER) return 'on-disk';
+      if (kind === 'on-disk') return kind;
+      if (kind === POINTER && !(isPrefixEnough && pointAtPrefix(found))) return 'on-disk';
       return isVisible(kind, found.sequence, after) ? 'found' : 'absent';
     } catch {
       // Ignore the error, because get() will hit it again and report it.

@@ -280,6 +280,11 @@ export class LogStructuredEngine implements Engine {
     return this.#view.peek(key, found);
   }
 
+  peekPrefix(key: KeySpan, found: StoredSpan): PeekResult {
+    found.omittedBytes = 0;
+    return this.#view.peek(key, found, true);
+  }
+
   load(at: EngineKey): Promise<unknown> | undefined {
     return this.#view.load(at);
   }

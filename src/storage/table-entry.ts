@@ -30,6 +30,8 @@ export const NEVER = Number.POSITIVE_INFINITY;
 export class StoredSpan extends ByteSpan {
   /** Sequence of the write that stored the value. */
   sequence = 0;
+  /** Number of bytes of the value that follow the span. Only Engine.peekPrefix() sets it. */
+  omittedBytes = 0;
 }
 
 /** The newest entry that a memtable or table has for a key. */

@@ -42,4 +42,11 @@ export const OBJECT_FILTER: ExpiryFilter = {
     if (plain.read(value, 0, value.length) && !plain.hasOrigins) return encodePlainStub(plain);
     return encodeObject(stripExpired(decodeObject(value), horizonMs));
   },
+
+  /** The prefix is all that the fast path needs to replace or compare an object. */
+  prefixLengthOf(keyspace: KeyspaceNumber, value: Buffer): number {
+    if (keyspace >= HINTS_KEYSPACE || !plain.read(value, 0, value.length)) return 0;
+    // The table of a counter follows the value.
+    return plain.isCounted ? 0 : plain.valueFrom;
+  },
 };

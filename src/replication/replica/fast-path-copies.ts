@@ -21,7 +21,13 @@ import { DigestSum } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { isPageSpan } from '../../protocol/page-keys.ts';
 import type { Change, FastPathValue, FoundCopy } from '../../protocol/request.ts';
-import { ChangeView, type KeySpan, StoredSpan, VALUE } from '../../storage/engine.ts';
+import {
+  ChangeView,
+  type KeySpan,
+  type PeekResult,
+  StoredSpan,
+  VALUE,
+} from '../../storage/engine.ts';
 import type { Growth } from '../../storage/engine-key.ts';
 import type { Replica } from './replica.ts';
 import type { ReplicaContext } from './replica-context.ts';
@@ -80,15 +86,26 @@ export class FastPathCopies implements FoundCopy {
    * fast-path format, so that only Replica can read it.
    */
   peek(key: KeySpan): 'found' | 'absent' | 'other' {
+    this.#found.omittedBytes = 0;
+    return this.#readFound(this.#context.engine.peek(key, this.#found));
+  }
+
+  /** Like peek(), but the copy may lack the bytes of its value, so no value file is needed. */
+  #peekVersion(key: KeySpan): 'found' | 'absent' | 'other' {
+    return this.#readFound(this.#context.engine.peekPrefix(key, this.#found));
+  }
+
+  #readFound(peeked: PeekResult): 'found' | 'absent' | 'other' {
     const found = this.#found;
     this.sequence = 0;
-    const peeked = this.#context.engine.peek(key, found);
     this.#isOnDisk = peeked === 'on-disk';
     if (peeked === 'absent') return peeked;
     if (peeked === 'on-disk') return 'other';
     this.sequence = found.sequence;
     const { copy } = this;
-    return copy.read(found.bytes, found.from, found.length) ? 'found' : 'other';
+    return copy.read(found.bytes, found.from, found.length + found.omittedBytes)
+      ? 'found'
+      : 'other';
   }
 
   get expiresAt(): number {
@@ -212,7 +229,7 @@ export class FastPathCopies implements FoundCopy {
    * fast-path format.
    */
   compare(key: KeySpan, version: ByteSpan): number {
-    const peeked = this.peek(key);
+    const peeked = this.#peekVersion(key);
     if (peeked === 'absent') return version.length === 0 ? 0 : DIFFERS;
     if (peeked === 'other') return this.#isOnDisk ? ON_DISK : DIFFERS;
     const { bytes, from, versionEnd } = this.copy;
@@ -229,7 +246,7 @@ export class FastPathCopies implements FoundCopy {
    * format.
    */
   #plainCopyOf(key: KeySpan): PlainObject | undefined | null {
-    const peeked = this.peek(key);
+    const peeked = this.#peekVersion(key);
     if (peeked !== 'absent') return peeked === 'found' ? this.copy : null;
     const absent = this.#context.watermarks.objectAt(key);
     if (absent === EMPTY_OBJECT) return undefined;

@@ -36,7 +36,7 @@
 //   index       00 · 00000001 · 00 01 00 38 · 10354ecf
 //   properties  00 · 04 01 07 ac02 · 09 002a07757365723a31 · 09 002a07757365723a33 · 31 ·
 //               01 02 01 16 · 01 00 · 9cd15af8
-//   footer      0000000000000038 00000020 0000000d 00000025 00000001 00000004 e24a316a 4b565442
+//   footer      0000000000000038 00000020 0000000d 00000025 00000001 00000005 954d01fc 4b565442
 
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
@@ -46,9 +46,9 @@ import { decodeUses, encodeUses } from '../values/value-pointer.ts';
 import { openPiece } from './piece.ts';
 import { decodeSample } from './table-sample.ts';
 
-export const TABLE_FORMAT = 4;
-/** The previous table format, which has no sample and no expiry in its value pointers. */
-const UNSAMPLED_FORMAT = 3;
+export const TABLE_FORMAT = 5;
+/** Format 4 has no prefix in its value pointers. Format 3 also has no expiry there, and no sample. */
+const EARLIER_FORMATS = [3, 4];
 export const FOOTER_BYTES = 36;
 /** The magic number: "KVTB" in ASCII. */
 const MAGIC = 0x4b565442;
@@ -103,7 +103,7 @@ export function decodeFooter(footer: Buffer, number: number, fileBytes: number):
     throw tableCorruption(number, offset, 'the checksum of the footer is wrong');
   }
   const format = footer.readUInt32BE(24);
-  if (format !== UNSAMPLED_FORMAT) checkFormat(tableName(number), format, TABLE_FORMAT);
+  if (!EARLIER_FORMATS.includes(format)) checkFormat(tableName(number), format, TABLE_FORMAT);
   const found = footer.readUInt32BE(20);
   if (found !== number)
     throw tableCorruption(number, offset, `the footer belongs to table ${found}`);

@@ -6,7 +6,12 @@ import { ExpiryStripper } from '../expiry-filter.ts';
 import type { TableEntry } from '../table-entry.ts';
 import { openValueFile, valuesName } from './value-file.ts';
 import { ValueMover } from './value-mover.ts';
-import { decodePointer, expiryOfPointer, type ValuePointer } from './value-pointer.ts';
+import {
+  decodePointer,
+  expiryOfPointer,
+  metadataOfPointer,
+  type ValuePointer,
+} from './value-pointer.ts';
 
 const VALUES = ['one', 'two', 'three', 'four'].map((text) => Buffer.from(text.repeat(100)));
 
@@ -112,12 +117,13 @@ test('the new files can be removed before or after finish()', async () => {
   }
 });
 
-test('a format 3 pointer is examined once and gains the expiry of its value', async () => {
+test('a format 3 pointer is examined once and gains the expiry and the prefix of its value', async () => {
   const tests = new TestValues();
   await tests.run(async () => {
     const { others } = await setUp(tests);
     const expiryOf = (_: unknown, value: Buffer) => (value.equals(VALUES[0]!) ? 10 : 30);
-    const stripper = new ExpiryStripper({ expiryOf, strip: () => Buffer.from('stub') }, 20);
+    const filter = { expiryOf, strip: () => Buffer.from('stub'), prefixLengthOf: () => 4 };
+    const stripper = new ExpiryStripper(filter, 20);
     const moves = { from: [], numbersFrom: 10, numbersCount: 1, fileBytesMax: 1e9 };
     const mover = new ValueMover(tests.disk, { ...moves, largeValueBytes: 100 }, stripper);
     const [dead, alive] = others.map((each) => ({ ...each, value: each.value.subarray(0, -1) }));
@@ -127,5 +133,10 @@ test('a format 3 pointer is examined once and gains the expiry of its value', as
     deepEqual(decodePointer(examined.value), decodePointer(alive.value));
     deepEqual([expiryOfPointer(examined.value), mover.needsRewrite(examined)], [30, false]);
     deepEqual((await mover.finish()).files, []);
+
+    const fromOthers = { ...moves, from: [decodePointer(alive.value).file], largeValueBytes: 100 };
+    const moved = await new ValueMover(tests.disk, fromOthers, stripper).move(examined);
+    equal(decodePointer(moved.value).file, 10);
+    deepEqual(metadataOfPointer(moved.value), { expiresAt: 30, prefix: Buffer.from('twot') });
   });
 });

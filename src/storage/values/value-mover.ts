@@ -12,7 +12,9 @@ import { openValueFile, type ValueFile } from './value-file.ts';
 import {
   decodePointer,
   expiryOfPointer,
+  metadataOfPointer,
   toPointerEntry,
+  type ValueMetadata,
   type ValuePointer,
 } from './value-pointer.ts';
 import { ValueFileWriter } from './value-writer.ts';
@@ -96,15 +98,15 @@ export class ValueMover {
    */
   move(entry: TableEntry): Promise<TableEntry> {
     const pointer = decodePointer(entry.value);
-    const expiresAt = expiryOfPointer(entry.value);
-    const hasExpired = expiresAt <= this.#stripper.horizonMs;
-    return hasExpired ? this.#strip(entry, pointer) : this.#relocate(entry, pointer, expiresAt);
+    const metadata = metadataOfPointer(entry.value);
+    const hasExpired = metadata.expiresAt <= this.#stripper.horizonMs;
+    return hasExpired ? this.#strip(entry, pointer) : this.#relocate(entry, pointer, metadata);
   }
 
   async #relocate(
     entry: TableEntry,
     pointer: ValuePointer,
-    expiresAt: number,
+    metadata: ValueMetadata,
   ): Promise<TableEntry> {
     const content = await this.#read(pointer, (file) => file.readContent(pointer));
     if (content === undefined) return entry;
@@ -112,7 +114,7 @@ export class ValueMover {
     return toPointerEntry(
       entry,
       await this.#writer.putContent(content, pointer.valueBytes),
-      expiresAt,
+      metadata,
     );
   }
 
@@ -124,14 +126,14 @@ export class ValueMover {
     this.#bytesExamined += pointer.pieceBytes;
     const whole: TableEntry = { ...entry, kind: VALUE, value };
     const stripped = this.#stripper.strip(whole);
-    const expiresAt = this.#stripper.expiryOf(stripped);
+    const metadata = this.#stripper.metadataOf(stripped);
     if (stripped !== whole) {
       if (stripped.value.length < this.#largeValueBytes) return stripped;
-      return toPointerEntry(entry, await this.#writer.put(stripped.value), expiresAt);
+      return toPointerEntry(entry, await this.#writer.put(stripped.value), metadata);
     }
     // The pointer was written without an expiry, and the value has not expired.
-    const dated = toPointerEntry(entry, pointer, expiresAt);
-    return this.#from.has(pointer.file) ? this.#relocate(dated, pointer, expiresAt) : dated;
+    const dated = toPointerEntry(entry, pointer, metadata);
+    return this.#from.has(pointer.file) ? this.#relocate(dated, pointer, metadata) : dated;
   }
 
   /**

@@ -4,12 +4,13 @@
 // kept as long as a table uses it, and its unreferenced records are garbage.
 //
 //   pointer   file number varint · offset varint · length of the piece varint ·
-//             length of the value varint · expiry varint, 0 for none; not in format 3
+//             length of the value varint · expiry varint, 0 for none; not in format 3 ·
+//             prefix of the value bytes, if there is any; from format 5 on
 //   uses      number of files varint · use*                            ascending by file
 //   use       file number varint · values varint · bytes varint
 
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
-import type { ValueUse } from '../table-entry.ts';
+import type { StoredSpan, ValueUse } from '../table-entry.ts';
 import { NEVER, POINTER, type TableEntry } from '../table-entry.ts';
 
 /** Length of the field before each piece in a value file; see value-file.ts. */
@@ -28,34 +29,41 @@ export interface ValuePointer {
   readonly valueBytes: number;
 }
 
+/** What a pointer repeats of its value, so that the value file need not be read for it. */
+export interface ValueMetadata {
+  /** Lets compactions skip the values that have not expired (expiry-filter.ts). */
+  readonly expiresAt: number;
+  /** The first bytes of the value, for Engine.peekPrefix(). It may be empty. */
+  readonly prefix: Buffer;
+}
+
+const NO_METADATA: ValueMetadata = { expiresAt: NEVER, prefix: Buffer.alloc(0) };
+
 /** Returns the length of the whole record in the value file. */
 export function recordBytesOf({ pieceBytes }: ValuePointer): number {
   return LENGTH_BYTES + pieceBytes;
 }
 
-/**
- * Returns an entry with the same key and sequence number that points to `pointer`. The entry
- * includes the value's expiry (expiry-filter.ts), so that compactions need not read unexpired
- * values.
- */
+/** Returns an entry with the same key and sequence number that points to `pointer`. */
 export function toPointerEntry(
   { key, sequence }: TableEntry,
   pointer: ValuePointer,
-  expiresAt = NEVER,
+  metadata = NO_METADATA,
 ): TableEntry {
-  return { key, kind: POINTER, sequence, value: encodePointer(pointer, expiresAt) };
+  return { key, kind: POINTER, sequence, value: encodePointer(pointer, metadata) };
 }
 
 export function encodePointer(
   { file, offset, pieceBytes, valueBytes }: ValuePointer,
-  expiresAt = NEVER,
+  { expiresAt, prefix } = NO_METADATA,
 ): Buffer {
-  const writer = new ByteWriter(32);
+  const writer = new ByteWriter(32 + prefix.length);
   writer.varint(file);
   writer.varint(offset);
   writer.varint(pieceBytes);
   writer.varint(valueBytes);
   writer.varint(expiresAt === NEVER ? 0 : expiresAt);
+  if (prefix.length > 0) writer.bytes(prefix);
   return writer.view();
 }
 
@@ -63,24 +71,44 @@ export function encodePointer(
 export function decodePointer(bytes: Buffer): ValuePointer {
   const reader = new ByteReader(bytes);
   const pointer = readPointer(reader);
-  readExpiry(reader);
+  readMetadata(reader);
   return pointer;
 }
 
 /** Returns the expiry of the value that an encoded pointer refers to. Throws BAD_BYTES. */
 export function expiryOfPointer(bytes: Buffer): number {
+  return metadataOfPointer(bytes).expiresAt;
+}
+
+/** The prefix is a view of `bytes`. Throws BAD_BYTES. */
+export function metadataOfPointer(bytes: Buffer): ValueMetadata {
   const reader = new ByteReader(bytes);
   readPointer(reader);
-  return readExpiry(reader);
+  return readMetadata(reader);
+}
+
+/**
+ * Moves `found` from an encoded pointer to the prefix of its value. Returns false if the pointer
+ * has no prefix. Throws BAD_BYTES.
+ */
+export function pointAtPrefix(found: StoredSpan): boolean {
+  const reader = new ByteReader(found.view());
+  const { valueBytes } = readPointer(reader);
+  const { prefix } = readMetadata(reader);
+  if (prefix.length === 0) return false;
+  found.pointAt(prefix);
+  found.omittedBytes = valueBytes - prefix.length;
+  return true;
 }
 
 /** A value of unknown expiry counts as expired, so that the next compaction examines it. */
 const UNKNOWN_EXPIRY = 1;
 
-function readExpiry(reader: ByteReader): number {
+function readMetadata(reader: ByteReader): ValueMetadata {
   const expiresAt = reader.left === 0 ? UNKNOWN_EXPIRY : reader.varint();
+  const prefix = reader.left === 0 ? NO_METADATA.prefix : reader.bytes();
   reader.end();
-  return expiresAt === 0 ? NEVER : expiresAt;
+  return { expiresAt: expiresAt === 0 ? NEVER : expiresAt, prefix };
 }
 
 function readPointer(reader: ByteReader): ValuePointer {
