@@ -7,7 +7,7 @@
 
 import { assert } from '../../src/base/assert.ts';
 import { KvorumError } from '../../src/base/errors.ts';
-import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../src/host/host.ts';
+import type { Disk, DiskFile, DiskLock, DiskSpace, ReadListener } from '../../src/host/host.ts';
 import { diskError } from '../../src/host/node-disk-file.ts';
 import { type SimDirectory, THE_DIRECTORY } from './sim-directory.ts';
 import { SimFile } from './sim-file.ts';
@@ -180,6 +180,15 @@ class SimDiskFile implements DiskFile {
     if (this.#isClosed) throw failure(this.name, 'EBADF');
     if (this.#directory.takeReadFault(this.name)) throw failure(this.name, 'EIO');
     return this.#file.read(offset, into.length).copy(into);
+  }
+
+  readLater(offset: number, length: number, listener: ReadListener): void {
+    const end = (result: Buffer | Error) => {
+      listener(result);
+      // The real disk reuses the memory, so a listener that keeps the bytes must fail here too.
+      if (!(result instanceof Error)) result.fill(0xdd);
+    };
+    this.read(offset, length).then(end, end);
   }
 
   sync(): Promise<void> {

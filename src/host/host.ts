@@ -109,6 +109,9 @@ export interface DiskLock {
   release(): Promise<void>;
 }
 
+/** Receives the bytes of a read, which are valid only during the call, or its error. */
+export type ReadListener = (result: Buffer | Error) => void;
+
 export interface DiskFile {
   readonly name: string;
   /** Returns the size in bytes, including appended bytes that are not synced yet. */
@@ -120,9 +123,14 @@ export interface DiskFile {
   /**
    * Reads synchronously into `into` if the bytes are probably in memory. Returns the number of
    * bytes read, which is less than requested only at the end of the file, or undefined if the disk
-   * may be needed: use read() then. Throws the errors with which read() rejects.
+   * may be needed: use read() or readLater() then. Throws the errors with which read() rejects.
    */
   readNow(into: Buffer, offset: number): number | undefined;
+  /**
+   * Like read(), for many small reads at once. They need no promise, and only a bounded number of
+   * them is in flight. Calls `listener` once, and never synchronously.
+   */
+  readLater(offset: number, length: number, listener: ReadListener): void;
   /**
    * Makes all appended bytes durable (fdatasync). After a rejection some bytes may never become
    * durable, and a later successful sync proves nothing: do not retry.

@@ -9,21 +9,30 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { KvorumError, messageOf } from '../base/errors.ts';
 import { SerialQueue } from '../base/serial-queue.ts';
 import { noteTraffic } from './heap-governor.ts';
-import type { DiskFile } from './host.ts';
+import type { DiskFile, ReadListener } from './host.ts';
+import type { PageCache } from './page-cache.ts';
+import type { QueuedFile, ReadQueue } from './read-queue.ts';
 
 export interface OpenedFile {
   readonly name: string;
   readonly path: string;
   readonly handle: FileHandle;
   readonly size: number;
-  /** The policy for synchronous reads, shared by all files of a disk. */
-  readonly directReads: DirectReads;
+  readonly reads: DiskReads;
 }
 
-export class NodeDiskFile implements DiskFile {
+/** The state of reading, which all files of a disk share. */
+export interface DiskReads {
+  /** Undefined if the system or the file system cannot read without waiting. */
+  readonly pageCache: PageCache | undefined;
+  readonly direct: DirectReads;
+  readonly queue: ReadQueue;
+}
+
+export class NodeDiskFile implements DiskFile, QueuedFile {
   readonly name: string;
   readonly #handle: FileHandle;
-  readonly #directReads: DirectReads;
+  readonly #reads: DiskReads;
   readonly #path: string;
   #size: number;
   /** The handle for durable writes, opened by the first writeThrough(). */
@@ -31,12 +40,12 @@ export class NodeDiskFile implements DiskFile {
   /** Serializes appends and truncations. */
   readonly #changes = new SerialQueue();
 
-  constructor({ name, path, handle, size, directReads }: OpenedFile) {
+  constructor({ name, path, handle, size, reads }: OpenedFile) {
     this.name = name;
     this.#path = path;
     this.#handle = handle;
     this.#size = size;
-    this.#directReads = directReads;
+    this.#reads = reads;
   }
 
   size(): number {
@@ -69,8 +78,16 @@ export class NodeDiskFile implements DiskFile {
 
   readNow(into: Buffer, offset: number): number | undefined {
     noteTraffic(into.length);
+    const { direct, pageCache, queue } = this.#reads;
+    if (pageCache !== undefined && !direct.isBlocking) {
+      // An attempt that fails starts a read from the device, so it needs room in the queue.
+      if (into.length > SYNC_READ_BYTES_MAX || queue.isFull) return undefined;
+      const length = Math.max(0, Math.min(into.length, this.#size - offset));
+      const target = length === into.length ? into : into.subarray(0, length);
+      return this.readCached(target, offset) ? length : undefined;
+    }
     const fromMs = performance.now();
-    if (!this.#directReads.allows(fromMs, into.length)) return undefined;
+    if (!direct.allows(fromMs, into.length)) return undefined;
     let done = 0;
     try {
       while (done < into.length) {
@@ -82,8 +99,20 @@ export class NodeDiskFile implements DiskFile {
     } catch (error) {
       throw diskError(this.name, error);
     }
-    this.#directReads.recordRead(fromMs, performance.now());
+    direct.recordRead(fromMs, performance.now());
     return done;
+  }
+
+  readLater(offset: number, length: number, listener: ReadListener): void {
+    this.#reads.queue.add(this, offset, length, listener);
+  }
+
+  readCached(into: Buffer, offset: number): boolean {
+    return this.#reads.pageCache?.read(this.#handle.fd, into, offset) ?? false;
+  }
+
+  prefetch(offset: number, length: number): void {
+    this.#reads.pageCache?.prefetch(this.#handle.fd, offset, length);
   }
 
   async sync(): Promise<void> {
@@ -239,11 +268,12 @@ const BACKOFF_FACTOR = 50;
 const SYNC_READ_BYTES_MAX = 64 * 1024;
 
 /**
- * Decides whether a read may run synchronously on the event loop. If its bytes are in the page
- * cache, such a read takes 2 µs, and 5 to 10 µs through a promise and the thread pool. If it must
- * wait for the device, it blocks all requests. Node.js cannot tell the two apart beforehand
- * (RWF_NOWAIT of preadv2 could), so the last read decides: after a slow read during which this
- * thread read from a device, reads use the thread pool for BACKOFF_FACTOR times as long as it took.
+ * Decides whether a read may run synchronously on the event loop, on systems that cannot read
+ * without waiting (page-cache.ts). If its bytes are in the page cache, such a read takes 2 µs, and
+ * 5 to 10 µs through the thread pool. If it must wait for the device, it blocks all requests. The
+ * two cannot be told apart beforehand, so the last read decides: after a slow read during which
+ * this thread read from a device, reads use the thread pool for BACKOFF_FACTOR times as long as it
+ * took.
  *
  * So waiting for the device takes at most 1/50 of the time of the event loop, one read at a time.
  * If the data of a node does not fit into the page cache, nearly all reads use the thread pool.

@@ -24,7 +24,9 @@ import { DatabaseSync } from 'node:sqlite';
 import { assert } from '../base/assert.ts';
 import { KvorumError } from '../base/errors.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace } from './host.ts';
-import { DirectReads, diskError, errnoOf, NodeDiskFile } from './node-disk-file.ts';
+import { DirectReads, type DiskReads, diskError, errnoOf, NodeDiskFile } from './node-disk-file.ts';
+import { openPageCache } from './page-cache.ts';
+import { ReadQueue } from './read-queue.ts';
 
 /** Errors of file systems and platforms that cannot sync a directory. */
 const DIRECTORY_SYNC_UNSUPPORTED = new Set(['EPERM', 'EINVAL', 'EISDIR', 'ENOTSUP']);
@@ -93,6 +95,8 @@ class NodeDisk implements Disk {
   readonly #directory: string;
   readonly #fileMode: number;
   readonly #directReads = new DirectReads(deviceReads);
+  /** Set by the first open file, which shows what the file system supports. */
+  #reads: DiskReads | undefined;
 
   constructor(directory: string, fileMode: number) {
     this.#fileMode = fileMode;
@@ -151,8 +155,15 @@ class NodeDisk implements Disk {
       const path = this.#path(name);
       const handle = await open(path, flags, this.#fileMode);
       const { size } = await handle.stat();
-      return new NodeDiskFile({ name, path, handle, size, directReads: this.#directReads });
+      this.#reads ??= this.#createReads(handle.fd);
+      return new NodeDiskFile({ name, path, handle, size, reads: this.#reads });
     });
+  }
+
+  #createReads(fd: number): DiskReads {
+    const opened = openPageCache();
+    const pageCache = opened?.supports(fd) ? opened : undefined;
+    return { pageCache, direct: this.#directReads, queue: new ReadQueue(pageCache !== undefined) };
   }
 
   #path(name: string): string {

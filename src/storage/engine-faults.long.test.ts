@@ -345,6 +345,9 @@ class FaultyDisk implements Disk {
         this.#count(file.name);
         return file.readNow(into, offset);
       },
+      readLater(offset, length, listener) {
+        this.read(offset, length).then(listener, listener);
+      },
       sync: async () => {
         if (this.#shouldFail()) this.#directory.failNextSync(file.name);
         return file.sync();

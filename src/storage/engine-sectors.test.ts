@@ -39,6 +39,9 @@ function withBadSectors(disk: Disk, bad: ReadonlySet<string>, lost: ReadonlySet<
       check(file.name, offset);
       return file.readNow(into, offset);
     },
+    readLater(offset, length, listener) {
+      this.read(offset, length).then(listener, listener);
+    },
     sync: () => file.sync(),
     writeThrough: (bytes, offset) => file.writeThrough(bytes, offset),
     truncate: (length) => file.truncate(length),

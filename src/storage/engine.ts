@@ -37,7 +37,7 @@ export const CHANGES_SLOTS = 64;
 
 /**
  * The result of peek(). `absent`: the key was removed, dropped or never written. `on-disk`: the
- * caller must use get(), which may have to wait for the disk.
+ * caller must use load() or get(), which may have to wait for the disk.
  */
 export type PeekResult = 'found' | 'absent' | 'on-disk';
 
@@ -118,10 +118,11 @@ export interface Engine extends Reader {
    */
   getBlocking(at: EngineKey): Stored | undefined | Promise<Stored | undefined>;
   /**
-   * Loads the table blocks that peek() needs for the key into the cache, but not a large value.
-   * Returns undefined if there is nothing to wait for. Never rejects.
+   * Starts to load the table blocks that peek() needs for the key, but not a large value. Returns
+   * false if there is nothing to wait for. Otherwise calls `onLoaded` once, never synchronously,
+   * and also if a read fails. If peek() then still returns 'on-disk', the caller must use get().
    */
-  load(at: EngineKey): Promise<unknown> | undefined;
+  load(key: KeySpan, onLoaded: () => void): boolean;
   /**
    * Fast path for one put or removal whose key and value are spans of larger buffers; both are
    * copied. `time` is as in write(). Returns the sequence of the write. Returns 0 and changes

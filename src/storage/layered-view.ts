@@ -5,7 +5,7 @@
 
 import { intersection, keyAt, spanOf, spanOfSlots } from './compaction/key-region.ts';
 import type { DropMap } from './drop-map.ts';
-import type { PeekResult, Reader, ScanLimits, ScanPage, ScanRange, StoredSpan } from './engine.ts';
+import type { PeekResult, Reader, ScanLimits, ScanPage, ScanRange } from './engine.ts';
 import type { EngineKey, Stored } from './engine-key.ts';
 import { KeySpan } from './engine-key.ts';
 import type { Memtable } from './memtable/memtable.ts';
@@ -25,6 +25,7 @@ import {
   isVisible,
   type KeyState,
   POINTER,
+  StoredSpan,
   storedOf,
   type TableKey,
   tableKeyOf,
@@ -48,6 +49,7 @@ export interface Layers {
 }
 
 const lookupKey = new KeySpan();
+const unusedSpan = new StoredSpan();
 
 export class LayeredView implements Reader {
   readonly #memtables: readonly Memtable[];
@@ -104,18 +106,21 @@ export class LayeredView implements Reader {
   }
 
   /** Loads the table blocks of a key into the cache; see Engine.load. */
-  load(at: EngineKey): Promise<unknown> | undefined {
-    if (this.tables.all.length === 0) return undefined;
-    if (this.#inMemory.some((memtable) => memtable.get(at) !== undefined)) return undefined;
-    const key = tableKeyOf(at);
-    const lookup = { key, hash: hashOfTableKey(key), after: this.#drops.sequenceAt(at) };
-    try {
-      const found = this.#runRead(() => this.tables.get(lookup));
-      return found instanceof Promise ? found.catch(() => undefined) : undefined;
-    } catch {
-      // Ignore the error, because get() will hit it again and report it.
-      return undefined;
+  load(span: KeySpan, onLoaded: () => void): boolean {
+    const { tables } = this;
+    if (tables.all.length === 0) return false;
+    const hash = this.#inMemory[0]?.hashOf(span);
+    for (const memtable of this.#inMemory) {
+      if (memtable.peek(span, unusedSpan, hash) !== undefined) return false;
     }
+    const key = Buffer.from(temporaryTableKeyOf(span));
+    const lookup = { key, hash: hashOfTableKey(key), after: this.#drops.sequenceAt(span) };
+    const isLoading = tables.load(lookup, () => {
+      tables.unpin();
+      onLoaded();
+    });
+    if (isLoading) tables.pin();
+    return isLoading;
   }
 
   scan(range: ScanRange, limits: ScanLimits): ScanPage | Promise<ScanPage> {

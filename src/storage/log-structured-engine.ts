@@ -285,8 +285,8 @@ export class LogStructuredEngine implements Engine {
     return this.#view.peek(key, found, true);
   }
 
-  load(at: EngineKey): Promise<unknown> | undefined {
-    return this.#view.load(at);
+  load(key: KeySpan, onLoaded: () => void): boolean {
+    return this.#view.load(key, onLoaded);
   }
 
   scan(range: ScanRange, limits: ScanLimits): ScanPage | Promise<ScanPage> {

@@ -22,12 +22,12 @@ import type { FastPathRequests, FastPathValue, PreparedReplies } from '../../pro
 import { slotOfBytes } from '../../ring/slot.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
-import { DISK_SLOW_MS } from '../quorum/hedger.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FastPathCopies } from '../replica/fast-path-copies.ts';
 import type { Meters } from './batch-dependencies.ts';
 import { BatchScheduler } from './batch-scheduler.ts';
 import type { LocalRequests } from './forward-responder.ts';
+import { KeyLoads } from './key-loads.ts';
 import { LoggedRequests } from './logged-requests.ts';
 import { PendingPuts } from './pending-puts.ts';
 import { PlainForwarder } from './plain-forwarder.ts';
@@ -152,18 +152,8 @@ export class FastPath implements FastPathRequests {
    * use other replicas.
    */
   #load(key: KeySpan): Promise<void> | undefined {
-    const { clock, engine } = this.#context;
-    const { ownDisk } = this.#coordinator;
-    const loading = engine.load({ keyspace: key.keyspace, slot: key.slot, key: key.view() });
-    if (loading === undefined) return undefined;
-    return new Promise((resolve) => {
-      const waiting = { deadlineMs: clock.monotonicMs() + DISK_SLOW_MS, giveUp: resolve };
-      ownDisk.add(waiting);
-      loading.then(() => {
-        ownDisk.delete(waiting);
-        resolve();
-      });
-    });
+    const loads = new KeyLoads(this.#context);
+    return loads.add(key) ? loads.whenLoaded() : undefined;
   }
 
   /**

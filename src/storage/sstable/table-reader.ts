@@ -1,17 +1,18 @@
 // An open table. Its filter and index are in memory, its blocks in the cache or on the disk. A
 // lookup checks the filter and then searches one block. It returns at once if that block is in
-// memory, and a promise if the disk is needed.
+// memory. If the disk is needed, get() returns a promise, and load() calls a listener.
 //
 //   Table         lookups, and the check of the whole file
 //   TableCursor   entries in the order of their keys, for scans and compactions
 //   BlockFile     the blocks that both of them read
 
-import type { Disk, DiskFile } from '../../host/host.ts';
-import type { StoredSpan } from '../engine.ts';
+import { hasCode } from '../../base/errors.ts';
+import type { Disk, DiskFile, ReadListener } from '../../host/host.ts';
 import { decodingAt } from '../storage-errors.ts';
 import {
   type EntryKind,
   POINTER,
+  StoredSpan,
   type TableEntry,
   type TableFile,
   type TableKey,
@@ -163,6 +164,23 @@ export class Table {
     return kind;
   }
 
+  /**
+   * Starts to read the block of the key into the cache, and returns `loading`. It then calls
+   * `onLoaded` with whether the table certainly lacks the key. If no read is needed, it returns
+   * that answer itself. An unreadable block is not reported, because get() will report it.
+   */
+  load(key: TableKey, hash: number, onLoaded: (isAbsent: boolean) => void): 'loading' | boolean {
+    if (!this.mayHave(hash)) return true;
+    const block = this.#blocks.index.find(key);
+    const cached = this.#blocks.cache.peek(block);
+    if (cached !== undefined) return isAbsentFrom(cached, key);
+    this.#blocks.cache.misses += 1;
+    this.#blocks.load(block, (read) =>
+      onLoaded(!(read instanceof Error) && isAbsentFrom(read, key)),
+    );
+    return 'loading';
+  }
+
   /** Checks only the filter, without counting a lookup. `hash` is hashOfTableKey(key). */
   mayHave(hash: number): boolean {
     return this.#filter.mayContain(hash);
@@ -251,6 +269,18 @@ export class Table {
 
   #decoding<T>(block: number, decode: () => T): T {
     return decodingAt(this.#blocks.name, this.#blocks.index.offset(block), decode);
+  }
+}
+
+const unusedSpan = new StoredSpan();
+
+/** Whether the block lacks the key. A malformed block may have any key. */
+function isAbsentFrom(payload: Buffer, key: TableKey): boolean {
+  try {
+    return peekInBlock(payload, key, unusedSpan) === undefined;
+  } catch (error) {
+    if (hasCode(error, 'BAD_BYTES')) return false;
+    throw error;
   }
 }
 
@@ -382,6 +412,8 @@ function createScratch(): (length: number) => Buffer {
 /** Synchronous lookups allocate nothing: all of them read and decompress into the same memory. */
 const pieceScratch = createScratch();
 const payloadScratch = createScratch();
+/** The listeners of a block may do lookups, so that block needs memory of its own. */
+const arrivedScratch = createScratch();
 
 /**
  * The blocks of an open table. A block is returned at once if it is in the cache or the page cache,
@@ -394,7 +426,10 @@ class BlockFile {
   readonly index: BlockIndex;
   readonly cache: TableCache;
   readonly #file: DiskFile;
-  readonly #loading = new Map<number, Promise<Buffer>>();
+  /** The listeners of each block that is being read. */
+  readonly #loading = new Map<number, ReadListener[]>();
+  /** The block whose listeners are being called. They find it even if the cache has no room. */
+  #arrived: { readonly block: number; readonly payload: Buffer } | undefined;
   #reads = 0;
   #bytesRead = 0;
 
@@ -418,20 +453,41 @@ class BlockFile {
   get(block: number): Buffer | Promise<Buffer> {
     const cached = this.cache.get(block);
     if (cached !== undefined) return cached;
-    const loading = this.#loading.get(block);
-    if (loading !== undefined) return loading;
-    return this.#readNow(block) ?? this.#readLater(block);
+    const payload = this.#loading.has(block) ? undefined : this.#readNow(block);
+    if (payload !== undefined) return payload;
+    return new Promise((resolve, reject) => {
+      this.load(block, (read) =>
+        read instanceof Error ? reject(read) : resolve(Buffer.from(read)),
+      );
+    });
   }
 
   /**
    * Like get(), but returns undefined if the disk may be needed. No cache miss is counted in that
-   * case, because the caller then calls get().
+   * case, because the caller then calls get() or load().
    */
   getNow(block: number): Buffer | undefined {
     if (this.cache.has(block)) return this.cache.get(block);
+    if (this.#arrived?.block === block) return this.#arrived.payload;
     const payload = this.#loading.has(block) ? undefined : this.#readNow(block);
     if (payload !== undefined) this.cache.misses += 1;
     return payload;
+  }
+
+  /**
+   * Reads a block from the disk into the cache, and calls `listener` with its payload. Concurrent
+   * loads of a block share one read.
+   */
+  load(block: number, listener: ReadListener): void {
+    const listeners = this.#loading.get(block);
+    if (listeners !== undefined) {
+      listeners.push(listener);
+      return;
+    }
+    const length = this.index.length(block);
+    this.#count(length);
+    this.#loading.set(block, [listener]);
+    this.#file.readLater(this.index.offset(block), length, (piece) => this.#deliver(block, piece));
   }
 
   /** Reads as many of the blocks `first` to `last` as fit into `bytesMax`, but at least one. */
@@ -457,7 +513,8 @@ class BlockFile {
 
   /** Waits for reads that are in flight, then closes the file. */
   async close(): Promise<void> {
-    await Promise.allSettled(this.#loading.values());
+    const loads = [...this.#loading.values()];
+    await Promise.all(loads.map((listeners) => new Promise((resolve) => listeners.push(resolve))));
     await this.#file.close();
   }
 
@@ -474,17 +531,26 @@ class BlockFile {
     return this.#addToCache(block, openPiece(piece, this.name, position, payloadScratch));
   }
 
-  #readLater(block: number): Promise<Buffer> {
-    const length = this.index.length(block);
-    this.#count(length);
-    const loading = this.#file
-      .read(this.index.offset(block), length)
-      .then((piece) =>
-        this.#addToCache(block, payloadOf(piece, this.number, this.index.offset(block))),
-      )
-      .finally(() => this.#loading.delete(block));
-    this.#loading.set(block, loading);
-    return loading;
+  #deliver(block: number, piece: Buffer | Error): void {
+    const listeners = this.#loading.get(block) as ReadListener[];
+    this.#loading.delete(block);
+    const payload = piece instanceof Error ? piece : this.#verify(block, piece);
+    if (!(payload instanceof Error)) this.#arrived = { block, payload };
+    try {
+      for (const listener of listeners) listener(payload);
+    } finally {
+      this.#arrived = undefined;
+    }
+  }
+
+  /** Checks a block that was read, and adds it to the cache. Returns its payload or CORRUPTION. */
+  #verify(block: number, piece: Buffer): Buffer | Error {
+    const position = { number: this.number, offset: this.index.offset(block) };
+    try {
+      return this.#addToCache(block, openPiece(piece, this.name, position, arrivedScratch));
+    } catch (error) {
+      return error as Error;
+    }
   }
 
   #addToCache(block: number, payload: Buffer): Buffer {

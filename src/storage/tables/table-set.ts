@@ -147,6 +147,24 @@ export class TableSet {
   }
 
   /**
+   * Loads the blocks that peek() needs, starting at the sorted run with index `runIndex`. Returns
+   * false, and does not call `onLoaded`, if no block has to be read.
+   */
+  load(lookup: Lookup, onLoaded: () => void, runIndex = 0): boolean {
+    const { key, hash, after } = lookup;
+    const end = this.level0.length + this.levels.length;
+    for (let at = runIndex; at < end; at++) {
+      const table = this.#tableAt(at, key);
+      if (table === undefined || table.info.sequenceMax <= after) continue;
+      const isAbsent = (table.content as Table).load(key, hash, (isFalsePositive) => {
+        if (!isFalsePositive || !this.load(lookup, onLoaded, at + 1)) onLoaded();
+      });
+      if (isAbsent !== true) return isAbsent === 'loading';
+    }
+    return false;
+  }
+
+  /**
    * Searches the levels for the key, newest first, starting at the sorted run with index
    * `runIndex`.
    */

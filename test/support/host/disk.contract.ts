@@ -46,6 +46,37 @@ const fileGuarantees: Record<string, (disk: Disk) => Promise<void>> = {
     await file.close();
   },
 
+  'many later reads each get their own bytes, and never synchronously': async (disk) => {
+    const file = await disk.create('a.log');
+    const bytes = Buffer.from(Array.from({ length: 5_000 }, (_, at) => at % 251));
+    await file.append(bytes);
+    const offsets = Array.from({ length: 200 }, (_, index) => index * 25);
+    const results = new Map<number, Buffer | Error>();
+    const reads = offsets.map((offset) => {
+      return new Promise<void>((resolve) => {
+        file.readLater(offset, 100, (result) => {
+          results.set(offset, result instanceof Error ? result : Buffer.from(result));
+          resolve();
+        });
+      });
+    });
+    equal(results.size, 0);
+    await Promise.all(reads);
+    for (const offset of offsets)
+      deepEqual(results.get(offset), bytes.subarray(offset, offset + 100));
+    await file.close();
+  },
+
+  'an immediate read fills only its target, and stops at the end of the file': async (disk) => {
+    const file = await disk.create('a.log');
+    await file.append(Buffer.from('abcdef'));
+    const memory = Buffer.from('........');
+    const read = () => file.readNow(memory.subarray(2, 7), 3);
+    equal(read() ?? disk.blocking(read), 3);
+    equal(memory.toString(), '..def...');
+    await file.close();
+  },
+
   'a read returns its own buffer, not a view of a larger one': async (disk) => {
     const file = await disk.create('a.log');
     await file.append(Buffer.alloc(10_000, 1));

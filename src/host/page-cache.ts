@@ -1,0 +1,74 @@
+// Reads from the operating system's page cache without waiting for the device. Node.js has no such
+// call, so two functions of Linux's C library are called through node:ffi: preadv2() with
+// RWF_NOWAIT, and posix_fadvise(). Where they are unavailable, the disk has to guess whether a read
+// will wait (DirectReads in node-disk-file.ts).
+
+import { isMainThread } from 'node:worker_threads';
+
+export interface PageCache {
+  /**
+   * Fills `into` if all of its bytes are in the page cache. Otherwise, and after an error, returns
+   * false. Never waits for the device, but may start to read from it.
+   */
+  read(fd: number, into: Buffer, offset: number): boolean;
+  /** Starts to read the bytes from the device into the page cache, without waiting for them. */
+  prefetch(fd: number, offset: number, length: number): void;
+  /** Whether the file system of the file supports read(). */
+  supports(fd: number): boolean;
+}
+
+const RWF_NOWAIT = 8;
+const POSIX_FADV_WILLNEED = 3;
+/** An offset after the end of any file, where a supported read returns 0 bytes and no error. */
+const BEYOND_END = 2 ** 48;
+const FUNCTIONS = {
+  preadv2: { arguments: ['int32', 'pointer', 'int32', 'int64', 'int32'], return: 'int64' },
+  posix_fadvise: { arguments: ['int32', 'int64', 'int64', 'int32'], return: 'int32' },
+} as const;
+
+let opened: { readonly pageCache: PageCache | undefined } | undefined;
+
+/** Returns undefined if the system lacks the calls, and on other threads, which may wait. */
+export function openPageCache(): PageCache | undefined {
+  // The constants and the layout of an iovec in this file are those of these two architectures.
+  const isKnown = process.platform === 'linux' && ['x64', 'arm64'].includes(process.arch);
+  opened ??= { pageCache: isKnown && isMainThread ? bindFunctions() : undefined };
+  return opened.pageCache;
+}
+
+function bindFunctions(): PageCache | undefined {
+  try {
+    const ffi = loadFfi();
+    if (ffi === undefined) return undefined;
+    const { functions } = ffi.dlopen(null, FUNCTIONS);
+    /** One iovec: the address and the length of the target. */
+    const vector = new BigUint64Array(new ArrayBuffer(16));
+    const vectorAddress = ffi.getRawPointer(vector.buffer);
+    const read = (fd: number, into: Buffer, offset: number) => {
+      vector[0] = ffi.getRawPointer(into);
+      vector[1] = BigInt(into.length);
+      return Number(functions.preadv2(fd, vectorAddress, 1, BigInt(offset), RWF_NOWAIT));
+    };
+    return {
+      read: (fd, into, offset) => read(fd, into, offset) === into.length,
+      prefetch(fd, offset, length) {
+        functions.posix_fadvise(fd, BigInt(offset), BigInt(length), POSIX_FADV_WILLNEED);
+      },
+      supports: (fd) => read(fd, Buffer.allocUnsafeSlow(1), BEYOND_END) === 0,
+    };
+  } catch {
+    // The C library has no preadv2(), or the permission model of Node.js forbids foreign calls.
+    return undefined;
+  }
+}
+
+/** Loads node:ffi, if this version of Node.js has it, without its warning about being new. */
+function loadFfi(): typeof import('node:ffi') | undefined {
+  const { emitWarning } = process;
+  process.emitWarning = () => undefined;
+  try {
+    return process.getBuiltinModule('node:ffi');
+  } finally {
+    process.emitWarning = emitWarning;
+  }
+}
