@@ -54,12 +54,16 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
     load: MANY_PIPELINES,
   },
   {
-    name: 'a copy that was read from the disk confirms any version',
+    name: 'a copy that could not be loaded from the disk confirms any version',
     file: 'src/replication/batch/batch-responder.ts',
-    text: 'return isSame ? stored.sequence : DIFFERS;',
-    becomes: 'return stored.sequence;',
-    faultProfile: ['hasSlowNetwork'],
-    load: MANY_PIPELINES,
+    text: 'addResult(compared, index, DIFFERS),',
+    becomes: 'addResult(compared, index, 0),',
+  },
+  {
+    name: 'a read whose block could not be loaded returns its placeholder',
+    file: 'src/replication/batch/deferred-read.ts',
+    text: 'if (!this.#read(this.#key, this)) this.giveUp();',
+    becomes: 'if (!this.#read(this.#key, this)) this.#replies.confirm(this.#number);',
   },
   {
     name: 'a batch of reads needs one answer less than R',

@@ -46,6 +46,8 @@ export class SimDirectory {
   #changes: NameChange[] = [];
   readonly #failingSyncs = new Set<string>();
   readonly #failingReads = new Set<string>();
+  /** Number of reads by the start of the file name, such as `table` or `values`. */
+  readonly #readCounts = new Map<string, number>();
   #capacityBytes = DEFAULT_CAPACITY_BYTES;
   #pace = SSD;
   /** The process run that holds the directory lock. */
@@ -169,6 +171,16 @@ export class SimDirectory {
 
   takeReadFault(name: string): boolean {
     return this.#failingReads.delete(name) || this.#failingReads.delete(ANY_FILE);
+  }
+
+  countRead(name: string): void {
+    const kind = name.split('-')[0] as string;
+    this.#readCounts.set(kind, this.readsOf(kind) + 1);
+  }
+
+  /** Returns the number of reads so far, from memory or the device, of files named `kind`-…. */
+  readsOf(kind: string): number {
+    return this.#readCounts.get(kind) ?? 0;
   }
 
   randomIsInMemory(): boolean {

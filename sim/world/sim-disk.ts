@@ -168,6 +168,7 @@ class SimDiskFile implements DiskFile {
   }
 
   read(offset: number, length: number): Promise<Buffer> {
+    this.#directory.countRead(this.name);
     const delayMs = this.#directory.randomLatencyMs(this.#directory.pace.readMs);
     return this.#perform(delayMs, `read ${length} of ${this.name} at ${offset}`, () => {
       if (this.#directory.takeReadFault(this.name)) throw failure(this.name, 'EIO');
@@ -179,6 +180,7 @@ class SimDiskFile implements DiskFile {
     if (!this.#process.isAlive || !this.#directory.randomIsInMemory()) return undefined;
     if (this.#isClosed) throw failure(this.name, 'EBADF');
     if (this.#directory.takeReadFault(this.name)) throw failure(this.name, 'EIO');
+    this.#directory.countRead(this.name);
     return this.#file.read(offset, into.length).copy(into);
   }
 

@@ -28,7 +28,7 @@ import type { GetOutcome, WriteOutcome } from '../protocol/request.ts';
 import type { UsageRequest } from '../protocol/usage-messages.ts';
 import { BatchResponder } from './batch/batch-responder.ts';
 import { coordinateMany, type LocalRequests } from './batch/forward-responder.ts';
-import { handleDirectReads } from './batch/read-responder.ts';
+import { handleDirectReads, readVersionBytes } from './batch/read-responder.ts';
 import { storeHints } from './batch/store-hints.ts';
 import type { Coordinator } from './coordinator/coordinator.ts';
 import type { ReplicatedLog } from './leader/replicated-log.ts';
@@ -162,7 +162,7 @@ export class Responder {
       case 'compare-keys':
         return admission.run('comparison', 0, () => comparison.keysFor(request));
       case 'read-version':
-        return thenOrNow(replica.read(view.keyspace(request.keyspace), request), (found) => {
+        return thenOrNow(readVersionBytes(this.#context, request), (found) => {
           return this.#versionReply(request, found);
         });
       case 'read-object':

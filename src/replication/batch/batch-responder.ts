@@ -8,13 +8,14 @@ import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { descends } from '../../causality/version-vector.ts';
-import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ItemsRequest, OtherCopy, Reply, StoreRequest } from '../../protocol/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { DIFFERS, FastPathCopies, ON_DISK } from '../replica/fast-path-copies.ts';
+import { serveItems } from './key-loads.ts';
 import { RebuildChecks } from './rebuild-checks.ts';
 
 /** Handles a request to store a single copy. */
@@ -97,48 +98,22 @@ export class BatchResponder {
 
   /**
    * Lists the items whose versions differ from the local versions, or that this node cannot compare
-   * at the moment. Copies on disk are read concurrently.
+   * at the moment. The coordinator reads those keys again, and then learns of an unreadable copy.
    */
-  compareMany({ keyspace, items }: ItemsRequest): MaybePromise<Reply> {
+  compareMany(request: ItemsRequest): MaybePromise<Reply> {
     const { rebuild, replica, view } = this.#context;
-    const reader = new ItemReader(keyspace, items);
     const compared: CompareResult = { differing: [], lastSequence: 0 };
-    let reads: Promise<void>[] | undefined;
-    while (reader.next()) {
-      const { key, value, index } = reader;
-      const mayBeStale = rebuild.isRebuilding(key) || replica.marks.isMarked(key);
-      const sequence = mayBeStale ? DIFFERS : this.#copies.compare(key, value);
-      if (sequence !== ON_DISK) {
-        addResult(compared, index, sequence);
-        continue;
-      }
-      // Copy the key and version, because the frame buffer is reused while the read waits for the
-      // disk.
-      const at = { keyspace, slot: key.slot, key: Buffer.from(key.view()) };
-      const reading = this.#compareOnDisk(at, Buffer.from(value.view()));
-      (reads ??= []).push(reading.then((each) => addResult(compared, index, each)));
-    }
-    const reply = () => this.#replyWhenDurable(view.keyspace(keyspace), compared);
-    return reads === undefined ? reply() : Promise.all(reads).then(reply);
-  }
-
-  /**
-   * Like FastPathCopies.compare(), for a copy on disk. An unreadable copy counts as differing, and
-   * the retried read reports the error.
-   */
-  async #compareOnDisk(at: KeyAt, version: Buffer): Promise<number> {
-    const { engine, rebuild } = this.#context;
-    try {
-      const stored = await engine.get(at);
-      if (rebuild.isRebuilding(at)) return DIFFERS;
-      if (stored === undefined) return version.length === 0 ? 0 : DIFFERS;
-      // An object begins with its version, and no version is a prefix of another.
-      const isSame = version.length > 0 && version.equals(stored.value.subarray(0, version.length));
-      return isSame ? stored.sequence : DIFFERS;
-    } catch (error) {
-      if (error instanceof KvorumError) return DIFFERS;
-      throw error;
-    }
+    const loading = serveItems(this.#context, request, {
+      serve: ({ key, value, index }) => {
+        const mayBeStale = rebuild.isRebuilding(key) || replica.marks.isMarked(key);
+        const sequence = mayBeStale ? DIFFERS : this.#copies.compare(key, value);
+        if (sequence !== ON_DISK) addResult(compared, index, sequence);
+        return sequence !== ON_DISK;
+      },
+      giveUp: ({ index }) => addResult(compared, index, DIFFERS),
+    });
+    const reply = () => this.#replyWhenDurable(view.keyspace(request.keyspace), compared);
+    return loading === undefined ? reply() : loading.then(reply);
   }
 
   #replyWhenDurable(keyspace: Keyspace, compared: CompareResult): MaybePromise<Reply> {

@@ -81,9 +81,9 @@ export class BatchedRequests implements PreparedReplies {
     return this.#last as Promise<WriteOutcome>;
   }
 
-  /** Reads in a batch, after loading the key from disk if necessary. Falls back to `unbatched`. */
+  /** Reads in a batch, or falls back to `unbatched`. */
   getOr(key: Buffer, unbatched: () => MaybePromise<GetOutcome>): MaybePromise<GetOutcome> {
-    return this.get(key) ?? this.#retryAfterLoad(key, () => this.get(key), unbatched);
+    return this.get(key) ?? unbatched();
   }
 
   /**
@@ -117,14 +117,11 @@ export class BatchedRequests implements PreparedReplies {
   }
 
   expectValue(copy: FoundCopy, receipt: Receipt, isFinal: boolean): number {
-    const { value, expiresAt, dot, time } = copy;
-    const found = { value: Buffer.from(value.view()), expiresAt, dot, time };
-    const context = vectorOf(copy.context);
-    return this.#expect({ kind: 'found', values: [found], context, receipt }, isFinal);
+    return this.#expect(foundOutcome(copy, receipt), isFinal);
   }
 
   expectMissing(known: VersionVector | ByteSpan, receipt: Receipt, isFinal: boolean): number {
-    return this.#expect({ kind: 'missing', context: vectorOf(known), receipt }, isFinal);
+    return this.#expect(missingOutcome(known, receipt), isFinal);
   }
 
   expectWritten(receipt: WriteReceipt, { actor, counter }: Dot, context: ByteSpan): number {
@@ -159,6 +156,17 @@ export class BatchedRequests implements PreparedReplies {
     this.#waiting.delete(reply);
     return waiting;
   }
+}
+
+/** Copies the result of a fast-path read that has found a value. */
+export function foundOutcome(copy: FoundCopy, receipt: Receipt): GetOutcome {
+  const { value, expiresAt, dot, time } = copy;
+  const found = { value: Buffer.from(value.view()), expiresAt, dot, time };
+  return { kind: 'found', values: [found], context: vectorOf(copy.context), receipt };
+}
+
+export function missingOutcome(context: VersionVector | ByteSpan, receipt: Receipt): GetOutcome {
+  return { kind: 'missing', context: vectorOf(context), receipt };
 }
 
 function vectorOf(context: VersionVector | ByteSpan): VersionVector {

@@ -50,11 +50,7 @@ export class FastPath implements FastPathRequests {
   readonly #key = new KeySpan();
   /** Accepts the requests that another node has forwarded and admitted as a batch. */
   readonly forwarded: LocalRequests = {
-    get: (key, replies) => {
-      const set = this.#setForForwarded(key);
-      if (set === undefined || !set.rules.hasReads) return false;
-      return this.#reads.get(set, key, replies) && this.#recordTraffic(key);
-    },
+    get: (key, replies) => this.#getLocally(key, replies) && this.#recordTraffic(key),
     put: (key, value, replies) => {
       const set = this.#setForForwarded(key);
       if (set === undefined || set.rules.w === undefined) return false;
@@ -83,7 +79,7 @@ export class FastPath implements FastPathRequests {
     this.#context = context;
     this.#coordinator = coordinator;
     this.#sets = sets;
-    this.#reads = new PlainReads(dependencies);
+    this.#reads = new PlainReads(dependencies, (key, replies) => this.#getLocally(key, replies));
     this.#writes = new PlainWrites(dependencies);
     this.#forwarder = new PlainForwarder(dependencies);
     this.logged = new LoggedRequests(dependencies);
@@ -177,6 +173,13 @@ export class FastPath implements FastPathRequests {
     const set = this.#sets.setOf(rules, key);
     if (set === undefined || this.#context.rebuild.isRebuilding(key)) return undefined;
     return this.#forwarder.hasOpenWrite(key, replies) ? undefined : set;
+  }
+
+  /** Starts a read that is already admitted, if this node can coordinate it. */
+  #getLocally(key: KeySpan, replies: PreparedReplies): boolean {
+    const set = this.#setForForwarded(key);
+    if (set === undefined || !set.rules.hasReads) return false;
+    return this.#reads.get(set, key, replies);
   }
 
   #setForForwarded(key: KeySpan): ReplicaSet | undefined {

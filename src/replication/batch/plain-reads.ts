@@ -1,10 +1,14 @@
 // Handles fast-path reads of keys of which this node is a replica. The reply is prepared from the
-// local copy, and a batch checks whether other replicas have the same version (get-batch.ts).
+// local copy, and a batch checks whether other replicas have the same version (get-batch.ts). A
+// read whose copy has to come from the device is accepted too, and continues when the copy has
+// arrived (deferred-read.ts).
 
+import { KvorumError } from '../../base/errors.ts';
 import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/batch-items.ts';
 import type { PreparedReplies, Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
+import { DeferredRead, DISK_VALUE_BYTES_MAX, type LocalRead } from './deferred-read.ts';
 import { GetBatch, type GetBatchDependencies } from './get-batch.ts';
 import { LocalReads } from './local-reads.ts';
 import type { ReplicaSet } from './replica-sets.ts';
@@ -13,10 +17,13 @@ export class PlainReads {
   readonly #dependencies: BatchDependencies;
   readonly #batchDependencies: GetBatchDependencies;
   readonly #localReads: LocalReads;
+  readonly #readAgain: LocalRead;
 
-  constructor(dependencies: BatchDependencies) {
+  /** `readAgain` starts a deferred read again when its copy has arrived. */
+  constructor(dependencies: BatchDependencies, readAgain: LocalRead) {
     const { context, coordinator, counters, meters, openPuts } = dependencies;
     this.#dependencies = dependencies;
+    this.#readAgain = readAgain;
     this.#batchDependencies = { context, coordinator, counters, openPuts, meter: meters.gets };
     this.#localReads = new LocalReads(context.clock, meters.gets);
   }
@@ -29,13 +36,17 @@ export class PlainReads {
     if (context.replica.marks.isMarked(key)) return false;
     this.#maybeSendEarly(set);
     const peeked = copies.peek(key);
-    if (peeked === 'other') return false;
+    if (peeked === 'other') return copies.isOnDisk && this.#defer(key, replies).awaitBlock();
     const isKnown = peeked === 'found';
     if (isKnown) {
       if (openPuts.mayHaveLost(copies.copy)) return false;
       if (copies.copy.valueLength > replies.valueBytesMax) return false;
     }
     const isFound = isKnown && copies.loadValue();
+    if (isFound && copies.isValueOmitted) {
+      const large = this.#readLargeValue(key, replies);
+      if (large !== 'read') return large === 'deferred';
+    }
     if (r === 1 && copies.sequence <= context.engine.durableSequence()) {
       this.#expect(key, isKnown, isFound, replies, set.rules.ownReceipt, true);
       this.#localReads.add(replies.isForwarded ? 'forwarded' : isFound ? 'found' : 'missing');
@@ -58,6 +69,29 @@ export class PlainReads {
 
   endTick(): void {
     this.#localReads.endTick();
+  }
+
+  /** Completes the copy that was just found with its value from a value file. */
+  #readLargeValue(key: KeySpan, replies: PreparedReplies): 'read' | 'deferred' | 'declined' {
+    const { context, copies } = this.#dependencies;
+    if (copies.copy.valueLength > DISK_VALUE_BYTES_MAX) return 'declined';
+    const at = { keyspace: key.keyspace, slot: key.slot, key: key.view() };
+    const earlier = replies instanceof DeferredRead ? replies.large : undefined;
+    try {
+      const stored = earlier ?? context.engine.get(at);
+      if (!(stored instanceof Promise)) return copies.addValue(stored) ? 'read' : 'declined';
+      this.#defer(key, replies).awaitValue(stored);
+      return 'deferred';
+    } catch (error) {
+      // The coordinator reports the error, unless other replicas can serve the read.
+      if (error instanceof KvorumError) return 'declined';
+      throw error;
+    }
+  }
+
+  #defer(key: KeySpan, replies: PreparedReplies): DeferredRead {
+    if (replies instanceof DeferredRead) return replies;
+    return new DeferredRead(this.#dependencies, this.#readAgain, key, replies);
   }
 
   /**

@@ -19,7 +19,7 @@ test('only a primary with a complete slot reports that a key is absent', async (
       keyspace: () => DEFAULT_KEYSPACE,
       primaries: (_, slot) => (slot === GIVEN_UP ? [1, 2, 3] : [0, 1, 2]),
     },
-    engine: { peek: () => 'absent' },
+    engine: { peekPrefix: () => 'absent' },
     rebuild: { isRebuilding: ({ slot }) => slot === REBUILDING },
     watermarks: { objectAt: () => EMPTY_OBJECT },
     replica: { whenKept: () => undefined, marks: { isMarked: () => false } as unknown as KeyMarks },

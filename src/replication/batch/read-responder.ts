@@ -1,18 +1,19 @@
-// Serves a batch of reads for a node that holds no copy of the keys (direct-reads.ts), using only
-// the local copies. Like every read, it exposes only durable data.
+// Serves a batch of reads for a node that holds no copy of the keys (direct-reads.ts), and single
+// requests for a version, using only the local copies. Like every read, they expose only durable
+// data. A version is read without its value.
 
 import { ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
-import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import { writeVector } from '../../causality/version-vector.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
-import { ItemReader } from '../../protocol/batch-items.ts';
 import type { ItemsRequest, Reply } from '../../protocol/messages.ts';
 import { isValueWanted, writeEntry } from '../../protocol/read-items.ts';
-import { StoredSpan } from '../../storage/engine.ts';
+import { KeySpan, StoredSpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { KeyLoads, serveItems } from './key-loads.ts';
 
 /** Values that would make the response longer than this limit are omitted. */
 const REPLY_BYTES_MAX = 1024 * 1024;
@@ -21,6 +22,7 @@ const INITIAL_BUFFER_BYTES = 2048;
 
 /** Scratch objects that are reused for each item. */
 const found = new StoredSpan();
+const singleKey = new KeySpan();
 const copy = new PlainObject();
 const content = new ByteSpan();
 const watermark = new ByteWriter();
@@ -30,27 +32,54 @@ export function handleDirectReads(
   context: ReplicationContext,
   request: ItemsRequest,
 ): MaybePromise<Reply> {
-  const { engine, traffic } = context;
-  const { keyspace, items } = request;
+  const { engine, replica, traffic } = context;
+  const { keyspace } = request;
   const reply = new ReadReply(context, request);
-  const reader = new ItemReader(keyspace, items);
-  let diskReads: Promise<void>[] | undefined;
-  while (reader.next()) {
-    const { index, key } = reader;
-    const wantsValue = isValueWanted(reader.value);
-    if (!reply.mayServe(key) || context.replica.marks.isMarked(key)) continue;
-    if (wantsValue) traffic.note(key.slot);
-    const peeked = engine.peek(key, found);
-    if (peeked === 'absent') reply.addAbsent(index, key, wantsValue);
-    else if (peeked !== 'on-disk') reply.addCopy(index, found, found.sequence, wantsValue);
-    else {
-      // The key is copied, because the frame buffer is reused during the disk read.
-      const at = { keyspace, slot: key.slot, key: Buffer.from(key.view()) };
-      (diskReads ??= []).push(reply.addFromDisk(index, at, wantsValue));
-    }
+  const largeReads: Promise<void>[] = [];
+  const loading = serveItems(context, request, {
+    serve: ({ index, key, value }) => {
+      const wantsValue = isValueWanted(value);
+      if (!reply.mayServe(key) || replica.marks.isMarked(key)) return true;
+      const peeked = engine.peekPrefix(key, found);
+      if (peeked === 'on-disk') return false;
+      if (wantsValue) traffic.note(key.slot);
+      const length = found.length + found.omittedBytes;
+      if (peeked === 'absent') reply.addAbsent(index, key, wantsValue);
+      else if (!wantsValue || found.omittedBytes === 0) {
+        reply.addCopy(index, found, length, wantsValue);
+      } else if (reply.reserve(length)) {
+        // The key is copied, because the frame buffer is reused during the disk read.
+        const at = { keyspace, slot: key.slot, key: Buffer.from(key.view()) };
+        largeReads.push(reply.addLarge(index, at, length));
+      }
+      return true;
+    },
+    // The sender forwards a read that has no entry, and then learns of an unreadable copy.
+    giveUp: () => undefined,
+  });
+  return thenOrNow(loading, () => {
+    if (largeReads.length === 0) return reply.whenDurable();
+    return Promise.all(largeReads).then(() => reply.whenDurable());
+  });
+}
+
+/** Like Replica.read(), but a large object may end after its version. */
+export function readVersionBytes(
+  context: ReplicationContext,
+  at: KeyAt,
+  mayLoad = true,
+): MaybePromise<Buffer | undefined> {
+  const { engine, replica, view } = context;
+  const keyspace = view.keyspace(at.keyspace);
+  const peeked = engine.peekPrefix(singleKey.of(at), found);
+  if (peeked === 'on-disk' && mayLoad) {
+    const loads = new KeyLoads(context);
+    if (loads.add(singleKey))
+      return loads.whenLoaded().then(() => readVersionBytes(context, at, false));
   }
-  if (diskReads === undefined) return reply.whenDurable();
-  return Promise.all(diskReads).then(() => reply.whenDurable());
+  if (peeked !== 'found' || found.omittedBytes === 0) return replica.read(keyspace, at);
+  const prefix = Buffer.from(found.view());
+  return thenOrNow(replica.whenKept(keyspace, { sequence: found.sequence }), () => prefix);
 }
 
 class ReadReply {
@@ -58,6 +87,8 @@ class ReadReply {
   readonly #keyspace: ItemsRequest['keyspace'];
   readonly #entries = new ByteWriter(INITIAL_BUFFER_BYTES);
   #lastSequence = 0;
+  /** Total length of the large objects that are being read for this reply. */
+  #reservedBytes = 0;
 
   constructor(context: ReplicationContext, { keyspace }: ItemsRequest) {
     this.#context = context;
@@ -76,28 +107,32 @@ class ReadReply {
     writeEntry(this.#entries, index, 0, content);
   }
 
-  addCopy(index: number, object: ByteSpan, sequence: number, wantsValue: boolean): void {
-    const { bytes, from, length } = object;
-    if (!copy.read(bytes, from, length)) return;
-    if (wantsValue && this.#entries.length + length > REPLY_BYTES_MAX) return;
+  /** `length` is that of the whole object. `object` may lack the value if that is not wanted. */
+  addCopy(index: number, object: StoredSpan, length: number, wantsValue: boolean): void {
+    const { bytes, from, sequence } = object;
+    if (!copy.read(bytes, from, length) || (wantsValue && !this.#hasRoomFor(length))) return;
     const versionLength = copy.versionEnd - from;
     content.pointAt(bytes, from, wantsValue ? length : versionLength);
     writeEntry(this.#entries, index, versionLength, content);
     if (sequence > this.#lastSequence) this.#lastSequence = sequence;
   }
 
+  /** Makes room for addLarge(). Returns false if the object would not fit, and need not be read. */
+  reserve(length: number): boolean {
+    if (!this.#hasRoomFor(length)) return false;
+    this.#reservedBytes += length;
+    return true;
+  }
+
   /** An unreadable copy gets no entry. The retried read reports the error. */
-  async addFromDisk(index: number, at: KeyAt, wantsValue: boolean): Promise<void> {
+  async addLarge(index: number, at: KeyAt, reservedBytes: number): Promise<void> {
     try {
       const stored = await this.#context.engine.get(at);
-      if (!this.mayServe(at)) return;
-      if (stored === undefined) {
-        this.addAbsent(index, at, wantsValue);
-        return;
-      }
-      const object = new ByteSpan();
-      object.pointAt(stored.value);
-      this.addCopy(index, object, stored.sequence, wantsValue);
+      this.#reservedBytes -= reservedBytes;
+      if (stored === undefined || !this.mayServe(at)) return;
+      found.pointAt(stored.value);
+      found.sequence = stored.sequence;
+      this.addCopy(index, found, found.length, true);
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
     }
@@ -109,6 +144,10 @@ class ReadReply {
     const sequence = this.#lastSequence;
     const durable = replica.whenKept(view.keyspace(this.#keyspace), { sequence });
     return durable === undefined ? reply : durable.then(() => reply);
+  }
+
+  #hasRoomFor(length: number): boolean {
+    return this.#entries.length + this.#reservedBytes + length <= REPLY_BYTES_MAX;
   }
 
   #isPrimary(slot: Slot): boolean {

@@ -8,9 +8,9 @@
 //
 // Followers keep no state for this and need no sync, and a check carries only keys and contexts.
 
-import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { ByteReader, type ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
-import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { encodeObject, readVersion } from '../../causality/object-format.ts';
 import { descends, readVector } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
@@ -20,6 +20,7 @@ import type { CheckReply, CheckRequest } from '../../protocol/log-messages.ts';
 import { countsTowardShare, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import { StoredSpan } from '../../storage/engine.ts';
 import type { Stored } from '../../storage/engine-key.ts';
+import { serveItems } from '../batch/key-loads.ts';
 import { transferMs } from '../load/admission.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Driver } from './driver.ts';
@@ -191,38 +192,50 @@ export function respondToCheck(
   let { isTrusted } = group;
   const differences: Difference[] = [];
   driver.step(group, { kind: 'leader-heard', from: leader, term });
-  const reader = new ItemReader(keyspace, term >= group.log.term ? items : NOTHING);
-  while (reader.next()) {
-    const { index, key, value } = reader;
-    isTrusted &&= !rebuild.isRebuilding(key);
-    const peeked = engine.peek(key, found);
-    if (peeked === 'absent' && watermarks.watermarkOf(key).length === 0) continue;
-    // An object begins with its format and its context, and no context is a prefix of another.
-    const end = found.from + 1 + value.length;
-    if (peeked === 'found' && value.length < found.length) {
-      const order = value.bytes.compare(
-        found.bytes,
-        found.from + 1,
-        end,
-        value.from,
-        value.from + value.length,
-      );
-      if (order === 0) continue;
-    }
+  let count = 0;
+  const addDifference = ({ index, key, value }: ItemReader) => {
     const at = { keyspace, slot: key.slot, key: key.view() };
     differences.push({ index, at, context: value.view(), stored: readCopy(context, at) });
-  }
-  const count = reader.index + 1;
-  const reply = {
-    kind: 'log-checked',
-    term: group.log.term,
-    isTrusted,
-    count,
-    newer: NOTHING,
-  } as const;
-  if (differences.length === 0) return reply;
-  // The term is read last: a copy that was read after a later promise may be newer than the check.
-  return addNewer(context, reply, differences).then((each) => ({ ...each, term: group.log.term }));
+  };
+  const request = { keyspace, items: term >= group.log.term ? items : NOTHING };
+  const loading = serveItems(context, request, {
+    serve: (item) => {
+      const { index, key, value } = item;
+      count = Math.max(count, index + 1);
+      isTrusted &&= !rebuild.isRebuilding(key);
+      const peeked = engine.peekPrefix(key, found);
+      if (peeked === 'on-disk') return false;
+      const isSame =
+        peeked === 'found' ? hasContext(found, value) : watermarks.watermarkOf(key).length === 0;
+      if (!isSame) addDifference(item);
+      return true;
+    },
+    giveUp: addDifference,
+  });
+  return thenOrNow(loading, () => {
+    const reply = {
+      kind: 'log-checked',
+      term: group.log.term,
+      isTrusted,
+      count,
+      newer: NOTHING,
+    } as const;
+    if (differences.length === 0) return reply;
+    differences.sort((one, other) => one.index - other.index);
+    // The term is read last: a copy that was read after a later promise may be newer than the
+    // check.
+    return addNewer(context, reply, differences).then((each) => ({
+      ...each,
+      term: group.log.term,
+    }));
+  });
+}
+
+/** An object begins with its format and its context, and no context is a prefix of another. */
+function hasContext(object: ByteSpan, { bytes, from, length }: ByteSpan): boolean {
+  const start = object.from + 1;
+  if (length >= object.length) return false;
+  return bytes.compare(object.bytes, start, start + length, from, from + length) === 0;
 }
 
 async function addNewer(

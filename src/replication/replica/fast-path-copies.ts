@@ -21,14 +21,8 @@ import { DigestSum } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { isPageSpan } from '../../protocol/page-keys.ts';
 import type { Change, FastPathValue, FoundCopy } from '../../protocol/request.ts';
-import {
-  ChangeView,
-  type KeySpan,
-  type PeekResult,
-  StoredSpan,
-  VALUE,
-} from '../../storage/engine.ts';
-import type { Growth } from '../../storage/engine-key.ts';
+import { ChangeView, type KeySpan, StoredSpan, VALUE } from '../../storage/engine.ts';
+import type { Growth, Stored } from '../../storage/engine-key.ts';
 import type { Replica } from './replica.ts';
 import type { ReplicaContext } from './replica-context.ts';
 
@@ -64,7 +58,7 @@ export class FastPathCopies implements FoundCopy {
   readonly #watermark = new PlainObject();
   readonly #change = new ChangeView();
   /** Whether the last peek() needed the disk. */
-  #isOnDisk = false;
+  isOnDisk = false;
   /** The object of the most recent put, including its dot. */
   readonly written: PlainPut = {
     actor: 0 as Actor,
@@ -82,23 +76,14 @@ export class FastPathCopies implements FoundCopy {
   }
 
   /**
-   * Looks up the local copy in memory. Returns `other` if the copy is on disk or not in the
-   * fast-path format, so that only Replica can read it.
+   * Looks up the local copy without waiting. Returns `other` if the copy is on disk or not in the
+   * fast-path format. The copy of a large value lacks the bytes of the value; see addValue().
    */
   peek(key: KeySpan): 'found' | 'absent' | 'other' {
-    this.#found.omittedBytes = 0;
-    return this.#readFound(this.#context.engine.peek(key, this.#found));
-  }
-
-  /** Like peek(), but the copy may lack the bytes of its value, so no value file is needed. */
-  #peekVersion(key: KeySpan): 'found' | 'absent' | 'other' {
-    return this.#readFound(this.#context.engine.peekPrefix(key, this.#found));
-  }
-
-  #readFound(peeked: PeekResult): 'found' | 'absent' | 'other' {
     const found = this.#found;
+    const peeked = this.#context.engine.peekPrefix(key, found);
     this.sequence = 0;
-    this.#isOnDisk = peeked === 'on-disk';
+    this.isOnDisk = peeked === 'on-disk';
     if (peeked === 'absent') return peeked;
     if (peeked === 'on-disk') return 'other';
     this.sequence = found.sequence;
@@ -106,6 +91,20 @@ export class FastPathCopies implements FoundCopy {
     return copy.read(found.bytes, found.from, found.length + found.omittedBytes)
       ? 'found'
       : 'other';
+  }
+
+  /** Whether the copy found by peek() lacks the bytes of its value. */
+  get isValueOmitted(): boolean {
+    return this.#found.omittedBytes > 0;
+  }
+
+  /**
+   * Replaces that copy with the whole object, and calls loadValue(). Returns false if `stored` is
+   * the object of another write, or its value is not live.
+   */
+  addValue(stored: Stored | undefined): boolean {
+    if (stored?.sequence !== this.sequence) return false;
+    return this.copy.read(stored.value, 0, stored.value.length) && this.loadValue();
   }
 
   get expiresAt(): number {
@@ -229,9 +228,9 @@ export class FastPathCopies implements FoundCopy {
    * fast-path format.
    */
   compare(key: KeySpan, version: ByteSpan): number {
-    const peeked = this.#peekVersion(key);
+    const peeked = this.peek(key);
     if (peeked === 'absent') return version.length === 0 ? 0 : DIFFERS;
-    if (peeked === 'other') return this.#isOnDisk ? ON_DISK : DIFFERS;
+    if (peeked === 'other') return this.isOnDisk ? ON_DISK : DIFFERS;
     const { bytes, from, versionEnd } = this.copy;
     if (version.length !== versionEnd - from) return DIFFERS;
     for (let i = 0; i < version.length; i++) {
@@ -246,7 +245,7 @@ export class FastPathCopies implements FoundCopy {
    * format.
    */
   #plainCopyOf(key: KeySpan): PlainObject | undefined | null {
-    const peeked = this.#peekVersion(key);
+    const peeked = this.peek(key);
     if (peeked !== 'absent') return peeked === 'found' ? this.copy : null;
     const absent = this.#context.watermarks.objectAt(key);
     if (absent === EMPTY_OBJECT) return undefined;
