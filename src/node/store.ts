@@ -92,8 +92,10 @@ export type {
   WriteRequest,
 } from '../protocol/request.ts';
 export {
+  BATCHED_VALUE_BYTES_MAX,
   FastPathValue,
   NO_FAST_PATH,
+  SMALL_PART_BYTES_MAX,
 } from '../protocol/request.ts';
 export {
   EVICTION_POLICIES,

@@ -223,6 +223,11 @@ export interface FastPathRequests {
   load(keyspace: KeyspaceNumber, key: ByteSpan): Promise<void> | undefined;
 }
 
+/** Maximum size of a key on the fast path, and of a value that it forwards or passes to the log. */
+export const SMALL_PART_BYTES_MAX = 16 * 1024;
+/** Maximum size of a value that a replica writes in a batch. A larger value would gain nothing. */
+export const BATCHED_VALUE_BYTES_MAX = 1024 * 1024;
+
 export class FastPathValue extends ByteSpan {
   /** Expiry time in milliseconds since 1970; 0 means no expiry. */
   expiresAt = 0;

@@ -78,6 +78,7 @@ export class BatchResponder {
     const sequence = isKnown && !replica.marks.isMarked(key) ? this.#copies.merge(key, value) : 0;
     if (sequence > 0) {
       storing.lastSequence = sequence;
+      storing.delayed = this.#copies.durable ?? storing.delayed;
       return;
     }
     // Copy the key and object, because the frame buffer is reused while the write waits for the
@@ -90,8 +91,16 @@ export class BatchResponder {
     (storing.single ??= []).push(single);
   }
 
-  #replyWhenStored({ keyspace, lastSequence, single }: StoreProgress): MaybePromise<Reply> {
-    const durable = this.#context.replica.whenKept(keyspace, { sequence: lastSequence });
+  #replyWhenStored({
+    delayed,
+    keyspace,
+    lastSequence,
+    single,
+  }: StoreProgress): MaybePromise<Reply> {
+    const kept = this.#context.replica.whenKept(keyspace, { sequence: lastSequence });
+    const durable = delayed === undefined ? kept : Promise.all([kept, delayed]);
+    // Prevents an unhandled rejection: the promise is not awaited if a single copy is rejected.
+    if (delayed !== undefined) durable?.catch(() => undefined);
     if (single !== undefined) return this.#replyWhenAllStored(durable, single);
     return durable === undefined ? ALL_STORED : durable.then(() => ALL_STORED);
   }
@@ -136,7 +145,7 @@ export class BatchResponder {
   }
 
   async #replyWhenAllStored(
-    durable: MaybePromise<void>,
+    durable: MaybePromise<unknown>,
     single: readonly Promise<OtherCopy | undefined>[],
   ): Promise<Reply> {
     const storing = Promise.all(single);
@@ -169,6 +178,8 @@ interface StoreProgress {
   readonly sender: MemberIndex | undefined;
   /** Sequence number of the latest copy that was stored on the fast path. */
   lastSequence: number;
+  /** Resolves when the engine's throttling delay has passed for the last such copy that has one. */
+  delayed?: Promise<void> | undefined;
   /** The copies that are stored individually. */
   single?: Promise<OtherCopy | undefined>[];
 }

@@ -8,6 +8,7 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { readVector, type VersionVector } from '../../causality/version-vector.ts';
 import {
+  BATCHED_VALUE_BYTES_MAX,
   type Change,
   type Failure,
   type FastPathRequests,
@@ -16,6 +17,7 @@ import {
   type GetOutcome,
   type PreparedReplies,
   type Receipt,
+  SMALL_PART_BYTES_MAX,
   type WriteOutcome,
   type WriteReceipt,
 } from '../../protocol/request.ts';
@@ -24,9 +26,6 @@ interface PendingRequest {
   readonly expected: GetOutcome | WriteOutcome;
   readonly promise: PromiseWithResolvers<GetOutcome | WriteOutcome>;
 }
-
-/** Keys and values longer than this limit are sent unbatched, because they would fill a batch. */
-const PART_BYTES_MAX = 16 * 1024;
 
 /** Reusable spans for the arguments of the current request. No callee retains them. */
 const keySpan = new ByteSpan();
@@ -54,7 +53,7 @@ export class BatchedRequests implements PreparedReplies {
    * like Coordinator.get.
    */
   get(key: Buffer): MaybePromise<GetOutcome> | undefined {
-    if (key.length > PART_BYTES_MAX) return undefined;
+    if (key.length > SMALL_PART_BYTES_MAX) return undefined;
     keySpan.pointAt(key);
     if (!this.#fastPath.get(this.keyspace, keySpan, this)) return undefined;
     return this.#last as MaybePromise<GetOutcome>;
@@ -65,7 +64,8 @@ export class BatchedRequests implements PreparedReplies {
    * undefined if no batch accepts the request.
    */
   put(key: Buffer, value: Buffer, expiresAt = 0): Promise<WriteOutcome> | undefined {
-    if (Math.max(key.length, value.length) > PART_BYTES_MAX) return undefined;
+    if (key.length > SMALL_PART_BYTES_MAX || value.length > BATCHED_VALUE_BYTES_MAX)
+      return undefined;
     keySpan.pointAt(key);
     valueSpan.pointAt(value);
     valueSpan.expiresAt = expiresAt;
@@ -75,7 +75,7 @@ export class BatchedRequests implements PreparedReplies {
 
   /** Deletes a key in a batch. Returns undefined if no batch accepts the request. */
   delete(key: Buffer): Promise<WriteOutcome> | undefined {
-    if (key.length > PART_BYTES_MAX) return undefined;
+    if (key.length > SMALL_PART_BYTES_MAX) return undefined;
     keySpan.pointAt(key);
     if (!this.#fastPath.delete(this.keyspace, keySpan, this)) return undefined;
     return this.#last as Promise<WriteOutcome>;

@@ -30,14 +30,16 @@ import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { OtherCopy, StoreManyRequest } from '../../protocol/messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
-import type {
-  Change,
-  Failure,
-  PreparedReplies,
-  WriteOutcome,
-  WriteReceipt,
+import {
+  type Change,
+  type Failure,
+  type PreparedReplies,
+  SMALL_PART_BYTES_MAX,
+  type WriteOutcome,
+  type WriteReceipt,
 } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
+import { transferMs } from '../load/admission.ts';
 import {
   awaitPrimaries,
   GrowingReceipt,
@@ -109,8 +111,9 @@ export interface PutBatchOptions {
 export class PutBatch implements RelayableCall, PendingWrite {
   readonly items: BatchItems;
   readonly receipt: WriteReceipt;
-  readonly deadlineMs: number;
-  readonly budgetMs: number;
+  /** Both grow with each large value. */
+  deadlineMs: number;
+  budgetMs: number;
   request: StoreManyRequest;
   readonly #dependencies: PutBatchDependencies;
   readonly #options: PutBatchOptions;
@@ -223,6 +226,10 @@ export class PutBatch implements RelayableCall, PendingWrite {
     if (copy.hasEarlierIncarnations) (this.#closable ??= new Set()).add(this.#numbers.length);
     this.#uncounted += 1;
     this.#valueBytes += valueLength;
+    if (valueLength > SMALL_PART_BYTES_MAX) {
+      this.budgetMs += transferMs(valueLength);
+      this.deadlineMs = this.#startMs + this.budgetMs;
+    }
     this.#responses.push(replies);
     this.#numbers.push(replies.expectWritten(this.receipt, written, context));
   }

@@ -7,8 +7,8 @@
 // coordinators do not wait for more than W replicas and keep sending. They store hints for the
 // writes that it rejects.
 //
-// Such a replica also gets batches, whose items it must write one by one while the engine slows
-// writes down. A write in progress takes thirty times the memory of a small item, so batches wait
+// Such a replica also gets batches, whose items it must write one by one while the engine rejects
+// writes. A write in progress takes thirty times the memory of a small item, so batches wait
 // here as a whole while many writes are in progress.
 
 import { hasCode, KvorumError } from '../../base/errors.ts';

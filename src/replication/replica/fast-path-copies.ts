@@ -4,6 +4,7 @@
 // Replica, but is still part of its batch.
 
 import { ByteSpan, ByteWriter } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import {
@@ -44,8 +45,8 @@ export class FastPathCopies implements FoundCopy {
    */
   hasEarlierIncarnations = false;
   /**
-   * A promise that the last put() must await in addition to its sequence number, because the engine
-   * may delay writes.
+   * A promise that the last put() or merge() must await in addition to its sequence number, because
+   * the engine may delay writes.
    */
   durable: Promise<void> | undefined;
   /** Sequence number of the copy found by the last peek(); 0 if there is none. */
@@ -174,8 +175,8 @@ export class FastPathCopies implements FoundCopy {
   }
 
   /**
-   * The general form of #putEncoded(). It handles counters, siblings, contexts with several
-   * incarnations of a node, and an engine that must seal a memtable or delay the write.
+   * The general form of #putEncoded(). It handles counters, siblings, and contexts with several
+   * incarnations of a node.
    */
   #writeDecoded(keyspace: Keyspace, key: KeySpan, items: BatchItems): number {
     const { engine } = this.#context;
@@ -213,6 +214,7 @@ export class FastPathCopies implements FoundCopy {
   merge(key: KeySpan, object: ByteSpan): number {
     const replica = this.#replica;
     const incoming = this.#incoming;
+    this.durable = undefined;
     if (!incoming.read(object.bytes, object.from, object.length)) return 0;
     if (!replica.isFree(key) || !this.#context.actor.knowsAllOf(incoming)) return 0;
     const before = this.#plainCopyOf(key);
@@ -278,7 +280,7 @@ export class FastPathCopies implements FoundCopy {
     digest.add(after.bytes, after.from);
     change.digestHigh = digest.high;
     change.digestLow = digest.low;
-    const sequence = this.#context.engine.put(change, this.#replica.time);
+    const sequence = this.#context.engine.put(change, this.#replica.time) || this.#write(change);
     if (sequence === 0) return 0;
     this.#replica.noteWritten(key, before, after);
     if (dies) dead.note(key, isTombstone ? 0 : expiresAt);
@@ -286,6 +288,27 @@ export class FastPathCopies implements FoundCopy {
       this.#context.expiring.note(key, versionOf(before), versionOf(after));
     }
     return sequence;
+  }
+
+  /**
+   * Writes a change for which the engine must seal a memtable or delay the acknowledgement, as it
+   * must for many of the large values. Returns 0 if the engine rejects the change.
+   */
+  #write({ digestHigh, digestLow, growth, key, value }: ChangeView): number {
+    const { engine, view } = this.#context;
+    if (engine.isStalled) return 0;
+    const at = { keyspace: key.keyspace, slot: key.slot, key: key.view() };
+    const digest = { high: digestHigh, low: digestLow };
+    const put = { kind: 'put', ...at, value: value.view(), growth, digest } as const;
+    try {
+      const { durable, sequence } = engine.write([put], this.#replica.time);
+      if (view.keyspace(at.keyspace).durability !== 'interval') this.durable = durable;
+      return sequence;
+    } catch (error) {
+      // Replica stalls the write, uses the disk reserve, or reports the error.
+      if (error instanceof KvorumError) return 0;
+      throw error;
+    }
   }
 }
 

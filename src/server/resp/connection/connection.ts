@@ -553,7 +553,7 @@ export class Connection implements Waiter {
   }
 
   get #expectedBytes(): number {
-    return this.#pipeline.expectedBytes + this.#fastPath.bytes;
+    return this.#pipeline.expectedBytes + this.#fastPath.bytes + this.#fastPath.largeValueBytes;
   }
 
   #countPipeline(expectedBytes: number): void {

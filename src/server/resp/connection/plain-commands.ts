@@ -23,6 +23,7 @@ import { COPIED_BYTES_MAX, RespWriter } from '../../../commands/replies/resp-wri
 import { valueReply, writtenCount, writtenReply } from '../../../commands/strings/strings.ts';
 import type { Clock, Log } from '../../../host/host.ts';
 import {
+  BATCHED_VALUE_BYTES_MAX,
   type Dot,
   type Failure,
   FastPathValue,
@@ -30,6 +31,7 @@ import {
   type GetOutcome,
   type PreparedReplies,
   type Receipt,
+  SMALL_PART_BYTES_MAX,
   type Store,
   type VersionVector,
   type WriteOutcome,
@@ -38,7 +40,7 @@ import {
 import { slotOf } from '../../../ring/slot.ts';
 import { readReply, writeReply } from '../commands/kv-commands.ts';
 import type { RespLimits } from '../protocol/limits.ts';
-import { type PlainName, RespParser } from '../protocol/resp-parser.ts';
+import { type PlainLimits, type PlainName, RespParser } from '../protocol/resp-parser.ts';
 import { mayRunOnFastPath } from '../session/client-rights.ts';
 import {
   type CallCounts,
@@ -68,11 +70,6 @@ export interface PlainCommandsDependencies {
   /** Called when replies can be released. */
   onProgress(): void;
 }
-
-/**
- * Longer keys and values take the regular path, which accounts for the memory of large commands.
- */
-const FAST_PATH_BYTES_MAX = 16 * 1024;
 
 /**
  * The assumed size of a value that another node returns, until replies show the size. It halves
@@ -133,7 +130,8 @@ interface TimedCall {
 export class PlainCommands implements PreparedReplies, FastPathReplies {
   readonly isForwarded = false;
   readonly #dependencies: PlainCommandsDependencies;
-  readonly #bytesMax: number;
+  readonly #limits: PlainLimits;
+  readonly #loginLimits: PlainLimits;
   /** The expected replies, already encoded. */
   readonly #replies = new RespWriter();
   /** Number of the first reply that has not been released. It is at index 0 of the arrays below. */
@@ -157,6 +155,9 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
   #unknownReadBytes = FIRST_UNKNOWN_READ_BYTES;
   /** The room that the open writes have reserved under a size limit. Only the sum matters. */
   readonly #reservations: number[] = [];
+  /** Maps the reply numbers of the open writes with large values to the sizes of those values. */
+  readonly #largeValues = new Map<number, number>();
+  #largeValueBytes = 0;
   /** Maps reply numbers to large and corrected replies. */
   readonly #others = new Map<number, Reply>();
   /** The receipts of the unreleased KV.GET and KV.PUT replies, in order. */
@@ -177,7 +178,13 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     const { argumentsMax, bulkBytesMax, commandBytesMax, keyBytesMax, valueBytesMax } =
       dependencies.server.limits;
     const partMax = Math.min(keyBytesMax, valueBytesMax, bulkBytesMax, commandBytesMax / 4);
-    this.#bytesMax = argumentsMax < 3 ? -1 : Math.min(partMax, FAST_PATH_BYTES_MAX);
+    const smallMax = argumentsMax < 3 ? -1 : Math.min(partMax, SMALL_PART_BYTES_MAX);
+    const largeMax = Math.min(valueBytesMax, bulkBytesMax, commandBytesMax / 4);
+    this.#loginLimits = { keyBytesMax: smallMax, valueBytesMax: smallMax };
+    this.#limits = {
+      keyBytesMax: smallMax,
+      valueBytesMax: Math.min(largeMax, BATCHED_VALUE_BYTES_MAX),
+    };
   }
 
   /** Number of replies that are not released. */
@@ -210,6 +217,11 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     return this.#replies.length + this.#otherBytes;
   }
 
+  /** Total size of the large values whose writes are open. */
+  get largeValueBytes(): number {
+    return this.#largeValueBytes;
+  }
+
   /** Estimated size of the values that are still to come from other nodes. */
   get awaitedBytes(): number {
     return this.#unknownReads * this.#unknownReadBytes;
@@ -224,7 +236,9 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     if (session.transaction !== undefined || session.refusedKeyspace !== undefined) return 'other';
     if (session.replyMode !== 'on' || !isReady()) return 'other';
     if (server.diagnostics.bypassesFastPath) return 'other';
-    const found = parser.findPlain(key, value, this.#bytesMax);
+    // The parser must refuse a large argument before the login, instead of collecting it.
+    const limits = session.account.user === undefined ? this.#loginLimits : this.#limits;
+    const found = parser.findPlain(key, value, limits);
     if (found === 'incomplete' || found === 'other') return found;
     if (!session.account.mayAll && !mayRunOnFastPath(session, found, key)) return 'other';
     if (!this.#dependencies.allowsFastPath(key)) return 'other';
@@ -368,6 +382,10 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
         !(limits.isOn ? this.#putWithRoom() : store.plain.put(session.keyspace, key, value, this))
       )
         return false;
+      if (value.length > SMALL_PART_BYTES_MAX) {
+        this.#largeValues.set(this.#first + at, value.length);
+        this.#largeValueBytes += value.length;
+      }
     }
     if (limits.isOn && isGet && !session.isNoTouch) limits.touch(session.keyspace, key);
     this.#chunks[at] = key.bytes;
@@ -482,6 +500,10 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     else if (this.#reservations.length > 0) {
       const { session, store } = this.#dependencies;
       store.limits.release(session.keyspace, this.#reservations.shift() as number);
+    }
+    if (this.#largeValueBytes > 0) {
+      this.#largeValueBytes -= this.#largeValues.get(reply) ?? 0;
+      this.#largeValues.delete(reply);
     }
     if ((state & REMOTE) !== 0) {
       const bytes = (state & OTHER) === 0 ? 0 : bytesOf(this.#others.get(reply) as Reply);

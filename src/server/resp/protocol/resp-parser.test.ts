@@ -348,6 +348,7 @@ for (const [line, expected] of ROWS) {
 }
 
 describe('findPlain', () => {
+  const limitsOf = (bytes: number) => ({ keyBytesMax: bytes, valueBytesMax: bytes });
   const key = new ByteSpan();
   const value = new ByteSpan();
 
@@ -361,13 +362,13 @@ describe('findPlain', () => {
     const parser = parserOf(
       '*2\r\n$3\r\nGeT\r\n$1\r\na\r\n*3\r\n$3\r\nset\r\n$0\r\n\r\n$2\r\n\r\n\r\n',
     );
-    assert.equal(parser.findPlain(key, value, 10), 'get');
+    assert.equal(parser.findPlain(key, value, limitsOf(10)), 'get');
     assert.equal(key.view().toString(), 'a');
     assert.deepEqual(parser.next()?.map(String), ['GeT', 'a']);
-    assert.equal(parser.findPlain(key, value, 10), 'set');
+    assert.equal(parser.findPlain(key, value, limitsOf(10)), 'set');
     assert.deepEqual([key.view().toString(), value.view().toString()], ['', '\r\n']);
     parser.skipPlain();
-    assert.equal(parser.findPlain(key, value, 10), 'incomplete');
+    assert.equal(parser.findPlain(key, value, limitsOf(10)), 'incomplete');
     assert.equal(parser.hasPartialCommand, false);
   });
 
@@ -393,7 +394,7 @@ describe('findPlain', () => {
   ];
   for (const text of others) {
     test(`does not find ${JSON.stringify(text)}`, () => {
-      assert.equal(parserOf(text).findPlain(key, value, 10), 'other');
+      assert.equal(parserOf(text).findPlain(key, value, limitsOf(10)), 'other');
     });
   }
 
@@ -428,7 +429,7 @@ describe('findPlain', () => {
     for (const chunk of chunks) {
       parser.push(chunk);
       while (parser.error === undefined) {
-        const found = parser.findPlain(key, value, 50);
+        const found = parser.findPlain(key, value, limitsOf(50));
         if (found === 'incomplete') break;
         if (found === 'other') {
           const words = parser.next();

@@ -44,6 +44,11 @@ const HUGE_LENGTH = 2 ** 30 - 1;
 const SKIPPED_BYTES_MAX = 512 * 1024 ** 2;
 /** Memory of an argument in addition to its bytes, measured with a million of them. */
 const ARGUMENT_OVERHEAD_BYTES = 150;
+/**
+ * The size of one socket read. The last chunk of a large value may have further commands, and
+ * without room for them the value would be copied once more.
+ */
+const CHUNK_BYTES = 64 * 1024;
 const REFUSED: Buffer[] = [];
 /** Longer blank lines are parsed as inline commands without words. */
 const BLANK_LINE_BYTES_MAX = 32;
@@ -88,6 +93,9 @@ function prefixOf(name: PlainName, words: number) {
 /** The result of findPlain(). `incomplete` means that more bytes are needed to decide. */
 export type FoundPlain = PlainName | 'incomplete' | 'other';
 
+/** The maximum sizes in a fast-path request. */
+export type PlainLimits = Pick<RespLimits, 'keyBytesMax' | 'valueBytesMax'>;
+
 export type ParserLimits = Pick<
   RespLimits,
   'argumentsMax' | 'bulkBytesMax' | 'inlineBytesMax' | 'commandBytesMax'
@@ -118,6 +126,8 @@ export class RespParser {
   #wantsMore = false;
   /** The end offset of the request that findPlain() found. */
   #plainEnd = 0;
+  /** The size of the incomplete request that findPlain() found, up to its last known argument. */
+  #plainBytes = 0;
   /** The TTL in milliseconds of the request that findPlain() found; 0 for none. */
   #plainTtlMs = 0;
   readonly #word = new ByteSpan();
@@ -191,9 +201,8 @@ export class RespParser {
   /**
    * Checks whether the next request is a fast-path request, and points `key` and `value` at its
    * arguments. The request is not consumed, so next() returns it unless skipPlain() is called.
-   * `bytesMax` is the maximum size of the key and of the value.
    */
-  findPlain(key: ByteSpan, value: ByteSpan, bytesMax: number): FoundPlain {
+  findPlain(key: ByteSpan, value: ByteSpan, limits: PlainLimits): FoundPlain {
     if (this.#argumentsLeft > 0 || this.#refusalText !== undefined) return 'other';
     const at = this.#from;
     if (at === this.#end) return this.#incomplete();
@@ -209,10 +218,10 @@ export class RespParser {
     const head = hasTtl ? (isLong ? KV_PUT_WITH_TTL : SET_WITH_TTL).head : plain.head;
     if (!this.#startsWith(head)) return 'other';
     let end = at + head.length;
-    end = end < this.#end ? this.#findBulk(end, key, bytesMax) : INCOMPLETE;
+    end = end < this.#end ? this.#findBulk(end, key, limits.keyBytesMax) : INCOMPLETE;
     this.#plainTtlMs = 0;
     if (isSetex && end >= 0) end = this.#findAmount(end, TTL_UNITS.EX as number);
-    if (isWrite && end >= 0) end = this.#findBulk(end, value, bytesMax);
+    if (isWrite && end >= 0) end = this.#findBulk(end, value, limits.valueBytesMax);
     if (hasTtl && end >= 0) end = this.#findTtl(end, isLong);
     if (end === INVALID) return 'other';
     if (end === INCOMPLETE) return this.#incomplete();
@@ -304,7 +313,10 @@ export class RespParser {
     if (next === first || bytes[next] !== CR || bytes[next + 1] !== LF) return INVALID;
     const start = next + 2;
     const stop = start + length;
-    if (stop + 2 > end) return INCOMPLETE;
+    if (stop + 2 > end) {
+      this.#plainBytes = stop + 2 - this.#from;
+      return INCOMPLETE;
+    }
     if (bytes[stop] !== CR || bytes[stop + 1] !== LF) return INVALID;
     span.pointAt(bytes, start, length);
     return stop + 2;
@@ -523,6 +535,7 @@ export class RespParser {
   #consume(count: number): void {
     this.#from += count;
     this.#searchedBytes = 0;
+    this.#plainBytes = 0;
   }
 
   /**
@@ -532,7 +545,7 @@ export class RespParser {
     const left = this.#end - this.#from;
     const needed = left + chunk.length;
     if (!this.#isOwnBuffer || this.#end + chunk.length > this.#bytes.length) {
-      const wanted = this.#bulkLength < 0 ? 2 * needed : Math.min(2 * needed, this.#bulkLength + 2);
+      const wanted = Math.min(2 * needed, this.#expectedBytes(left));
       const larger = Buffer.allocUnsafe(Math.max(needed, wanted));
       this.#bytes.copy(larger, 0, this.#from, this.#end);
       this.#bytes = larger;
@@ -542,6 +555,12 @@ export class RespParser {
     }
     chunk.copy(this.#bytes, this.#end);
     this.#end += chunk.length;
+  }
+
+  /** Returns the room that the unfinished element needs, of which `left` bytes have arrived. */
+  #expectedBytes(left: number): number {
+    if (this.#bulkLength >= 0) return this.#bulkLength + 2;
+    return this.#plainBytes > left ? this.#plainBytes + CHUNK_BYTES : Number.POSITIVE_INFINITY;
   }
 }
 
