@@ -192,16 +192,24 @@ export class SortedSet {
 
   #add(element: Scored, options: AddOptions): AddOutcome {
     const { member } = element;
-    const oldKey = this.#keyOf(member);
-    const outcome = decideAddition(oldKey, element.score, options);
-    if (!isWritten(outcome)) return outcome;
-    if (oldKey !== undefined) this.#order.delete(oldKey);
-    const key = orderKey(outcome.score, member);
-    this.#order.set(key, NO_BYTES);
-    if (this.#hasIndex) this.#index.set(member, key.subarray(0, SCORE_BYTES));
-    else if (!this.#order.isInline) this.#rebuildIndex();
-    if (oldKey === undefined) this.#adaptEncoding(member);
-    return outcome;
+    let newScore = options.isIncrement ? undefined : element.score;
+    try {
+      const oldKey = this.#keyOf(member);
+      const outcome = decideAddition(oldKey, element.score, options);
+      if (!isWritten(outcome)) return outcome;
+      newScore = outcome.score;
+      if (oldKey !== undefined) this.#order.delete(oldKey);
+      const key = orderKey(newScore, member);
+      this.#order.set(key, NO_BYTES);
+      if (this.#hasIndex) this.#index.set(member, key.subarray(0, SCORE_BYTES));
+      else if (!this.#order.isInline) this.#rebuildIndex();
+      if (oldKey === undefined) this.#adaptEncoding(member);
+      return outcome;
+    } catch (error) {
+      // A page is not in memory, so the path to the member's new place is loaded along with it.
+      if (newScore !== undefined) this.#order.prefetchKey(orderKey(newScore, member));
+      throw error;
+    }
   }
 
   /**

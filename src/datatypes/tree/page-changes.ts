@@ -1,6 +1,6 @@
 // The pages of an open collection, with the changes that have not been saved yet. A command that
-// fails before it saves has therefore changed nothing, and a page that it edits many times is
-// written once.
+// fails before it saves has therefore changed nothing. A page that it edits many times is
+// written once, or not at all if the edits cancel each other.
 
 import type { PageNumber, PageSizes, Pages } from './pages.ts';
 
@@ -35,7 +35,11 @@ export class PageChanges {
   }
 
   write(page: PageNumber, node: Buffer): void {
-    (this.#changed ??= new Map()).set(page, node);
+    const changed = (this.#changed ??= new Map());
+    // An element that moves within a subtree restores the counts in the pages above it.
+    const mayBeRestored = page < this.#firstUnsaved && changed.has(page);
+    if (mayBeRestored && node.equals(this.#pages.read(page))) changed.delete(page);
+    else changed.set(page, node);
   }
 
   free(page: PageNumber): void {
