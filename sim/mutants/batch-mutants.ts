@@ -14,6 +14,12 @@ const MANY_PIPELINES: Partial<Load> = {
 
 export const BATCH_MUTANTS: readonly Mutant[] = [
   {
+    name: 'a replica confirms a batch before its deferred items are stored',
+    file: 'src/replication/batch/batch-responder.ts',
+    text: 'return storing.loading.then(() => this.#replyWhenKept(storing));',
+    becomes: 'return this.#replyWhenKept(storing);',
+  },
+  {
     name: 'a replica confirms a batch before it is durable',
     file: 'src/replication/batch/batch-responder.ts',
     text: 'return durable === undefined ? ALL_STORED : durable.then(() => ALL_STORED);',

@@ -221,6 +221,8 @@ export interface FastPathRequests {
    * reason. Never rejects.
    */
   load(keyspace: KeyspaceNumber, key: ByteSpan): Promise<void> | undefined;
+  /** Like load(), for the key of a request that will follow. Nothing waits for it. */
+  prefetch?(keyspace: KeyspaceNumber, key: ByteSpan): void;
 }
 
 /** Maximum size of a key on the fast path, and of a value that it forwards or passes to the log. */
@@ -263,6 +265,11 @@ export interface PreparedReplies {
   ): number;
   /** Records the speculative result of a write, with the write's `dot` and `context`. */
   expectWritten(receipt: WriteReceipt, dot: Dot, context: ByteSpan): number;
+  /**
+   * Called when put() is about to decline because the key is on disk. Returns whether the client
+   * will load the key and repeat the request, which then does not count as unbatched.
+   */
+  waitForKey?(): boolean;
   /** Confirms that the speculative result is correct. Never called from within get() or put(). */
   confirm(response: number): void;
   /**

@@ -13,9 +13,11 @@ import { ItemReader } from '../../protocol/batch-items.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ItemsRequest, OtherCopy, Reply, StoreRequest } from '../../protocol/messages.ts';
+import type { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { DIFFERS, FastPathCopies, ON_DISK } from '../replica/fast-path-copies.ts';
 import { serveItems } from './key-loads.ts';
+import { DeferredItems } from './deferred-items.ts';
 import { RebuildChecks } from './rebuild-checks.ts';
 
 /** Handles a request to store a single copy. */
@@ -45,20 +47,33 @@ export class BatchResponder {
     { keyspace, items }: ItemsRequest,
     sender: MemberIndex | undefined,
   ): MaybePromise<Reply> {
-    const { rebuild, view } = this.#context;
+    const { view } = this.#context;
     const reader = new ItemReader(keyspace, items);
     const storing: StoreProgress = { keyspace: view.keyspace(keyspace), sender, lastSequence: 0 };
     let checks: RebuildChecks | undefined;
     while (reader.next()) {
-      const { key } = reader;
-      // While a slot is filling, its current primaries are responsible for earlier writes.
-      const isKnown = !rebuild.isRebuilding(key) || view.isFilling(storing.keyspace, key.slot);
+      const isKnown = this.#isKnown(storing, reader.key);
       if (!isKnown && (checks ??= new RebuildChecks(this.#context, keyspace)).add(reader)) continue;
-      this.#storeItem(storing, reader, isKnown);
+      this.#storeItem(storing, reader, isKnown, true);
     }
+    if (storing.deferred?.count) this.#storeDeferred(storing, storing.deferred);
     if (checks === undefined) return this.#replyWhenStored(storing);
     // Copy the items, because the frame buffer is reused during the check.
     return this.#storeAfter(checks, storing, new ItemReader(keyspace, Buffer.from(items)));
+  }
+
+  /** Whether this node cannot have lost a write of the key that the coordinator is missing. */
+  #isKnown({ keyspace }: StoreProgress, key: KeySpan): boolean {
+    const { rebuild, view } = this.#context;
+    // While a slot is filling, its current primaries are responsible for earlier writes.
+    return !rebuild.isRebuilding(key) || view.isFilling(keyspace, key.slot);
+  }
+
+  #storeDeferred(storing: StoreProgress, deferred: DeferredItems): void {
+    storing.loading = deferred.mergeWhenLoaded((reader) => {
+      this.#storeItem(storing, reader, this.#isKnown(storing, reader.key));
+    });
+    this.#context.stalls.countItems(deferred.count, storing.loading);
   }
 
   async #storeAfter(checks: RebuildChecks, storing: StoreProgress, reader: ItemReader) {
@@ -70,8 +85,9 @@ export class BatchResponder {
     return this.#replyWhenStored(storing);
   }
 
-  /** `isKnown` means that this node cannot have lost a write that the coordinator is missing. */
-  #storeItem(storing: StoreProgress, { index, key, value }: ItemReader, isKnown: boolean): void {
+  /** See #isKnown(). With `mayDefer`, an item whose key is on disk is left for later. */
+  #storeItem(storing: StoreProgress, reader: ItemReader, isKnown: boolean, mayDefer = false): void {
+    const { index, key, value } = reader;
     const { replica, view } = this.#context;
     // The sender may have a newer topology, in which this node is about to hold the slot.
     if (!view.isChanging && isStray(view, storing.keyspace, key.slot)) throw slotNotHeldError();
@@ -80,6 +96,10 @@ export class BatchResponder {
       storing.lastSequence = sequence;
       storing.delayed = this.#copies.durable ?? storing.delayed;
       return;
+    }
+    if (sequence === ON_DISK && mayDefer) {
+      storing.deferred ??= new DeferredItems(this.#context, key.keyspace);
+      if (storing.deferred.add(reader)) return;
     }
     // Copy the key and object, because the frame buffer is reused while the write waits for the
     // disk.
@@ -91,12 +111,12 @@ export class BatchResponder {
     (storing.single ??= []).push(single);
   }
 
-  #replyWhenStored({
-    delayed,
-    keyspace,
-    lastSequence,
-    single,
-  }: StoreProgress): MaybePromise<Reply> {
+  #replyWhenStored(storing: StoreProgress): MaybePromise<Reply> {
+    if (storing.loading === undefined) return this.#replyWhenKept(storing);
+    return storing.loading.then(() => this.#replyWhenKept(storing));
+  }
+
+  #replyWhenKept({ delayed, keyspace, lastSequence, single }: StoreProgress): MaybePromise<Reply> {
     const kept = this.#context.replica.whenKept(keyspace, { sequence: lastSequence });
     const durable = delayed === undefined ? kept : Promise.all([kept, delayed]);
     // Prevents an unhandled rejection: the promise is not awaited if a single copy is rejected.
@@ -180,6 +200,9 @@ interface StoreProgress {
   lastSequence: number;
   /** Resolves when the engine's throttling delay has passed for the last such copy that has one. */
   delayed?: Promise<void> | undefined;
+  deferred?: DeferredItems;
+  /** Resolves when the deferred items are stored, or are among `single`. */
+  loading?: Promise<void>;
   /** The copies that are stored individually. */
   single?: Promise<OtherCopy | undefined>[];
 }

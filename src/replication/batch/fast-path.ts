@@ -41,6 +41,7 @@ import { PlainWrites } from './plain-writes.ts';
 import { type ReplicaSet, ReplicaSets, type Rules } from './replica-sets.ts';
 
 const DELETE = { kind: 'delete' } as const;
+const ignoreLoaded = (): void => {};
 
 export class FastPath implements FastPathRequests {
   readonly counters = createFastPathCounters();
@@ -59,7 +60,7 @@ export class FastPath implements FastPathRequests {
     put: (key, value, replies) => {
       const set = this.#setForForwarded(key);
       if (set === undefined || set.rules.w === undefined) return false;
-      return this.#writes.put(set, key, value, replies) && this.#recordTraffic(key);
+      return this.#writes.put(set, key, value, replies) === 'started' && this.#recordTraffic(key);
     },
     load: (key) => this.#load(key),
   };
@@ -136,7 +137,9 @@ export class FastPath implements FastPathRequests {
       const isForwarded = replies.mayForward && this.#forwarder.put(rules, key, value, replies);
       return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
     }
-    if (this.#writes.put(set, key, value, replies)) return this.#accept('local');
+    const result = this.#writes.put(set, key, value, replies);
+    if (result === 'started') return this.#accept('local');
+    if (result === 'on-disk' && replies.waitForKey?.()) return false;
     return this.#decline(set.isWritable ? 'key' : 'replicas');
   }
 
@@ -146,6 +149,11 @@ export class FastPath implements FastPathRequests {
     if (declineReason !== undefined) return this.#decline(declineReason);
     const key = this.#locate(keyspace, span);
     return this.#countLogged(this.logged.write(rules.keyspace, key, DELETE, replies));
+  }
+
+  prefetch(keyspace: KeyspaceNumber, span: ByteSpan): void {
+    const key = this.#locate(keyspace, span);
+    if (this.copies.isOnDisk(key)) this.#context.engine.load(key, ignoreLoaded);
   }
 
   load(keyspace: KeyspaceNumber, span: ByteSpan): Promise<void> | undefined {

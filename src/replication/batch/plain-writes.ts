@@ -4,6 +4,7 @@
 import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/batch-items.ts';
 import type { FastPathValue, PreparedReplies } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
+import { ON_DISK } from '../replica/fast-path-copies.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { PutBatch, type PutBatchDependencies } from './put-batch.ts';
 import type { ReplicaSet } from './replica-sets.ts';
@@ -20,19 +21,24 @@ export class PlainWrites {
 
   /**
    * Implements FastPathRequests.put() on a replica of the key. The keyspace of the set must have a
-   * write requirement.
+   * write requirement. Nothing has happened unless the result is `started`.
    */
-  put(set: ReplicaSet, key: KeySpan, value: FastPathValue, replies: PreparedReplies): boolean {
+  put(
+    set: ReplicaSet,
+    key: KeySpan,
+    value: FastPathValue,
+    replies: PreparedReplies,
+  ): 'started' | 'on-disk' | 'declined' {
     const { copies, meters, openPuts, scheduler } = this.#dependencies;
-    if (!set.isWritable || openPuts.isResumed(key)) return false;
+    if (!set.isWritable || openPuts.isResumed(key)) return 'declined';
     const batch = (set.puts as PutBatch | undefined) ?? this.#beginBatch(set);
     const sequence = copies.put(set.keyspace, key, value, batch.items);
-    if (sequence === 0) return false;
+    if (sequence <= 0) return sequence === ON_DISK ? 'on-disk' : 'declined';
     openPuts.recordWritten(key, sequence);
     meters.puts.begin(value.length);
     batch.add(sequence, copies, replies);
     if (batch.items.length >= BATCH_BYTES_MAX) scheduler.close(set);
-    return true;
+    return 'started';
   }
 
   #beginBatch(set: ReplicaSet): PutBatch {

@@ -8,8 +8,9 @@ import { sleep } from '../../host/host.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import type { LogEntry } from '../../protocol/log-messages.ts';
 import { isCorruption } from '../../storage/engine.ts';
+import { DeferredItems } from '../batch/deferred-items.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { FastPathCopies } from '../replica/fast-path-copies.ts';
+import { FastPathCopies, ON_DISK } from '../replica/fast-path-copies.ts';
 
 /**
  * Number of objects that are merged before other work gets an event-loop tick. A batch usually
@@ -18,6 +19,14 @@ import { FastPathCopies } from '../replica/fast-path-copies.ts';
 const STEP_OBJECTS = { batch: 4_096, large: 512 };
 /** Only the entries of large commands and transactions exceed this size. */
 const LARGE_ENTRY_BYTES = 2 * 1024 * 1024;
+
+/** The objects of one step that wait for the disk. */
+interface Step {
+  /** The epoch of the entry. */
+  readonly epoch: number;
+  readonly merges: Promise<unknown>[];
+  deferred: DeferredItems | undefined;
+}
 
 export class Applier {
   readonly #context: ReplicationContext;
@@ -38,28 +47,47 @@ export class Applier {
   }
 
   #applyRest(reader: ItemReader, entry: LogEntry, onPause: () => void): Promise<void> | undefined {
-    const { clock, view } = this.#context;
-    const { key, value } = reader;
-    const { epoch, items } = entry;
-    const keyspace = view.keyspace(key.keyspace);
-    let reads: Promise<unknown>[] | undefined;
-    const countMax = items.length > LARGE_ENTRY_BYTES ? STEP_OBJECTS.large : STEP_OBJECTS.batch;
+    const isLarge = entry.items.length > LARGE_ENTRY_BYTES;
+    const countMax = isLarge ? STEP_OBJECTS.large : STEP_OBJECTS.batch;
+    const step: Step = { epoch: entry.epoch, merges: [], deferred: undefined };
     for (let count = 0; reader.next(); count++) {
-      // If the slot has moved away since, its new replicas have received the object from the
-      // leader.
-      const isGone = view.epoch > epoch && !view.holders(keyspace, key.slot).includes(view.self);
-      if (!isGone && this.#copies.merge(key, value) === 0) {
-        const merging = this.#merge(reader);
-        if (merging !== undefined) (reads ??= []).push(merging);
-      }
+      this.#applyItem(step, reader, true);
       if (count < countMax) continue;
-      const pause = sleep(clock, 0);
-      return Promise.all([pause, ...(reads ?? [])]).then(() => {
+      const pause = sleep(this.#context.clock, 0);
+      return Promise.all([pause, this.#finish(step)]).then(() => {
         onPause();
         return this.#applyRest(reader, entry, onPause);
       });
     }
-    return reads && Promise.all(reads).then(() => undefined);
+    return this.#finish(step);
+  }
+
+  /** With `mayDefer`, an object whose key is on disk is left for #finish(). */
+  #applyItem(step: Step, reader: ItemReader, mayDefer: boolean): void {
+    const { view } = this.#context;
+    const { key, value } = reader;
+    // If the slot has moved away since, its new replicas have received the object from the leader.
+    const isGone =
+      view.epoch > step.epoch &&
+      !view.holders(view.keyspace(key.keyspace), key.slot).includes(view.self);
+    if (isGone) return;
+    const sequence = this.#copies.merge(key, value);
+    if (sequence > 0) return;
+    if (sequence === ON_DISK && mayDefer) {
+      step.deferred ??= new DeferredItems(this.#context, key.keyspace);
+      if (step.deferred.add(reader)) return;
+    }
+    const merging = this.#merge(reader);
+    if (merging !== undefined) step.merges.push(merging);
+  }
+
+  /** Returns undefined if all objects of the step are merged already. */
+  #finish(step: Step): Promise<void> | undefined {
+    const { deferred, merges } = step;
+    const whenMerged = () => Promise.all(merges).then(() => undefined);
+    if (!deferred?.count) return merges.length === 0 ? undefined : whenMerged();
+    const loading = deferred.mergeWhenLoaded((reader) => this.#applyItem(step, reader, false));
+    return loading.then(whenMerged);
   }
 
   /** A committed entry cannot be refused, so it may use the disk reserve. */

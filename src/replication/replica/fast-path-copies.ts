@@ -29,7 +29,7 @@ import type { ReplicaContext } from './replica-context.ts';
 
 const NO_BYTES = Buffer.alloc(0);
 
-/** Special results of compare(), which otherwise returns a sequence number. */
+/** Special results of the methods that otherwise return a sequence number. */
 export const DIFFERS = -1;
 export const ON_DISK = -2;
 
@@ -108,6 +108,11 @@ export class FastPathCopies implements FoundCopy {
     return this.copy.read(stored.value, 0, stored.value.length) && this.loadValue();
   }
 
+  /** Whether a write of the key would return ON_DISK. */
+  isOnDisk(key: KeySpan): boolean {
+    return this.#context.engine.peekPrefix(key, this.#found) === 'on-disk';
+  }
+
   get expiresAt(): number {
     return this.copy.expiresAt;
   }
@@ -135,8 +140,8 @@ export class FastPathCopies implements FoundCopy {
 
   /**
    * Writes a value that replaces all known siblings of the key, and appends the new object to
-   * `items`. Returns the sequence number of the write, or 0, with nothing changed, if
-   * Replica.write() must handle it.
+   * `items`. Returns the sequence number of the write. With nothing changed, it returns ON_DISK if the
+   * key must be loaded first, or 0 if Replica.write() must handle it.
    */
   put(keyspace: Keyspace, key: KeySpan, value: FastPathValue, items: BatchItems): number {
     const { actor } = this.#context;
@@ -149,13 +154,13 @@ export class FastPathCopies implements FoundCopy {
     put.valueFrom = value.from;
     put.valueLength = value.length;
     const sequence = this.#putEncoded(keyspace, key, items);
-    return sequence > 0 ? sequence : this.#writeDecoded(keyspace, key, items);
+    return sequence !== 0 ? sequence : this.#writeDecoded(keyspace, key, items);
   }
 
   #putEncoded(keyspace: Keyspace, key: KeySpan, items: BatchItems): number {
     const { actor } = this.#context;
     const before = this.#plainCopyOf(key);
-    if (before === null) return 0;
+    if (before === null) return this.#isOnDisk ? ON_DISK : 0;
     if (before?.isCounted && keyspace.conflictRule !== 'latest') return 0;
     const put = this.written;
     put.actor = actor.current;
@@ -208,8 +213,8 @@ export class FastPathCopies implements FoundCopy {
 
   /**
    * Merges an object from another node into the local copy. Returns the sequence number of the
-   * write if the object replaces the copy, or 0, with nothing changed, if Replica.merge() must
-   * handle it.
+   * write if the object replaces the copy. With nothing changed, it returns ON_DISK if the key must
+   * be loaded first, or 0 if Replica.merge() must handle it.
    */
   merge(key: KeySpan, object: ByteSpan): number {
     const replica = this.#replica;
@@ -218,7 +223,8 @@ export class FastPathCopies implements FoundCopy {
     if (!incoming.read(object.bytes, object.from, object.length)) return 0;
     if (!replica.isFree(key) || !this.#context.actor.knowsAllOf(incoming)) return 0;
     const before = this.#plainCopyOf(key);
-    if (before === null || (before !== undefined && !isReplacedBy(before, incoming))) return 0;
+    if (before === null) return this.#isOnDisk ? ON_DISK : 0;
+    if (before !== undefined && !isReplacedBy(before, incoming)) return 0;
     replica.observeCopy(this.#context.view.keyspace(key.keyspace), incoming.time);
     return this.#store(key, before, incoming);
   }

@@ -41,7 +41,7 @@ import { newSession, type Session, stopBlocking } from '../session/session.ts';
 import type { AdmissionQueue, Waiter } from './admission-queue.ts';
 import type { ReceiptEncoder } from './kv-replies.ts';
 import { Pipeline, type PipelineDependencies } from './pipeline.ts';
-import { PlainCommands } from './plain-commands.ts';
+import { PlainCommands, type TakeResult } from './plain-commands.ts';
 
 export interface ConnectionDependencies
   extends Pick<
@@ -391,6 +391,10 @@ export class Connection implements Waiter {
       }
       const plain = this.#tryFastPath();
       if (plain === 'taken') continue;
+      if (plain === 'loading') {
+        this.#isPaused = true;
+        return;
+      }
       if (plain === 'other' && (this.#parser.hasMore || this.#nextCommand !== undefined)) {
         sinceMs = clock.monotonicMs();
       }
@@ -429,7 +433,7 @@ export class Connection implements Waiter {
   }
 
   /** Starts the next command on the fast path if possible. The store applies admission control. */
-  #tryFastPath(): 'taken' | 'incomplete' | 'other' {
+  #tryFastPath(): TakeResult {
     if (!this.#dependencies.takesPlain || this.#isFirstAfterPause) return 'other';
     if (this.#nextCommand !== undefined || this.#isRejecting) return 'other';
     if (this.session.listening !== undefined || this.session.tracking !== undefined) return 'other';
@@ -524,7 +528,7 @@ export class Connection implements Waiter {
   }
 
   #mayResume(): boolean {
-    if (this.#isQueued || this.session.isLoggingIn) return false;
+    if (this.#isQueued || this.session.isLoggingIn || this.#fastPath.isLoading) return false;
     const { inFlightMax } = this.#dependencies.server.limits;
     return !this.#isBacklogged && !this.#isFull(inFlightMax / 2);
   }

@@ -13,6 +13,10 @@
 // unfinished regular command has its key, so a slow command delays neither earlier nor later
 // requests.
 //
+// If the key of a write is on disk, the connection starts nothing more until that key is loaded, so
+// its requests need no other means to stay in order. The keys of the requests behind the write are
+// loaded at the same time.
+//
 // The store declines a key for which this node is not a primary if the client may need a MOVED.
 
 import { ByteSpan } from '../../../base/bytes.ts';
@@ -119,6 +123,8 @@ const otherKey = new ByteSpan();
 
 const NO_CHUNK: Buffer = Buffer.alloc(0);
 
+export type TakeResult = 'taken' | 'loading' | 'incomplete' | 'other';
+
 interface TimedCall {
   /** The received chunk and the key's offset in it: see argumentsAround(). */
   readonly chunk: Buffer;
@@ -165,6 +171,15 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
   /** The current command. The next command usually has the same name. */
   #command = NAMES.get;
   #otherBytes = 0;
+  /** Whether the store has just declined the current command because its key must be loaded. */
+  #isKeyOnDisk = false;
+  #isLoading = false;
+  /** Whether the current command has waited for its key. It waits only once. */
+  #hasWaited = false;
+  /** Number of commands, from the current command on, whose keys have been prefetched. */
+  #prefetchedCount = 0;
+  /** Whether one of those commands has waited in vain. */
+  #isDiskSlow = false;
   readonly #timed = new Map<number, TimedCall>();
   /**
    * The command that arrived on an idle connection, while it waits for other nodes or the disk. It
@@ -229,9 +244,49 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
 
   /**
    * Starts the next command if it qualifies for the fast path. The result `other` means that
-   * nothing has happened and the command must take the regular path.
+   * nothing has happened and the command must take the regular path. After `loading`, the command
+   * must be offered again when `isLoading` has become false.
    */
-  take(parser: RespParser): 'taken' | 'incomplete' | 'other' {
+  take(parser: RespParser): TakeResult {
+    const result = this.#take(parser);
+    if (result === 'loading' || result === 'incomplete') return result;
+    this.#hasWaited = false;
+    if (this.#prefetchedCount > 0 && --this.#prefetchedCount === 0) this.#isDiskSlow = false;
+    return result;
+  }
+
+  /** Whether the next command waits for its key. onProgress() is called when that ends. */
+  get isLoading(): boolean {
+    return this.#isLoading;
+  }
+
+  waitForKey(): boolean {
+    // The commands that were prefetched together do not wait for a slow disk one after the other.
+    if (this.#hasWaited && this.#prefetchedCount > 0) this.#isDiskSlow = true;
+    this.#isKeyOnDisk = !this.#hasWaited && !this.#isDiskSlow;
+    return this.#isKeyOnDisk;
+  }
+
+  /** Starts to load the current key and those that follow. Returns false if that would not help. */
+  #load(parser: RespParser): boolean {
+    const { onProgress, server, session, store } = this.#dependencies;
+    const loading = store.plain.load(session.keyspace, key);
+    if (loading === undefined) return false;
+    if (this.#prefetchedCount === 0) {
+      const prefetch = (next: ByteSpan) => store.plain.prefetch?.(session.keyspace, next);
+      this.#prefetchedCount =
+        1 + parser.lookAhead(this.#limits, server.limits.inFlightMax, prefetch);
+    }
+    this.#isLoading = true;
+    this.#hasWaited = true;
+    void loading.then(() => {
+      this.#isLoading = false;
+      onProgress();
+    });
+    return true;
+  }
+
+  #take(parser: RespParser): TakeResult {
     const { session, server, isReady } = this.#dependencies;
     if (session.transaction !== undefined || session.refusedKeyspace !== undefined) return 'other';
     if (session.replyMode !== 'on' || !isReady()) return 'other';
@@ -245,8 +300,9 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     const ttlMs = parser.plainTtlMs;
     value.expiresAt = ttlMs === 0 ? 0 : this.#dependencies.store.wallMs() + ttlMs;
     const before = this.#count;
+    this.#isKeyOnDisk = false;
     try {
-      if (!this.#begin(found)) return 'other';
+      if (!this.#begin(found)) return this.#isKeyOnDisk && this.#load(parser) ? 'loading' : 'other';
     } catch (thrown) {
       // The regular path reports what is wrong with the command.
       if (this.#count === before) return 'other';

@@ -349,6 +349,26 @@ for (const [line, expected] of ROWS) {
 
 describe('findPlain', () => {
   const limitsOf = (bytes: number) => ({ keyBytesMax: bytes, valueBytesMax: bytes });
+
+  test('looks ahead at the keys of complete requests, and consumes nothing', () => {
+    const set = (name: string) => `*3\r\n$3\r\nSET\r\n$1\r\n${name}\r\n$1\r\nv\r\n`;
+    for (const end of ['', set('d').slice(0, -3), `PING\r\n${set('d')}`]) {
+      const parser = parserOf(set('a') + set('b') + set('c') + end);
+      for (const [countMax, expected] of [
+        [1, 'b'],
+        [9, 'bc'],
+      ] as const) {
+        assert.equal(parser.findPlain(key, value, limitsOf(10)), 'set');
+        let seen = '';
+        const count = parser.lookAhead(limitsOf(10), countMax, (next) => (seen += next.view()));
+        assert.deepEqual(
+          [seen, count, parser.hasPartialCommand],
+          [expected, expected.length, false],
+        );
+      }
+      assert.equal(String(parser.next()), 'SET,a,v');
+    }
+  });
   const key = new ByteSpan();
   const value = new ByteSpan();
 

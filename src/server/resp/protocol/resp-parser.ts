@@ -253,6 +253,27 @@ export class RespParser {
     this.#consume(this.#plainEnd - this.#from);
   }
 
+  /**
+   * Calls `visit` with the keys of up to `countMax` fast-path requests that follow the request that
+   * findPlain() has just found, as far as they have arrived. Returns their number. Consumes nothing,
+   * but findPlain() must be called again.
+   */
+  lookAhead(limits: PlainLimits, countMax: number, visit: (key: ByteSpan) => void): number {
+    const from = this.#from;
+    const [key, value] = [new ByteSpan(), new ByteSpan()];
+    let count = 0;
+    for (; count < countMax && this.#plainEnd < this.#end; count++) {
+      this.#from = this.#plainEnd;
+      const found = this.findPlain(key, value, limits);
+      if (found === 'incomplete' || found === 'other') break;
+      visit(key);
+    }
+    this.#from = from;
+    this.#plainBytes = 0;
+    this.#wantsMore = false;
+    return count;
+  }
+
   /** Parses `EX seconds`, `PX ms`, or the `TTL ms` of KV.PUT. Has the same results as #findBulk. */
   #findTtl(at: number, isKvPut: boolean): number {
     const word = this.#word;
