@@ -117,7 +117,7 @@ test('the new files can be removed before or after finish()', async () => {
   }
 });
 
-test('a format 3 pointer is examined once and gains the expiry and the prefix of its value', async () => {
+test('a format 3 pointer is examined once and gains its expiry and prefix', async () => {
   const tests = new TestValues();
   await tests.run(async () => {
     const { others } = await setUp(tests);

@@ -259,6 +259,7 @@ describe('fast-path replies', () => {
     const client = new Conversation(limits);
     const value = 'v'.repeat(40_000);
     client.receive(command('SET', 'large', value));
+    await client.reply();
     await client.endTick();
     client.receive(command('GET', 'large').repeat(5));
     equal(client.plain.unanswered.length, 2);
@@ -319,7 +320,8 @@ describe('the memory of pipelines', () => {
     const client = new Conversation();
     const large = 'v'.repeat(200_000);
     client.receive(`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${large.length}\r\n${large}\r\n`);
-    while (client.sent === '') await client.endTick();
+    await client.reply();
+    await client.endTick();
     const getEight = (key: string) =>
       client.receive(`*2\r\n$3\r\nGET\r\n$1\r\n${key}\r\n`.repeat(8));
     client.pipelineMemory.add(BUDGET_BYTES);
