@@ -16,8 +16,7 @@ import type { ItemsRequest, OtherCopy, Reply, StoreRequest } from '../../protoco
 import type { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { DIFFERS, FastPathCopies, ON_DISK } from '../replica/fast-path-copies.ts';
-import { serveItems } from './key-loads.ts';
-import { DeferredItems } from './deferred-items.ts';
+import { DeferredItems, serveItems } from './key-loads.ts';
 import { RebuildChecks } from './rebuild-checks.ts';
 
 /** Handles a request to store a single copy. */
@@ -70,7 +69,7 @@ export class BatchResponder {
   }
 
   #storeDeferred(storing: StoreProgress, deferred: DeferredItems): void {
-    storing.loading = deferred.mergeWhenLoaded((reader) => {
+    storing.loading = deferred.forEachLoaded((reader) => {
       this.#storeItem(storing, reader, this.#isKnown(storing, reader.key));
     });
     this.#context.stalls.countItems(deferred.count, storing.loading);

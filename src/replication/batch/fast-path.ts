@@ -153,7 +153,8 @@ export class FastPath implements FastPathRequests {
 
   prefetch(keyspace: KeyspaceNumber, span: ByteSpan): void {
     const key = this.#locate(keyspace, span);
-    if (this.copies.isOnDisk(key)) this.#context.engine.load(key, ignoreLoaded);
+    this.copies.peek(key);
+    if (this.copies.isOnDisk) this.#context.engine.load(key, ignoreLoaded);
   }
 
   load(keyspace: KeyspaceNumber, span: ByteSpan): Promise<void> | undefined {

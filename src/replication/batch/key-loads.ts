@@ -2,7 +2,8 @@
 // Engine.peek(). All keys are read concurrently and share one promise. The wait is short if the
 // disk is slow: the keys that are still missing then leave the batch, and the others do not wait.
 
-import { ItemReader } from '../../protocol/batch-items.ts';
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import { BatchItems, ItemReader } from '../../protocol/batch-items.ts';
 import type { ItemsRequest } from '../../protocol/messages.ts';
 import { type KeySpan, StoredSpan } from '../../storage/engine.ts';
 import { DISK_SLOW_MS } from '../quorum/hedger.ts';
@@ -60,6 +61,48 @@ export function loadItems(context: LoadContext, reader: ItemReader): Promise<voi
   return loads.whenLoaded();
 }
 
+/**
+ * The items of a batch or log entry that wait for their keys, while the other items go ahead. A
+ * deferred item has changed nothing and holds no lock, like an item that the network has delayed.
+ */
+export class DeferredItems {
+  readonly #keyspace: KeyspaceNumber;
+  readonly #loads: KeyLoads;
+  /** Copies of the items, because the buffer of a frame is reused during the wait. */
+  readonly #items = new BatchItems();
+  /** The index that each item has in its batch. */
+  readonly #indexes: number[] = [];
+
+  constructor(context: LoadContext, keyspace: KeyspaceNumber) {
+    this.#keyspace = keyspace;
+    this.#loads = new KeyLoads(context);
+  }
+
+  get count(): number {
+    return this.#indexes.length;
+  }
+
+  /** Defers the current item. Returns false if loading would not help. */
+  add({ index, key, value }: ItemReader): boolean {
+    if (!this.#loads.add(key)) return false;
+    const at = this.#items.begin(key, value.length);
+    this.#items.end(at, value.copyTo(this.#items.buffer, at));
+    this.#indexes.push(index);
+    return true;
+  }
+
+  /** Calls `visit` for each item, in order, when all keys are loaded or the disk proves slow. */
+  async forEachLoaded(visit: (reader: ItemReader) => void): Promise<void> {
+    await this.#loads.whenLoaded();
+    const reader = new ItemReader(this.#keyspace, this.#items.view());
+    for (const index of this.#indexes) {
+      reader.next();
+      reader.index = index;
+      visit(reader);
+    }
+  }
+}
+
 /** Handles the items of a batch that only reads. The reader is valid only during a call. */
 export interface ItemHandler {
   /** Returns false, having done nothing, if peeking says that the key is on disk. */
@@ -77,21 +120,13 @@ export function serveItems(
   { keyspace, items }: ItemsRequest,
   handler: ItemHandler,
 ): Promise<void> | undefined {
-  let loads: KeyLoads | undefined;
-  const waiting: number[] = [];
+  let deferred: DeferredItems | undefined;
   for (const item = new ItemReader(keyspace, items); item.next(); ) {
     if (handler.serve(item)) continue;
-    if ((loads ??= new KeyLoads(context)).add(item.key)) waiting.push(item.index);
-    else handler.giveUp(item);
+    if (!(deferred ??= new DeferredItems(context, keyspace)).add(item)) handler.giveUp(item);
   }
-  if (loads === undefined || waiting.length === 0) return undefined;
-  // Copy the items, because the frame buffer is reused during the wait.
-  const item = new ItemReader(keyspace, Buffer.from(items));
-  return loads.whenLoaded().then(() => {
-    for (let next = 0; next < waiting.length && item.next(); ) {
-      if (item.index !== waiting[next]) continue;
-      next += 1;
-      if (!handler.serve(item)) handler.giveUp(item);
-    }
+  if (!deferred?.count) return undefined;
+  return deferred.forEachLoaded((item) => {
+    if (!handler.serve(item)) handler.giveUp(item);
   });
 }

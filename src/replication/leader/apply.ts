@@ -8,7 +8,7 @@ import { sleep } from '../../host/host.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import type { LogEntry } from '../../protocol/log-messages.ts';
 import { isCorruption } from '../../storage/engine.ts';
-import { DeferredItems } from '../batch/deferred-items.ts';
+import { DeferredItems } from '../batch/key-loads.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FastPathCopies, ON_DISK } from '../replica/fast-path-copies.ts';
 
@@ -86,7 +86,7 @@ export class Applier {
     const { deferred, merges } = step;
     const whenMerged = () => Promise.all(merges).then(() => undefined);
     if (!deferred?.count) return merges.length === 0 ? undefined : whenMerged();
-    const loading = deferred.mergeWhenLoaded((reader) => this.#applyItem(step, reader, false));
+    const loading = deferred.forEachLoaded((reader) => this.#applyItem(step, reader, false));
     return loading.then(whenMerged);
   }
 

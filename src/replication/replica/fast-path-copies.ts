@@ -108,11 +108,6 @@ export class FastPathCopies implements FoundCopy {
     return this.copy.read(stored.value, 0, stored.value.length) && this.loadValue();
   }
 
-  /** Whether a write of the key would return ON_DISK. */
-  isOnDisk(key: KeySpan): boolean {
-    return this.#context.engine.peekPrefix(key, this.#found) === 'on-disk';
-  }
-
   get expiresAt(): number {
     return this.copy.expiresAt;
   }
@@ -140,8 +135,8 @@ export class FastPathCopies implements FoundCopy {
 
   /**
    * Writes a value that replaces all known siblings of the key, and appends the new object to
-   * `items`. Returns the sequence number of the write. With nothing changed, it returns ON_DISK if the
-   * key must be loaded first, or 0 if Replica.write() must handle it.
+   * `items`. Returns the sequence number of the write. With nothing changed, it returns ON_DISK if
+   * the key must be loaded first, or 0 if Replica.write() must handle it.
    */
   put(keyspace: Keyspace, key: KeySpan, value: FastPathValue, items: BatchItems): number {
     const { actor } = this.#context;
@@ -160,7 +155,7 @@ export class FastPathCopies implements FoundCopy {
   #putEncoded(keyspace: Keyspace, key: KeySpan, items: BatchItems): number {
     const { actor } = this.#context;
     const before = this.#plainCopyOf(key);
-    if (before === null) return this.#isOnDisk ? ON_DISK : 0;
+    if (before === null) return this.isOnDisk ? ON_DISK : 0;
     if (before?.isCounted && keyspace.conflictRule !== 'latest') return 0;
     const put = this.written;
     put.actor = actor.current;
@@ -223,7 +218,7 @@ export class FastPathCopies implements FoundCopy {
     if (!incoming.read(object.bytes, object.from, object.length)) return 0;
     if (!replica.isFree(key) || !this.#context.actor.knowsAllOf(incoming)) return 0;
     const before = this.#plainCopyOf(key);
-    if (before === null) return this.#isOnDisk ? ON_DISK : 0;
+    if (before === null) return this.isOnDisk ? ON_DISK : 0;
     if (before !== undefined && !isReplacedBy(before, incoming)) return 0;
     replica.observeCopy(this.#context.view.keyspace(key.keyspace), incoming.time);
     return this.#store(key, before, incoming);

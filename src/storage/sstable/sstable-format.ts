@@ -47,7 +47,7 @@ import { openPiece } from './piece.ts';
 import { decodeSample } from './table-sample.ts';
 
 export const TABLE_FORMAT = 5;
-/** Format 4 has no prefix in its value pointers. Format 3 also has no expiry there, and no sample. */
+/** Format 4 has no prefixes in pointers. Format 3 also has no expiry there, and no sample. */
 const EARLIER_FORMATS = [3, 4];
 export const FOOTER_BYTES = 36;
 /** The magic number: "KVTB" in ASCII. */

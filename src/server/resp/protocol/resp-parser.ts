@@ -255,8 +255,8 @@ export class RespParser {
 
   /**
    * Calls `visit` with the keys of up to `countMax` fast-path requests that follow the request that
-   * findPlain() has just found, as far as they have arrived. Returns their number. Consumes nothing,
-   * but findPlain() must be called again.
+   * findPlain() has just found, as far as they have arrived. Returns their number. Consumes
+   * nothing, but findPlain() must be called again.
    */
   lookAhead(limits: PlainLimits, countMax: number, visit: (key: ByteSpan) => void): number {
     const from = this.#from;
