@@ -21,7 +21,7 @@ import { metricsOf } from '../test/support/node-metrics.ts';
 import { measureDisk } from './disk-usage.ts';
 import { FiguresPage } from './figures-page.ts';
 import { median } from './median.ts';
-import { findValkey, INSTALL_VALKEY, type ValkeyProgram, ValkeyServer } from './valkey-server.ts';
+import { findValkey, INSTALL_VALKEY, type RivalProgram, RivalServer } from './rival-server.ts';
 
 type Print = (line: string) => void;
 
@@ -131,9 +131,9 @@ async function kvorumWithTables(tableBytes: number, rounds: number): Promise<Row
   });
 }
 
-async function valkeyWithAof(program: ValkeyProgram, keys: BulkKeys, rounds: number): Promise<Row> {
+async function valkeyWithAof(program: RivalProgram, keys: BulkKeys, rounds: number): Promise<Row> {
   const plain = ['--appendonly', 'yes', '--appendfsync', 'everysec'];
-  const valkey = await ValkeyServer.create(program, [
+  const valkey = await RivalServer.create(program, [
     ...plain,
     '--auto-aof-rewrite-percentage',
     '0',

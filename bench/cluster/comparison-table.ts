@@ -2,12 +2,12 @@
 
 import { fixed, table } from './markdown.ts';
 import { COLUMNS, type Measurement } from './measurement.ts';
-import { ValkeySystem } from './systems.ts';
+import { RivalSystem } from './systems.ts';
 
 /** `results` maps the label of each workload to its measurements, one for each system. */
 export function comparisonTable(results: ReadonlyMap<string, readonly Measurement[]>): string[] {
   const rows = [...results].flatMap(([label, measurements]) => {
-    const valkey = measurements.find(({ system }) => system instanceof ValkeySystem);
+    const valkey = measurements.find(({ system }) => system instanceof RivalSystem);
     const threeNodes = measurements.find(({ system }) => {
       return system !== valkey?.system && system.servers.length === 3;
     });

@@ -5,7 +5,7 @@ import { median } from '../median.ts';
 import { JobQueue, loadBullmq } from '../workloads/job-queue.ts';
 import type { BenchmarkRun, ClusterBenchmark } from './benchmark-run.ts';
 import { fixed, table } from './markdown.ts';
-import { type System, ValkeySystem } from './systems.ts';
+import { RivalSystem, type System } from './systems.ts';
 
 const WARM_UP_ROUNDS = 3;
 
@@ -31,7 +31,7 @@ export const jobs: ClusterBenchmark = {
     const { options } = run;
     const [count, rounds] = [options.integer('jobs'), options.integer('rounds')];
     const results = await measureRounds(run, count, rounds);
-    const valkey = results.find(({ system }) => system instanceof ValkeySystem);
+    const valkey = results.find(({ system }) => system instanceof RivalSystem);
     const rows = results.map((result) => {
       const { system, rates, serverMs } = result;
       const hasRatio = valkey !== undefined && result !== valkey;

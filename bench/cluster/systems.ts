@@ -13,8 +13,8 @@ import { processMemory } from '../../test/support/process-memory.ts';
 import { type DiskUsage, measureDisk } from '../disk-usage.ts';
 import type { Endpoint } from '../load/load-connection.ts';
 import { compilerMs, processorMs } from '../load/processor-time.ts';
+import { findValkey, INSTALL_VALKEY, type RivalProgram, RivalServer } from '../rival-server.ts';
 import { UsageError } from '../usage-error.ts';
-import { findValkey, INSTALL_VALKEY, type ValkeyProgram, ValkeyServer } from '../valkey-server.ts';
 import type { Options } from './options.ts';
 
 interface Server {
@@ -126,14 +126,14 @@ export async function findLeader(nodes: readonly RunningNode[]): Promise<Running
   return undefined;
 }
 
-export class ValkeySystem extends System {
+export class RivalSystem extends System {
   readonly name: string;
   readonly waitsForReplica = true;
   /** The server processes, with the primary first. */
-  readonly servers: ValkeyServer[] = [];
+  readonly servers: RivalServer[] = [];
 
-  static async start(program: ValkeyProgram, replicas = VALKEY_REPLICAS): Promise<ValkeySystem> {
-    const system = new ValkeySystem(program.name);
+  static async start(program: RivalProgram, replicas = VALKEY_REPLICAS): Promise<RivalSystem> {
+    const system = new RivalSystem(program.name);
     try {
       await system.#add(program, ['--repl-diskless-sync-delay', '0']);
       for (let count = 0; count < replicas; count++) {
@@ -161,8 +161,8 @@ export class ValkeySystem extends System {
     await Promise.all(this.servers.map((server) => server.remove()));
   }
 
-  async #add(program: ValkeyProgram, flags: readonly string[]): Promise<void> {
-    const server = await ValkeyServer.create(program, [...SYNCED, ...flags]);
+  async #add(program: RivalProgram, flags: readonly string[]): Promise<void> {
+    const server = await RivalServer.create(program, [...SYNCED, ...flags]);
     this.servers.push(server);
     await server.start();
   }
@@ -178,7 +178,7 @@ export function systemStarters(
     if (name !== 'valkey') throw options.invalid('systems', 'a list such as 3,6,valkey');
     const path = options.text('valkey');
     const program = findValkey(path === 'auto' ? undefined : path);
-    if (program !== undefined) return () => ValkeySystem.start(program, valkeyReplicas);
+    if (program !== undefined) return () => RivalSystem.start(program, valkeyReplicas);
     const alternatives = 'Or pass --valkey PATH, or measure only Kvorum with --systems 3,6.';
     throw new UsageError(`Valkey 9 was not found. ${INSTALL_VALKEY} ${alternatives}`);
   });

@@ -9,7 +9,7 @@ import { freePorts } from '../test/support/free-ports.ts';
 import { isAvailable, toolPath } from '../test/support/tools.ts';
 import { UsageError } from './usage-error.ts';
 
-export interface ValkeyProgram {
+export interface RivalProgram {
   readonly path: string;
   /**
    * Name and version, such as `Valkey 9.0.1`, or `Redis 8.2.0` if the path leads to redis-server.
@@ -22,7 +22,7 @@ export const INSTALL_VALKEY =
   'valkey-server on PATH or its path into TEST_TOOL_VALKEY9.';
 
 /** Finds the Valkey program. Without `path`, returns undefined if Valkey 9 is not installed. */
-export function findValkey(path?: string): ValkeyProgram | undefined {
+export function findValkey(path?: string): RivalProgram | undefined {
   if (path === undefined)
     return isAvailable('valkey9') ? findValkey(toolPath('valkey9')) : undefined;
   const { stdout } = spawnSync(path, ['--version'], { encoding: 'utf8' });
@@ -36,16 +36,16 @@ process.on('exit', () => {
   for (const server of running) server.kill('SIGKILL');
 });
 
-export class ValkeyServer {
+export class RivalServer {
   readonly port: number;
   readonly directory: string;
   readonly #command: readonly string[];
   #process: ChildProcess | undefined;
 
   /** Creates a server with snapshots disabled, without starting it. */
-  static async create({ path }: ValkeyProgram, flags: readonly string[]): Promise<ValkeyServer> {
+  static async create({ path }: RivalProgram, flags: readonly string[]): Promise<RivalServer> {
     const directory = await mkdtemp(join(tmpdir(), 'valkey-bench-'));
-    return new ValkeyServer(await freePorts(1), directory, [path, '--save', '', ...flags]);
+    return new RivalServer(await freePorts(1), directory, [path, '--save', '', ...flags]);
   }
 
   private constructor(port: number, directory: string, command: readonly string[]) {
