@@ -6,8 +6,9 @@ import { fileURLToPath } from 'node:url';
 const MAIN = fileURLToPath(new URL('main.ts', import.meta.url));
 
 function run(...args: readonly string[]) {
-  // These commands start no server, so they need neither a build nor Valkey.
-  const env = { ...process.env, CI: '', TESTED_PROGRAM: 'none', TEST_TOOL_VALKEY9: 'none' };
+  // These commands start no server, so they need neither a build nor a rival.
+  const rivals = { TEST_TOOL_VALKEY9: 'none', TEST_TOOL_KVROCKS: 'none' };
+  const env = { ...process.env, CI: '', TESTED_PROGRAM: 'none', ...rivals };
   return spawnSync(process.execPath, [MAIN, ...args], { encoding: 'utf8', env });
 }
 
@@ -19,11 +20,12 @@ test('each benchmark lists its options', () => {
   match(stdout, /^ {2}--minutes 30 /m);
 });
 
-test('unknown options, invalid values and a missing Valkey are explained', () => {
+test('unknown options, invalid values and a missing rival are explained', () => {
   const { status, stderr } = run('slow', 'ring', 'commands', 'soak', '--minutes', 'ten');
   equal(status, 2);
   match(stderr, /^Unknown option '--minutes'.*\nnpm run bench -- slow --help lists/);
   match(stderr, /npm run bench -- ring --help lists/);
   match(stderr, /Valkey 9 was not found\. Install/);
   match(stderr, /--minutes must be a positive number, not "ten"/);
+  match(run('large-data').stderr, /^Kvrocks was not found\. Install/m);
 });

@@ -20,6 +20,7 @@ import { collections } from './cluster/collections.ts';
 import { commands } from './cluster/commands.ts';
 import { expiry } from './cluster/expiry.ts';
 import { jobs } from './cluster/jobs.ts';
+import { largeData } from './cluster/large-data.ts';
 import { nodeDown } from './cluster/node-down.ts';
 import { soak } from './cluster/soak.ts';
 import { targets } from './cluster/targets.ts';
@@ -56,6 +57,7 @@ const STANDARD: Readonly<Record<string, Benchmark>> = {
   aging: onCluster(aging, 'SET on a new cluster, a used cluster, and with more keys'),
   'node-down': onCluster(nodeDown, 'SET and GET with one of six nodes down'),
   expiry: onCluster(expiry, 'disk usage after values have expired, with one node down'),
+  'large-data': onCluster(largeData, 'more data than memory, compared with Kvrocks'),
 };
 
 const OTHERS: Readonly<Record<string, Benchmark>> = {

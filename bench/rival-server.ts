@@ -1,4 +1,4 @@
-// Finds Valkey and runs it on a free loopback port with a temporary data directory.
+// Finds Valkey and Kvrocks, and runs them on a free loopback port with a temporary data directory.
 
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -15,6 +15,10 @@ export interface RivalProgram {
    * Name and version, such as `Valkey 9.0.1`, or `Redis 8.2.0` if the path leads to redis-server.
    */
   readonly name: string;
+  /** The flags of every run of the program. */
+  readonly flags: readonly string[];
+  /** The flags with which a server syncs every write before it acknowledges the write. */
+  readonly syncFlags: readonly string[];
 }
 
 export const INSTALL_VALKEY =
@@ -28,8 +32,34 @@ export function findValkey(path?: string): RivalProgram | undefined {
   const { stdout } = spawnSync(path, ['--version'], { encoding: 'utf8' });
   const match = /^(\w+) server v=(\S+)/.exec(stdout ?? '');
   if (match === null) throw new UsageError(`${path} is not valkey-server. ${INSTALL_VALKEY}`);
-  return { path, name: `${match[1]} ${match[2]}` };
+  return {
+    path,
+    name: `${match[1]} ${match[2]}`,
+    flags: ['--save', '', '--repl-diskless-sync-delay', '0'],
+    syncFlags: ['--appendonly', 'yes', '--appendfsync', 'always'],
+  };
 }
+
+export const INSTALL_KVROCKS =
+  'Install Kvrocks (`bash .ci/install`, or the conda-forge package kvrocks) and put kvrocks on ' +
+  'PATH or its path into TEST_TOOL_KVROCKS.';
+
+/** Finds Kvrocks, and gives it a block cache of `cacheBytes`; undefined if it is missing. */
+export function findKvrocks(cacheBytes: number): RivalProgram | undefined {
+  if (!isAvailable('kvrocks')) return undefined;
+  const path = toolPath('kvrocks');
+  const { stdout } = spawnSync(path, ['--version'], { encoding: 'utf8' });
+  const cacheMegabytes = Math.ceil(cacheBytes / 2 ** 20);
+  return {
+    path,
+    name: `Kvrocks ${/version (\S+)/.exec(stdout)?.[1]}`,
+    flags: ['--log-dir', 'stdout', '--rocksdb.block_cache_size', `${cacheMegabytes}`],
+    // A replica syncs all writes that it has received together, as a Kvorum node does.
+    syncFlags: ['--rocksdb.write_options.sync', 'yes', '--replication-group-sync', 'yes'],
+  };
+}
+
+const READY = 'Ready to accept connections';
 
 const running = new Set<ChildProcess>();
 process.on('exit', () => {
@@ -42,10 +72,11 @@ export class RivalServer {
   readonly #command: readonly string[];
   #process: ChildProcess | undefined;
 
-  /** Creates a server with snapshots disabled, without starting it. */
-  static async create({ path }: RivalProgram, flags: readonly string[]): Promise<RivalServer> {
-    const directory = await mkdtemp(join(tmpdir(), 'valkey-bench-'));
-    return new RivalServer(await freePorts(1), directory, [path, '--save', '', ...flags]);
+  /** Creates a server without starting it. */
+  static async create(program: RivalProgram, flags: readonly string[]): Promise<RivalServer> {
+    const directory = await mkdtemp(join(tmpdir(), 'rival-bench-'));
+    const command = [program.path, ...program.flags, ...flags];
+    return new RivalServer(await freePorts(1), directory, command);
   }
 
   private constructor(port: number, directory: string, command: readonly string[]) {
@@ -67,11 +98,13 @@ export class RivalServer {
     running.add(server);
     server.once('exit', () => running.delete(server));
     let log = '';
-    for await (const chunk of server.stdout) {
+    for await (const chunk of server.stdout.iterator({ destroyOnReturn: false })) {
       log += chunk;
-      if (log.includes('Ready to accept connections')) return;
+      if (log.includes(READY)) break;
     }
-    throw new Error(`${path} did not start:\n${log}`);
+    if (!log.includes(READY)) throw new Error(`${path} did not start:\n${log}`);
+    // The rest of the log is discarded. Kvrocks would complain about a closed pipe.
+    server.stdout.resume();
   }
 
   async kill(): Promise<void> {

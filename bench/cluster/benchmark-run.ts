@@ -27,6 +27,8 @@ export interface ClusterBenchmark {
 export interface Trial {
   readonly system: System;
   readonly workload: Workload;
+  /** Runs each measured round of compare() under the conditions of the trial. */
+  readonly runRound?: (round: () => Promise<void>) => Promise<void>;
 }
 
 /** The duration of the unmeasured load before the first round, as a share of a round. */
@@ -110,12 +112,12 @@ export class BenchmarkRun {
     await Promise.all(this.#systems.splice(0).map((system) => system.stop()));
   }
 
-  /** Writes the number of records that --keys names. */
-  async loadRecords(system: System): Promise<Records> {
+  /** Writes the number of records that --keys names. See Records.load() for the second argument. */
+  async loadRecords(system: System, perTransaction?: number): Promise<Records> {
     const count = this.options.integer('keys');
     this.activity = `${system.name}: writing ${fixed(count)} keys`;
     const records = new Records('user', { count, valueBytes: this.valueBytes });
-    await records.load(system);
+    await records.load(system, perTransaction);
     return records;
   }
 
@@ -165,9 +167,10 @@ export class BenchmarkRun {
     }
     const measurements = trials.map(({ system }) => new Measurement(system));
     for (let round = 1; round <= rounds; round++) {
-      for (const [index, { system, workload }] of trials.entries()) {
+      for (const [index, { system, workload, runRound }] of trials.entries()) {
         this.activity = `${system.name}: ${label}, round ${round} of ${rounds}`;
-        await measurements[index]?.addRound(workload, load);
+        const addRound = () => (measurements[index] as Measurement).addRound(workload, load);
+        await (runRound === undefined ? addRound() : runRound(addRound));
       }
     }
     for (const { system, figures } of measurements) {

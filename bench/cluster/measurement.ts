@@ -66,7 +66,8 @@ export class Measurement {
   }
 }
 
-async function waitUntilIdle(system: System, timeoutMs: number): Promise<void> {
+/** Resolves when the background work of a system has ended, or after the timeout. */
+export async function waitUntilIdle(system: System, timeoutMs: number): Promise<void> {
   for (let waitedMs = 0; waitedMs < timeoutMs; waitedMs += IDLE_POLL_MS) {
     const beforeMs = system.cpuMs();
     await sleep(IDLE_POLL_MS);

@@ -7,7 +7,7 @@ import { UsageError } from '../usage-error.ts';
 
 const DESCRIPTIONS = {
   only: 'the workloads to run',
-  systems: 'Kvorum clusters by their number of nodes, and valkey',
+  systems: 'Kvorum clusters by their number of nodes, and valkey or kvrocks',
   nodes: 'the number of nodes',
   keys: 'the number of keys',
   'more-keys': 'the number of keys that are added before the last measurement',
@@ -25,7 +25,7 @@ const DESCRIPTIONS = {
   'age-seconds': 'the duration of the deletes, expiries, counters, transactions and scripts',
   'wait-seconds': 'the time between the event and the measurement',
   'ttl-seconds': 'the time to live of a value',
-  minutes: 'the duration of the run',
+  minutes: 'the duration of the sustained load',
   rate: 'operations per second; "half" is half the measured peak rate',
   valkey: 'the path of valkey-server; "auto" tries $TEST_TOOL_VALKEY9, .kvorum/tools and PATH',
 } as const;
@@ -85,9 +85,18 @@ export class Options {
     for (const name of declared('seconds', 'age-seconds')) this.positive(name);
   }
 
-  text(name: OptionName): string {
+  declares(name: OptionName): boolean {
+    return name in this.#defaults;
+  }
+
+  defaultOf(name: OptionName): string {
     const fallback = this.#defaults[name];
     if (fallback === undefined) throw new Error(`the benchmark does not declare --${name}`);
+    return fallback;
+  }
+
+  text(name: OptionName): string {
+    const fallback = this.defaultOf(name);
     return this.#given[name] ?? fallback;
   }
 

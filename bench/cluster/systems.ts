@@ -1,5 +1,5 @@
-// The systems that the cluster benchmarks measure: Kvorum clusters, and Valkey in a configuration
-// of comparable durability.
+// The systems that the cluster benchmarks measure: Kvorum clusters, and Valkey and Kvrocks in a
+// configuration of comparable durability.
 
 import type { RespValue } from '../../src/client/reply-parser.ts';
 import { RespConnection } from '../../src/client/resp-connection.ts';
@@ -13,7 +13,14 @@ import { processMemory } from '../../test/support/process-memory.ts';
 import { type DiskUsage, measureDisk } from '../disk-usage.ts';
 import type { Endpoint } from '../load/load-connection.ts';
 import { compilerMs, processorMs } from '../load/processor-time.ts';
-import { findValkey, INSTALL_VALKEY, type RivalProgram, RivalServer } from '../rival-server.ts';
+import {
+  findKvrocks,
+  findValkey,
+  INSTALL_KVROCKS,
+  INSTALL_VALKEY,
+  type RivalProgram,
+  RivalServer,
+} from '../rival-server.ts';
 import { UsageError } from '../usage-error.ts';
 import type { Options } from './options.ts';
 
@@ -22,8 +29,7 @@ interface Server {
   readonly directory: string;
 }
 
-const VALKEY_REPLICAS = 2;
-const SYNCED = ['--appendonly', 'yes', '--appendfsync', 'always'];
+const RIVAL_REPLICAS = 2;
 const TIMEOUT_MS = 60_000;
 
 export abstract class System implements Endpoint {
@@ -48,6 +54,12 @@ export abstract class System implements Endpoint {
   /** Returns the highest resident memory that any one server has reached. */
   peakResidentBytes(): number {
     return Math.max(...this.servers.map(({ pid }) => processMemory(pid)?.peakBytes ?? Number.NaN));
+  }
+
+  /** Returns the highest resident memory that any one server has at present. */
+  residentBytes(): number {
+    const sizes = this.servers.map(({ pid }) => processMemory(pid)?.residentBytes ?? Number.NaN);
+    return Math.max(...sizes);
   }
 
   /** Returns the highest disk usage among the servers. */
@@ -106,6 +118,16 @@ export class KvorumSystem extends System {
     return this.servers.slice(0, this.#connectsToAll ? undefined : 1).map(({ port }) => port);
   }
 
+  /** Returns how often any node has marked another node as down. */
+  async countDowns(): Promise<number> {
+    let downs = 0;
+    for (const node of this.servers) {
+      const metrics = await (await fetch(`${node.httpUrl}/metrics`)).text();
+      downs += Number(/^kvorum_member_downs_total\S* (\d+)/m.exec(metrics)?.[1]);
+    }
+    return downs;
+  }
+
   /** Sends SIGKILL to the last node, and resolves when the other nodes have marked it as down. */
   async killNode(): Promise<void> {
     await this.#cluster.kill(--this.#liveCount);
@@ -132,15 +154,16 @@ export class RivalSystem extends System {
   /** The server processes, with the primary first. */
   readonly servers: RivalServer[] = [];
 
-  static async start(program: RivalProgram, replicas = VALKEY_REPLICAS): Promise<RivalSystem> {
+  static async start(program: RivalProgram, replicas = RIVAL_REPLICAS): Promise<RivalSystem> {
     const system = new RivalSystem(program.name);
     try {
-      await system.#add(program, ['--repl-diskless-sync-delay', '0']);
+      await system.#add(program, []);
       for (let count = 0; count < replicas; count++) {
         await system.#add(program, ['--replicaof', `127.0.0.1 ${system.ports[0]}`]);
       }
       const ready = await system.send(['SET', 'ready', 1], ['WAIT', replicas, TIMEOUT_MS]);
-      if (ready !== replicas) throw new Error(`only ${ready} Valkey replicas are in sync`);
+      if (ready !== replicas)
+        throw new Error(`only ${ready} replicas of ${program.name} are in sync`);
     } catch (error) {
       await system.stop();
       throw error;
@@ -162,7 +185,7 @@ export class RivalSystem extends System {
   }
 
   async #add(program: RivalProgram, flags: readonly string[]): Promise<void> {
-    const server = await RivalServer.create(program, [...SYNCED, ...flags]);
+    const server = await RivalServer.create(program, [...program.syncFlags, ...flags]);
     this.servers.push(server);
     await server.start();
   }
@@ -175,11 +198,22 @@ export function systemStarters(
 ): (() => Promise<System>)[] {
   return [...new Set(options.text('systems').toLowerCase().split(','))].map((name) => {
     if (/^[1-9]\d?$/.test(name)) return () => KvorumSystem.start(Number(name), options);
-    if (name !== 'valkey') throw options.invalid('systems', 'a list such as 3,6,valkey');
+    if (name === 'kvrocks') return kvrocksStarter(options);
+    if (name !== 'valkey' || !options.declares('valkey')) {
+      throw options.invalid('systems', `a list such as ${options.defaultOf('systems')}`);
+    }
     const path = options.text('valkey');
     const program = findValkey(path === 'auto' ? undefined : path);
     if (program !== undefined) return () => RivalSystem.start(program, valkeyReplicas);
     const alternatives = 'Or pass --valkey PATH, or measure only Kvorum with --systems 3,6.';
     throw new UsageError(`Valkey 9 was not found. ${INSTALL_VALKEY} ${alternatives}`);
   });
+}
+
+/** Half of --memory is the block cache of Kvrocks, whose write buffers are additional. */
+function kvrocksStarter(options: Options): () => Promise<System> {
+  const program = findKvrocks(options.bytes('memory') / 2);
+  if (program !== undefined) return () => RivalSystem.start(program);
+  const alternative = 'Or measure only Kvorum with --systems 3.';
+  throw new UsageError(`Kvrocks was not found. ${INSTALL_KVROCKS} ${alternative}`);
 }

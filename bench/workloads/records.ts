@@ -38,9 +38,21 @@ export class Records {
     this.#seriesStart = zeros();
   }
 
-  /** Writes the initial records. */
-  load(endpoint: Endpoint): Promise<void> {
-    return writeAll(endpoint, { count: this.initialCount, write: (id) => this.write(id) });
+  /**
+   * Writes the initial records. With `perTransaction`, that many records share a MULTI, which is
+   * much faster on a server that syncs every command separately.
+   */
+  load(endpoint: Endpoint, perTransaction?: number): Promise<void> {
+    const count = this.initialCount;
+    if (perTransaction === undefined) {
+      return writeAll(endpoint, { count, write: (id) => this.write(id) });
+    }
+    const write = (index: number) => {
+      const first = index * perTransaction;
+      const length = Math.min(perTransaction, count - first);
+      return inTransaction(Array.from({ length }, (_, offset) => this.write(first + offset)));
+    };
+    return writeAll(endpoint, { count: Math.ceil(count / perTransaction), write, pipeline: 1 });
   }
 
   write(id: number): Request {
@@ -89,6 +101,19 @@ export class Records {
   }
 }
 
+function inTransaction(writes: readonly Request[]): Request {
+  return {
+    text: command('MULTI') + writes.map(({ text }) => text).join('') + command('EXEC'),
+    commandCount: writes.length + 2,
+    isWrite: true,
+    verify(replies) {
+      if (!Array.isArray(replies)) throw wrongReply('EXEC', replies, 'an array');
+      for (const [index, write] of writes.entries()) write.verify(replies[index] ?? null);
+      return undefined;
+    },
+  };
+}
+
 interface BulkWrite {
   readonly count: number;
   readonly connections?: number;
@@ -106,8 +131,8 @@ export async function writeAll(
   const workload = () => {
     const id = failed.pop() ?? (next < count ? next++ : undefined);
     if (id === undefined) return undefined;
-    const { text, verify } = write(id);
-    return { text, isWrite: true, verify, onFailure: () => failed.push(id) };
+    const { text, commandCount = 1, verify } = write(id);
+    return { text, commandCount, isWrite: true, verify, onFailure: () => failed.push(id) };
   };
   const { figures } = await runClosedLoop(endpoint, workload, { connections, pipeline });
   if (figures.wrong > 0) throw new Error(figures.lastWrongReply);

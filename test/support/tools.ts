@@ -47,6 +47,7 @@ const PROGRAMS = {
     directory: join(INSTALLED, 'valkey9/bin'),
     probe: version(/^Valkey server v=9\./),
   },
+  kvrocks: { directory: join(INSTALLED, 'kvrocks/bin'), probe: version(/^kvrocks version /) },
   seaweedfs: { file: 'weed', directory: join(INSTALLED, 'seaweedfs/bin') },
   'redis-cli': {},
   'redis-benchmark': {},
