@@ -11,7 +11,7 @@ const { intervalMs } = PRESET;
  * A detector that has received a heartbeat from one other member at every interval until `nowMs`.
  */
 class Watch {
-  readonly detector = new FailureDetector(2, PRESET, 0);
+  readonly detector = new FailureDetector(3, PRESET, 0);
   nowMs = 0;
 
   constructor() {
@@ -32,6 +32,7 @@ class Watch {
     for (let left = ms; left > 0; left -= 50) {
       this.nowMs += Math.min(left, 50);
       this.detector.tick(this.nowMs);
+      this.detector.expectTick(this.nowMs + 50);
     }
   }
 
@@ -115,6 +116,32 @@ test('a node does not hold its own pause against other members', () => {
   const ms = watch.while('alive') + watch.while('suspect');
   equal(watch.state, 'down');
   ok(ms <= 2_500 + 20 * intervalMs, `${ms} ms`);
+});
+
+test('a long event-loop tick is a pause, even if it handles responses of another member', () => {
+  const watch = new Watch();
+  const sentMs = watch.nowMs;
+  for (let response = 0; response < 300; response++) {
+    watch.nowMs += 10;
+    watch.detector.recordResponse(2, watch.nowMs);
+  }
+  watch.detector.recordTimeout(1, sentMs, watch.nowMs);
+  watch.detector.tick(watch.nowMs);
+  deepEqual([watch.state, watch.detector.phi(1, watch.nowMs)], ['alive', 0]);
+});
+
+test('short pauses add up, but a node that is always late still notices a dead member', () => {
+  const watch = new Watch();
+  const runLateTicks = (count: number) => {
+    for (let tick = 0; tick < count; tick++) {
+      watch.nowMs += 700;
+      watch.pass(50);
+    }
+  };
+  runLateTicks(4);
+  equal(watch.state, 'alive');
+  runLateTicks(46);
+  equal(watch.state, 'down');
 });
 
 test('a response right after a pause does not delay failure detection', () => {

@@ -13,8 +13,9 @@
 // state, a member is `slow` if its response time is high, and `silent` from the time at which a
 // request has waited in vain for any response until the next response.
 //
-// A pause of this node's own process does not count against the other members. Each node decides
-// for itself, and its verdicts are never gossiped.
+// The time for which this node's own tick is overdue does not count against the other members,
+// because their messages may be waiting unread. Each node decides for itself, and its verdicts are
+// never gossiped.
 
 import { type GossipPreset, reachesAll } from './gossip-preset.ts';
 
@@ -33,11 +34,14 @@ const SUSPECT_PHI = 4;
  */
 const DOWN_PHI = 8;
 
+/** The longest interval between two ticks of a node that has peers. */
+export const TICK_MS_MAX = 500;
+
 /**
- * A longer gap between two calls means that this process was paused. Ticks are at most about 500 ms
- * apart.
+ * A tick that is overdue by this much means that the process was paused, or that its event loop was
+ * busy. Shorter delays are within what the presets tolerate.
  */
-const OWN_PAUSE_MS = 1_000;
+const OWN_PAUSE_MS = 200;
 
 /** After this many rounds without another failure, earlier failures are forgotten. */
 const FORGET_FAILURES_AFTER_ROUNDS = 8;
@@ -70,8 +74,8 @@ export class FailureDetector {
   downs = 0;
   #preset: GossipPreset;
   readonly #records: MemberRecord[];
-  /** When this process was last known to be running. */
-  #awakeMs: number;
+  /** When the next tick is due, postponed by the pauses that were detected since the last tick. */
+  #tickDueMs: number;
   /** When this process's latest pause ended. */
   #wokeMs: number;
   /** When this node started gossiping. */
@@ -79,7 +83,7 @@ export class FailureDetector {
 
   constructor(count: number, preset: GossipPreset, nowMs: number) {
     this.#preset = preset;
-    this.#awakeMs = nowMs;
+    this.#tickDueMs = nowMs + TICK_MS_MAX;
     this.#wokeMs = nowMs;
     this.#records = [];
     this.extend(count);
@@ -185,7 +189,7 @@ export class FailureDetector {
    * not prove that the member is alive, because it may be old.
    */
   recordHeartbeat(member: number, isFirst: boolean, nowMs: number): void {
-    this.detectOwnPause(nowMs);
+    this.#detectOwnPause(nowMs);
     const record = this.#recordOf(member);
     record.hasLeft = false;
     if (isFirst) return;
@@ -199,13 +203,13 @@ export class FailureDetector {
 
   /** Records a sign of life from a live member that is neither a heartbeat nor a response. */
   recordActivity(member: number, nowMs: number): void {
-    this.detectOwnPause(nowMs);
+    this.#detectOwnPause(nowMs);
     this.#recordOf(member).receivedMs = nowMs;
   }
 
   /** Records a response, which proves that both directions work. `tookMs` is the response time. */
   recordResponse(member: number, nowMs: number, tookMs?: number): void {
-    this.detectOwnPause(nowMs);
+    this.#detectOwnPause(nowMs);
     const record = this.#recordOf(member);
     record.receivedMs = nowMs;
     record.respondedMs = nowMs;
@@ -218,7 +222,7 @@ export class FailureDetector {
 
   /** Records that a request sent at `sentMs` timed out. */
   recordTimeout(member: number, sentMs: number, nowMs: number): void {
-    this.detectOwnPause(nowMs);
+    this.#detectOwnPause(nowMs);
     const record = this.#recordOf(member);
     if (sentMs < this.#wokeMs || record.receivedMs === undefined) return;
     // One cause can fail hundreds of requests, so failures count at most once in a round.
@@ -231,7 +235,7 @@ export class FailureDetector {
 
   /** Records that the connection broke or could not be opened. */
   recordDisconnect(member: number, nowMs: number): void {
-    this.detectOwnPause(nowMs);
+    this.#detectOwnPause(nowMs);
     this.#recordOf(member).isBroken = true;
     this.#updateState(member, nowMs);
   }
@@ -241,24 +245,33 @@ export class FailureDetector {
     this.#updateState(member, nowMs);
   }
 
-  /**
-   * Updates the state of all members. Must be called at the interval given by Gossip.nextTickMs().
-   */
+  /** Updates the state of all members. Must be called at least every TICK_MS_MAX. */
   tick(nowMs: number): void {
     this.#firstTickMs ??= nowMs;
-    this.detectOwnPause(nowMs);
+    this.#detectOwnPause(nowMs);
+    this.#tickDueMs = nowMs + TICK_MS_MAX;
     for (let member = 0; member < this.#records.length; member++) this.#updateState(member, nowMs);
   }
 
-  /** Detects a pause of this process, and shifts all recorded times by its length. */
-  detectOwnPause(nowMs: number): void {
-    const pausedMs = nowMs - this.#awakeMs;
-    this.#awakeMs = nowMs;
+  /** Announces when the next tick is due, so that shorter pauses are detected too. */
+  expectTick(dueMs: number): void {
+    this.#tickDueMs = dueMs;
+  }
+
+  /**
+   * Detects a pause of this node, and shifts all recorded times by its length. Only a tick shows
+   * that the node keeps up: a busy event loop may handle the messages of one member for seconds,
+   * while those of another member stay unread.
+   */
+  #detectOwnPause(nowMs: number): void {
+    const pausedMs = nowMs - this.#tickDueMs;
     if (pausedMs < OWN_PAUSE_MS) return;
+    this.#tickDueMs = nowMs;
     this.#wokeMs = nowMs;
     for (const record of this.#records) {
-      if (record.receivedMs !== undefined) record.receivedMs += pausedMs;
-      record.failedMs += pausedMs;
+      const { receivedMs, failedMs } = record;
+      if (receivedMs !== undefined) record.receivedMs = Math.min(receivedMs + pausedMs, nowMs);
+      record.failedMs = Math.min(failedMs + pausedMs, nowMs);
       record.arrivedMs = undefined;
     }
   }

@@ -8,7 +8,7 @@
 // duplicated, reordered or lost.
 
 import { assert } from '../base/assert.ts';
-import { FailureDetector } from './failure-detector.ts';
+import { FailureDetector, TICK_MS_MAX } from './failure-detector.ts';
 import {
   type GossipMessage,
   gapBetween,
@@ -30,7 +30,7 @@ export const GOSSIP_TICK_MS = 100;
  * The tick interval, and thus the usual time between rounds, while a small cluster is idle. It is
  * longer because wake-ups are the main cost of an idle node.
  */
-const IDLE_TICK_MS = 500;
+const IDLE_TICK_MS = TICK_MS_MAX;
 
 /**
  * If each round reaches every member, a member's heartbeat arrives with its next response anyway.

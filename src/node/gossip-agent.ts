@@ -105,6 +105,7 @@ export class GossipAgent {
     }
     if (nowMs - this.#warnedMs >= WARNING_CHECK_INTERVAL_MS) this.#logWarnings(nowMs);
     const tickMs = map.members.length > 1 ? map.gossip.nextTickMs(moment) : SINGLE_NODE_TICK_MS;
+    map.gossip.detector.expectTick(nowMs + tickMs);
     this.#timer = clock.after(tickMs, () => {
       const lateMs = Math.max(0, clock.monotonicMs() - nowMs - tickMs);
       this.#lateMs += (lateMs - this.#lateMs) * LATENESS_WEIGHT;
