@@ -6,11 +6,11 @@ import { eventually, Listener, networkContract } from '../../test/support/host/n
 import { hasCode } from '../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
 import { frameOf, preambleOf } from './frame-stream.ts';
-import { type Clock, type Endpoint, type LogFields, sleep } from './host.ts';
+import { type Clock, type Endpoint, type LogFields, type Receiver, sleep } from './host.ts';
 import { nodeClock } from './node-clock.ts';
 import { silentLog } from './node-log.ts';
 import { QUEUED_BYTES_MAX } from './outgoing-connection.ts';
-import { type TcpOptions, tcpNetwork } from './tcp-network.ts';
+import { READ_SLICE_MS, type TcpOptions, tcpNetwork } from './tcp-network.ts';
 
 const LOOPBACK = '127.0.0.1:0' as Address;
 
@@ -259,6 +259,39 @@ async function openServerAndEndpoint(
   const endpoint = await tcpNetwork({ log: silentLog, ...options }).open(LOOPBACK, heard);
   return { address: joinAddress('127.0.0.1', port), endpoint, heard };
 }
+
+test('a backlog of slow messages is handled over several ticks, completely and in order', () =>
+  withClock(async (clock) => {
+    const frames = Array.from({ length: 12 }, (_, index) => Buffer.alloc(64 * 1024, index));
+    // The kernel enlarges the receive buffer only after a connection has carried much data.
+    const warmUp = new Array<Buffer>(16).fill(frameOf(Buffer.alloc(1024 * 1024)));
+    const heard = new Listener();
+    const allHeard = Promise.withResolvers<void>();
+    let [inTick, inTickMax] = [0, 0];
+    const receiver: Receiver = {
+      onFrame(frame, from) {
+        if (frame.length > 64 * 1024) return;
+        heard.onFrame(frame, from);
+        clock.atTickEnd(() => {
+          inTick = 0;
+        });
+        inTickMax = Math.max(inTickMax, ++inTick);
+        // Each message blocks the event loop for longer than a slice.
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, READ_SLICE_MS + 1);
+        if (heard.frames.length === frames.length) allHeard.resolve();
+      },
+      onLost: () => undefined,
+    };
+    const endpoint = await tcpNetwork({ log: silentLog }).open(LOOPBACK, receiver);
+    const peer = connect(splitAddress(endpoint.address)).on('error', allHeard.reject);
+    peer.write(preambleOf('127.0.0.1:1' as Address));
+    peer.write(Buffer.concat([...warmUp, ...frames.map(frameOf)]));
+    await allHeard.promise;
+    peer.destroy();
+    await endpoint.close();
+    deepEqual(heard.frames, frames);
+    ok(inTickMax <= 2, `${inTickMax} messages in one tick`);
+  }));
 
 test('a caller that trickles its preamble is closed at the deadline', async (t) => {
   const reasons: unknown[] = [];

@@ -53,6 +53,15 @@ const QUIET_MS_MAX = 60_000;
  */
 const CONNECTIONS_MAX = 4096;
 
+/**
+ * How long the messages of one connection may occupy an event-loop tick. Node.js reads up to 2 MiB
+ * from a socket before it turns to the next socket. A replica that has fallen behind during a flush
+ * would handle thousands of writes of each peer at once, and answer no gossip or read meanwhile.
+ */
+export const READ_SLICE_MS = 25;
+/** The time is measured only after this many bytes, so that small messages need no timer. */
+const UNTIMED_BYTES = 64 * 1024;
+
 export interface TcpOptions {
   readonly log: Log;
   /**
@@ -214,7 +223,7 @@ class TcpEndpoint implements Endpoint {
       this.#incoming.delete(socket);
       this.#unidentified.delete(socket);
     });
-    socket.on('data', (chunk: Buffer) => {
+    readInSlices(socket, (chunk) => {
       try {
         reader.read(chunk);
       } catch (error) {
@@ -232,6 +241,26 @@ class TcpEndpoint implements Endpoint {
     this.#unidentified.delete(oldest as Socket);
     oldest?.destroy();
   }
+}
+
+/** Passes on the chunks of a socket, and pauses it until the next tick after READ_SLICE_MS. */
+function readInSlices(socket: Socket, onChunk: (chunk: Buffer) => void): void {
+  let untimedBytes = 0;
+  let sliceEndMs: number | undefined;
+  const endSlice = () => {
+    sliceEndMs = undefined;
+    untimedBytes = 0;
+    if (socket.isPaused()) socket.resume();
+  };
+  socket.on('data', (chunk: Buffer) => {
+    untimedBytes += chunk.length;
+    if (sliceEndMs === undefined && untimedBytes >= UNTIMED_BYTES) {
+      sliceEndMs = performance.now() + READ_SLICE_MS;
+      setImmediate(endSlice);
+    }
+    onChunk(chunk);
+    if (sliceEndMs !== undefined && performance.now() >= sliceEndMs) socket.pause();
+  });
 }
 
 /** Returns the remote IP address without the port, which is random for each connection. */
