@@ -154,6 +154,16 @@ export class ByteWriter {
   }
 }
 
+/**
+ * Copies bytes that are kept for long into memory of their own. A copy by Buffer.from() keeps a
+ * block of Node.js' pool in memory, and a message to another thread carries that whole block.
+ */
+export function copyUnpooled(bytes: Uint8Array): Buffer {
+  const copy = Buffer.allocUnsafeSlow(bytes.length);
+  copy.set(bytes);
+  return copy;
+}
+
 /** Restores a Buffer, because copying between threads turns it into a Uint8Array. */
 export function asBuffer({ buffer, byteOffset, byteLength }: Uint8Array): Buffer {
   return Buffer.from(buffer, byteOffset, byteLength);

@@ -91,9 +91,17 @@ export function contentOf(piece: Buffer, file: string, { number, offset }: Piece
   return content;
 }
 
-/** Returns raw length u32 · LZ4 block; undefined if compression saves less than an eighth. */
+/** The output of compressing a block of a table. Large values get a buffer of their own. */
+const compressionScratch = Buffer.allocUnsafeSlow(32 * 1024);
+
+/**
+ * Returns raw length u32 · LZ4 block, valid until the next call; undefined if compression saves
+ * less than an eighth.
+ */
 function compressed(payload: Buffer): Buffer | undefined {
-  const room = Buffer.allocUnsafe(4 + compressedBytesMax(payload.length));
+  const bytesMax = 4 + compressedBytesMax(payload.length);
+  const fits = bytesMax <= compressionScratch.length;
+  const room = fits ? compressionScratch : Buffer.allocUnsafe(bytesMax);
   room.writeUInt32BE(payload.length, 0);
   const length = 4 + compress(payload, room.subarray(4));
   return length > payload.length - payload.length / 8 ? undefined : room.subarray(0, length);

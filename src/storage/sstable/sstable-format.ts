@@ -38,7 +38,7 @@
 //               01 02 01 16 · 01 00 · 9cd15af8
 //   footer      0000000000000038 00000020 0000000d 00000025 00000001 00000005 954d01fc 4b565442
 
-import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes, copyUnpooled } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { checkFormat, corruptionAt, decodingAt } from '../storage-errors.ts';
 import { type TableFile, tableName } from '../table-entry.ts';
@@ -150,8 +150,8 @@ export function decodeProperties(payload: Buffer): TableProperties {
     removals: reader.varint(),
     sequenceMin: reader.varint(),
     sequenceMax: reader.varint(),
-    firstKey: Buffer.from(reader.bytes()),
-    lastKey: Buffer.from(reader.bytes()),
+    firstKey: copyUnpooled(reader.bytes()),
+    lastKey: copyUnpooled(reader.bytes()),
     rawBytes: reader.varint(),
     values: decodeUses(reader),
     sample: reader.left === 0 ? undefined : reader.bytes(),

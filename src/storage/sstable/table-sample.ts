@@ -10,7 +10,7 @@
 // unrelated to sizes and lifetimes. The size of the table is unknown in advance: whenever the
 // sample is full, every second point is discarded and the stride doubles.
 
-import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes, copyUnpooled } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { type ExpiryFilter, NEVER } from '../expiry-filter.ts';
 import { POINTER, REMOVAL, type TableEntry, type TableKey } from '../table-entry.ts';
@@ -109,7 +109,7 @@ export class TableSampler {
 
   /** If parts of a value expire at different times, all count as expiring at the first time. */
   #describe({ key, kind, value }: TableEntry): ChosenEntry {
-    const lasting = { key: Buffer.from(key), isLarge: false, expiringShare: 0, expiresAt: NEVER };
+    const lasting = { key: copyUnpooled(key), isLarge: false, expiringShare: 0, expiresAt: NEVER };
     if (kind === REMOVAL) return lasting;
     if (kind === POINTER) {
       const expiresAt = expiryOfPointer(value);

@@ -6,7 +6,7 @@
 // method rejects, the caller must close and remove the file.
 
 import { assert } from '../../base/assert.ts';
-import { ByteWriter } from '../../base/bytes.ts';
+import { ByteWriter, copyUnpooled } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import type { DiskFile } from '../../host/host.ts';
 import { type ExpiryFilter, NO_EXPIRY } from '../expiry-filter.ts';
@@ -89,7 +89,7 @@ export class TableWriter {
     assert(!this.#isWriting, "add() is only called after the previous call's promise has settled");
     const shared = this.#sharedWithLast(entry.key);
     if (this.#block.isEmpty) {
-      if (this.#entries === 0) this.#firstKey = Buffer.from(entry.key);
+      if (this.#entries === 0) this.#firstKey = copyUnpooled(entry.key);
       this.#index.begin(entry.key.subarray(0, Math.min(shared + 1, entry.key.length)));
     }
     this.#block.add(entry, shared);
@@ -196,7 +196,7 @@ export class TableWriter {
       removals: this.#removals,
       values: this.#uses.uses(),
       firstKey: this.#firstKey,
-      lastKey: Buffer.from(this.#last.subarray(0, this.#lastLength)),
+      lastKey: copyUnpooled(this.#last.subarray(0, this.#lastLength)),
       sequenceMin: this.#sequenceMin,
       sequenceMax: this.#sequenceMax,
     };

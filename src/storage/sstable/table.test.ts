@@ -393,3 +393,14 @@ test('verify() reports the bytes it reads and waits for its callback', async () 
     equal(reportedBytes, bytes);
   });
 });
+
+test('the bounds of a table keep no larger buffer in memory', async () => {
+  const tests = new TestTables();
+  await tests.run(async () => {
+    const written = await tests.write(1, entriesUpTo(10, 100));
+    const { info } = await tests.open(1);
+    for (const key of [written.firstKey, written.lastKey, info.firstKey, info.lastKey]) {
+      equal(key.buffer.byteLength, key.length);
+    }
+  });
+});
