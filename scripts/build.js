@@ -71,6 +71,20 @@ const namedFiles = {
   },
 };
 
+/**
+ * A plugin that escapes all characters beyond ASCII. A single one makes V8 keep the whole source of
+ * a file with two bytes for each character, which costs a node 4 MB.
+ */
+const asciiOnly = {
+  name: 'ascii-only',
+  generateBundle(_, files) {
+    const escapeUnit = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
+    for (const file of Object.values(files)) {
+      if (file.type === 'chunk') file.code = file.code.replace(/[\u0080-\uffff]/g, escapeUnit);
+    }
+  },
+};
+
 const [folder] = process.argv.slice(2);
 if (folder === undefined) await buildPackage();
 else await buildProgram(folder);
@@ -109,7 +123,7 @@ async function bundle(entry, output) {
     cwd: ROOT,
     platform: 'node',
     external: ['kvorum/client'],
-    plugins: [namedFiles],
+    plugins: [namedFiles, asciiOnly],
     transform: { inject: GLOBALS },
   });
   try {
