@@ -13,7 +13,7 @@ import { mergesOf, type NodeConfig } from '../config/node-config.ts';
 import { type Disk, type Host, sleep } from '../host/host.ts';
 import { nodeClock } from '../host/node-clock.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
-import { nodeJobs } from '../host/node-jobs.ts';
+import { JOB_THREAD_BYTES, nodeJobs } from '../host/node-jobs.ts';
 import type { NodeLog } from '../host/node-log.ts';
 import { nodeRandom } from '../host/node-random.ts';
 import type { NodeSecurity } from '../host/security.ts';
@@ -119,7 +119,8 @@ export class NodeProcess {
   async open(): Promise<void> {
     const { topology, dataDirectory } = this.#config;
     const { antiEntropyMs, moveBytesPerSecond, relieveAfterMs } = this.#config;
-    const { gossip, peerBind, storage } = this.#config;
+    const { gossip, peerBind } = this.#config;
+    const storage = { ...this.#config.storage, jobThreadBytes: JOB_THREAD_BYTES };
     await checkMergeFunctions(this.#host.guests, mergesOf(topology));
     const access = await openAccessControl(this.#config, {
       clock: this.#host.clock,

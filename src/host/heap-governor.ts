@@ -2,7 +2,7 @@
 // its heap for the machine and hardly counts buffers, whose bytes are outside the heap:
 //
 //                                       V8 alone     main thread    job thread
-//   young generation                    64 MiB       16 MiB         8 MiB
+//   young generation                    64 MiB       16 MiB         4 MiB
 //   dead buffers that are still young   64 MiB       12 MiB         4 MiB
 //   old garbage, buffers included       140 MiB      24 MiB         8 MiB
 //
@@ -80,7 +80,7 @@ export function governMainHeap(memoryBytes = Number.POSITIVE_INFINITY): void {
   setFlagsFromString('--heap-growing-percent=300');
   // The minimum semi-space size is set for threads that start later, whose young generation cannot
   // grow while this thread's is capped.
-  setFlagsFromString('--min-semi-space-size=4');
+  setFlagsFromString('--min-semi-space-size=2');
   // Buffers are freed by the collection itself, so that their size is exact after it.
   setFlagsFromString('--no-concurrent-array-buffer-sweeping');
   setFlagsFromString('--expose-gc');

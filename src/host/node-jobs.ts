@@ -13,7 +13,10 @@ import type { Job, Jobs } from './host.ts';
  * entries. Without this limit, V8 lets the young generation grow to 48 MiB before it collects
  * garbage.
  */
-const YOUNG_MB_MAX = 12;
+const YOUNG_MB_MAX = 6;
+
+/** The measured memory of the thread while it flushes and compacts: its heap and its buffers. */
+export const JOB_THREAD_BYTES = 28 * 1024 * 1024;
 
 export interface NodeJobsOptions {
   /** The data directory of the node; undefined for jobs without a disk. */

@@ -169,6 +169,16 @@ test('filters and other indexes take their memory from the block cache', async (
   equal((await readAll())['block-cache'], before['block-cache']);
 });
 
+test('the job thread counts against the budget, unless the budget is small', async () => {
+  const MIB = 1024 * 1024;
+  const reservedMib: number[] = [];
+  for (const memoryBytes of [32 * MIB, 128 * MIB, 384 * MIB]) {
+    const engine = await new TestServer().restart({ memoryBytes, jobThreadBytes: 28 * MIB });
+    reservedMib.push(Number(engine.stats().memoryByPart.jobs) / MIB);
+  }
+  deepEqual(reservedMib, [0, 16, 28]);
+});
+
 test('the memory for a write larger than a memtable is freed by its flush', async () => {
   const server = new TestServer();
   const engine = await server.restart({ ...TINY, sealedMax: 3 });

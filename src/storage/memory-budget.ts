@@ -1,8 +1,8 @@
 // The memory budget of a node (`--memory`). Every component whose size grows with the data reports
-// its usage here, and the block cache gets the remainder:
+// its usage here, and so does the thread that runs the jobs. The block cache gets the remainder:
 //
-//   ┌──────────── memtables ────────────┬ tables ┬ other indexes ┬──── block cache ────┐
-//   └───────────────────────────────────┴────────┴───────────────┴──◄ shrinks ─────────┘
+//   ┌──────────── memtables ────────────┬ jobs ┬ tables ┬ other indexes ┬── block cache ──┐
+//   └───────────────────────────────────┴──────┴────────┴───────────────┴──◄ shrinks ─────┘
 //
 // The budget never rejects an allocation, because each component limits its own size. Only the
 // filters and indexes of tables cannot, so the budget logs a warning when they leave no room for
@@ -16,6 +16,13 @@ import type { BlockCache } from './sstable/block-cache.ts';
  * twelfth of the budget for table filters and the block cache.
  */
 const INDEX_SHARE = 1 / 16;
+
+/**
+ * Jobs are charged at most this fraction of the budget beyond SMALL_BUDGET_BYTES. Otherwise a small
+ * node would have no block cache.
+ */
+const JOBS_SHARE_MAX = 1 / 4;
+const SMALL_BUDGET_BYTES = 64 * 1024 * 1024;
 
 export class MemoryBudget {
   readonly totalBytes: number;
@@ -41,6 +48,12 @@ export class MemoryBudget {
     this.#usedBytes += bytes - (this.#usage.get(part) ?? 0);
     this.#usage.set(part, bytes);
     this.#cache.limitTo(this.totalBytes - this.#usedBytes);
+  }
+
+  /** Counts the heap and the buffers of the job thread against the budget. */
+  reserveForJobs(bytes: number): void {
+    const bytesMax = Math.floor(JOBS_SHARE_MAX * (this.totalBytes - SMALL_BUDGET_BYTES));
+    this.setUsage('jobs', Math.max(0, Math.min(bytes, bytesMax)));
   }
 
   /** Logs a warning the first time that the components exceed the budget. */

@@ -75,6 +75,8 @@ export interface EngineOptions {
    * one memtable awaits a flush, so half of the memtable memory is a reserve for bursts.
    */
   readonly memoryBytes?: number;
+  /** Memory of the thread that runs the jobs, which counts against `memoryBytes`. Defaults to 0. */
+  readonly jobThreadBytes?: number;
   /** Size at which a memtable is flushed; derived from `memoryBytes` by default. */
   readonly memtableBytesMax?: number;
   /**
@@ -147,6 +149,7 @@ export async function openEngine(
       const identity = claimed ?? (await nextIncarnation(host, before as StoredIdentity));
       const scrubProgress = await readScrubProgress(host.disk);
       const memory = new MemoryBudget(limits.memoryBytes, cache);
+      memory.reserveForJobs(options.jobThreadBytes ?? 0);
       const parts = { lock, identity, memtables, log, tables, cache, space, scrubProgress };
       return new LogStructuredEngine(host, { ...parts, memory }, limits);
     } catch (error) {
