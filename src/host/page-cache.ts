@@ -49,6 +49,8 @@ function bindFunctions(): PageCache | undefined {
       vector[1] = BigInt(into.length);
       return Number(functions.preadv2(fd, vectorAddress, 1, BigInt(offset), RWF_NOWAIT));
     };
+    // The interface of node:ffi may change, so a call with a known result must work.
+    if (read(-1, Buffer.allocUnsafeSlow(1), 0) !== -1) return undefined;
     return {
       read: (fd, into, offset) => read(fd, into, offset) === into.length,
       prefetch(fd, offset, length) {
@@ -57,7 +59,7 @@ function bindFunctions(): PageCache | undefined {
       supports: (fd) => read(fd, Buffer.allocUnsafeSlow(1), BEYOND_END) === 0,
     };
   } catch {
-    // The C library has no preadv2(), or the permission model of Node.js forbids foreign calls.
+    // The C library has no preadv2(), or Node.js forbids or does not understand the calls.
     return undefined;
   }
 }

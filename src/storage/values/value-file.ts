@@ -119,13 +119,24 @@ export class ValueFile {
   #readLater(pointer: ValuePointer, queue: LargeReadQueue | undefined): Promise<Buffer> {
     const { offset, pieceBytes, valueBytes } = pointer;
     const read = () => {
-      return this.#file.read(offset, pieceBytes).then((piece) => this.#decodeValue(piece, pointer));
+      return this.#readPiece(offset, pieceBytes).then((piece) => this.#decodeValue(piece, pointer));
     };
     const reading = (queue?.run(valueBytes, read) ?? read()).finally(() =>
       this.#loading.delete(offset),
     );
     this.#loading.set(offset, reading);
     return reading;
+  }
+
+  /** Small pieces share the bounded queue of the disk with the blocks of tables. */
+  #readPiece(offset: number, length: number): Promise<Buffer> {
+    if (length > SYNC_READ_BYTES_MAX) return this.#file.read(offset, length);
+    return new Promise((resolve, reject) => {
+      this.#file.readLater(offset, length, (read) => {
+        if (read instanceof Error) reject(read);
+        else resolve(Buffer.from(read));
+      });
+    });
   }
 
   #decodeValue(piece: Buffer, { offset, valueBytes }: ValuePointer): Buffer {
