@@ -234,3 +234,34 @@ test('peek defers a corrupt block to get, which reports the corruption', async (
     (error) => hasCode(error, 'CORRUPTION'),
   );
 });
+
+test('a loaded key can be peeked, also behind a false positive of a newer table', async () => {
+  const server = new TestServer();
+  const engine = await server.restart();
+  const keys = Array.from({ length: 3_000 }, (_, n) => `k${n}`);
+  for (const table of [0, 1, 2]) {
+    const changes = keys.filter((_, n) => n % 3 === table).map((key) => put(key, key + VALUE));
+    await server.settle(engine.write(changes).durable);
+    engine.snapshot().release();
+    await server.world.runUntil(() => engine.stats().flushes === table + 1);
+  }
+  await server.settle(engine.close());
+  const again = await server.restart();
+  const { directory } = server.machine;
+  directory.setPace({ memoryShare: 0 });
+  const [found, values] = [new StoredSpan(), new Map<string, string>()];
+  const readsBefore = directory.readsOf('table');
+  for (const key of keys) {
+    const span = new KeySpan().of(at(key));
+    const peek = () => values.set(key, `${again.peek(span, found)} ${found.view()}`);
+    ok(again.load(span, peek));
+  }
+  equal(values.size, 0);
+  await server.world.runUntil(() => values.size === keys.length);
+  for (const key of keys) equal(values.get(key), `found ${key}${VALUE}`);
+  ok(again.stats().filterFalsePositives > 0);
+  const blocks = Math.ceil(again.stats().tableBytes / 4_096) + 3;
+  ok(directory.readsOf('table') - readsBefore <= blocks, 'the keys of a block share its read');
+  const isLoading = again.load(new KeySpan().of(at('k1')), () => undefined);
+  equal(isLoading, false);
+});
