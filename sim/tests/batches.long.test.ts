@@ -483,6 +483,7 @@ test('puts that cannot be batched send no batch to other nodes', async () => {
   }
   // Wait until the first keys have left memory and exist only on disk.
   await world.runFor(5_000);
+  world.node('n1').directory.setPace({ memoryShare: 0 });
   const { batchesSent } = node.metrics().peers;
   const pipeline = new PlainPipeline(node);
   for (let i = 0; i < 10; i++) assert.ok(!pipeline.put(LATEST, `k${i}`, 'v'), `k${i}`);
