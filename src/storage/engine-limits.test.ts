@@ -260,8 +260,9 @@ test('a loaded key can be peeked, also behind a false positive of a newer table'
   await server.world.runUntil(() => values.size === keys.length);
   for (const key of keys) equal(values.get(key), `found ${key}${VALUE}`);
   ok(again.stats().filterFalsePositives > 0);
-  const blocks = Math.ceil(again.stats().tableBytes / 4_096) + 3;
-  ok(directory.readsOf('table') - readsBefore <= blocks, 'the keys of a block share its read');
+  // About 45 keys share the read of a block. A compaction adds a few reads of its own.
+  const reads = directory.readsOf('table') - readsBefore;
+  ok(reads <= keys.length / 30, `${reads} reads`);
   const isLoading = again.load(new KeySpan().of(at('k1')), () => undefined);
   equal(isLoading, false);
 });
