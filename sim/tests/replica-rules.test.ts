@@ -88,7 +88,10 @@ function putOf(value: string): Change {
 test('a replica confirms a copy only when it is durable', async () => {
   const scenario = await Scenario.started(3);
   for (const name of ['n2', 'n3']) scenario.world.node(name).directory.setPace({ syncMs: HUNG_MS });
-  equal((await scenario.write('n1', putOf('v'))).kind, 'indeterminate');
+  // A large object is sent in a request of its own, and a small object in a batch.
+  for (const value of ['v'.repeat(17_000), 'v']) {
+    equal((await scenario.write('n1', putOf(value))).kind, 'indeterminate');
+  }
 });
 
 test('a read with a session does not return less than the session has seen', async () => {
