@@ -5,13 +5,11 @@
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { BatchItems, ItemReader } from '../../protocol/batch-items.ts';
 import type { ItemsRequest } from '../../protocol/messages.ts';
-import { type KeySpan, StoredSpan } from '../../storage/engine.ts';
+import type { KeySpan } from '../../storage/engine.ts';
 import { DISK_SLOW_MS } from '../quorum/hedger.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
 type LoadContext = Pick<ReplicationContext, 'clock' | 'engine'>;
-
-const unusedSpan = new StoredSpan();
 
 export class KeyLoads {
   readonly #context: LoadContext;
@@ -45,20 +43,6 @@ export class KeyLoads {
     this.#pendingCount -= 1;
     if (this.#pendingCount === 0) this.#onAllLoaded?.();
   };
-}
-
-/**
- * Loads the keys of the reader's current item and of all later items, which uses up the reader.
- * Returns undefined, and leaves the reader as it is, if the current key needs no loading.
- */
-export function loadItems(context: LoadContext, reader: ItemReader): Promise<void> | undefined {
-  const loads = new KeyLoads(context);
-  if (!loads.add(reader.key)) return undefined;
-  while (reader.next()) {
-    // A block that is in the page cache is cheaper to read at once.
-    if (context.engine.peekPrefix(reader.key, unusedSpan) === 'on-disk') loads.add(reader.key);
-  }
-  return loads.whenLoaded();
 }
 
 /**
