@@ -48,6 +48,7 @@ export const ERROR_CODES = [
   'KEYSPACE_GATHERING',
   'KEYSPACE_EXISTS',
   'OBJECT_STORAGE_FAILED',
+  'NOT_UPGRADED',
 ] as const;
 
 export type ErrorCode = (typeof ERROR_CODES)[number];

@@ -451,6 +451,10 @@ export class Node implements Store {
     return this.members.changeLibraries(change);
   }
 
+  get isUpgraded(): boolean {
+    return this.#peers.allSupport('redis-8-commands') === true;
+  }
+
   get gate(): Gate {
     return this.#context.admission;
   }

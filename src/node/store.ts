@@ -177,6 +177,8 @@ export interface Store {
   readonly libraries: readonly string[];
   /** Changes the function libraries on all nodes. Rejects with any error that `change` throws. */
   changeLibraries(change: ChangeLibraries): Promise<ChangeOutcome>;
+  /** Whether all members are known to have the commands and stored formats of this release. */
+  readonly isUpgraded: boolean;
   /** `maxmemory` and the size limits of individual keyspaces. */
   readonly limits: Limits;
   /** The link to the Redis servers of the other nodes, for example for pub/sub. */

@@ -23,6 +23,8 @@ export const CAPABILITIES = {
   'counter-overwrites': 31,
   /** Plain requests wait for the keys of logged, unapplied entries (raft/visibility.ts). */
   'key-marks': 32,
+  /** The commands and stored formats that need upgraded nodes (commands/upgrade-check.ts). */
+  'redis-8-commands': 33,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;
@@ -83,7 +85,11 @@ export const OWN_CAPABILITIES = CapabilitySet.of(Object.keys(CAPABILITIES) as Ca
  * What a member supports if it has ever reported a disk state. These are the capabilities that a
  * node needs to know of while the member has been down since the node started.
  */
-export const IMPLIED_BY_DISK_STATE = CapabilitySet.of(['disk-states', 'counter-overwrites']);
+export const IMPLIED_BY_DISK_STATE = CapabilitySet.of([
+  'disk-states',
+  'counter-overwrites',
+  'redis-8-commands',
+]);
 
 /**
  * Combines the support of several members: false if any value is false, otherwise undefined if any

@@ -27,6 +27,7 @@ import {
 } from '../replies/error-replies.ts';
 import { error, isError, type Reply } from '../replies/reply.ts';
 import { runJournaled } from '../transactions/run-commands.ts';
+import { checkUpgraded } from '../upgrade-check.ts';
 import { ScriptAborted } from './script-host.ts';
 
 /**
@@ -194,7 +195,7 @@ export class ScriptCommands {
       if (refusal !== undefined) throw new ScriptAborted(replyOfRefusal(refusal));
       if (mayWrite) this.#state.changedKeys.push(key);
     }
-    return checkKeyAndValueSizes(call, keys);
+    return checkUpgraded(call) ?? checkKeyAndValueSizes(call, keys);
   }
 
   #countMessage(words: readonly Buffer[]): void {

@@ -118,6 +118,7 @@ export class TestStore implements Store, ClusterInfo {
   readonly limits = NO_LIMITS;
   partitioning: Store['partitioning'] = { admit: () => undefined, refusal: () => undefined };
   libraries: readonly string[] = [];
+  isUpgraded = true;
   /** Whether all nodes are reachable for a flush. */
   isWhole = true;
   members = TEST_MEMBERS;
