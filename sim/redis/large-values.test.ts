@@ -44,7 +44,7 @@ test('a SET of a large value is batched, and no replica reads the old value', as
 });
 
 test('large values count toward the memory of a pipeline', async (t) => {
-  const server = { limits: { pipelinedBytesMax: 256 * KIB } };
+  const server = { limits: { pipelinedBytesMax: 512 * KIB } };
   const { cluster, world } = await PageScenario.begin(3, { server });
   const added = t.mock.method(PutBatch.prototype, 'add').mock;
   const commands = Array.from({ length: 12 }, (_, at) => ['SET', at, '.'.repeat(64 * KIB)]);

@@ -29,8 +29,8 @@ export interface WriteStallsDependencies {
  */
 const WAIT_SHARE = 0.8;
 /**
- * Maximum total size of stalled writes: twice the size of the large values that the Redis
- * connections of one node keep in flight.
+ * Maximum total size of stalled writes: above the size of the large values that the Redis
+ * connections of three nodes keep in flight.
  */
 export const STALLED_BYTES_MAX = 32 * 1024 * 1024;
 /** Memory of a stalled request in addition to its value. */

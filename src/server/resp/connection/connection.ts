@@ -557,7 +557,9 @@ export class Connection implements Waiter {
   }
 
   get #expectedBytes(): number {
-    return this.#pipeline.expectedBytes + this.#fastPath.bytes + this.#fastPath.largeValueBytes;
+    // A batch has a copy of each value, besides the received bytes.
+    const batchedBytes = 2 * this.#fastPath.largeValueBytes;
+    return this.#pipeline.expectedBytes + this.#fastPath.bytes + batchedBytes;
   }
 
   #countPipeline(expectedBytes: number): void {

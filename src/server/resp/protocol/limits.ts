@@ -78,7 +78,7 @@ export const DEFAULT_RESP_LIMITS: RespLimits = {
   repliesBytesMax: 256 * MIB,
   // A 10 Gbit/s link carries the default pipeline budget in 13 ms, which is enough to keep network
   // and disk busy.
-  pipelinedBytesMax: 16 * MIB,
+  pipelinedBytesMax: 8 * MIB,
   // The largest value arrives in this time at 560 KB/s. A slower link gets more time: see
   // connection.ts.
   halfCommandMs: 30_000,
