@@ -80,3 +80,19 @@ test('a hint stays if a further write relies on it during its delivery', async (
   equal(await server.settle(deliver(true)), false);
   equal(await server.settle(deliver(false)), true);
 });
+
+test('a stop is refused for hints that no heartbeat has reported yet', async () => {
+  const options = { keyspaces: [DEFAULT_KEYSPACE], antiEntropyMs: 3_600_000 };
+  const { node, world } = await started(options);
+  await world.runUntil(() => node('n2').members.adviceToStop('n2').isSafe);
+  // Each write reaches n3 too late for its coordinator, which keeps a hint.
+  world.node('n3').directory.setPace({ syncMs: 60_000 });
+  const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
+  await world.settle(
+    Promise.resolve(node('n1').write({ keyspace, key: Buffer.from('k'), change })),
+  );
+  await world.runUntil(() => node('n1').metrics().hintsPending.size > 0);
+  equal(node('n2').members.adviceToStop('n2').why, undefined, 'the heartbeats show no hints');
+  const { why } = await world.settle(node('n2').members.reserveStop('n2'));
+  equal(why, 'hints are still being delivered by n1');
+});

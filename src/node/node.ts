@@ -242,7 +242,10 @@ export class Node implements Store {
       onEvicted: (keyspace, key) => this.servers.onEvicted?.(keyspace, key),
     });
     const voter = new Acceptor(engine, random, this.#follower);
-    const reservations = new StopReservations({ map, clock, random, peers });
+    const reservations = new StopReservations({
+      ...{ map, clock, random, peers },
+      ownBacklog: () => this.#loadSnapshot(),
+    });
     this.#responder = new Responder(context, {
       reservations,
       servers: this.servers,

@@ -25,6 +25,8 @@ export const CAPABILITIES = {
   'key-marks': 32,
   /** The commands and stored formats that need upgraded nodes (commands/upgrade-check.ts). */
   'redis-8-commands': 33,
+  /** The request for a member's backlog (node/control/stop-reservations.ts). */
+  backlogs: 34,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

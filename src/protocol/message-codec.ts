@@ -278,6 +278,7 @@ const REQUESTS: Formats<Request> = {
   'log-state': [50, logRequest('log-state')],
   'log-fence': [51, logRequest('log-fence')],
   'log-renew': [56, logRequest('log-renew')],
+  'read-backlog': [57, NOTHING],
 };
 
 /** The numbers 10 and 26 to 29 are unused. */
@@ -350,6 +351,7 @@ const REPLIES: Formats<Reply> = {
   'log-states': [42, logReply('log-states')],
   'log-fenced': [43, logReply('log-fenced')],
   'log-renewed': [48, logReply('log-renewed')],
+  backlog: [49, record({ hints: VARINT, isRebuilding: indexIn<boolean>([false, true], 'flag') })],
 };
 
 /** The numbers of the kinds that carry batches. */

@@ -94,6 +94,7 @@ export type Request =
   | (ItemsRequest & { readonly kind: 'read-many' })
   | HintsRequest
   | ReservationRequest
+  | BacklogRequest
   | UsageRequest
   | LogRequest
   /** Reads the receiver's monotonic clock (quorum/leader-clocks.ts). Reply: `clock`. */
@@ -115,6 +116,18 @@ export interface ReservationReply {
   readonly kind: 'reserved';
   /** The numbers of all nodes for which the receiver holds a reservation. */
   readonly nodes: readonly number[];
+}
+
+/** Asks for the repairs that the receiver has not finished. Reply: `backlog`. */
+export interface BacklogRequest {
+  readonly kind: 'read-backlog';
+}
+
+export interface BacklogReply {
+  readonly kind: 'backlog';
+  /** Number of hints that the receiver has yet to deliver. */
+  readonly hints: number;
+  readonly isRebuilding: boolean;
 }
 
 export interface StoreRequest extends KeyAt {
@@ -328,6 +341,7 @@ export type Reply =
   | TopologyReply
   | { readonly kind: 'server-says'; readonly response: Buffer }
   | ReservationReply
+  | BacklogReply
   | UsageReply
   | LogReply
   | { readonly kind: 'clock'; readonly ms: number }

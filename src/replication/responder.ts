@@ -58,7 +58,7 @@ export interface Services {
   readonly flushes: FlushMember;
   readonly voter: ConsensusVoter;
   readonly topologies: Topologies;
-  readonly reservations: { respond(request: ReservationRequest): Reply };
+  readonly reservations: { respond(request: ReservationRequest): Reply; backlog(): Reply };
   readonly limits: { respond(request: UsageRequest, senderNode: number): MaybePromise<Reply> };
   readonly servers: { respond(call: Buffer): Buffer };
 }
@@ -215,6 +215,8 @@ export class Responder {
         return this.#services.limits.respond(request, senderNode);
       case 'reserve-stop':
         return this.#services.reservations.respond(request);
+      case 'read-backlog':
+        return this.#services.reservations.backlog();
       case 'ask-server':
         return { kind: 'server-says', response: servers.respond(request.call) };
       case 'read-clock':

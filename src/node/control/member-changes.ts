@@ -50,7 +50,7 @@ import { type Controller, decidersOf } from './controller.ts';
 import { describeCopyLoss, refuseCopyLoss } from './copy-guard.ts';
 import type { MigrationProgress, MovePreview, MoveProgress } from './move-progress.ts';
 import { type PartitionReport, reportPartitions } from './partition-report.ts';
-import { type StopAdvice, stopAdvice } from './stop-advice.ts';
+import { type StopAdvice, type StopReports, stopAdvice } from './stop-advice.ts';
 import type { StopReservations } from './stop-reservations.ts';
 
 export interface TopologyReport {
@@ -373,15 +373,18 @@ export class MemberChanges {
   }
 
   /** Returns whether a member may stop temporarily, given the reserved stops. Throws BAD_OPTION. */
-  adviceToStop(name: string, reserved = this.#reservations.reserved): StopAdvice {
+  adviceToStop(
+    name: string,
+    reports: StopReports = { reserved: this.#reservations.reserved },
+  ): StopAdvice {
     const isMoving = this.#controller.hasWork;
-    return stopAdvice(this.#map, this.#indexOf(name), { isMoving, reserved });
+    return stopAdvice(this.#map, this.#indexOf(name), { isMoving, ...reports });
   }
 
   /** Like adviceToStop(), but a member that may stop counts as down for other requests. */
   async reserveStop(name: string): Promise<StopAdvice> {
-    return await this.#reservations.reserve(this.#indexOf(name), (reserved) => {
-      return this.adviceToStop(name, reserved);
+    return await this.#reservations.reserve(this.#indexOf(name), (reports) => {
+      return this.adviceToStop(name, reports);
     });
   }
 

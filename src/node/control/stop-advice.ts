@@ -4,6 +4,7 @@
 // This node may learn of a problem later than others. So a node that is suspect, or has sent
 // nothing yet, counts as down here, although requests are still sent to a suspect node.
 
+import type { Load } from '../../membership/gossip-message.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { memberHealth } from '../cluster-info.ts';
 import type { ClusterMap } from '../cluster-map.ts';
@@ -15,11 +16,20 @@ export interface StopAdvice {
   readonly why: string | undefined;
 }
 
-export interface StopCircumstances {
-  /** Whether a membership change or a slot migration is in progress. */
-  readonly isMoving: boolean;
+/** The repairs that a member has not finished. */
+export type Backlog = Pick<Load, 'hints' | 'isRebuilding'>;
+
+/** What the other members have reported about a stop. */
+export interface StopReports {
   /** Members that hold a reservation to stop (stop-reservations.ts). They count as down. */
   readonly reserved: ReadonlySet<MemberIndex>;
+  /** Backlogs that were just read. For any other member, its last heartbeat counts. */
+  readonly backlogs?: ReadonlyMap<MemberIndex, Backlog>;
+}
+
+export interface StopCircumstances extends StopReports {
+  /** Whether a membership change or a slot migration is in progress. */
+  readonly isMoving: boolean;
 }
 
 export function stopAdvice(
@@ -34,7 +44,7 @@ export function stopAdvice(
 function reasonToStay(
   map: ClusterMap,
   leaver: MemberIndex,
-  { isMoving, reserved }: StopCircumstances,
+  { backlogs, isMoving, reserved }: StopCircumstances,
 ): string | undefined {
   const { present } = map;
   const others = present.filter((member) => member !== leaver);
@@ -53,7 +63,9 @@ function reasonToStay(
     const names = namesOf(map, [...alive.intersection(reserved)]);
     return `${names} may stop at any moment, and then too few nodes would be left`;
   }
-  const loadOf = (member: MemberIndex) => map.gossip.heartbeat(member).load;
+  const loadOf = (member: MemberIndex) => {
+    return backlogs?.get(member) ?? map.gossip.heartbeat(member).load;
+  };
   const rebuilding = present.filter((member) => loadOf(member).isRebuilding);
   if (rebuilding.length > 0) return `copies are being rebuilt on ${namesOf(map, rebuilding)}`;
   // Hints block a stop only if all nodes are up, because they stay for as long as their target is

@@ -7,15 +7,22 @@
 // because of a reservation withdraws its own and retries after a random pause, so one of them
 // succeeds.
 //
+// The node then asks each live member for its backlog. A heartbeat may be older than the hints for
+// a node that has restarted quickly.
+//
 // Reservations are kept in memory only: the members that stay up remember them. A reservation ends
 // when its member has restarted, or after RESERVATION_MS.
 
 import { type Clock, type Random, sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type Peers } from '../../protocol/cluster-view.ts';
-import type { ReservationReply, ReservationRequest } from '../../protocol/messages.ts';
+import type {
+  BacklogReply,
+  ReservationReply,
+  ReservationRequest,
+} from '../../protocol/messages.ts';
 import type { ClusterMap } from '../cluster-map.ts';
-import type { StopAdvice } from './stop-advice.ts';
+import type { Backlog, StopAdvice, StopReports } from './stop-advice.ts';
 
 /**
  * Lifetime of a reservation: enough for a service manager to stop the node, which then counts as
@@ -31,11 +38,12 @@ export interface StopReservationsDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly random: Random;
-  readonly peers: Pick<Peers, 'sendRequest'>;
+  readonly peers: Pick<Peers, 'sendRequest' | 'supports'>;
+  readonly ownBacklog: () => Backlog;
 }
 
-/** Decides whether a member may stop, given the other members that may stop at any moment. */
-export type StopJudge = (reserved: ReadonlySet<MemberIndex>) => StopAdvice;
+/** Decides whether a member may stop. */
+export type StopJudge = (reports: StopReports) => StopAdvice;
 
 interface Reservation {
   /** The gossip generation of the process that may stop. */
@@ -69,21 +77,34 @@ export class StopReservations {
     return { kind: 'reserved', nodes: this.#listReserved() };
   }
 
+  /** Reports this node's backlog to the requesting node. */
+  backlog(): BacklogReply {
+    const { hints, isRebuilding } = this.#dependencies.ownBacklog();
+    return { kind: 'backlog', hints, isRebuilding };
+  }
+
   /** Requests permission for a member to stop. If it is granted, the member holds a reservation. */
   async reserve(member: MemberIndex, judge: StopJudge): Promise<StopAdvice> {
     const { clock, random } = this.#dependencies;
     for (let attempt = 1; ; attempt++) {
-      const advice = await this.#attempt(member, judge);
-      const isConflict = !advice.isSafe && advice !== NO_REPLY && judge(new Set()).isSafe;
+      const backlogs = new Map<MemberIndex, Backlog>();
+      const advice = await this.#attempt(member, judge, backlogs);
+      const isConflict =
+        !advice.isSafe && advice !== NO_REPLY && judge({ reserved: new Set(), backlogs }).isSafe;
       if (!isConflict || attempt === ATTEMPTS_MAX) return advice;
       const pauseMs = (PAUSE_MS_MAX * random.u32()) / 2 ** 32;
       await sleep(clock, pauseMs);
     }
   }
 
-  async #attempt(member: MemberIndex, judge: StopJudge): Promise<StopAdvice> {
+  /** Adds the backlogs that it reads to `backlogs`. */
+  async #attempt(
+    member: MemberIndex,
+    judge: StopJudge,
+    backlogs: Map<MemberIndex, Backlog>,
+  ): Promise<StopAdvice> {
     const { map, random } = this.#dependencies;
-    const local = judge(this.reserved);
+    const local = judge({ reserved: this.reserved });
     // A member that is down or has left needs no reservation, because stopping it changes nothing.
     if (!local.isSafe || !map.isPresent(member) || !map.isAlive(member)) return local;
     const { generation } = map.gossip.heartbeat(member);
@@ -91,9 +112,25 @@ export class StopReservations {
     const request = { kind: 'reserve-stop', node, generation, token: random.u32() } as const;
     const replies = await this.#broadcast({ ...request, forMs: RESERVATION_MS });
     const reserved = this.#membersNumbered(replies.flatMap((nodes) => nodes ?? []));
-    const advice = replies.includes(undefined) ? NO_REPLY : judge(reserved);
+    const isComplete = !replies.includes(undefined) && (await this.#readBacklogs(backlogs));
+    const advice = isComplete ? judge({ reserved, backlogs }) : NO_REPLY;
     if (!advice.isSafe) await this.#broadcast({ ...request, forMs: 0 });
     return advice;
+  }
+
+  /** Resolves with false if a reply is missing. Members of release 13e39e46 are not asked. */
+  async #readBacklogs(backlogs: Map<MemberIndex, Backlog>): Promise<boolean> {
+    const { map, peers } = this.#dependencies;
+    const asked = map.present.filter((member) => {
+      return member !== map.self && map.isAlive(member) && peers.supports(member, 'backlogs');
+    });
+    const replies = asked.map(async (member) => {
+      const reply = await callPeer(peers, member, { kind: 'read-backlog' }, REPLY_TIMEOUT_MS);
+      if (reply.kind === 'backlog') backlogs.set(member, reply);
+    });
+    await Promise.all(replies);
+    backlogs.set(map.self, this.backlog());
+    return asked.every((member) => backlogs.has(member));
   }
 
   /** Resolves with the reserved nodes of each live member; undefined for a missing reply. */

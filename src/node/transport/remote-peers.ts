@@ -694,6 +694,7 @@ const SLOT_INDEPENDENT: ReadonlySet<Request['kind']> = new Set([
   'log-state',
   'log-renew',
   'reserve-stop',
+  'read-backlog',
   'exchange-usage',
 ]);
 
