@@ -74,3 +74,13 @@ test('a full request accepts no more batches', () => {
   const sent = mergeAll(...batches.map((batch): [number[], typeof batch] => [[1], batch]));
   equal(sent.map(({ keys }) => keys).join(), 'ab,c');
 });
+
+test('the short timeout of one batch does not fail the other batches', () => {
+  const batches = [9, 3_000, 50].map((budgetMs): [number[], ReturnType<typeof createBatch>] => {
+    return [[1], { ...createBatch('store-many', 'a'), budgetMs }];
+  });
+  deepEqual(
+    mergeAll(...batches).map(({ call }) => call.budgetMs),
+    [3_000],
+  );
+});

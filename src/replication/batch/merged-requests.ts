@@ -65,7 +65,8 @@ export class MergedRequests {
 
 class MergedCall implements PeerCall {
   request: MergedRequest;
-  budgetMs = Number.POSITIVE_INFINITY;
+  /** The longest timeout of the batches, since all of them wait for the transfer of the largest. */
+  budgetMs = 0;
   slowAfterMs = Number.POSITIVE_INFINITY;
   /** Total size of all items in bytes. */
   length = 0;
@@ -87,7 +88,7 @@ class MergedCall implements PeerCall {
     this.#parts.push(items);
     this.#ends.push((this.#ends.at(-1) ?? 0) + call.items.count);
     this.length += items.length;
-    this.budgetMs = Math.min(this.budgetMs, call.budgetMs);
+    this.budgetMs = Math.max(this.budgetMs, call.budgetMs);
     this.slowAfterMs = Math.min(this.slowAfterMs, call.slowAfterMs ?? this.slowAfterMs);
   }
 
