@@ -116,9 +116,9 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a stall of a node counts as the silence of its leader',
-    file: 'src/node/transport/remote-peers.ts',
-    text: 'Math.max(sentMs, this.#awakeSinceMs)',
-    becomes: 'sentMs',
+    file: 'src/membership/failure-detector.ts',
+    text: 'stalls.countedFromMs(fromMs)',
+    becomes: 'fromMs',
   },
   {
     name: 'the reply to a waiter that was served is dropped',

@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { ArrivalWindow, FailureDetector } from './failure-detector.ts';
 import { GOSSIP_PRESETS } from './gossip-preset.ts';
+import { OwnPauses } from './own-pauses.ts';
 
 const PRESET = GOSSIP_PRESETS.lan;
 const { intervalMs } = PRESET;
@@ -142,6 +143,32 @@ test('short pauses add up, but a node that is always late still notices a dead m
   equal(watch.state, 'alive');
   runLateTicks(46);
   equal(watch.state, 'down');
+});
+
+test('a node whose every tick is late still counts the timeouts of its requests', () => {
+  const watch = new Watch();
+  for (let request = 0; request < 20; request++) {
+    const sentMs = watch.nowMs;
+    while (watch.nowMs < sentMs + 3_000) {
+      watch.nowMs += 250;
+      watch.pass(50);
+      watch.detector.recordHeartbeat(1, false, watch.nowMs);
+    }
+    watch.detector.recordTimeout(1, sentMs, watch.nowMs);
+  }
+  equal(watch.state, 'down');
+});
+
+test('a few stalls of this node excuse the silence of a member, but not a series of them', () => {
+  const { detector, nowMs: sentMs } = new Watch();
+  const stalls = new OwnPauses();
+  const verdicts = [1, 2, 3, 4].map((count) => {
+    const nowMs = sentMs + count * PRESET.silenceMs;
+    stalls.add(nowMs);
+    equal(detector.recordWait(1, sentMs, nowMs, stalls), nowMs - sentMs, 'the member is probed');
+    return detector.isSilent(1);
+  });
+  deepEqual(verdicts, [false, false, false, true]);
 });
 
 test('a response right after a pause does not delay failure detection', () => {

@@ -18,6 +18,7 @@
 // never gossiped.
 
 import { type GossipPreset, reachesAll } from './gossip-preset.ts';
+import { OwnPauses } from './own-pauses.ts';
 
 /**
  * Requests are sent to members that are `alive` or `suspect`. A member is `unheard` until its first
@@ -76,15 +77,16 @@ export class FailureDetector {
   readonly #records: MemberRecord[];
   /** When the next tick is due, postponed by the pauses that were detected since the last tick. */
   #tickDueMs: number;
-  /** When this process's latest pause ended. */
-  #wokeMs: number;
+  readonly #pauses = new OwnPauses();
+  /** Whether a pause has been detected since the last tick. Until the next tick, it may go on. */
+  #isPaused = false;
   /** When this node started gossiping. */
   #firstTickMs: number | undefined;
 
   constructor(count: number, preset: GossipPreset, nowMs: number) {
     this.#preset = preset;
     this.#tickDueMs = nowMs + TICK_MS_MAX;
-    this.#wokeMs = nowMs;
+    this.#pauses.add(nowMs);
     this.#records = [];
     this.extend(count);
   }
@@ -138,14 +140,14 @@ export class FailureDetector {
   }
 
   /**
-   * Records that a request has waited for the member since `sinceMs`, while this process was
-   * running. Returns for how much of that time the member has responded to nothing.
+   * Records that a request has waited for the member since `sentMs`. Returns for how much of that
+   * time the member has responded to nothing. `stalls` has the pauses that the caller has noticed.
    */
-  recordWait(member: number, sinceMs: number, nowMs: number): number {
+  recordWait(member: number, sentMs: number, nowMs: number, stalls: OwnPauses): number {
     const record = this.#recordOf(member);
-    const unansweredMs = nowMs - Math.max(sinceMs, record.respondedMs);
-    record.isSilent ||= unansweredMs >= this.#preset.silenceMs;
-    return unansweredMs;
+    const fromMs = Math.max(sentMs, record.respondedMs);
+    record.isSilent ||= nowMs - stalls.countedFromMs(fromMs) >= this.#preset.silenceMs;
+    return nowMs - fromMs;
   }
 
   /** Returns whether a live member responds late or misses deadlines. */
@@ -224,7 +226,7 @@ export class FailureDetector {
   recordTimeout(member: number, sentMs: number, nowMs: number): void {
     this.#detectOwnPause(nowMs);
     const record = this.#recordOf(member);
-    if (sentMs < this.#wokeMs || record.receivedMs === undefined) return;
+    if (this.#pauses.countedFromMs(sentMs) > sentMs || record.receivedMs === undefined) return;
     // One cause can fail hundreds of requests, so failures count at most once in a round.
     if (nowMs - record.failedMs < this.#preset.intervalMs / 2) return;
     this.#measure(record, nowMs - sentMs);
@@ -249,6 +251,7 @@ export class FailureDetector {
   tick(nowMs: number): void {
     this.#firstTickMs ??= nowMs;
     this.#detectOwnPause(nowMs);
+    this.#isPaused = false;
     this.#tickDueMs = nowMs + TICK_MS_MAX;
     for (let member = 0; member < this.#records.length; member++) this.#updateState(member, nowMs);
   }
@@ -267,7 +270,9 @@ export class FailureDetector {
     const pausedMs = nowMs - this.#tickDueMs;
     if (pausedMs < OWN_PAUSE_MS) return;
     this.#tickDueMs = nowMs;
-    this.#wokeMs = nowMs;
+    if (this.#isPaused) this.#pauses.extend(nowMs);
+    else this.#pauses.add(nowMs);
+    this.#isPaused = true;
     for (const record of this.#records) {
       const { receivedMs, failedMs } = record;
       if (receivedMs !== undefined) record.receivedMs = Math.min(receivedMs + pausedMs, nowMs);

@@ -15,6 +15,7 @@ import { TickEndQueue } from '../../base/tick-end-queue.ts';
 import type { Clock, Endpoint, Log, Network, Random, Receiver, Sender } from '../../host/host.ts';
 import type { Outgoing } from '../../membership/gossip.ts';
 import type { GossipMessage } from '../../membership/gossip-message.ts';
+import { OwnPauses } from '../../membership/own-pauses.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
   type Capability,
@@ -147,8 +148,7 @@ export class RemotePeers implements Peers, Receiver {
   #handlers: MessageHandlers | undefined;
   #endpoint: Endpoint | undefined;
   #isSweeping = false;
-  /** The monotonic time at which the last stall of this process ended. */
-  #awakeSinceMs = Number.NEGATIVE_INFINITY;
+  readonly #stalls = new OwnPauses();
   /** The monotonic time of the last probe, by member. */
   readonly #probedMs: number[] = [];
 
@@ -635,7 +635,7 @@ export class RemotePeers implements Peers, Receiver {
     const fromMs = clock.monotonicMs();
     clock.after(SWEEP_INTERVAL_MS, () => {
       this.#isSweeping = false;
-      if (clock.monotonicMs() - fromMs > OWN_STALL_MS) this.#awakeSinceMs = clock.monotonicMs();
+      if (clock.monotonicMs() - fromMs > OWN_STALL_MS) this.#stalls.add(clock.monotonicMs());
       this.#sweep();
       if (this.#pendingRequests.size > 0) this.#sweepSoon();
     });
@@ -660,8 +660,7 @@ export class RemotePeers implements Peers, Receiver {
   #watch({ id, members, sentMs }: PendingRequest, nowMs: number): void {
     const { map } = this.#dependencies;
     const member = members[0] as MemberIndex;
-    const sinceMs = Math.max(sentMs, this.#awakeSinceMs);
-    const unansweredMs = map.gossip.detector.recordWait(member, sinceMs, nowMs);
+    const unansweredMs = map.gossip.detector.recordWait(member, sentMs, nowMs, this.#stalls);
     const isDown = !map.isAlive(member) && nowMs - sentMs >= FAREWELL_MS;
     if (isDown || map.isSilent(member)) this.#reportAllLost(id, members);
     else if (unansweredMs >= PROBE_MS && nowMs - (this.#probedMs[member] ?? 0) >= PROBE_MS) {
