@@ -80,9 +80,10 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
     noteTraffic(into.length);
     const { direct, pageCache, queue } = this.#reads;
     if (pageCache !== undefined && !direct.isBlocking) {
-      // An attempt that fails starts a read from the device, so it needs room in the queue.
-      if (into.length > SYNC_READ_BYTES_MAX || queue.isFull) return undefined;
+      if (into.length > SYNC_READ_BYTES_MAX) return undefined;
       const length = Math.max(0, Math.min(into.length, this.#size - offset));
+      // An attempt that fails starts a read from the device, so it needs room in the queue.
+      if (queue.isFull && !this.isCached(offset, length)) return undefined;
       const target = length === into.length ? into : into.subarray(0, length);
       return this.readCached(target, offset) ? length : undefined;
     }
@@ -105,6 +106,10 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
 
   readLater(offset: number, length: number, listener: ReadListener): void {
     this.#reads.queue.add(this, offset, length, listener);
+  }
+
+  isCached(offset: number, length: number): boolean {
+    return this.#reads.pageCache?.has(this.#handle.fd, offset, length) ?? false;
   }
 
   readCached(into: Buffer, offset: number): boolean {

@@ -21,4 +21,9 @@ test('cached bytes are read, and a short or failed read is declined', async (t) 
   equal(pageCache.read(file.fd, memory, 2), false);
   equal(pageCache.read(-1, memory, 0), false);
   equal(pageCache.supports(-1), false);
+  // A hole has no pages until it is read.
+  await file.truncate(1 << 20);
+  equal(pageCache.has(file.fd, 1 << 19, 3), false);
+  equal(pageCache.has(file.fd, 2, 1 << 19), false);
+  equal(pageCache.has(-1, 2, 3), false);
 });

@@ -1,8 +1,9 @@
 // Reads from the operating system's page cache without waiting for the device. Node.js has no such
-// call, so two functions of Linux's C library are called through node:ffi: preadv2() with
-// RWF_NOWAIT, and posix_fadvise(). Where they are unavailable, the disk has to guess whether a read
-// will wait (DirectReads in node-disk-file.ts).
+// call, so functions of Linux are called through node:ffi: preadv2() with RWF_NOWAIT,
+// posix_fadvise() and cachestat(). Where the first two are unavailable, the disk has to guess
+// whether a read will wait (DirectReads in node-disk-file.ts).
 
+import { readFileSync } from 'node:fs';
 import { isMainThread } from 'node:worker_threads';
 
 export interface PageCache {
@@ -13,17 +14,26 @@ export interface PageCache {
   read(fd: number, into: Buffer, offset: number): boolean;
   /** Starts to read the bytes from the device into the page cache, without waiting for them. */
   prefetch(fd: number, offset: number, length: number): void;
+  /**
+   * Whether the bytes are in the page cache or on their way, so that read() starts no read from the
+   * device. Always false before Linux 6.5.
+   */
+  has(fd: number, offset: number, length: number): boolean;
   /** Whether the file system of the file supports read(). */
   supports(fd: number): boolean;
 }
 
 const RWF_NOWAIT = 8;
 const POSIX_FADV_WILLNEED = 3;
+/** The C library has no function for this system call. */
+const SYS_CACHESTAT = 451n;
 /** An offset after the end of any file, where a supported read returns 0 bytes and no error. */
 const BEYOND_END = 2 ** 48;
 const FUNCTIONS = {
   preadv2: { arguments: ['int32', 'pointer', 'int32', 'int64', 'int32'], return: 'int64' },
   posix_fadvise: { arguments: ['int32', 'int64', 'int64', 'int32'], return: 'int32' },
+  syscall: { arguments: ['int64', 'int64', 'pointer', 'pointer', 'int64'], return: 'int64' },
+  getpagesize: { arguments: [], return: 'int32' },
 } as const;
 
 let opened: { readonly pageCache: PageCache | undefined } | undefined;
@@ -51,7 +61,20 @@ function bindFunctions(): PageCache | undefined {
     };
     // The interface of node:ffi may change, so a call with a known result must work.
     if (read(-1, Buffer.allocUnsafeSlow(1), 0) !== -1) return undefined;
+    /** The offset and the length of a range, and five counts of its pages: the cached ones first. */
+    const status = new BigUint64Array(new ArrayBuffer(56));
+    const rangeAddress = ffi.getRawPointer(status.buffer);
+    const pageBytes = Number(functions.getpagesize());
+    const has = (fd: number, offset: number, length: number) => {
+      status[0] = BigInt(offset);
+      status[1] = BigInt(length);
+      const countsAddress = rangeAddress + 16n;
+      const result = functions.syscall(SYS_CACHESTAT, BigInt(fd), rangeAddress, countsAddress, 0n);
+      const pages = Math.ceil((offset + length) / pageBytes) - Math.floor(offset / pageBytes);
+      return Number(result) === 0 && Number(status[2]) >= pages;
+    };
     return {
+      has: mayBeKilledForNewCalls() ? () => false : has,
       read: (fd, into, offset) => read(fd, into, offset) === into.length,
       prefetch(fd, offset, length) {
         functions.posix_fadvise(fd, BigInt(offset), BigInt(length), POSIX_FADV_WILLNEED);
@@ -61,6 +84,16 @@ function bindFunctions(): PageCache | undefined {
   } catch {
     // The C library has no preadv2(), or Node.js forbids or does not understand the calls.
     return undefined;
+  }
+}
+
+/** Unlike the filters of container runtimes, SystemCallFilter= of systemd kills by default. */
+function mayBeKilledForNewCalls(): boolean {
+  if (process.env.INVOCATION_ID === undefined) return false;
+  try {
+    return !/^Seccomp:\s+0$/m.test(readFileSync('/proc/self/status', 'latin1'));
+  } catch {
+    return true;
   }
 }
 

@@ -14,6 +14,10 @@ class ManualDevice implements QueuedFile {
     this.prefetched.push(offset);
   }
 
+  isCached(offset: number): boolean {
+    return this.#cached.has(offset);
+  }
+
   readCached(into: Buffer, offset: number): boolean {
     if (this.#cached.has(offset)) into[0] = offset;
     return this.#cached.has(offset);
@@ -62,6 +66,16 @@ test('the reads of a tick share a pool call, and a bounded number is in flight',
   }
   for (const offset of offsets) equal(device.results.get(offset), offset);
   equal(queue.isFull, false);
+});
+
+test('a read from the page cache does not wait for room in flight', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const [device, queue] = [new ManualDevice(), new ReadQueue(true)];
+  const cached = 2 * IN_FLIGHT_MAX;
+  device.complete([cached]);
+  device.request(queue, 3 * IN_FLIGHT_MAX);
+  await nextTick();
+  deepEqual([[...device.results.keys()], device.prefetched.length], [[cached], IN_FLIGHT_MAX]);
 });
 
 test('a slow read delays no other read, and a failed read reports its error', async () => {

@@ -8,6 +8,7 @@
 // Only the oldest read is passed to the thread pool. Its completion wakes the event loop, which
 // then collects every read that has arrived meanwhile. So many reads share one call of the pool,
 // and the pool stays free for the commit log. A timer collects them if the oldest read is slow.
+// A read whose bytes are in the page cache needs no room, and is collected at the end of the tick.
 //
 // Without access to the page cache, every read uses the thread pool.
 
@@ -17,6 +18,8 @@ import type { ReadListener } from './host.ts';
 export interface QueuedFile {
   /** Starts to fetch the bytes into the page cache. */
   prefetch(offset: number, length: number): void;
+  /** Whether the bytes need no further read from the device. May wrongly return false. */
+  isCached(offset: number, length: number): boolean;
   /** Fills `into` if all of its bytes are in the page cache. */
   readCached(into: Buffer, offset: number): boolean;
   /** Reads on the thread pool. */
@@ -64,6 +67,7 @@ export class ReadQueue {
   add(file: QueuedFile, offset: number, length: number, listener: ReadListener): void {
     const read = { file, offset, length, listener };
     if (this.#hasPageCache && !this.isFull && this.#queued.length === 0) this.#start(read);
+    else if (this.#hasPageCache && file.isCached(offset, length)) this.#started.add(read);
     else this.#queued.push(read);
     if (this.#isTickEndAwaited) return;
     this.#isTickEndAwaited = true;
