@@ -83,6 +83,18 @@ const EXECUTION: readonly Mutant[] = [
     becomes: '',
   },
   {
+    name: 'a leader takes a copy that no replica can read for a missing key',
+    file: BATCH,
+    text: 'reads.hasUnreadable && !checked.hasTrustedMember',
+    becomes: 'false',
+  },
+  {
+    name: 'a leader does not notice that a read which it went on without hangs',
+    file: EXECUTOR,
+    text: 'isBatchStuck ||= this.#slowReads.waitingSinceMs < limitMs;',
+    becomes: '',
+  },
+  {
     name: 'a leader whose disk hangs goes on leading',
     file: EXECUTOR,
     text: 'this.#stepDownIfHung();',

@@ -4,7 +4,10 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
+import { ByteSpan } from '../../src/base/bytes.ts';
+import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { Node } from '../../src/node/node.ts';
+import { SimDisk } from '../world/sim-disk.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { ReplyError, type Word } from './redis-client.ts';
 import { RedisCluster } from './redis-cluster.ts';
@@ -58,6 +61,28 @@ class ColdCluster {
 
   disk(name: string) {
     return this.world.node(name).directory;
+  }
+
+  /** Flips a bit of the text in the tables and value files of the node. */
+  damage(name: string, text: string): void {
+    const disk = this.disk(name);
+    const files = disk.names().filter((file) => {
+      return /^(table|values)/.test(file) && disk.bytesOf(file)?.includes(text.slice(20, 60));
+    });
+    ok(files.length > 0, 'the text is on disk');
+    for (const file of files) {
+      disk.flipBit(file, (disk.bytesOf(file) as Buffer).indexOf(text.slice(20, 60)));
+    }
+  }
+
+  /** Empties the caches of the node. */
+  async restart(name: string): Promise<void> {
+    this.cluster.crash(name);
+    await this.world.settle(this.cluster.start(name));
+  }
+
+  logOf(name: string) {
+    return (this.cluster.node(name) as Node).metrics().log;
   }
 
   /** Sends the commands, and returns their replies and what they cost the whole cluster. */
@@ -177,11 +202,7 @@ test('a damaged block is never a missing key', async () => {
   const keys = keysOf('key', 4);
   await cold.write('n1', keys, BLOCK_BYTES);
   await cold.evict('n1', 0);
-  const disk = cold.disk('n1');
-  for (const name of disk.names().filter((each) => each.startsWith('table'))) {
-    const offset = disk.bytesOf(name)?.indexOf(valueFor('key:2', BLOCK_BYTES)) ?? -1;
-    if (offset >= 0) disk.flipBit(name, offset + 20);
-  }
+  cold.damage('n1', valueFor('key:2', BLOCK_BYTES));
   const replies = await cold.send('n1', getsOf(keys));
   const [damaged = ''] = replies.splice(2, 1);
   match(damaged, /\[NO_ANSWER\]$/);
@@ -189,4 +210,123 @@ test('a damaged block is never a missing key', async () => {
     replies,
     ['key:0', 'key:1', 'key:3'].map((key) => valueFor(key, BLOCK_BYTES)),
   );
+});
+
+test('a leader never takes a damaged block for a missing key or page', async () => {
+  const cold = await ColdCluster.start(1);
+  await cold.write('n1', ['string'], BLOCK_BYTES);
+  const fields = keysOf('field', 40);
+  await cold.send('n1', [
+    ['HSET', 'hash', ...fields.flatMap((each) => [each, valueFor(each, 200)])],
+  ]);
+  await cold.evict('n1', 0);
+  cold.damage('n1', valueFor('string', BLOCK_BYTES));
+  cold.damage('n1', valueFor('field:7', 200));
+  await cold.restart('n1');
+  for (const command of ['SETNX string x', 'APPEND string x', 'HSETNX hash field:7 x']) {
+    const [reply = ''] = await cold.send('n1', [command.split(' ')]);
+    match(reply, /\[NOT_ENOUGH_REPLICAS\]$/, command);
+  }
+  const pipeline = ['INCR a', 'APPEND string x', 'INCR b'].map((command) => command.split(' '));
+  const [before, , after] = await cold.send('n1', pipeline);
+  deepEqual([before, after], ['1', '1'], 'the other commands of the batch are executed');
+});
+
+test('a leader gets a damaged key from its followers', async () => {
+  const cold = await ColdCluster.start(3);
+  await cold.write('n1', ['string'], BLOCK_BYTES);
+  await cold.write('n1', ['large'], LARGE_BYTES);
+  await cold.send('n1', [['INCR', 'elected']]);
+  await cold.evict('n1', 0);
+  cold.damage('n1', valueFor('string', BLOCK_BYTES));
+  cold.damage('n1', valueFor('large', LARGE_BYTES));
+  const appends = ['string', 'large'].map((key) => ['APPEND', key, 'x']);
+  deepEqual(await cold.send('n1', appends), [`${BLOCK_BYTES + 1}`, `${LARGE_BYTES + 1}`]);
+  equal(cold.logOf('n1').commands, 3, 'the damaged node has led');
+});
+
+test('a leader loads the keys of a batch together, and runs it twice', async () => {
+  const cold = await ColdCluster.start(1);
+  const keys = keysOf('key', 80);
+  await cold.write('n1', keys, BLOCK_BYTES);
+  await cold.evict('n1', 0);
+  const rerunsBefore = cold.logOf('n1').reruns.disk;
+  const appends = keys.map((key) => ['APPEND', key, 'x']);
+  const { replies } = await cold.measure('n1', [['MULTI'], ...appends, ['EXEC']]);
+  deepEqual(replies.slice(-keys.length), Array(keys.length).fill(`${BLOCK_BYTES + 1}`));
+  equal(cold.logOf('n1').reruns.disk - rerunsBefore, 1);
+});
+
+for (const [kind, bytes] of [
+  ['block', BLOCK_BYTES],
+  ['value', LARGE_BYTES],
+] as const) {
+  test(`a leader's slow read of a ${kind} delays only the clients that need it`, async () => {
+    const cold = await ColdCluster.start(3);
+    const { cluster, world } = cold;
+    await cold.write('n1', ['slow', 'fast'], bytes);
+    await cold.send('n1', [['INCR', 'elected']]);
+    await cold.evict('n1', 0);
+    const disk = cold.disk('n1');
+    const order: string[] = [];
+    const send = (...commands: string[]) => {
+      // The commands of all clients reach the leader in the same messages.
+      const client = cluster.connect('n2');
+      for (const command of commands) {
+        client.request(command.split(' '), (reply) => order.push(`${command}: ${reply}`));
+      }
+    };
+    const file = kind === 'block' ? 'table' : 'values';
+    const readsBefore = disk.readsOf(file);
+    // Only the read of the value is slow if its block is cached.
+    const key = new ByteSpan();
+    key.pointAt(Buffer.from('slow'));
+    if (kind === 'value') cluster.node('n1')?.plain.prefetch(0 as KeyspaceNumber, key);
+    await world.runFor(10);
+    disk.setPace({ readMs: 500 });
+    send('APPEND slow a', 'INCR count', 'APPEND slow b');
+    send('INCR count');
+    await world.runUntil(() => disk.readsOf(file) > readsBefore);
+    disk.setPace({ readMs: 0.1 });
+    await world.runUntil(() => order.length === 1);
+    send('APPEND fast a');
+    await world.runUntil(() => order.length === 5);
+    deepEqual(order, [
+      'INCR count: 1',
+      `APPEND fast a: ${bytes + 1}`,
+      `APPEND slow a: ${bytes + 1}`,
+      'INCR count: 2',
+      `APPEND slow b: ${bytes + 2}`,
+    ]);
+  });
+}
+
+test('a command ends although each of its reads is slow, and no cache keeps its value', async () => {
+  const cold = await ColdCluster.start(1);
+  await cold.write('n1', ['large'], LARGE_BYTES);
+  await cold.evict('n1', 0);
+  cold.disk('n1').setPace({ readMs: 100 });
+  deepEqual(await cold.send('n1', [['APPEND', 'large', 'x']]), [`${LARGE_BYTES + 1}`]);
+});
+
+test('commands on many cold pages do not block the event loop', async (t) => {
+  const cold = await ColdCluster.start(1);
+  const members = keysOf('member', 400).map((name) => valueFor(name, 100));
+  for (const key of ['read', 'popped']) {
+    await cold.send('n1', [['ZADD', key, ...members.flatMap((member, at) => [at, member])]]);
+  }
+  await cold.evict('n1', 0);
+  await cold.restart('n1');
+  const blocking = t.mock.method(SimDisk.prototype, 'blocking');
+  const scores = members.slice(0, 100).map((member) => ['ZSCORE', 'read', member]);
+  const read = await cold.send('n1', [['MULTI'], ...scores, ['EXEC']]);
+  deepEqual(read.slice(-100), Object.keys(scores));
+  ok(cold.logOf('n1').reruns.disk <= 4, 'the commands of a transaction load their pages together');
+  // Each pop finds out which pages it needs only after the pop before it.
+  const popped = await cold.send('n1', Array(100).fill(['ZPOPMIN', 'popped']));
+  deepEqual(
+    popped,
+    members.slice(0, 100).flatMap((member, at) => [member, `${at}`]),
+  );
+  equal(blocking.mock.callCount(), 0);
 });

@@ -204,6 +204,10 @@ class LeaderRun implements TransactionKeys {
     });
   }
 
+  get isIncomplete(): boolean {
+    return this.#execution.isIncomplete;
+  }
+
   nowMs(): number {
     return this.#execution.nowMs;
   }

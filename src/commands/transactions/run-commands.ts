@@ -133,7 +133,7 @@ function undoIfAborted(
  */
 function runMulti(scope: TransactionScope, commands: Buffer) {
   const { environment } = scope;
-  const { journal, replySize } = scope.transaction;
+  const { journal, keys, replySize } = scope.transaction;
   const replies: Reply[] = [];
   const collect = (reply: Reply) => void replies.push(replySize.keep(reply));
   const ran = new TimeSlices(environment.clock).forEach(readCommands(commands), (args) => {
@@ -150,6 +150,8 @@ function runMulti(scope: TransactionScope, commands: Buffer) {
     return thenOrNow(
       runQueued(() => runJournaled(queued), replySize),
       (reply) => {
+        // The run will be repeated. It goes on, so that all commands load their pages together.
+        if (keys.isIncomplete) return collect(null);
         // A script may return any error; its own failures throw ScriptAborted.
         if (hasErrorCode(reply) && !isScript(command)) throw new TransactionAborted(reply);
         collect(reply);

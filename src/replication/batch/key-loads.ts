@@ -14,34 +14,56 @@ type LoadContext = Pick<ReplicationContext, 'clock' | 'engine'>;
 export class KeyLoads {
   readonly #context: LoadContext;
   #pendingCount = 0;
-  #onAllLoaded: (() => void) | undefined;
+  /** The functions that end the calls of whenLoaded(). */
+  readonly #waiting = new Set<() => void>();
 
   constructor(context: LoadContext) {
     this.#context = context;
   }
 
-  /** Starts to load the key. Returns false if there is nothing to wait for; see Engine.load(). */
-  add(key: KeySpan): boolean {
-    const isLoading = this.#context.engine.load(key, this.#onLoaded);
+  get isPending(): boolean {
+    return this.#pendingCount > 0;
+  }
+
+  /**
+   * Starts to load the key. Returns false if there is nothing to wait for; see Engine.load().
+   * `onLoaded` may add further keys or work, for which whenLoaded() then waits too.
+   */
+  add(key: KeySpan, onLoaded?: () => void): boolean {
+    const listener = onLoaded === undefined ? this.#endOne : () => this.#endAfter(onLoaded);
+    const isLoading = this.#context.engine.load(key, listener);
     if (isLoading) this.#pendingCount += 1;
     return isLoading;
   }
 
-  /** Resolves when all keys are loaded, or after DISK_SLOW_MS. Call it once, after add(). */
-  whenLoaded(): Promise<void> {
+  /** Like add(), for other work, such as the read of a large value. It must not reject. */
+  addWork<Result>(work: Promise<Result>, onDone: (result: Result) => void): void {
+    this.#pendingCount += 1;
+    void work.then((result) => this.#endAfter(() => onDone(result)));
+  }
+
+  /** Resolves when all keys are loaded, or after `limitMs`. */
+  whenLoaded(limitMs = DISK_SLOW_MS): Promise<void> {
     if (this.#pendingCount === 0) return Promise.resolve();
     return new Promise((resolve) => {
-      const timer = this.#context.clock.after(DISK_SLOW_MS, resolve);
-      this.#onAllLoaded = () => {
+      const end = () => {
+        this.#waiting.delete(end);
         timer.cancel();
         resolve();
       };
+      const timer = this.#context.clock.after(limitMs, end);
+      this.#waiting.add(end);
     });
   }
 
-  readonly #onLoaded = (): void => {
+  #endAfter(listener: () => void): void {
+    listener();
+    this.#endOne();
+  }
+
+  readonly #endOne = (): void => {
     this.#pendingCount -= 1;
-    if (this.#pendingCount === 0) this.#onAllLoaded?.();
+    if (this.#pendingCount === 0) for (const end of this.#waiting) end();
   };
 }
 

@@ -22,17 +22,14 @@ import type { KeyAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import { type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
 import { isPage, type PageAt, pageAt, pageKey } from '../../protocol/page-keys.ts';
-import type { Stored } from '../../storage/engine-key.ts';
 import type { LeaderPages } from '../pages/page-cache.ts';
 import type { MergedValues } from '../quorum/merged-values.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { readCopy } from './check.ts';
+import { BatchLoads, type Copy, type SlowReads } from './batch-loads.ts';
 import { writeItem } from './items.ts';
 
 /** A part of a check takes no further key once it has this size. */
 const PART_BYTES = 1024 * 1024;
-/** Limits of the disk reads that one batch has in progress. */
-const READS_AT_ONCE = 64;
 
 /** A key with the object that a batch has written. */
 export interface Written {
@@ -68,6 +65,11 @@ export interface KeyRead {
   merged: MergedValues | undefined;
 }
 
+interface LocalRead extends KeyRead {
+  /** The overlay when the read began. An entry may leave it while an older copy is being read. */
+  readonly overlay: Overlay;
+}
+
 export function nameOfKey(key: Buffer): string {
   return key.toString('latin1');
 }
@@ -96,6 +98,8 @@ interface ReadSetting {
   readonly keyspace: Keyspace;
   readonly term: number;
   readonly pages: LeaderPages;
+  /** See LoadOptions. */
+  readonly slowReads: SlowReads | undefined;
 }
 
 export class BatchReads {
@@ -105,13 +109,13 @@ export class BatchReads {
   highestPosition = 0;
   /** Whether the local copies of all keys count (raft/majority.ts). */
   isTrusted = true;
+  /** Whether a local copy could not be read. It stands as a missing key until the check. */
+  hasUnreadable = false;
   /** The local write that must be durable before anybody learns what the batch has read. */
   sequence = 0;
   bytes = 0;
   /** The latest expiry time that had already passed when its key was read. */
   passedExpiryMs = 0;
-  /** The monotonic time since which the batch has waited for the disk without progress. */
-  waitingSinceMs = Number.POSITIVE_INFINITY;
   readonly heads = new HeadCache();
   readonly #context: ReplicationContext;
   readonly #keyspace: Keyspace;
@@ -122,14 +126,14 @@ export class BatchReads {
   /** Making and hashing a name costs more than the rest of an access to a page. */
   readonly #pageNames = new Map<CollectionId, PageNames>();
   #unchecked: KeyRead[] = [];
-  /** Work that must finish before the batch runs again. */
-  #fetches: (() => Promise<unknown>)[] = [];
-  #inProgress: Promise<unknown>[] = [];
+  readonly #loads: BatchLoads<LocalRead>;
+  /** The monotonic time since which the batch has waited in waitForDisk(). */
+  #syncingSinceMs = Number.POSITIVE_INFINITY;
 
   /** `overlay` returns the present overlay, because a large transaction outlasts other batches. */
   constructor(
     context: ReplicationContext,
-    { keyspace, term, pages }: ReadSetting,
+    { keyspace, term, pages, slowReads }: ReadSetting,
     overlay: () => Overlay,
   ) {
     this.#context = context;
@@ -137,6 +141,18 @@ export class BatchReads {
     this.#term = term;
     this.#pages = pages;
     this.#overlay = overlay;
+    // A key that is dropped is read again if the next run needs it.
+    const onDropped = ({ name }: LocalRead) => void this.#keys.delete(name);
+    const onCopy = (read: LocalRead, copy: Copy) => {
+      if (this.bytes <= commandLimits().heldBytesMax) this.#complete(read, copy);
+      else onDropped(read);
+    };
+    this.#loads = new BatchLoads(context, { slowReads, onCopy, onDropped });
+  }
+
+  /** The monotonic time since which the batch has waited for the disk without progress. */
+  get waitingSinceMs(): number {
+    return Math.min(this.#loads.waitingSinceMs, this.#syncingSinceMs);
   }
 
   get hasUnchecked(): boolean {
@@ -144,7 +160,7 @@ export class BatchReads {
   }
 
   get isFetching(): boolean {
-    return this.#inProgress.length > 0;
+    return this.#loads.isPending;
   }
 
   /** No key has the name of a page, because its first character is not a byte. */
@@ -161,20 +177,11 @@ export class BatchReads {
     const known = this.#keys.get(name);
     if (known !== undefined) return known;
     const at = { keyspace: this.#keyspace.number, slot, key: Buffer.from(key) };
-    const read: KeyRead = { at, name, object: undefined, bytes: 0, merged: undefined };
-    this.#keys.set(name, read);
-    // An entry may be applied, and leave the overlay, while an older copy is read from disk.
     const overlay = this.#overlay();
-    if (this.#inProgress.length >= READS_AT_ONCE && !this.isBlocking) {
-      this.#fetches.push(async () => {
-        this.#completeLater(read, await readCopy(this.#context, at), overlay);
-      });
-      return read;
-    }
-    const stored = readCopy(this.#context, at, this.isBlocking);
-    if (stored instanceof Promise)
-      this.waitFor(stored.then((each) => this.#completeLater(read, each, overlay)));
-    else this.#complete(read, stored, overlay);
+    const read: LocalRead = { at, name, object: undefined, bytes: 0, merged: undefined, overlay };
+    this.#keys.set(name, read);
+    const copy = this.isBlocking ? this.#loads.readBlocking(read) : this.#loads.read(read);
+    if (copy !== 'loading') this.#complete(read, copy);
     return read;
   }
 
@@ -209,42 +216,32 @@ export class BatchReads {
 
   /** Makes load() wait for the promise, which must not reject. */
   waitFor(work: Promise<unknown>): void {
-    this.#inProgress.push(work);
+    this.#loads.waitFor(work);
   }
 
   async waitForDisk<Result>(work: Promise<Result>): Promise<Result> {
-    this.waitingSinceMs = this.#context.clock.monotonicMs();
+    this.#syncingSinceMs = this.#context.clock.monotonicMs();
     const result = await work;
-    this.waitingSinceMs = Number.POSITIVE_INFINITY;
+    this.#syncingSinceMs = Number.POSITIVE_INFINITY;
     return result;
   }
 
-  /** Resolves when all keys have their objects, or the objects have grown beyond `bytesMax`. */
-  async load(bytesMax: number): Promise<void> {
-    let next = 0;
-    while (this.#inProgress.length > 0) {
-      await this.waitForDisk(Promise.all(this.#inProgress));
-      const more = this.bytes > bytesMax ? [] : this.#fetches.slice(next, (next += READS_AT_ONCE));
-      this.#inProgress = more.map((start) => start());
-    }
-    this.#fetches = [];
-    // The keys that were left out are read again if the next run needs them.
-    if (this.bytes <= bytesMax) return;
-    for (const { name, object } of this.#keys.values()) if (!object) this.#keys.delete(name);
+  /**
+   * Resolves when each key has its object or has been forgotten, because its read is slow or the
+   * objects have grown beyond `bytesMax`.
+   */
+  load(bytesMax: number): Promise<void> {
+    return this.#loads.finish(() => this.bytes <= bytesMax);
   }
 
-  /** Drops a copy that arrives beyond the limit on reads. load() then leaves out its key. */
-  #completeLater(read: KeyRead, found: Stored | undefined | 'unreadable', overlay: Overlay): void {
-    if (this.bytes <= commandLimits().heldBytesMax) this.#complete(read, found, overlay);
-  }
-
-  #complete(read: KeyRead, found: Stored | undefined | 'unreadable', overlay: Overlay): void {
+  #complete(read: LocalRead, found: Copy): void {
     const { rebuild, replica } = this.#context;
-    const { at, name } = read;
+    const { at, name, overlay } = read;
     const stored = found === 'unreadable' ? undefined : found;
     let object = found === 'unreadable' ? EMPTY_OBJECT : replica.objectOf(at, stored?.value);
     const isTrusted = found !== 'unreadable' && !rebuild.isRebuilding(at);
     this.isTrusted &&= isTrusted;
+    this.hasUnreadable ||= found === 'unreadable';
     const isPlain = object.siblings.some(({ dot }) => dot.actor !== LOG);
     if (isPlain) this.sequence = Math.max(this.sequence, stored?.sequence ?? 0);
     read.bytes = stored?.value.length ?? 0;

@@ -9,6 +9,7 @@
 //
 // A proposal that takes too long, or needs a locked key, is undone and leaves the batch
 // (large-transactions.ts). A large transaction then runs as the only proposal of another batch.
+// A proposal that needs a slow read of the disk is undone and refused (batch-loads.ts).
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -33,6 +34,7 @@ import { countAlive } from '../quorum/located-key.ts';
 import { coverageOf } from '../quorum/read-coverage.ts';
 import type { ReadCoverage } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import type { SlowReads } from './batch-loads.ts';
 import { BatchReads, nameOfKey, type Overlay, type Written } from './batch-reads.ts';
 import type { Checker, CheckFailure } from './check.ts';
 import type { Driver } from './driver.ts';
@@ -55,10 +57,17 @@ import { type CollectionIds, type EncodedWrites, WriteSet } from './write-set.ts
 const BATCH_BYTES = 1024 * 1024;
 const BATCH_READ_BYTES = 16 * 1024 * 1024;
 /**
- * A run discovers only the next page on each path, so a command that visits many pages would run
- * once for each of them. After this many runs, the batch waits for the disk instead.
+ * A run discovers only the next page on each path. The paths of the largest sorted set take fewer
+ * runs than this, so the commands of a batch that needs more depend on each other, as pops do. Each
+ * further run leaves half of them to the next batch.
  */
-const RUNS_BEFORE_BLOCKING = 8;
+const RUNS_BEFORE_HALVING = 16;
+/**
+ * One command whose reads depend on each other would run once for each of them, in quadratic time,
+ * because its handler cannot pause. After this many runs it is alone in its batch, and waits for
+ * the device on the event loop instead. The runs of a large transaction cost more.
+ */
+const RUNS_BEFORE_BLOCKING = { inBatch: 32, apart: 1 };
 /**
  * Transactions pause for the node's other work every few milliseconds. A batch goes on for this
  * long nevertheless, because each batch costs a check and a commit. All its commands see the same
@@ -100,6 +109,7 @@ export interface BatchSetting {
   readonly large: LargeTransactions;
   readonly overlay: () => Overlay;
   readonly pages: LeaderPages;
+  readonly slowReads: SlowReads;
   readonly diskFull: KvorumError | undefined;
   readonly waiters: Waiters;
   /** Set for the batch of a large transaction. */
@@ -136,8 +146,9 @@ export interface CheckedBatch {
 /**
  * `outranked`: the data or a barrier requires positions above `Batch.requiredPosition`.
  * `interrupted`: the proposals that remain in the batch must run in another batch.
+ * `unreadable`: a local copy could not be read, and no other member can stand in for it.
  */
-export type BatchEnd = 'logged' | 'outranked' | 'interrupted' | CheckFailure;
+export type BatchEnd = 'logged' | 'outranked' | 'interrupted' | 'unreadable' | CheckFailure;
 
 export class Batch {
   /** The proposals of the batch, and the proposals that it has left for the next batch. */
@@ -167,6 +178,8 @@ export class Batch {
   #isConfirmed = false;
   /** Whether a transaction has been abandoned, and may still be using the write set. */
   #isInterrupted = false;
+  /** Whether the running proposal is refused if it needs a slow read. Otherwise the batch waits. */
+  #mayRefuse = false;
 
   constructor(
     dependencies: BatchDependencies,
@@ -184,7 +197,9 @@ export class Batch {
       group.id.keyspace,
       first && 'slot' in first ? first.slot : undefined,
     );
-    this.#reads = new BatchReads(context, { keyspace: this.#keyspace, term, pages }, overlay);
+    const slowReads = setting.apart === undefined ? setting.slowReads : undefined;
+    const readSetting = { keyspace: this.#keyspace, term, pages, slowReads };
+    this.#reads = new BatchReads(context, readSetting, overlay);
     this.#checkedBy = [view.nodeId(view.self)];
     this.#need = this.#readNeed();
     this.#transactionSetting = {
@@ -202,7 +217,8 @@ export class Batch {
     const { reruns } = this.#dependencies.counters;
     const reads = this.#reads;
     for (let runs = 1; ; runs++) {
-      reads.isBlocking ||= runs > (apart === undefined ? RUNS_BEFORE_BLOCKING : 1);
+      if (runs > RUNS_BEFORE_HALVING) this.#halve();
+      reads.isBlocking ||= runs > RUNS_BEFORE_BLOCKING[apart === undefined ? 'inBatch' : 'apart'];
       if (group.leadership?.term !== term) return 'unconfirmed';
       if (apart !== undefined && this.proposals.length === 0) return 'interrupted';
       const writeSet = this.#newWriteSet();
@@ -222,6 +238,7 @@ export class Batch {
         const parts = reads.takeUnchecked();
         const checked = await checker.run({ parts, isTrusted: reads.isTrusted, need: this.#need });
         if (typeof checked === 'string') return checked;
+        if (reads.hasUnreadable && !checked.hasTrustedMember) return 'unreadable';
         this.#noteChecked(checked.members);
         const hasChanged = reads.learn(checked.newer);
         if (this.#isOutranked()) return 'outranked';
@@ -259,6 +276,13 @@ export class Batch {
   noteLogged(): void {
     for (const slot of this.#slots) this.#setting.cleanSlots.add(slot);
     if (this.#setting.apart !== undefined) this.#reads.release();
+  }
+
+  /** Leaves the later half of the proposals to the next batch. */
+  #halve(): void {
+    const kept = Math.ceil(this.proposals.length / 2);
+    this.left = [...this.proposals.slice(kept), ...this.left];
+    this.proposals = this.proposals.slice(0, kept);
   }
 
   /**
@@ -324,6 +348,10 @@ export class Batch {
     return this.proposals[0]?.isDone === false && large.locks.acquire(apart.locks, name);
   };
 
+  readonly #isSlow = (name: string): boolean => {
+    return this.#mayRefuse && this.#setting.slowReads.isPending(name);
+  };
+
   #newWriteSet(): WriteSet {
     const { context, merger } = this.#dependencies;
     const { apart, diskFull, freezes, group, ids } = this.#setting;
@@ -342,11 +370,13 @@ export class Batch {
       isApart: apart !== undefined,
       ids,
       claim: this.#claim,
+      isSlow: this.#isSlow,
       coverage: this.#coverage(),
       readReceipt: { fallbacks: [], durability, epoch, nodes: this.#checkedBy },
       writeReceipt: { fallbacks: [], durability, epoch, nodes: this.appliedBy, settled },
     });
     this.#slots = new Set();
+    this.#mayRefuse = false;
     for (const slot of this.#intents) {
       if (!this.#mayExecuteIn(slot)) continue;
       this.#slots.add(slot);
@@ -379,8 +409,9 @@ export class Batch {
     const { proposals } = this;
     const { waiters } = this.#setting;
     const wakeups = new Wakeups(waiters);
+    const isApart = this.#setting.apart !== undefined;
     // The blocked commands of a large transaction's keys are served when its locks are released.
-    const hasWaiters = () => waiters.size > 0 && this.#setting.apart === undefined;
+    const hasWaiters = () => waiters.size > 0 && !isApart;
     const taken: Proposal[] = [];
     let next = 0;
     const { clock } = this.#dependencies.context;
@@ -414,6 +445,8 @@ export class Batch {
         if (waiter === undefined) taken.push(proposal);
         if (wait !== undefined) continue;
         writeSet.beginCommand();
+        // A refusal would cost a waiter its place, and a deferred proposal its additional time.
+        this.#mayRefuse = waiter === undefined && proposal.deferral !== 'done' && !isApart;
         const running = declined.has(proposal.queue)
           ? SKIPPED
           : this.#runProposal(writeSet, proposal);
@@ -474,8 +507,12 @@ export class Batch {
   #postpone(writeSet: WriteSet, proposal: Proposal): boolean {
     const { apart, large } = this.#setting;
     const wait = waitOf(proposal);
-    const obstacle = this.#isInterrupted ? 'large' : (writeSet.obstacle as Obstacle);
+    const obstacle = this.#isInterrupted ? 'large' : (writeSet.obstacle as Obstacle | 'slow');
     writeSet.undoTo(0);
+    if (obstacle === 'slow') {
+      proposal.refuse();
+      return true;
+    }
     if (wait !== undefined) {
       large.serveLater(wait.keys.map(({ key }) => nameOfKey(key)));
       return false;

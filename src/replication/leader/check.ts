@@ -47,6 +47,8 @@ export interface Checked {
   readonly members: readonly MemberIndex[];
   /** Objects with writes that the leader has not seen, in the format of batch-items.ts. */
   readonly newer: readonly Buffer[];
+  /** Whether any member vouches for its copies. A majority need not (raft/majority.ts). */
+  readonly hasTrustedMember: boolean;
 }
 
 /**
@@ -81,10 +83,13 @@ export class Checker {
     const { clock, view } = this.#context;
     const responses = new Map([[view.self, isTrusted && this.#group.isTrusted]]);
     const isEnough = () => this.#group.isMajority(responses) && this.#meets(need, responses);
-    if (isEnough()) return { members: [view.self], newer: [] };
+    const newer: Buffer[] = [];
+    const checkedBy = (members: readonly MemberIndex[]): Checked => {
+      return { members, newer, hasTrustedMember: [...responses.values()].includes(true) };
+    };
+    if (isEnough()) return checkedBy([view.self]);
     const unasked = new Set(localFirst(view, this.#group.liveOthers()));
     const { promise, resolve } = Promise.withResolvers<Checked | CheckFailure>();
-    const newer: Buffer[] = [];
     let [pending, isOver] = [0, false];
     const ask = (members: Iterable<MemberIndex>) => {
       for (const member of members) {
@@ -108,7 +113,7 @@ export class Checker {
       isOver = true;
       timer.cancel();
       this.#preferred = members ?? [];
-      resolve(members === undefined ? this.#failureOf(responses) : { members, newer });
+      resolve(members === undefined ? this.#failureOf(responses) : checkedBy(members));
     };
     ask(this.#preferred);
     decide();

@@ -36,6 +36,7 @@ import {
   type CheckedBatch,
   type ExecutedProposal,
 } from './batch.ts';
+import { SlowReads } from './batch-loads.ts';
 import { BatchPacer } from './batch-pacer.ts';
 import type { Overlay, Written } from './batch-reads.ts';
 import { Checker } from './check.ts';
@@ -64,6 +65,14 @@ const UNTRUSTED = {
     'Nothing was done. Start the node that is down, or declare it lost.',
   ),
 } as const;
+const UNREADABLE = {
+  kind: 'failed',
+  error: new KvorumError(
+    'NOT_ENOUGH_REPLICAS',
+    'no replica can read its copy of the key',
+    'Nothing was done. Look for disk errors in the logs of the nodes, and run "kvorum doctor".',
+  ),
+} as const;
 
 /** A batch whose results wait for the log. */
 interface LoggedBatch {
@@ -89,6 +98,7 @@ export class Executor implements Leadership {
   readonly #leaderLog: LeaderLog;
   readonly #checker: Checker;
   readonly #pacer: BatchPacer;
+  readonly #slowReads: SlowReads;
   readonly #waiters: Waiters;
   readonly #end = Promise.withResolvers<void>();
   readonly #cleanSlots = new Set<Slot>();
@@ -125,6 +135,7 @@ export class Executor implements Leadership {
     this.#pages = dependencies.pageCache.open();
     this.#checker = new Checker(dependencies, group, term);
     this.#pacer = new BatchPacer(context, group);
+    this.#slowReads = new SlowReads(context);
     this.#waiters = new Waiters({
       ...{ context, replies: dependencies.replies },
       wake: (proposal) => this.#wake(proposal),
@@ -167,6 +178,7 @@ export class Executor implements Leadership {
     const group = this.#group;
     const limitMs = clock.monotonicMs() - requestMs;
     let isBatchStuck = this.#batch !== undefined && this.#batch.waitingSinceMs < limitMs;
+    isBatchStuck ||= this.#slowReads.waitingSinceMs < limitMs;
     for (const batch of this.#apart) isBatchStuck ||= batch.waitingSinceMs < limitMs;
     const { applyingSinceMs, syncingSinceMs } = group;
     const isApplyStuck =
@@ -324,9 +336,8 @@ export class Executor implements Leadership {
     );
     // The proposals before a large transaction do not wait for further large transactions.
     if (end === 'interrupted') this.#batchProposals = Math.max(1, batch.proposals.length);
-    if (end === 'untrusted') {
-      // The check does not tell which slots are being rebuilt, so only a proposal that is alone
-      // fails.
+    if (end === 'untrusted' || end === 'unreadable') {
+      // The check does not tell which keys are affected, so only a proposal that is alone fails.
       this.#batchProposals = Math.max(1, batch.proposals.length >> 1);
     }
     const unexecuted = end === 'logged' ? batch.left : [...batch.proposals, ...batch.left];
@@ -353,6 +364,7 @@ export class Executor implements Leadership {
       large: this.#large,
       overlay: () => this.#overlay,
       pages: this.#pages,
+      slowReads: this.#slowReads,
       diskFull,
       waiters: this.#waiters,
       apart,
@@ -362,6 +374,7 @@ export class Executor implements Leadership {
 
   #noteEnd({ proposals, requiredPosition }: Batch, end: BatchEnd): void {
     if (end === 'untrusted' && proposals.length === 1) proposals[0]?.finish(UNTRUSTED);
+    if (end === 'unreadable' && proposals.length === 1) proposals[0]?.finish(UNREADABLE);
     if (end === 'unconfirmed') this.resign('no majority confirms its term');
     if (end === 'outranked') {
       this.#dependencies.driver.noteTerm(this.#group, termOf(requiredPosition));

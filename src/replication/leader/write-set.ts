@@ -107,6 +107,8 @@ export interface WriteSetOptions {
   readonly ids: CollectionIds;
   /** Returns whether the key or page may be used. A large transaction thereby locks it. */
   readonly claim: (name: string) => boolean;
+  /** Returns whether the current command must wait for a slow read of the key or page. */
+  readonly isSlow: (name: string) => boolean;
   /** Which acknowledged writes the check is certain to find. */
   readonly coverage: ReadCoverage;
   /** The error for writes that need disk space, if the group has none. */
@@ -127,7 +129,7 @@ export class WriteSet implements Author {
   /** Why the current command must fail as a whole, even if it goes on. */
   failure: KvorumError | undefined;
   /** Why the current command must run again later, in spite of its failure. */
-  obstacle: Obstacle | undefined;
+  obstacle: Obstacle | 'slow' | undefined;
   readonly #options: WriteSetOptions;
   /** An object that has seen a later position cannot be written in this term. */
   readonly #readableMax: number;
@@ -202,12 +204,13 @@ export class WriteSet implements Author {
     if (!this.#options.isApart) throw this.#postpone('large');
   }
 
-  /** Throws if a large transaction has locked the key. Every use of a key or page implies this. */
+  /** Throws if the key is locked, or its read is slow. Every use of a key or page implies this. */
   claim(name: string): void {
     if (!this.#options.claim(name)) throw this.#postpone('locked');
+    if (this.#options.isSlow(name)) throw this.#postpone('slow');
   }
 
-  #postpone(obstacle: Obstacle): KvorumError {
+  #postpone(obstacle: Obstacle | 'slow'): KvorumError {
     this.obstacle ??= obstacle;
     return (this.failure ??= POSTPONED);
   }
