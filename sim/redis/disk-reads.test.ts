@@ -301,7 +301,7 @@ for (const [kind, bytes] of [
   });
 }
 
-test('a command ends although each of its reads is slow, and no cache keeps its value', async () => {
+test('a command ends although its reads are slow, and no cache keeps its value', async () => {
   const cold = await ColdCluster.start(1);
   await cold.write('n1', ['large'], LARGE_BYTES);
   await cold.evict('n1', 0);

@@ -61,7 +61,7 @@ function bindFunctions(): PageCache | undefined {
     };
     // The interface of node:ffi may change, so a call with a known result must work.
     if (read(-1, Buffer.allocUnsafeSlow(1), 0) !== -1) return undefined;
-    /** The offset and the length of a range, and five counts of its pages: the cached ones first. */
+    /** The offset and the length of a range, and five counts of its pages, cached pages first. */
     const status = new BigUint64Array(new ArrayBuffer(56));
     const rangeAddress = ffi.getRawPointer(status.buffer);
     const pageBytes = Number(functions.getpagesize());
