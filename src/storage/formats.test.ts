@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { at, EVERYTHING, OWNER, put, removal } from '../../test/support/storage/test-engine.ts';
 import {
   entry,
-  pointerEntry,
+  examplePointerEntry,
   TestTables,
   removal as tableRemoval,
 } from '../../test/support/storage/test-table.ts';
@@ -79,7 +79,7 @@ test('a table matches docs/internals/disk-format.md', async () => {
     entry('\0*\x07user:1', 'ada', 9),
     entry('\0*\x07user:17', 'alan', 300),
     tableRemoval('\0*\x07user:2', 8),
-    pointerEntry('\0*\x07user:3', { file: 2, offset: 4, pieceBytes: 18, valueBytes: 13 }, 7),
+    examplePointerEntry(),
   ];
   await tests.run(() => tests.write(1, entries));
   equal(tests.bytesOf(1).toString('hex'), await exampleOf('Tables'));

@@ -6,9 +6,9 @@ import {
   drain,
   entriesUpTo,
   entry,
+  examplePointerEntry,
   lines,
   lookUp,
-  pointerEntry,
   removal,
   START,
   TestTables,
@@ -120,7 +120,7 @@ test('the writer produces the worked example in sstable-format.ts', async () => 
       entry('\0*\x07user:1', 'ada', 9),
       entry('\0*\x07user:17', 'alan', 300),
       removal('\0*\x07user:2', 8),
-      pointerEntry('\0*\x07user:3', { file: 2, offset: 4, pieceBytes: 18, valueBytes: 13 }, 7),
+      examplePointerEntry(),
     ]),
   );
   equal(tests.bytesOf(1).toString('hex'), hex.replaceAll(/[\s·]/g, ''));

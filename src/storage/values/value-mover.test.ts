@@ -2,12 +2,13 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { entry, pointerEntry } from '../../../test/support/storage/test-table.ts';
 import { TestValues } from '../../../test/support/storage/test-values.ts';
-import { ExpiryStripper } from '../expiry-filter.ts';
+import { ExpiryStripper, NO_EXPIRY } from '../expiry-filter.ts';
 import type { TableEntry } from '../table-entry.ts';
-import { openValueFile, valuesName } from './value-file.ts';
-import { ValueMover } from './value-mover.ts';
+import { openValueFile, ValueFile, valuesName } from './value-file.ts';
+import { EXAMINED_BYTES_MAX, ValueMover } from './value-mover.ts';
 import {
   decodePointer,
+  encodePointer,
   expiryOfPointer,
   metadataOfPointer,
   type ValuePointer,
@@ -126,7 +127,7 @@ test('a format 3 pointer is examined once and gains its expiry and prefix', asyn
     const stripper = new ExpiryStripper(filter, 20);
     const moves = { from: [], numbersFrom: 10, numbersCount: 1, fileBytesMax: 1e9 };
     const mover = new ValueMover(tests.disk, { ...moves, largeValueBytes: 100 }, stripper);
-    const [dead, alive] = others.map((each) => ({ ...each, value: each.value.subarray(0, -1) }));
+    const [dead, alive] = others.map((each) => ({ ...each, value: each.value.subarray(0, -2) }));
     ok(dead && alive && mover.needsRewrite(dead) && mover.needsRewrite(alive));
     equal(String((await mover.move(dead)).value), 'stub');
     const examined = await mover.move(alive);
@@ -138,5 +139,35 @@ test('a format 3 pointer is examined once and gains its expiry and prefix', asyn
     const moved = await new ValueMover(tests.disk, fromOthers, stripper).move(examined);
     equal(decodePointer(moved.value).file, 10);
     deepEqual(metadataOfPointer(moved.value), { expiresAt: 30, prefix: Buffer.from('twot') });
+  });
+});
+
+test('format 4 pointers gain their prefixes, a limited amount of values in each job', async (t) => {
+  const tests = new TestValues();
+  await tests.run(async () => {
+    const { others } = await setUp(tests);
+    const old = { ...others[0]!, value: others[0]!.value.subarray(0, -1) };
+    const moves = { from: [], numbersFrom: 10, numbersCount: 1, fileBytesMax: 1e9 };
+    const moverFor = (prefixLength: number) => {
+      const filter = { ...NO_EXPIRY, prefixLengthOf: () => prefixLength };
+      const stripper = new ExpiryStripper(filter, 20);
+      return new ValueMover(tests.disk, { ...moves, largeValueBytes: 100 }, stripper);
+    };
+    for (const prefix of [4, 0].map((length) => VALUES[0]!.subarray(0, length))) {
+      const mover = moverFor(prefix.length);
+      ok(mover.needsRewrite(old));
+      const examined = await mover.move(old);
+      deepEqual(decodePointer(examined.value), decodePointer(old.value));
+      deepEqual(metadataOfPointer(examined.value).prefix, prefix);
+      ok(!mover.needsRewrite(examined), 'a value is examined once, even if it has no prefix');
+      deepEqual((await mover.finish()).files, []);
+    }
+
+    t.mock.method(ValueFile.prototype, 'read', () => VALUES[0]);
+    const pointer = { ...decodePointer(old.value), pieceBytes: EXAMINED_BYTES_MAX };
+    const mover = moverFor(4);
+    await mover.move({ ...old, value: encodePointer(pointer).subarray(0, -1) });
+    ok(!mover.needsRewrite(old));
+    await mover.finish();
   });
 });

@@ -1,7 +1,8 @@
 // Moves live values out of the value files being evacuated, as compaction processes the pointers to
 // them. Expired values are replaced with the stubs that the expiry filter produces. A value that
 // cannot be read stays in place and keeps its pointer. Reading that value then fails with
-// CORRUPTION, but all other values in the file are preserved.
+// CORRUPTION, but all other values in the file are preserved. A pointer of an earlier table format
+// gets the prefix of its value.
 
 import { assert } from '../../base/assert.ts';
 import type { Disk } from '../../host/host.ts';
@@ -11,13 +12,18 @@ import { POINTER, type TableEntry, VALUE } from '../table-entry.ts';
 import { openValueFile, type ValueFile } from './value-file.ts';
 import {
   decodePointer,
-  expiryOfPointer,
   metadataOfPointer,
   toPointerEntry,
   type ValueMetadata,
   type ValuePointer,
 } from './value-pointer.ts';
 import { ValueFileWriter } from './value-writer.ts';
+
+/**
+ * A job reads values for their prefixes only until it has examined this much, and leaves the rest
+ * to later jobs. A few tables can point to all data of a node, and writes stall behind a long job.
+ */
+export const EXAMINED_BYTES_MAX = 64 * 1024 * 1024;
 
 /** A request to move values, as plain data that can be sent to another thread. */
 export interface ValueMoves {
@@ -85,10 +91,10 @@ export class ValueMover {
     return this.#bytesMoved + this.#bytesExamined;
   }
 
-  /** Whether the value of this entry must be moved or stripped. */
+  /** Whether the value of this entry must be moved, stripped or examined. */
   needsRewrite({ kind, value }: TableEntry): boolean {
     if (kind !== POINTER) return false;
-    if (expiryOfPointer(value) <= this.#stripper.horizonMs) return true;
+    if (this.#needsValue(metadataOfPointer(value))) return true;
     return this.#from.size > 0 && this.#from.has(decodePointer(value).file);
   }
 
@@ -99,8 +105,13 @@ export class ValueMover {
   move(entry: TableEntry): Promise<TableEntry> {
     const pointer = decodePointer(entry.value);
     const metadata = metadataOfPointer(entry.value);
-    const hasExpired = metadata.expiresAt <= this.#stripper.horizonMs;
-    return hasExpired ? this.#strip(entry, pointer) : this.#relocate(entry, pointer, metadata);
+    if (this.#needsValue(metadata)) return this.#examine(entry, pointer);
+    return this.#relocate(entry, pointer, metadata);
+  }
+
+  #needsValue({ expiresAt, prefix }: ValueMetadata): boolean {
+    if (expiresAt <= this.#stripper.horizonMs) return true;
+    return prefix === undefined && this.#bytesExamined < EXAMINED_BYTES_MAX;
   }
 
   async #relocate(
@@ -118,7 +129,8 @@ export class ValueMover {
     );
   }
 
-  async #strip(entry: TableEntry, pointer: ValuePointer): Promise<TableEntry> {
+  /** Strips the value if it has expired, and renews the metadata of its pointer. */
+  async #examine(entry: TableEntry, pointer: ValuePointer): Promise<TableEntry> {
     const value = await this.#read(pointer, (file) => file.read(pointer));
     // Drops the expiry from the pointer, so that the unreadable value triggers no further
     // compactions.
@@ -131,7 +143,7 @@ export class ValueMover {
       if (stripped.value.length < this.#largeValueBytes) return stripped;
       return toPointerEntry(entry, await this.#writer.put(stripped.value), metadata);
     }
-    // The pointer was written without an expiry, and the value has not expired.
+    // The pointer was written in an earlier format, and the value has not expired.
     const dated = toPointerEntry(entry, pointer, metadata);
     return this.#from.has(pointer.file) ? this.#relocate(dated, pointer, metadata) : dated;
   }

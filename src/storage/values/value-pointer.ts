@@ -5,7 +5,7 @@
 //
 //   pointer   file number varint · offset varint · length of the piece varint ·
 //             length of the value varint · expiry varint, 0 for none; not in format 3 ·
-//             prefix of the value bytes, if there is any; from format 5 on
+//             prefix of the value bytes; missing if the pointer stems from a format before 5
 //   uses      number of files varint · use*                            ascending by file
 //   use       file number varint · values varint · bytes varint
 
@@ -33,8 +33,11 @@ export interface ValuePointer {
 export interface ValueMetadata {
   /** Lets compactions skip the values that have not expired (expiry-filter.ts). */
   readonly expiresAt: number;
-  /** The first bytes of the value, for Engine.peekPrefix(). It may be empty. */
-  readonly prefix: Buffer;
+  /**
+   * The first bytes of the value, for Engine.peekPrefix(). Empty if the value has no prefix, and
+   * undefined until a compaction has examined the value of an earlier format.
+   */
+  readonly prefix: Buffer | undefined;
 }
 
 const NO_METADATA: ValueMetadata = { expiresAt: NEVER, prefix: Buffer.alloc(0) };
@@ -57,13 +60,13 @@ export function encodePointer(
   { file, offset, pieceBytes, valueBytes }: ValuePointer,
   { expiresAt, prefix } = NO_METADATA,
 ): Buffer {
-  const writer = new ByteWriter(32 + prefix.length);
+  const writer = new ByteWriter(32 + (prefix?.length ?? 0));
   writer.varint(file);
   writer.varint(offset);
   writer.varint(pieceBytes);
   writer.varint(valueBytes);
   writer.varint(expiresAt === NEVER ? 0 : expiresAt);
-  if (prefix.length > 0) writer.bytes(prefix);
+  if (prefix !== undefined) writer.bytes(prefix);
   return writer.view();
 }
 
@@ -95,7 +98,7 @@ export function pointAtPrefix(found: StoredSpan): boolean {
   const reader = new ByteReader(found.view());
   const { valueBytes } = readPointer(reader);
   const { prefix } = readMetadata(reader);
-  if (prefix.length === 0) return false;
+  if (prefix === undefined || prefix.length === 0) return false;
   found.pointAt(prefix);
   found.omittedBytes = valueBytes - prefix.length;
   return true;
@@ -106,7 +109,7 @@ const UNKNOWN_EXPIRY = 1;
 
 function readMetadata(reader: ByteReader): ValueMetadata {
   const expiresAt = reader.left === 0 ? UNKNOWN_EXPIRY : reader.varint();
-  const prefix = reader.left === 0 ? NO_METADATA.prefix : reader.bytes();
+  const prefix = reader.left === 0 ? undefined : reader.bytes();
   reader.end();
   return { expiresAt: expiresAt === 0 ? NEVER : expiresAt, prefix };
 }

@@ -11,6 +11,7 @@ import {
 } from '../../../src/storage/sstable/table-reader.ts';
 import { TableWriter } from '../../../src/storage/sstable/table-writer.ts';
 import {
+  NEVER,
   REMOVAL,
   type TableEntry,
   type TableFile,
@@ -79,6 +80,13 @@ export function removal(key: string, sequence = 1): TableEntry {
 
 export function pointerEntry(key: string, pointer: ValuePointer, sequence = 1): TableEntry {
   return toPointerEntry(entry(key, '', sequence), pointer);
+}
+
+/** Returns the pointer of the example in docs/internals/disk-format.md, which lacks a prefix. */
+export function examplePointerEntry(): TableEntry {
+  const pointer = { file: 2, offset: 4, pieceBytes: 18, valueBytes: 13 };
+  const metadata = { expiresAt: NEVER, prefix: undefined };
+  return toPointerEntry(entry('\0*\x07user:3', '', 7), pointer, metadata);
 }
 
 /** Returns entries with the keys k00000, k00001 … and distinct values of `valueBytes` bytes. */
