@@ -30,7 +30,10 @@ import { SimSocket } from './sim-socket.ts';
 
 export interface RedisClusterOptions extends Omit<ClusterOptions, 'onStart' | 'onUsers'> {
   /** The configuration of every Redis server. */
-  readonly server?: Pick<RespServerOptions, 'limits' | 'redirect' | 'notifyKeyspaceEvents'>;
+  readonly server?: Pick<
+    RespServerOptions,
+    'limits' | 'redirect' | 'notifyKeyspaceEvents' | 'sentinelNames'
+  >;
   /**
    * Returns how long a leader takes to run a transaction, half before and half after its commands.
    * Computation takes no virtual time, so no transaction is large without this.

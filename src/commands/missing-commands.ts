@@ -28,7 +28,6 @@ const ALTERNATIVES: readonly (readonly [names: string, hint: string])[] = [
     'failover psync replconf replicaof slaveof sync trimslots',
     'to add or remove nodes, see docs/operating/scale.md',
   ],
-  ['role sentinel', 'all nodes are equal: connect to any of them'],
   ['migrate', 'to copy data to another store, see docs/guides/migration.md'],
   ['bless delex digest hotkeys increx msetex', 'newer than Redis 7, which Kvorum follows'],
   ['bzmove hgetdel himport sdiffcard sunioncard zmove zmovemember', 'newer than Redis 7'],
@@ -46,6 +45,9 @@ const WITHOUT_HINT = [
   'cluster|migrateslots cluster|migration cluster|myshardid cluster|replicas cluster|replicate',
   'cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot cluster|slaves',
   'cluster|slot-stats cluster|syncslots',
+  'sentinel|config sentinel|debug sentinel|failover sentinel|flushconfig sentinel|info-cache',
+  'sentinel|is-master-down-by-addr sentinel|is-primary-down-by-addr sentinel|monitor',
+  'sentinel|pending-scripts sentinel|remove sentinel|reset sentinel|set sentinel|simulate-failure',
   'module|load module|loadex module|unload script|show',
 ];
 

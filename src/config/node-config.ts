@@ -105,6 +105,7 @@ export interface NodeConfig {
   readonly redirect: Redirect;
   /** The enabled classes of keyspace events; see commands/keyspace-events.ts. */
   readonly notifyKeyspaceEvents: string;
+  readonly sentinelNames: readonly string[] | undefined;
   readonly logLevel: LogLevel;
   /** Settings for TLS and peer authentication. */
   readonly security: SecurityOptions;
@@ -253,6 +254,7 @@ function sharedConfig(configuration: Configuration) {
     relieveAfterMs: () => ifSet(settings, 'relieve-after', parsePeriod),
     redirect: () => oneOf<Redirect>(settings, 'redirect', SETTING_CHOICES.redirect) ?? 'auto',
     notifyKeyspaceEvents: () => eventClasses(settings.get('notify-keyspace-events')),
+    sentinelNames: () => ifSet(settings, 'sentinel-names', parseMasterNames),
     logLevel: () => oneOf<LogLevel>(settings, 'log-level', SETTING_CHOICES['log-level']) ?? 'info',
     gossip: () => oneOf<GossipName>(settings, 'gossip', SETTING_CHOICES.gossip) ?? 'lan',
     scaling: () => parseScalingConfig(settings),
@@ -356,6 +358,13 @@ function eventClasses(setting: Setting | undefined): string {
   if (classes !== undefined && hasChannelClass) return classes;
   const fix = 'Use KEA for all events; docs/reference/redis.md lists the classes.';
   throw badOption(`${setting?.from} cannot be "${setting?.value}"`, fix);
+}
+
+/** A name has no spaces, because they separate the fields of Sentinel's messages. */
+function parseMasterNames({ value, from }: Setting): string[] {
+  const names = value.split(',').map((name) => name.trim());
+  if (names.every((name) => /^[!-~]+$/.test(name))) return [...new Set(names)];
+  throw badOption(`${from} cannot be "${value}"`, 'Separate the names with commas: cache,jobs.');
 }
 
 function memberTables(configuration: Configuration): MemberTables {

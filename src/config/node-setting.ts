@@ -56,6 +56,7 @@ const SETTING_TABLE = [
   ],
   ['redirect', '<rule>', 'how requests for keys of other nodes are handled (auto)'],
   ['notify-keyspace-events', '<classes>', 'keyspace events to publish, as in Redis: KEA'],
+  ['sentinel-names', '<names>', 'master names for Sentinel clients, with commas (mymaster)'],
   ['gossip', '<network>', 'network type between the nodes; the same on all (lan)'],
   ['scale', '<range>', 'autoscale within this range of nodes: 3..12'],
   ['scale-command', '<program>', 'program that starts and stops machines; gets the node count'],

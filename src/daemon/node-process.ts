@@ -288,6 +288,7 @@ export class NodeProcess {
       log,
       redirect,
       notifyKeyspaceEvents,
+      sentinelNames: this.#config.sentinelNames,
       isReady,
       guard: (server) => this.#security.guardClients(server, REDIS_PORT),
       acceptHttp: (socket) => (this.#http ? this.#http.accept(socket) : socket.destroy()),

@@ -83,7 +83,9 @@ it('COMMAND INFO of every command is as in redis-server 7.0.15', NEEDS, async (t
   try {
     const names = every(COMMANDS)
       .map(({ name }) => name)
-      .filter((name) => ![...NEWER, ...EXTENDED].includes(name) && !name.startsWith('kv.'));
+      .filter((name) => ![...NEWER, ...EXTENDED].includes(name) && !name.startsWith('kv.'))
+      // redis-server has SENTINEL only when it runs as a sentinel.
+      .filter((name) => !name.startsWith('sentinel'));
     for (const name of names) {
       const line = `COMMAND INFO ${name}`;
       const [redisInfo] = parseReply(await redis.send(wordsOf(line))) as unknown[];

@@ -22,6 +22,7 @@ import { LISTING_COMMANDS } from './commands/listing-commands.ts';
 import { PUBSUB_COMMANDS } from './commands/pubsub-commands.ts';
 import { SCAN_COMMANDS } from './commands/scan-commands.ts';
 import { SCRIPT_COMMANDS } from './commands/script-commands.ts';
+import { SENTINEL_COMMANDS } from './commands/sentinel-commands.ts';
 import { SERVER_COMMANDS } from './commands/server-commands.ts';
 import { TRANSACTION_COMMANDS } from './commands/transaction-commands.ts';
 import type { ServerCommand } from './session/client-call.ts';
@@ -36,6 +37,7 @@ export const COMMAND_INDEX = new CommandIndex<ServerCommand>([
   ...PUBSUB_COMMANDS,
   ...SERVER_COMMANDS,
   ...CLUSTER_COMMANDS,
+  ...SENTINEL_COMMANDS,
   ...ROUTING_COMMANDS,
   ...CLIENT_SETUP_COMMANDS,
   ...KV_COMMANDS,

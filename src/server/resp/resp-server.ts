@@ -33,6 +33,7 @@ import { type Listen, type Listening, tcpListener } from './connection/tcp-liste
 import { Channels } from './notify/channels.ts';
 import { KeyspaceEvents } from './notify/keyspace-events.ts';
 import { handleScriptRequest, learnScripts } from './notify/script-requests.ts';
+import { Sentinel } from './notify/sentinel.ts';
 import { handleServerRequest } from './notify/server-requests.ts';
 import { Tracking } from './notify/tracking.ts';
 import {
@@ -65,6 +66,8 @@ export interface RespServerOptions {
   readonly redirect?: Redirect;
   /** The enabled classes of keyspace events, in normalized form. */
   readonly notifyKeyspaceEvents?: string;
+  /** The master names that SENTINEL MASTERS lists. */
+  readonly sentinelNames?: readonly string[] | undefined;
   readonly commands?: CommandSet;
   /** Inserts TLS between the server's connections and its connection listener. */
   guard?(server: Server): void;
@@ -137,6 +140,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly channels = new Channels();
   readonly events: KeyspaceEvents;
   readonly tracking: Tracking;
+  readonly sentinel: Sentinel;
   readonly settings: SharedSettings;
   readonly blockedClients: BlockedClients;
   readonly commands = COMMAND_INDEX;
@@ -199,6 +203,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     });
     options.store.transactions.setRunner(executorOf(this, options.store, options.log));
     this.#notices = new SlotNotices(options.store);
+    this.sentinel = new Sentinel(options.store.cluster, this.channels, options.sentinelNames);
     this.ownSlots = new OwnSlots(options.store);
     this.blockedClients = new BlockedClients(servers, options.clock);
     this.access.onChange = () => {
@@ -377,6 +382,7 @@ class ListeningServer implements RespServer, RespServerInfo {
       if (!this.#notices.giveUpSlotsOf(dead)) continue;
       for (const session of this.sessions()) this.#notices.notifyOfMove(session);
     }
+    this.sentinel.announceChange();
     const pauseMs = this.#connections.size > 0 ? DEAD_NODE_POLL_MS : 2 * DEAD_NODE_POLL_MS;
     this.#deadNodeTimer = this.clock.about(pauseMs, () => this.#checkForDeadNodes());
   }

@@ -31,7 +31,7 @@ type Place = (call: ClientCall, transaction: OpenTransaction) => Placement;
 /** These commands neither depend on later commands with keys nor affect them. */
 const INDEPENDENT = new Set([
   ...['ping', 'echo', 'time', 'select', 'unwatch', 'readonly', 'readwrite', 'asking'],
-  ...['info', 'monitor', 'pfselftest', 'module|list'],
+  ...['info', 'role', 'monitor', 'pfselftest', 'module|list'],
   ...subcommands('command', 'count info docs list getkeys getkeysandflags'),
   'command',
   ...subcommands('client', 'id info list setname getname setinfo no-evict maint_notifications'),
@@ -92,7 +92,7 @@ export function placeLocalCommand(
   call: ClientCall,
   transaction: OpenTransaction,
 ): Placement | undefined {
-  if (INDEPENDENT.has(name) || name.endsWith('|help')) return {};
+  if (INDEPENDENT.has(name) || name.endsWith('|help') || name.startsWith('sentinel|')) return {};
   return RULES.get(name)?.(call, transaction);
 }
 

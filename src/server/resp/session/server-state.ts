@@ -6,6 +6,7 @@ import type { Reply } from '../../../commands/replies/reply.ts';
 import type { AccessControl } from '../../access/access-control.ts';
 import type { Channels } from '../notify/channels.ts';
 import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
+import type { Sentinel } from '../notify/sentinel.ts';
 import type { Tracking } from '../notify/tracking.ts';
 import type { RespLimits, SharedBudget } from '../protocol/limits.ts';
 import type { BlockedClients } from './blocked-clients.ts';
@@ -31,6 +32,7 @@ export interface RespServerInfo extends Environment {
   /** The publisher of keyspace notifications. */
   readonly events: KeyspaceEvents;
   readonly tracking: Tracking;
+  readonly sentinel: Sentinel;
   /** The settings that CONFIG SET has changed on any node. */
   readonly settings: SharedSettings;
   readonly access: AccessControl;
