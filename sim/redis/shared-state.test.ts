@@ -75,16 +75,6 @@ test('a client id is unique across the cluster', async () => {
   deepEqual([clients[0]?.isClosed, clients[1]?.isClosed], [false, true]);
 });
 
-test('CLIENT KILL USER applies to all nodes, other filters to the local node', async () => {
-  const scenario = await RedisScenario.begin();
-  const clients = [];
-  for (const name of scenario.cluster.names) clients.push(await scenario.connect(name, 'PING'));
-  equal(await scenario.send('n1', 'CLIENT', 'KILL', 'TYPE', 'normal'), 1);
-  equal(await scenario.send('n1', 'CLIENT', 'KILL', 'USER', 'default'), 2);
-  await scenario.world.runFor(10);
-  ok(clients.every((client) => client.isClosed));
-});
-
 test('a loaded script outlives the node that received it', async () => {
   const scenario = await RedisScenario.begin();
   const sha = (await scenario.send('n1', 'SCRIPT', 'LOAD', 'return 42')) as string;

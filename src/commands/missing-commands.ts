@@ -38,7 +38,7 @@ const ALTERNATIVES: readonly (readonly [names: string, hint: string])[] = [
 
 /** Further commands and subcommands of Redis 7, Redis 8 and Valkey 9, which need no hint. */
 const WITHOUT_HINT = [
-  'clusterscan commandlog delifeq lolwut client|capa client|import-source',
+  'clusterscan commandlog delifeq lolwut client|import-source',
   'cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|cancelslotmigrations',
   'cluster|count-failure-reports cluster|delslots cluster|delslotsrange cluster|failover',
   'cluster|flushslot cluster|flushslots cluster|forget cluster|getslotmigrations cluster|meet',

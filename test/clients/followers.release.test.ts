@@ -63,7 +63,7 @@ test('clients keep working while nodes join and leave', async (t) => {
     await settled('n1', 'n2', 'n3', 'n4');
     const redis = await newcomer.connect({ timeoutMs: 60_000 });
     await until('clients have found n4', async () => {
-      const list = String(await redis.send('CLIENT', 'LIST'))
+      const list = String(await redis.send('CLIENT', 'LIST', 'LADDR', newcomer.address))
         .trim()
         .split('\n');
       return list.length > TOPOLOGY_AWARE_CLIENTS;

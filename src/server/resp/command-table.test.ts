@@ -15,7 +15,7 @@ import type { ServerCommand } from './session/client-call.ts';
 const NEEDS = requires('redis7');
 
 /** Commands that Redis 7.0.15 does not have yet. */
-const NEWER = ['client|setinfo', 'client|no-touch', 'client|maint_notifications'];
+const NEWER = ['client|setinfo', 'client|no-touch', 'client|maint_notifications', 'client|capa'];
 
 /** Commands that got an optional argument in Redis 7.2. */
 const EXTENDED = ['zrank', 'zrevrank'];

@@ -16,7 +16,7 @@ import { type Clock, type Log, type Random, sleep, type Timer } from '../../host
 import type { Store } from '../../node/store.ts';
 import type { AccessControl } from '../access/access-control.ts';
 import { CATALOG, COMMAND_INDEX, findCommand } from './command-table.ts';
-import { handleClientRequest } from './commands/client-filter.ts';
+import { handleClientRequest } from './commands/client-requests.ts';
 import { AdmissionQueue } from './connection/admission-queue.ts';
 import {
   Connection,
@@ -280,6 +280,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   }
 
   disconnect(session: Session): void {
+    session.isKilled = true;
     this.#connectionOf(session)?.destroy();
     this.#httpDisconnects.get(session)?.();
   }
@@ -295,7 +296,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   #disconnectForbiddenSubscribers(): void {
     const listeners = this.channels.listeners() as ReadonlySet<Session>;
     for (const session of new Set([...listeners, ...this.sessions()])) {
-      if (!hasForbiddenSubscription(session, this.diagnostics.isWatching(session))) continue;
+      if (!hasForbiddenSubscription(session)) continue;
       // A connection closes only in a later tick, and must get no message until then.
       this.channels.leaveAll(session);
       this.tracking.stop(session);

@@ -1,13 +1,13 @@
 // CLIENT: reads and changes the state of the caller's connection, and lists all connections.
 
-import { integer64 } from '../../../base/integer64.ts';
 import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, OK, type Reply } from '../../../commands/replies/reply.ts';
 import { type ServerRow, serverCommands } from '../session/client-call.ts';
-import { clientLine, typeOf } from '../session/client-line.ts';
-import { checkClientName, type Session } from '../session/session.ts';
+import { clientLine } from '../session/client-line.ts';
+import { checkClientName } from '../session/session.ts';
 import { CLIENT_CONTROL } from './client-control-commands.ts';
-import { CLIENT_TYPES } from './client-filter.ts';
+import { FILTER_SYNTAX } from './client-filter.ts';
+import { listClients } from './client-requests.ts';
 import { CLIENT_TRACKING } from './client-tracking-commands.ts';
 
 const SILENCE: Reply = { kind: 'silence' };
@@ -51,27 +51,12 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     name: 'list',
     arity: -2,
     tips: NONDETERMINISTIC,
-    syntax: '[TYPE NORMAL | MASTER | REPLICA | PUBSUB] [ID client-id [client-id ...]]',
-    summary: 'Describes the connections of this node, one per line.',
+    syntax: FILTER_SYNTAX,
+    summary:
+      'Describes the connections of all nodes, one per line. NOT- before a filter inverts it.',
     since: '2.4.0',
     complexity: 'O(N) for N connections',
-    run({ args, server }) {
-      let sessions: readonly Session[] = [...server.sessions()];
-      const filter = argumentAt(args, 2).toLowerCase();
-      if (args.length === 4 && filter === 'type') {
-        const type = argumentAt(args, 3);
-        if (!CLIENT_TYPES.includes(type.toLowerCase())) {
-          return errorWithBytes(`ERR Unknown client type '${type}'`);
-        }
-        sessions = sessions.filter((session) => typeOf(session) === type.toLowerCase());
-      } else if (args.length > 3 && filter === 'id') {
-        const ids = new Set(args.slice(3).map(integer64));
-        if (ids.has(undefined)) return error('ERR Invalid client ID');
-        sessions = sessions.filter(({ id }) => ids.has(BigInt(id)));
-      } else if (args.length !== 2) return SYNTAX_ERROR;
-      const nowMs = server.clock.monotonicMs();
-      return { kind: 'verbatim', text: sessions.map((each) => clientLine(each, nowMs)).join('') };
-    },
+    run: (call) => listClients(call, call.args.slice(2)),
   }),
   open({
     name: 'setname',
@@ -115,6 +100,18 @@ const SUBCOMMANDS: readonly ServerRow[] = [
       if (refused !== undefined) return refused;
       if (isName) session.libraryName = value;
       else session.libraryVersion = value;
+      return OK;
+    },
+  }),
+  open({
+    name: 'capa',
+    arity: -3,
+    syntax: 'capability [capability ...]',
+    summary: 'Declares capabilities of the client, by which LIST and KILL can filter.',
+    since: '8.0.0',
+    /** As in Valkey, unknown capabilities are ignored. No node is a replica, so none redirects. */
+    run({ args, session }) {
+      session.acceptsRedirect ||= args.slice(2).some((word) => /^redirect$/i.test(`${word}`));
       return OK;
     },
   }),

@@ -1,11 +1,14 @@
-// CLIENT KILL, PAUSE, UNPAUSE and UNBLOCK, with which operators control the connections of a node.
+// CLIENT KILL, PAUSE, UNPAUSE and UNBLOCK, with which operators control connections.
 
 import { integer64 } from '../../../base/integer64.ts';
+import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
-import { error, OK, type Reply } from '../../../commands/replies/reply.ts';
-import type { ClientCall, ServerRow } from '../session/client-call.ts';
-import type { Session } from '../session/session.ts';
-import { killOnOtherNodes, parseClientFilter, unblockClient } from './client-filter.ts';
+import { error, OK } from '../../../commands/replies/reply.ts';
+import type { ServerRow } from '../session/client-call.ts';
+import { FILTER_SYNTAX } from './client-filter.ts';
+import { killClients, unblockClient } from './client-requests.ts';
+
+const NO_SUCH_CLIENT = error('ERR No such client');
 
 const control = (row: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
   ...row,
@@ -13,25 +16,22 @@ const control = (row: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
   categories: '@admin @slow @dangerous @connection',
 });
 
-const FILTERS =
-  '[ID client-id] [TYPE NORMAL | MASTER | REPLICA | PUBSUB] [USER username] [ADDR ip:port] ' +
-  '[LADDR ip:port] [SKIPME yes | no]';
-
 export const CLIENT_CONTROL: readonly ServerRow[] = [
   control({
     name: 'kill',
     arity: -3,
-    syntax: `ip:port | ${FILTERS}`,
-    summary: 'Closes connections on this node, or on all nodes if filtered by ID or USER.',
+    syntax: `ip:port | ${FILTER_SYNTAX}`,
+    summary: 'Closes connections on all nodes. NOT- before a filter inverts it.',
     since: '2.4.0',
     complexity: 'O(N) for N connections',
     run(call) {
-      if (call.args.length > 3) return killFiltered(call);
-      const address = call.args[2]?.toString('latin1');
-      const found = [...call.server.sessions()].find((each) => each.remoteAddress === address);
-      if (found === undefined) return error('ERR No such client');
-      kill(call, found);
-      return OK;
+      const words = call.args.slice(2);
+      if (words.length > 1) return killClients(call, words);
+      const filters = [Buffer.from('ADDR'), ...words, Buffer.from('SKIPME'), Buffer.from('no')];
+      return thenOrNow(killClients(call, filters), (count) => {
+        if (typeof count !== 'number') return count;
+        return count === 0 ? NO_SUCH_CLIENT : OK;
+      });
     },
   }),
   control({
@@ -82,24 +82,3 @@ export const CLIENT_CONTROL: readonly ServerRow[] = [
     },
   }),
 ];
-
-/** Closes the connections that match all filters and returns their number. */
-async function killFiltered(call: ClientCall): Promise<Reply> {
-  const { server, store } = call;
-  const words = call.args.slice(2);
-  const filter = parseClientFilter(server, words);
-  if ('refused' in filter) return filter.refused;
-  const killed = [...server.sessions()].filter((session) => {
-    return !(filter.skipsCaller && session === call.session) && filter.matches(session);
-  });
-  for (const session of killed) kill(call, session);
-  // With `redirect: 'moved'`, cluster clients send the command to every node themselves.
-  if (!filter.isClusterWide || server.redirect === 'moved') return killed.length;
-  return killed.length + (await killOnOtherNodes(store, words));
-}
-
-/** Closes a connection. If it is the caller's, the caller gets its reply first. */
-function kill({ server, session }: ClientCall, killed: Session): void {
-  if (killed === session) session.isQuitting = true;
-  else server.disconnect(killed);
-}

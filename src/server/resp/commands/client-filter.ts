@@ -1,71 +1,100 @@
-// The filters of CLIENT KILL, and the requests with which a node finds and closes connections on
-// other nodes. Client ids and user names mean the same on every node; addresses do not.
-//
-//   8 find-client   varint id      → bytes: the name of the node, if the client is connected to it
-//   9 kill-clients  bytes word*    → varint: the number of connections that were closed
-//  10 unblock       varint id │ u8 1 for an error   → varint: 1 if the client was blocked
+// The filters of CLIENT LIST and CLIENT KILL: those of Redis 8 and Valkey 9. A connection matches
+// if it passes all of them. Where the errors of the two servers differ, they are those of Redis.
 
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { splitAddress } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
-import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
+import { replyOf, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, type Reply } from '../../../commands/replies/reply.ts';
-import type { Store } from '../../../node/store.ts';
-import { sumOf } from '../notify/server-requests.ts';
-import type { ClientCall } from '../session/client-call.ts';
-import { typeOf } from '../session/client-line.ts';
+import { KEYSPACE_NUMBER_MAX } from '../../../node/store.ts';
+import { flagsOf, secondsSince, typeOf } from '../session/client-line.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
-import type { Session, Unblocking } from '../session/session.ts';
+import type { Session } from '../session/session.ts';
 
-export const CLIENT_TYPES = ['normal', 'master', 'replica', 'slave', 'pubsub'];
+export const FILTER_SYNTAX =
+  '[ID client-id [client-id ...]] [TYPE NORMAL | MASTER | REPLICA | PUBSUB] [USER username] ' +
+  '[ADDR ip:port] [LADDR ip:port] [SKIPME yes | no] [MAXAGE seconds] [IDLE seconds] ' +
+  '[NAME name] [FLAGS flags] [LIB-NAME libname] [LIB-VER libver] [DB index] [CAPA capa] [IP ip]';
 
-const FIND_CLIENT = 8;
-const KILL_CLIENTS = 9;
-const UNBLOCK_CLIENT = 10;
+const CLIENT_TYPES = ['normal', 'master', 'primary', 'replica', 'slave', 'pubsub'];
+/** The flags that Valkey knows. Those that flagsOf() never returns match no connection. */
+const CLIENT_FLAGS = /^[OSMPxbtRBdcuAUreTIiEN]*$/;
+/** These filters have no form with `NOT-`. */
+const NEVER_NEGATED = ['maxage', 'idle', 'skipme'];
+/** Every node applies all filters to each of its connections without a pause. */
+const FILTERS_MAX = 500;
+const TOO_MANY = replyOf('VALUE_TOO_LARGE', `there are more than ${FILTERS_MAX} filters`);
+const NOT_AN_ID = {
+  list: error('ERR Invalid client ID'),
+  kill: error('ERR client-id should be greater than 0'),
+};
 
-type Server = Pick<RespServerInfo, 'access' | 'sessions' | 'disconnect'>;
+type Server = Pick<RespServerInfo, 'access' | 'clock'>;
 type SessionPredicate = (session: Session) => boolean;
+
+export type ClientAction = 'list' | 'kill';
 
 export interface ClientFilter {
   readonly matches: SessionPredicate;
-  /** Whether the caller's own connection is spared (SKIPME). */
+  /** Whether the caller's own connection is left out (SKIPME). */
   readonly skipsCaller: boolean;
-  /** Whether the filter names a client id or a user, and so applies to all nodes. */
-  readonly isClusterWide: boolean;
+  /** Whether the filter selects by client id or by user. */
+  readonly namesClients: boolean;
 }
 
-/** Parses the filters of CLIENT KILL. `words` are pairs of a filter name and its value. */
+/** Parses filters. Each consists of a name and a value; only ID may have several values. */
 export function parseClientFilter(
   server: Server,
+  action: ClientAction,
   words: readonly Buffer[],
 ): ClientFilter | { readonly refused: Reply } {
-  if (words.length % 2 === 1) return { refused: SYNTAX_ERROR };
   const tests: SessionPredicate[] = [];
-  let skipsCaller = true;
-  let isClusterWide = false;
-  for (let at = 0; at < words.length; at += 2) {
-    const name = (words[at] as Buffer).toString('latin1').toLowerCase();
-    const value = (words[at + 1] as Buffer).toString('latin1');
+  let skipsCaller = action === 'kill';
+  let namesClients = false;
+  for (let at = 0; at < words.length; ) {
+    const typed = (words[at++] as Buffer).toString('latin1').toLowerCase();
+    const name = typed.replace(/^not-/, '');
+    const isNegated = name !== typed;
+    const from = at++;
+    const value = words[from]?.toString('latin1');
+    if (value === undefined || (isNegated && NEVER_NEGATED.includes(name))) {
+      return { refused: SYNTAX_ERROR };
+    }
     if (name === 'skipme') {
       if (!/^(yes|no)$/i.test(value)) return { refused: SYNTAX_ERROR };
       skipsCaller = value.toLowerCase() === 'yes';
       continue;
     }
-    const test = parseTest(server, name, value);
+    while (name === 'id' && integer64(words[at]) !== undefined) at++;
+    const test =
+      name === 'id'
+        ? parseIds(words.slice(from, at), action)
+        : parseTest(server, { name, label: typed.toUpperCase(), value });
     if (typeof test !== 'function') return { refused: test };
-    tests.push(test);
-    isClusterWide ||= name === 'id' || name === 'user';
+    if (tests.length === FILTERS_MAX) return { refused: TOO_MANY };
+    tests.push(isNegated ? (session) => !test(session) : test);
+    namesClients ||= typed === 'id' || typed === 'user';
   }
-  return { matches: (session) => tests.every((test) => test(session)), skipsCaller, isClusterWide };
+  return { matches: (session) => tests.every((test) => test(session)), skipsCaller, namesClients };
 }
 
-function parseTest(server: Server, name: string, value: string): SessionPredicate | Reply {
+function parseIds(words: readonly Buffer[], action: ClientAction): SessionPredicate | Reply {
+  const ids = words.map(integer64);
+  const isInvalid = (id: bigint | undefined) => id === undefined || (action === 'kill' && id < 1n);
+  if (ids.some(isInvalid)) return NOT_AN_ID[action];
+  const wanted = new Set(ids);
+  return (session) => wanted.has(BigInt(session.id));
+}
+
+interface FilterWords {
+  /** The name in lower case, without `not-`. */
+  readonly name: string;
+  /** The name as errors show it. */
+  readonly label: string;
+  readonly value: string;
+}
+
+function parseTest(server: Server, { name, label, value }: FilterWords): SessionPredicate | Reply {
   switch (name) {
-    case 'id': {
-      const id = integer64(Buffer.from(value));
-      if (id === undefined || id < 1n) return error('ERR client-id should be greater than 0');
-      return (session) => BigInt(session.id) === id;
-    }
     case 'type': {
       const type = value.toLowerCase();
       if (!CLIENT_TYPES.includes(type)) return errorWithBytes(`ERR Unknown client type '${value}'`);
@@ -79,91 +108,44 @@ function parseTest(server: Server, name: string, value: string): SessionPredicat
       return (session) => session.remoteAddress === value;
     case 'laddr':
       return (session) => session.localAddress === value;
+    case 'ip':
+      return (session) => splitAddress(session.remoteAddress).host === value;
+    case 'name':
+      return (session) => session.name === value;
+    case 'lib-name':
+      return (session) => session.libraryName === value;
+    case 'lib-ver':
+      return (session) => session.libraryVersion === value;
+    case 'flags': {
+      const filter = label === 'FLAGS' ? 'provided' : label;
+      if (!CLIENT_FLAGS.test(value))
+        return errorWithBytes(`ERR Unknown flags found in the ${filter} filter: ${value}`);
+      const flags = [...new Set(value)];
+      return (session) => flags.every((flag) => flagsOf(session).includes(flag));
+    }
+    case 'capa': {
+      const filter = label === 'CAPA' ? 'provided' : label;
+      if (!/^r*$/.test(value))
+        return errorWithBytes(`ERR Unknown capa found in the ${filter} filter: ${value}`);
+      return (session) => value === '' || session.acceptsRedirect;
+    }
+    case 'db': {
+      const number = integer64(Buffer.from(value));
+      if (number === undefined) return error(`ERR ${label} is not an integer or out of range`);
+      if (number < 0n || number > KEYSPACE_NUMBER_MAX)
+        return error(`ERR ${label} number should be between 0 and ${KEYSPACE_NUMBER_MAX}`);
+      return (session) => session.keyspace === Number(number);
+    }
+    case 'maxage':
+    case 'idle': {
+      const seconds = integer64(Buffer.from(value));
+      if (seconds === undefined) return error(`ERR ${name} is not an integer or out of range`);
+      if (seconds < 1n) return error(`ERR ${name} should be greater than 0`);
+      const nowMs = server.clock.monotonicMs();
+      const since = name === 'idle' ? 'lastActiveMs' : 'connectedAtMs';
+      return (session) => secondsSince(session[since], nowMs) >= seconds;
+    }
     default:
       return SYNTAX_ERROR;
   }
-}
-
-/** Closes the matching connections of the other live nodes, and resolves with their number. */
-export async function killOnOtherNodes(store: Store, words: readonly Buffer[]): Promise<number> {
-  const w = new ByteWriter();
-  w.u8(KILL_CLIENTS);
-  for (const word of words) w.bytes(word);
-  const responses = (await store.servers.broadcast(w.view())) ?? [];
-  return sumOf([0], responses)[0] as number;
-}
-
-/**
- * Returns the name of the other node to which the client is connected; undefined if none reports
- * it.
- */
-export async function nodeOfClient(store: Store, id: number): Promise<string | undefined> {
-  if (!Number.isSafeInteger(id) || id < 1) return undefined;
-  const w = new ByteWriter();
-  w.u8(FIND_CLIENT);
-  w.varint(id);
-  const responses = (await store.servers.broadcast(w.view())) ?? [];
-  const found = responses.find((response) => response.length > 0);
-  return found && new ByteReader(found).bytes().toString();
-}
-
-interface UnblockRequest {
-  readonly id: number;
-  readonly how: Unblocking;
-}
-
-/** Returns 1 if the client was blocked, on this node or on another, and otherwise 0. */
-export function unblockClient(
-  { server, store }: ClientCall,
-  request: UnblockRequest,
-): MaybePromise<number> {
-  const count = unblockHere(server, request);
-  if (count !== undefined || !Number.isSafeInteger(request.id) || request.id < 1) return count ?? 0;
-  const w = new ByteWriter();
-  w.u8(UNBLOCK_CLIENT);
-  w.varint(request.id);
-  w.u8(Number(request.how === 'error'));
-  const asking = store.servers.broadcast(w.view());
-  return asking?.then((responses) => sumOf([0], responses)[0] as number) ?? 0;
-}
-
-/** Returns undefined if the client is not connected to this node. */
-function unblockHere(server: Server, { id, how }: UnblockRequest): number | undefined {
-  const session = [...server.sessions()].find((each) => each.id === id);
-  const unblock = session?.unblock;
-  unblock?.(how);
-  return session && Number(unblock !== undefined);
-}
-
-/**
- * Handles a client request from another node; undefined for other request kinds. Throws BAD_BYTES.
- */
-export function handleClientRequest(
-  server: Server,
-  store: Pick<Store, 'cluster'>,
-  request: Buffer,
-): Buffer | undefined {
-  const r = new ByteReader(request);
-  const kind = r.u8();
-  if (kind !== FIND_CLIENT && kind !== KILL_CLIENTS && kind !== UNBLOCK_CLIENT) return undefined;
-  const w = new ByteWriter();
-  if (kind === UNBLOCK_CLIENT) {
-    w.varint(unblockHere(server, { id: r.varint(), how: r.u8() === 1 ? 'error' : 'timeout' }) ?? 0);
-    return w.view();
-  }
-  const sessions = [...server.sessions()];
-  if (kind === FIND_CLIENT) {
-    const id = r.varint();
-    const isHere = sessions.some((session) => session.id === id);
-    if (isHere) w.bytes(Buffer.from(store.cluster.nodeName(store.cluster.status().self)));
-    return w.view();
-  }
-  const words: Buffer[] = [];
-  while (r.left > 0) words.push(r.bytes());
-  const filter = parseClientFilter(server, words);
-  const killed =
-    'refused' in filter || !filter.isClusterWide ? [] : sessions.filter(filter.matches);
-  for (const session of killed) server.disconnect(session);
-  w.varint(killed.length);
-  return w.view();
 }

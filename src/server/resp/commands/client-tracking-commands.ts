@@ -6,7 +6,7 @@ import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../../commands/replies/error-re
 import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
 import type { ClientCall, ServerRow } from '../session/client-call.ts';
 import type { Tracker } from '../session/session.ts';
-import { nodeOfClient } from './client-filter.ts';
+import { nodeOfClient } from './client-requests.ts';
 
 const row = (part: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
   ...part,

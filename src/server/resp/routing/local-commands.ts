@@ -35,7 +35,7 @@ const INDEPENDENT = new Set([
   ...subcommands('command', 'count info docs list getkeys getkeysandflags'),
   'command',
   ...subcommands('client', 'id info list setname getname setinfo no-evict maint_notifications'),
-  ...subcommands('client', 'reply getredir trackinginfo kill pause unpause unblock'),
+  ...subcommands('client', 'capa reply getredir trackinginfo kill pause unpause unblock'),
   ...subcommands('pubsub', 'channels numsub numpat shardchannels shardnumsub'),
   ...subcommands('config', 'get resetstat rewrite'),
   ...subcommands('cluster', 'slots shards nodes info myid keyslot links'),

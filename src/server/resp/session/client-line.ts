@@ -17,14 +17,14 @@ export function clientLine(session: Session, nowMs: number): string {
     ['laddr', session.localAddress],
     ['fd', -1],
     ['name', session.name],
-    ['age', seconds(nowMs - session.connectedAtMs)],
-    ['idle', seconds(nowMs - session.lastActiveMs)],
+    ['age', secondsSince(session.connectedAtMs, nowMs)],
+    ['idle', secondsSince(session.lastActiveMs, nowMs)],
     ['flags', flagsOf(session)],
     ['db', session.keyspace],
     ['sub', session.listening?.channels.size ?? 0],
     ['psub', session.listening?.patterns.size ?? 0],
     ['ssub', session.listening?.shardChannels.size ?? 0],
-    ['multi', -1],
+    ['multi', session.transaction?.commandCount ?? -1],
     ['qbuf', 0],
     ['qbuf-free', 0],
     ['argv-mem', 0],
@@ -50,22 +50,24 @@ export function clientLine(session: Session, nowMs: number): string {
 }
 
 /**
- * Returns the Redis client flags: P for a subscriber, b for blocked, t for tracking
- * (R: redirected to a closed connection, B: BCAST), e for no-evict, T for no-touch, N for none.
+ * Returns the Redis client flags: O for MONITOR, P for a subscriber, x for MULTI, b for blocked, t
+ * for tracking (R: redirected to a closed connection, B: BCAST), e for no-evict, T for no-touch, N
+ * for none.
  */
-function flagsOf(session: Session): string {
+export function flagsOf(session: Session): string {
   const { isNoEvict, isNoTouch, tracking } = session;
-  const listens = typeOf(session) === 'pubsub' ? 'P' : '';
+  const listens = `${session.isMonitor ? 'O' : ''}${typeOf(session) === 'pubsub' ? 'P' : ''}`;
+  const queues = session.transaction === undefined ? '' : 'x';
   const tracks = tracking === undefined ? '' : 't';
   const isBroken = tracking?.isBroken ? 'R' : '';
   const isBroadcast = tracking?.prefixes === undefined ? '' : 'B';
   const others = `${isNoEvict ? 'e' : ''}${isNoTouch ? 'T' : ''}`;
   const blocked = session.unblock === undefined ? '' : 'b';
-  return `${listens}${blocked}${tracks}${isBroken}${isBroadcast}${others}` || 'N';
+  return `${listens}${queues}${blocked}${tracks}${isBroken}${isBroadcast}${others}` || 'N';
 }
 
-function seconds(ms: number): number {
-  return Math.max(0, Math.floor(ms / 1000));
+export function secondsSince(thenMs: number, nowMs: number): number {
+  return Math.max(0, Math.floor((nowMs - thenMs) / 1000));
 }
 
 export function typeOf(session: Session): 'normal' | 'pubsub' {

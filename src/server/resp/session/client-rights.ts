@@ -11,17 +11,17 @@ import type { Session } from './session.ts';
 
 /**
  * Whether the connection's user has lost the permission for something that it still receives:
- * channel messages, key invalidations, or (with `isWatching`) the MONITOR stream.
+ * channel messages, key invalidations, or the MONITOR stream.
  */
-export function hasForbiddenSubscription(session: Session, isWatching: boolean): boolean {
-  const { account, listening, tracking } = session;
+export function hasForbiddenSubscription(session: Session): boolean {
+  const { account, isMonitor, listening, tracking } = session;
   if (account.mayAll) return false;
   const commands = [
     ...Object.entries(listening ?? {}).flatMap(([scope, names]) => {
       return names.size === 0 ? [] : [[LISTENING_COMMANDS[scope as Scope], [...names]] as const];
     }),
     ...(tracking === undefined ? [] : [['client|tracking', []] as const]),
-    ...(isWatching ? [['monitor', []] as const] : []),
+    ...(isMonitor ? [['monitor', []] as const] : []),
   ];
   return commands.some(([name, names]) => {
     const args = [name, ...names].map((word) => Buffer.from(word, 'latin1'));

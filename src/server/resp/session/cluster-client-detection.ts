@@ -65,6 +65,10 @@ export class ClusterClientDetector {
     return this.#slots !== undefined;
   }
 
+  get isClusterClient(): boolean {
+    return this.#isClusterClient;
+  }
+
   /** Whether the client may not know yet that slots have moved. */
   get mayBeOutdated(): boolean {
     return this.#checksLeft > 0;

@@ -135,14 +135,12 @@ export class Diagnostics {
   }
 
   stopWatching(session: Session): void {
+    session.isMonitor = false;
     this.#watchers.delete(session);
   }
 
-  isWatching(session: Session): boolean {
-    return this.#watchers.has(session);
-  }
-
   watch(session: Session, send: (line: string) => void): void {
+    session.isMonitor = true;
     this.#watchers.set(session, send);
   }
 

@@ -81,6 +81,8 @@ export class OpenTransaction {
   selectedKeyspace: KeyspaceNumber | undefined;
   /** The keyspace of all queued commands that use keys. */
   keyspace: KeyspaceNumber | undefined;
+  /** The number of queued commands. */
+  commandCount = 0;
   /** Whether a command was rejected, in which case EXEC executes nothing. */
   isBroken = false;
   /**
@@ -121,6 +123,7 @@ export class OpenTransaction {
       return FULL;
     }
     this.#bytes += bytes;
+    this.commandCount += 1;
     this.usedCommands.add(command);
     if (isLocal) {
       const { keyspace, isEarly = false, dependencies = [] } = local;

@@ -39,6 +39,10 @@ export interface Session extends Listener, TransactionState {
   replyMode: 'on' | 'off' | 'skip-next' | 'skipping';
   isNoEvict: boolean;
   isNoTouch: boolean;
+  /** Whether the client has sent CLIENT CAPA redirect. */
+  acceptsRedirect: boolean;
+  /** Whether the connection runs MONITOR. */
+  isMonitor: boolean;
   /**
    * The CLIENT TRACKING state. Undefined unless the client caches values and receives
    * invalidations.
@@ -75,6 +79,8 @@ export interface Session extends Listener, TransactionState {
   bytesOut: number;
   /** Set by QUIT: the connection closes when the replies so far are sent. */
   isQuitting: boolean;
+  /** Whether the server has disconnected the client. The connection closes in a later tick. */
+  isKilled: boolean;
   /**
    * Makes the connection continue as an HTTP connection when the replies so far are sent. Absent if
    * the session has no socket or the node has no HTTP server.
@@ -133,6 +139,8 @@ export function newSession(
     replyMode: 'on',
     isNoEvict: false,
     isNoTouch: false,
+    acceptsRedirect: false,
+    isMonitor: false,
     tracking: undefined,
     afterReplies: runAtOnce,
     isClusterAware: false,
@@ -148,6 +156,7 @@ export function newSession(
     bytesIn: 0,
     bytesOut: 0,
     isQuitting: false,
+    isKilled: false,
     isClosed: false,
     unblock: undefined,
     unblocksAtOnce: undefined,
