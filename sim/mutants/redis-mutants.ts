@@ -67,6 +67,18 @@ const MUTANTS: readonly Mutant[] = [
     becomes: 'continue;',
   },
   {
+    name: 'two transactions flush an empty keyspace at the same time',
+    file: 'src/server/resp/routing/transaction-listings.ts',
+    text: 'await execution.load([FLUSH_LOCK]);',
+    becomes: '',
+  },
+  {
+    name: 'a flush in a transaction lists the keys only once',
+    file: 'src/server/resp/routing/transaction-listings.ts',
+    text: 'await deleteAll(found);',
+    becomes: 'await deleteAll(found); return OK;',
+  },
+  {
     name: 'the commands behind a declined script overtake it',
     file: 'src/server/resp/session/command-sequence.ts',
     text: ' && (first as Entry).number > this.#serialUntil;',

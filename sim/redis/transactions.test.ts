@@ -225,15 +225,10 @@ test('a listing in a transaction sees the writes before it, and none after it', 
   const emptying = ['LLEN listed:old', 'KEYS listed:*', 'DEL listed:old', 'SET listed:new 1'];
   const replies = await exec(...emptying, 'KEYS listed:*', 'GET listed:new');
   deepEqual(replies.at(-1), [1, ['listed:old'], 1, 'OK', ['listed:new'], '1']);
-  for (const commands of [
-    ['DEL listed:new', 'KEYS listed:*', 'SET listed:new 2'],
-    ['FLUSHDB', 'GET listed:new'],
-  ]) {
-    const [refusal, aborted] = (await exec(...commands)).slice(-2) as [ReplyError, ReplyError];
-    match(refusal.text, /cannot follow .*before MULTI/);
-    match(aborted.text, /^EXECABORT/);
-  }
-  equal(await send(client, 'GET', 'listed:new'), '1');
+  const between = await exec('DEL listed:new', 'KEYS listed:*', 'SET listed:new 2', 'WAIT 1 0');
+  const results = between.at(-1) as Value[];
+  deepEqual(results.slice(0, 3), [1, [], 'OK']);
+  ok((results[3] as number) >= 1);
 });
 
 test('CONFIG SET in a transaction applies to the events of only the later commands', async () => {

@@ -121,8 +121,6 @@ export interface AccessStatistics {
 export interface ScriptState {
   /** The protocol that the script has chosen for the replies to its commands. */
   protocol: 2 | 3;
-  /** The keys that the script may have changed, for the commands that list keys. */
-  readonly changedKeys: Buffer[];
 }
 
 export interface Transaction {
@@ -145,7 +143,7 @@ export interface Transaction {
   readonly subscriptions: Buffer | undefined;
   /** For a single blocking command: whether it runs for the first time, or as a waiter. */
   readonly blocking: 'first' | 'waiting' | undefined;
-  /** Runs a command that is not a data command, such as INFO or PUBLISH, for a script. */
+  /** Runs a command that is not a data command, such as INFO or PUBLISH for a script. */
   readonly runServerCommand: (call: Call) => MaybePromise<Reply>;
 }
 

@@ -113,6 +113,7 @@ export type { Gate } from '../replication/load/admission.ts';
 export { mayMissWrites } from '../replication/quorum/read-coverage.ts';
 export type { SyncState } from '../replication/repair/anti-entropy.ts';
 export { decide } from '../replication/replica/change.ts';
+export { isBefore, positionOfKey } from '../replication/replica/local-keys.ts';
 export type { CopyChange } from '../replication/replica/replica.ts';
 export { type ChunkPage, withCollections } from '../replication/scan/collection-parts.ts';
 export type { KeyStatistics } from '../replication/scan/key-listing.ts';

@@ -98,7 +98,7 @@ function rulesOf(command: CommandSpec): Rules {
 export class ScriptCommands {
   readonly #call: Call;
   readonly #transaction: Transaction;
-  readonly #state: ScriptState = { protocol: 2, changedKeys: [] };
+  readonly #state: ScriptState = { protocol: 2 };
   readonly #isReadOnly: boolean;
   /**
    * As in Redis, commands that add data are rejected for lack of memory only until the script's
@@ -193,7 +193,7 @@ export class ScriptCommands {
     for (const key of rules.isMessage ? [] : keys) {
       const refusal = this.#transaction.keys.refusalOf(slotOf(key));
       if (refusal !== undefined) throw new ScriptAborted(replyOfRefusal(refusal));
-      if (mayWrite) this.#state.changedKeys.push(key);
+      if (mayWrite) this.#transaction.journal.addScriptKey(key);
     }
     return checkUpgraded(call) ?? checkKeyAndValueSizes(call, keys);
   }

@@ -15,7 +15,7 @@ export class CommandList {
   /** The slot of some declared key that is not in `slot`. */
   otherSlot: Slot | undefined;
   wordCount = 0;
-  readonly #writer = new ByteWriter();
+  #writer = new ByteWriter();
 
   get bytes(): Buffer {
     return this.#writer.view();
@@ -26,6 +26,15 @@ export class CommandList {
     this.wordCount += args.length;
     writeCommand(this.#writer, args);
     for (const key of keys) this.declare(key);
+  }
+
+  /** Replaces the nth command without words by `wordsOf(n)`, which may have no words either. */
+  fillPlaceholders(wordsOf: (index: number) => readonly Buffer[]): void {
+    const { bytes } = this;
+    this.#writer = new ByteWriter(bytes.length);
+    this.wordCount = 0;
+    let index = 0;
+    for (const args of readCommands(bytes)) this.add(args.length > 0 ? args : wordsOf(index++), []);
   }
 
   /** Notes a key that the commands depend on. */

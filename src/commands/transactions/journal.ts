@@ -64,6 +64,13 @@ export class Journal implements Effects, EventSink, JournalContent {
   readonly entries: JournalEntry[] = [];
   keyspaceHits = 0;
   keyspaceMisses = 0;
+  /**
+   * What a listing of keys must know about the transaction: the commands of an EXEC, the keys that
+   * scripts may have changed, and whether all other keys are flushed. None of it leaves this node.
+   */
+  queuedCommands: Buffer | undefined;
+  scriptKeys: Buffer[] | undefined;
+  hasFlushed = false;
   #monitoredBytes = 0;
 
   /** `beforeRead` is given if the transaction runs on the client's own node. */
@@ -74,6 +81,11 @@ export class Journal implements Effects, EventSink, JournalContent {
 
   add(entry: JournalEntry): void {
     this.entries.push(entry);
+  }
+
+  addScriptKey(key: Buffer): void {
+    this.scriptKeys ??= [];
+    this.scriptKeys.push(key);
   }
 
   afterRead(call: AccessingCall, key: Buffer, value: LiveValue | undefined): void {

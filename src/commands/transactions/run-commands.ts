@@ -6,7 +6,14 @@ import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Execution } from '../../protocol/execution.ts';
-import { type Call, DECLINED, type Environment, type Transaction, withCommand } from '../call.ts';
+import {
+  type Call,
+  DECLINED,
+  declineUnlessMayWait,
+  type Environment,
+  type Transaction,
+  withCommand,
+} from '../call.ts';
 import type { Command } from '../command.ts';
 import { isScript, keysOf, sampleKeys, touchKeys, tracksReads, usesKeys } from '../command-keys.ts';
 import type { CommandSpec } from '../command-spec.ts';
@@ -134,6 +141,7 @@ function undoIfAborted(
 function runMulti(scope: TransactionScope, commands: Buffer) {
   const { environment } = scope;
   const { journal, keys, replySize } = scope.transaction;
+  journal.queuedCommands = commands;
   const replies: Reply[] = [];
   const collect = (reply: Reply) => void replies.push(replySize.keep(reply));
   const ran = new TimeSlices(environment.clock).forEach(readCommands(commands), (args) => {
@@ -146,6 +154,8 @@ function runMulti(scope: TransactionScope, commands: Buffer) {
     // The user may have lost a permission since the command was queued.
     const denied = checkPermission(queued, 'multi');
     if (denied !== undefined) throw new TransactionAborted(denied);
+    // A listing or a flush asks other nodes.
+    if (!usesKeys(command)) declineUnlessMayWait(queued);
     queued.isTracked &&= tracksReads(command);
     return thenOrNow(
       runQueued(() => runJournaled(queued), replySize),

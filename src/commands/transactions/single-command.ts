@@ -147,6 +147,6 @@ class SingleTransaction implements Transaction, TransactionKeys {
   prepare(): undefined {}
 
   runServerCommand(): never {
-    assert(false, 'only a script calls the commands of the server');
+    assert(false, 'a single command with keys calls no command of the server');
   }
 }

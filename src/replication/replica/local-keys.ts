@@ -13,6 +13,7 @@ import type { ObjectVersion } from '../../causality/siblings.ts';
 import { type Clock, sleep } from '../../host/host.ts';
 import type { ListedKey, Listing, SlotsRequest } from '../../protocol/messages.ts';
 import type { KeyPosition } from '../../protocol/request.ts';
+import { slotOf } from '../../ring/slot.ts';
 import type { Engine, Entry, ScanRange } from '../../storage/engine.ts';
 import { scanClientKeys } from './client-keys.ts';
 import type { ReplicationContext } from './context.ts';
@@ -207,6 +208,11 @@ export function commonEnd(listings: readonly Listing[]): KeyPosition | undefined
     if (next !== undefined && (first === undefined || isBefore(next, first))) first = next;
   }
   return first;
+}
+
+/** Returns the position at which a listing has the key. */
+export function positionOfKey(key: Buffer): KeyPosition {
+  return { slot: slotOf(key), hash: crc32(key) };
 }
 
 export function isBefore(a: KeyPosition, b: KeyPosition): boolean {

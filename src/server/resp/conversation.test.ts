@@ -122,7 +122,7 @@ describe('a transaction', () => {
   it('with a rejected command executes nothing, whatever follows', async () => {
     const all = await replies(kvorum.info.port, [
       'SET a 100',
-      ...['MULTI', 'SET a 70', 'SELECT 1', 'MULTI', 'nosuch', 'WAIT 0 0', 'KV.GET a', 'EXEC'],
+      ...['MULTI', 'SET a 70', 'SELECT 1', 'MULTI', 'nosuch', 'AUTH x', 'KV.GET a', 'EXEC'],
       ...['GET a', 'CLIENT INFO'],
     ]);
     const [set, multi, ...inside] = all;
@@ -132,8 +132,9 @@ describe('a transaction', () => {
     const nested = '-ERR MULTI calls can not be nested';
     assert.deepEqual(inside.slice(0, 3), ['+QUEUED', '+QUEUED', nested]);
     assert.match(inside[3] as string, /^-ERR unknown command 'nosuch'/);
-    assert.deepEqual(inside.slice(4, 6), ['WAIT', 'KV.GET'].map(notInside));
-    assert.equal(inside[6], '-EXECABORT Transaction discarded because of previous errors.');
+    assert.deepEqual(inside.slice(4, 6), ['AUTH', 'KV.GET'].map(notInside));
+    const aborted = '-EXECABORT Transaction discarded because of previous errors.';
+    assert.equal(inside[6], `${aborted} ${notInside('AUTH').slice(1)}`);
     assert.deepEqual(inside.slice(7, 9), ['$3', '100']);
     assert.match(inside[10] as string, / db=0 /);
   });

@@ -31,6 +31,12 @@ import { typeOfValue } from '../../../datatypes/envelope.ts';
 import { COLLECTION_TYPES } from '../../../datatypes/head.ts';
 import type { KeyPage, KeyPosition, LiveValue, OwnedRange, Store } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
+import {
+  countInTransaction,
+  flushInTransaction,
+  isInTransaction,
+  listInTransaction,
+} from '../routing/transaction-listings.ts';
 import { type ClientCall, serverCommands } from '../session/client-call.ts';
 
 const PER_KEY = 'O(N) for N keys in the keyspace';
@@ -75,7 +81,7 @@ export const SCAN_COMMANDS = [
         const page = await pageOf(call, start, count);
         if (page.kind === 'no-answer') return readFailedReply(page);
         const isLastPage = only !== undefined && page.next !== undefined && page.next.slot > only;
-        const matching = await select(await withScriptChanges(call, page.keys, from === START));
+        const matching = await select(page.keys);
         const keys = type === undefined ? matching : await keysOfType(call, matching, type);
         return isError(keys) ? keys : [cursorOf(isLastPage ? undefined : page.next), keys];
       },
@@ -98,15 +104,12 @@ export const SCAN_COMMANDS = [
         // objects they would take ten times the memory.
         const found = new ByteWriter(1024);
         let count = 0;
-        const start = { slot: only ?? (0 as Slot), hash: 0 };
-        let from: KeyPosition | undefined = start;
+        let from: KeyPosition | undefined = { slot: only ?? (0 as Slot), hash: 0 };
         while (from !== undefined && (only === undefined || from.slot === only)) {
-          const page = await pageOf(call, from, PAGE_KEYS);
+          const page: KeyPage = await pageOf(call, from, PAGE_KEYS);
           if (page.kind === 'no-answer') return readFailedReply(page);
           if (call.session.isClosed) return null;
-          for (const key of await select(
-            await withScriptChanges(call, page.keys, from === start),
-          )) {
+          for (const key of await select(page.keys)) {
             found.bytes(key);
             count += 1;
           }
@@ -141,13 +144,9 @@ export const SCAN_COMMANDS = [
       tips: 'request_policy:all_shards response_policy:agg_sum',
       summary: 'Counts the keys of the keyspace in the whole cluster.',
       since: '1.0.0',
-      run({ keyspace, store, server }) {
-        if (server.redirect !== 'moved') return store.countKeys(keyspace);
-        let count = 0;
-        for (const { from, to } of ownRanges(store)) {
-          for (let slot = from; slot <= to; slot++) count += store.countKeysInSlot(keyspace, slot);
-        }
-        return count;
+      run(call) {
+        const countStored = () => countStoredKeys(call);
+        return isInTransaction(call) ? countInTransaction(call, countStored) : countStored();
       },
     },
     {
@@ -219,7 +218,21 @@ function parseScanOptions(words: readonly Buffer[]): ScanOptions | { refused: Re
   return { count, pattern, type };
 }
 
-async function pageOf(
+function pageOf(call: ClientCall, from: KeyPosition, count: number): Promise<KeyPage> {
+  const listStored = () => storedPageOf(call, from, count);
+  return isInTransaction(call) ? listInTransaction(call, from, listStored) : listStored();
+}
+
+function countStoredKeys({ keyspace, store, server }: ClientCall): Promise<number> | number {
+  if (server.redirect !== 'moved') return store.countKeys(keyspace);
+  let count = 0;
+  for (const { from, to } of ownRanges(store)) {
+    for (let slot = from; slot <= to; slot++) count += store.countKeysInSlot(keyspace, slot);
+  }
+  return count;
+}
+
+async function storedPageOf(
   { keyspace, store, server }: ClientCall,
   from: KeyPosition,
   count: number,
@@ -248,24 +261,6 @@ async function keysOfType(call: ClientCall, keys: readonly Buffer[], type: strin
   return failure ?? keys.filter((key) => selected.has(key));
 }
 
-/**
- * Corrects a page for the writes of a running script, which the store does not have yet. The keys
- * that the script has changed are left out, and those that exist are added to one page instead.
- */
-async function withScriptChanges(
-  { keys: staged, keyspace, script }: ClientCall,
-  page: readonly Buffer[],
-  addsChanged: boolean,
-): Promise<readonly Buffer[]> {
-  if (script === undefined || script.changedKeys.length === 0) return page;
-  const changed = new Map(script.changedKeys.map((key) => [key.toString('latin1'), key]));
-  const keys = page.filter((key) => !changed.has(key.toString('latin1')));
-  for (const key of addsChanged ? changed.values() : []) {
-    if ((await staged.get({ keyspace, key })).kind === 'found') keys.push(key);
-  }
-  return keys;
-}
-
 async function randomKey(call: ClientCall): Promise<Reply> {
   const start = { slot: randomInt(SLOT_COUNT) as Slot, hash: randomInt(HASHES) };
   for (const begin of [start, START]) {
@@ -273,7 +268,7 @@ async function randomKey(call: ClientCall): Promise<Reply> {
     while (from !== undefined) {
       const page: KeyPage = await pageOf(call, from, 1);
       if (page.kind === 'no-answer') return readFailedReply(page);
-      const [key] = await withScriptChanges(call, page.keys, page.next === undefined);
+      const [key] = page.keys;
       if (key !== undefined) return key;
       from = page.next;
     }
@@ -340,6 +335,7 @@ export function positionOf(cursor: Buffer): KeyPosition | 'end' | undefined {
  * SYNC behave the same: the reply is sent when the work is done.
  */
 async function flush(call: ClientCall, all: readonly KeyspaceNumber[]): Promise<Reply> {
+  if (isInTransaction(call)) return await flushInTransaction(call, all);
   const { server, session, store } = call;
   server.access.logAdminAction(
     session,

@@ -114,10 +114,11 @@ function queue(command: ServerCommand, call: ClientCall, transaction: OpenTransa
   const isLocal = !usesKeys(command);
   const place = isLocal ? placeLocalCommand(command, call, transaction) : undefined;
   const isAllowed = isLocal ? place !== undefined : !needsWholeStore(command);
+  const unsupported = isAllowed ? place?.refused : notAllowedInTransaction(command);
   const local = place && { ...place, keyspace: keyspaceOf(call.session) };
   const refused =
     checkFailedSelect(command, call.session) ??
-    (isAllowed ? place?.refused : notAllowedInTransaction(command)) ??
+    (unsupported && transaction.rejectUnsupported(unsupported)) ??
     chooseKeyspace(command, call, transaction) ??
     checkUpgraded(call) ??
     checkKeyAndValueSizes(call, keys) ??
@@ -142,7 +143,9 @@ function chooseKeyspace(command: ServerCommand, call: ClientCall, transaction: O
   if (!usesKeys(command)) return undefined;
   const keyspace = keyspaceOf(call.session);
   transaction.keyspace ??= keyspace;
-  return transaction.keyspace === keyspace ? undefined : SECOND_KEYSPACE;
+  return transaction.keyspace === keyspace
+    ? undefined
+    : transaction.rejectUnsupported(SECOND_KEYSPACE);
 }
 
 function checkMemoryLimit(

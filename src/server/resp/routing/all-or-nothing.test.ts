@@ -31,7 +31,7 @@ const REJECTED = [
   ...['function|delete', 'function|flush', 'function|load', 'function|restore'],
   ...['kv.cluster', 'kv.del', 'kv.explain', 'kv.get', 'kv.http', 'kv.keyspaces', 'kv.put'],
   ...['kv.scan', 'psubscribe', 'punsubscribe', 'ssubscribe', 'subscribe', 'sunsubscribe'],
-  ...['swapdb', 'unsubscribe', 'wait'],
+  ...['swapdb', 'unsubscribe'],
 ];
 /** These commands are never queued, or they would hold up or slow down the test. */
 const NOT_CALLED = /^(multi|exec|discard|watch|reset|quit|client\|pause|pfselftest|.*\|help)$/;
@@ -118,8 +118,8 @@ test('every command runs in its place in a transaction, or nothing runs', async 
   }
   deepEqual([...rejected].sort(), REJECTED);
   deepEqual([...aborted].sort(), [
-    ...['cluster|countkeysinslot', 'cluster|getkeysinslot', 'copy', 'dbsize', 'debug', 'eval'],
-    ...['flushall', 'flushdb', 'keys', 'move', 'randomkey', 'scan', 'select'],
+    ...['cluster|countkeysinslot', 'cluster|getkeysinslot', 'copy', 'debug', 'eval'],
+    ...['move', 'select'],
   ]);
 });
 
@@ -142,6 +142,63 @@ test('a script keeps no write if it needs a change that only Redis could make', 
     match(await transact(client, 'SET t 1', script), /,-EXECABORT .*\[BAD_OPTION\]$/, words);
     equal(await client.run('EXISTS s t'), 0, words);
   }
+});
+
+test('listings and flushes between writes reply as they would one by one', async () => {
+  const script = (body: string) => `EVAL "${body}" 0`;
+  const sorted = (replies: Reply) =>
+    JSON.stringify(shown(replies), (_, each) => {
+      return Array.isArray(each) && each.every((key) => /^[a-z]$/.test(key)) ? each.sort() : each;
+    });
+  for (const lines of [
+    ['FLUSHDB', 'DBSIZE', 'RANDOMKEY', 'SET c 1', 'DBSIZE', 'SCAN 0', 'RANDOMKEY', 'RPUSH b 2'],
+    ['SET c 1', 'DBSIZE', 'DEL a', 'SCAN 0 TYPE string', 'KEYS *', 'DBSIZE', 'SET d 1', 'DBSIZE'],
+    ['SET c 1', 'ECHO x', 'DBSIZE', 'FLUSHDB ASYNC', 'ECHO y', 'EXISTS a b c', 'KEYS *'],
+    [script("redis.call('SET', 'c', 1)"), 'KEYS *', 'FLUSHDB', script("redis.call('SET', 'd', 1)")],
+    ['FLUSHDB', script("redis.call('SET', 'd', 1) return redis.call('DBSIZE')")],
+    ['SET c 1', script("return redis.call('KEYS', '*')"), 'FLUSHDB x', 'SET d 1', 'FLUSHDB'],
+    ['SELECT 1', 'DBSIZE', 'FLUSHDB', 'SELECT 0', 'SET c 1', 'DBSIZE', 'SET d 1'],
+  ]) {
+    const run = async (...all: string[]) => {
+      await runAll(shared, 'FLUSHALL', 'SELECT 1', 'SET z 1', 'SELECT 0', 'SET a 1', 'RPUSH b 1');
+      const replies = await runAll(shared, ...all);
+      const state = await runAll(shared, 'KEYS *', 'LRANGE b 0 -1', 'SELECT 1', 'KEYS *', 'RESET');
+      return { replies, state: sorted(state) };
+    };
+    const [inside, outside] = [await run('MULTI', ...lines, 'EXEC'), await run(...lines)];
+    equal(sorted(inside.replies.at(-1) as Reply), sorted(outside.replies), `${lines}`);
+    equal(inside.state, outside.state, `${lines}`);
+  }
+});
+
+test('a transaction that aborts has flushed nothing, and EXEC says why', async () => {
+  const client = new TestConnection(store);
+  await runAll(client, 'SELECT 1', 'SET other 1', 'SELECT 0', 'SET kept 1');
+  for (const [why, ...lines] of [
+    ['TOO_LARGE', 'FLUSHDB', 'SETRANGE v 100000000 x'],
+    ['FLUSHALL cannot be atomic: database 1 has keys', 'FLUSHALL', 'SET v 1'],
+    ['cannot follow a flush', 'SET v 1', 'DEBUG DIGEST', 'FLUSHDB', 'GET v'],
+    ['SUBSCRIBE is not allowed', 'FLUSHDB', 'SUBSCRIBE c'],
+  ] as const) {
+    match(await transact(client, ...lines), RegExp(`,-EXECABORT .*${why}`));
+    equal(await client.run('EXISTS kept'), 1, why);
+  }
+  await runAll(client, 'WATCH kept', 'SET kept 2', 'MULTI', 'FLUSHDB', 'SET v 1');
+  deepEqual(await runAll(client, 'EXEC', 'EXISTS kept'), [{ kind: 'null-array' }, 1]);
+  await client.run('FLUSHALL');
+});
+
+test('a listing or flush precedes no write until all nodes are upgraded', async () => {
+  class MixedStore extends NodeStore {
+    override get isUpgraded() {
+      return false;
+    }
+  }
+  const client = new TestConnection(new MixedStore());
+  for (const line of ['FLUSHDB', 'DBSIZE']) {
+    match(await transact(client, 'SET a 1', line, 'SET b 1'), /,-EXECABORT .*nodes are upgraded/);
+  }
+  match(await transact(client, 'SET a 1', 'DBSIZE', 'GET a', 'FLUSHDB'), /D,\+OK,1,1,\+OK$/);
 });
 
 test('an oversized value aborts the transaction, and an error of Redis does not', async () => {

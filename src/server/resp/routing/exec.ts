@@ -16,11 +16,14 @@ import { runRecorded } from '../connection/recorded-call.ts';
 import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 import type { OpenTransaction, QueuedCommand, WatchedKey } from '../session/open-transaction.ts';
 import { clientCall } from './client-keys.ts';
+import { findAtomicCommands } from './local-commands.ts';
 import { routeCommand } from './route-command.ts';
 import { runAtomically } from './run-atomically.ts';
 
 const ABORTED = 'EXECABORT Transaction discarded because of previous errors.';
 const ABORTED_FOR_MEMORY = abortedReply(replyOfRefusal(OUT_OF_MEMORY));
+/** The additional time for a transaction that lists or flushes its whole keyspace. */
+const LISTING_MS = 30_000;
 const WATCH = Buffer.from('watch');
 const OTHER_KEYSPACE = error('ERR a watched key is in another database; nothing was done');
 
@@ -62,7 +65,9 @@ async function runAdmitted(
   const { session } = call;
   const { commands, localCommands, keyspace = session.keyspace } = transaction;
   const used = [...transaction.usedCommands];
-  const local = new LocalCommands(call, localCommands);
+  const atomic = findAtomicCommands(transaction);
+  const local = new LocalCommands(call, localCommands, atomic);
+  if (atomic.size > 0) moveIntoAtomicPart(call, transaction, atomic);
   if (localCommands.length > 0) await local.runEarly(transaction.neededLoads);
   // The local commands start in the session's own keyspace, and each SELECT among them takes effect
   // in its position.
@@ -72,10 +77,25 @@ async function runAdmitted(
       commands,
       isReadOnly: !used.some(mayWrite),
       isOutOfMemory,
+      extraMs: atomic.size > 0 ? LISTING_MS : 0,
       mayPublish: used.some(isScript),
       multi: { watched, runLocal: () => local.runNext(), setsParameters: used.some(isConfigSet) },
     },
   );
+}
+
+function moveIntoAtomicPart(
+  { server, session }: ClientCall,
+  { commands, keyspace, localCommands }: OpenTransaction,
+  atomic: ReadonlySet<QueuedCommand>,
+): void {
+  commands.fillPlaceholders((index) => {
+    const queued = localCommands[index] as QueuedCommand;
+    return atomic.has(queued) ? queued.args : [];
+  });
+  if (atomic.values().some(({ command }) => mayWrite(command))) {
+    server.access.logAdminAction(session, `flush of keyspace ${keyspace} in a transaction`);
+  }
 }
 
 function isConfigSet({ name }: Pick<ServerCommand, 'name'>): boolean {
@@ -104,12 +124,19 @@ function recheck(call: ClientCall, { transaction, watched }: ClosedTransaction) 
 class LocalCommands {
   readonly #call: ClientCall;
   readonly #commands: readonly QueuedCommand[];
+  /** The commands that the leader runs instead. */
+  readonly #atomic: ReadonlySet<QueuedCommand>;
   readonly #replySize = new ReplySize();
   readonly #earlyReplies = new Map<QueuedCommand, Reply>();
   readonly #account: Account;
   #next = 0;
 
-  constructor(call: ClientCall, commands: readonly QueuedCommand[]) {
+  constructor(
+    call: ClientCall,
+    commands: readonly QueuedCommand[],
+    atomic: ReadonlySet<QueuedCommand>,
+  ) {
+    this.#atomic = atomic;
     this.#call = call;
     this.#commands = commands;
     this.#account = call.session.account;
@@ -125,6 +152,7 @@ class LocalCommands {
   }
 
   runNext(): MaybePromise<Reply> {
+    while (this.#atomic.has(this.#commands[this.#next] as QueuedCommand)) this.#next++;
     const queued = this.#commands[this.#next++] as QueuedCommand;
     const early = this.#earlyReplies.get(queued);
     return early !== undefined ? early : this.#run(queued);

@@ -1,6 +1,8 @@
 // Decides where the commands without keys run in a transaction. The leader runs the commands with
 // keys, and the client's node runs the others after the commit. That is only correct while no later
-// command with keys can tell the difference, so such a command is rejected when it is queued.
+// command with keys can tell the difference. Otherwise a listing or a flush moves into the atomic
+// part (transaction-listings.ts), and after any other command the later command is rejected when it
+// is queued.
 //
 // A command that is not listed here is rejected, so a new command is safe by default.
 
@@ -13,7 +15,7 @@ import { sha1Of } from '../../../commands/scripts/script-cache.ts';
 import { changedParameters, findUnsupportedParameter } from '../commands/config-commands.ts';
 import { checkChannelName } from '../notify/channels.ts';
 import type { ClientCall } from '../session/client-call.ts';
-import type { Dependency, OpenTransaction } from '../session/open-transaction.ts';
+import type { Dependency, OpenTransaction, QueuedCommand } from '../session/open-transaction.ts';
 import { SCRIPT_LIMIT, TUNING_PARAMETERS } from '../session/tuning-parameters.ts';
 
 /** What a transaction must know about a command without keys. */
@@ -31,7 +33,7 @@ type Place = (call: ClientCall, transaction: OpenTransaction) => Placement;
 /** These commands neither depend on later commands with keys nor affect them. */
 const INDEPENDENT = new Set([
   ...['ping', 'echo', 'time', 'select', 'unwatch', 'readonly', 'readwrite', 'asking'],
-  ...['info', 'role', 'monitor', 'pfselftest', 'module|list'],
+  ...['wait', 'info', 'role', 'monitor', 'pfselftest', 'module|list'],
   ...subcommands('command', 'count info docs list getkeys getkeysandflags'),
   'command',
   ...subcommands('client', 'id info list setname getname setinfo no-evict maint_notifications'),
@@ -46,6 +48,11 @@ const INDEPENDENT = new Set([
   ...subcommands('script', 'debug kill load'),
   ...subcommands('function', 'list dump kill stats'),
 ]);
+/** These commands can run in the atomic part of a transaction. */
+const LISTINGS = ['keys', 'scan', 'dbsize', 'randomkey'];
+const FLUSHES = ['flushdb', 'flushall'];
+/** A leader of release 13e39e46 would run a listing or a flush outside of the transaction. */
+const UNTIL_UPGRADE = ' until all nodes are upgraded';
 const DEBUG_LISTINGS = ['digest', 'digest-value', 'object'];
 /** Maps the first word of an encoding limit to the categories of the commands that apply it. */
 const ENCODED_CATEGORIES: Readonly<Record<string, readonly string[]>> = {
@@ -58,10 +65,8 @@ const ENCODED_CATEGORIES: Readonly<Record<string, readonly string[]>> = {
 };
 
 const RULES: ReadonlyMap<string, Place> = new Map<string, Place>([
-  ['keys', placeListing],
-  ['scan', placeListing],
-  ['dbsize', placeListing],
-  ['randomkey', placeListing],
+  ...LISTINGS.map((name): [string, Place] => [name, placeListing]),
+  ...FLUSHES.map((name): [string, Place] => [name, placeFlush]),
   ['cluster|countkeysinslot', placeListing],
   ['cluster|getkeysinslot', placeListing],
   [
@@ -69,8 +74,6 @@ const RULES: ReadonlyMap<string, Place> = new Map<string, Place>([
     (call, transaction) =>
       DEBUG_LISTINGS.includes(wordOf(call.args[1])) ? placeListing(call, transaction) : {},
   ],
-  ['flushdb', () => precedingNothing('a flush')],
-  ['flushall', () => precedingNothing('a flush')],
   ['hello', ({ args }) => (isLogin(args) ? precedingNothing('HELLO with AUTH') : {})],
   [
     'client|no-touch',
@@ -135,16 +138,44 @@ function addsScript(command: CommandSpec): boolean {
   return /^(eval|eval_ro|script\|load|script\|flush)$/.test(command.name);
 }
 
-/** A listing sees the writes before it only after the commit, and then no write may follow it. */
+/** A listing sees the writes before it only after the commit, or inside the atomic part. */
 function placeListing(
-  _: ClientCall,
+  { command, store }: ClientCall,
   { usedCommands, selectedKeyspace }: OpenTransaction,
 ): Placement {
   if (selectedKeyspace === undefined && !usedCommands.values().some(mayWrite)) {
     return { isEarly: true };
   }
-  const cause = 'a listing of keys that follows a write or SELECT';
+  const isMovable = LISTINGS.includes(command.name);
+  if (isMovable && store.isUpgraded) return {};
+  const cause = `a listing of keys that follows a write or SELECT${isMovable ? UNTIL_UPGRADE : ''}`;
   return { dependencies: [{ cause, affects: mayWrite }] };
+}
+
+/** A flush must not move before an earlier command that runs after the commit and would see it. */
+function placeFlush({ args, command, store }: ClientCall, transaction: OpenTransaction): Placement {
+  if (!store.isUpgraded) return precedingNothing(`a flush${UNTIL_UPGRADE}`);
+  return transaction.checkOrder(command, args) === undefined ? {} : precedingNothing('a flush');
+}
+
+/**
+ * Returns the listings and flushes that must run in the atomic part, because they would otherwise
+ * see later writes or undo them. Commands for another keyspace are independent of that part.
+ */
+export function findAtomicCommands(transaction: OpenTransaction): Set<QueuedCommand> {
+  const { keyspace, localCommands, localsBeforeKeys, localsBeforeWrite } = transaction;
+  const atomic = new Set<QueuedCommand>();
+  let isFlushedLater = false;
+  for (let index = localsBeforeKeys - 1; index >= 0; index--) {
+    const queued = localCommands[index] as QueuedCommand;
+    const { name } = queued.command;
+    if (queued.isEarly || (queued.keyspace !== keyspace && name !== 'flushall')) continue;
+    const isFlush = FLUSHES.includes(name);
+    const precedesWrite = isFlushedLater || index < localsBeforeWrite;
+    if (isFlush || (precedesWrite && LISTINGS.includes(name))) atomic.add(queued);
+    isFlushedLater ||= isFlush;
+  }
+  return atomic;
 }
 
 function placeMessage({ args }: ClientCall): Placement {

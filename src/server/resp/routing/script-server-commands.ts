@@ -1,5 +1,6 @@
-// Runs the server's own commands, such as INFO and PUBLISH, when a script calls them. This is the
-// only way from a transaction back to the server, and no data command takes it.
+// Runs the server's own commands, such as INFO and PUBLISH, when a script calls them, and the
+// listings and flushes between the commands of an EXEC. This is the only way from a transaction
+// back to the server, and no data command takes it.
 
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Call, Transaction } from '../../../commands/call.ts';

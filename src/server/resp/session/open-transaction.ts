@@ -1,7 +1,7 @@
 // The commands between MULTI and EXEC, and the keys that a connection watches.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { keysOf } from '../../../commands/command-keys.ts';
+import { keysOf, mayWrite } from '../../../commands/command-keys.ts';
 import { QUEUED_WORDS_MAX } from '../../../commands/command-size.ts';
 import type { CommandSpec } from '../../../commands/command-spec.ts';
 import { UNSUPPORTED_PREFIX } from '../../../commands/missing-commands.ts';
@@ -81,13 +81,16 @@ export class OpenTransaction {
   selectedKeyspace: KeyspaceNumber | undefined;
   /** The keyspace of all queued commands that use keys. */
   keyspace: KeyspaceNumber | undefined;
+  /** How many of `localCommands` precede the last command with keys, and the last such write. */
+  localsBeforeKeys = 0;
+  localsBeforeWrite = 0;
   /** The number of queued commands. */
   commandCount = 0;
   /** Whether a command was rejected, in which case EXEC executes nothing. */
   isBroken = false;
   /**
-   * The error of the first unsupported command, kept because some clients show only the error of
-   * EXEC.
+   * The error of the first command that Redis would have queued, kept because some clients show
+   * only the error of EXEC.
    */
   unsupportedError = '';
   readonly #memory: SharedBudget;
@@ -106,22 +109,13 @@ export class OpenTransaction {
    */
   queue(command: CommandSpec, args: readonly Buffer[], local?: LocalPlace): Reply {
     this.#words += args.length;
-    if (this.#words > QUEUED_WORDS_MAX) {
-      this.isBroken = true;
-      return TOO_MANY_WORDS;
-    }
+    if (this.#words > QUEUED_WORDS_MAX) return this.rejectUnsupported(TOO_MANY_WORDS);
     const isLocal = local !== undefined;
-    const misplaced = isLocal ? undefined : this.#checkOrder(command, args);
-    if (misplaced !== undefined) {
-      this.isBroken = true;
-      return misplaced;
-    }
+    const misplaced = isLocal ? undefined : this.checkOrder(command, args);
+    if (misplaced !== undefined) return this.rejectUnsupported(misplaced);
     const overhead = isLocal ? ARGUMENT_BYTES : LENGTH_BYTES;
     const bytes = args.reduce((sum, { length }) => sum + length + overhead, 0);
-    if (!this.#memory.take(bytes)) {
-      this.isBroken = true;
-      return FULL;
-    }
+    if (!this.#memory.take(bytes)) return this.rejectUnsupported(FULL);
     this.#bytes += bytes;
     this.commandCount += 1;
     this.usedCommands.add(command);
@@ -131,12 +125,23 @@ export class OpenTransaction {
       this.localCommands.push({ command, args: copy, keyspace, isEarly });
       this.commands.add([], []);
       for (const each of dependencies) this.#dependencies.set(each.cause, each);
-    } else this.commands.add(args, keysOf(command, args));
+    } else {
+      this.commands.add(args, keysOf(command, args));
+      this.localsBeforeKeys = this.localCommands.length;
+      if (mayWrite(command)) this.localsBeforeWrite = this.localCommands.length;
+    }
     return QUEUED;
   }
 
+  /** Breaks the transaction because of a command that Redis would have queued. */
+  rejectUnsupported(refusal: Reply): Reply {
+    this.isBroken = true;
+    if (isError(refusal)) this.unsupportedError ||= refusal.text;
+    return refusal;
+  }
+
   /** Rejects a command with keys that must not overtake a command which runs after the commit. */
-  #checkOrder(command: CommandSpec, args: readonly Buffer[]): Reply | undefined {
+  checkOrder(command: CommandSpec, args: readonly Buffer[]): Reply | undefined {
     for (const { cause, affects } of this.#dependencies.values()) {
       if (!affects(command, args)) continue;
       const why = `in a transaction, '${command.name}' cannot follow ${cause}`;
@@ -183,5 +188,5 @@ export function recordRejection({ transaction }: TransactionState, refusal: Repl
   if (transaction === undefined) return;
   transaction.isBroken = true;
   if (isError(refusal) && refusal.text.includes(UNSUPPORTED_PREFIX))
-    transaction.unsupportedError ||= refusal.text;
+    transaction.rejectUnsupported(refusal);
 }

@@ -1,0 +1,162 @@
+// Listings and flushes that run inside a transaction: for a script, or between the commands of an
+// EXEC. The store does not have the transaction's writes yet, so what it lists is corrected for the
+// keys that the transaction may have changed.
+//
+// A flush deletes the keys one by one in the write set, so it commits or aborts with the other
+// commands. It runs on the leader beside the batches, where each key that it uses is locked until
+// the commit. It lists the keys again until no new key appears: whatever other clients have logged
+// by then precedes the transaction, and whatever they log later uses none of its keys.
+
+import type { ErrorCode } from '../../../base/errors.ts';
+import { fanOut } from '../../../base/fan-out.ts';
+import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import type { Transaction } from '../../../commands/call.ts';
+import { readFailedReply, replyOf } from '../../../commands/replies/error-replies.ts';
+import { OK, type Reply } from '../../../commands/replies/reply.ts';
+import { TimeSlices } from '../../../commands/time-slices.ts';
+import { declaredKeys } from '../../../commands/transactions/run-commands.ts';
+import {
+  type GetOutcome,
+  isBefore,
+  type KeyPage,
+  type KeyPosition,
+  positionOfKey,
+} from '../../../node/store.ts';
+import { slotOf } from '../../../ring/slot.ts';
+import type { ClientCall } from '../session/client-call.ts';
+
+type TransactionCall = ClientCall & { readonly transaction: Transaction };
+
+/** The deletes form one log entry, and this many take several seconds. */
+const FLUSHED_KEYS_MAX = 100_000;
+/** A flush gives up if this many listings in a row have found new keys. */
+const LISTINGS_MAX = 5;
+const PAGE_KEYS = 1_000;
+/** Admission control may reject reads when a few hundred are in flight. */
+const CONCURRENT_READS_MAX = 64;
+/** Every flush locks this key, so that two flushes of an empty keyspace have an order too. */
+const FLUSH_LOCK = Buffer.alloc(0);
+const START: KeyPosition = { slot: 0 as Slot, hash: 0 };
+const LAST_PAGE: KeyPage = { kind: 'page', keys: [], next: undefined };
+
+export function isInTransaction(call: ClientCall): call is TransactionCall {
+  return call.transaction !== undefined;
+}
+
+/** Returns the page at `from` as the transaction sees it. `listStored` reads it from the store. */
+export async function listInTransaction(
+  call: TransactionCall,
+  from: KeyPosition,
+  listStored: () => Promise<KeyPage>,
+): Promise<KeyPage> {
+  const { keys: view, keyspace, transaction } = call;
+  const page = transaction.journal.hasFlushed ? LAST_PAGE : await listStored();
+  if (page.kind === 'no-answer') return page;
+  const changed = changedKeysOf(call);
+  const keys = page.keys.filter((key) => !changed.has(nameOf(key)));
+  for (const key of changed.values()) {
+    const position = positionOfKey(key);
+    if (isBefore(position, from) || (page.next && !isBefore(position, page.next))) continue;
+    const read = await view.get({ keyspace, key });
+    if (read.kind === 'no-answer') return read;
+    if (read.kind === 'found') keys.push(key);
+  }
+  return { kind: 'page', keys, next: page.next };
+}
+
+/** Counts the keys as the transaction sees them. `countStored` counts those of the store. */
+export async function countInTransaction(
+  call: TransactionCall,
+  countStored: () => Promise<number> | number,
+): Promise<Reply> {
+  const { keys: view, keyspace, store, transaction } = call;
+  const changed = [...changedKeysOf(call).values()];
+  const kindOf = (read: GetOutcome) => (read.kind === 'no-answer' ? read : read.kind);
+  const present: ReturnType<typeof kindOf>[] = [];
+  for (const key of changed) present.push(kindOf(await view.get({ keyspace, key })));
+  const { hasFlushed } = transaction.journal;
+  const stored = await fanOut(hasFlushed ? [] : changed, CONCURRENT_READS_MAX, async (key) => {
+    return kindOf(await store.get({ keyspace, key }));
+  });
+  const failed = [...present, ...stored].find((each) => typeof each !== 'string');
+  if (failed !== undefined) return readFailedReply(failed);
+  const countFound = (kinds: typeof present) => kinds.filter((kind) => kind === 'found').length;
+  const unchanged = hasFlushed ? 0 : (await countStored()) - countFound(stored);
+  return Math.max(0, unchanged) + countFound(present);
+}
+
+/** Flushes the keyspaces. An error with a code aborts the transaction. Throws DECLINED. */
+export async function flushInTransaction(
+  call: TransactionCall,
+  keyspaces: readonly KeyspaceNumber[],
+): Promise<Reply> {
+  const { keyspace, server, transaction } = call;
+  const { journal, keys: view } = transaction;
+  const refusal = view.refusalOf(slotOf(FLUSH_LOCK));
+  if (refusal !== undefined) return notAtomic(call, refusal.code, refusal.message);
+  const execution = view.onLeader();
+  const slices = new TimeSlices(server.clock);
+  await execution.load([FLUSH_LOCK]);
+  for (const other of keyspaces.filter((number) => number !== keyspace)) {
+    const found = await listStoredKeys(call, other, 0);
+    if ('refused' in found) return found.refused;
+    if (found.size > 0) return notAtomic(call, 'BAD_OPTION', `database ${other} has keys too`);
+  }
+  const deleted = new Set<string>();
+  const deleteAll = async (keys: ReadonlyMap<string, Buffer>) => {
+    await execution.load(keys.values());
+    await slices.forEach(keys, ([name, key]) => {
+      execution.write({ keyspace, key, change: { kind: 'delete' } });
+      deleted.add(name);
+    });
+  };
+  await deleteAll(changedKeysOf(call));
+  for (let listings = 0; listings < LISTINGS_MAX; listings++) {
+    const found = await listStoredKeys(call, keyspace, FLUSHED_KEYS_MAX);
+    if ('refused' in found) return found.refused;
+    if (found.size > FLUSHED_KEYS_MAX) {
+      const why = `the database has more than ${FLUSHED_KEYS_MAX} keys`;
+      return notAtomic(call, 'VALUE_TOO_LARGE', why);
+    }
+    for (const name of deleted) found.delete(name);
+    if (found.size === 0) {
+      journal.hasFlushed = true;
+      return OK;
+    }
+    await deleteAll(found);
+  }
+  return notAtomic(call, 'OVERLOADED', 'other clients keep creating keys');
+}
+
+function notAtomic({ command }: ClientCall, code: ErrorCode, why: string): Reply {
+  const name = command.name.toUpperCase();
+  return replyOf(code, `${name} cannot be atomic: ${why} (Send ${name} before MULTI.)`);
+}
+
+/** Lists the keys of the store by name. Stops as soon as there are more than `countMax`. */
+async function listStoredKeys(
+  { store }: ClientCall,
+  keyspace: KeyspaceNumber,
+  countMax: number,
+): Promise<Map<string, Buffer> | { readonly refused: Reply }> {
+  const keys = new Map<string, Buffer>();
+  let from: KeyPosition | undefined = START;
+  while (from !== undefined && keys.size <= countMax) {
+    const page: KeyPage = await store.listKeys({ keyspace, from, count: PAGE_KEYS });
+    if (page.kind === 'no-answer') return { refused: readFailedReply(page) };
+    for (const key of page.keys) keys.set(nameOf(key), key);
+    from = page.next;
+  }
+  return keys;
+}
+
+/** Returns, by name, all keys that an EXEC names and the keys that scripts have written so far. */
+function changedKeysOf({ environment, transaction }: TransactionCall): Map<string, Buffer> {
+  const { queuedCommands, scriptKeys = [] } = transaction.journal;
+  const declared = queuedCommands === undefined ? [] : declaredKeys(environment, queuedCommands);
+  return new Map([...declared, ...scriptKeys].map((key) => [nameOf(key), key]));
+}
+
+function nameOf(key: Buffer): string {
+  return key.toString('latin1');
+}
