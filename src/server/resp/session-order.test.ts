@@ -188,7 +188,10 @@ test('messages arrive neither before the reply to SUBSCRIBE nor inside a reply',
   let output = '';
   while (!output.endsWith('end\r\n')) output += (await once(listener, 'data'))[0];
   const [, afterSet] = output.replaceAll('\r\n', ' ').split('+OK ');
-  assert.match(afterSet ?? '', /^>3 \$9 subscribe \$4 news :1 >3 \$7 message .* :1 \$3 end $/);
+  assert.match(
+    afterSet ?? '',
+    /^>3 \$9 subscribe \$4 news :1 :1 >3 \$7 message .* hello \$3 end $/,
+  );
   listener.destroy();
 
   const other = client(server);

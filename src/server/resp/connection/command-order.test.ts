@@ -5,12 +5,13 @@ import { type Claim, CommandOrder, type ScheduledCommand } from './command-order
 
 /**
  * Parses a claim: `r a` reads key a, `w a` writes it, and `o a` is an ordered command on it. `b` is
- * a barrier, `p` a transaction, `f` a free command and `q` a queued command.
+ * a barrier, `p` a transaction, `f` a free command, `m` a message and `q` a queued command.
  */
 function claimOf(text: string): Claim {
   const [kind, ...keys] = text.split(' ');
   if (kind === 'b') return { kind: 'barrier' };
   if (kind === 'f') return { kind: 'free' };
+  if (kind === 'm') return { kind: 'message' };
   if (kind === 'p') return { kind: 'transaction' };
   if (kind === 'q') return { kind: 'queued' };
   const effect = kind === 'r' ? 'read' : kind === 'o' ? 'ordered' : 'write';
@@ -52,6 +53,7 @@ const ROWS: readonly (readonly [string, string, ...string[]])[] = [
   ['w a, w a b, r b, r c', '0 3', 'end 0: 1', 'end 1: 2'],
   ['w a, w b, w a b', '0 1', 'end 1:', 'end 0: 2'],
   ['r a, b, r b, f', '0', 'end 0: 1', 'end 1: 2 3'],
+  ['o a, w b, m, m, r c', '0 1', 'end 0:', 'end 1: 2 3 4'],
   ['b, b, f', '0', 'end 0: 1', 'end 1: 2'],
   ['f, r a, f, r b', '0 1 2 3'],
   ['w a, w a, f, r b', '0', 'end 0: 1 2 3'],

@@ -16,6 +16,8 @@
 //   commands wait until it has finished.
 // - free (PING, CLIENT REPLY): starts after all earlier commands have started, and before any later
 //   command starts. Only a queued command (after MULTI, or rejected) may overtake a transaction.
+// - message (PUBLISH): free, but waits until the earlier keyed commands have finished, so that a
+//   subscriber finds their writes, and gets their events first.
 //
 // A command can also be blocked by something outside this order, namely earlier requests on the
 // fast path. It keeps its position, and does not start before unblock() is called.
@@ -28,6 +30,7 @@ export type Claim =
   | { readonly kind: 'barrier' }
   | { readonly kind: 'transaction' }
   | { readonly kind: 'free' }
+  | { readonly kind: 'message' }
   | { readonly kind: 'queued' };
 
 export type Effect = 'read' | 'write' | 'ordered';
@@ -74,6 +77,8 @@ export class CommandOrder<Item> {
   #waiting = 0;
   /** Number of admitted commands that are neither ordered nor transactions. */
   #unordered = 0;
+  /** Number of admitted keyed commands. */
+  #keyed = 0;
   /** Number of transactions that are admitted, and that are admitted or held. */
   #admittedTransactions = 0;
   #transactions = 0;
@@ -164,11 +169,13 @@ export class CommandOrder<Item> {
     if (isBlocked || this.#waiting > 0) return false;
     if (claim.kind === 'transaction') return this.#unordered === 0;
     if (claim.kind === 'free') return this.#admittedTransactions === 0;
+    if (claim.kind === 'message') return this.#admittedTransactions + this.#keyed === 0;
     return claim.kind === 'queued' || this.#unfinished === 0;
   }
 
   #count(claim: Claim, change: 1 | -1): void {
     this.#unfinished += change;
+    if (claim.kind === 'keyed') this.#keyed += change;
     if (claim.kind === 'transaction') this.#admittedTransactions += change;
     else if (claim.kind !== 'keyed' || claim.effect !== 'ordered') this.#unordered += change;
   }

@@ -183,6 +183,7 @@ export class Connection implements Waiter {
     });
     this.session.push = (message) => this.#push(message);
     this.session.afterReplies = (run) => this.#pipeline.afterReplies(run);
+    this.session.onBlocked = () => this.#pipeline.releaseMessages();
     if (dependencies.acceptHttp !== undefined) {
       this.session.switchToHttp = () => {
         this.#successor = dependencies.acceptHttp;

@@ -13,8 +13,12 @@ export const SENT: Reply = { kind: 'silence' };
 export interface Pending {
   /** The command to run; undefined if it was rejected with `reply`. */
   readonly command: ServerCommand | undefined;
+  /** Grows with the order of arrival; 0 for an entry without a command. */
+  number: number;
   args: readonly Buffer[];
   reply: Reply;
+  /** The pushed messages that follow the reply. */
+  messages: Reply[] | undefined;
   /** Set if the command keeps its order by going to the leader behind earlier commands. */
   ticket: Ticket | undefined;
   ordering: Ordering | undefined;
@@ -46,8 +50,10 @@ export function pendingOf(
 ): Pending {
   return {
     command,
+    number: 0,
     args,
     reply,
+    messages: undefined,
     ticket: undefined,
     ordering: undefined,
     scheduled: undefined,

@@ -17,13 +17,16 @@
 // Large replies do not accumulate: the larger they are, the fewer commands run concurrently, and a
 // streamed array is produced as fast as the client reads it.
 //
+// As in Redis, a subscriber gets the messages that its own command causes after the reply. So a
+// message waits for the replies to all commands that have started, unless the client is blocked.
+//
 // The session state (protocol, CLIENT REPLY) is read when a command starts. That is correct because
 // a command that changes the session starts after all earlier commands and before all later ones.
 
 import type { ByteSpan } from '../../../base/bytes.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Found } from '../../../commands/command-index.ts';
-import { isBarrier, keysOf, usesKeys } from '../../../commands/command-keys.ts';
+import { usesKeys } from '../../../commands/command-keys.ts';
 import {
   isUnserved,
   replyOf,
@@ -52,6 +55,7 @@ import { forgetTransaction, recordRejection } from '../session/open-transaction.
 import { countsAsWrite } from '../session/paused-writes.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import { type Session, stopBlocking } from '../session/session.ts';
+import { claimOf } from './command-claims.ts';
 import { type Claim, CommandOrder, type Effect, type ScheduledCommand } from './command-order.ts';
 import { orderingOf } from './command-ordering.ts';
 import { canJoin, type Pending, pendingOf, SENT } from './pending-command.ts';
@@ -129,26 +133,17 @@ export interface PipelineDependencies {
 }
 
 /**
- * A command with more arguments than this waits for all earlier commands, because checking each of
- * its keys would cost too much.
- */
-const MANY_ARGUMENTS = 4_096;
-/**
  * A command with more keys than this waits for all earlier fast-path requests instead of comparing
  * keys.
  */
 const COMPARED_KEYS_MAX = 8;
 const ENDS_TRANSACTION = ['exec', 'discard', 'reset'];
-const FREE: Claim = { kind: 'free' };
-const QUEUED: Claim = { kind: 'queued' };
-const TRANSACTION: Claim = { kind: 'transaction' };
-const BARRIER: Claim = { kind: 'barrier' };
 /**
  * Entries whose replies are written are removed from the front of the queue in batches of this
  * size.
  */
 const WRITTEN_ENTRIES_MAX = 256;
-/** Memory overhead of a message that waits for the end of a streamed reply. */
+/** Memory overhead of a message that waits for a reply. */
 const HELD_MESSAGE_BYTES = 200;
 /**
  * A client is disconnected when this many invalidations wait behind a command that does not finish.
@@ -180,8 +175,9 @@ export class Pipeline {
   #isWriting = false;
   /** Whether a streamed reply is partly written. */
   #isStreaming = false;
-  /** Messages that arrived while a reply was being streamed, and their total size. */
-  #held: Reply[] = [];
+  /** The last command in order of arrival that has started, until its reply is written. */
+  #lastStarted: Pending | undefined;
+  /** The total size of the messages that wait for a reply. */
   #heldBytes = 0;
   /** Whether the commands that arrive now follow a MULTI. */
   #isQueueing = false;
@@ -294,26 +290,41 @@ export class Pipeline {
 
   /**
    * Writes an unsolicited message, such as a pub/sub message, between two replies. Returns the
-   * number of bytes that are held back behind a streamed reply.
+   * number of bytes that are held back behind replies.
    */
   push(message: Reply): number {
-    if (this.#isStreaming) {
-      this.#held.push(message);
+    // Write finished replies first, because one of them may confirm the message's subscription.
+    if (!this.#isStreaming) this.#writeDone();
+    const { server, session, writer } = this.#dependencies;
+    const isWaiting = session.unblock !== undefined || server.diagnostics.isPaused(session);
+    const mayBeOwn = session.listening !== undefined && !isWaiting;
+    const last = this.#lastStarted;
+    if (last !== undefined && (mayBeOwn || this.#isStreaming || this.#heldBytes > 0)) {
+      last.messages ??= [];
+      last.messages.push(message);
       this.#heldBytes += bytesOf(message) + HELD_MESSAGE_BYTES;
       return this.#heldBytes;
     }
-    // Write finished replies first, because one of them may confirm the message's subscription.
-    this.#writeDone();
-    const { session, writer } = this.#dependencies;
     writer.protocol = session.protocol;
     writer.write(message);
     return 0;
   }
 
-  /** Calls `run` between two replies, after the replies to all commands received so far. */
+  /** Sends the messages and invalidations that wait for the reply to a command that has blocked. */
+  releaseMessages(): void {
+    if (this.#lastStarted !== undefined) this.#writeMessages(this.#lastStarted);
+    for (const pending of this.#pending.slice(this.#first)) {
+      const { run } = pending;
+      pending.run = undefined;
+      run?.();
+    }
+    this.#dependencies.onProgress();
+  }
+
+  /** Calls `run` after the replies to all commands so far, or at once if the client is blocked. */
   afterReplies(run: () => void): void {
     if (this.#isStartingCommand) this.#afterStartCallbacks.push(run);
-    else if (this.#isAllWritten) run();
+    else if (this.#isAllWritten || this.#dependencies.session.unblock !== undefined) run();
     else if (this.inFlight >= WAITING_MAX) this.#dependencies.abort();
     else this.#append({ ...pendingOf(undefined, NO_ARGS, SILENCE), isDone: true, run });
   }
@@ -336,6 +347,7 @@ export class Pipeline {
       this.#dependencies.commandMemory.take(-reservedBytes);
     this.#pending = [];
     this.#blocked = [];
+    this.#lastStarted = undefined;
     this.#first = 0;
     this.#unfinished = 0;
   }
@@ -390,6 +402,7 @@ export class Pipeline {
     const pending = pendingOf(command, args, reply);
     pending.reservedBytes = reservedBytes;
     if (command !== undefined) {
+      pending.number = this.#dependencies.session.commandCount;
       this.#trackTransaction(command);
       pending.ordering = orderingOf(command, args);
       if (this.#takesTicket(command, pending)) pending.ticket = this.#sequence.takeTicket();
@@ -401,7 +414,7 @@ export class Pipeline {
       if (pending.isDone) this.#writeOrAppend(pending);
       else {
         this.#push(pending);
-        pending.scheduled = this.#order.arrive(pending, this.#claimOf(pending));
+        pending.scheduled = this.#order.arrive(pending, claimOf(pending, this.#isQueueing));
       }
       if (this.#afterStartCallbacks.length > 0) {
         for (const run of this.#afterStartCallbacks.splice(0)) this.afterReplies(run);
@@ -409,7 +422,7 @@ export class Pipeline {
       return;
     }
     this.#push(pending);
-    const claim = this.#claimOf(pending);
+    const claim = claimOf(pending, this.#isQueueing);
     const isBlocked = this.#mustWaitForFastPath(claim);
     const scheduled = this.#order.arrive(pending, claim, isBlocked);
     pending.scheduled = scheduled;
@@ -483,6 +496,7 @@ export class Pipeline {
     const { session } = this.#dependencies;
     const modeBefore = session.replyMode;
     if (modeBefore === 'skip-next') session.replyMode = 'skipping';
+    if (pending.number > (this.#lastStarted?.number ?? 0)) this.#lastStarted = pending;
     const result = this.#runCommand(pending);
     if (pending.reservedBytes > 0) this.#releaseMemory(pending, result);
     // CLIENT REPLY ON gets a reply even though replies were off before it.
@@ -595,7 +609,7 @@ export class Pipeline {
   /** Finishes the command when the client has read its reply, since others may wait for its end. */
   async #writeLargeReply(scheduled: ScheduledCommand<Pending>, reply: Reply): Promise<void> {
     const { roomToWrite } = this.#dependencies;
-    this.#write({ ...scheduled.item, reply });
+    this.#writeReply({ ...scheduled.item, reply });
     for (let wait = roomToWrite(); wait !== undefined; wait = roomToWrite()) await wait;
     if (!this.#isClosed) this.#finish(scheduled, SILENCE);
   }
@@ -635,8 +649,6 @@ export class Pipeline {
       for (let wait = roomToWrite(); wait !== undefined; wait = roomToWrite()) await wait;
     }
     this.#isStreaming = false;
-    this.#heldBytes = 0;
-    for (const message of this.#held.splice(0)) this.push(message);
     if (!this.#isClosed) this.#finish(scheduled, SILENCE);
   }
 
@@ -737,7 +749,22 @@ export class Pipeline {
     this.#first = 0;
   }
 
-  #write({ reply, count, isSilent, protocol, run }: Pending): void {
+  #write(pending: Pending): void {
+    this.#writeReply(pending);
+    if (pending === this.#lastStarted) this.#lastStarted = undefined;
+    if (pending.messages !== undefined) this.#writeMessages(pending);
+  }
+
+  #writeMessages({ messages, protocol }: Pending): void {
+    const { writer } = this.#dependencies;
+    writer.protocol = protocol;
+    for (const message of messages?.splice(0) ?? []) {
+      this.#heldBytes -= bytesOf(message) + HELD_MESSAGE_BYTES;
+      writer.write(message);
+    }
+  }
+
+  #writeReply({ reply, count, isSilent, protocol, run }: Pending): void {
     const { writer, server } = this.#dependencies;
     if (run !== undefined) {
       run();
@@ -748,23 +775,6 @@ export class Pipeline {
     if (isSilent && !isPushes(reply)) return;
     writer.protocol = protocol;
     for (let i = 0; i < count; i++) writer.write(reply);
-  }
-
-  /**
-   * Returns the command's ordering claim. Commands after MULTI are only queued, in order of
-   * arrival.
-   */
-  #claimOf({ command, args, ordering, ticket }: Pending): Claim {
-    if (command === undefined || (this.#isQueueing && command.name !== 'multi')) return QUEUED;
-    if (ordering === 'transaction') return ticket === undefined ? BARRIER : TRANSACTION;
-    if (ticket !== undefined)
-      return { kind: 'keyed', effect: 'ordered', keys: keysOf(command, args) };
-    if (isBarrier(command)) return BARRIER;
-    // A sharded channel is in the position of a key, but messages need not wait for each other.
-    if (command.keys.first === 0 || command.docs.group === 'pubsub') return FREE;
-    if (args.length > MANY_ARGUMENTS) return BARRIER;
-    const effect = command.flags.includes('readonly') ? 'read' : 'write';
-    return { kind: 'keyed', effect, keys: keysOf(command, args) };
   }
 
   #replyOfThrown(thrown: unknown, command: ServerCommand | undefined): Reply {

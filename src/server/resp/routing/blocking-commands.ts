@@ -45,6 +45,7 @@ async function awaitKeys(call: ClientCall, first: BlockedReply): Promise<Reply> 
       session.unblock = undefined;
       wait?.cancel();
     };
+    session.onBlocked?.();
     try {
       const reply = await runOnLeader(
         { ...call, args: args.length > 0 ? args : call.args },
@@ -58,6 +59,10 @@ async function awaitKeys(call: ClientCall, first: BlockedReply): Promise<Reply> 
       if (reply !== WAITED) return reply;
     } finally {
       session.unblock = undefined;
+      // The invalidation for the write that has ended the wait may have preceded the reply.
+      for (const { key } of call.isTracked ? keys : []) {
+        server.tracking.invalidateKey(session, call.keyspace, key);
+      }
       session.blockedMs += server.clock.monotonicMs() - sinceMs;
     }
   }

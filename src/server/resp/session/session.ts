@@ -48,7 +48,7 @@ export interface Session extends Listener, TransactionState {
    * invalidations.
    */
   tracking: Tracker | undefined;
-  /** Calls `run` when the replies to all commands so far are written. */
+  /** Calls `run` when the replies to all commands so far are written, or the client blocks. */
   afterReplies(run: () => void): void;
   /**
    * Whether the client has sent CLUSTER SLOTS, CLUSTER SHARDS, READONLY or ASKING, and so
@@ -90,6 +90,8 @@ export interface Session extends Listener, TransactionState {
   isClosed: boolean;
   /** Set while the connection waits in a blocking command; ends that wait. */
   unblock: ((how: Unblocking) => void) | undefined;
+  /** Called when such a wait begins. */
+  onBlocked: (() => void) | undefined;
   /** Set once the connection is ending, so that its commands do not wait any more. */
   unblocksAtOnce: Unblocking | undefined;
   /** The time that the current command has waited, which does not count as its duration. */
@@ -159,6 +161,7 @@ export function newSession(
     isKilled: false,
     isClosed: false,
     unblock: undefined,
+    onBlocked: undefined,
     unblocksAtOnce: undefined,
     blockedMs: 0,
     listening: undefined,
