@@ -1,7 +1,8 @@
 // Tests that a flush at the start of a transaction is serializable with other transactions.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
+import type { ListRequest } from '../../src/node/store.ts';
 import type { RedisClient, ReplyError, Value } from './redis-client.ts';
 import { RedisScenario } from './test-scenario.ts';
 
@@ -13,6 +14,18 @@ const [first, second] = clients as [RedisClient, RedisClient];
 async function transact(client: RedisClient, ...lines: string[]): Promise<Value | undefined> {
   const commands = ['MULTI', ...lines, 'EXEC'].map((line) => line.split(' '));
   return (await client.sendTogether(commands)).at(-1);
+}
+
+/** Delays each page of a listing until `wait` resolves, for the rest of the test. */
+function delayListings(t: TestContext, wait: () => Promise<unknown>): void {
+  for (const node of s.cluster.running()) {
+    const listKeys = node.listKeys.bind(node);
+    t.mock.method(node, 'listKeys', async (request: ListRequest) => {
+      const page = await listKeys(request);
+      await wait();
+      return page;
+    });
+  }
 }
 
 async function allKeys(): Promise<string[]> {
@@ -30,26 +43,21 @@ test('a flush in a transaction deletes strings and collections through any node'
   }
 });
 
-test('of concurrent transactions that flush, only the last leaves its key', async () => {
+test('of concurrent transactions that flush, only the last leaves its key', async (t) => {
   await s.send(first, 'FLUSHDB');
+  delayListings(t, () => new Promise<void>((done) => s.world.after(100, 'a page arrives', done)));
   const running = clients.map((client) => transact(client, 'FLUSHDB', `SET ${client.node} 1`));
   for (const reply of await s.world.settle(Promise.all(running))) deepEqual(reply, ['OK', 'OK']);
   equal((await allKeys()).length, 1);
 });
 
-test('a flush removes all or nothing of a concurrent transaction', async () => {
-  const outcomes = new Set<unknown>();
-  // The other transaction starts later and later, until it comes after the flush.
-  for (let delayMs = 0; delayMs < 100 && !outcomes.has('1'); delayMs += 0.5) {
-    await s.world.settle(transact(first, 'DEL new', 'SET old 0'));
-    const flushing = transact(first, 'FLUSHDB', 'GET other');
-    await s.world.runFor(delayMs);
-    await s.world.settle(Promise.all([flushing, transact(second, 'INCR old', 'INCR new')]));
-    const [old, created] = (await s.send(first, 'MGET', 'old', 'new')) as Value[];
-    equal(old, created, `after ${delayMs} ms`);
-    outcomes.add(old);
-  }
-  deepEqual(outcomes, new Set([null, '1']));
+test('a flush removes all or nothing of a concurrent transaction', async (t) => {
+  await s.send(first, 'SET', 'old', 0);
+  let other: Promise<Value | undefined> | undefined;
+  delayListings(t, () => (other ??= transact(second, 'INCR old', 'INCR new')));
+  deepEqual(await s.world.settle(transact(first, 'FLUSHDB', 'GET absent')), ['OK', null]);
+  deepEqual(await other, [1, 1]);
+  deepEqual(await allKeys(), []);
 });
 
 test('a flush aborts while other clients keep creating keys', async () => {
