@@ -64,7 +64,7 @@ export const TINY_STORAGE: EngineOptions = {
 };
 
 /** Marks the names of machines that run no node and are used only to read a copy of a disk. */
-export const COPY_MARK = '~';
+export const COPY_MARK = '#';
 
 export type Saboteur = (host: Host, name: string) => Host;
 

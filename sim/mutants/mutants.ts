@@ -7,6 +7,7 @@ import { FORWARD_MUTANTS } from './forward-mutants.ts';
 import { KEYSPACE_MUTANTS } from './keyspace-mutants.ts';
 import { LOCK_MUTANTS } from './lock-mutants.ts';
 import { LOG_MUTANTS } from './log-mutants.ts';
+import { MACHINE_MUTANTS } from './machine-mutants.ts';
 import { MARK_MUTANTS } from './mark-mutants.ts';
 import { MOVE_MUTANTS } from './move-mutants.ts';
 import type { Mutant } from './mutant.ts';
@@ -31,6 +32,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...KEYSPACE_MUTANTS,
   ...LOCK_MUTANTS,
   ...LOG_MUTANTS,
+  ...MACHINE_MUTANTS,
   ...MARK_MUTANTS,
   ...MOVE_MUTANTS,
   ...PAGE_MUTANTS,

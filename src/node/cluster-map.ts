@@ -9,6 +9,7 @@ import {
   type NodeId,
   type Slot,
 } from '../base/ids.ts';
+import { isSameMachine } from '../base/process-names.ts';
 import type { SlotSet } from '../base/slot-set.ts';
 import { actorOf, compareDots } from '../causality/dot.ts';
 import type { VectorEntry, VersionVector } from '../causality/version-vector.ts';
@@ -267,6 +268,12 @@ export class ClusterMap implements ClusterView {
 
   ledSince(keyspace: Keyspace, slot: Slot): number {
     return this.topology.ledSince(keyspace, slot);
+  }
+
+  /** Returns the present members among the processes of a member's machine, including itself. */
+  processesOf(member: MemberIndex): MemberIndex[] {
+    const own = this.members[member] as ClusterMember;
+    return this.present.filter((each) => isSameMachine(this.members[each] as ClusterMember, own));
   }
 
   isPresent(member: MemberIndex): boolean {

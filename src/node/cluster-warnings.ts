@@ -1,9 +1,10 @@
 // Finds the problems that an operator should know about although requests are still served: wrong
 // clocks, keyspaces that differ between nodes, and missing replicas.
 
+import { isFirstProcess } from '../base/process-names.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { findKeyspaceByNumber, isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
-import type { PlacedTopology } from '../topology/topology.ts';
+import { isPresent, type PlacedTopology } from '../topology/topology.ts';
 import { memberStatus } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import { isClockOff } from './cluster-time.ts';
@@ -29,9 +30,11 @@ export function clusterWarnings(map: ClusterMap): ClusterWarning[] {
 }
 
 function redundancyWarnings(map: ClusterMap): ClusterWarning[] {
-  const { members, topology } = map;
+  const { topology } = map;
+  // The further processes of a machine neither add nor remove replicas.
+  const members = map.members.filter(isFirstProcess);
   const short = copyWarnings(topology);
-  const hasFormerMembers = map.present.length < members.length;
+  const hasFormerMembers = !members.every(isPresent);
   const warnings = hasFormerMembers ? short.map(escalateWarning) : [];
   // A node that has always been alone gets no warning; status reports that it has the only replica.
   if (!hasFormerMembers && members.length > 1) warnings.push(...short);

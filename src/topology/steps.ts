@@ -11,6 +11,7 @@
 import type { UserRecord } from '../access/user.ts';
 import { KvorumError } from '../base/errors.ts';
 import { type NodeId, SLOT_COUNT } from '../base/ids.ts';
+import { isFirstProcess, isSameMachine, machineOf } from '../base/process-names.ts';
 import { SlotSet, uniformSpans } from '../base/slot-set.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { haveSameQuorums, quorumsOf } from '../protocol/keyspace.ts';
@@ -353,9 +354,11 @@ export function withJoinedMember(topology: AgreedTopology, member: ClusterMember
     const why = `"${member.name}" was declared lost, and the cluster ignores it`;
     throw new KvorumError('BAD_OPTION', why, 'Start it as a new node, with another name.');
   }
+  const isMachineLeaving = !isFirstProcess(member) && !isStaying(firstProcessOf(topology, member));
   if (known !== undefined) {
     const { awayIn, membership, number } = known;
     const isBack = known.membership === 'gone';
+    if (isBack && isMachineLeaving) return topology;
     // A returning member loses its capacity reduction, because it will not get its former hot
     // slots.
     const relief = isBack ? undefined : known.relief;
@@ -366,10 +369,14 @@ export function withJoinedMember(topology: AgreedTopology, member: ClusterMember
       wanted: wantedCountAfterChange(topology, withChangedMember, 'joined'),
     });
   }
+  if (isMachineLeaving) {
+    const why = `"${machineOf(member.name)}" is leaving or has left, so it cannot add processes`;
+    throw new KvorumError('BAD_OPTION', why, 'Start it with its previous number of processes.');
+  }
   const numbers = new Set(members.map(numberOf));
   let number = numberOf(member);
   while (numbers.has(number)) number = 1 + (number % NODE_NUMBER_MAX);
-  const grown = [...members, { ...member, number }];
+  const grown = [...members, { ...withKnownPlacement(topology, member), number }];
   return next(topology, {
     members: grown,
     wanted: wantedCountAfterChange(topology, grown, 'joined'),
@@ -380,11 +387,21 @@ export function withJoinedMember(topology: AgreedTopology, member: ClusterMember
  * Returns a member's self-description, with two overrides. A member with slots keeps its host, rack
  * and data center, because changing them would immediately assign primaries that have no data. A
  * member also keeps a capacity set by an operator until its configured capacity changes.
+ *
+ * A further process of a machine always has the location and capacity of the first process, so that
+ * the two never hold replicas of the same key. Throws BAD_OPTION.
  */
-export function withKnownPlacement<Reported extends Pick<ClusterMember, 'id' | 'capacity'>>(
-  { members, placement }: AgreedTopology,
+export function withKnownPlacement<
+  Reported extends Pick<ClusterMember, 'id' | 'name' | 'capacity'>,
+>(
+  topology: AgreedTopology,
   reported: Reported,
 ): Reported & Pick<ClusterMember, 'configuredCapacity'> {
+  if (!isFirstProcess(reported)) {
+    const { capacity, dataCenter, host, rack } = firstProcessOf(topology, reported);
+    return { ...reported, capacity, dataCenter, host, rack };
+  }
+  const { members, placement } = topology;
   const index = members.findIndex(({ id }) => id === reported.id);
   const known = members[index];
   if (known === undefined) return reported;
@@ -394,12 +411,26 @@ export function withKnownPlacement<Reported extends Pick<ClusterMember, 'id' | '
       ? { capacity, configuredCapacity }
       : { configuredCapacity: undefined };
   const hasSlots = [placement, placement.moving].some((side) => side?.owners.includes(index));
-  return { ...reported, ...share, ...(hasSlots ? { dataCenter, host, rack } : {}) };
+  const isShared = members.some((each) => {
+    return each !== known && isSameMachine(each, known) && isPresent(each);
+  });
+  return { ...reported, ...share, ...(hasSlots || isShared ? { dataCenter, host, rack } : {}) };
+}
+
+/** Returns the first process of a node's machine. Throws BAD_OPTION. */
+function firstProcessOf(
+  { members }: AgreedTopology,
+  { name }: Pick<ClusterMember, 'name'>,
+): ClusterMember {
+  const first = members.find((member) => member.name === machineOf(name));
+  if (first !== undefined) return first;
+  const why = `"${name}" is a process of "${machineOf(name)}", which is not a member`;
+  throw new KvorumError('BAD_OPTION', why, 'Start further processes with --processes.');
 }
 
 /**
  * Returns the members that prevent a member from renaming its host. Placement depends only on which
- * members share a host, so a member that is alone on its old and on its new host moves no replica.
+ * members share a host, so a machine that is alone on its old and on its new host moves no replica.
  */
 export function findHostSharers(
   { members, placement }: AgreedTopology,
@@ -409,7 +440,8 @@ export function findHostSharers(
   const self = members.find((member) => member.id === id) as ClusterMember;
   if (self.host === host) return [];
   return members.filter((other, index) => {
-    if (other === self || (other.host !== host && other.host !== self.host)) return false;
+    if (isSameMachine(other, self)) return false;
+    if (other.host !== host && other.host !== self.host) return false;
     const hasSlots = [placement, placement.moving].some((side) => side?.owners.includes(index));
     const isElsewhere = other.rack !== self.rack || other.dataCenter !== self.dataCenter;
     return isPresent(other) || hasSlots || isElsewhere;
@@ -455,8 +487,9 @@ export function withCapacity(
 }
 
 /**
- * Returns the next topology with a changed membership, capacity or addresses of one member. Throws
- * BAD_OPTION.
+ * Returns the next topology with a changed membership, capacity or addresses of one member. The
+ * other processes of a machine follow the membership, capacity and host of its first process.
+ * Throws BAD_OPTION.
  */
 export function withChangedMember(
   topology: AgreedTopology,
@@ -466,9 +499,13 @@ export function withChangedMember(
     | Pick<ClusterMember, 'capacity' | 'configuredCapacity'>
     | (Addresses & Partial<Pick<ClusterMember, 'host'>>),
 ): AgreedTopology {
-  const members = topology.members.map((member) =>
-    member.id === id ? { ...member, ...to } : member,
-  );
+  const machine = topology.members.find((member) => member.id === id)?.name;
+  const members = topology.members.map((member): ClusterMember => {
+    if (member.id === id) return { ...member, ...to };
+    if (machineOf(member.name) !== machine) return member;
+    const { capacity, host, membership } = { ...member, ...to };
+    return { ...member, capacity, host, ...(isPresent(member) && membership && { membership }) };
+  });
   if (!members.some(isStaying)) {
     const fix = 'To shut down the cluster, stop its nodes.';
     throw new KvorumError('BAD_OPTION', 'the last member cannot leave', fix);

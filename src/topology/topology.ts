@@ -33,6 +33,7 @@ import {
   SLOT_COUNT,
   type Slot,
 } from '../base/ids.ts';
+import { machineOf } from '../base/process-names.ts';
 import { SlotSet, type SlotSpan, uniformSpans } from '../base/slot-set.ts';
 import { NODE_NUMBER_MAX } from '../causality/dot.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
@@ -662,18 +663,22 @@ function rejectDuplicateNumbers(members: readonly ClusterMember[]): void {
 /**
  * Chooses the voters for the next topology: an odd number, at most five. They are spread over data
  * centers, racks and hosts as far as possible, so that no single failure takes out a majority.
- * Leaving members are chosen only if too few others are eligible.
+ * Leaving members are chosen only if too few others are eligible. A machine with several processes
+ * has one vote, because its processes fail together.
  */
 export function chooseVoters(
   members: readonly ClusterMember[],
   isEligible: (member: MemberIndex) => boolean = () => true,
 ): readonly MemberIndex[] {
-  const eligible = members.flatMap((member, index) => {
+  const able = members.flatMap((member, index) => {
     return isPresent(member) && isEligible(index) ? [{ member, index }] : [];
   });
+  const byMachine = Map.groupBy(able, ({ member }) => machineOf(member.name));
+  const eligible = [...byMachine.values()].flatMap((processes) => processes.slice(0, 1));
   assert(eligible.length > 0, 'a cluster must have at least one member that can vote');
-  const staying = members.filter((member) => !isLeaving(member) && isPresent(member)).length;
-  const most = Math.max(1, Math.min(VOTERS_MAX, staying, eligible.length));
+  const staying = members.filter((member) => !isLeaving(member) && isPresent(member));
+  const machines = new Set(staying.map(({ name }) => machineOf(name))).size;
+  const most = Math.max(1, Math.min(VOTERS_MAX, machines, eligible.length));
   const count = most - (most % 2 === 0 ? 1 : 0);
   const voters: MemberIndex[] = [];
   const seen = new Map<string, number>();

@@ -9,8 +9,10 @@
 import type { UserRecord } from '../../access/user.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { ClusterId, ClusterUuid } from '../../base/ids.ts';
+import { isFirstProcess, machineOf } from '../../base/process-names.ts';
 import { UNKNOWN_DISK_ID } from '../../consensus/acceptor.ts';
 import { quorumOf } from '../../consensus/proposer.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
 import { findKeyspace } from '../../protocol/keyspace.ts';
 import { checkReplicationFactors, type KeyspaceCopies } from '../../topology/keyspace-copies.ts';
 import { refuseAgainstConfiguration, withChoice } from '../../topology/partitions.ts';
@@ -195,12 +197,12 @@ export class MemberChanges {
         throw nameTaken(known);
       }
     }
-    const replacedIndex = replace === undefined ? index : this.#indexOf(replace);
+    const replacedIndex = replace === undefined ? index : this.#indexOfMachine(replace);
     const isMember = known !== undefined && isPresent(known);
     if (isMember || replacedIndex === index || !this.#map.isPresent(replacedIndex)) {
       return await this.#change((latest) => withJoinedMember(latest, member));
     }
-    const to = (await this.#controller.isSilent(replacedIndex)) ? 'lost' : 'leaving';
+    const to = (await this.#isMachineSilent(replacedIndex)) ? 'lost' : 'leaving';
     const left = { id: (members[replacedIndex] as ClusterMember).id, to } as const;
     return await this.#change((latest) => {
       const old = latest.members.find((each) => each.id === left.id);
@@ -211,19 +213,21 @@ export class MemberChanges {
   }
 
   /**
-   * Removes a member: its slots migrate to the others, and then it is gone. With `isLost` it is
-   * declared dead, and the cluster no longer waits for it or accepts its messages. Rejects like
-   * join().
+   * Removes a member with all its processes: its slots migrate to the others, and then it is gone.
+   * With `isLost` it is declared dead, and the cluster no longer waits for it or accepts its
+   * messages. Rejects like join().
    */
   async leave(
     name: string,
     { isLost, ...confirmation }: { readonly isLost: boolean } & Confirmation,
   ): Promise<ChangeOutcome> {
-    const index = this.#indexOf(name);
-    const { id, membership } = this.#map.members[index] as ClusterMember;
+    const { members } = this.#map;
+    const index = this.#indexOfMachine(name);
+    const { id } = members[index] as ClusterMember;
     const to = isLost ? 'lost' : 'leaving';
-    if (!this.#map.isPresent(index) || membership === to) return this.#unchanged();
-    if (isLost && !(await this.#controller.isSilent(index))) {
+    const processes = this.#map.processesOf(index);
+    if (processes.every((each) => members[each]?.membership === to)) return this.#unchanged();
+    if (isLost && !(await this.#isMachineSilent(index))) {
       const fix = `Stop it first, or remove it gracefully: kvorum leave ${name}`;
       throw new KvorumError('BAD_OPTION', `${name} is alive, so it cannot be declared lost`, fix);
     }
@@ -233,6 +237,17 @@ export class MemberChanges {
     );
   }
 
+  /** Lets this process leave while the rest of its machine stays. Rejects like join(). */
+  async retireProcess(): Promise<ChangeOutcome> {
+    const { self } = this.#map;
+    return await this.#change((latest) => {
+      const { id, membership = 'in' } = latest.members[self] as ClusterMember;
+      return membership === 'in'
+        ? withChangedMember(latest, id, { membership: 'leaving' })
+        : latest;
+    });
+  }
+
   /**
    * Appoints new voters and declares these members lost, when too few voters are left for a regular
    * decision because the others are dead or have lost their disks. Rejects with BAD_OPTION while
@@ -240,12 +255,13 @@ export class MemberChanges {
    */
   async recover(names: readonly string[], { isConfirmed }: Confirmation = {}): Promise<void> {
     const { members, topology } = this.#map;
-    const indices = names.map((name) => this.#indexOf(name));
-    for (const index of indices) {
-      if (await this.#controller.isSilent(index)) continue;
+    const machines = names.map((name) => this.#indexOfMachine(name));
+    for (const index of machines) {
+      if (await this.#isMachineSilent(index)) continue;
       const why = `${this.#nameOf(index)} is alive, so it cannot be declared lost`;
       throw new KvorumError('BAD_OPTION', why, 'Name only nodes that will never come back.');
     }
+    const indices = machines.flatMap((index) => [index, ...this.#map.processesOf(index)]);
     const ids = new Set(indices.map((index) => (members[index] as ClusterMember).id));
     const next = withRecovery(topology, ids);
     const deciders = decidersOf(topology, next);
@@ -262,7 +278,7 @@ export class MemberChanges {
       );
     }
     if (names.length === 0 && intact.length >= quorumOf(deciders)) {
-      const absent = down.map(({ member }) => this.#nameOf(member)).join(',');
+      const absent = down.map(({ member }) => machineOf(this.#nameOf(member))).join(',');
       const fix = `Start them. If they are permanently dead: kvorum recover --lost ${absent}`;
       throw new KvorumError(
         'BAD_OPTION',
@@ -280,7 +296,7 @@ export class MemberChanges {
 
   /** Changes a member's capacity, which is its share of the keys. Rejects like join(). */
   async setCapacity(name: string, capacity: number): Promise<ChangeOutcome> {
-    const known = this.#map.members[this.#indexOf(name)] as ClusterMember;
+    const known = this.#map.members[this.#indexOfMachine(name)] as ClusterMember;
     if (known.capacity === capacity) return this.#unchanged();
     return await this.#change((latest) => withCapacity(latest, known.id, capacity));
   }
@@ -383,7 +399,10 @@ export class MemberChanges {
 
   /** Like adviceToStop(), but a member that may stop counts as down for other requests. */
   async reserveStop(name: string): Promise<StopAdvice> {
-    return await this.#reservations.reserve(this.#indexOf(name), (reports) => {
+    const index = this.#indexOf(name);
+    // The reservation of any process counts for its machine, but only a live process gets one.
+    const holder = this.#map.processesOf(index).find((each) => this.#map.isAlive(each)) ?? index;
+    return await this.#reservations.reserve(holder, (reports) => {
       return this.adviceToStop(name, reports);
     });
   }
@@ -423,6 +442,21 @@ export class MemberChanges {
   #isOtherUuid(uuid: ClusterUuid | undefined): boolean {
     const own = this.#identity.uuid;
     return uuid !== undefined && own !== undefined && uuid !== own;
+  }
+
+  async #isMachineSilent(first: MemberIndex): Promise<boolean> {
+    const processes = [...new Set([first, ...this.#map.processesOf(first)])];
+    const verdicts = await Promise.all(processes.map((each) => this.#controller.isSilent(each)));
+    return !verdicts.includes(false);
+  }
+
+  /** Like #indexOf(), but rejects a further process, which only its machine's settings control. */
+  #indexOfMachine(name: string): number {
+    const index = this.#indexOf(name);
+    if (isFirstProcess({ name })) return index;
+    const machine = machineOf(name);
+    const fix = `Name ${machine} for the whole machine, or restart it with other --processes.`;
+    throw new KvorumError('BAD_OPTION', `${name} is only a process of ${machine}`, fix);
   }
 
   #indexOf(name: string): number {

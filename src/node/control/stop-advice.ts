@@ -1,5 +1,5 @@
 // Decides whether a node may stop temporarily, which an operator checks before each step of a
-// rolling restart.
+// rolling restart. The processes of a machine stop together, so they are judged together.
 //
 // This node may learn of a problem later than others. So a node that is suspect, or has sent
 // nothing yet, counts as down here, although requests are still sent to a suspect node.
@@ -37,28 +37,30 @@ export function stopAdvice(
   member: MemberIndex,
   circumstances: StopCircumstances,
 ): StopAdvice {
-  const why = map.isPresent(member) ? reasonToStay(map, member, circumstances) : undefined;
+  const leavers = map.processesOf(member);
+  const why = leavers.length > 0 ? reasonToStay(map, leavers, circumstances) : undefined;
   return { isSafe: why === undefined, why };
 }
 
 function reasonToStay(
   map: ClusterMap,
-  leaver: MemberIndex,
-  { backlogs, isMoving, reserved }: StopCircumstances,
+  leavers: readonly MemberIndex[],
+  { backlogs, isMoving, reserved: holders }: StopCircumstances,
 ): string | undefined {
   const { present } = map;
-  const others = present.filter((member) => member !== leaver);
+  const reserved = new Set([...holders].flatMap((member) => map.processesOf(member)));
+  const others = present.filter((member) => !leavers.includes(member));
   const alive = new Set(others.filter((member) => memberHealth(map, member).state === 'alive'));
   if (!isServedBy(map, alive)) {
     const unable = others.filter((member) => !alive.has(member) || map.isDiskFull(member));
     const besides = unable.length === 0 ? '' : `; down or full: ${namesOf(map, unable)}`;
     return `without it some keys have too few replicas for reads or writes${besides}`;
   }
-  if (isNeededForMajority(map, leaver, alive)) {
+  if (leavers.some((leaver) => isNeededForMajority(map, leaver, alive))) {
     return 'without it too few voters are left to decide membership changes';
   }
   const staying = new Set([...alive].filter((member) => !reserved.has(member)));
-  const mayLoseReserved = staying.size < alive.size && map.isAlive(leaver);
+  const mayLoseReserved = staying.size < alive.size && leavers.some((each) => map.isAlive(each));
   if (mayLoseReserved && (!isServedBy(map, staying) || !keepsMajority(map, staying))) {
     const names = namesOf(map, [...alive.intersection(reserved)]);
     return `${names} may stop at any moment, and then too few nodes would be left`;

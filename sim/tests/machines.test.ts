@@ -1,0 +1,61 @@
+// Tests that the operations on a node apply to all processes of its machine.
+
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
+import { test } from 'node:test';
+import { machineOf } from '../../src/base/process-names.ts';
+import type { Node } from '../../src/node/node.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { SimCluster } from '../cluster/cluster.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+const WAIT_MS = 120_000;
+
+async function startMachines(count: number, processes: readonly string[]) {
+  const world = new SimWorld(1);
+  const options = { keyspaces: [DEFAULT_KEYSPACE], storage: {}, antiEntropyMs: 10_000 };
+  const cluster = new SimCluster(world, count, options);
+  const settle = <Result>(promise: Promise<Result>) => world.settle(promise, WAIT_MS);
+  const node = (name: string) => cluster.node(name) as Node;
+  await settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  for (const name of processes) ok(await settle(cluster.join(name)));
+  const isSettled = (each: Node) => {
+    const { placement, slotCounts } = each.topology;
+    return placement.moving === undefined && !slotCounts.includes(0) && !each.members.isAnyMissing;
+  };
+  await world.runUntil(() => cluster.running().every(isSettled), WAIT_MS);
+  return { cluster, node, settle, world };
+}
+
+test('the processes of a machine share no key, stop together and are lost together', async () => {
+  const { cluster, node, settle, world } = await startMachines(3, ['n1~2', 'n2~2']);
+  const { members, topology } = node('n3');
+  for (const { primaries } of topology.layouts[0]?.listsOf(DEFAULT_KEYSPACE) ?? []) {
+    const machines = primaries.map((index) => machineOf(topology.members[index]?.name ?? ''));
+    deepEqual(machines.sort(), ['n1', 'n2', 'n3']);
+  }
+  await world.runUntil(() => members.adviceToStop('n1').isSafe, WAIT_MS);
+
+  // A machine is alive, and can reserve a stop, as long as any of its processes runs.
+  cluster.crash('n1');
+  await world.runUntil(() => !cluster.wouldSendTo('n3', 'n1'));
+  ok((await settle(members.reserveStop('n1'))).isSafe);
+  const lost = { isLost: true, isConfirmed: true };
+  await rejects(settle(members.leave('n1', lost)), /n1 is alive, so it cannot be declared lost/);
+  await rejects(settle(members.leave('n1~2', lost)), /n1~2 is only a process of n1/);
+  await settle(cluster.start('n1'));
+  await world.runUntil(() => node('n3').metrics().health.get('n1')?.state === 'alive', WAIT_MS);
+  match(members.adviceToStop('n2').why ?? '', /^n1, n1~2 may stop at any moment/);
+
+  for (const name of ['n1', 'n1~2']) cluster.crash(name);
+  await world.runUntil(() => !['n1', 'n1~2'].some((name) => cluster.wouldSendTo('n3', name)));
+  equal((await settle(members.leave('n1', lost))).kind, 'decided');
+  const states = members.report().members.filter(({ state }) => state === 'lost');
+  deepEqual(states.map(({ name }) => name).sort(), ['n1', 'n1~2']);
+});
+
+test('a single machine that gives up a process has lost no copy', async () => {
+  const { node, settle, world } = await startMachines(1, ['n1~2']);
+  equal((await settle(node('n1~2').members.retireProcess())).kind, 'decided');
+  await world.runUntil(() => node('n1').cluster.status().members.length === 1, WAIT_MS);
+  deepEqual(node('n1').warnings(), []);
+});
