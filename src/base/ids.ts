@@ -87,3 +87,17 @@ function matching(text: string, pattern: RegExp, rule: string): string {
   if (pattern.test(text)) return text;
   throw new KvorumError('BAD_OPTION', `"${text}" is not valid: ${rule}`, `Check its spelling.`);
 }
+
+/** Whether an address stands for all addresses of a machine, which only that machine can use. */
+export function isWildcard(address: string): boolean {
+  return ['', '0.0.0.0', '::'].includes(splitAddress(address).host);
+}
+
+/**
+ * Returns the address at which a client reaches a member. Only the processes of one machine can
+ * advertise a wildcard to each other, so it stands for the host that the client has `reached`.
+ */
+export function reachableAddress(advertised: Address, reached: string): Address {
+  if (!isWildcard(advertised)) return advertised;
+  return joinAddress(splitAddress(reached).host, splitAddress(advertised).port);
+}

@@ -91,9 +91,10 @@ describe('the ring as Redis Cluster clients read it', () => {
 
   it('a node on a wildcard address reports the address that the client used', () => {
     const members = TEST_MEMBERS.map((each, at) => {
-      return at === 0 ? { ...each, clientAddress: '0.0.0.0:7001' as Address } : each;
+      return at < 2 ? { ...each, clientAddress: `0.0.0.0:70${at}1` as Address } : each;
     });
     const text = nodesText({ ...INTERLEAVED, members }, '192.0.2.7:7001');
     assert.match(text, / 192\.0\.2\.7:7001@9001 myself,master /);
+    assert.match(text, / 192\.0\.2\.7:7011@\d+ master /, 'as does another process of its machine');
   });
 });

@@ -1,7 +1,13 @@
 // CLUSTER: the slot map for Redis Cluster clients, and the keys of a slot. A client that asks for
 // the slot map routes by it, so it will also understand MOVED.
 
-import { type NodeId, SLOT_COUNT, type Slot, splitAddress } from '../../../base/ids.ts';
+import {
+  type NodeId,
+  reachableAddress,
+  SLOT_COUNT,
+  type Slot,
+  splitAddress,
+} from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { NOT_AN_INTEGER, readFailedReply } from '../../../commands/replies/error-replies.ts';
 import { error, map, type Reply } from '../../../commands/replies/reply.ts';
@@ -178,8 +184,6 @@ interface NodeView {
   readonly ranges: readonly Range[];
 }
 
-const WILDCARDS = new Set(['', '0.0.0.0', '::']);
-
 /** Returns `[from, to, [host, port, id, metadata]]` for each range, ordered by slot. */
 export function slotsReply(status: ClusterStatus, localAddress: string): Reply {
   const entries: (readonly [from: number, Reply])[] = [];
@@ -246,13 +250,11 @@ export function infoText(status: ClusterStatus): string {
 }
 
 /**
- * Returns the address at which a client reaches `member`. If this node listens on all addresses, it
- * is the address that the client connected to.
+ * Returns the address at which a client reaches `member`. If this machine listens on all addresses,
+ * it is the address that the client connected to.
  */
-export function clientEndpoint(member: MemberStatus, self: NodeId, localAddress: string) {
-  const { host, port } = splitAddress(member.clientAddress);
-  if (!WILDCARDS.has(host) || member.id !== self) return { host, port };
-  return { host: splitAddress(localAddress).host, port };
+export function clientEndpoint(member: MemberStatus, localAddress: string) {
+  return splitAddress(reachableAddress(member.clientAddress, localAddress));
 }
 
 /**
@@ -267,7 +269,7 @@ function nodeViews(status: ClusterStatus, localAddress: string): NodeView[] {
   const ranges = rangesByOwner(status);
   return status.members.map((member) => ({
     id: member.id,
-    ...clientEndpoint(member, status.self, localAddress),
+    ...clientEndpoint(member, localAddress),
     peerPort: splitAddress(member.peerAddress).port,
     isSelf: member.id === status.self,
     isAlive: member.isAlive,

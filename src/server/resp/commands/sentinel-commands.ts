@@ -33,7 +33,7 @@ class SentinelView {
   }
 
   endpointOf(member: MemberStatus) {
-    return clientEndpoint(member, this.status.self, this.#localAddress);
+    return clientEndpoint(member, this.#localAddress);
   }
 
   /** Without a master, this node is described as a master that is down. */

@@ -3,7 +3,7 @@
 // an earlier rejected SELECT, key and value size limits, and redirection. After MULTI it only
 // queues the command.
 
-import { splitAddress } from '../../../base/ids.ts';
+import { reachableAddress, splitAddress } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import {
   addsData,
@@ -237,7 +237,7 @@ export function maybeMoved(call: ClientCall, keys: readonly Buffer[]): Reply | u
     session.movedFrom.add(redirectId);
   }
   server.counters.moved++;
-  const { host, port } = splitAddress(clientAddress);
+  const { host, port } = splitAddress(reachableAddress(clientAddress, session.localAddress));
   return error(`MOVED ${slot} ${host}:${port}`);
 }
 

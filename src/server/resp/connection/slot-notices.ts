@@ -160,7 +160,7 @@ export class SlotNotices {
       const member =
         id === status.self ? this.#member : status.members.find((each) => each.id === id);
       if (member === undefined) return '';
-      const { host, port } = clientEndpoint(member, status.self, session.localAddress);
+      const { host, port } = clientEndpoint(member, session.localAddress);
       return joinAddress(host, port);
     };
     const moves = [...slots].map(([target, ranges]): Reply => {
