@@ -10,6 +10,7 @@ import {
   refuseOpenClients,
 } from '../config/node-config.ts';
 import { addSettingFlags, type Setting } from '../config/node-setting.ts';
+import { listWantedProcesses, processConfigs } from '../config/process-config.ts';
 import { checkMergeFunctionsAlone, formatCheckResult } from '../daemon/merge-candidates.ts';
 import { createAccessControl } from '../daemon/node-access.ts';
 import { nodeClock } from '../host/node-clock.ts';
@@ -67,13 +68,14 @@ export function defineConfig(command: Command): void {
     .action(async (file: string, flags: Readonly<Record<string, unknown>>) => {
       const configuration = await readConfiguration({ ...flags, config: file }, process.env);
       const configs = nodeConfigs(configuration);
-      const nodes = configs.map(plannedNode);
+      const processes = configs.flatMap(listProcesses) as [NodeConfig, ...NodeConfig[]];
+      const nodes = processes.map(plannedNode);
       const { clusterId, keyspaces } = new PlacedTopology(configs[0].topology);
       const settings = [...configuration.settings].map(([name, { value, from }]) => {
         return { name, value, from: from.replace(`${name} in `, '') };
       });
       const merges = await checkMergeFunctionsAlone(mergesOf(configs[0].topology));
-      await checkFiles(configs);
+      await checkFiles(processes);
       if (flags.json) return printJson({ file, clusterId, nodes, keyspaces, settings, merges });
       const verdict = [...merges.map(formatCheckResult), `${file}: the configuration is valid`];
       const tables = [
@@ -83,6 +85,11 @@ export function defineConfig(command: Command): void {
       ];
       printData(`${[...tables, verdict.join('\n')].join('\n\n')}\n`);
     });
+}
+
+/** Returns the configuration of each process of a node. Throws BAD_OPTION. */
+function listProcesses(config: NodeConfig): NodeConfig[] {
+  return config.processes === 1 ? [config] : processConfigs(config, listWantedProcesses(config));
 }
 
 /** Returns the settings with which a node would start. */

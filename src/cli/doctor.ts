@@ -1,8 +1,11 @@
 // `kvorum doctor` examines a data directory without starting a node and without changing anything.
 
 import { stat } from 'node:fs/promises';
+import { basename, join } from 'node:path';
 import type { Command } from 'commander';
 import { badOption } from '../base/errors.ts';
+import { processDirectory } from '../config/process-config.ts';
+import { listStoredProcesses } from '../daemon/processes/process-directories.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
 import { silentLog } from '../host/node-log.ts';
 import {
@@ -44,8 +47,8 @@ export function defineDoctor(command: Command): void {
 }
 
 /**
- * Checks a data directory. Rejects with BAD_OPTION if the directory does not exist, so that it is
- * not created.
+ * Checks a data directory, including the subdirectories of further processes. Rejects with
+ * BAD_OPTION if the directory does not exist, so that it is not created.
  */
 async function examine(directory: string): Promise<DirectoryReport> {
   const status = await stat(directory).catch(() => undefined);
@@ -55,6 +58,19 @@ async function examine(directory: string): Promise<DirectoryReport> {
       'Name the data directory of a node (--data).',
     );
   }
+  const { identity, findings: own } = await examineProcess(directory);
+  const findings = [...own];
+  for (const number of await listStoredProcesses(directory)) {
+    const path = processDirectory(directory, number);
+    const report = await examineProcess(path);
+    findings.push(
+      ...report.findings.map((each) => ({ ...each, file: join(basename(path), each.file) })),
+    );
+  }
+  return { identity, findings, isSound: findings.every(({ verdict }) => verdict !== 'damaged') };
+}
+
+async function examineProcess(directory: string): Promise<DirectoryReport> {
   // The report contains what the recovery would log.
   return checkDirectory({ disk: await openNodeDisk(directory), log: silentLog });
 }

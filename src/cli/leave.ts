@@ -3,6 +3,7 @@
 
 import type { Command } from 'commander';
 import { memberPath, queryOf, sendJson } from '../admin/http-request.ts';
+import { machineOf } from '../base/process-names.ts';
 import type { MemberReport, TopologyReport } from '../node/store.ts';
 import { addHttpOptions } from './http-options.ts';
 import {
@@ -21,6 +22,7 @@ Examples:
   $ kvorum leave n3 --lost           n3 is dead, and will not come back
 
 Without --wait the migration continues in the background; kvorum status shows its progress.
+A node with several processes leaves with all of them.
 With --lost the node must be down: data that only it held is lost, and its name is retired.
 If keys would keep fewer copies than configured, the request is rejected unless --force is set.
 KVORUM_URL is the default for --url.`;
@@ -40,7 +42,9 @@ export function defineLeave(command: Command): void {
       const query = queryOf({ lost: flags.lost, force: flags.force });
       const path = `${memberPath(name)}${query}`;
       let topology = await sendJson<TopologyReport>(flags, 'DELETE', path);
-      const isFinished = (each: TopologyReport) => isRemovalFinished(findMember(name, each), each);
+      const isFinished = (each: TopologyReport) => {
+        return findProcesses(name, each).every((member) => isRemovalFinished(member, each));
+      };
       if (flags.wait) topology = await waitForMigration(flags, topology, isFinished);
       printOutput(flags, topology, () => formatOutcome(name, topology));
     });
@@ -55,12 +59,12 @@ function isRemovalFinished({ state, slots }: MemberReport, { moves }: TopologyRe
 }
 
 function formatOutcome(name: string, topology: TopologyReport): string {
-  const { state } = findMember(name, topology);
-  if (state === 'gone') return `${name} has left, and may stop`;
-  if (state === 'lost') return `${name} is lost: the other nodes re-replicate its data`;
+  const states = findProcesses(name, topology).map(({ state }) => state);
+  if (states.every((state) => state === 'gone')) return `${name} has left, and may stop`;
+  if (states.includes('lost')) return `${name} is lost: the other nodes re-replicate its data`;
   return `${name} is leaving: it may stop once kvorum status no longer lists it`;
 }
 
-function findMember(name: string, { members }: TopologyReport): MemberReport {
-  return members.find((member) => member.name === name) as MemberReport;
+function findProcesses(name: string, { members }: TopologyReport): MemberReport[] {
+  return members.filter((member) => machineOf(member.name) === name);
 }

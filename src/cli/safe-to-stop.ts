@@ -20,6 +20,7 @@ Examples:
 A node may stop when all keys can be read and written without it, most voters are left, no copies
 are being rebuilt, no hints are pending for any node, and no slots are migrating. Exit code 0 if
 so, otherwise 1, 2 if there is no such node, and 124 after --wait-timeout.
+The processes of a machine are judged together.
 A node that may stop counts as down for other such requests, until it has restarted or for 60
 seconds. So scripts on several machines cannot stop too many nodes at once.
 KVORUM_URL is the default for --url.`;

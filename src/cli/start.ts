@@ -1,14 +1,21 @@
-// `kvorum start` runs one node in the foreground until a signal stops it.
+// `kvorum start` runs one node, or the processes of one machine, in the foreground until a signal
+// stops it.
 
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
+import { badOption } from '../base/errors.ts';
 import { readNodeConfig } from '../config/node-config.ts';
 import { addSettingFlags } from '../config/node-setting.ts';
+import { type ProcessPlace, processConfig } from '../config/process-config.ts';
+import { listStoredProcesses } from '../daemon/processes/process-directories.ts';
 
 const HELP = `
 Examples:
   A node on its own, for a first look:
     $ kvorum start
     ready n1 redis://127.0.0.1:7001 http://127.0.0.1:8001
+
+  Serving from four cores (docs/operating/processes.md):
+    $ kvorum start --processes 4
 
   One of three; run the same with --node-id n2 and n3:
     $ kvorum start --node-id n1 --data /var/lib/kvorum/n1 \\
@@ -54,13 +61,27 @@ export function defineStart(command: Command): void {
   addSettingFlags(command.option('--config <file>', 'TOML file with any of these settings'))
     .option('--stop-with-parent', 'stop when the parent process exits (requires IPC)')
     .option('--json', 'print the ready line as JSON')
+    .addOption(new Option('--supervised <place>').hideHelp())
     .addHelpText('after', HELP)
-    .action(async (flags: Record<string, unknown>) => {
-      const config = await readNodeConfig(flags, process.env);
-      const { runNode } = await import('./run-node.ts');
-      await runNode(config, {
-        asJson: flags.json === true,
-        stopsWithParent: flags.stopWithParent === true,
-      });
-    });
+    .action(start);
+}
+
+async function start(flags: Record<string, unknown>): Promise<void> {
+  const config = await readNodeConfig(flags, process.env);
+  const options = { asJson: flags.json === true, stopsWithParent: flags.stopWithParent === true };
+  const place = flags.supervised === undefined ? undefined : parsePlace(String(flags.supervised));
+  const stored = place === undefined ? await listStoredProcesses(config.dataDirectory) : [];
+  if (place === undefined && (config.processes > 1 || stored.length > 0)) {
+    const { runMachine } = await import('./run-machine.ts');
+    process.exitCode = await runMachine(config, stored, options);
+    return;
+  }
+  const { runNode } = await import('./run-node.ts');
+  await runNode(place === undefined ? config : processConfig(config, place), options, place);
+}
+
+/** Parses the flag with which run-machine.ts starts each process. Throws BAD_OPTION. */
+function parsePlace(text: string): ProcessPlace {
+  if (process.send !== undefined) return JSON.parse(text);
+  throw badOption('--supervised is only for the processes of a supervisor', 'Use --processes.');
 }

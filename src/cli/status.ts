@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
 import type { NodesResponse } from '../api/reports.ts';
 import { KvorumError } from '../base/errors.ts';
+import { machineOf } from '../base/process-names.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import type { StatusPage } from '../server/http/status-routes.ts';
 import { EXIT } from './exit-code.ts';
@@ -94,8 +95,21 @@ function formatStatus(page: StatusPage): string {
     ...totalLines(members),
     ...storageLines(page),
     ...syncLines(page),
-    ...(members.length === 1 ? [`Copies: one of each key, on ${self.name} alone`] : []),
+    ...machineLines(page),
   ].join('\n');
+}
+
+/** Returns lines on the machines with several processes, and on a cluster of a single machine. */
+function machineLines({ members }: StatusPage): string[] {
+  const names = members.map(({ name }) => name).sort(compareNames);
+  const machines = [...Map.groupBy(names, machineOf)];
+  const counts = machines.flatMap(([machine, { length }]) => {
+    return length > 1 ? `${machine} runs ${length}` : [];
+  });
+  return [
+    ...(counts.length > 0 ? [`Processes: ${counts.join(', ')}`] : []),
+    ...(machines.length === 1 ? [`Copies: one of each key, on ${machines[0]?.[0]} alone`] : []),
+  ];
 }
 
 /** Returns lines on the slot migration, and on the dead nodes that block it. */

@@ -27,14 +27,15 @@ import { addressWithPort, parseName, type Setting } from './node-setting.ts';
  */
 export const HTTP_OFFSET = 1_000;
 export const PEER_OFFSET = 2_000;
-const PORT_MAX = 65_535;
+export const PORT_MAX = 65_535;
 /** Matches `name=host:port`, optionally followed by `@dc` or `@dc/rack`. */
 const MEMBER = /^([^=@]+)=([^=@]+?)(?:@([^=@/]+)(?:\/([^=@/]+))?)?$/;
 /**
  * Matches `host:port+http+peer`, used if the HTTP and peer ports do not have their default offsets.
  */
 const PORTS = /^(.+):(\d+)\+(\d+)\+(\d+)$/;
-const NAME = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$/;
+const NAME = /^[A-Za-z0-9][A-Za-z0-9_.-]*$/;
+export const NAME_LENGTH_MAX = 64;
 
 /** Parses `n1=127.0.0.1:7001,n2=127.0.0.1:7002@east/rack2`; throws BAD_OPTION. */
 export function parseClusterFlag({ value, from }: Setting): MemberTable[] {
@@ -147,8 +148,8 @@ function parseMember(table: MemberTable, clusterName: string, at: LocationOf): C
 }
 
 function nodeName(name: string, at: LocationOf): string {
-  if (NAME.test(name)) return name;
-  const fix = 'Use letters, digits, "-", "_" and ".", at most 64.';
+  if (NAME.test(name) && name.length <= NAME_LENGTH_MAX) return name;
+  const fix = `Use letters, digits, "-", "_" and ".", at most ${NAME_LENGTH_MAX}.`;
   throw badOption(`${at('name')}: "${name}" cannot be the name of a node`, fix);
 }
 

@@ -6,7 +6,7 @@
 // running cluster. The bind addresses (--listen, --http, --peer) may differ from the advertised
 // addresses.
 
-import { totalmem } from 'node:os';
+import { availableParallelism, totalmem } from 'node:os';
 import { join } from 'node:path';
 import type { KvorumError } from '../base/errors.ts';
 import { badOption } from '../base/errors.ts';
@@ -57,6 +57,7 @@ import {
   settingsFromEnvironment,
   settingsFromFlags,
 } from './node-setting.ts';
+import { PROCESS_OVERHEAD_BYTES, parseProcessCount } from './process-count.ts';
 import { parseScalingConfig, type ScalingConfig } from './scaling-config.ts';
 import {
   authenticatesPeers,
@@ -91,6 +92,8 @@ export interface NodeConfig {
   readonly foundersWithoutHost: readonly string[];
   /** Host names accepted in HTTP requests, in addition to those of the members. */
   readonly httpNames: readonly string[];
+  /** The number of processes among which process-config.ts divides this configuration. */
+  readonly processes: number;
   readonly storage: StorageOptions;
   /** The size limit shared by the Redis databases, unless CONFIG SET has changed it. */
   readonly sizeLimit: SizeLimit;
@@ -247,6 +250,7 @@ function sharedConfig(configuration: Configuration) {
     peerBind: () => bindAddress(settings.get('peer')),
     metricsBind: () => bindAddress(settings.get('metrics-listen')),
     httpNames: () => ifSet(settings, 'http-names', parseHostNames) ?? [],
+    processes: () => processCount(settings),
     storage: () => storageOptions(settings),
     sizeLimit: () => parseSizeLimit(settings),
     antiEntropyMs: () => ifSet(settings, 'anti-entropy', parseDuration),
@@ -274,7 +278,11 @@ function sharedConfig(configuration: Configuration) {
   const founders = isListed ? [] : cluster ? parseClusterFlag(cluster) : (file.members ?? []);
   const foundersWithoutHost = founders.flatMap(({ name, host }) => (host ? [] : name));
   const location = { hostName, foundersWithoutHost };
-  return { ...own, ...location, clusterName, isListed, advertised, dataDirectory, topology };
+  const { processes } = own;
+  const defaultMemory = processes * defaultMemoryFor(memoryAvailable() / processes);
+  const storage = { memoryBytes: defaultMemory, ...own.storage };
+  const derived = { storage, clusterName, isListed, advertised, dataDirectory, topology };
+  return { ...own, ...location, ...derived };
 }
 
 function ownConfig(
@@ -524,16 +532,12 @@ const MIB = 1024 * 1024;
  * Minimum memory setting. Below it the memtables get less than 1 MB, and the node would spend most
  * of its time flushing.
  */
-const MEMORY_BYTES_MIN = 6 * MIB;
+export const MEMORY_BYTES_MIN = 6 * MIB;
 /**
  * Default memory on small machines, and on machines with 8 GB or more. In between, the default is a
  * fraction of the available memory.
  */
 const DEFAULT_MEMORY_BYTES = [384 * MIB, 1024 * MIB] as const;
-/**
- * Maximum memory that the process uses in addition to `--memory`: see docs/operating/install.md.
- */
-const PROCESS_OVERHEAD_BYTES = 300 * MIB;
 /**
  * Fraction of the available memory that is used for data, both when memory is scarce and when it is
  * plentiful.
@@ -552,18 +556,35 @@ const PERIOD_MS_MIN = 1_000;
 const PERIOD_MS_MAX = 365 * 86_400_000;
 
 /**
- * Parses the storage engine settings: memory, disk reserve and scrub period. Missing settings get
- * the engine's defaults. Throws BAD_OPTION.
+ * Parses the storage engine settings: memory, disk reserve and scrub period. Missing settings are
+ * left out. Throws BAD_OPTION.
  */
 function storageOptions(settings: Settings): StorageOptions {
   const memory = settings.get('memory');
   const reserve = settings.get('disk-reserve');
   const period = settings.get('scrub-period');
   return allOf({
-    memoryBytes: () => (memory ? parseMemory(memory) : defaultMemoryFor(memoryAvailable())),
+    ...(memory && { memoryBytes: () => parseMemory(memory) }),
     ...(reserve && { reserve: () => parseReserve(reserve) }),
     ...(period && { scrubPeriodMs: () => parsePeriod(period) }),
   });
+}
+
+/** Returns the number of processes, which must suit the other settings. Throws BAD_OPTION. */
+function processCount(settings: Settings): number {
+  const setting = settings.get('processes');
+  if (setting === undefined || setting.value === '1') return 1;
+  const [memory, scale] = [settings.get('memory'), settings.get('scale')];
+  const memoryBytes = memory && parseMemory(memory);
+  const resources = { cores: availableParallelism(), availableBytes: memoryAvailable() };
+  const count = parseProcessCount(setting, { ...resources, memoryBytes });
+  if (scale !== undefined) {
+    const why = `${setting.from} cannot be combined with ${scale.from}`;
+    throw badOption(why, 'Remove either setting: the autoscaler adds machines of one process.');
+  }
+  if (memoryBytes === undefined || memoryBytes >= count * MEMORY_BYTES_MIN) return count;
+  const why = `${memory?.from} is "${memory?.value}", too little for ${count} processes`;
+  throw badOption(why, `They share it, so give it ${(count * MEMORY_BYTES_MIN) / MIB}mb or more.`);
 }
 
 /** Parses the memory setting into bytes. Throws BAD_OPTION. */

@@ -37,6 +37,7 @@ const SETTING_TABLE = [
   ['rack', '<name>', 'rack of this node (rack1)'],
   ['dc', '<name>', 'data center of this node (dc1)'],
   ['capacity', '<number>', "this node's relative share of the keys (1)"],
+  ['processes', '<number>', 'processes that serve from this machine, or auto for all cores (1)'],
   [
     'memory',
     '<size>',

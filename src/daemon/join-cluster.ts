@@ -56,21 +56,10 @@ export async function joinCluster(
   log: Log,
 ): Promise<JoinedCluster> {
   const { keyspaces } = config.topology;
-  const identity = await readIdentity(disk);
-  const known = identity?.topology && decodeTopology(identity.topology);
-  const isMember = known?.members.some((each) => each.id === identity?.nodeId && isPresent(each));
+  const { body, isMember, known, uuid } = await readJoinRequest(config, disk, log);
   const canStart = isMember || config.isListed;
-  const { number, membership, ...member } = config.member;
-  const body = {
-    ...member,
-    id: identity?.nodeId ?? member.id,
-    clusterId: identity?.clusterId,
-    keyspaces: copiesOf(keyspaces),
-    replace: config.replace,
-  };
-  const uuid = identity && (await readIntactRecord({ disk, log }))?.uuid;
   const path = uuid === undefined ? '/v1/members' : `/v1/members?clusterUuid=${uuid}`;
-  const stored = await listEndpoints(otherMemberAddresses(known, member.name), config);
+  const stored = await listEndpoints(otherMemberAddresses(known, body.name), config);
   const endpoints = [
     ...(await listEndpoints(config.join, config)),
     ...stored.map((endpoint) => ({ ...endpoint, clusterUuid: uuid })),
@@ -98,6 +87,23 @@ export async function joinCluster(
       await sleep(RETRY_MS);
     }
   }
+}
+
+/** Returns the request with which a node joins, and what its directory knows of the cluster. */
+export async function readJoinRequest(config: NodeConfig, disk: Disk, log: Log) {
+  const identity = await readIdentity(disk);
+  const known = identity?.topology && decodeTopology(identity.topology);
+  const isMember = known?.members.some((each) => each.id === identity?.nodeId && isPresent(each));
+  const { number, membership, ...member } = config.member;
+  const body = {
+    ...member,
+    id: identity?.nodeId ?? member.id,
+    clusterId: identity?.clusterId,
+    keyspaces: copiesOf(config.topology.keyspaces),
+    replace: config.replace,
+  };
+  const uuid = identity && (await readIntactRecord({ disk, log }))?.uuid;
+  return { body, isMember, known, uuid };
 }
 
 /**

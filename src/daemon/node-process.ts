@@ -1,15 +1,18 @@
 // One run of a node on a real machine: its host services, its Redis and HTTP servers, and its data
 // directory. The servers listen first and respond with "starting" until the node is open.
 
+import { createServer, type Server, type Socket } from 'node:net';
 import { hostname } from 'node:os';
 import type { UserRecord } from '../access/user.ts';
 import { NodeError } from '../admin/node-refusal.ts';
 import { MachineDriver } from '../autoscale/machine-driver.ts';
 import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { splitAddress } from '../base/ids.ts';
+import { isFirstProcess, machineOf } from '../base/process-names.ts';
 import { createKeyspaceFormat } from '../config/keyspace-options.ts';
 import { DEFAULT_CLUSTER_NAME, DEV_CLUSTER_NAME, nodeIdOf } from '../config/member-list.ts';
 import { mergesOf, type NodeConfig } from '../config/node-config.ts';
+import { withCheapReads } from '../host/cheap-sockets.ts';
 import { type Disk, type Host, sleep } from '../host/host.ts';
 import { nodeClock } from '../host/node-clock.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
@@ -37,6 +40,8 @@ import { findMembers, type JoinedCluster, joinCluster } from './join-cluster.ts'
 import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
 import { applyUserSettings, openAccessControl } from './node-access.ts';
 import { makePrivate } from './private-directory.ts';
+import { joinMachine, refuseUnreachableMachine } from './processes/join-machine.ts';
+import type { LinkedNode, SupervisorLink } from './processes/supervisor-link.ts';
 import { firstTopology, warnOfOverriddenKeyspaces } from './recorded-keyspaces.ts';
 import { fileMoverFor, nameSetAsideFolder, watchSetAside } from './set-aside.ts';
 import { StartingStore } from './starting-store.ts';
@@ -65,7 +70,14 @@ const REDIS_PORT = {
 };
 const HTTP_PORT = { plainRefusal: TLS_REQUIRED_HTTP, tls: { ALPNProtocols: ['http/1.1'] } };
 
-export class NodeProcess {
+export interface NodeProcessParts {
+  readonly log: NodeLog;
+  readonly security: NodeSecurity;
+  /** The link to the supervisor, if the node is one of several processes of a machine. */
+  readonly link: SupervisorLink | undefined;
+}
+
+export class NodeProcess implements LinkedNode {
   #stage: Exclude<Stage, 'suspended'> = 'starting';
   readonly #rejoinDue = Promise.withResolvers<Rejoin>();
   /** Whether the node had keys, users or functions when its servers were closed. */
@@ -80,8 +92,11 @@ export class NodeProcess {
   readonly #backups: BackupHistoryFile;
   #resp: RespServer | undefined;
   #http: HttpServer | undefined;
+  readonly #link: SupervisorLink | undefined;
+  /** Handles the connections that the supervisor has accepted. It listens on no port itself. */
+  #sharedServer: Server | undefined;
 
-  constructor(config: NodeConfig, output: NodeLog, security: NodeSecurity) {
+  constructor(config: NodeConfig, { link, log: output, security }: NodeProcessParts) {
     const clock = nodeClock();
     this.#events = new EventLog(config.member.name, () => this.#store.wallMs());
     const log = this.#events.tap(output);
@@ -94,6 +109,28 @@ export class NodeProcess {
     const network = tcpNetwork({ log, security });
     this.#host = { clock, log, random: nodeRandom(), network, jobs, guests };
     this.#store = new StartingStore(config.topology, config.member, () => clock.wallMs());
+    this.#link = link;
+    link?.attach(this);
+  }
+
+  get node(): Node | undefined {
+    return this.#store.node;
+  }
+
+  get isListening(): boolean {
+    return this.#sharedServer !== undefined && this.#stage !== 'stopping';
+  }
+
+  /** Takes over a connection to the shared Redis address of the machine. */
+  acceptClient(socket: Socket): void {
+    // The IPC channel passes the descriptor, but not this option of the supervisor's server.
+    socket.allowHalfOpen = true;
+    if (this.isListening) this.#sharedServer?.emit('connection', socket);
+    else socket.destroy();
+  }
+
+  async renderMetrics(): Promise<string> {
+    return (await this.#http?.renderMetrics()) ?? '';
   }
 
   get stage(): Stage {
@@ -139,7 +176,8 @@ export class NodeProcess {
       const onUsers = (users: readonly UserRecord[]) => access.follow(users);
       const { isListed, join, member, sizeLimit, hostName } = this.#config;
       const { clientAddress, httpAddress, peerAddress } = member;
-      const hasConfiguredAddresses = isListed || join.length > 0;
+      // The number of processes decides the Redis port of the first process.
+      const hasConfiguredAddresses = isListed || join.length > 0 || this.#link !== undefined;
       const addresses = hasConfiguredAddresses
         ? { clientAddress, httpAddress, peerAddress }
         : undefined;
@@ -180,12 +218,19 @@ export class NodeProcess {
    * Returns the node's initial topology, which applies unless its data directory has a later one.
    */
   async #initialTopology(disk: Disk) {
-    const { join, member } = this.#config;
-    const topology = await firstTopology(this.#config, disk);
-    const { topology: stated, clusterUuid }: JoinedCluster =
-      join.length === 0 ? { topology } : await joinCluster(this.#config, disk, this.#log);
+    const { member } = this.#config;
+    const { topology: stated, clusterUuid } = await this.#findCluster(disk);
     const own = stated.members.find(({ name }) => name === member.name) ?? member;
     return { placed: new PlacedTopology(stated), self: own.id, clusterUuid };
+  }
+
+  async #findCluster(disk: Disk): Promise<JoinedCluster> {
+    const [config, link, log] = [this.#config, this.#link, this.#log];
+    if (link !== undefined && link.place.number > 1)
+      return joinMachine(config, { disk, link, log });
+    if (config.join.length > 0) return joinCluster(config, disk, log);
+    if (link !== undefined && !config.isListed) await refuseUnreachableMachine(config, disk);
+    return { topology: await firstTopology(config, disk) };
   }
 
   /**
@@ -199,7 +244,7 @@ export class NodeProcess {
     const fields = LOCATION_FIELDS.filter((field) => {
       return known?.[field] !== member[field] && (field !== 'host' || hostName === undefined);
     });
-    if (isListed || fields.length === 0) return;
+    if (isListed || !isFirstProcess(member) || fields.length === 0) return;
     const differing = fields.map((field) => `${field} ${known?.[field]}, not ${member[field]}`);
     this.#log.warn('a node keeps its place as long as it has slots', { why: differing.join('; ') });
   }
@@ -231,11 +276,14 @@ export class NodeProcess {
     if (this.stage === 'starting') await this.#resp?.info.settings.sync();
     if (this.stage !== 'starting') return;
     this.#stage = 'serving';
+    this.#link?.reportStatus();
     await this.#http?.measure();
   }
 
   async close(): Promise<void> {
     this.#stage = 'stopping';
+    this.#link?.reportStatus();
+    this.#sharedServer?.close();
     // The node's timers do not keep the process alive, so this timer does until everything is
     // closed.
     const awake = setInterval(() => undefined, 1_000);
@@ -304,6 +352,7 @@ export class NodeProcess {
     const keyspaceFormat = createKeyspaceFormat(this.#config.topology.keyspaces);
     const view = {
       name: member.name,
+      machine: this.#link,
       keyspaceFormat,
       stage: () => this.stage,
       ...shown,
@@ -323,6 +372,10 @@ export class NodeProcess {
         requireClientCertificates(server, (socket) => security.refuseClient(socket));
       },
     });
+    if (this.#link === undefined) return;
+    this.#sharedServer = createServer((socket) => resp.accept(withCheapReads(socket)));
+    security.guardClients(this.#sharedServer, REDIS_PORT);
+    this.#link.reportStatus();
   }
 }
 
@@ -333,11 +386,16 @@ function differencesBetween(
 ): string[] {
   const present = members.filter(isPresent);
   const departed = listed.filter(({ name }) => !present.some((each) => each.name === name));
-  const changed = present.flatMap((member) => {
+  const machines = present
+    .filter((each) => !isFirstProcess(each))
+    .map(({ name }) => machineOf(name));
+  const changed = present.filter(isFirstProcess).flatMap((member) => {
     const own = listed.find(({ name }) => name === member.name);
     if (own === undefined) return [`${member.name} has joined`];
     // A list without a host leaves it to the member.
     const fields = LISTED_FIELDS.filter((field) => {
+      // The list has the shared address of a machine, and the topology that of its first process.
+      if (field === 'clientAddress' && machines.includes(member.name)) return false;
       return own[field] !== member[field] && (field !== 'host' || own.host !== own.name);
     });
     return fields.map((field) => `${member.name}: ${field} ${member[field]}, not ${own[field]}`);

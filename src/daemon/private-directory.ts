@@ -8,6 +8,7 @@
 import { chmod, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { messageOf } from '../base/errors.ts';
+import { parseProcessDirectory } from '../config/process-config.ts';
 import { SAVED_USERS_NAME } from '../config/saved-users.ts';
 import type { Log } from '../host/host.ts';
 import { LOCK_NAME_PREFIX, readSharedGroupMode } from '../host/node-disk.ts';
@@ -42,7 +43,8 @@ function isOwnFile(name: string): boolean {
   const isProcessFile = [SAVED_USERS_NAME, BACKUP_HISTORY_NAME].some((own) => {
     return name === own || name === temporaryNameOf(own);
   });
-  return isNodeFile(name) || isProcessFile || name.startsWith(LOCK_NAME_PREFIX);
+  if (isNodeFile(name) || isProcessFile) return true;
+  return name.startsWith(LOCK_NAME_PREFIX) || parseProcessDirectory(name) !== undefined;
 }
 
 /**

@@ -23,6 +23,7 @@ import { ALLOCATOR_SETTINGS } from '../../bin/allocator.js';
 import { type Address, joinAddress } from '../../src/base/ids.ts';
 import { type ConnectionOptions, RespConnection } from '../../src/client/resp-connection.ts';
 import { HTTP_OFFSET, PEER_OFFSET } from '../../src/config/member-list.ts';
+import { PORT_STEP } from '../../src/config/process-config.ts';
 import type { ClusterStatus } from '../../src/node/store.ts';
 import { freePorts } from './free-ports.ts';
 import { until } from './until.ts';
@@ -42,6 +43,8 @@ export interface ClusterOptions extends NodeFlags {
   readonly nodes: number;
   /** Network and directory of each node. Defaults to this machine's loopback address. */
   readonly sites?: readonly NodeSite[];
+  /** Reserves the ports for up to this many processes of each node, including nodes that join. */
+  readonly processesMax?: number;
   /** The data center of each node. By default, all nodes are in one data center. */
   readonly dataCenters?: readonly string[];
   /** Text that is added to the configuration file, such as keyspaces. */
@@ -238,6 +241,11 @@ export class RunningNode {
     });
   }
 
+  /** The exit code of the last run; null while the node runs, or if a signal has ended it. */
+  get exitCode(): number | null {
+    return this.#process?.exitCode ?? null;
+  }
+
   async kill(signal: NodeJS.Signals): Promise<void> {
     const child = this.#process;
     if (child === undefined || !runningProcesses.has(child)) return;
@@ -251,7 +259,8 @@ export class RunningNode {
 /** Starts a cluster and resolves when every node is ready. */
 export async function startCluster(options: ClusterOptions): Promise<RunningCluster> {
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-cluster-'));
-  const first = await freePorts(options.nodes);
+  const { processesMax } = options;
+  const first = await freePorts(processesMax ? PORT_STEP * (processesMax + 1) : options.nodes);
   const config = join(directory, 'kvorum.toml');
   const exposure = options.sites === undefined ? [] : ['--insecure-no-auth'];
   const flags = ['--config', config, ...exposure, ...(options.flags ?? [])];
@@ -269,7 +278,7 @@ export async function startCluster(options: ClusterOptions): Promise<RunningClus
     kill: (index, signal = 'SIGKILL') => node(index).kill(signal),
     restart: (index) => node(index).start(),
     async join(seedIndex = 0, ...more) {
-      const port = await freePorts(1);
+      const port = processesMax ? first + nodes.length : await freePorts(1);
       const where = ['--listen', addressOf(port), '--join', node(seedIndex).address];
       const newcomer = new RunningNode(`n${nodes.length + 1}`, port, directory, {
         ...options,

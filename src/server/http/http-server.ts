@@ -47,6 +47,8 @@ export interface HttpServer {
   accept(socket: Socket): void;
   /** Starts measuring the process (event-loop lag, garbage collection) for /metrics. */
   measure(): Promise<void>;
+  /** Resolves with the content of /metrics. */
+  renderMetrics(): Promise<string>;
   /** Finishes the in-flight requests, then closes, after two seconds at the latest. */
   close(): Promise<void>;
 }
@@ -103,6 +105,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
     async measure() {
       await metricsPage();
     },
+    renderMetrics: async () => (await metricsPage()).text(),
     async close() {
       metricsServer?.close().closeAllConnections();
       const deadline = setTimeout(() => app.server.closeAllConnections(), DRAIN_MS);

@@ -33,8 +33,18 @@ export interface SecurityView {
   warnings(): readonly string[];
 }
 
+/** The other processes of the machine, for which its first process reports too. */
+export interface MachineView {
+  /** Whether the first process has to report that some process has not begun to serve. */
+  readonly isStarting: boolean;
+  /** Resolves with the metrics pages of the other processes that respond. */
+  collectOtherMetrics(): Promise<string[]>;
+}
+
 export interface NodeView {
   readonly name: string;
+  /** Undefined unless the node is one of several processes of a machine. */
+  readonly machine?: MachineView | undefined;
   readonly clusterName: string;
   readonly events: Pick<EventLog, 'list'>;
   readonly backups: BackupHistory;

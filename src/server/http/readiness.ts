@@ -14,13 +14,15 @@ const NOTHING_SERVED = { reads: 'none', writes: 'none', hasQuorum: false } as co
 /**
  * A node is ready if it serves at least some requests. All other nodes reject the same requests, so
  * removing them all from a load balancer would only stop what still works: with full disks, the
- * reads and the deletes that free space.
+ * reads and the deletes that free space. A machine is starting until all its processes have begun
+ * to serve, so that a rolling restart waits for them.
  */
 export function readinessOf(
   view: NodeView,
   kinds: readonly RequestKind[] = REQUEST_KINDS,
 ): ReadinessResponse {
-  const stage = view.stage();
+  const own = view.stage();
+  const stage = own === 'serving' && view.machine?.isStarting ? 'starting' : own;
   const { reads, writes, hasQuorum } = view.running()?.served() ?? NOTHING_SERVED;
   const refused = kinds.filter((kind) => ({ reads, writes })[kind] === 'none');
   const isReady = stage === 'serving' && refused.length < kinds.length;

@@ -1,5 +1,6 @@
 // The content of /metrics: the rows of metric-table.ts, and the standard Node.js process metrics
-// (CPU, memory, file descriptors, event-loop lag, garbage collection).
+// (CPU, memory, file descriptors, event-loop lag, garbage collection). The first process of a
+// machine adds the metrics of the other processes, and the label `process` tells them apart.
 
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { Counter, collectDefaultMetrics, Gauge, type Metric, Registry } from 'prom-client';
@@ -21,6 +22,8 @@ export function metricsPage(view: NodeView): MetricsPage {
   // Node metrics are collected once per scrape, because collecting them can be expensive.
   let node: NodeMetrics | undefined;
   collectProcessMetrics(registry);
+  const { machine } = view;
+  if (machine !== undefined) registry.setDefaultLabels({ process: view.name });
   for (const { type, name, label, help, read } of METRIC_ROWS) {
     const metric: Counter | Gauge = new (type === 'counter' ? Counter : Gauge)({
       ...{ name, help, labelNames: label === undefined ? [] : [label], registers: [registry] },
@@ -47,11 +50,23 @@ export function metricsPage(view: NodeView): MetricsPage {
     };
     registry.registerMetric({ name, get } as unknown as Metric);
   }
-  const text = () => {
+  const text = async () => {
+    const others = (await machine?.collectOtherMetrics()) ?? [];
     node = view.running()?.metrics();
-    return registry.metrics();
+    const own = await registry.metrics();
+    return others.length === 0 ? own : mergePages([own, ...others]);
   };
   return { contentType: registry.contentType, text };
+}
+
+/** Merges pages. The text format requires that all samples of a metric follow its only heading. */
+function mergePages(pages: readonly string[]): string {
+  const linesByMetric = new Map<string, string[]>();
+  for (const block of pages.flatMap((page) => page.trim().split(/\n+(?=# HELP )/))) {
+    const [help = '', type = '', ...samples] = block.split('\n');
+    linesByMetric.set(type, [...(linesByMetric.get(type) ?? [help, type]), ...samples]);
+  }
+  return [...linesByMetric.values()].map((lines) => `${lines.join('\n')}\n`).join('\n');
 }
 
 function bucketSamples(name: string, { counts, sumMs }: Histogram) {

@@ -18,7 +18,7 @@ export interface Listening {
   close(): Promise<void>;
 }
 
-const SOCKET_OPTIONS = {
+export const SOCKET_OPTIONS = {
   noDelay: true,
   // A client that closes its side still expects the replies to what it sent.
   allowHalfOpen: true,

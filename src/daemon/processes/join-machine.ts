@@ -1,0 +1,73 @@
+// Obtains the topology with which a further process of a machine starts. It requests membership
+// from the first process, which is a member already, so it needs neither a seed nor a login.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { badOption, type ErrorCode, hasCode, messageOf } from '../../base/errors.ts';
+import { asClusterUuid, isWildcard } from '../../base/ids.ts';
+import { isSameMachine } from '../../base/process-names.ts';
+import type { NodeConfig } from '../../config/node-config.ts';
+import type { Disk, Log } from '../../host/host.ts';
+import { readIdentity } from '../../storage/open-engine.ts';
+import { isPresent } from '../../topology/topology.ts';
+import { decodeTopology } from '../../topology/topology-codec.ts';
+import { type JoinedCluster, readJoinRequest } from '../join-cluster.ts';
+import type { SupervisorLink } from './supervisor-link.ts';
+
+/**
+ * How long a member waits for the first process, which starts at the same time. Then it starts with
+ * its stored topology. A new process waits for as long as it takes.
+ */
+const PATIENCE_MS = 5_000;
+/** Timeout for the request of a new process, which includes a topology change. */
+const REQUEST_TIMEOUT_MS = 15_000;
+const RETRY_MS = 100;
+/** Errors that a retry may change. */
+const TRANSIENT_ERRORS: readonly ErrorCode[] = ['UNREACHABLE', 'NO_ANSWER', 'INDETERMINATE'];
+
+/** Joins the cluster of the first process. Rejects like MemberChanges.join(). */
+export async function joinMachine(
+  config: NodeConfig,
+  { disk, link, log }: { disk: Disk; link: SupervisorLink; log: Log },
+): Promise<JoinedCluster> {
+  const { keyspaces } = config.topology;
+  const { body, isMember, known, uuid } = await readJoinRequest(config, disk, log);
+  const endMs = performance.now() + PATIENCE_MS;
+  let hasWarned = false;
+  for (;;) {
+    try {
+      const timeoutMs = isMember ? PATIENCE_MS : REQUEST_TIMEOUT_MS;
+      const joined = await link.requestJoin({ ...body, clusterUuid: uuid }, timeoutMs);
+      return {
+        topology: { ...decodeTopology(Buffer.from(joined.topology)), keyspaces },
+        clusterUuid:
+          joined.clusterUuid === undefined ? undefined : asClusterUuid(joined.clusterUuid),
+      };
+    } catch (error) {
+      const isTransient = TRANSIENT_ERRORS.some((code) => hasCode(error, code));
+      if (!isTransient && (!isMember || hasCode(error, 'BAD_OPTION'))) throw error;
+      const isLate = performance.now() > endMs;
+      const why = messageOf(error);
+      if (isLate && isMember && known !== undefined) {
+        log.warn('started without news of the cluster', { why });
+        return { topology: { ...known, keyspaces } };
+      }
+      if (isLate && !hasWarned) log.warn('not joined yet', { why });
+      hasWarned = isLate;
+      await sleep(RETRY_MS);
+    }
+  }
+}
+
+/**
+ * Checks a first process that has neither a member list nor seeds. Its machine advertises the bind
+ * addresses, and other machines cannot reach a wildcard. Rejects with BAD_OPTION.
+ */
+export async function refuseUnreachableMachine({ member }: NodeConfig, disk: Disk): Promise<void> {
+  if (!isWildcard(member.peerAddress)) return;
+  // The engine reports an unreadable identity when it opens the directory.
+  const identity = await readIdentity(disk).catch(() => undefined);
+  const members = identity?.topology ? decodeTopology(identity.topology).members : [];
+  if (members.every((each) => isSameMachine(each, member) || !isPresent(each))) return;
+  const why = `other machines cannot reach ${member.name} at ${member.peerAddress}`;
+  throw badOption(why, 'Listen on an address of this machine, or add --join and --advertise.');
+}

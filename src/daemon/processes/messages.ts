@@ -1,0 +1,64 @@
+// The messages between the supervisor of a machine and its processes, over their IPC channels. The
+// supervisor also relays calls from one process to another, which therefore need no login.
+
+import type { ErrorCode } from '../../base/errors.ts';
+import type { JoiningNode } from '../../node/store.ts';
+
+/** Interval between two status messages of a process. */
+export const STATUS_INTERVAL_MS = 1_000;
+
+export interface ProcessStatus {
+  readonly kind: 'status';
+  /** Whether the Redis server takes connections. It replies LOADING until the node serves. */
+  readonly isListening: boolean;
+  readonly isServing: boolean;
+  /** Whether the process has handed over all its data and left the cluster. */
+  readonly hasLeft: boolean;
+}
+
+export type Call =
+  | { readonly topic: 'join'; readonly node: JoiningNode }
+  | { readonly topic: 'metrics' };
+
+/** The fields of a message between two processes. Both are given by their numbers. */
+interface Relayed {
+  readonly from: number;
+  readonly to: number;
+  /** Identifies a call among the calls of its sender. */
+  readonly id: string;
+}
+
+export interface CallMessage extends Relayed {
+  readonly kind: 'call';
+  readonly call: Call;
+}
+
+export interface ResultMessage extends Relayed {
+  readonly kind: 'result';
+  readonly result?: unknown;
+  readonly error?: { readonly code: ErrorCode; readonly message: string; readonly fix: string };
+}
+
+export type ToSupervisor =
+  | ProcessStatus
+  /** Confirms a connection, so that the supervisor closes its own descriptor. */
+  | { readonly kind: 'accepted'; readonly id: number }
+  | CallMessage
+  | ResultMessage;
+
+/** What the first process knows of its machine. */
+export interface MachineStatus {
+  readonly kind: 'machine';
+  /** Whether every process has begun to serve. */
+  readonly isReady: boolean;
+  /** The numbers of the processes that respond. */
+  readonly listening: readonly number[];
+}
+
+export type ToProcess =
+  /** Carries a client's connection to the shared address. */
+  | { readonly kind: 'connection'; readonly id: number }
+  | MachineStatus
+  | { readonly kind: 'stop' }
+  | CallMessage
+  | ResultMessage;
