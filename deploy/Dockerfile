@@ -3,6 +3,9 @@
 #   docker build -f deploy/Dockerfile -t kvorum .
 #   docker run --init -e KVORUM_PASSWORD -p 7001:7001 -v kvorum:/data kvorum
 #
+# Add -e KVORUM_PROCESSES=auto to serve from all cores. Cluster clients then also need the ports
+# 7011, 7021 and so on (docs/operating/processes.md).
+#
 # The container starts without downloads and writes only to /data, so its root may be read-only.
 
 FROM node:26-slim AS build

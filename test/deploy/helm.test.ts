@@ -7,8 +7,11 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { parse, parseAllDocuments } from 'yaml';
+import { readNodeConfig } from '../../src/config/node-config.ts';
+import { listWantedProcesses, processConfigs } from '../../src/config/process-config.ts';
 import { requires, toolPath } from '../support/tools.ts';
 import { ROOT } from '../tidy/source-file.ts';
+import { resolveEnv } from './image.ts';
 
 const HELM = requires('helm');
 const CHART = join(ROOT, 'deploy/helm/kvorum');
@@ -112,6 +115,19 @@ test('the nodes listen on IPv6 and IPv4, unless extraEnv names an address', HELM
   );
 });
 
+test('each process of a pod gets its own ports', HELM, async () => {
+  const objects = render('processes=12,resources.limits.memory=8Gi');
+  const { spec } = objects.find(({ kind }) => kind === 'StatefulSet');
+  const fields = {
+    'metadata.name': 'kvorum-0',
+    'metadata.namespace': 'shop',
+    'spec.nodeName': 'a',
+  };
+  const pod = await readNodeConfig({}, resolveEnv(spec.template.spec.containers[0].env, fields));
+  const last = processConfigs(pod, listWantedProcesses(pod)).at(-1);
+  equal(last?.member.peerAddress, 'kvorum-0.kvorum-nodes.shop.svc:9121');
+});
+
 test('unusable values are rejected with the reason', HELM, () => {
   const cases = {
     'replicas=2': /replicas.*3/,
@@ -120,6 +136,8 @@ test('unusable values are rejected with the reason', HELM, () => {
     'backup.enabled=true': /needs backup\.destination/,
     'zones={a,b},autoscaling.enabled=true': /use only one of the two/,
     'settings.join=other:8001': /settings\.join is set by the chart/,
+    'processes=4': /1024 MiB and the processes need 1200 MiB more/,
+    'processes=2,autoscaling.enabled=true': /use either it or processes/,
     'resources.limits.memory=1Gi': /1024 MiB and the process needs 300 MiB more/,
   };
   for (const [values, reason] of Object.entries(cases)) {

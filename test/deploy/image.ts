@@ -8,7 +8,7 @@ export const DOCKERFILE = readFileSync(join(ROOT, 'deploy/Dockerfile'), 'utf8');
 
 /** The `KVORUM_…` environment variables of the image. Containers add their own variables. */
 export const IMAGE_ENV: Readonly<Record<string, string>> = Object.fromEntries(
-  [...DOCKERFILE.matchAll(/(KVORUM_\w+)=(\S+)/g)].map(([, name, value]) => [name, value]),
+  [...DOCKERFILE.matchAll(/^[^#\n]*(KVORUM_\w+)=(\S+)/gm)].map(([, name, value]) => [name, value]),
 );
 
 export interface PodVariable {

@@ -17,6 +17,10 @@ clusterDomain: cluster.local
 # hand over their keys, so give `helm upgrade` a --timeout that is long enough.
 replicas: 3
 
+# The processes of each pod, which serve from one core each (docs/operating/processes.md). They
+# share settings.memory. Raise `resources` by a core and 300 MB for each further process.
+processes: 1
+
 # Values of topology.kubernetes.io/zone. Each zone gets a StatefulSet, the nodes are divided among
 # them, and the replicas of a key are in distinct zones. The list is fixed at installation.
 # Without it the pods are spread over zones, but with more than three nodes two replicas of a key
@@ -31,7 +35,7 @@ autoscaling:
 
 # Settings of docs/reference/configuration.md, by their keys.
 settings:
-  # The memory limit below must be at least 300 MB higher.
+  # The memory limit below must be higher by at least 300 MB for each process.
   memory: 1gb
 # The text of a TOML configuration file, for [[keyspaces]] tables.
 config: ""
@@ -67,6 +71,7 @@ tls:
 
 metrics:
   # Serves /metrics on port 9101 of the pods, without TLS or login. It shows no keys or values.
+  # With ten or more processes the port is 9100.
   enabled: true
   # Adds the prometheus.io/… annotations to the pods.
   annotations: true

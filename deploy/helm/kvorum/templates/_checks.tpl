@@ -27,6 +27,9 @@
 {{- if and $values.autoscaling.enabled $values.zones -}}
   {{- fail "autoscaling.enabled scales one StatefulSet, but zones creates several: use only one of the two." -}}
 {{- end -}}
+{{- if and $values.autoscaling.enabled (gt (int $values.processes) 1) -}}
+  {{- fail "autoscaling.enabled adds pods of one process: use either it or processes." -}}
+{{- end -}}
 {{- if and $values.autoscaling.enabled (lt (int $values.autoscaling.maxReplicas) (int $values.replicas)) -}}
   {{- fail "autoscaling.maxReplicas is below replicas, which is the minimum." -}}
 {{- end -}}
@@ -40,14 +43,16 @@
   {{- end -}}
 {{- end -}}
 {{- range $key, $_ := $values.settings -}}
-  {{- if regexMatch "^(node-id|data|listen|http|peer|metrics-listen|cluster|join|advertise|host|rack|dc|scale|scale-statefulset|tls.*|cluster-secret-file|password.*|acl-file)$" $key -}}
+  {{- if regexMatch "^(node-id|data|listen|http|peer|metrics-listen|cluster|join|advertise|host|rack|dc|processes|scale|scale-statefulset|tls.*|cluster-secret-file|password.*|acl-file)$" $key -}}
     {{- fail (printf "settings.%s is set by the chart: remove it, and see values.yaml for the value that controls it." $key) -}}
   {{- end -}}
 {{- end -}}
 {{- $memory := include "kvorum.mebibytes" (get $values.settings "memory") | int -}}
 {{- $limit := include "kvorum.mebibytes" (dig "limits" "memory" "" ($values.resources | default dict)) | int -}}
-{{- if and $memory $limit (lt $limit (add $memory 300)) -}}
-  {{- fail (printf "settings.memory is %d MiB and the process needs 300 MiB more, but resources.limits.memory is %d MiB: lower the first or raise the second." $memory $limit) -}}
+{{- $overhead := mul 300 $values.processes -}}
+{{- if and $memory $limit (lt $limit (add $memory $overhead)) -}}
+  {{- $users := ternary "the process needs" "the processes need" (eq $overhead 300) -}}
+  {{- fail (printf "settings.memory is %d MiB and %s %d MiB more, but resources.limits.memory is %d MiB: lower the first or raise the second." $memory $users $overhead $limit) -}}
 {{- end -}}
 {{- end -}}
 

@@ -18,6 +18,11 @@
 {{- if not .Values.tls.enabled }}off{{ else if .Values.tls.allowPlaintext }}optional{{ else }}required{{ end -}}
 {{- end -}}
 
+{{/* The tenth process needs port 9101 for its peers. */}}
+{{- define "kvorum.metricsPort" -}}
+{{- ternary 9101 9100 (lt (int .Values.processes) 10) -}}
+{{- end -}}
+
 {{- define "kvorum.image" -}}
 {{- with .Values.image -}}
 {{ .repository }}{{ if .digest }}@{{ .digest }}{{ else }}:{{ .tag | default $.Chart.AppVersion }}{{ end }}

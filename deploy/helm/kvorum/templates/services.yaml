@@ -32,5 +32,5 @@ spec:
     - { name: http, port: 8001 }
     - { name: peer, port: 9001 }
     {{- if .Values.metrics.enabled }}
-    - { name: metrics, port: 9101 }
+    - { name: metrics, port: {{ include "kvorum.metricsPort" . }} }
     {{- end }}

@@ -3,9 +3,10 @@
 {{- $name := include "kvorum.name" . }}
 {{- $values := .Values }}
 {{- $scheme := ternary "HTTPS" "HTTP" $values.tls.enabled }}
+{{- $metricsPort := include "kvorum.metricsPort" . }}
 {{- /* The wildcard [::] accepts IPv6 and IPv4. A variable must not occur twice. */}}
 {{- $listeners := dict "KVORUM_LISTEN" 7001 "KVORUM_HTTP" 8001 "KVORUM_PEER" 9001 }}
-{{- if $values.metrics.enabled }}{{ $_ := set $listeners "KVORUM_METRICS_LISTEN" 9101 }}{{ end }}
+{{- if $values.metrics.enabled }}{{ $_ := set $listeners "KVORUM_METRICS_LISTEN" $metricsPort }}{{ end }}
 {{- range $values.extraEnv }}{{ $_ := unset $listeners .name }}{{ end }}
 {{- range $set := include "kvorum.sets" . | fromJsonArray }}
 {{- $selector := include "kvorum.selector" $ | fromYaml }}
@@ -34,7 +35,7 @@ spec:
       labels: {{- merge (dict) $selector $values.podLabels | toYaml | nindent 8 }}
       {{- $annotations := deepCopy ($values.podAnnotations | default dict) }}
       {{- if and $values.metrics.enabled $values.metrics.annotations }}
-      {{- $_ := merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "9101") }}
+      {{- $_ := merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" $metricsPort) }}
       {{- end }}
       {{- with $values.config }}
       {{- $_ := set $annotations "checksum/config" (sha256sum .) }}
@@ -102,6 +103,9 @@ spec:
             {{- if $values.tls.requireClientCertificates }}
             - { name: KVORUM_TLS_CLIENT_CA, value: /run/secrets/{{ if $values.tls.clientCaSecret }}clients{{ else }}tls{{ end }}/ca.crt }
             {{- end }}
+            {{- if gt (int $values.processes) 1 }}
+            - { name: KVORUM_PROCESSES, value: "{{ int $values.processes }}" }
+            {{- end }}
             {{- if $values.config }}
             - { name: KVORUM_CONFIG, value: /etc/kvorum/kvorum.toml }
             {{- end }}
@@ -120,7 +124,7 @@ spec:
             - { name: http, containerPort: 8001 }
             - { name: peer, containerPort: 9001 }
             {{- if $values.metrics.enabled }}
-            - { name: metrics, containerPort: 9101 }
+            - { name: metrics, containerPort: {{ $metricsPort }} }
             {{- end }}
           resources: {{- toYaml $values.resources | nindent 12 }}
           securityContext: {{- toYaml $values.securityContext | nindent 12 }}
