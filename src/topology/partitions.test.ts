@@ -141,6 +141,21 @@ test('gathering and spreading move one keyspace, and the second undoes the first
   deepEqual(groupsOf(settled(spreading), JOBS), groupsOf(spread, JOBS));
 });
 
+test('unpartitioned keyspaces move apart when the cluster grows, and no further', () => {
+  let topology = choose(choose(cluster(3), 'none', 'request'), 'none', 'request', OTHER);
+  const holdersOf = (keyspace: Keyspace) => topology.primaries(keyspace, 0 as Slot).toSorted();
+  const shared = () => holdersOf(JOBS).filter((each) => holdersOf(OTHER).includes(each)).length;
+  for (const size of [4, 5, 6]) {
+    const steps = stepsFrom(adopt(withJoinedMember(topology, member(size)), topology));
+    ok(steps.every((each) => isOneGroup(each, JOBS) && isOneGroup(each, OTHER)));
+    topology = steps.at(-1) as PlacedTopology;
+    equal(shared(), 6 - size, `${size} nodes`);
+  }
+  const apart = KEYSPACES.map(holdersOf);
+  topology = settled(adopt(withJoinedMember(topology, member(7)), topology));
+  deepEqual(KEYSPACES.map(holdersOf), apart);
+});
+
 test('a slot is led since the epoch in which its keyspace got other primaries', () => {
   const steps = stepsFrom(choose(cluster(5), 'none')).slice(1, -1);
   const last = steps.at(-1) as PlacedTopology;

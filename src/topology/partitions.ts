@@ -9,8 +9,8 @@
 
 import { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
-import type { MemberIndex } from '../protocol/addressing.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
+import { ownersIn } from '../ring/ring.ts';
 import { isBalanced, withMigrationTo, withNextEpoch, withPlannedMigration } from './steps.ts';
 import {
   type AgreedTopology,
@@ -153,37 +153,42 @@ function withHome(homes: Homes | undefined, number: KeyspaceNumber, home: Slot |
 }
 
 /**
- * Chooses the homes of the next layout. An unpartitioned keyspace keeps as many of its replicas as
- * the new ring allows, because each new replica copies the whole keyspace. Among equal candidates
- * it gets the members with the fewest other unpartitioned keyspaces.
+ * Chooses the homes of the next layout. An unpartitioned keyspace gets the members with the fewest
+ * other unpartitioned keyspaces. Each new replica copies the whole keyspace, so a keyspace keeps as
+ * many replicas as the new ring allows, unless the cluster grows and a move evens out the members.
  */
 function chooseHomes(planned: PlacedTopology): Homes {
   const [now, next] = planned.layouts as [Layout, Layout];
-  const homesHeld = planned.members.map(() => 0);
+  const isGrowing = ownersIn(next.owners).size > ownersIn(now.owners).size;
+  const newReplicaCost = isGrowing ? NEW_REPLICA_COST_WHEN_GROWING : NEW_REPLICA_COST;
+  const isChosen = ({ number }: Keyspace) => findChoice(planned, number)?.partition === 'none';
   const hasHome = ({ number }: Keyspace) => now.homes[number] !== undefined;
-  const { configured } = planned;
-  let { homes } = next;
-  for (const keyspace of [
-    ...configured.filter(hasHome),
-    ...configured.filter((k) => !hasHome(k)),
-  ]) {
-    if (findChoice(planned, keyspace.number)?.partition !== 'none') {
-      homes = withHome(homes, keyspace.number, undefined);
-      continue;
-    }
-    const held = now.tableOf(keyspace).commonPrimaries ?? [];
+  const heldNow = (keyspace: Keyspace) => now.tableOf(keyspace).commonPrimaries ?? [];
+  const chosen = planned.configured.filter(isChosen);
+  const kept = chosen.filter(hasHome);
+  const holders = new Map(kept.map((keyspace) => [keyspace, heldNow(keyspace)]));
+  const homes: Record<number, Slot> = {};
+  // The last keyspaces move first, so that the default keyspace tends to stay.
+  for (const keyspace of [...kept.toReversed(), ...chosen.filter((each) => !hasHome(each))]) {
+    holders.delete(keyspace);
+    const held = heldNow(keyspace);
+    const costs = planned.members.map((_, member) => {
+      const others = [...holders.values()].filter((each) => each.includes(member)).length;
+      return others + (held.includes(member) ? 0 : newReplicaCost);
+    });
     const ring = next.ringTableOf(keyspace);
-    const costOf = (member: MemberIndex) =>
-      held.includes(member) ? 0 : NEW_REPLICA_COST + (homesHeld[member] as number);
     const candidates = planned.spans.map(({ fromSlot: slot }) => {
-      return { slot, cost: ring.primaries(slot).reduce((sum, each) => sum + costOf(each), 0) };
+      const cost = ring.primaries(slot).reduce((sum, each) => sum + (costs[each] as number), 0);
+      return { slot, cost };
     });
     const { slot } = candidates.reduce((best, each) => (each.cost < best.cost ? each : best));
-    for (const member of ring.primaries(slot)) (homesHeld[member] as number) += 1;
-    homes = withHome(homes, keyspace.number, slot);
+    holders.set(keyspace, ring.primaries(slot));
+    homes[keyspace.number] = slot;
   }
   return homes;
 }
 
 /** A new replica costs more than any number of unpartitioned keyspaces on all replicas together. */
 const NEW_REPLICA_COST = 10_000;
+/** Less than one keyspace, so a replica moves exactly if its new member has fewer of them. */
+const NEW_REPLICA_COST_WHEN_GROWING = 0.75;
