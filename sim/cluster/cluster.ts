@@ -92,6 +92,7 @@ export interface ClusterOptions {
   /** Enables autoscaling of the number of nodes with the traffic. */
   readonly scaling?: ScalingOptions;
   readonly relieveAfterMs?: number;
+  readonly gatherBytesMax?: number;
   /** Maps a node name to addresses that override the addresses in the topology. */
   readonly addresses?: Readonly<Record<string, Addresses>>;
   /** Called for each node after it has started and before it receives any client request. */
@@ -276,6 +277,7 @@ export class SimCluster {
       hintLimits: this.#options.hintLimits,
       scaling: this.#options.scaling,
       relieveAfterMs: this.#options.relieveAfterMs,
+      gatherBytesMax: this.#options.gatherBytesMax,
       addresses: this.#options.addresses?.[name],
       onUsers: (users: readonly UserRecord[]) => this.#options.onUsers?.(users, name),
       onRejoin: (rejoin: Rejoin) => void this.#rejoin(name, host, rejoin),

@@ -22,6 +22,18 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
+    name: 'a transaction that is refused a slot keeps its writes and runs again',
+    file: 'src/commands/transactions/executor.ts',
+    text: "execution.decline();\n    return encodeResult({ kind: 'across-slots' });",
+    becomes: "return encodeResult({ kind: 'across-slots' });",
+  },
+  {
+    name: 'a request runs after its client has given up waiting for the keyspace',
+    file: 'src/server/resp/routing/run-atomically.ts',
+    text: 'if (this.#isAbandoned) throw STILL_MOVING;',
+    becomes: '',
+  },
+  {
     name: 'a node without slots of the first keyspace has no share of maxmemory',
     file: 'src/replication/eviction/limited-keys.ts',
     text: 'const keyspace = view.keyspace(number);\n      return sum',

@@ -35,12 +35,12 @@ test('an application that spans slots keeps working while the cluster grows', as
   await scenario.send('n4', 'RPUSH', 'jobs', 'a', 'b');
   const explained = String(await scenario.send('n4', 'KV.EXPLAIN', 'jobs'));
   match(explained, /type list, length 2.*\nn\d: has #log:\d+;/, 'although n4 has no copy');
-  const refusal = textOf(await scenario.transfer('n4', SIBLINGS_KEYSPACE.number));
-  match(refusal, /^CROSSSLOT .*kvorum keyspace gather siblings/);
+  deepEqual(await scenario.transfer('n4', SIBLINGS_KEYSPACE.number), [-1, 1]);
+  ok(scenario.reports('n4')[1]?.nodes.includes('n4'), 'the second keyspace uses the new node');
 });
 
 test('an operator gathers and spreads a keyspace, and no key is lost', async () => {
-  const scenario = await PartitionScenario.start(5);
+  const scenario = await PartitionScenario.start(5, { gatherBytesMax: 100 });
   const keys = Array.from({ length: 40 }, (_, n) => `key${n}`);
   await scenario.send('n1', 'MSET', ...keys.flatMap((key) => [key, key]));
   const others = await scenario.connect('n1', 'SELECT 1', 'CONFIG SET maxmemory 1gb');
@@ -48,7 +48,7 @@ test('an operator gathers and spreads a keyspace, and no key is lost', async () 
   await scenario.send(others, 'MSET', ...keys.flatMap((key) => [key, key]));
   const holders = () => keys.map((key) => String(scenario.cluster.holders(`0/${key}`).sort()));
   const spread = holders();
-  match(textOf(await scenario.transfer('n1')), /^CROSSSLOT /);
+  match(textOf(await scenario.transfer('n1')), /^CROSSSLOT .*kvorum keyspace gather default/);
 
   await scenario.setPartition('none');
   match(textOf(await scenario.transfer('n1')), /^TRYAGAIN .*KEYSPACE_GATHERING/);

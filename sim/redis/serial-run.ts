@@ -77,10 +77,13 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
   const workloads = [...serial, sequence];
   const findings: string[] = [];
   try {
-    // On more than three nodes a keyspace stays partitioned unless an operator gathers it.
+    // On more than three nodes, an operator chooses most modes, and requests gather the rest.
+    const modes = world.random.fork('modes');
     for (const { name } of keyspaces) {
-      if (cluster.names.length === 3 || random.chance(0.3)) continue;
-      await world.settle(Promise.resolve(cluster.running()[0]?.members.setPartition(name, 'none')));
+      if (cluster.names.length === 3) continue;
+      const mode = random.chance(0.3) ? modes.pick(['slots', 'auto'] as const) : 'none';
+      if (mode === 'auto') continue;
+      await world.settle(Promise.resolve(cluster.running()[0]?.members.setPartition(name, mode)));
     }
     faults.start();
     const endMs = world.nowMs + FAULTS_MS;

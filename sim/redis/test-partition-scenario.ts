@@ -2,6 +2,7 @@
 
 import type { Node } from '../../src/node/node.ts';
 import { needsPlan } from '../../src/topology/partitions.ts';
+import { withNextEpoch } from '../../src/topology/steps.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import type { Value } from './redis-client.ts';
 import { RedisCluster, type RedisClusterOptions } from './redis-cluster.ts';
@@ -27,6 +28,11 @@ export class PartitionScenario extends RedisScenario {
     await this.world.settle(this.#node('n1').members.setPartition('default', partition));
     const { epoch } = this.cluster.topology;
     await this.world.runUntil(() => this.cluster.running().every((n) => n.topology.epoch >= epoch));
+  }
+
+  /** Decides a topology with all voters, as a real cluster does before it serves. */
+  async decideFirstTopology(): Promise<void> {
+    await this.world.settle(this.#node('n1').changeTopology(withNextEpoch));
   }
 
   /** Returns what `kvorum status` would show of partitioning, without the times. */

@@ -1,5 +1,6 @@
 // The interface and helpers shared by the workloads of a Redis run (redis-run.ts).
 
+import { partitionStateOf } from '../../src/topology/partitions.ts';
 import { ProgressOracle } from '../oracles/progress-oracle.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
@@ -72,6 +73,11 @@ const DUE_MS = 1_500;
 export function watchProgress(cluster: RedisCluster): ProgressOracle {
   const progress = new ProgressOracle(cluster.world, cluster);
   const isMoving = () => cluster.topology.placement.moving !== undefined;
+  const isGatheringForRequest = () => {
+    return (cluster.topology.partitions ?? []).some(({ by, keyspace }) => {
+      return by === 'request' && partitionStateOf(cluster.topology, keyspace) === 'gathering';
+    });
+  };
   cluster.onConnect = (client) => {
     client.onRequest = (command) => {
       const [end, wasMoving] = [progress.begin(client.node), isMoving()];
@@ -80,6 +86,8 @@ export function watchProgress(cluster: RedisCluster): ProgressOracle {
         const code = reply instanceof ReplyError ? reply.text.split(' ')[0] : undefined;
         // These refusals are the right replies to keys that the topology keeps apart.
         if (code === 'CROSSSLOT' || (code === 'TRYAGAIN' && (wasMoving || isMoving()))) return;
+        // A request may wait longer than its client for a migration that a dead node blocks.
+        if (code === 'LOST' && isGatheringForRequest()) return;
         // EXECABORT follows an error that has been judged already.
         if (code === 'EXECABORT' || code === 'NOSCRIPT') return;
         end(code === undefined || code === 'WRONGTYPE');

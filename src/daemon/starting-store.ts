@@ -63,6 +63,8 @@ export class StartingStore implements Store {
   readonly partitioning: Store['partitioning'] = {
     admit: (keyspace) => this.#requireNode().partitioning.admit(keyspace),
     refusal: (keyspace) => this.node?.partitioning.refusal(keyspace),
+    mayWait: (keyspace) => this.node?.partitioning.mayWait(keyspace) ?? false,
+    gather: (keyspace) => this.#requireNode().partitioning.gather(keyspace),
   };
 
   constructor(topology: Topology, self: Topology['members'][number], wallMs: () => number) {

@@ -58,8 +58,9 @@ import type { Outcome } from './control/controller.ts';
 import { FirstDecision } from './control/first-decision.ts';
 import { KeyspaceChanges } from './control/keyspace-changes.ts';
 import { KeyspaceEraser } from './control/keyspace-eraser.ts';
+import { KeyspaceSizes } from './control/keyspace-sizes.ts';
 import type { ChangeOutcome, MemberChanges } from './control/member-changes.ts';
-import { Partitioner } from './control/partitioner.ts';
+import { GATHER_BYTES_MAX, Partitioner } from './control/partitioner.ts';
 import type { NodeRange, ScaleReport } from './control/scaler.ts';
 import { StopReservations } from './control/stop-reservations.ts';
 import { TopologyFollower } from './control/topology-follower.ts';
@@ -194,10 +195,11 @@ export class Node implements Store {
       ...{ map, identity, clock, log, engine, onRejoin: options.onRejoin },
       requestTopology: (address) => peers.requestForeignTopology(address),
     });
+    this.servers = options.servers ?? new ServerLink();
+    const bytesMax = options.gatherBytesMax ?? GATHER_BYTES_MAX;
     this.partitioning = new Partitioner({
-      map,
-      clock,
-      log,
+      ...{ map, clock, log, peers },
+      sizes: new KeyspaceSizes({ map, clock, engine, servers: this.servers, bytesMax }),
       change: (to) => this.changeTopology(to),
     });
     const traffic = new SlotTraffic();
@@ -235,7 +237,6 @@ export class Node implements Store {
       onSettled: () => comparison.handOver.settle(),
       passBarriers: () => replicatedLog.passBarriers(),
     });
-    this.servers = options.servers ?? new ServerLink();
     this.servers.open({ map, peers, replica, ended: loaded.expiring.ended });
     this.limits = new SizeLimits(context, {
       ...{ coordinator: this.#coordinator, settings },

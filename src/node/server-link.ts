@@ -1,11 +1,14 @@
 // Carries requests between the Redis servers of the nodes, such as those for pub/sub. The requests
 // are opaque bytes here; server/resp/notify/server-requests.ts defines their format. The link also
-// notifies this node's server of expired and evicted keys.
+// notifies this node's server of expired and evicted keys, and carries the rare requests of the
+// control plane.
 //
 // A node that does not respond in time is skipped: its clients miss the message, as if they were
 // disconnected from it themselves.
 
+import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
+import type { Capability } from '../protocol/capabilities.ts';
 import type { PeerResponse, Peers } from '../protocol/cluster-view.ts';
 import type {
   CopyExpiryListener,
@@ -31,6 +34,14 @@ export interface MemberResponse {
   readonly response: Buffer | 'down' | 'no-response';
 }
 
+interface BroadcastOptions {
+  /** Restricts the request to the nodes that are known to have this capability. */
+  readonly capability?: Capability;
+  readonly budgetMs?: number;
+}
+
+type KindHandler = (call: Buffer) => MaybePromise<Buffer>;
+
 export class ServerLink {
   /** Called for each key that this node evicts. */
   onEvicted: ExpiryListener | undefined;
@@ -39,7 +50,7 @@ export class ServerLink {
   #onCopyExpired: CopyExpiryListener | undefined;
   #onChange: Replica['onChange'];
   #handler: (call: Buffer) => Buffer = () => NOTHING;
-  readonly #kindHandlers = new Map<number | undefined, (call: Buffer) => Buffer>();
+  readonly #kindHandlers = new Map<number | undefined, KindHandler>();
 
   /** Opens the link. The node calls this when it can reach other nodes. */
   open(dependencies: NodeDependencies): void {
@@ -116,11 +127,11 @@ export class ServerLink {
   }
 
   /** Sets a separate handler for the requests whose first byte is `kind`. */
-  setKindHandler(kind: number, response: (call: Buffer) => Buffer): void {
+  setKindHandler(kind: number, response: KindHandler): void {
     this.#kindHandlers.set(kind, response);
   }
 
-  respond(call: Buffer): Buffer {
+  respond(call: Buffer): MaybePromise<Buffer> {
     return (this.#kindHandlers.get(call[0]) ?? this.#handler)(call);
   }
 
@@ -146,8 +157,13 @@ export class ServerLink {
    * Sends a request to all other live nodes, and resolves with the responses that arrive. Returns
    * undefined if there are no such nodes.
    */
-  broadcast(call: Buffer): Promise<readonly Buffer[]> | undefined {
-    const members = this.#reachable();
+  broadcast(
+    call: Buffer,
+    { capability, budgetMs = RESPONSE_TIMEOUT_MS }: BroadcastOptions = {},
+  ): Promise<readonly Buffer[]> | undefined {
+    const members = this.#reachable().filter((member) => {
+      return capability === undefined || this.#node?.peers.supports(member, capability) === true;
+    });
     if (this.#node === undefined || members.length === 0) return undefined;
     const { peers } = this.#node;
     return new Promise((resolve) => {
@@ -160,7 +176,7 @@ export class ServerLink {
       };
       peers.sendRequest(members, {
         request: { kind: 'ask-server', call },
-        budgetMs: RESPONSE_TIMEOUT_MS,
+        budgetMs,
         onResponse,
       });
     });

@@ -27,6 +27,8 @@ export const CAPABILITIES = {
   'redis-8-commands': 33,
   /** The request for a member's backlog (node/control/stop-reservations.ts). */
   backlogs: 34,
+  /** Requests that wait while their keyspace is gathered (node/control/partitioner.ts). */
+  gathering: 35,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

@@ -158,6 +158,8 @@ export interface Execution {
   pagesOf(key: Buffer, id: CollectionId): StoredPages;
   /** Returns the reason why the transaction cannot use keys of the slot, or undefined if it can. */
   refusalOf(slot: Slot): KvorumError | undefined;
+  /** Whether this run has tried to use a slot for which refusalOf() returns an error. */
+  readonly hasRefusedSlot: boolean;
   /**
    * Loads keys so that reading them does not make the run incomplete. Returns undefined if they are
    * in memory. Only a run that is too long to repeat needs this.

@@ -14,4 +14,15 @@ export interface Partitioning {
   admit(keyspace: KeyspaceNumber): KvorumError | Promise<void> | undefined;
   /** Returns the error with which admit() is certain to reject a request. Changes nothing. */
   refusal(keyspace: KeyspaceNumber): KvorumError | undefined;
+  /**
+   * Whether the leader should return a request to this node if it cannot admit the request's slots,
+   * because gather() may help. Changes nothing.
+   */
+  mayWait(keyspace: KeyspaceNumber): boolean;
+  /**
+   * Starts to gather the keyspace for a request across slots, if it is small and has no chosen
+   * mode. Returns undefined if the request may go to the leader, the error if it must be rejected,
+   * and `waiting` if the caller must ask again. No keyspace is `waiting` for more than 30 seconds.
+   */
+  gather(keyspace: KeyspaceNumber): KvorumError | 'waiting' | undefined;
 }

@@ -60,7 +60,7 @@ export interface Services {
   readonly topologies: Topologies;
   readonly reservations: { respond(request: ReservationRequest): Reply; backlog(): Reply };
   readonly limits: { respond(request: UsageRequest, senderNode: number): MaybePromise<Reply> };
-  readonly servers: { respond(call: Buffer): Buffer };
+  readonly servers: { respond(call: Buffer): MaybePromise<Buffer> };
 }
 
 /** Votes on topology decisions (consensus/acceptor.ts). */
@@ -218,7 +218,9 @@ export class Responder {
       case 'read-backlog':
         return this.#services.reservations.backlog();
       case 'ask-server':
-        return { kind: 'server-says', response: servers.respond(request.call) };
+        return thenOrNow(servers.respond(request.call), (response): Reply => {
+          return { kind: 'server-says', response };
+        });
       case 'read-clock':
         return { kind: 'clock', ms: Math.floor(this.#context.peers.clockMs()) };
       case 'count-keys':

@@ -46,7 +46,7 @@ let loadCount = 0;
 
 test('collections on six nodes', async (t) => {
   cluster = await startCluster({ nodes: NODES, owner: t });
-  await t.test('keys of several slots need a gathered keyspace', gatherKeyspace);
+  await t.test('a command with keys of several slots gathers its keyspace', gatherKeyspace);
   await t.test('every node lists and reads the collections', writeAndList);
   await t.test('commands with several keys work through every node', useSeveralKeys);
   await t.test('RENAME, COPY, MOVE, DUMP and RESTORE', transferKeys);
@@ -63,9 +63,8 @@ test('collections on six nodes', async (t) => {
 
 async function gatherKeyspace(t: TestContext): Promise<void> {
   const redis = await connect(t, GATHERED);
-  await rejects(call(redis, 'BLPOP', 'a', 'b', 0), /CROSSSLOT.*kvorum keyspace gather/);
-  await kvorum('keyspace', 'gather', String(GATHERED), '--wait');
   equal(await call(redis, 'LMOVE', 'a', 'b', 'LEFT', 'LEFT'), null);
+  match(await kvorum('status'), /is not partitioned and stays on .*a transaction or script/);
 }
 
 async function writeAndList(t: TestContext): Promise<void> {

@@ -110,6 +110,36 @@ class LeaderRun implements TransactionKeys {
   }
 
   run(): MaybePromise<Buffer> {
+    const { flags } = this.#message as Partial<CommandsMessage>;
+    if (!flags?.awaitsGathering) return this.#run();
+    // A refused slot may end the run with an error reply or an exception, or a script may catch it.
+    const onResult = (result: Buffer) => this.#declineAcrossSlots() ?? result;
+    const onThrown = (thrown: unknown) => {
+      const result = thrown instanceof KvorumError ? this.#declineAcrossSlots() : undefined;
+      if (result === undefined) throw thrown;
+      return result;
+    };
+    try {
+      const result = this.#run();
+      return result instanceof Promise ? result.then(onResult, onThrown) : onResult(result);
+    } catch (thrown) {
+      return onThrown(thrown);
+    }
+  }
+
+  /**
+   * Declines the transaction if a slot was refused. Its writes are undone, and the later commands
+   * of its connection are skipped, so that they do not overtake it while it waits.
+   */
+  #declineAcrossSlots(): Buffer | undefined {
+    const execution = this.#execution;
+    // An incomplete run has seen wrong values, from which it may have computed wrong keys.
+    if (!execution.hasRefusedSlot || execution.isIncomplete) return undefined;
+    execution.decline();
+    return encodeResult({ kind: 'across-slots' });
+  }
+
+  #run(): MaybePromise<Buffer> {
     const { otherSlot, wordCount } = this.#message;
     const refusal = otherSlot === undefined ? undefined : this.#execution.refusalOf(otherSlot);
     if (refusal !== undefined) throw refusal;

@@ -28,7 +28,7 @@ const TRANSACTIONS: readonly TransactionMessage[] = [
     flags: {
       ...{ isMulti: true, mayWait: false, isOutOfMemory: false, isSingleSlot: true },
       ...{ isSlotGuessed: false, isTracked: false, isNoLoop: true, isNoTouch: false, isHttp: true },
-      ...{ isResp3: true, mayBlock: true, isWaiting: false },
+      ...{ isResp3: true, mayBlock: true, isWaiting: false, awaitsGathering: true },
     },
     rights: 'on ~\xff* +get',
     libraries: 2 ** 32 - 1,
@@ -61,6 +61,7 @@ const EVERY_REPLY: Reply = [
 const RESULTS: readonly TransactionResult[] = [
   { kind: 'changed' },
   { kind: 'declined' },
+  { kind: 'across-slots' },
   {
     kind: 'done',
     reply: EVERY_REPLY,

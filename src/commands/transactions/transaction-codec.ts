@@ -14,6 +14,7 @@
 //   result     u8 0 done │ varint hits │ varint misses │ reply │ journal entries as one reply
 //              u8 1 changed
 //              u8 2 declined
+//              u8 3 across slots
 
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
@@ -80,6 +81,8 @@ const FLAG_NAMES = [
   /** See Transaction.blocking. */
   'mayBlock',
   'isWaiting',
+  /** The result is `across-slots` instead of an error. Needs the capability `gathering`. */
+  'awaitsGathering',
 ] as const;
 
 export type TransactionFlags = Readonly<Record<(typeof FLAG_NAMES)[number], boolean>>;
@@ -89,9 +92,11 @@ export type TransactionResult =
   /** A key in `versions` has changed, and nothing was done. */
   | { readonly kind: 'changed' }
   /** The leader cannot run the transaction without waiting, and nothing was done. */
-  | { readonly kind: 'declined' };
+  | { readonly kind: 'declined' }
+  /** The transaction has used a slot that the leader cannot admit, and nothing was done. */
+  | { readonly kind: 'across-slots' };
 
-const RESULT_KINDS = ['done', 'changed', 'declined'] as const;
+const RESULT_KINDS = ['done', 'changed', 'declined', 'across-slots'] as const;
 /** Room for the fields before the commands of a typical transaction. */
 const HEAD_BYTES = 64;
 /** Room for the parts of a typical result that are not strings, and for each journal entry. */

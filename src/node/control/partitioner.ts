@@ -1,20 +1,36 @@
 // Decides whether a transaction or script may span slots (topology/partitions.ts).
 //
-// With `partition = "auto"`, the first such request makes its keyspace unpartitioned, provided that
-// every node still holds every slot. The request is atomic without that topology change, because
-// its slots are in one replica group already. The change only keeps them there when the cluster
-// grows. So a request waits briefly for the decision, and runs even if the voters are unreachable.
+// With `partition = "auto"`, the first such request makes its keyspace unpartitioned.
+//
+// - While every node holds every slot, the request is atomic without that topology change, because
+//   its slots are in one replica group already. The change only keeps them there when the cluster
+//   grows. So the leader delays the reply briefly for the decision, and runs the request even if
+//   the voters are unreachable.
+// - On more nodes, the slots must migrate first. The client's node measures the keyspace and
+//   proposes the change if it is small. The request waits on that node, where it holds no key.
 
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Clock, Log } from '../../host/host.ts';
+import type { Peers } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Partitioning } from '../../protocol/partitioning.ts';
 import { findChoice, isOnAllOwners, isOneGroup, withChoice } from '../../topology/partitions.ts';
 import type { AgreedTopology, PartitionChoice, PlacedTopology } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { Outcome } from './controller.ts';
+import type { KeyspaceSizes } from './keyspace-sizes.ts';
 
+const MIB = 1024 * 1024;
+/** The size up to which a request gathers its keyspace. Copying that much takes a few seconds. */
+export const GATHER_BYTES_MAX = 64 * MIB;
+/**
+ * How long requests wait for a keyspace to be gathered, from the first such request on this node.
+ * Later requests fail at once, so that clients do not pile up behind a migration that is blocked.
+ */
+const GATHER_WAIT_MS = 30_000;
+/** Pause between two measurements of a keyspace. */
+const MEASURE_PAUSE_MS = 1_000;
 /** How long the first requests wait for the decision, which usually takes a few syncs. */
 const WAIT_MS = 500;
 /** Pause between attempts while the voters cannot decide. */
@@ -24,6 +40,8 @@ interface PartitionerDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly log: Log;
+  readonly peers: Pick<Peers, 'allSupport'>;
+  readonly sizes: KeyspaceSizes;
   /** See Controller.change(). */
   change(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome>;
 }
@@ -31,8 +49,19 @@ interface PartitionerDependencies {
 /** What a topology allows for the atomic requests across slots of one keyspace. */
 interface Verdict {
   readonly refusal: KvorumError | undefined;
-  /** Whether such a request makes the keyspace unpartitioned. */
+  /** Whether such a request makes the keyspace unpartitioned, whatever its size. */
   readonly isChoosing: boolean;
+  /** Whether such a request makes the keyspace unpartitioned if it is small. */
+  readonly needsSize: boolean;
+  /** Whether only an operator can lift the refusal, or has started the migration that will. */
+  readonly isFinal: boolean;
+}
+
+interface Measurement {
+  /** Set if the keyspace is too large to be gathered by a request. */
+  refusal: KvorumError | undefined;
+  /** The monotonic time from which the keyspace is measured again. */
+  expiresMs: number;
 }
 
 export class Partitioner implements Partitioning {
@@ -42,6 +71,9 @@ export class Partitioner implements Partitioning {
   #epoch = 0;
   /** The keyspaces whose choice is being proposed, each with its wait while that lasts. */
   readonly #choosing = new Map<KeyspaceNumber, Promise<void> | undefined>();
+  readonly #measurements = new Map<KeyspaceNumber, Measurement>();
+  /** The monotonic time until which requests wait for each keyspace that is being gathered. */
+  readonly #waitEndsMs = new Map<KeyspaceNumber, number>();
   #isClosed = false;
 
   constructor(dependencies: PartitionerDependencies) {
@@ -62,6 +94,56 @@ export class Partitioner implements Partitioning {
     if (!isChoosing) return refusal;
     if (!this.#choosing.has(keyspace)) this.#startChoosing(keyspace);
     return refusal ?? this.#choosing.get(keyspace);
+  }
+
+  mayWait(keyspace: KeyspaceNumber): boolean {
+    return !this.#verdictOf(keyspace).isFinal && this.#isSupported === true;
+  }
+
+  gather(keyspace: KeyspaceNumber): KvorumError | 'waiting' | undefined {
+    const { isChoosing, isFinal, needsSize, refusal } = this.#verdictOf(keyspace);
+    if (refusal === undefined || isFinal || this.#isSupported === false) {
+      this.#waitEndsMs.delete(keyspace);
+      return refusal;
+    }
+    const isProposed = this.#choosing.has(keyspace);
+    if (isChoosing && !isProposed) this.#startChoosing(keyspace);
+    const tooLarge = needsSize && !isProposed ? this.#measure(keyspace).refusal : undefined;
+    if (tooLarge !== undefined) return tooLarge;
+    const { clock, map } = this.#dependencies;
+    const nowMs = clock.monotonicMs();
+    const endMs = this.#waitEndsMs.get(keyspace) ?? nowMs + GATHER_WAIT_MS;
+    this.#waitEndsMs.set(keyspace, endMs);
+    if (nowMs < endMs) return 'waiting';
+    const down = map.present.filter((each) => !map.isAlive(each)).map((each) => map.nameOf(each));
+    return stillGathering(map.keyspace(keyspace), down);
+  }
+
+  get #isSupported(): boolean | undefined {
+    return this.#dependencies.peers.allSupport('gathering');
+  }
+
+  /** Returns the current measurement, or starts a measurement that gathers a small keyspace. */
+  #measure(keyspace: KeyspaceNumber): Measurement {
+    const { clock, log, map, sizes } = this.#dependencies;
+    const known = this.#measurements.get(keyspace);
+    if (known !== undefined && clock.monotonicMs() < known.expiresMs) return known;
+    const measurement: Measurement = { refusal: undefined, expiresMs: Number.POSITIVE_INFINITY };
+    this.#measurements.set(keyspace, measurement);
+    const onMeasured = (bytes: number | undefined) => {
+      if (bytes === undefined || this.#choosing.has(keyspace)) return;
+      if (bytes <= sizes.bytesMax) return this.#startChoosing(keyspace);
+      measurement.refusal = tooLargeToGather(map.keyspace(keyspace), sizes.bytesMax);
+      this.#waitEndsMs.delete(keyspace);
+    };
+    void sizes
+      .measure(keyspace)
+      .then(onMeasured)
+      .catch((error) => log.warn('keyspace not measured', { why: messageOf(error) }))
+      .finally(() => {
+        measurement.expiresMs = clock.monotonicMs() + MEASURE_PAUSE_MS;
+      });
+    return measurement;
   }
 
   #verdictOf(number: KeyspaceNumber): Verdict {
@@ -111,20 +193,39 @@ export class Partitioner implements Partitioning {
 }
 
 function judge(topology: PlacedTopology, keyspace: Keyspace): Verdict {
-  const { name, number, partition = 'auto' } = keyspace;
-  const chosen = partition === 'auto' ? findChoice(topology, number)?.partition : partition;
+  const { number, partition = 'auto' } = keyspace;
+  const choice = findChoice(topology, number);
+  const chosen = partition === 'auto' ? choice?.partition : partition;
   const isChoosing = chosen === undefined && isOnAllOwners(topology.layouts.slice(-1), keyspace);
-  if (chosen !== 'none' && !isChoosing) {
-    const remedy =
-      partition === 'slots'
-        ? `allow it: kvorum keyspace alter ${name} --partition none`
-        : `put all its keys on the same nodes: kvorum keyspace gather ${name}`;
-    const why = `keyspace "${name}" is partitioned, so an atomic request must stay in one slot`;
-    const fix = `Nothing was done. Give the keys a common hash tag, as in {user1}:a, or ${remedy}`;
-    return { refusal: new KvorumError('CROSS_SLOT', why, fix), isChoosing };
+  const needsSize = chosen === undefined && !isChoosing;
+  if (chosen === 'slots' || needsSize) {
+    return { refusal: crossSlot(keyspace), isChoosing, needsSize, isFinal: !needsSize };
   }
-  if (isOneGroup(topology, keyspace)) return { refusal: undefined, isChoosing };
-  const why = `the slots of keyspace "${name}" are still moving to the same nodes`;
+  const refusal = isOneGroup(topology, keyspace) ? undefined : stillGathering(keyspace, []);
+  // An operator gathers keyspaces of any size, for which no request could wait.
+  const isByOperator = choice?.partition === 'none' && choice.by === 'operator';
+  return { refusal, isChoosing, needsSize, isFinal: refusal !== undefined && isByOperator };
+}
+
+function crossSlot({ name, partition }: Keyspace, state = 'is partitioned'): KvorumError {
+  const remedy =
+    partition === 'slots'
+      ? `allow it: kvorum keyspace alter ${name} --partition none`
+      : `put all its keys on the same nodes: kvorum keyspace gather ${name}`;
+  const why = `keyspace "${name}" ${state}, so an atomic request must stay in one slot`;
+  const fix = `Nothing was done. Give the keys a common hash tag, as in {user1}:a, or ${remedy}`;
+  return new KvorumError('CROSS_SLOT', why, fix);
+}
+
+function tooLargeToGather(keyspace: Keyspace, bytesMax: number): KvorumError {
+  const limit = `the ${bytesMax / MIB} MiB that are gathered automatically`;
+  return crossSlot(keyspace, `is partitioned and has more than ${limit}`);
+}
+
+/** `down` has the names of the nodes that block the migration. */
+function stillGathering({ name }: Keyspace, down: readonly string[]): KvorumError {
+  const obstacle = down.length === 0 ? '' : `, which waits for ${down.join(', ')}`;
+  const why = `the slots of keyspace "${name}" are still moving to the same nodes${obstacle}`;
   const fix = 'Nothing was done. Retry later; kvorum status shows the progress.';
-  return { refusal: new KvorumError('KEYSPACE_GATHERING', why, fix), isChoosing };
+  return new KvorumError('KEYSPACE_GATHERING', why, fix);
 }

@@ -41,6 +41,7 @@ export class TransactionExecution implements Execution {
   readonly keyspace: Keyspace;
   readonly nowMs: number;
   readonly laterCommandCount: number;
+  hasRefusedSlot = false;
   readonly #setting: TransactionSetting;
   readonly #writeSet: WriteSet;
   readonly #home: Slot;
@@ -85,8 +86,10 @@ export class TransactionExecution implements Execution {
     if (this.#admission === 'unasked') {
       this.#admission = this.#setting.partitioning.admit(this.keyspace.number);
     }
-    if (this.#admission instanceof KvorumError) return this.#admission;
-    return this.#setting.mayUse(slot) ? undefined : slotsMoving(this.keyspace);
+    const refusal = this.#admission instanceof KvorumError ? this.#admission : undefined;
+    if (refusal === undefined && this.#setting.mayUse(slot)) return undefined;
+    this.hasRefusedSlot = true;
+    return refusal ?? slotsMoving(this.keyspace);
   }
 
   load(keys: Iterable<Buffer>): Promise<void> | undefined {

@@ -116,7 +116,12 @@ export class TestStore implements Store, ClusterInfo {
   readonly gate = new TestGate();
   readonly servers = new ServerLink();
   readonly limits = NO_LIMITS;
-  partitioning: Store['partitioning'] = { admit: () => undefined, refusal: () => undefined };
+  partitioning: Store['partitioning'] = {
+    admit: () => undefined,
+    refusal: () => undefined,
+    mayWait: () => false,
+    gather: (keyspace) => this.partitioning.refusal(keyspace),
+  };
   libraries: readonly string[] = [];
   isUpgraded = true;
   /** Whether all nodes are reachable for a flush. */
@@ -206,6 +211,7 @@ export class TestStore implements Store, ClusterInfo {
     const execution: Execution = {
       ...{ keyspace: this.keyspaces[keyspace]!, nowMs: this.nowMs, isIncomplete: false },
       laterCommandCount: 0,
+      hasRefusedSlot: false,
       heads: new HeadCache(),
       get: (key) => this.#get({ keyspace, key }),
       write: (request) => {

@@ -10,12 +10,16 @@
 // node a round trip, and for a script that uses collections.
 //
 //   leader ──declined──► this node ──► commit ──conflict──► leader … ──► leader, which may wait
+//
+// A transaction across slots waits on this node while its keyspace is gathered
+// (protocol/partitioning.ts). If only its run shows that it spans slots, that run is undone first.
 
-import type { KvorumError } from '../../../base/errors.ts';
+import { hasCode, KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { DECLINED, type Transaction } from '../../../commands/call.ts';
 import { keysOf, tracksReads } from '../../../commands/command-keys.ts';
+import { recheckPermission } from '../../../commands/permissions.ts';
 import {
   leaderReadFailedReply,
   readFailedReply,
@@ -38,6 +42,7 @@ import {
 } from '../../../commands/transactions/run-commands.ts';
 import {
   type CommandsMessage,
+  type CommitMessage,
   decodeResult,
   encodeTransaction,
   type TransactionMessage,
@@ -97,6 +102,8 @@ type Attempt =
 const CONFLICTS_MAX = 2;
 /** The pause after a leader that may wait has declined, during which a topology can arrive. */
 const DECLINE_PAUSE_MS = 100;
+/** Interval at which a transaction checks whether its keyspace has been gathered. */
+const GATHER_POLL_MS = 50;
 /** Number of undeclared keys beyond which a slow script runs on the leader. */
 const UNDECLARED_KEYS_MAX = 256;
 /**
@@ -122,6 +129,11 @@ const KEEPS_DECLINING = replyOf(
   'OVERLOADED',
   'the leader has other function libraries than this node, or the script uses another ' +
     'undeclared key in each run; nothing was done',
+);
+const STILL_MOVING = new KvorumError(
+  'KEYSPACE_GATHERING',
+  'the slots of the keyspace are still moving',
+  'Nothing was done. Retry the request.',
 );
 
 /** Runs `work` atomically. Rejects with the errors of Transactions.submit and Store.get. */
@@ -187,11 +199,16 @@ class AtomicRun {
 
   async run(): Promise<Reply> {
     const { server, session } = this.#call;
-    const refusal =
-      this.#work.commands.otherSlot === undefined ? undefined : this.#crossSlotRefusal();
-    if (refusal !== undefined) throw refusal;
-    const endMs = server.clock.monotonicMs() + server.limits.silentWaitMsMax;
+    const isRefused = () => this.#crossSlotRefusal() !== undefined;
+    let mustGather = this.#work.commands.otherSlot !== undefined && isRefused();
+    let endMs = server.clock.monotonicMs() + server.limits.silentWaitMsMax;
     for (;;) {
+      if (mustGather) {
+        const denial = await this.#awaitGathering();
+        if (denial !== undefined) return denial;
+        mustGather = false;
+        endMs = server.clock.monotonicMs() + server.limits.silentWaitMsMax;
+      }
       let attempt = this.#slot === undefined ? await this.#runHere() : undefined;
       if (attempt === undefined || attempt.kind === 'declined') attempt = await this.#runOnLeader();
       // Commands without declared keys must find their slot here, even if they need the leader.
@@ -200,6 +217,14 @@ class AtomicRun {
       if (attempt.kind === 'done') return await this.#finish(attempt);
       if (attempt.kind === 'changed') return CHANGED;
       if (attempt.kind === 'failed') return attempt.reply;
+      if (attempt.kind === 'across-slots') {
+        // Unless this node refuses the slots too, one of the two nodes is about to get a topology.
+        mustGather = isRefused();
+        if (mustGather) continue;
+        await sleep(server.clock, DECLINE_PAUSE_MS);
+        if (this.#isAbandoned || server.clock.monotonicMs() >= endMs) throw STILL_MOVING;
+        continue;
+      }
       const isDeclined = attempt.kind === 'declined';
       // The attempt in which the leader may wait is always made.
       const hasWaited = this.#conflictCount >= CONFLICTS_MAX;
@@ -215,6 +240,37 @@ class AtomicRun {
     const { server, store } = this.#call;
     if (server.isSingleSlot) return SINGLE_SLOT_ONLY;
     return store.partitioning.refusal(this.#keyspace.number);
+  }
+
+  /** Whether the client has probably given up, or this node is stopping. */
+  get #isAbandoned(): boolean {
+    const { session } = this.#call;
+    return session.isClosed || session.unblocksAtOnce !== undefined;
+  }
+
+  /** Whether an attempt that is refused a slot ends as `across-slots`, and not with an error. */
+  get #awaitsGathering(): boolean {
+    const { server, store } = this.#call;
+    if (server.isSingleSlot || typeof this.#work.blocking === 'function') return false;
+    return store.partitioning.mayWait(this.#keyspace.number);
+  }
+
+  /**
+   * Waits until the keyspace has been gathered. Resolves with the error reply if the user has lost
+   * a permission meanwhile. Rejects with CROSS_SLOT or KEYSPACE_GATHERING.
+   */
+  async #awaitGathering(): Promise<Reply | undefined> {
+    const { server, store } = this.#call;
+    if (server.isSingleSlot) throw SINGLE_SLOT_ONLY;
+    for (;;) {
+      const state = store.partitioning.gather(this.#keyspace.number);
+      if (state === undefined) return undefined;
+      if (state !== 'waiting') throw state;
+      await sleep(server.clock, GATHER_POLL_MS);
+      if (this.#isAbandoned) throw STILL_MOVING;
+      const denial = recheckPermission(this.#call);
+      if (denial !== undefined) return denial;
+    }
   }
 
   /** Whether the leader should be asked to run the commands. */
@@ -257,6 +313,7 @@ class AtomicRun {
         isResp3: session.protocol === 3,
         mayBlock: this.#work.blocking !== undefined,
         isWaiting: typeof this.#work.blocking === 'function',
+        awaitsGathering: this.#awaitsGathering,
       },
       rights: server.permissions.encode(session.account),
       libraries: server.scripts.libraries.checksumOf(store.libraries),
@@ -314,7 +371,7 @@ class AtomicRun {
     this.#receipt = outcome.receipt;
     const result = decodeResult(outcome.result);
     // The later commands of the connection must be held back at once.
-    if (result.kind === 'declined') await ticket?.runAlone();
+    if (result.kind === 'declined' || result.kind === 'across-slots') await ticket?.runAlone();
     return result;
   }
 
@@ -342,11 +399,16 @@ class AtomicRun {
   async #runHere(isFinal = false): Promise<Attempt> {
     const { server, store, ticket } = this.#call;
     const { commands, script, multi } = this.#work;
+    let isAcrossSlots = false;
     const keys = new StagedKeys({
       store,
       keyspace: this.#keyspace,
       slot: commands.slot,
-      crossSlotRefusal: () => this.#crossSlotRefusal(),
+      crossSlotRefusal: () => {
+        const refusal = this.#crossSlotRefusal();
+        isAcrossSlots ||= refusal !== undefined && this.#awaitsGathering;
+        return refusal;
+      },
       onFirstSlot: (slot) => {
         this.#slot = slot;
         if (!isFinal && this.#suitsLeader) throw DECLINED;
@@ -371,13 +433,26 @@ class AtomicRun {
       if (script && this.#needsLeader) Object.assign(script, { needsLeader: true, isSlow: false });
       return { kind: 'declined' };
     }
+    if (isAcrossSlots) return { kind: 'across-slots' };
     if (keys.unread !== undefined) return { kind: 'failed', reply: readFailedReply(keys.unread) };
     // On this node, the commands register each key with client tracking before they read it.
     this.#trackedKeys = undefined;
     const commit = keys.toCommit();
-    const committed = commit && (await this.#submit(commit, encodeTransaction(commit)));
+    const committed = commit && (await this.#commit(commit));
     if (committed?.kind === 'changed') return { kind: 'conflict' };
-    return committed?.kind === 'failed' ? committed : { kind: 'done', reply, journal };
+    if (committed?.kind === 'failed' || committed?.kind === 'across-slots') return committed;
+    return { kind: 'done', reply, journal };
+  }
+
+  /** A commit runs alone on its connection, so the leader may simply reject its slots. */
+  async #commit(message: CommitMessage): Promise<Attempt> {
+    try {
+      return await this.#submit(message, encodeTransaction(message));
+    } catch (thrown) {
+      const isRefused = hasCode(thrown, 'KEYSPACE_GATHERING') || hasCode(thrown, 'CROSS_SLOT');
+      if (isRefused && this.#awaitsGathering) return { kind: 'across-slots' };
+      throw thrown;
+    }
   }
 
   #scopeOf(keys: StagedKeys): TransactionScope {
