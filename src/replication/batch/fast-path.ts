@@ -227,8 +227,8 @@ export class FastPath implements FastPathRequests {
     return false;
   }
 
-  #recordTraffic({ slot }: KeySpan): true {
-    this.#context.traffic.note(slot);
+  #recordTraffic({ keyspace, slot }: KeySpan): true {
+    this.#context.traffic.note(keyspace, slot);
     return true;
   }
 

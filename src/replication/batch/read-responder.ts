@@ -42,7 +42,7 @@ export function handleDirectReads(
       if (!reply.mayServe(key) || replica.marks.isMarked(key)) return true;
       const peeked = engine.peekPrefix(key, found);
       if (peeked === 'on-disk') return false;
-      if (wantsValue) traffic.note(key.slot);
+      if (wantsValue) traffic.note(keyspace, key.slot);
       const length = found.length + found.omittedBytes;
       if (peeked === 'absent') reply.addAbsent(index, key, wantsValue);
       else if (!wantsValue || found.omittedBytes === 0) {

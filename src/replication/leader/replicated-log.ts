@@ -257,7 +257,7 @@ export class ReplicatedLog {
       const why = `a transaction or script has more than ${TRANSACTION_BYTES_MAX} bytes`;
       throw new KvorumError('VALUE_TOO_LARGE', why, 'Nothing was written. Send less at a time.');
     }
-    this.#context.traffic.note(slot);
+    this.#context.traffic.note(keyspace, slot);
     const command = { kind: 'transaction', slot, transaction } as const;
     const moreMs = (request.extraMs ?? 0) + transferMs(transaction.length);
     return { command, keyspace, stream, isSingleRead, runDirectly, extraMs: moreMs };

@@ -1,15 +1,52 @@
 // Counts the requests that this node coordinates, per slot, so that hot-node rebalancing moves
-// other slots away from a node rather than its hot slot (topology/load-shedding.ts). Counting costs
-// one addition per request.
+// other slots away from a node rather than its hot slot (topology/load-shedding.ts). With
+// autoscaling, the last seconds are also counted by keyspace (node/control/hotspot.ts). Each count
+// costs one addition per request.
 
-import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
+
+/** The recent requests that one node has seen for one keyspace. */
+export interface KeyspaceTraffic {
+  readonly keyspace: KeyspaceNumber;
+  readonly requests: number;
+  readonly hottestSlot: Slot;
+  readonly hottestRequests: number;
+}
+
+/** The share of a count that remains after a report, so that a report covers about five. */
+const REPORT_DECAY = 0.8;
+/** Smaller counts are dropped, so that a keyspace without requests leaves the reports. */
+const COUNT_MIN = 0.01;
 
 export class SlotTraffic {
   readonly #counts = new Uint32Array(SLOT_COUNT);
+  /** The recent requests by keyspace and slot; undefined until the first report. */
+  #recent: (Float32Array | undefined)[] | undefined;
 
-  note(slot: Slot): void {
+  note(keyspace: KeyspaceNumber, slot: Slot): void {
     this.#counts[slot] = (this.#counts[slot] as number) + 1;
+    if (this.#recent === undefined) return;
+    const recent = (this.#recent[keyspace] ??= new Float32Array(SLOT_COUNT));
+    recent[slot] = (recent[slot] as number) + 1;
+  }
+
+  /** Returns the recent requests of each keyspace, and lets them decay. The first call has none. */
+  takeReport(): KeyspaceTraffic[] {
+    const all = (this.#recent ??= []);
+    return all.flatMap((recent, keyspace) => {
+      if (recent === undefined) return [];
+      let [requests, hottestRequests, hottestSlot] = [0, 0, 0 as Slot];
+      for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
+        const count = recent[slot] as number;
+        if (count === 0) continue;
+        requests += count;
+        if (count > hottestRequests) [hottestRequests, hottestSlot] = [count, slot];
+        recent[slot] = count < COUNT_MIN ? 0 : count * REPORT_DECAY;
+      }
+      if (requests === 0) all[keyspace] = undefined;
+      return { keyspace: keyspace as KeyspaceNumber, requests, hottestSlot, hottestRequests };
+    });
   }
 
   /** Halves all counts. Call this periodically, so that old traffic decays. */

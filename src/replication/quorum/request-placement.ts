@@ -26,7 +26,7 @@ export class RequestPlacement {
   locate(request: GetRequest | WriteRequest, isBegun = false): LocatedKey {
     if (!isBegun) this.#context.view.refuseOverruled(request.keyspace);
     const slot = slotOf(request.key);
-    this.#context.traffic.note(slot);
+    this.#context.traffic.note(request.keyspace, slot);
     const keyspace = this.#context.view.keyspace(request.keyspace, slot);
     if (!isBegun) refuseDropped(keyspace);
     return this.locatedAt(keyspace, { keyspace: request.keyspace, slot, key: request.key });
