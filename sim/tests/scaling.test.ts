@@ -1,10 +1,10 @@
-// A node that is cut off from the cluster considers itself the controller. It must not scale the
-// machines, because it would stop the machines of members that it does not know.
+// The autoscaler on simulated nodes: what it concludes from their load, and which node may act.
 
-import { deepEqual, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Machines, MachineTarget } from '../../src/node/control/machines.ts';
-import { SimCluster } from '../cluster/cluster.ts';
+import { type Saboteur, SimCluster } from '../cluster/cluster.ts';
+import { PartitionScenario } from '../redis/test-partition-scenario.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 /**
@@ -27,6 +27,8 @@ class RecordingMachines implements Machines {
   async close(): Promise<void> {}
 }
 
+// A node that is cut off from the cluster considers itself the controller. It must not scale the
+// machines, because it would stop the machines of members that it does not know.
 test('an isolated node cannot confirm which machines should exist', async () => {
   const world = new SimWorld(1);
   const machines = new RecordingMachines();
@@ -51,4 +53,70 @@ test('an isolated node cannot confirm which machines should exist', async () => 
   ok(machines.requests.length > 0);
   deepEqual(orders(false), []);
   await world.settle(cluster.closeAll());
+});
+
+const QUICK_RULES = { min: 3, max: 9, upAfterMs: 2_000, downAfterMs: 600_000 };
+
+/** Makes every event loop seem busy all the time, however many nodes there are. */
+const alwaysBusy: Saboteur = (host) => {
+  const { clock } = host;
+  const get = (_: unknown, name: keyof typeof clock) => {
+    return clock[name === 'busyMs' ? 'monotonicMs' : name].bind(clock);
+  };
+  return { ...host, clock: new Proxy<typeof clock>(clock, { get }) };
+};
+
+function startBusyCluster(max = QUICK_RULES.max): Promise<PartitionScenario> {
+  const scaling = { rules: { ...QUICK_RULES, max } };
+  return PartitionScenario.start(3, { scaling, saboteur: alwaysBusy, antiEntropyMs: 5_000 });
+}
+
+/** Sends 20 commands a second through n2, with the key that `keyOf` returns. */
+async function sendFor(scenario: PartitionScenario, seconds: number, keyOf: (n: number) => string) {
+  const client = await scenario.connect('n2');
+  for (let n = 0; n < 20 * seconds; n++) {
+    void client.send(n % 2 === 0 ? 'GET' : 'INCR', keyOf(n));
+    await scenario.world.runFor(50);
+  }
+}
+
+/** Returns the distinct advice that `kvorum status` would show on the running nodes. */
+function adviceOf({ cluster }: PartitionScenario): string {
+  const messages = cluster.running().map((node) => {
+    return node.warnings().find(({ kind }) => kind === 'scaling')?.message ?? 'none';
+  });
+  return [...new Set(messages.map((each) => each.replaceAll(/\d+ %/g, 'X %')))].join('\n');
+}
+
+test('a hot key or unpartitioned keyspace adds no nodes, and all nodes say why', async () => {
+  const scenario = await startBusyCluster();
+  await sendFor(scenario, 15, () => 'foo');
+  match(adviceOf(scenario), /^more nodes will not .* slot 12182 of keyspace "default": split .*$/);
+  await scenario.transfer('n1');
+  await sendFor(scenario, 10, (n) => `key${n}`);
+  match(adviceOf(scenario), /^more .* "default", which is not partitioned: .*spread default$/);
+  equal(scenario.cluster.topology.wanted, 3);
+
+  await scenario.setPartition('slots');
+  await sendFor(scenario, 5, (n) => `key${n}`);
+  equal(adviceOf(scenario), 'none');
+  equal(scenario.cluster.topology.wanted, 6, 'the remedy has made more nodes useful');
+});
+
+test('no controller adds more nodes after a step that has not lowered the load', async () => {
+  const scenario = await startBusyCluster(4);
+  const { cluster, world } = scenario;
+  await world.runUntil(() => cluster.topology.wanted === 4, 60_000);
+  ok(await world.settle(cluster.join('n4')));
+  for (const node of cluster.running()) node.setScaleRange({ min: 3, max: 9 });
+  await world.runFor(25_000);
+  const advice = /^growing from 3 to 4 nodes did not lower their load .*$/;
+  match(adviceOf(scenario), advice);
+
+  const controller = cluster.names.find((name) => cluster.node(name)?.scale.why) as string;
+  await scenario.restart(controller);
+  cluster.node(controller)?.setScaleRange({ min: 3, max: 9 });
+  await world.runFor(25_000);
+  match(adviceOf(scenario), advice);
+  equal(cluster.topology.wanted, 4);
 });

@@ -156,8 +156,9 @@ function healthLine(page: StatusPage): string {
     );
   }
   // A cluster that never had more nodes is in its intended state, so its missing replicas are only
-  // a note.
-  const isHealthy = up === members.length && page.warnings.every(({ kind }) => kind === 'copies');
+  // a note. So is the advice of the autoscaler.
+  const areNotes = page.warnings.every(({ kind }) => kind === 'copies' || kind === 'scaling');
+  const isHealthy = up === members.length && areNotes;
   if (isHealthy) return styled('green', `Healthy: ${count}`, stdout);
   return styled('yellow', `Degraded: ${count}, every slot is served`, stdout);
 }

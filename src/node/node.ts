@@ -264,7 +264,7 @@ export class Node implements Store {
     };
     this.#control = new ControlPlane(options, {
       ...{ context, map, identity, peers, voter, reservations, requestWithin },
-      follower: this.#follower,
+      ...{ follower: this.#follower, servers: this.servers },
     });
     ({ proposer: this.proposer, members: this.members } = this.#control);
     this.keyspaceChanges = this.#createKeyspaceChanges();
@@ -555,7 +555,8 @@ export class Node implements Store {
   }
 
   warnings(): ClusterWarning[] {
-    return [...this.foreignClusters.warnings(), ...clusterWarnings(this.#map)];
+    const ofCluster = [...this.foreignClusters.warnings(), ...clusterWarnings(this.#map)];
+    return [...ofCluster, ...this.#control.warnings()];
   }
 
   metrics(): NodeMetrics {

@@ -137,6 +137,7 @@ export interface ClusterWarning {
     | 'lost-node'
     | 'other-cluster'
     | 'rebuilding'
+    | 'scaling'
     | 'security'
     | 'set-aside';
   /** Name of the node or keyspace concerned. */

@@ -29,6 +29,8 @@ export const CAPABILITIES = {
   backlogs: 34,
   /** Requests that wait while their keyspace is gathered (node/control/partitioner.ts). */
   gathering: 35,
+  /** The exchange with the autoscaler (node/control/scale-exchange.ts). */
+  'scale-notices': 36,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

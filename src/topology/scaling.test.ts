@@ -7,6 +7,7 @@ import type { Member } from '../ring/ring.ts';
 import {
   DEFAULT_SCALE_DELAYS,
   decideScale,
+  type Hotspot,
   nodesNeeded,
   type ScaleDecision,
   type ScaledCluster,
@@ -56,7 +57,8 @@ function run({ load, hours, moveMs, seed = 1 }: Scenario): Run {
       (load(nowMs) * (0.95 + 0.1 * random())) / nodes + (isMoving ? 0.1 : 0),
     );
     if (busy > 0.9) strainedMs += TICK_MS;
-    const members = membersWith(nodes, { busyPercent: Math.round(100 * busy) });
+    const requestsPerSecond = 1_000 * Math.min(1, load(nowMs) / nodes);
+    const members = membersWith(nodes, { busyPercent: Math.round(100 * busy), requestsPerSecond });
     const decision = decideScale(memory, { nowMs, members, wanted, needed: 3, isMoving }, RULES);
     memory = decision.memory;
     if (decision.wanted === wanted) continue;
@@ -251,6 +253,7 @@ test('nothing is decided during a migration, outage, rebuild or missing load dat
   const memory = {
     changedMs: 0,
     trend: {
+      ...{ sinceMs: HOUR, requests: 0, hotShare: 0, hotBusy: 0 },
       atMs: 2 * HOUR - SECOND,
       busy: 1,
       full: 0,
@@ -283,7 +286,8 @@ test('a controller has a five-minute cooldown after takeover and after each chan
   let memory: ScaleState | undefined;
   let wanted = 3;
   for (let nowMs = 0; nowMs < 20 * MINUTE; nowMs += SECOND) {
-    const cluster = { nowMs, members: membersWith(wanted, { busyPercent: 100 }), wanted };
+    const members = membersWith(wanted, { busyPercent: 100, requestsPerSecond: 1_000 });
+    const cluster = { nowMs, members, wanted };
     const decision = decideScale(memory, { ...cluster, needed: 3, isMoving: false }, RULES);
     memory = decision.memory;
     if (decision.wanted !== wanted) wantedMs.push(nowMs);
@@ -342,4 +346,63 @@ test('the load of an unpartitioned keyspace adds one node, and no more', () => {
   };
   deepEqual(countsWith(0), [3, 4]);
   deepEqual(countsWith(320), [3, 4, 6], 'partitioned load still adds nodes');
+});
+
+/** Runs three hours of a cluster that follows the decisions at once. */
+function follow(clusterOf: (nodes: number, nowMs: number) => Partial<ScaledCluster>, from = 3) {
+  const counts = [from];
+  let decision: ScaleDecision | undefined;
+  for (let nowMs = 0; nowMs < 3 * HOUR; nowMs += TICK_MS) {
+    const wanted = counts.at(-1) as number;
+    const cluster = { nowMs, members: [], wanted, needed: 3, isMoving: false };
+    decision = decideScale(decision?.memory, { ...cluster, ...clusterOf(wanted, nowMs) }, RULES);
+    if (decision.wanted !== wanted) counts.push(decision.wanted);
+  }
+  return { counts, problem: decision?.advice?.problem ?? 'none' };
+}
+
+function hotspotWith(share: number): Hotspot {
+  return { keyspace: 'jobs', slot: undefined, share, nodes: ['n1', 'n2', 'n3'] };
+}
+
+test('a hotspot with most of the requests adds no nodes, unless the disks are full', () => {
+  const run = (share: number, load: Partial<Load> = {}) => {
+    const members = (nodes: number) => {
+      return membersWith(nodes, { busyPercent: 300 / nodes, refusedPerSecond: 1, ...load });
+    };
+    return follow((nodes) => ({ members: members(nodes), hotspot: hotspotWith(share) }));
+  };
+  const { counts, problem } = run(0.9);
+  deepEqual(counts, [3]);
+  match(problem, /^more nodes will not relieve n1, n2, n3, because 90 % .* "jobs", which is not/);
+  deepEqual(run(0.6), { counts: [3, 6], problem: 'none' });
+  equal(run(0.9, { dataPercent: 80, freePercent: 20 }).counts[1], 4);
+  equal(run(0.9, { busyPercent: 40 }).problem, 'none');
+});
+
+test('a hotspot that overloads a few nodes of a large cluster is reported', () => {
+  const members = membersWith(12, { busyPercent: 40 }).map((member, index) => {
+    return index < 3 ? { ...member, load: { ...member.load, busyPercent: 95 } } : member;
+  });
+  const run = (share: number) => {
+    return follow(() => ({ members, hotspot: { ...hotspotWith(share), slot: 7 } }), 12);
+  };
+  match(run(0.3).problem, /30 % of the requests go to one key or hash tag, in slot 7 of/);
+  equal(run(0.1).problem, 'none', 'most of the load of these nodes has another cause');
+});
+
+test('growth stops after a step that has not lowered the load, until the load has fallen', () => {
+  const run = (busyAt: (nowMs: number) => number) => {
+    return follow((nodes, nowMs) => {
+      const load = { busyPercent: busyAt(nowMs), requestsPerSecond: 6_000 / nodes };
+      return { members: membersWith(nodes, load) };
+    });
+  };
+  const problem = 'growing from 3 to 6 nodes did not lower their load (95 % before, 95 % after)';
+  deepEqual(
+    run(() => 95),
+    { counts: [3, 6], problem },
+  );
+  const withPause = run((nowMs) => (nowMs > HOUR && nowMs < HOUR + 10 * MINUTE ? 52 : 95));
+  deepEqual(withPause.counts, [3, 6, 11], 'one more step is tried when the load returns');
 });

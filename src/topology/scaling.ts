@@ -8,9 +8,13 @@
 //   wait     while slots migrate or a member is down or rebuilding, because the load will differ
 //            afterwards; and during the cooldown after each change
 //
-// More nodes do not relieve an unpartitioned keyspace. So the two figures are those of the members
-// that hold none. If every member holds one, the cluster grows by a single node, whose load then
-// shows how much of the load is partitioned.
+// Nodes are added only where they help:
+//
+// - More nodes do not relieve an unpartitioned keyspace. So the two figures are those of the
+//   members that hold none. If every member holds one, the cluster grows by a single node.
+// - Utilization adds no nodes while most requests go to one slot or one unpartitioned keyspace.
+// - After a step, utilization adds no further nodes until it has fallen, relative to the requests
+//   that the cluster serves. So a rising load does not hide that a step has helped.
 //
 // A growing cluster gets enough nodes to bring the two figures to 55 % and 60 %, but at most
 // doubles. With one node less it would be above these goals, so growing never triggers shrinking,
@@ -49,6 +53,35 @@ export interface ScaledMember {
   readonly load: Load;
 }
 
+/** The slot or unpartitioned keyspace that gets the most requests. */
+export interface Hotspot {
+  readonly keyspace: string;
+  /** Undefined for a whole keyspace. */
+  readonly slot: number | undefined;
+  /** Its fraction of all requests. */
+  readonly share: number;
+  /** The names of its replicas. */
+  readonly nodes: readonly string[];
+}
+
+/** Why more nodes do not help. */
+export interface ScaleAdvice {
+  /** The keyspace concerned, or `cluster`. */
+  readonly name: string;
+  readonly problem: string;
+  readonly remedy: string;
+}
+
+/** The cluster before it last grew because of its utilization. */
+export interface GrowthStep {
+  readonly nodes: number;
+  readonly busy: number;
+  /** Requests per second of the whole cluster. */
+  readonly requests: number;
+  /** Whether the new nodes have not lowered the utilization. */
+  readonly hasFailed?: boolean;
+}
+
 export interface ScaledCluster {
   /** The current time on the monotonic clock. */
   readonly nowMs: number;
@@ -60,6 +93,7 @@ export interface ScaledCluster {
   readonly needed: number;
   /** Whether a slot migration is running or pending. */
   readonly isMoving: boolean;
+  readonly hotspot?: Hotspot | undefined;
 }
 
 export interface ScaleDecision {
@@ -73,6 +107,7 @@ export interface ScaleDecision {
    * Whether a member may leave now: no member is down or rebuilding, and no slots are migrating.
    */
   readonly isCalm: boolean;
+  readonly advice?: ScaleAdvice | undefined;
   /** The state to pass to the next decision. */
   readonly memory: ScaleState;
 }
@@ -85,10 +120,14 @@ export interface ScaleState {
    * load measured then does not predict later load.
    */
   readonly trend?: Trend | undefined;
+  /** The last step of growth, until it is known to have helped. */
+  readonly step?: GrowthStep | undefined;
 }
 
 /** The smoothed load of the members that more nodes would relieve, as fractions from 0 to 1. */
 interface Trend {
+  /** The times of the first and of the latest sample. */
+  readonly sinceMs: number;
   readonly atMs: number;
   readonly busy: number;
   readonly full: number;
@@ -96,6 +135,11 @@ interface Trend {
   readonly refusing: number;
   /** Load of the fullest or busiest member, relative to the threshold for growth, which is 1. */
   readonly peak: number;
+  /** Requests per second of all members. */
+  readonly requests: number;
+  /** The hotspot's fraction of the requests, and the utilization of its busiest replica. */
+  readonly hotShare: number;
+  readonly hotBusy: number;
   readonly highSinceMs: number | undefined;
   readonly lowSinceMs: number | undefined;
 }
@@ -117,6 +161,16 @@ const REJECTION_THRESHOLD = 0.4;
  */
 const COOLDOWN_FACTOR = 2.5;
 const GROWTH_MAX = 2;
+/**
+ * The cluster does not grow for a hotspot with this fraction of the requests. Twice the nodes would
+ * relieve its replicas of an eighth of their load at most.
+ */
+const HOT_SHARE_MAX = 0.75;
+/**
+ * A step has helped if it has brought this fraction of the ideal relief. It is small, because each
+ * step also makes more requests take a second hop.
+ */
+const RELIEF_MIN = 0.2;
 /** Maximum time that one sample counts for, however late it is, in units of `upAfterMs`. */
 const SAMPLE_WEIGHT_MAX = 1 / 12;
 /**
@@ -166,23 +220,97 @@ export function decideScale(
   const isCooledDown = nowMs - changedMs >= COOLDOWN_FACTOR * rules.upAfterMs;
   const obstacle = findObstacle(cluster);
   const isCalm = obstacle === undefined;
+  const unchecked = memory?.step && { step: memory.step };
   // A lower maximum waits for a calm cluster and the cooldown, because the operator who lowered it
   // is doing a rolling restart, which a migration would block.
   if (allowed > wanted || (allowed < wanted && isCalm && isCooledDown)) {
     const why = `the cluster size is limited to between ${minNodes} and ${maxNodes} nodes`;
-    return { wanted: allowed, why, isCalm, memory: { changedMs: nowMs } };
+    return { wanted: allowed, why, isCalm, memory: { changedMs: nowMs, ...unchecked } };
   }
-  if (!isCalm) return { wanted, why: obstacle, isCalm, memory: { changedMs } };
+  if (!isCalm) return { wanted, why: obstacle, isCalm, memory: { changedMs, ...unchecked } };
   const known = memory?.trend;
   const isFresh = known !== undefined && nowMs - known.atMs < PAUSE_MS;
   const trend = updateTrend(isFresh ? known : undefined, cluster, rules);
-  const why = describeLoad(trend, rules);
-  if (isCooledDown) {
-    const next = nextCount(trend, cluster, rules);
-    const within = Math.min(maxNodes, Math.max(minNodes, next ?? wanted));
-    if (within !== wanted) return { wanted: within, why, isCalm, memory: { changedMs: nowMs } };
+  const count = cluster.members.length;
+  const isSettled = isCooledDown && nowMs - trend.sinceMs >= rules.upAfterMs;
+  const step = isSettled ? checkStep(memory?.step, trend, count) : memory?.step;
+  const load = describeLoad(trend, rules);
+  // A step that passes late does so because the load is changing, which a new cooldown waits out.
+  if (memory?.step?.hasFailed && step === undefined) {
+    return { wanted, why: load, isCalm, memory: { changedMs: nowMs, trend } };
   }
-  return { wanted, why, isCalm, memory: { changedMs, trend } };
+  const bottleneck = findBottleneck(trend, cluster);
+  if (isCooledDown) {
+    // The smoothed share lags behind a new hotspot, and the latest share fluctuates.
+    const isHot = bottleneck && Math.max(bottleneck.share, trend.hotShare) >= HOT_SHARE_MAX;
+    const isUnproven = step !== undefined && count > step.nodes;
+    const busy = isHot || isUnproven ? 0 : trend.busy;
+    const next = nextCount({ ...trend, busy }, cluster, rules);
+    const within = Math.min(maxNodes, Math.max(minNodes, next ?? wanted));
+    if (within !== wanted) {
+      const isForBusy = within > wanted && busy > UTILIZATION_THRESHOLDS.goal;
+      const taken = isForBusy ? { nodes: count, busy, requests: trend.requests } : step;
+      return { wanted: within, why: load, isCalm, memory: { changedMs: nowMs, step: taken } };
+    }
+  }
+  const stepAdvice = step?.hasFailed ? adviseOnStep(step, trend, count) : undefined;
+  const advice = bottleneck === undefined ? stepAdvice : adviseOnHotspot(bottleneck);
+  const why = advice === undefined ? load : `${load}, but ${advice.problem}`;
+  return { wanted, why, isCalm, advice, memory: { changedMs, trend, step } };
+}
+
+/**
+ * Returns undefined if the step has helped: the utilization has reached its goal, or has fallen
+ * relative to the requests served. Otherwise the step has failed, unless no node has joined yet.
+ */
+function checkStep(
+  step: GrowthStep | undefined,
+  { busy, requests }: Trend,
+  count: number,
+): GrowthStep | undefined {
+  if (step === undefined || busy <= UTILIZATION_THRESHOLDS.goal) return undefined;
+  if (count <= step.nodes) return { ...step, hasFailed: false };
+  const share = 1 - RELIEF_MIN * (1 - step.nodes / count);
+  const growth = step.requests === 0 ? 1 : requests / step.requests;
+  return busy <= share * step.busy * growth ? undefined : { ...step, hasFailed: true };
+}
+
+/** Returns the hotspot if its replicas are overloaded, and mostly because of it. */
+function findBottleneck(trend: Trend, { hotspot, members }: ScaledCluster): Hotspot | undefined {
+  if (hotspot === undefined) return undefined;
+  const { goal, high } = UTILIZATION_THRESHOLDS;
+  const isOverloaded = trend.hotBusy > (trend.refusing > REJECTION_THRESHOLD ? goal : high);
+  const share = Math.max(hotspot.share, trend.hotShare);
+  const othersOnReplicas = ((1 - share) * hotspot.nodes.length) / members.length;
+  return isOverloaded && share > othersOnReplicas ? hotspot : undefined;
+}
+
+function adviseOnHotspot({ keyspace, nodes, share, slot }: Hotspot): ScaleAdvice {
+  const target =
+    slot === undefined
+      ? `keyspace "${keyspace}", which is not partitioned`
+      : `one key or hash tag, in slot ${slot} of keyspace "${keyspace}"`;
+  const cause = `${percent(share)} of the requests go to ${target}`;
+  const remedy =
+    slot === undefined
+      ? 'give each application its own keyspace, or give the keys of each transaction a common ' +
+        `hash tag and run kvorum keyspace spread ${keyspace}`
+      : 'split it into keys of different slots, or cache it in the clients; the Ring page of the ' +
+        'console and GET /v1/load list the hot keys';
+  const problem = `more nodes will not relieve ${nodes.join(', ')}, because ${cause}`;
+  return { name: keyspace, problem, remedy };
+}
+
+function adviseOnStep(step: GrowthStep, { busy }: Trend, count: number): ScaleAdvice {
+  const loads = `${percent(step.busy)} before, ${percent(busy)} after`;
+  return {
+    name: 'cluster',
+    problem: `growing from ${step.nodes} to ${count} nodes did not lower their load (${loads})`,
+    remedy:
+      'autoscaling adds no more nodes for this load; look for nodes that share processors, and ' +
+      'for commands that involve every node, such as KEYS and PUBLISH, or raise the minimum of ' +
+      'the setting scale',
+  };
 }
 
 function findObstacle({ members, isMoving }: ScaledCluster): string | undefined {
@@ -195,7 +323,10 @@ function findObstacle({ members, isMoving }: ScaledCluster): string | undefined 
   return silent && `${silent.name} has not reported its load yet`;
 }
 
-/** Returns a higher node count, or one node less, or undefined if the load calls for neither. */
+/**
+ * Returns a higher node count, or one node less, or undefined if the load calls for neither. The
+ * caller sets `busy` to 0 if more nodes would not lower it.
+ */
 function nextCount(
   trend: Trend,
   { nowMs, members, wanted }: ScaledCluster,
@@ -203,7 +334,8 @@ function nextCount(
 ): number | undefined {
   const { busy, full, refusing, highSinceMs, lowSinceMs } = trend;
   const count = members.length;
-  const isHigh = highSinceMs !== undefined && nowMs - highSinceMs >= upAfterMs;
+  const isAbove = busy > UTILIZATION_THRESHOLDS.high || full > DISK_USAGE_THRESHOLDS.high;
+  const isHigh = isAbove && highSinceMs !== undefined && nowMs - highSinceMs >= upAfterMs;
   // Rejections count only on busy nodes. Idle nodes that reject requests are waiting for a disk or
   // are hit one at a time, so more nodes would not help.
   if (isHigh || (refusing > REJECTION_THRESHOLD && busy > UTILIZATION_THRESHOLDS.goal)) {
@@ -220,7 +352,7 @@ function nextCount(
 
 function updateTrend(
   before: Trend | undefined,
-  { nowMs, members }: ScaledCluster,
+  { hotspot, nowMs, members }: ScaledCluster,
   { upAfterMs, requestsMax }: ScaleRules,
 ): Trend {
   assert(members.length > 0, 'a cluster must have at least one member');
@@ -235,7 +367,10 @@ function updateTrend(
       diskUsageFraction([load]) / DISK_USAGE_THRESHOLDS.high,
     );
   });
+  const replicas = members.filter(({ name }) => hotspot?.nodes.includes(name));
   const sample = {
+    requests: members.reduce((sum, { load }) => sum + load.requestsPerSecond, 0),
+    hotBusy: Math.max(0, ...replicas.map(({ load }) => busyShare(load))),
     busy: meanOf(loads, busyShare),
     full: diskUsageFraction(loads),
     peak: Math.max(...peaks),
@@ -258,11 +393,15 @@ function updateTrend(
     full * withoutOne < DISK_USAGE_THRESHOLDS.low &&
     peak * withoutOne < 1;
   return {
+    sinceMs: before?.sinceMs ?? nowMs,
     atMs: nowMs,
     busy,
     full,
     refusing,
     peak,
+    requests: smoothed(before?.requests, sample.requests),
+    hotShare: smoothed(before?.hotShare, hotspot?.share ?? 0),
+    hotBusy: smoothed(before?.hotBusy, sample.hotBusy),
     highSinceMs: isHigh ? (before?.highSinceMs ?? nowMs) : undefined,
     lowSinceMs: isLow ? (before?.lowSinceMs ?? nowMs) : undefined,
   };
@@ -284,11 +423,14 @@ function meanOf(loads: readonly Load[], value: (load: Load) => number): number {
 }
 
 function describeLoad({ busy, full, refusing }: Trend, { requestsMax }: ScaleRules): string {
-  const percent = (share: number) => `${Math.round(100 * share)} %`;
   if (full > DISK_USAGE_THRESHOLDS.high) return `data uses ${percent(full)} of the disk space`;
   const work =
     requestsMax === undefined
       ? `event loops are busy ${percent(busy)} of the time`
       : `nodes handle ${percent(busy)} of their limit of ${requestsMax} requests per second`;
   return refusing > REJECTION_THRESHOLD ? `${work}, and requests are being rejected` : work;
+}
+
+function percent(share: number): string {
+  return `${Math.round(100 * share)} %`;
 }

@@ -71,7 +71,7 @@ export function collectAdvice(status: StatusResponse): readonly Advice[] {
   const warningAdvice = status.warnings.map(({ kind, message }): Advice => {
     const colon = message.indexOf(': ');
     const what = colon < 0 ? message : message.slice(0, colon);
-    const level = kind === 'copies' ? 'info' : 'warning';
+    const level = kind === 'copies' || kind === 'scaling' ? 'info' : 'warning';
     return { level, what, remedy: colon < 0 ? '' : message.slice(colon + 2) };
   });
   if (members.length === 1 && !status.warnings.some(({ kind }) => kind === 'copies-given-up')) {

@@ -8,11 +8,14 @@ import type { SendRequest } from '../../replication/tombstone-gc/purge-round.ts'
 import type { ClusterMap } from '../cluster-map.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { NodeOptions } from '../node-options.ts';
+import type { ServerLink } from '../server-link.ts';
+import type { ClusterWarning } from '../status.ts';
 import { AddressUpdater } from './address-updater.ts';
 import { Controller } from './controller.ts';
 import { HotNodeDetector } from './hot-node-detector.ts';
 import { MemberChanges } from './member-changes.ts';
 import { MoveProgress } from './move-progress.ts';
+import { ScaleExchange } from './scale-exchange.ts';
 import { type NodeRange, type ScaleReport, Scaler, scaleOf } from './scaler.ts';
 import type { StopReservations } from './stop-reservations.ts';
 import type { TopologyFollower } from './topology-follower.ts';
@@ -24,6 +27,7 @@ export interface ControlPlaneDependencies {
   readonly voter: Acceptor;
   readonly follower: TopologyFollower;
   readonly reservations: StopReservations;
+  readonly servers: ServerLink;
   /** Returns a function that sends requests to any member, this node included, with a timeout. */
   requestWithin(budgetMs: number): SendRequest;
 }
@@ -77,12 +81,19 @@ export class ControlPlane {
     this.#moves = new MoveProgress(map, clock, engine);
     const progress = this.#moves;
     this.members = new MemberChanges({ map, identity, reservations, controller, progress });
-    this.#scaler = scaling && new Scaler({ map, clock, log, controller, options: scaling });
+    if (scaling !== undefined) {
+      const exchange = new ScaleExchange({ clock, servers: dependencies.servers, traffic });
+      this.#scaler = new Scaler({ map, clock, log, controller, exchange, options: scaling });
+    }
   }
 
   /** The current and the target number of nodes. */
   get scale(): ScaleReport {
     return this.#scaler?.report ?? scaleOf(this.#map);
+  }
+
+  warnings(): ClusterWarning[] {
+    return this.#scaler?.warnings() ?? [];
   }
 
   setScaleRange(range: NodeRange): void {

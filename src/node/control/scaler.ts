@@ -8,14 +8,22 @@
 
 import { messageOf } from '../../base/errors.ts';
 import type { Clock, Log, Timer } from '../../host/host.ts';
-import { decideScale, nodesNeeded, type ScaleState } from '../../topology/scaling.ts';
+import {
+  decideScale,
+  nodesNeeded,
+  type ScaleDecision,
+  type ScaleState,
+} from '../../topology/scaling.ts';
 import { withSurplusMemberLeaving, withWantedNodeCount } from '../../topology/steps.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
+import type { ClusterWarning } from '../status.ts';
 import { withNextPlan } from './change-preview.ts';
 import type { Controller } from './controller.ts';
 import { refuseCopyLoss } from './copy-guard.ts';
+import { findHotspot } from './hotspot.ts';
 import { machineTarget, type ScalingOptions } from './machines.ts';
+import type { ScaleExchange } from './scale-exchange.ts';
 
 const TICK_MS = 1_000;
 
@@ -24,6 +32,7 @@ interface ScalerDependencies {
   readonly clock: Clock;
   readonly log: Log;
   readonly controller: Controller;
+  readonly exchange: ScaleExchange;
   readonly options: ScalingOptions;
 }
 
@@ -72,6 +81,13 @@ export class Scaler {
     return { ...scaleOf(this.#dependencies.map), why: this.#why, problem };
   }
 
+  /** Says why more nodes do not help, as the controller has reported it. */
+  warnings(): ClusterWarning[] {
+    const { advice } = this.#dependencies.exchange;
+    if (advice === undefined) return [];
+    return [{ kind: 'scaling', name: advice.name, message: `${advice.problem}: ${advice.remedy}` }];
+  }
+
   async #run(): Promise<void> {
     const { log, options, controller } = this.#dependencies;
     try {
@@ -88,14 +104,18 @@ export class Scaler {
   }
 
   async #decide(): Promise<void> {
-    const { clock, log, map, options, controller } = this.#dependencies;
+    const { clock, exchange, log, map, options, controller } = this.#dependencies;
+    const traffic = await exchange.run();
+    if (this.#isClosed || !controller.isController) return;
+    const nowMs = clock.monotonicMs();
     const { members, topology } = map;
     const staying = map.present.filter((member) => isStaying(members[member]));
     const { wanted } = scaleOf(map);
     const decision = decideScale(
-      this.#memory,
+      { changedMs: nowMs, ...this.#memory, step: exchange.step },
       {
-        nowMs: clock.monotonicMs(),
+        nowMs,
+        hotspot: findHotspot(topology, traffic),
         members: staying.map((member) => ({
           name: members[member]?.name ?? '',
           isAlive: map.isAlive(member),
@@ -125,11 +145,21 @@ export class Scaler {
       if (decision.wanted !== wanted) log.info('nodes wanted', { nodes: decision.wanted, why });
     }
     this.#memory = decision.memory;
+    this.#announce(decision);
     if (options.machines === undefined) return;
     if (decision.isCalm && staying.length > decision.wanted) await this.#removeOneMember(staying);
     const described = members.map(({ name, membership: state = 'in' }) => ({ name, state }));
     const target = machineTarget(described, decision.wanted);
     options.machines.reconcile(target, () => controller.isCurrentWithMajority());
+  }
+
+  #announce({ advice, isCalm, memory: { step } }: ScaleDecision): void {
+    const { exchange, log } = this.#dependencies;
+    if (advice !== undefined && advice.name !== exchange.advice?.name) {
+      log.warn('more nodes do not help', { why: advice.problem, fix: advice.remedy });
+    }
+    // A node that has not reached all members may be missing a step, and must not erase it.
+    if (isCalm || step !== undefined) exchange.setNotice({ advice, step });
   }
 
   async #removeOneMember(staying: readonly number[]): Promise<void> {

@@ -31,6 +31,7 @@ const PUBLIC_EVENTS: Readonly<Record<string, Describe>> = {
   'share of slots changed': (_, node) => `The share of ${node} was adjusted to its load`,
   'keyspace unpartitioned': ({ keyspace }) => `The keyspace ${keyspace} became unpartitioned`,
   'nodes wanted': ({ nodes, why }) => `Autoscaling asks for ${nodes} nodes: ${why}`,
+  'more nodes do not help': ({ why }) => `Autoscaling has found that ${why}`,
   'hints delivered': ({ count }, node) => `${node} delivered missed writes (${count})`,
   repaired: ({ keys }, node) => `A repair on ${node} finished (keys that differed: ${keys})`,
   'damage-found': ({ file }, node) => `${node} found corruption in ${file}`,
