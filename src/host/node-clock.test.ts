@@ -45,6 +45,21 @@ test('a timer is never early, wherever within a millisecond it was set', () => {
   return keepProcessAlive(Promise.all(timers).then(() => undefined));
 });
 
+test('a promise job of a tick-end callback follows all callbacks of that tick', async () => {
+  const clock = nodeClock();
+  const order: string[] = [];
+  await new Promise<void>((resolve) => {
+    clock.atTickEnd(() => queueMicrotask(() => resolve(void order.push('frame'))));
+    for (const group of ['a', 'b']) {
+      clock.atTickEnd(() => {
+        order.push(`route ${group}`);
+        clock.atTickEnd(() => order.push(`batch ${group}`));
+      });
+    }
+  });
+  deepEqual(order, ['route a', 'route b', 'batch a', 'batch b', 'frame']);
+});
+
 test('a nested tick-end callback runs immediately, but only one level deep', async () => {
   const clock = nodeClock();
   const order: string[] = [];

@@ -33,8 +33,7 @@ export function nodeClock(): Clock {
     after: (ms, run) => new NodeTimer(ms, run),
     about: (ms, run) =>
       ms < ROUNDING_STEP_MS ? new NodeTimer(ms, run) : joinRound(rounds, ms, run),
-    // setImmediate runs right after the sockets have been read, so it adds no delay.
-    atTickEnd: (run) => void (nestedCallbacks?.push(run) ?? setImmediate(runAtTickEnd, run)),
+    atTickEnd,
   };
 }
 
@@ -56,23 +55,36 @@ function microsecondWallClock(): () => number {
   };
 }
 
-/** The callbacks that the running tick-end callback has scheduled; undefined at other times. */
+/** The callbacks for the next end of a tick. */
+let tickEndCallbacks: (() => void)[] = [];
+/** The callbacks that the running tick-end callbacks have scheduled; undefined at other times. */
 let nestedCallbacks: (() => void)[] | undefined;
 
+function atTickEnd(run: () => void): void {
+  if (nestedCallbacks !== undefined) nestedCallbacks.push(run);
+  // setImmediate runs right after the sockets have been read, so it adds no delay.
+  else if (tickEndCallbacks.push(run) === 1) setImmediate(endTick);
+}
+
 /**
- * Runs a tick-end callback, and then the callbacks that it scheduled. So a batch that closes at the
- * end of a tick has its frame sent immediately, not after the next socket poll. Callbacks nested
- * any deeper wait for the next tick, so that sockets are still read.
+ * Runs all tick-end callbacks, and then the callbacks that they have scheduled. So the batches that
+ * close at the end of a tick have their frames sent immediately, not after the next socket poll.
+ * Callbacks nested any deeper wait for the next tick, so that sockets are still read.
+ *
+ * No promise job runs in between. A callback that continues in a promise job therefore follows all
+ * others, which is how the frames and the sync of a tick come to include all of its work.
  */
-function runAtTickEnd(run: () => void): void {
-  const scheduled: (() => void)[] = [];
-  nestedCallbacks = scheduled;
+function endTick(): void {
+  const due = tickEndCallbacks;
+  const nested: (() => void)[] = [];
+  tickEndCallbacks = [];
+  nestedCallbacks = nested;
   try {
-    run();
+    for (const run of due) run();
   } finally {
     nestedCallbacks = undefined;
   }
-  for (const each of scheduled) each();
+  for (const run of nested) run();
 }
 
 /**

@@ -168,7 +168,9 @@ export class RemotePeers implements Peers, Receiver {
     const start = dependencies.random.u32();
     this.#pendingRequests = new PendingRequests(start);
     this.#lateWrites = new LateWrites(dependencies, start);
-    this.#tickEnd = new TickEndQueue(dependencies.clock, (member) => this.#flush(member));
+    // The frames leave after all other work at the end of the tick, which adds messages to them.
+    const atTickEnd = (run: () => void) => dependencies.clock.atTickEnd(() => queueMicrotask(run));
+    this.#tickEnd = new TickEndQueue({ atTickEnd }, (member) => this.#flush(member));
     this.#unknownMembers = new UnknownMembers({
       ...dependencies,
       send: (to, message) => this.#endpoint?.send(to, this.#frameOf(message)),
