@@ -11,7 +11,9 @@ import { ByteReader, ByteSpan } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { hasExpired } from '../../base/expiry.ts';
 import type { Actor } from '../../causality/dot.ts';
+import { decodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
+import { liveSiblings } from '../../causality/siblings.ts';
 import { readVector } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/batch-items.ts';
@@ -204,7 +206,6 @@ export class DirectBatch implements PeerCall, PendingRead {
         const { request } = read;
         if (read.missing === 0 && request.state !== 'ended') {
           const outcome = outcomeOf(read, wallMs);
-          if (outcome === undefined) continue;
           if (request.startMs !== run.startMs) endRun();
           run.startMs = request.startMs;
           run[outcome.kind] += 1;
@@ -230,18 +231,22 @@ export class DirectBatch implements PeerCall, PendingRead {
   }
 }
 
-/** Returns the outcome of the read, or undefined if the object is malformed. Throws BAD_BYTES. */
-function outcomeOf(
-  read: DirectRead,
-  wallMs: number,
-): Exclude<GetOutcome, { kind: 'no-answer' }> | undefined {
+/** Returns the outcome of the read. Throws BAD_BYTES. */
+function outcomeOf(read: DirectRead, wallMs: number): Exclude<GetOutcome, { kind: 'no-answer' }> {
   const { from, length, versionLength } = read;
   const { receipt } = read.readers;
   const bytes = read.bytes as Buffer;
   if (versionLength === 0) {
     return { kind: 'missing', context: readVector(new ByteReader(bytes, from)), receipt };
   }
-  if (!copy.read(bytes, from, length)) return undefined;
+  if (!copy.read(bytes, from, length)) {
+    // The object is a collection, or has several siblings.
+    const object = decodeObject(bytes.subarray(from, from + length));
+    const { context } = object;
+    const values = liveSiblings(object, wallMs);
+    if (values.length === 0) return { kind: 'missing', context, receipt };
+    return { kind: 'found', values, context, receipt };
+  }
   copy.pointAtContext(encodedContext);
   const context = readVector(new ByteReader(bytes, encodedContext.from));
   const { expiresAt, time, valueFrom, valueLength } = copy;

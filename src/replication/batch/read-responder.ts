@@ -2,10 +2,11 @@
 // requests for a version, using only the local copies. Like every read, they expose only durable
 // data. A version is read without its value.
 
-import { ByteSpan, ByteWriter } from '../../base/bytes.ts';
+import { ByteReader, ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { readVersion } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import { writeVector } from '../../causality/version-vector.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
@@ -82,6 +83,12 @@ export function readVersionBytes(
   return thenOrNow(replica.whenKept(keyspace, { sequence: found.sequence }), () => prefix);
 }
 
+function lengthOfVersion(object: Buffer): number {
+  const r = new ByteReader(object);
+  readVersion(r);
+  return r.at;
+}
+
 class ReadReply {
   readonly #context: ReplicationContext;
   readonly #keyspace: ItemsRequest['keyspace'];
@@ -110,8 +117,9 @@ class ReadReply {
   /** `length` is that of the whole object. `object` may lack the value if that is not wanted. */
   addCopy(index: number, object: StoredSpan, length: number, wantsValue: boolean): void {
     const { bytes, from, sequence } = object;
-    if (!copy.read(bytes, from, length) || (wantsValue && !this.#hasRoomFor(length))) return;
-    const versionLength = copy.versionEnd - from;
+    if (wantsValue && !this.#hasRoomFor(length)) return;
+    const isPlain = copy.read(bytes, from, length);
+    const versionLength = isPlain ? copy.versionEnd - from : lengthOfVersion(object.view());
     content.pointAt(bytes, from, wantsValue ? length : versionLength);
     writeEntry(this.#entries, index, versionLength, content);
     if (sequence > this.#lastSequence) this.#lastSequence = sequence;
