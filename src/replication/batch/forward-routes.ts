@@ -9,7 +9,7 @@ import type { Hedger } from '../quorum/hedger.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import type { Readers } from './direct-reads.ts';
-import type { Rules } from './replica-sets.ts';
+import { type Rules, rankOf } from './replica-sets.ts';
 
 /**
  * Ranking penalties, in multiples of the number of members. A member with a lower rank is
@@ -149,8 +149,7 @@ export class ForwardRoutes {
     if (!isUsable)
       return { tick, readRank: UNUSABLE, writeRank: UNUSABLE, isRemote, isLate: false };
     const isLate = this.#hedger.isLate(member, nowMs);
-    const rank =
-      ((member - self + memberCount) % memberCount) + (isRemote ? REMOTE_PENALTY * memberCount : 0);
+    const rank = rankOf(view, member) + (isRemote ? REMOTE_PENALTY * memberCount : 0);
     const isRebuilding = view.isRebuilding(member);
     const isUnfit = isRebuilding || view.isSlow(member) || view.isDiskFull(member);
     const readRank = rank + (isLate || isRebuilding ? IMPAIRED_PENALTY * memberCount : 0);

@@ -191,9 +191,9 @@ export class ReplicaSets {
     const [primaries, holders] = [view.primaries(keyspace, slot), view.holders(keyspace, slot)];
     const [share = { needed: Number.POSITIVE_INFINITY }] =
       defaultRequirement(keyspace, 'R', home) ?? [];
-    const others = primaries.filter(
-      (member) => member !== view.self && countsTowardShare(share, view, member),
-    );
+    const others = primaries
+      .filter((member) => member !== view.self && countsTowardShare(share, view, member))
+      .sort((one, other) => rankOf(view, one) - rankOf(view, other));
     const orders = others.map((_, first) => {
       return localFirst(view, [...others.slice(first), ...others.slice(0, first)]);
     });
@@ -233,13 +233,15 @@ export class ReplicaSets {
   }
 
   /**
-   * Returns the live readers in the next rotation. Readers that are late or rebuilding come last.
+   * Returns the live readers. Readers that are late or rebuilding come last. The readers of a
+   * single set take turns. Several sets spread the load anyway, and share few readers.
    */
-  #chooseReadable({ keyspace, orders }: ReplicaSet): readonly MemberIndex[] {
+  #chooseReadable({ keyspace, orders, rules }: ReplicaSet): readonly MemberIndex[] {
     const { clock, view } = this.#context;
     const { reader } = this.#coordinator;
     const nowMs = clock.monotonicMs();
-    const others = orders[reader.nextRotation() % orders.length] ?? NO_MEMBERS;
+    const rotation = rules.setNamed.size > 1 ? 0 : reader.nextRotation();
+    const others = orders[rotation % orders.length] ?? NO_MEMBERS;
     const isAvailable = (member: MemberIndex) => view.isAlive(member);
     const isImpaired = (member: MemberIndex) => {
       return reader.hedger.isLate(member, nowMs) || view.isRebuilding(member);
@@ -272,6 +274,11 @@ export class ReplicaSets {
     this.#isResetDue = true;
     this.#context.clock.atTickEnd(() => this.reset());
   }
+}
+
+/** Returns the rank of a healthy member in this node's order of preference, from 0. */
+export function rankOf({ memberCount, self }: ClusterView, member: MemberIndex): number {
+  return (member - self + memberCount) % memberCount;
 }
 
 /** Whether some slots already have another level than `keyspace`, and either level is a name. */
