@@ -1,5 +1,6 @@
 // Finds the leader of a group, and makes this node the leader if there is none.
 
+import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { sleep, type Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -31,7 +32,8 @@ export class Leaders {
   readonly #heldMs = new Map<number, number>();
   /** Maps a keyspace to the highest term in which this process has led any of its groups. */
   readonly #ledTerms = new Map<number, number>();
-  #rotation = 0;
+  /** How often the commands of each group have come back. The next attempt goes elsewhere. */
+  readonly #failures = new Map<Group, number>();
 
   /** `requestLeader` sends a request to the group that makes another member lead it. */
   constructor(
@@ -48,15 +50,24 @@ export class Leaders {
     return leadership instanceof Executor ? leadership : undefined;
   }
 
-  /** `sender` has forwarded the commands, so it cannot be the way to the leader. */
-  find(group: Group, sender?: MemberIndex): MaybePromise<Destination> {
+  /**
+   * `slot` is that of the first command. `sender` has forwarded the commands, so it cannot be the
+   * way to the leader.
+   */
+  find(group: Group, slot: Slot | undefined, sender?: MemberIndex): MaybePromise<Destination> {
     const known = this.executorOf(group) ?? group.liveLeader();
     if (known !== undefined && known !== sender) return known;
     const running = this.#elections.get(group);
     if (running !== undefined) return running;
     const better = this.#betterCandidates(group).filter((member) => member !== sender);
-    if (better.length > 0) return better[this.#rotation % better.length];
-    return this.#mayLead(group) ? this.#elect(group) : undefined;
+    if (better.length === 0) return this.#mayLead(group) ? this.#elect(group) : undefined;
+    // The owner of the slot is asked first, and leads if nobody does yet. That spreads the leaders
+    // like the slots, and puts them where cluster clients send their commands.
+    const { view } = this.#dependencies.context;
+    const owner =
+      slot === undefined ? undefined : view.primaries(view.keyspace(group.id.keyspace), slot)[0];
+    const first = group.isMember ? 0 : Math.max(0, better.indexOf(owner as MemberIndex));
+    return better[(first + (this.#failures.get(group) ?? 0)) % better.length];
   }
 
   /**
@@ -64,7 +75,7 @@ export class Leaders {
    */
   forget(group: Group, member: MemberIndex): void {
     if (group.leader === member) group.leader = undefined;
-    this.#rotation += 1;
+    this.#failures.set(group, (this.#failures.get(group) ?? 0) + 1);
   }
 
   /** Keeps this node from leading the keyspace for `ms`; 0 ends that. */

@@ -231,7 +231,9 @@ export class Router implements Deadlines {
   }
 
   #send(group: Group, proposals: readonly Proposal[], sender?: MemberIndex): void {
-    const found = this.#dependencies.leaders.find(group, sender);
+    const { command } = proposals[0] as Proposal;
+    const slot = command.kind === 'barrier' ? undefined : command.slot;
+    const found = this.#dependencies.leaders.find(group, slot, sender);
     if (found instanceof Promise)
       void found.then((each) => this.#sendTo(each, group, proposals, sender));
     else this.#sendTo(found, group, proposals, sender);
