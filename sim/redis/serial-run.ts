@@ -36,6 +36,9 @@ const TINY_CHANCE = 0.3;
  */
 export const EXCLUDED: Partial<FaultProfile> = { hasHiddenRollbacks: false, hasRot: false };
 
+/** The nodes are busy in the runs whose seeds are multiples of this. */
+const BUSY_EVERY = 3;
+
 export type SerialRunOptions = Pick<ScenarioOptions, 'faultProfile' | 'nodes'>;
 
 export async function runSerial(seed: number, options: SerialRunOptions = {}): Promise<Report> {
@@ -61,6 +64,8 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
       if (node.metrics().slotsRebuilding > 0) lossGuard?.noteRebuilding(name);
     },
   });
+  // Busy leaders run their batches in rounds, and hold their commits longer.
+  if (seed % BUSY_EVERY === 0) for (const machine of world.nodes()) machine.quartz.setBusy(0.5);
   const progress = watchProgress(cluster);
   const history = new History();
   const parts = { world, cluster, history, inspector: new DiskInspector(cluster, history) };

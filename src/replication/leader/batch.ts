@@ -36,6 +36,7 @@ import type { ReadCoverage } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { SlowReads } from './batch-loads.ts';
 import { BatchReads, nameOfKey, type Overlay, type Written } from './batch-reads.ts';
+import type { BatchRounds } from './batch-rounds.ts';
 import type { Checker, CheckFailure } from './check.ts';
 import type { Driver } from './driver.ts';
 import type { Group } from './group.ts';
@@ -92,6 +93,7 @@ export interface BatchDependencies {
   readonly pageCache: PageCache;
   readonly replies: RememberedReplies;
   readonly replyFinder: ReplyFinder;
+  readonly rounds: BatchRounds;
   /** Undefined until a server has registered its runner. */
   readonly runner: () => TransactionRunner | undefined;
 }

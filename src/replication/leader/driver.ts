@@ -3,8 +3,8 @@
 //
 // The cost does not grow with the number of groups. Their writes of one event-loop tick share a
 // sync of the commit log, and their entries leave together at the end of that tick, in one frame
-// for each peer. Two timers tick the groups that have unfinished work, so an idle group costs
-// nothing.
+// for each peer. One timer announces the commits that are held back, and two timers tick the groups
+// that have unfinished work, so an idle group costs nothing.
 
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { termAt } from '../../causality/position.ts';
@@ -20,6 +20,7 @@ import type { SpaceUse } from '../../storage/engine-key.ts';
 import { transferMs } from '../load/admission.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { Applier } from './apply.ts';
+import { ROUND_MS_MAX } from './batch-rounds.ts';
 import type { Candidacy, Group } from './group.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
 
@@ -30,7 +31,8 @@ import type { RememberedReplies } from './remembered-replies.ts';
 const TICK_MS: Readonly<Record<Pace, number>> = { fast: 50, slow: 500 };
 /**
  * Maximum time for which a commit waits for the next entry. Plain requests for its keys wait as
- * long, and the check of a busy leader's next batch usually takes less.
+ * long, and the check of the next batch usually takes less. If that batch is delayed on a busy
+ * node, the commit waits as long as a round may take, because announcing it would add to the load.
  */
 const ANNOUNCE_MS = 5;
 /** Fraction of the request timeout for which a pre-vote waits for a silent leader. */
@@ -48,7 +50,9 @@ export class Driver {
   readonly #ticking = { fast: new Set<Group>(), slow: new Set<Group>() };
   readonly #tickTimers = new Map<Pace, Timer>();
   readonly #ballotTimers = new Map<Group, Timer>();
-  readonly #announceTimers = new Map<Group, Timer>();
+  /** The groups that hold a commit back, with the monotonic time since which they have done so. */
+  readonly #holding = new Map<Group, number>();
+  #announceTimer: Timer | undefined;
   #skipTimer: Timer | undefined;
   #isStopped = false;
 
@@ -272,15 +276,25 @@ export class Driver {
 
   #scheduleAnnouncement(group: Group): void {
     const { committed, leader } = group.raft;
-    const timer = this.#announceTimers.get(group);
-    if (leader === undefined || leader.announced === committed) {
-      timer?.cancel();
-      this.#announceTimers.delete(group);
-    } else if (timer === undefined) {
-      const announce = () => this.step(group, { kind: 'announce' });
-      this.#announceTimers.set(group, this.#context.clock.after(ANNOUNCE_MS, announce));
+    const { clock } = this.#context;
+    if (leader !== undefined && leader.announced !== committed) {
+      if (!this.#holding.has(group)) this.#holding.set(group, clock.monotonicMs());
+      this.#announceTimer ??= clock.after(ANNOUNCE_MS, this.#announce);
+    } else if (this.#holding.delete(group) && this.#holding.size === 0) {
+      this.#announceTimer?.cancel();
+      this.#announceTimer = undefined;
     }
   }
+
+  readonly #announce = (): void => {
+    const nextMs = this.#context.clock.monotonicMs() + ANNOUNCE_MS;
+    this.#announceTimer = undefined;
+    for (const [group, sinceMs] of [...this.#holding]) {
+      const mayWait = group.leadership?.isEntryDelayed && nextMs - sinceMs <= ROUND_MS_MAX;
+      if (mayWait) this.#scheduleAnnouncement(group);
+      else this.step(group, { kind: 'announce' });
+    }
+  };
 
   readonly #flush = (): void => {
     const groups = this.#sending;
@@ -301,8 +315,11 @@ export class Driver {
   }
 
   #tick(group: Group, pace: Pace): void {
+    // The next entry tells the followers what is settled. Otherwise the next tick does.
+    const isNeedless =
+      group.leadership?.isAppending && !group.raft.leader?.followers.some((each) => each.isFailing);
     group.leadership?.onTick();
-    if (group.leadership !== undefined) this.step(group, { kind: 'tick', pace });
+    if (group.leadership !== undefined && !isNeedless) this.step(group, { kind: 'tick', pace });
     try {
       this.step(group, { kind: 'trim' });
     } catch (error) {

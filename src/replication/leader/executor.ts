@@ -1,8 +1,8 @@
 // The leader of a group. It executes the queued proposals in batches (batch.ts) and logs one entry
 // for each batch. The next batch begins at once, on top of the entries that are not applied yet, so
 // while one batch is being checked, earlier batches are being committed and applied. A busy leader
-// waits instead (batch-pacer.ts). Large transactions run beside the batches, and are logged between
-// two of them (large-transactions.ts).
+// waits instead (batch-pacer.ts), also for the other groups of its node (batch-rounds.ts). Large
+// transactions run beside the batches, and are logged between two of them (large-transactions.ts).
 //
 // Invariants:
 //
@@ -39,6 +39,7 @@ import {
 import { SlowReads } from './batch-loads.ts';
 import { BatchPacer } from './batch-pacer.ts';
 import type { Overlay, Written } from './batch-reads.ts';
+import type { RoundMember } from './batch-rounds.ts';
 import { Checker } from './check.ts';
 import { encodeReplies, highestOf, lookupOf } from './entry-replies.ts';
 import type { Group, Leadership } from './group.ts';
@@ -85,7 +86,7 @@ interface LoggedBatch {
   waiting: readonly ExecutedProposal[];
 }
 
-export class Executor implements Leadership {
+export class Executor implements Leadership, RoundMember {
   readonly term: number;
   /** Resolves when the leadership has ended. */
   readonly ended: Promise<void>;
@@ -93,6 +94,7 @@ export class Executor implements Leadership {
    * Whether the leadership ends because the local disk hangs, so that another member should lead.
    */
   isHung = false;
+  isAppending = false;
   readonly #dependencies: BatchDependencies;
   readonly #group: Group;
   readonly #leaderLog: LeaderLog;
@@ -120,6 +122,8 @@ export class Executor implements Leadership {
   /** Maximum number of proposals in the next batch. It is low after a batch has run in vain. */
   #batchProposals = BATCH_PROPOSALS_MAX;
   #isScheduled = false;
+  /** Whether the last batch has ended without an entry. */
+  #wasReadOnly = false;
   /** Why the leadership ends as soon as its entries are settled. */
   #retirement: string | undefined;
 
@@ -153,9 +157,26 @@ export class Executor implements Leadership {
   }
 
   get expectsEntry(): boolean {
-    const isIdle = this.#queue.length === 0 && this.#batch === undefined;
-    if (isIdle && !this.#pacer.isInSeries) return false;
+    if (this.#isIdle && !this.#pacer.isInSeries && !this.#waitsForRound) return false;
     return this.#retirement === undefined && mayExecute(this.#group.raft);
+  }
+
+  get isEntryDelayed(): boolean {
+    return !this.#pacer.mayOverlap && !this.#isIdle && !this.#wasReadOnly;
+  }
+
+  get #isIdle(): boolean {
+    return this.#queue.length === 0 && this.#batch === undefined;
+  }
+
+  /** Commands may arrive until the round ends. Otherwise its commits leave together then. */
+  get #waitsForRound(): boolean {
+    return !this.#pacer.mayOverlap && this.#dependencies.rounds.awaitsOtherThan(this);
+  }
+
+  onRoundEnd(): void {
+    if (!this.isLeading || this.expectsEntry) return;
+    this.#dependencies.driver.step(this.#group, { kind: 'announce' });
   }
 
   enqueue(proposals: readonly Proposal[]): void {
@@ -232,6 +253,7 @@ export class Executor implements Leadership {
   }
 
   onTick(): void {
+    this.isAppending = false;
     if (this.#leaderLog.isStalled) this.resign('no majority applies its entries');
     else this.#leaderLog.copies.retry();
   }
@@ -260,6 +282,7 @@ export class Executor implements Leadership {
     if (group.leader === view.self) group.leader = undefined;
     this.#leaderLog.retained.close();
     log.debug('leadership ended', { keyspace: group.id.keyspace, term: this.term, why });
+    this.#dependencies.rounds.finish(this);
     this.#waiters.close();
     this.#large.close();
     for (const { proposals } of this.#apart) for (const proposal of proposals) proposal.refuse();
@@ -297,11 +320,16 @@ export class Executor implements Leadership {
 
   #schedule(): void {
     if (this.#isScheduled || !this.#mayBeginBatch()) return;
+    const { context, rounds } = this.#dependencies;
     this.#isScheduled = true;
-    this.#dependencies.context.clock.atTickEnd(() => {
-      this.#isScheduled = false;
-      if (this.#mayBeginBatch()) void this.#runBatch();
-    });
+    if (this.#pacer.mayOverlap) context.clock.atTickEnd(() => this.beginBatch());
+    else rounds.join(this);
+  }
+
+  beginBatch(): void {
+    this.#isScheduled = false;
+    if (this.#mayBeginBatch()) void this.#runBatch();
+    if (this.#batch === undefined) this.#dependencies.rounds.finish(this);
   }
 
   #mayBeginBatch(): boolean {
@@ -499,6 +527,7 @@ export class Executor implements Leadership {
       return command.epoch > epochOf(group.log) || command.lookup !== undefined;
     });
     const hasEntry = writeSet.writes.size > 0 || hasBarrier;
+    this.#wasReadOnly = !hasEntry;
     if (hasEntry) {
       const position = Math.max(entry.position, lastOf(group.log) + 1);
       const { items, writes } = entry;
@@ -519,6 +548,7 @@ export class Executor implements Leadership {
         if (!isStalled) void this.retire(error.message);
         return;
       }
+      this.isAppending = !this.#pacer.mayOverlap;
       this.#overlay = [{ position, writes }, ...this.#overlay];
       writeSet.writes.forEach(({ at }, name) => {
         if (isPage(at)) this.#pages.set(name, writes.get(name) as Written);
@@ -542,6 +572,8 @@ export class Executor implements Leadership {
     if (this.#batch === undefined && this.#retirement === undefined) {
       this.#leaderLog.repeatFailedCopies();
     }
+    const isVisible = this.#leaderLog.visible >= lastOf(this.#group.log);
+    if (this.#batch === undefined && isVisible) this.#dependencies.rounds.finish(this);
     this.#schedule();
     if (this.#retirement === undefined || this.#batch !== undefined) return;
     const isWaiting = this.#logged.some(({ waiting }) => waiting.length > 0);

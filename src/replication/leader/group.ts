@@ -21,6 +21,10 @@ export const LOYALTY_MS = 250;
 /** The role of this node while it leads the group. The driver calls it. */
 export interface Leadership extends Pick<View, 'retainedAfter' | 'expectsEntry'> {
   readonly term: number;
+  /** Whether the next entry is under way, and may be late because this node is busy. */
+  readonly isEntryDelayed: boolean;
+  /** Whether this node is busy, and has appended an entry since the last tick. */
+  readonly isAppending: boolean;
   /** More entries are committed or visible, or a member has confirmed more entries. */
   onProgress(): void;
   /** This node has applied more entries. */

@@ -48,6 +48,7 @@ import { PageCache } from '../pages/page-cache.ts';
 import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { BatchRounds } from './batch-rounds.ts';
 import { BlockedCommands } from './blocked-commands.ts';
 import { respondToCheck } from './check.ts';
 import { Driver } from './driver.ts';
@@ -145,6 +146,7 @@ export class ReplicatedLog {
         runner,
         replies,
         replyFinder,
+        rounds: new BatchRounds(context.clock),
       },
       recovery,
       settle,

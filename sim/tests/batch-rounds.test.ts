@@ -1,0 +1,91 @@
+// A busy node runs the batches of its groups in rounds (src/replication/leader/batch-rounds.ts).
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { KeyspaceNumber } from '../../src/base/ids.ts';
+import type { Node } from '../../src/node/node.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import {
+  BatchRounds,
+  ROUND_MS_MAX,
+  type RoundMember,
+} from '../../src/replication/leader/batch-rounds.ts';
+import { SimCluster } from '../cluster/cluster.ts';
+import { KEY as key, requestsIn } from '../cluster/led-group.ts';
+import { SimWorld } from '../world/sim-host.ts';
+
+const GROUPS = 8;
+
+test('the groups of a busy leader share their frames and syncs, and settle when idle', async () => {
+  const keyspaces = Array.from({ length: GROUPS }, (_, index) => {
+    return { ...DEFAULT_KEYSPACE, number: index as KeyspaceNumber, name: `group-${index}` };
+  });
+  const world = new SimWorld(1);
+  const cluster = new SimCluster(world, 3, { keyspaces, storage: {}, antiEntropyMs: 3_600_000 });
+  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  await world.runUntil(() => cluster.isRebuilt());
+  const leader = cluster.node('n1') as Node;
+  world.node('n1').quartz.setBusy(0.9);
+  // The check of the next batch takes longer than an idle leader would hold a commit.
+  world.network.setQuality({ delayMsMin: 3, delayMsMean: 0.01 });
+  const change = { kind: 'edit', name: 'append', words: [Buffer.from('.')] } as const;
+  /** Each group gets a command every 8 ms, at another time than the other groups. */
+  const load = (count: number) => {
+    const writing = Array.from({ length: count }, async (_, index) => {
+      await world.sleep(index);
+      const keyspace = (index % GROUPS) as KeyspaceNumber;
+      equal((await leader.write({ keyspace, key, change })).kind, 'ok');
+    });
+    return world.settle(Promise.all(writing));
+  };
+  await load(200);
+  const sent = { frames: 0, appends: 0 };
+  world.network.onFrame = (from, to, frame) => {
+    const kinds = from === 'n1' && to === 'n2' ? requestsIn(frame).map(({ kind }) => kind) : [];
+    sent.frames += Number(kinds.some((kind) => kind.startsWith('log-')));
+    sent.appends += kinds.filter((kind) => kind === 'log-append').length;
+  };
+  const totals = () => ({ ...leader.metrics().log, ...leader.metrics().engine });
+  const before = totals();
+  await load(400);
+  const [batches, syncs] = [totals().batches - before.batches, totals().syncs - before.syncs];
+  const report = JSON.stringify({ batches, syncs, ...sent });
+  ok(sent.frames < batches / 2 && syncs < batches / 2, report);
+  ok(sent.appends < 1.1 * batches, report);
+  await world.runFor(200);
+  sent.frames = 0;
+  await world.runFor(2_000);
+  equal(sent.frames, 0);
+  for (const { number: keyspace } of keyspaces) {
+    const found = await world.settle((cluster.node('n3') as Node).get({ keyspace, key, r: 1 }));
+    equal(found.kind === 'found' && found.values[0]?.value.length, 600 / GROUPS);
+  }
+});
+
+test('a slow group delays one round, and none after that until it is fast again', async () => {
+  const world = new SimWorld(1);
+  const rounds = new BatchRounds(world.node('n1').boot().clock);
+  let batches = 0;
+  const slow: RoundMember = { beginBatch() {}, onRoundEnd() {} };
+  const fast: RoundMember = { beginBatch: () => void batches++, onRoundEnd() {} };
+  /** Returns whether the second of two batches of `fast` waits for a batch of `slow`. */
+  const waitsFor = async (slowMs: number) => {
+    batches = 0;
+    for (const member of [slow, fast]) rounds.join(member);
+    await world.runFor(1);
+    rounds.finish(fast);
+    rounds.join(fast);
+    await world.runFor(1);
+    const hasWaited = batches === 1;
+    await world.runFor(slowMs);
+    if (slowMs > ROUND_MS_MAX) equal(batches, 2, 'a round has a time limit');
+    rounds.finish(slow);
+    await world.runFor(1);
+    equal(batches, 2);
+    rounds.finish(fast);
+    return hasWaited;
+  };
+  const waits = [];
+  for (const slowMs of [5, 100, 100, 5, 5]) waits.push(await waitsFor(slowMs));
+  deepEqual(waits, [true, true, false, false, true]);
+});
