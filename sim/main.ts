@@ -7,6 +7,7 @@
 //   npm run sim -- --power-cuts         the whole cluster loses power again and again
 //   npm run sim -- --moves              members come and go in every run
 //   npm run sim -- --keyspaces          like --moves, and keyspaces change in every run
+//   npm run sim -- --nodes 12           a cluster of this size; with --moves and --serial too
 //   npm run sim -- --short              much shorter runs with few clients; with --moves too
 //   npm run sim -- --trees              the pages of collections under all faults; with --moves too
 //   npm run sim -- --redis              clients speak RESP: transactions, scripts, pub/sub, caches
@@ -40,6 +41,7 @@ interface Options {
   readonly powerCuts?: boolean;
   readonly moves?: boolean;
   readonly keyspaces?: boolean;
+  readonly nodes?: string;
   readonly short?: boolean;
   readonly redis?: boolean;
   readonly serial?: boolean;
@@ -66,6 +68,7 @@ const program = new Command('sim')
   .option('--power-cuts', 'inject only whole-cluster power cuts, many per run')
   .option('--keyspaces', 'add membership and keyspace changes to every run, on five nodes')
   .option('--moves', 'add membership changes to the random faults of every run')
+  .option('--nodes <n>', 'the number of nodes at the start (default: three to five)')
   .option('--short', 'much shorter runs with a few linearizable and counter clients')
   .option('--redis', 'clients speak RESP: transactions, scripts, pub/sub, events and caches')
   .option('--serial', 'check that transactions, scripts and counters are strictly serializable')
@@ -83,15 +86,16 @@ const isHunt = options.mutants || options.refresh || options.mutant !== undefine
 const count = Number(options.seeds ?? (isHunt ? 40 : 500));
 const from = Number(options.from ?? Date.now() % 1_000_000_000);
 const huntsFrom = Number(options.from ?? 1);
+const preset = options.powerCuts
+  ? POWER_CUTS
+  : options.keyspaces
+    ? KEYSPACES
+    : options.moves
+      ? MOVES
+      : undefined;
 const order: WorkerRequest = {
   mutant: options.mutant,
-  scenario: options.powerCuts
-    ? POWER_CUTS
-    : options.keyspaces
-      ? KEYSPACES
-      : options.moves
-        ? MOVES
-        : undefined,
+  scenario: options.nodes === undefined ? preset : { ...preset, nodes: Number(options.nodes) },
   isShort: options.short,
   isRedis: options.redis,
   isSerial: options.serial,
@@ -157,6 +161,7 @@ function print(report: Report): void {
     trees && '--trees',
     short && '--short',
     options.keyspaces && '--keyspaces',
+    options.nodes && `--nodes ${options.nodes}`,
     moves ? '--moves' : powerCuts && '--power-cuts',
   ];
   const order = ['npm run sim --', `--seed ${report.seed}`, ...kinds.filter(Boolean)];

@@ -57,6 +57,7 @@ const RETRY_MS = 500;
  * Controller.change() takes.
  */
 const DECIDE_MS_MAX = 15_000;
+/** A cluster grows to this size, or by one member if it has begun with more. */
 const MEMBERS_MAX = 6;
 /** Maximum time for the remaining migrations to finish after the faults have ended. */
 const SETTLE_MS_MAX = 240_000;
@@ -76,6 +77,7 @@ export class Moves {
   readonly keyspaces: KeyspaceChurn;
   readonly #dependencies: MoveDependencies;
   readonly #random: SimRandom;
+  readonly #membersMax: number;
   /** Maps the name of every past or current member to its data center. */
   readonly #dataCenterByName: Map<string, string | undefined>;
   /** Maps a member's name to its pending change. */
@@ -90,6 +92,8 @@ export class Moves {
     this.#dependencies = parts;
     this.#random = parts.world.random.fork('moves');
     const { cluster, dataCenters } = parts;
+    const size = cluster.names.length;
+    this.#membersMax = size > MEMBERS_MAX ? size + 1 : MEMBERS_MAX;
     this.keyspaces = new KeyspaceChurn({
       ...{ ...parts, counts: this.counts },
       request: (send) => this.#requestFromAnyNode(send),
@@ -192,7 +196,7 @@ export class Moves {
 
   #join(): void {
     const { cluster, dataCenters } = this.#dependencies;
-    if (cluster.names.length + this.#pending.size >= MEMBERS_MAX) return;
+    if (cluster.names.length + this.#pending.size >= this.#membersMax) return;
     const isBack = this.#gone.length > 0 && this.#random.chance(0.5);
     const name = isBack ? (this.#gone.shift() as string) : this.#newName();
     const dataCenter =
