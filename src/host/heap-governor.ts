@@ -164,7 +164,10 @@ class HeapGovernor {
     const nowMs = performance.now();
     if (nowMs < this.#nextMarkingMs) return;
     if (this.#nextMarkingMs === 0) {
-      setFlagsFromString(`--memory-reducer-delay-ms=${SHRINK_DELAY_MS}`);
+      // An earlier V8 lacks this flag, and prints an error for it.
+      if (Number.parseFloat(process.versions.v8) >= 14.6) {
+        setFlagsFromString(`--memory-reducer-delay-ms=${SHRINK_DELAY_MS}`);
+      }
       setFlagsFromString(`--gc-memory-reducer-start-delay-ms=${SHRINK_DELAY_MS}`);
     }
     this.#nextMarkingMs = nowMs + MARKING_INTERVAL_MS;

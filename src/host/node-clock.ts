@@ -27,7 +27,8 @@ export function nodeClock(): Clock {
     wallUs: withDistinctTimes(microsecondWallClock()),
     busyMs: () => performance.eventLoopUtilization().active,
     cpuMs() {
-      const { user, system } = process.threadCpuUsage();
+      // Node.js 22.18 reports only the time of the whole process.
+      const { user, system } = process.threadCpuUsage?.() ?? process.cpuUsage();
       return (user + system) / 1_000;
     },
     after: (ms, run) => new NodeTimer(ms, run),

@@ -20,7 +20,7 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { DatabaseSync } from 'node:sqlite';
+import type { DatabaseSync } from 'node:sqlite';
 import { assert } from '../base/assert.ts';
 import { KvorumError } from '../base/errors.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace } from './host.ts';
@@ -232,10 +232,12 @@ async function lockDirectory(directory: string): Promise<DiskLock> {
 }
 
 function lockDatabase(path: string, mode: number): DatabaseSync | undefined {
+  // An import would also load SQLite on the job thread, where Node.js 22 warns about it.
+  const sqlite = process.getBuiltinModule('node:sqlite');
   let database: DatabaseSync | undefined;
   try {
     createIfMissing(path, mode);
-    database = new DatabaseSync(path);
+    database = new sqlite.DatabaseSync(path);
     database.exec(TAKE_LOCK);
     return database;
   } catch (error) {

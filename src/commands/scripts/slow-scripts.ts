@@ -339,6 +339,8 @@ class ScriptThread {
 
   /** A thread that has not started yet, or has exited, reports no time. */
   #usedMs(): Promise<number> {
+    // Node.js 22.18 and 24.5 do not report the processor time of a worker.
+    if (this.#worker.cpuUsage === undefined) return Promise.resolve(this.#clock.monotonicMs());
     return this.#worker.cpuUsage().then(millisOf, () => 0);
   }
 

@@ -166,7 +166,8 @@ export class SnapshotComparison {
 
   #sendToAll(request: SnapshotRequest): Promise<PeerResponse[]> {
     const { context, snapshots } = this.#dependencies;
-    const own = Promise.try(() => snapshots.respond(request)).catch((): PeerResponse => LOST);
+    const respond = async () => await snapshots.respond(request);
+    const own = respond().catch((): PeerResponse => LOST);
     const sendRequest = (member: MemberIndex) =>
       callPeer(context.peers, member, request, context.requestMs);
     return Promise.all([own, ...this.#others.map(sendRequest)]);

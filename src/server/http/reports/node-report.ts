@@ -10,6 +10,9 @@ import { sum } from './samples.ts';
 /** The history may spend this share of the time on counting keys. */
 const COUNTING_SHARE_MAX = 1 / 200;
 
+/** Node.js 22.18 reports only the time of the whole process. */
+const cpuUsage = process.threadCpuUsage ?? process.cpuUsage;
+
 /** Counts the keys of this node. A count visits every slot, so an idle node does not repeat it. */
 export class KeyCounter {
   readonly #view: Pick<NodeView, 'store'>;
@@ -28,13 +31,13 @@ export class KeyCounter {
     const state = `${engine.logBytesWritten} ${owners} ${store.keyspaces.length}`;
     const mayExpire = this.#counts.some(({ expiring }) => expiring > 0);
     if (state === this.#state && !mayExpire) return this.#counts;
-    const before = process.threadCpuUsage();
+    const before = cpuUsage();
     const names = new Map(store.keyspaces.map(({ number, name }) => [number, name]));
     this.#counts = store.keyFigures().keyspaces.map(({ number, keys, expiring }) => {
       return { name: names.get(number) ?? String(number), keys, expiring: expiring.keys };
     });
     this.#state = state;
-    const { user, system } = process.threadCpuUsage(before);
+    const { user, system } = cpuUsage(before);
     this.#nextEstimateMs = performance.now() + (user + system) / 1_000 / COUNTING_SHARE_MAX;
     return this.#counts;
   }
