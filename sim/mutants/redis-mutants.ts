@@ -197,6 +197,24 @@ const MUTANTS: readonly Mutant[] = [
     becomes: 'nowUs',
   },
   {
+    name: 'a newer command runs although a member is not upgraded',
+    file: 'src/node/node.ts',
+    text: "this.#peers.allSupport('redis-8-commands') === true",
+    becomes: 'true',
+  },
+  {
+    name: 'a script calls a newer command although a member is not upgraded',
+    file: 'src/commands/scripts/script-commands.ts',
+    text: 'checkUpgraded(call) ?? ',
+    becomes: '',
+  },
+  {
+    name: 'a restarted node forgets that a member which is down is upgraded',
+    file: 'src/protocol/capabilities.ts',
+    text: "  'redis-8-commands',\n]",
+    becomes: ']',
+  },
+  {
     name: 'all nodes count client ids from 1',
     file: 'src/server/resp/resp-server.ts',
     text: 'firstClientId(options.random);',

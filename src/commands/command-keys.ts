@@ -1,18 +1,20 @@
 // Finds the keys among a command's arguments, and classifies commands by how they use keys.
 
 import type { Call } from './call.ts';
-import type { CommandSpec } from './command-spec.ts';
+import type { CommandSpec, KeySpec } from './command-spec.ts';
 
 const NONE: readonly Buffer[] = [];
 /** The options of XREAD and XREADGROUP, with the number of their words. */
-const STREAM_OPTION_WORDS = new Map(Object.entries({ noack: 1, block: 2, count: 2, group: 3 }));
+const STREAM_OPTION_WORDS = new Map(
+  Object.entries({ noack: 1, block: 2, claim: 2, count: 2, group: 3 }),
+);
 
 /**
  * Commands that must run alone: they access data without naming keys, subscribe, log in, or change
  * the meaning of the commands around them.
  */
 const BARRIERS = new Set([
-  ...['scan', 'keys', 'dbsize', 'randomkey', 'flushdb', 'flushall', 'wait', 'exec'],
+  ...['scan', 'keys', 'dbsize', 'randomkey', 'flushdb', 'flushall', 'wait', 'waitaof', 'exec'],
   ...['function|load', 'function|delete', 'function|flush', 'function|restore'],
   ...['auth', 'hello', 'acl|setuser', 'acl|deluser', 'acl|load'],
   ...['client|tracking', 'client|caching'],
@@ -27,7 +29,7 @@ const NEEDS_NO_STORE = ['hello', 'select', 'unwatch'];
  * using it. A new value has its own timestamp, and a script's commands touch their own keys.
  */
 const NOT_TOUCHING = new Set([
-  ...['set', 'setex', 'psetex', 'mset', 'kv.put'],
+  ...['set', 'setex', 'psetex', 'mset', 'msetex', 'kv.put'],
   ...['exists', 'type', 'ttl', 'pttl', 'expiretime', 'pexpiretime', 'watch', 'del', 'unlink'],
   ...['object|encoding', 'object|freq', 'object|idletime', 'object|refcount', 'memory|usage'],
   ...['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro', 'spublish', 'ssubscribe'],
@@ -47,7 +49,7 @@ export function keysOf(command: CommandSpec, args: readonly Buffer[]): readonly 
   if (first === 0) return NONE;
   if (command.keys.find !== undefined) return command.keys.find(args);
   if (command.keys.streamsFrom !== undefined) return streamKeys(args);
-  if (countAt !== undefined) return countedKeys(args, first, countAt);
+  if (countAt !== undefined) return countedKeys(args, command.keys, countAt);
   if (last === first) return [args[first] as Buffer];
   const end = last < 0 ? args.length + last : last;
   const keys: Buffer[] = [];
@@ -59,21 +61,32 @@ export function keysOf(command: CommandSpec, args: readonly Buffer[]): readonly 
  * Returns the keys of a command with a key count; none for an invalid count, which the command
  * itself reports.
  */
-function countedKeys(args: readonly Buffer[], first: number, countAt: number): readonly Buffer[] {
+function countedKeys(
+  args: readonly Buffer[],
+  { first, step }: KeySpec,
+  countAt: number,
+): readonly Buffer[] {
   const count = Number((args[countAt] as Buffer).toString('latin1'));
-  const end = countAt + 1 + count;
-  const counted = count > 0 && end <= args.length ? args.slice(countAt + 1, end) : NONE;
+  const end = countAt + 1 + count * step;
+  const words = count > 0 && end <= args.length ? args.slice(countAt + 1, end) : NONE;
+  const counted = step === 1 ? words : words.filter((_, at) => at % step === 0);
   return first < countAt ? [args[first] as Buffer, ...counted] : counted;
 }
 
 /** Returns the first half of the arguments after STREAMS; none if the options are invalid. */
 function streamKeys(args: readonly Buffer[]): readonly Buffer[] {
+  const at = findStreamOption(args, 'streams');
+  return at === undefined ? NONE : args.slice(at + 1, (at + 1 + args.length) >> 1);
+}
+
+/** Returns the index of an option of XREAD or XREADGROUP, unless an earlier option is invalid. */
+export function findStreamOption(args: readonly Buffer[], name: string): number | undefined {
   for (let at = 1; at < args.length; ) {
     const option = (args[at] as Buffer).toString('latin1', 0, 8).toLowerCase();
-    if (option === 'streams') return args.slice(at + 1, (at + 1 + args.length) >> 1);
+    if (option === name) return at;
     at += STREAM_OPTION_WORDS.get(option) ?? args.length;
   }
-  return NONE;
+  return undefined;
 }
 
 /** Whether the command must run alone. */

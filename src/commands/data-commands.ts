@@ -15,11 +15,15 @@ import { SORTED_SET_WAITS } from './sorted-sets/blocking-pops.ts';
 import { GEO_COMMANDS } from './sorted-sets/geo.ts';
 import { SORTED_SET_COMMANDS } from './sorted-sets/sorted-sets.ts';
 import { GROUP_COMMANDS } from './streams/consumer-groups.ts';
+import { STREAM_DELETIONS } from './streams/deletions.ts';
 import { STREAM_INFO } from './streams/info.ts';
 import { PENDING_COMMANDS } from './streams/pending-entries.ts';
+import { PRODUCER_COMMANDS } from './streams/producers.ts';
 import { STREAM_READS } from './streams/reads.ts';
 import { STREAM_COMMANDS } from './streams/streams.ts';
 import { BIT_COMMANDS } from './strings/bits.ts';
+import { BOUNDED_COUNTER_COMMANDS } from './strings/bounded-counters.ts';
+import { COMPARISON_COMMANDS } from './strings/compare-and-set.ts';
 import { COUNTER_COMMANDS } from './strings/counters.ts';
 import { HYPERLOGLOG_COMMANDS } from './strings/hyperloglog.ts';
 import { MSETNX_COMMANDS } from './strings/msetnx.ts';
@@ -31,7 +35,9 @@ export const DATA_COMMANDS: readonly Command[] = [
   ...STRING_COMMANDS,
   ...MSETNX_COMMANDS,
   ...VALUE_COMMANDS,
+  ...COMPARISON_COMMANDS,
   ...COUNTER_COMMANDS,
+  ...BOUNDED_COUNTER_COMMANDS,
   ...RANGE_COMMANDS,
   ...BIT_COMMANDS,
   ...HASH_COMMANDS,
@@ -41,6 +47,8 @@ export const DATA_COMMANDS: readonly Command[] = [
   ...LIST_POPS,
   ...SORTED_SET_WAITS,
   ...STREAM_COMMANDS,
+  ...STREAM_DELETIONS,
+  ...PRODUCER_COMMANDS,
   ...STREAM_READS,
   ...GROUP_COMMANDS,
   ...PENDING_COMMANDS,

@@ -86,6 +86,11 @@ export class Collection {
     return this.#trees[index]!;
   }
 
+  /** Whether a tree has elements. Unlike tree(), this adds no root to the head. */
+  hasTree(index: number): boolean {
+    return (this.#trees[index]?.count ?? 0) > 0;
+  }
+
   /** Like savePages(), but returns the encoded head. */
   save(): Buffer {
     return encodeHead(this.savePages());

@@ -18,6 +18,7 @@ import { SortedSet } from './sorted-sets/sorted-sets.ts';
 import { type ConsumerGroup, createGroup, findGroup, groupsOf } from './streams/consumer-groups.ts';
 import { MAX_ID, MIN_ID, type StreamId } from './streams/stream-id.ts';
 import { Stream } from './streams/streams.ts';
+import { NO_BYTES } from './tree/node.ts';
 
 /** Number of elements that are read at a time. */
 const STEP = 256;
@@ -67,9 +68,14 @@ function* partsOfStream(collection: Collection, count: number): Generator<Stream
     for (const { name, seenMs } of each.consumers()) {
       yield { kind: 'consumer', group, consumer: name, seenAt: seenMs };
     }
+    // Redis 7 has no entry without an owner, so released entries get a consumer without a name.
+    if (each.releasedCount > 0 && each.findConsumer(NO_BYTES) === undefined) {
+      yield { kind: 'consumer', group, consumer: NO_BYTES, seenAt: 0 };
+    }
     for (const pending of byId((first) => each.pending({ first, last: MAX_ID, count }))) {
-      const delivery = { deliveredAt: pending.deliveredMs, deliveries: Number(pending.deliveries) };
-      yield { kind: 'pending', group, consumer: pending.owner.name, id: pending.id, ...delivery };
+      const { id, owner, deliveredMs: deliveredAt } = pending;
+      const delivery = { deliveredAt, deliveries: clamp(Number(pending.deliveries)) };
+      yield { kind: 'pending', group, consumer: owner?.name ?? NO_BYTES, id, ...delivery };
     }
   }
 }

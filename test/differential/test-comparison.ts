@@ -37,10 +37,12 @@ export interface Family {
    * and the data is reset instead of compared.
    */
   diverges?(words: Words): boolean;
+  /** Set if the reference server has other errors than Redis, so no command may be malformed. */
+  readonly isNeverDamaged?: boolean;
 }
 
 /** Collections follow the current servers; the commands on strings follow Redis 7.0. */
-type Reference = 'redis7' | 'valkey9';
+type Reference = 'redis7' | 'redis8' | 'valkey9';
 
 const PROTOCOLS = ['2', '3'] as const;
 const MODES = ['alone', 'alone', 'pipeline', 'transaction', 'script'] as const;
@@ -265,7 +267,8 @@ function generateRound(family: Family, choices: Choices, mode: Mode): Words[] {
   const commands: Words[] = [];
   while (commands.length < count) {
     const words = flatten(family.generate(choices));
-    commands.push(choices.oneIn(COMMANDS_PER_DAMAGE) ? damage(words, choices) : words);
+    const isDamaged = choices.oneIn(COMMANDS_PER_DAMAGE) && !family.isNeverDamaged;
+    commands.push(isDamaged ? damage(words, choices) : words);
     if (family.diverges?.(commands.at(-1) as Words)) break;
   }
   return commands;

@@ -1,6 +1,7 @@
 // Replays the commands of an append-only file that write strings. A server logs a command only if
 // it changed something, and logs the deletion of each expired key, so no key expires in a replay.
 
+import { BIT_OPERATORS, BitOperation } from '../../datatypes/strings/bits.ts';
 import { evaluateEdit } from '../../node/store.ts';
 import { LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
 import type { Handler, LoggedCommand, TimeUnit } from './logged-command.ts';
@@ -183,68 +184,21 @@ function bitfield(command: LoggedCommand, keys: ReplayedKeys): void {
   }
 }
 
-/** The state that BITOP accumulates for one byte position across its sources. */
-interface Column {
-  first: number;
-  /** The bits that are set in any source but the first. */
-  others: number;
-  all: number;
-  odd: number;
-  /** The bits that are set in more than one source. */
-  repeated: number;
-}
-
-const BIT_OPERATORS = new Map<string, (column: Column) => number>([
-  ['and', ({ all }) => all],
-  ['or', ({ first, others }) => first | others],
-  ['xor', ({ odd }) => odd],
-  ['not', ({ first }) => ~first],
-  ['diff', ({ first, others }) => first & ~others],
-  ['diff1', ({ first, others }) => ~first & others],
-  ['andor', ({ first, others }) => first & others],
-  ['one', ({ odd, repeated }) => odd & ~repeated],
-]);
-
 /** Sources are folded in one by one, so that only one of them is in memory at a time. */
 function bitop(command: LoggedCommand, keys: ReplayedKeys): void {
-  const operator = BIT_OPERATORS.get(command.keyword(1));
+  const operator = BIT_OPERATORS.find((each) => each === command.keyword(1));
   if (operator === undefined || command.words.length < 4) throw command.malformed();
   const target = command.bytes(2);
-  const sources = command.words.slice(3);
-  let length = 0;
-  for (const key of sources) {
+  const operation = new BitOperation(operator);
+  for (const [index, key] of command.words.slice(3).entries()) {
     const value = getString(keys, key) ?? stringValue(EMPTY, 0);
     if ('misfit' in value) {
       keys.set(target, { misfit: value.misfit, expiresAt: 0 });
       return;
     }
-    length = Math.max(length, value.bytes.view.length);
+    operation.add(value.bytes.view, index === 0);
   }
-  const [first, others, odd, repeated] = [0, 0, 0, 0].map(() => Buffer.alloc(length)) as Four;
-  const all = Buffer.alloc(length, 0xff);
-  for (const [index, key] of sources.entries()) {
-    const value = getString(keys, key);
-    const bytes = value !== undefined && 'bytes' in value ? value.bytes.view : EMPTY;
-    all.fill(0, bytes.length);
-    for (let at = 0; at < bytes.length; at++) {
-      const byte = bytes[at]!;
-      repeated[at]! |= (first[at]! | others[at]!) & byte;
-      (index === 0 ? first : others)[at]! |= byte;
-      all[at]! &= byte;
-      odd[at]! ^= byte;
-    }
-  }
-  const result = first.map((byte, at) => {
-    return operator({
-      first: byte,
-      others: others[at]!,
-      all: all[at]!,
-      odd: odd[at]!,
-      repeated: repeated[at]!,
-    });
-  });
-  if (length === 0) keys.delete(target);
-  else keys.set(target, stringValue(Buffer.from(result), 0));
+  const result = operation.finish();
+  if (result.length === 0) keys.delete(target);
+  else keys.set(target, stringValue(result, 0));
 }
-
-type Four = [Buffer, Buffer, Buffer, Buffer];

@@ -23,6 +23,8 @@ export interface Blocking {
   readonly keys: readonly WaitedKey[];
   /** 0 means no timeout. */
   readonly timeoutMs: number;
+  /** Set if the mere passing of time may serve the command. It then runs at this interval too. */
+  readonly intervalMs?: number;
   /** The command that waits, if it differs from the original: XREAD replaces `$` by an id. */
   readonly args?: readonly Buffer[];
   /** The reply in an EXEC or a script. */
@@ -35,6 +37,7 @@ export type BlockedReply = readonly [
   timeoutMs: number,
   keys: readonly (readonly [key: Buffer, need: Buffer])[],
   args: readonly Buffer[],
+  intervalMs?: number,
 ];
 
 /** Like onLeader(), for a handler that may return block(). */
@@ -48,11 +51,12 @@ export function blocking(
 /** Returns the reply of a command that has found nothing. */
 export function block({ transaction }: Call, keys: CollectionKeys, wanted: Blocking): Reply {
   if (transaction?.blocking === 'waiting') throw DECLINED;
-  const { otherwise = NULL_ARRAY, timeoutMs, args = [] } = wanted;
+  const { otherwise = NULL_ARRAY, timeoutMs, intervalMs, args = [] } = wanted;
   if (transaction?.blocking === undefined) return otherwise;
   const needs = wanted.keys.map(({ key, need }) => [key, Buffer.from(need)] as const);
   const ms = Math.min(timeoutMs, Number.MAX_SAFE_INTEGER);
-  return [BLOCKED, keys.nowMs, ms, needs, args] satisfies BlockedReply;
+  const reply = [BLOCKED, keys.nowMs, ms, needs, args] as const satisfies BlockedReply;
+  return intervalMs === undefined ? reply : [...reply, intervalMs];
 }
 
 /** Like keys.update(). As in Redis, a waiting command is not woken by a value of another type. */
@@ -66,7 +70,7 @@ export function updateOrWait(
   return found instanceof Collection && found.type === type ? found : undefined;
 }
 
-export function isBlocked(reply: Reply): reply is BlockedReply {
+export function isBlocked(reply: Reply): reply is Reply & BlockedReply {
   const [first] = Array.isArray(reply) ? reply : [];
   return first?.kind === 'simple';
 }

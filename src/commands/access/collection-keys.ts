@@ -30,7 +30,7 @@ import { WRONG_TYPE } from '../replies/error-replies.ts';
 import type { Reply } from '../replies/reply.ts';
 import { ReplyTooLarge } from '../replies/reply-size.ts';
 import { TimeSlices } from '../time-slices.ts';
-import { newestOf, recordHitOrMiss } from './key-access.ts';
+import { newestOf, readErrorReply, recordHitOrMiss } from './key-access.ts';
 
 export type CollectionHandler = (call: Call, keys: CollectionKeys) => Reply;
 
@@ -199,6 +199,13 @@ export class CollectionKeys {
   /** Returns the key's value as it was last saved, with its expiry. */
   peek(key: Buffer): LiveValue | undefined {
     return newestOf(this.#execution.get(key));
+  }
+
+  /** Like peek(), but ends the command if the value is no string, or could not be merged. */
+  peekString(key: Buffer): LiveValue | undefined {
+    const outcome = this.#execution.get(key);
+    const refusal = readErrorReply(outcome);
+    return refusal === undefined ? newestOf(outcome) : throwReply(refusal);
   }
 
   /** Replaces a value of any type. Publishes only `new`. */

@@ -3,6 +3,7 @@
 import { Collection } from '../../datatypes/collection.ts';
 import { MemberSet } from '../../datatypes/sets.ts';
 import {
+  AGGREGATES,
   type Aggregate,
   countIntersection,
   intersectScored,
@@ -70,11 +71,11 @@ function prepare(args: readonly Buffer[], keys: CollectionKeys, form: Form): Ope
   for (let at = optionsAt; at < args.length; at++) {
     const option = options.find((each) => each === optionOf(args[at]));
     const left = args.length - at - 1;
-    const next = optionOf(args[at + 1]);
+    const next = AGGREGATES.find((each) => each === optionOf(args[at + 1]));
     if (option === 'weights' && left >= count) {
       weights = args.slice(at + 1, at + 1 + count).map(parseWeight);
       at += count;
-    } else if (option === 'aggregate' && (next === 'sum' || next === 'min' || next === 'max')) {
+    } else if (option === 'aggregate' && next !== undefined) {
       aggregate = next;
       at += 1;
     } else if (option === 'limit' && left >= 1) {
@@ -89,6 +90,11 @@ function prepare(args: readonly Buffer[], keys: CollectionKeys, form: Form): Ope
   return { operands, aggregate, withScores, limit };
 }
 
+function hasAggregateCount(args: readonly Buffer[], { countAt }: Form): boolean {
+  const optionsAt = countAt + 1 + Number(optionOf(args[countAt]));
+  return args.slice(optionsAt).some((word) => optionOf(word) === 'count');
+}
+
 /** Returns the rows of an operation, and of its form that stores the result. */
 function operationRows(
   name: 'zunion' | 'zinter' | 'zdiff',
@@ -97,7 +103,7 @@ function operationRows(
 ): Row[] {
   const isWeighted = name !== 'zdiff';
   const options: Option[] = isWeighted ? ['weights', 'aggregate'] : [];
-  const weighting = ' [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX]';
+  const weighting = ' [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT]';
   const syntax = `numkeys key [key ...]${isWeighted ? weighting : ''}`;
   const returning: Form = { name, countAt: 1, options: [...options, 'withscores'] };
   const storing = { name: `${name}store`, countAt: 2, options } as const;
@@ -108,6 +114,7 @@ function operationRows(
       syntax: `${syntax} [WITHSCORES]`,
       summary: `Returns ${result}.`,
       since: '6.2.0',
+      needsUpgrade: (args) => hasAggregateCount(args, returning),
       run: onLeader(function* (call, keys) {
         const operation = prepare(call.args, keys, returning);
         const elements = yield* operate(operation.operands, operation.aggregate);
@@ -123,6 +130,7 @@ function operationRows(
       syntax: `destination ${syntax}`,
       summary: `Stores ${result}.`,
       since: isWeighted ? '2.0.0' : '6.2.0',
+      needsUpgrade: (args) => hasAggregateCount(args, storing),
       run: onLeader(function* (call, keys) {
         const operation = prepare(call.args, keys, storing);
         const elements = yield* operate(operation.operands, operation.aggregate);

@@ -1,10 +1,16 @@
 // Parses the arguments of the geo commands. A search has five commands, which share most options.
 
-import { isOnMap, type Position, positionOf, type Shape } from '../../datatypes/sorted-sets/geo.ts';
+import {
+  centerOfPolygon,
+  isOnMap,
+  type Position,
+  positionOf,
+  type Shape,
+} from '../../datatypes/sorted-sets/geo.ts';
 import { parseScore } from '../../datatypes/sorted-sets/score-text.ts';
 import type { SortedSet } from '../../datatypes/sorted-sets/sorted-sets.ts';
 import { throwReply } from '../access/collection-keys.ts';
-import { optionOf, parseInteger } from '../arguments.ts';
+import { fail, optionOf, parseInteger } from '../arguments.ts';
 import { SYNTAX_ERROR } from '../replies/error-replies.ts';
 import { error, errorWithBytes } from '../replies/reply.ts';
 
@@ -39,6 +45,9 @@ const UNITS = new Map([
 const NOT_A_FLOAT = error('ERR value is not a valid float');
 const BAD_UNIT = error('ERR unsupported unit provided. please use M, KM, FT, MI');
 const NO_MEMBER = error('ERR could not decode requested zset member');
+/** Each member near a polygon is compared with all edges, without a pause for 1,024 members. */
+const VERTICES_MAX = 10_000;
+const WITHOUT_POLYGON = ['frommember', 'fromlonlat', 'byradius', 'bybox'];
 export const FIRST_OPTION = { position: 6, member: 5, options: 2, 'options-with-target': 3 };
 
 function parseDouble(word: Buffer | undefined, refusal = NOT_A_FLOAT): number {
@@ -72,6 +81,22 @@ function parseBox(args: readonly Buffer[], at: number): Area {
   if (width < 0 || height < 0) throwReply(error('ERR height or width cannot be negative'));
   const metersPerUnit = parseUnit(args[at + 2]);
   return { shape: { width: width * metersPerUnit, height: height * metersPerUnit }, metersPerUnit };
+}
+
+/** Parses `count longitude latitude …`. */
+function parseVertices(args: readonly Buffer[], at: number): Position[] {
+  const length = parseInteger(args[at], 'invalid number of vertices');
+  if (length < 3 || at + 2 * length >= args.length) {
+    fail('GEOSEARCH BYPOLYGON must have at least 3 vertices');
+  }
+  if (length > VERTICES_MAX) fail(`GEOSEARCH BYPOLYGON may have at most ${VERTICES_MAX} vertices`);
+  return Array.from({ length }, (_, index) => parsePosition(args, at + 1 + 2 * index));
+}
+
+/** Whether a search has the option BYPOLYGON, and not a member of that name. */
+export function hasPolygon(args: readonly Buffer[], form: SearchForm): boolean {
+  const options = args.slice(FIRST_OPTION[form]).map(optionOf);
+  return options.includes('bypolygon') && !options.includes('frommember');
 }
 
 interface SearchContext {
@@ -111,7 +136,13 @@ export function parseSearch(args: readonly Buffer[], context: SearchContext): Se
       search.storesDistances = option === 'storedist';
     } else if (!hasAreaOptions) throwReply(SYNTAX_ERROR);
     else if (search.target !== undefined && option === 'storedist') search.storesDistances = true;
-    else if (takes('frommember', 1, 'fromlonlat')) search.center = positionAt(at);
+    else if (seen.has('bypolygon') && option !== 'bypolygon') throwReply(SYNTAX_ERROR);
+    else if (!WITHOUT_POLYGON.some((each) => seen.has(each)) && takes('bypolygon', 2)) {
+      const vertices = parseVertices(args, at - 1);
+      search.center = centerOfPolygon(vertices);
+      search.area = { shape: { vertices }, metersPerUnit: 1 };
+      at += 2 * vertices.length - 1;
+    } else if (takes('frommember', 1, 'fromlonlat')) search.center = positionAt(at);
     else if (takes('fromlonlat', 2, 'frommember')) search.center = parsePosition(args, at - 1);
     else if (takes('byradius', 2, 'bybox')) search.area = parseCircle(args, at - 1);
     else if (takes('bybox', 3, 'byradius')) search.area = parseBox(args, at - 2);
@@ -143,7 +174,7 @@ function checkCombination(
       const command = name.toString('latin1');
       throwReply(errorWithBytes(`ERR exactly one of ${options} can be specified for ${command}`));
     };
-    if (!seen.has('frommember') && !seen.has('fromlonlat'))
+    if (!seen.has('frommember') && !seen.has('fromlonlat') && !seen.has('bypolygon'))
       refuseWithout('FROMMEMBER or FROMLONLAT');
     if (search.area === undefined) refuseWithout('BYRADIUS and BYBOX');
   }

@@ -29,6 +29,7 @@ import type { Reply } from '../replies/reply.ts';
 import {
   type Area,
   FIRST_OPTION,
+  hasPolygon,
   parsePosition,
   parseSearch,
   parseUnit,
@@ -39,12 +40,13 @@ import { readSortedSet, storeScored } from './sorted-set-keys.ts';
 import { addScored } from './sorted-sets.ts';
 
 const TARGET_OPTIONS = ['STORE', 'STOREDIST'];
-const UNIT = '<M | KM | FT | MI>';
+const UNITS = 'M|KM|FT|MI';
 const EXTRAS = '[WITHCOORD] [WITHDIST] [WITHHASH]';
 const ORDER = '[COUNT count [ANY]] [ASC | DESC]';
 const AREA =
-  '<FROMMEMBER member | FROMLONLAT longitude latitude> ' +
-  '<BYRADIUS radius unit | BYBOX width height unit>';
+  '[FROMMEMBER member | FROMLONLAT longitude latitude] ' +
+  `<BYRADIUS radius ${UNITS} | BYBOX width height ${UNITS} | ` +
+  'BYPOLYGON count longitude latitude [longitude latitude ...]>';
 const SEARCH_COMPLEXITY = 'O(log(N) + M) for M members in and near the area';
 const READING = { flags: 'readonly', keys: oneKey('RO access'), categories: '@read @geo @slow' };
 const WRITING = { flags: 'write denyoom', categories: '@write @geo @slow' };
@@ -52,7 +54,7 @@ const WRITING = { flags: 'write denyoom', categories: '@write @geo @slow' };
 function radiusRows(name: string, form: 'position' | 'member'): Row[] {
   const firstOption = FIRST_OPTION[form];
   const center = form === 'member' ? 'member' : 'longitude latitude';
-  const syntax = `key ${center} radius ${UNIT} ${EXTRAS} ${ORDER}`;
+  const syntax = `key ${center} radius <${UNITS}> ${EXTRAS} ${ORDER}`;
   const shared = { arity: -firstOption, complexity: SEARCH_COMPLEXITY };
   const targets = TARGET_OPTIONS.map((word): KeySpec => {
     const find = (args: readonly Buffer[]) => {
@@ -142,9 +144,10 @@ export const GEO_COMMANDS = commandGroup('geo', [
     name: 'geosearch',
     arity: -7,
     syntax: `key ${AREA} ${ORDER} ${EXTRAS}`,
-    summary: 'Returns the members within a circle or a box.',
+    summary: 'Returns the members within a circle, a box or a polygon.',
     since: '6.2.0',
     complexity: SEARCH_COMPLEXITY,
+    needsUpgrade: (args) => hasPolygon(args, 'options'),
     run: searchHandler('options', false),
   },
   {
@@ -153,9 +156,10 @@ export const GEO_COMMANDS = commandGroup('geo', [
     arity: -8,
     keys: twoKeys('OW update', 'RO access'),
     syntax: `destination source ${AREA} ${ORDER} [STOREDIST]`,
-    summary: 'Stores the members within a circle or a box in a sorted set.',
+    summary: 'Stores the members within a circle, a box or a polygon in a sorted set.',
     since: '6.2.0',
     complexity: SEARCH_COMPLEXITY,
+    needsUpgrade: (args) => hasPolygon(args, 'options-with-target'),
     run: searchHandler('options-with-target', false),
   },
 ]);

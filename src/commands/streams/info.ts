@@ -1,4 +1,6 @@
-// XINFO, which describes a stream, its consumer groups and their consumers.
+// XINFO, which describes a stream, its consumer groups and their consumers. The fields that Redis 8
+// has added appear only for a stream that uses their feature, because some clients of Redis 7
+// reject unknown fields.
 
 import type { Steps } from '../../datatypes/steps.ts';
 import {
@@ -8,6 +10,7 @@ import {
   groupCountOf,
   groupsOf,
 } from '../../datatypes/streams/consumer-groups.ts';
+import { hasProducers, Producers } from '../../datatypes/streams/producers.ts';
 import { formatId } from '../../datatypes/streams/stream-id.ts';
 import type { IdRange, Stream } from '../../datatypes/streams/streams.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
@@ -30,7 +33,7 @@ type Fields = readonly (readonly [name: string, value: Reply])[];
 /** Without COUNT, XINFO STREAM FULL lists this many entries of each kind. */
 const LISTED_BY_DEFAULT = 10;
 
-function* describeStream(stream: Stream, call: Call): Steps<Reply> {
+function* describeStream(stream: Stream, call: Call, keys: CollectionKeys): Steps<Reply> {
   const { args } = call;
   const { entriesAdded, lastId, maxDeletedId } = stream.counters;
   const fields: Fields = [
@@ -41,6 +44,7 @@ function* describeStream(stream: Stream, call: Call): Steps<Reply> {
     ['max-deleted-entry-id', formatId(maxDeletedId)],
     ['entries-added', entriesAdded],
     ['recorded-first-entry-id', formatId(stream.firstId)],
+    ...(hasProducers(stream) ? describeProducers(new Producers(stream, keys.nowMs)) : []),
   ];
   if (args.length === 3) {
     const [first = null, last = null] = [false, true].flatMap((isReversed) => {
@@ -58,6 +62,17 @@ function* describeStream(stream: Stream, call: Call): Steps<Reply> {
     ['entries', yield* elementsReply(call, entriesOf(stream, range))],
     ['groups', groupsOf(stream).map((group) => describeInFull(group, range))],
   ]);
+}
+
+function describeProducers({ state, producerCount, messageCount }: Producers): Fields {
+  return [
+    ['idmp-duration', state.durationSeconds],
+    ['idmp-maxsize', state.size],
+    ['pids-tracked', producerCount],
+    ['iids-tracked', messageCount],
+    ['iids-added', state.added],
+    ['iids-duplicates', state.duplicates],
+  ];
 }
 
 function progressOf(group: ConsumerGroup): Fields {
@@ -82,12 +97,13 @@ function describeInFull(group: ConsumerGroup, range: IdRange): Reply {
     ]);
   });
   const pending = group.pending(range).map(({ id, owner, deliveredMs, deliveries }) => {
-    return [formatId(id), owner.name, deliveredMs, deliveries];
+    return [formatId(id), owner?.name ?? '', deliveredMs, deliveries];
   });
   return map([
     ['name', group.name],
     ...progressOf(group),
     ['pel-count', group.pendingCount()],
+    ...(group.releasedCount > 0 ? [['nacked-count', group.releasedCount] as const] : []),
     ['pending', pending],
     ['consumers', consumers],
   ]);

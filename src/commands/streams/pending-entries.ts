@@ -1,13 +1,16 @@
-// The commands on the pending entries of a consumer group: XACK, XPENDING, XCLAIM and XAUTOCLAIM.
+// The commands on the pending entries of a consumer group: XACK, XNACK, XPENDING, XCLAIM and
+// XAUTOCLAIM, and the search of XREADGROUP … CLAIM.
 
 import { INT64_MAX } from '../../base/integer64.ts';
 import { checkHeld } from '../../datatypes/command-memory.ts';
-import { STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
+import { STEP_ELEMENTS, type Steps, sortInSteps, sumOverBatches } from '../../datatypes/steps.ts';
 import {
+  ALL_IDS,
   type Consumer,
   type ConsumerGroup,
   findGroup,
   type PendingEntry,
+  withDelivery,
 } from '../../datatypes/streams/consumer-groups.ts';
 import {
   formatId,
@@ -19,7 +22,14 @@ import {
 import type { IdRange } from '../../datatypes/streams/streams.ts';
 import { NULL_ARRAY } from '../access/blocking.ts';
 import { type CollectionKeys, onLeader, throwReply } from '../access/collection-keys.ts';
-import { fail, failSyntax, optionOf, parseBigInteger, parseInteger } from '../arguments.ts';
+import {
+  fail,
+  failSyntax,
+  optionOf,
+  parseAtLeast,
+  parseBigInteger,
+  parseInteger,
+} from '../arguments.ts';
 import type { Call, Transaction } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
@@ -93,17 +103,101 @@ function* listPending(call: Call, keys: CollectionKeys): Steps<Reply> {
   for (const entry of searchPending(group, range, owner)) {
     if (++examined % STEP_ELEMENTS === 0) yield;
     checkHeld(found.length);
-    const idleMs = idleMsOf(entry, keys);
-    if (idleMs < idleMsMin) continue;
-    if (found.push([formatId(entry.id), entry.owner.name, idleMs, entry.deliveries]) >= count)
-      break;
+    if (!isIdle(entry, keys, idleMsMin)) continue;
+    const holder = entry.owner === undefined ? ['', -1] : [entry.owner.name, idleMsOf(entry, keys)];
+    if (found.push([formatId(entry.id), ...holder, entry.deliveries]) >= count) break;
   }
   return found;
 }
 
 /** The clock of a new leader may be behind the time of the delivery. */
-function idleMsOf({ deliveredMs }: PendingEntry, keys: CollectionKeys): number {
+export function idleMsOf({ deliveredMs }: PendingEntry, keys: CollectionKeys): number {
   return Math.max(0, keys.nowMs - deliveredMs);
+}
+
+/** A released entry is idle for any minimum. */
+function isIdle(entry: PendingEntry, keys: CollectionKeys, idleMsMin: number): boolean {
+  return entry.owner === undefined || idleMsOf(entry, keys) >= idleMsMin;
+}
+
+/**
+ * Returns the pending entries that XREADGROUP claims: released entries in the order of their
+ * release, and then the longest idle. Deleted entries are left out. Unless enough entries are
+ * released, it examines all pending entries, since an index by time would slow down every delivery.
+ */
+export function* findClaimable(
+  group: ConsumerGroup,
+  keys: CollectionKeys,
+  { count, idleMsMin }: { readonly count: number; readonly idleMsMin: number },
+): Steps<PendingEntry[]> {
+  const { stream, releasedCount } = group;
+  const released: PendingEntry[] = [];
+  for (let from = 0; from < releasedCount && released.length < count; from += SEARCH_STEP) {
+    const entries = group.released(from, SEARCH_STEP);
+    stream.prefetch(entries.map(({ id }) => id));
+    released.push(...entries.filter(({ id }) => stream.has(id)));
+    yield;
+  }
+  const left = count - released.length;
+  if (left <= 0) return released.slice(0, count);
+  const longestIdle = function* (entries: readonly PendingEntry[]): Steps<PendingEntry[]> {
+    return (yield* sortInSteps(entries, (a, b) => a.deliveredMs - b.deliveredMs)).slice(0, left);
+  };
+  let idle: PendingEntry[] = [];
+  let examined = 0;
+  for (const entry of searchPending(group, ALL_IDS)) {
+    if (++examined % STEP_ELEMENTS === 0) yield;
+    if (entry.owner === undefined || !isIdle(entry, keys, idleMsMin)) continue;
+    if (stream.has(entry.id) && idle.push(entry) > 2 * left) idle = yield* longestIdle(idle);
+  }
+  return [...released, ...(yield* longestIdle(idle))];
+}
+
+/** Maps each mode of XNACK to what it makes of the number of deliveries. */
+const RELEASE_MODES = new Map<string, (deliveries: bigint) => bigint>([
+  ['silent', (deliveries) => (deliveries > 0n ? deliveries - 1n : 0n)],
+  ['fail', (deliveries) => deliveries],
+  ['fatal', () => INT64_MAX],
+]);
+
+function parseReleaseOptions(args: readonly Buffer[]) {
+  let words: readonly Buffer[] | undefined;
+  let deliveries: bigint | undefined;
+  let isForced = false;
+  for (let at = 4; at < args.length; at++) {
+    const [option, left] = [optionOf(args[at]), args.length - 1 - at];
+    if (option === 'force') isForced = true;
+    else if (option === 'ids' && left > 0) {
+      const count = parseAtLeast(args[++at], 1, 'numids must be a positive integer');
+      if (count >= left) fail("number of IDs doesn't match numids");
+      words = args.slice(at + 1, at + 1 + count);
+      at += count;
+    } else if (option === 'retrycount' && left > 0) {
+      deliveries = parseBigInteger(args[++at]);
+      if (deliveries < 0n) fail('Invalid RETRYCOUNT value, must be >= 0');
+    } else throwReply(errorWithBytes(`ERR Unrecognized XNACK option '${echo(args[at])}'`));
+  }
+  if (words === undefined) fail('syntax error, expected IDS keyword');
+  return { ids: words.map((word) => parseStrictId(word)), deliveries, isForced };
+}
+
+/** Takes entries from their consumers, so that any consumer can claim them at once. */
+function* release(call: Call, keys: CollectionKeys): Steps<Reply> {
+  const group = requireGroup(call, keys);
+  const recount =
+    RELEASE_MODES.get(optionOf(call.args[3])) ?? fail('mode must be SILENT, FAIL, or FATAL');
+  const { ids, isForced, deliveries: given } = parseReleaseOptions(call.args);
+  const releaseEntry = (id: StreamId) => {
+    const pending = group.findPending(id);
+    if (pending === undefined && !(isForced && group.stream.has(id))) return false;
+    const deliveries = given ?? recount(pending?.deliveries ?? 0n);
+    group.setPending({ id, owner: undefined, deliveredMs: 0, deliveries });
+    return true;
+  };
+  return yield* sumOverBatches(ids, (batch) => {
+    group.prefetchPending(batch);
+    return batch.filter(releaseEntry).length;
+  });
 }
 
 interface ClaimOptions {
@@ -153,8 +247,9 @@ class Claim {
       if (group.acknowledge(id)) this.deleted.push(formatId(id));
       return;
     }
-    if (pending === undefined ? !isForced : idleMsOf(pending, this.#keys) < idleMsMin) return;
-    const counted = (pending?.deliveries ?? 1n) + (isIdOnly ? 0n : 1n);
+    if (pending === undefined ? !isForced : !isIdle(pending, this.#keys, idleMsMin)) return;
+    const before = pending?.deliveries ?? 1n;
+    const counted = isIdOnly ? before : withDelivery(before);
     const deliveries = this.options.deliveries < 0n ? counted : this.options.deliveries;
     group.setPending({ id, owner: this.#owner as Consumer, deliveredMs, deliveries });
     const reply = isIdOnly ? formatId(id) : entryReply(entry);
@@ -248,6 +343,18 @@ export const PENDING_COMMANDS = commandGroup('stream', [
     since: '5.0.0',
     complexity: PER_ENTRY,
     run: onLeader(acknowledge),
+  },
+  {
+    ...WRITES,
+    name: 'xnack',
+    arity: -7,
+    keys: oneKey('RW update'),
+    syntax: 'key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]',
+    summary: 'Takes pending entries from their consumers, so that they can be claimed at once.',
+    since: '8.8.0',
+    complexity: PER_ENTRY,
+    needsUpgrade: true,
+    run: onLeader(release),
   },
   {
     name: 'xpending',

@@ -2,7 +2,12 @@
 
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import { STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
-import { type ConsumerGroup, findGroup } from '../../datatypes/streams/consumer-groups.ts';
+import {
+  type Consumer,
+  type ConsumerGroup,
+  findGroup,
+  withDelivery,
+} from '../../datatypes/streams/consumer-groups.ts';
 import { formatId, MAX_ID, MIN_ID, type StreamId } from '../../datatypes/streams/stream-id.ts';
 import type { Stream, StreamEntry } from '../../datatypes/streams/streams.ts';
 import { block, blocking, NULL_ARRAY, updateOrWait } from '../access/blocking.ts';
@@ -10,10 +15,12 @@ import type { CollectionKeys } from '../access/collection-keys.ts';
 import { fail, failSyntax, optionOf, parseInteger, parseTimeoutMs } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
+import { findStreamOption } from '../command-keys.ts';
 import type { KeySpec } from '../command-spec.ts';
 import { elementsOf, elementsReply } from '../replies/elements-reply.ts';
 import { map, type Reply } from '../replies/reply.ts';
 import { openConsumer, recordAttempt } from './consumer-groups.ts';
+import { findClaimable, idleMsOf } from './pending-entries.ts';
 import {
   entriesOf,
   entryReply,
@@ -31,6 +38,11 @@ const STREAMS_SYNTAX = 'STREAMS key [key ...] id [id ...]';
 const DELIVERED_MAX = 50_000;
 /** Without COUNT, XREADGROUP stops at an eighth of the largest reply. */
 const PARTS_PER_REPLY_LIMIT = 8;
+/**
+ * No write announces that a pending entry has become idle. So a waiting XREADGROUP … CLAIM looks
+ * again after a tenth of its idle time, within these limits.
+ */
+const CLAIM_INTERVAL_MS = { min: 50, max: 1_000 } as const;
 
 interface ReadOptions {
   /** The index of the first key, and the number of keys. The ids follow the keys. */
@@ -41,12 +53,14 @@ interface ReadOptions {
   timeoutMs: number | undefined;
   member: { readonly group: Buffer; readonly consumer: Buffer } | undefined;
   isAcknowledged: boolean;
+  /** Undefined without CLAIM. */
+  idleMsMin: number | undefined;
 }
 
 function parseOptions(args: readonly Buffer[], hasGroup: boolean): ReadOptions {
   const options: ReadOptions = {
     ...{ keysAt: 0, keyCount: 0, count: Number.POSITIVE_INFINITY },
-    ...{ timeoutMs: undefined, member: undefined, isAcknowledged: true },
+    ...{ timeoutMs: undefined, member: undefined, isAcknowledged: true, idleMsMin: undefined },
   };
   const requireGroup = (option: string) => {
     if (hasGroup) return;
@@ -62,6 +76,13 @@ function parseOptions(args: readonly Buffer[], hasGroup: boolean): ReadOptions {
     } else if (option === 'group' && left > 1) {
       requireGroup('GROUP');
       options.member = { group: args[++at] as Buffer, consumer: args[++at] as Buffer };
+    } else if (option === 'claim' && left > 0) {
+      requireGroup('CLAIM');
+      options.idleMsMin = parseInteger(
+        args[++at],
+        'min-idle-time is not an integer or out of range',
+      );
+      if (options.idleMsMin < 0) fail('min-idle-time must be a positive integer');
     } else if (option === 'noack') {
       requireGroup('NOACK');
       options.isAcknowledged = false;
@@ -150,9 +171,13 @@ function* readGroup(call: Call, keys: CollectionKeys): Steps<Reply> {
   }
   if (found.length > 0) return replyOf(keys, found);
   if (options.timeoutMs === undefined) return NULL_ARRAY;
-  const need = `group ${name.toString('latin1')}`;
-  const { timeoutMs } = options;
-  return block(call, keys, { keys: sources.map(({ key }) => ({ key, need })), timeoutMs });
+  const { idleMsMin, timeoutMs } = options;
+  const kind = idleMsMin === undefined ? 'group' : `claim ${idleMsMin}`;
+  const waited = sources.map(({ key }) => ({ key, need: `${kind} ${name.toString('latin1')}` }));
+  if (idleMsMin === undefined) return block(call, keys, { keys: waited, timeoutMs });
+  const { min, max } = CLAIM_INTERVAL_MS;
+  const intervalMs = Math.min(Math.max(Math.ceil(idleMsMin / 10), min), max);
+  return block(call, keys, { keys: waited, timeoutMs, intervalMs });
 }
 
 /** Returns undefined for `>`, which asks for new entries. */
@@ -173,11 +198,10 @@ function parseGroupId(word: Buffer): StreamId | undefined {
 function* deliver(
   keys: CollectionKeys,
   { after, group, key }: { key: Buffer; group: ConsumerGroup; after: StreamId | undefined },
-  { count, isAcknowledged, keyCount, member }: ReadOptions,
+  { count, idleMsMin, isAcknowledged, keyCount, member }: ReadOptions,
 ): Steps<Reply[]> {
   const { nowMs } = keys;
   const owner = openConsumer(keys, { key, group }, member?.consumer as Buffer);
-  const delivered: Reply[] = [];
   let first = (after ?? MIN_ID) + 1n;
   // Without COUNT, the entries of all streams must fit into one reply. At least one is delivered.
   const bytesMax = Number.isFinite(count)
@@ -191,7 +215,13 @@ function* deliver(
   };
   const averageBytes = Math.max(1, group.stream.bytes) / Math.max(1, group.stream.length);
   const stepCount = Math.min(STEP_ELEMENTS, Math.ceil(bytesMax / averageBytes));
-  for (let left = Math.min(count, DELIVERED_MAX); left > 0; left -= stepCount) {
+  const most = Math.min(count, DELIVERED_MAX);
+  const claims = after === undefined && idleMsMin !== undefined;
+  const delivered = claims
+    ? yield* claim(keys, group, { owner, count: most, idleMsMin, fits })
+    : [];
+  const claimedCount = delivered.length;
+  for (let left = most - claimedCount; left > 0; left -= stepCount) {
     if (delivered.length > 0) yield;
     const range = { first, last: MAX_ID, count: Math.min(left, stepCount) };
     const entries =
@@ -200,7 +230,8 @@ function* deliver(
         : group.readHistory(owner, { ...range, deliveredMs: nowMs, fits });
     for (const entry of entries) {
       const id = typeof entry === 'bigint' ? entry : entry.id;
-      delivered.push(typeof entry === 'bigint' ? [formatId(id), NULL_ARRAY] : entryReply(entry));
+      if (typeof entry === 'bigint') delivered.push([formatId(id), NULL_ARRAY]);
+      else delivered.push(claims ? [formatId(id), entry.words, 0, 0] : entryReply(entry));
       if (after === undefined && isAcknowledged) {
         group.setPending({ id, owner, deliveredMs: nowMs, deliveries: 1n });
       }
@@ -208,9 +239,32 @@ function* deliver(
     }
     if (entries.length < range.count) break;
   }
-  const isActive = after === undefined && isAcknowledged && delivered.length > 0;
+  const isActive =
+    claimedCount > 0 || (after === undefined && isAcknowledged && delivered.length > 0);
   recordAttempt(group, owner, { nowMs, isActive });
   return delivered;
+}
+
+interface Claiming {
+  readonly owner: Consumer;
+  readonly count: number;
+  readonly idleMsMin: number;
+  readonly fits: (entry: StreamEntry) => boolean;
+}
+
+/** Gives idle entries to a consumer. Returns them with their idle times and earlier deliveries. */
+function* claim(keys: CollectionKeys, group: ConsumerGroup, claiming: Claiming): Steps<Reply[]> {
+  const { fits, owner } = claiming;
+  const claimed: Reply[] = [];
+  for (const pending of yield* findClaimable(group, keys, claiming)) {
+    const { id, deliveries } = pending;
+    const entry = group.stream.get(id) as StreamEntry;
+    if (!fits(entry)) break;
+    group.setPending({ id, owner, deliveredMs: keys.nowMs, deliveries: withDelivery(deliveries) });
+    const count = claimed.push([formatId(id), entry.words, idleMsOf(pending, keys), deliveries]);
+    if (count % STEP_ELEMENTS === 0) yield;
+  }
+  return claimed;
 }
 
 function hasBlockOption(args: readonly Buffer[]): boolean {
@@ -240,10 +294,13 @@ export const STREAM_READS = commandGroup('stream', [
     flags: 'write blocking movablekeys',
     keys: streamKeys(4),
     categories: '@write @stream @slow @blocking',
-    syntax: `GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] ${STREAMS_SYNTAX}`,
+    syntax:
+      'GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] ' +
+      STREAMS_SYNTAX,
     summary: 'Delivers new or pending entries to a consumer of a group, or waits for them.',
     since: '5.0.0',
-    complexity: 'O(log N) for each returned entry',
+    complexity: 'O(log N) for each returned entry; with CLAIM, also O(P) for P pending entries',
+    needsUpgrade: (args) => findStreamOption(args, 'claim') !== undefined,
     run: blocking(readGroup, hasBlockOption),
   },
 ]);

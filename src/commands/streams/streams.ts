@@ -1,6 +1,13 @@
 // The commands that add, remove and list the entries of a stream. datatypes/streams/streams.ts has
 // their semantics.
 
+import type { Steps } from '../../datatypes/steps.ts';
+import { Producers } from '../../datatypes/streams/producers.ts';
+import {
+  isReferencePolicy,
+  type ReferencePolicy,
+  References,
+} from '../../datatypes/streams/references.ts';
 import {
   formatId,
   MAX_ID,
@@ -8,7 +15,7 @@ import {
   msOf,
   type StreamId,
 } from '../../datatypes/streams/stream-id.ts';
-import type { Trim } from '../../datatypes/streams/streams.ts';
+import type { Stream, Trim } from '../../datatypes/streams/streams.ts';
 import { NULL_ARRAY } from '../access/blocking.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { fail, failSyntax, optionOf, parseBigInteger, parseInteger } from '../arguments.ts';
@@ -17,6 +24,8 @@ import { commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import { OK, type Reply } from '../replies/reply.ts';
+import { POLICY_SYNTAX } from './deletions.ts';
+import { messageOf, type Producer, parseProducer } from './producers.ts';
 import {
   entriesOf,
   parseRangeEnd,
@@ -38,6 +47,8 @@ type WantedId = { readonly id: StreamId; readonly hasSequence: boolean } | 'auto
 
 interface AddOptions {
   readonly trim: Trim | undefined;
+  readonly policy: ReferencePolicy | undefined;
+  readonly producer: Producer | undefined;
   readonly creates: boolean;
   readonly wanted: WantedId;
   /** The index of the first field. */
@@ -48,6 +59,8 @@ interface AddOptions {
 function parseOptions({ args, environment }: Call, isAdd: boolean): AddOptions {
   let keep: Trim['keep'] | undefined;
   let limit: number | undefined;
+  let policy: ReferencePolicy | undefined;
+  let producer: Producer | undefined;
   let wanted: WantedId = 'automatic';
   let [creates, isApproximate, at] = [true, false, 2];
   for (; at < args.length; at++) {
@@ -64,10 +77,17 @@ function parseOptions({ args, environment }: Call, isAdd: boolean): AddOptions {
           ? { fromId: parseStrictId(args[at]) }
           : { length: parseSize(args[at], 'MAXLEN') };
     } else if (option === 'limit' && left > 0) limit = parseSize(args[++at], 'LIMIT');
+    else if (policy === undefined && isReferencePolicy(option)) policy = option;
     else if (!isAdd) failSyntax();
     else if (option === 'nomkstream') creates = false;
-    else {
+    else if ((option === 'idmpauto' && left > 0) || (option === 'idmp' && left > 1)) {
+      if (producer !== undefined) fail('syntax error, IDMP/IDMPAUTO specified multiple times');
+      producer = parseProducer(args[++at] as Buffer, option === 'idmp' ? args[++at] : undefined);
+    } else {
       if (option !== '*') wanted = parseWantedId(args[at] as Buffer);
+      if (option !== '*' && producer !== undefined) {
+        fail('syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs');
+      }
       break;
     }
   }
@@ -75,7 +95,20 @@ function parseOptions({ args, environment }: Call, isAdd: boolean): AddOptions {
   const entries = TRIMMED_BLOCKS * environment.settings.encodingLimits.streamNodeEntries;
   const usual = Math.min(entries || TRIMMED_ENTRIES_WITHOUT_BLOCKS, TRIMMED_ENTRIES_MAX);
   const most = (isApproximate && (limit ?? usual)) || Number.POSITIVE_INFINITY;
-  return { trim: keep && { keep, isApproximate, limit: most }, creates, wanted, fieldsAt: at + 1 };
+  const trim = keep && { keep, isApproximate, limit: most };
+  return { trim, policy, producer, creates, wanted, fieldsAt: at + 1 };
+}
+
+/** Whether XADD or XTRIM has a reference policy or a producer. Both precede the id of XADD. */
+function hasPolicyOrProducer(args: readonly Buffer[]): boolean {
+  for (let at = 2; at < args.length; at++) {
+    const option = optionOf(args[at]);
+    if (option === 'maxlen' || option === 'minid')
+      at += /^[=~]$/.test(optionOf(args[at + 1])) ? 2 : 1;
+    else if (option === 'limit') at++;
+    else if (option !== 'nomkstream') return isReferencePolicy(option) || option.startsWith('idmp');
+  }
+  return false;
 }
 
 function checkTrim(options: {
@@ -104,8 +137,9 @@ function parseWantedId(word: Buffer): WantedId {
   return { id: parseStrictId(hasSequence ? word : word.subarray(0, -2)), hasSequence };
 }
 
-function add(call: Call, keys: CollectionKeys): Reply {
-  const { creates, fieldsAt, trim, wanted } = parseOptions(call, true);
+function add(call: Call, keys: CollectionKeys): Reply | Steps<Reply> {
+  const options = parseOptions(call, true);
+  const { creates, fieldsAt, producer, wanted } = options;
   const [key, words] = [call.args[1] as Buffer, call.args.slice(fieldsAt)];
   if (words.length < 2 || words.length % 2 === 1) {
     fail("wrong number of arguments for 'xadd' command");
@@ -116,6 +150,10 @@ function add(call: Call, keys: CollectionKeys): Reply {
   const collection = creates ? keys.updateOrCreate(key, 'stream') : keys.update(key, 'stream');
   if (collection === undefined) return null;
   const stream = streamOf(call, collection);
+  const message = producer && messageOf(producer, words);
+  const producers = message && new Producers(stream, keys.nowMs);
+  const earlierId = message && producers?.recognize(message);
+  if (earlierId !== undefined) return formatId(earlierId);
   const { lastId } = stream.counters;
   if (lastId === MAX_ID) {
     fail('The stream has exhausted the last possible ID, unable to add more items');
@@ -127,9 +165,25 @@ function add(call: Call, keys: CollectionKeys): Reply {
     fail('The ID specified in XADD is equal or smaller than the target stream top item');
   }
   stream.add({ id, words });
+  if (message !== undefined) producers?.record(message, id);
   keys.publish('xadd', key);
-  if (trim !== undefined && stream.trim(trim) > 0) keys.publish('xtrim', key);
-  return formatId(id);
+  return trimThen(stream, options, (removed) => {
+    if (removed > 0) keys.publish('xtrim', key);
+    return formatId(id);
+  });
+}
+
+/** Trims a stream as the options say, and passes the number of removed entries to `toReply`. */
+function trimThen(
+  stream: Stream,
+  { policy, trim }: AddOptions,
+  toReply: (removed: number) => Reply,
+): Reply | Steps<Reply> {
+  if (trim === undefined) return toReply(0);
+  if (policy === undefined) return toReply(stream.trim(trim));
+  return (function* () {
+    return toReply(yield* new References(stream, policy).trim(trim));
+  })();
 }
 
 function setId(call: Call, keys: CollectionKeys): Reply {
@@ -200,10 +254,13 @@ export const STREAM_COMMANDS = commandGroup('stream', [
     keys: oneKey('RW update', 'The command may also remove entries.'),
     categories: '@write @stream @fast',
     tips: 'nondeterministic_output',
-    syntax: `key [NOMKSTREAM] [${TRIM_SYNTAX}] <* | id> field value [field value ...]`,
+    syntax:
+      `key [NOMKSTREAM] ${POLICY_SYNTAX} [IDMPAUTO producer | IDMP producer message] ` +
+      `[${TRIM_SYNTAX}] <* | id> field value [field value ...]`,
     summary: 'Appends an entry to a stream.',
     since: '5.0.0',
     complexity: 'O(log N)',
+    needsUpgrade: hasPolicyOrProducer,
     run: onLeader(add),
   },
   {
@@ -213,16 +270,20 @@ export const STREAM_COMMANDS = commandGroup('stream', [
     keys: oneKey('RW delete'),
     categories: '@write @stream @slow',
     tips: 'nondeterministic_output',
-    syntax: `key ${TRIM_SYNTAX}`,
+    syntax: `key ${TRIM_SYNTAX} ${POLICY_SYNTAX}`,
     summary: 'Removes the oldest entries of a stream.',
     since: '5.0.0',
-    complexity: 'O(log N)',
+    complexity: 'O(log N); with DELREF or ACKED, for each entry and group',
+    needsUpgrade: hasPolicyOrProducer,
     run: onLeader((call, keys) => {
       const key = call.args[1] as Buffer;
-      const { trim } = parseOptions(call, false);
-      const removed = updateStream(call, keys, key)?.trim(trim as Trim) ?? 0;
-      if (removed > 0) keys.publish('xtrim', key);
-      return removed;
+      const options = parseOptions(call, false);
+      const stream = updateStream(call, keys, key);
+      if (stream === undefined) return 0;
+      return trimThen(stream, options, (removed) => {
+        if (removed > 0) keys.publish('xtrim', key);
+        return removed;
+      });
     }),
   },
   {

@@ -1,12 +1,19 @@
 // Bit commands: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP, BITFIELD and BITFIELD_RO.
 
 import { integer64 } from '../../base/integer64.ts';
-import { combineBits, countOnesInRange, firstBit } from '../../datatypes/strings/bits.ts';
+import {
+  BIT_OPERATORS,
+  BitOperation,
+  countOnesInRange,
+  firstBit,
+  singlesOutFirst,
+} from '../../datatypes/strings/bits.ts';
 import { evaluateEdit, validateEdit } from '../../datatypes/strings/edit.ts';
 import { consistentReadLevel, findKeyspaceByNumber } from '../../protocol/keyspace.ts';
 import type { Change, GetOutcome } from '../../protocol/request.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
+import { optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
@@ -26,9 +33,6 @@ const GET = 'GET encoding offset';
 const WRITES = 'SET encoding offset value | INCRBY encoding offset increment';
 const BIT_OFFSET_REFUSED = error('ERR bit offset is not an integer or out of range');
 const STRING_BITS_MAX = 2n ** 32n;
-const OPERATORS = ['and', 'or', 'xor', 'not'] as const;
-
-type Operator = (typeof OPERATORS)[number];
 
 export const BIT_COMMANDS = commandGroup('bitmap', [
   {
@@ -98,10 +102,11 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
       ],
     },
     categories: '@write @bitmap @slow',
-    syntax: '<AND | OR | XOR | NOT> destkey key [key ...]',
+    syntax: '<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]',
     summary: 'Combines the bits of values and stores the result in another key.',
     since: '2.6.0',
     complexity: 'O(N)',
+    needsUpgrade: (args) => /^(diff1?|andor|one)$/.test(optionOf(args[1])),
     run: combineValues,
   },
   {
@@ -234,45 +239,39 @@ function findBit(call: Call): Reply | Promise<Reply> {
 
 async function combineValues(call: Call): Promise<Reply> {
   const { args } = call;
-  const operator = OPERATORS.find((each) => each === args[1]?.toString('latin1').toLowerCase());
+  const operator = BIT_OPERATORS.find((each) => each === optionOf(args[1]));
   if (operator === undefined) return SYNTAX_ERROR;
   if (operator === 'not' && args.length !== 4) {
     return error('ERR BITOP NOT must be called with a single source key.');
   }
+  if (singlesOutFirst(operator) && args.length === 4) {
+    const name = operator.toUpperCase();
+    return error(`ERR BITOP ${name} must be called with at least two source keys.`);
+  }
   const target = args[2] as Buffer;
   const sources = args.slice(3).filter((key) => !key.equals(target));
-  let result: Buffer | undefined;
+  const operation = new BitOperation(operator);
   let failure: Reply | undefined;
-  // The operators are commutative, so each value is combined when it arrives, and none is kept.
-  await new ManyKeys(call).read(sources, (outcome) => {
+  await new ManyKeys(call).read(sources, (outcome, key) => {
     const value = stringOf(outcome);
-    if (Buffer.isBuffer(value)) result = addOperand(operator, result, value);
+    if (Buffer.isBuffer(value)) operation.add(value, key === args[3]);
     else failure ??= value;
     return failure === undefined;
   });
   if (failure !== undefined) return failure;
   const targetCount = args.length - 3 - sources.length;
-  if (targetCount > 0) return combineIntoSource(call, { operator, others: result, targetCount });
-  const value = result as Buffer;
+  if (targetCount > 0) return combineIntoSource(call, operation, targetCount);
+  const value = operation.finish();
   return new KeyAccess(call).writeThen(target, changeTo(value), (outcome) => {
     return isFailedWrite(outcome) ? writeFailedReply(outcome) : value.length;
   });
 }
 
-interface Combination {
-  readonly operator: Operator;
-  /** The combined values of the sources other than the target. */
-  readonly others: Buffer | undefined;
-  /** How often the target is named as a source. */
-  readonly targetCount: number;
-}
-
 /**
  * Runs a BITOP whose target is also a source. The target is written only if it is unchanged since
- * it was read.
+ * it was read. `others` has the other sources, and `count` tells how often the target is a source.
  */
-async function combineIntoSource(call: Call, combination: Combination): Promise<Reply> {
-  const { operator, others, targetCount } = combination;
+async function combineIntoSource(call: Call, others: BitOperation, count: number): Promise<Reply> {
   const target = call.args[2] as Buffer;
   const keys = new KeyAccess(call);
   const r = consistentReadLevel(
@@ -283,9 +282,12 @@ async function combineIntoSource(call: Call, combination: Combination): Promise<
     const read = await keys.read(target, { r });
     const old = stringOf(read);
     if (!Buffer.isBuffer(old) || read.kind === 'no-answer') return old;
-    let value = addOperand(operator, others && Buffer.from(others), old);
-    // Only the parity of the count matters: two more occurrences change nothing under any operator.
-    if (targetCount % 2 === 0) value = addOperand(operator, value, old);
+    const operation = others.copy();
+    // After two occurrences, two more change nothing under any operator.
+    for (let added = 0; added < Math.min(count, 2 + (count % 2)); added++) {
+      operation.add(old, added === 0 && target.equals(call.args[3] as Buffer));
+    }
+    const value = operation.finish();
     if (value.length === 0 && read.kind === 'missing') return 0;
     const condition = { condition: 'unchanged', context: read.context } as const;
     const outcome = await keys.write(target, changeTo(value), condition);
@@ -293,15 +295,6 @@ async function combineIntoSource(call: Call, combination: Combination): Promise<
     if (outcome.kind === 'ok') return value.length;
   } while (call.environment.clock.monotonicMs() < endMs);
   return TOO_BUSY;
-}
-
-/**
- * Combines `value` into `result`, which is undefined before the first operand. May modify and
- * return `result`.
- */
-function addOperand(operator: Operator, result: Buffer | undefined, value: Buffer): Buffer {
-  if (operator === 'not') return combineBits('xor', Buffer.alloc(value.length, 255), value);
-  return result === undefined ? Buffer.from(value) : combineBits(operator, result, value);
 }
 
 function changeTo(value: Buffer): Change {

@@ -1,17 +1,20 @@
-// MSETNX, which sets several keys atomically and so runs on the leader as a transaction.
+// MSETNX and MSETEX, which set several keys atomically and so run on the leader as a transaction.
 
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import { runAtomically } from '../access/collection-keys.ts';
+import { forEachRange, type Steps, sumOverBatches } from '../../datatypes/steps.ts';
+import { type CollectionKeys, onLeader, runAtomically } from '../access/collection-keys.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
+import { fail, parseAtLeast } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
-import { allKeys } from '../key-specs.ts';
+import { allKeys, countedKeys } from '../key-specs.ts';
 import { readFailedReply } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
-import { setAll, writtenCount } from './strings.ts';
+import { EXPIRIES, parseSetOptions, setAll, writtenCount } from './strings.ts';
 
 const WRONG_COUNT = error("ERR wrong number of arguments for 'msetnx' command");
+const BAD_KEY_COUNT = 'invalid numkeys value';
 
 export const MSETNX_COMMANDS = commandGroup('string', [
   {
@@ -26,6 +29,20 @@ export const MSETNX_COMMANDS = commandGroup('string', [
     since: '1.0.1',
     complexity: 'O(N) for N keys',
     run: setAllIfAbsent,
+  },
+  {
+    name: 'msetex',
+    arity: -4,
+    flags: 'write denyoom movablekeys',
+    keys: { ...countedKeys(1, 'OW update'), step: 2 },
+    categories: '@write @string @slow',
+    tips: 'request_policy:multi_shard response_policy:all_succeeded',
+    syntax: `numkeys key value [key value ...] [NX | XX] [${EXPIRIES} | KEEPTTL]`,
+    summary: 'Sets keys atomically with one expiry, or only if none or all of them exist.',
+    since: '8.4.0',
+    complexity: 'O(N) for N keys',
+    needsUpgrade: true,
+    run: onLeader(setAllExpiring),
   },
 ]);
 
@@ -47,4 +64,29 @@ function setAllIfAbsent(call: Call): MaybePromise<Reply> {
     return refusal === undefined;
   });
   return thenOrNow(reading, () => refusal ?? setAll(call, 1));
+}
+
+function* setAllExpiring({ args }: Call, keys: CollectionKeys): Steps<Reply> {
+  const count = parseAtLeast(args[1], 1, BAD_KEY_COUNT);
+  if (count >= 2 ** 31) fail(BAD_KEY_COUNT);
+  const from = 2 + 2 * count;
+  if (from > args.length) fail('wrong number of key-value pairs');
+  const options = parseSetOptions(args, keys.nowMs, { command: 'msetex', from });
+  if (options.kind === 'refused') return options.reply;
+  const { condition, expiresAt } = options;
+  const names = args.slice(2, from).filter((_, at) => at % 2 === 0);
+  if (condition !== undefined) {
+    const countFound = (batch: readonly Buffer[]) => batch.filter((key) => keys.peek(key)).length;
+    const found = yield* sumOverBatches(names, countFound);
+    if (found !== (condition === 'absent' ? 0 : count)) return 0;
+  }
+  yield* forEachRange(count, (start, end) => {
+    for (let at = start; at < end; at++) {
+      const key = names[at] as Buffer;
+      keys.putString(key, args[3 + 2 * at] as Buffer, expiresAt);
+      if (typeof expiresAt === 'number') keys.publish('expire', key);
+      keys.publish('set', key);
+    }
+  });
+  return 1;
 }

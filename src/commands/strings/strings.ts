@@ -9,6 +9,7 @@ import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Change, GetOutcome, PutExpiry, WriteOutcome } from '../../protocol/request.ts';
 import { holdsCollection, KeyAccess, readErrorReply } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
+import { optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { type ExpiryTime, type ExpiryUnit, expiryTime, invalidExpireTime } from '../expiry.ts';
@@ -20,10 +21,15 @@ import {
   writeFailedReply,
 } from '../replies/error-replies.ts';
 import { error, OK, type Reply } from '../replies/reply.ts';
-import { setIfEqual } from './compare-and-set.ts';
+import {
+  COMPARISONS_SYNTAX,
+  type Comparison,
+  compareAndSet,
+  isComparison,
+} from './compare-and-set.ts';
 
 const SET_NOTES = 'With GET, the previous value is returned, so the key is also read';
-const EXPIRIES = 'EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds';
+export const EXPIRIES = 'EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds';
 
 export const STRING_COMMANDS = commandGroup('string', [
   {
@@ -45,9 +51,10 @@ export const STRING_COMMANDS = commandGroup('string', [
     flags: 'write denyoom',
     keys: oneKey('RW access update variable_flags', SET_NOTES),
     categories: '@write @string @slow',
-    syntax: `key value [NX | XX | IFEQ comparison-value] [GET] [${EXPIRIES} | KEEPTTL]`,
+    syntax: `key value [NX | XX | ${COMPARISONS_SYNTAX}] [GET] [${EXPIRIES} | KEEPTTL]`,
     summary: 'Sets the value of a key; acknowledged once W replicas have it on disk.',
     since: '1.0.0',
+    needsUpgrade: (args) => args.length > 4 && (findComparison(args) ?? 'ifeq') !== 'ifeq',
     run(call) {
       const { args } = call;
       const [, key, value] = args as readonly [Buffer, Buffer, Buffer];
@@ -57,9 +64,9 @@ export const STRING_COMMANDS = commandGroup('string', [
       }
       const options = parseSetOptions(args, call.keys.nowMs());
       if (options.kind === 'refused') return options.reply;
-      const { expected, expiresAt, condition, returnPrevious } = options;
-      if (expected !== undefined) {
-        return setIfEqual(call, { expected, expiresAt, returnPrevious });
+      const { comparison, expiresAt, condition, returnPrevious } = options;
+      if (comparison !== undefined) {
+        return compareAndSet(call, { comparison, expiresAt, returnPrevious });
       }
       const change: Change = { kind: 'put', value, expiresAt };
       const toReply = returnPrevious ? previousReply : writtenReply;
@@ -169,8 +176,7 @@ export type SetOptions =
       readonly kind: 'options';
       readonly expiresAt: PutExpiry;
       readonly condition: 'absent' | 'present' | undefined;
-      /** The value that the key must currently have (IFEQ). */
-      readonly expected: Buffer | undefined;
+      readonly comparison: Comparison | undefined;
       readonly returnPrevious: boolean;
     }
   | { readonly kind: 'refused'; readonly reply: Reply };
@@ -181,35 +187,52 @@ export const UNITS: ReadonlyMap<string, ExpiryUnit> = new Map([
   ['exat', { isSeconds: true, isAbsolute: true }],
   ['pxat', { isSeconds: false, isAbsolute: true }],
 ]);
+const SET_OPTIONS = { command: 'set', from: 3 } as const;
 const SYNTAX: SetOptions = { kind: 'refused', reply: SYNTAX_ERROR };
 
+/** Returns the name of the first comparison among the options of a SET. */
+function findComparison(args: readonly Buffer[]): Comparison['name'] | undefined {
+  for (let at = 3; at < args.length; at++) {
+    // The names begin with the letter I, as no other option does.
+    const option = ((args[at]?.[0] ?? 0) | 0x20) === 0x69 ? optionOf(args[at]) : '';
+    if (isComparison(option)) return option;
+  }
+  return undefined;
+}
+
 /**
- * Parses the options after `SET key value`; `args` is the whole command. As in Redis 7.0, an option
- * may be repeated and the last occurrence counts, but two different expiry options are a syntax
- * error.
+ * Parses the options of SET, or of MSETEX, which has neither GET nor comparisons. They begin at
+ * `args[from]`. As in Redis, an option may be repeated and the last occurrence counts, but two
+ * different conditions or expiry options are a syntax error.
  */
-export function parseSetOptions(args: readonly Buffer[], nowMs: number): SetOptions {
-  let condition: 'absent' | 'present' | undefined;
-  let expected: Buffer | undefined;
+export function parseSetOptions(
+  args: readonly Buffer[],
+  nowMs: number,
+  { command, from }: { readonly command: 'set' | 'msetex'; readonly from: number } = SET_OPTIONS,
+): SetOptions {
+  let rule = 'none';
+  let comparison: Comparison | undefined;
   let expiry = 'none';
   let time: Buffer | undefined;
   let returnPrevious = false;
-  for (let at = 3; at < args.length; at++) {
-    const word = (args[at] as Buffer).toString('latin1').toLowerCase();
-    const hasNoIfEq = expected === undefined;
-    if (word === 'nx' && hasNoIfEq && condition !== 'present') condition = 'absent';
-    else if (word === 'xx' && hasNoIfEq && condition !== 'absent') condition = 'present';
-    else if (word === 'ifeq' && condition === undefined && args[at + 1]) expected = args[++at];
-    else if (word === 'get') returnPrevious = true;
+  for (let at = from; at < args.length; at++) {
+    const word = optionOf(args[at]);
+    const mayBeRule = rule === 'none' || rule === word;
+    if ((word === 'nx' || word === 'xx') && mayBeRule) rule = word;
+    else if (command === 'set' && isComparison(word) && mayBeRule && args[at + 1]) {
+      rule = word;
+      comparison = { name: word, operand: args[++at] as Buffer };
+    } else if (command === 'set' && word === 'get') returnPrevious = true;
     else if (word === 'keepttl' && (expiry === 'none' || expiry === 'keep')) expiry = 'keep';
     else if (UNITS.has(word) && (expiry === 'none' || expiry === word) && args[at + 1]) {
       expiry = word;
       time = args[++at];
     } else return SYNTAX;
   }
-  const options = { kind: 'options', condition, expected, returnPrevious } as const;
+  const condition = rule === 'nx' ? 'absent' : rule === 'xx' ? 'present' : undefined;
+  const options = { kind: 'options', condition, comparison, returnPrevious } as const;
   if (time === undefined) return { ...options, expiresAt: expiry === 'keep' ? 'keep' : 'default' };
-  const expiryAt = parseSetExpiry(time, UNITS.get(expiry) as ExpiryUnit, nowMs, 'set');
+  const expiryAt = parseSetExpiry(time, UNITS.get(expiry) as ExpiryUnit, nowMs, command);
   if (expiryAt.kind === 'refused') return expiryAt;
   return { ...options, expiresAt: expiryAt.wallMs };
 }

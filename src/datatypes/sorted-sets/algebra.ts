@@ -12,7 +12,10 @@ export interface Operand {
   readonly weight: number;
 }
 
-export type Aggregate = 'sum' | 'min' | 'max';
+/** `count` is the sum of the weights, as if every score were 1. */
+export const AGGREGATES = ['sum', 'min', 'max', 'count'] as const;
+
+export type Aggregate = (typeof AGGREGATES)[number];
 
 type Operands = readonly Operand[];
 
@@ -20,7 +23,7 @@ export function* uniteScored(operands: Operands, aggregate: Aggregate): Steps<Sc
   const united = new Map<string, { member: Buffer; score: number }>();
   for (const operand of smallestFirst(operands)) {
     yield* forEachRange(sizeOf(operand), (start, end) => {
-      for (const element of weightedSlice(operand, start, end)) {
+      for (const element of weightedSlice(operand, { start, end }, aggregate)) {
         const name = element.member.toString('latin1');
         const known = united.get(name);
         if (known === undefined) united.set(name, element);
@@ -35,7 +38,7 @@ export function* uniteScored(operands: Operands, aggregate: Aggregate): Steps<Sc
 export function* intersectScored(operands: Operands, aggregate: Aggregate): Steps<Scored[]> {
   const [smallest, ...others] = smallestFirst(operands) as [Operand, ...Operand[]];
   const common = yield* collectRanges(sizeOf(smallest), (start, end) => {
-    return keepCommon(weightedSlice(smallest, start, end), others, aggregate);
+    return keepCommon(weightedSlice(smallest, { start, end }, aggregate), others, aggregate);
   });
   return yield* sortInSteps(common, compareScored);
 }
@@ -64,9 +67,13 @@ export function* subtractScored(operands: Operands): Steps<Scored[]> {
   return yield* sortInSteps(remaining, compareScored);
 }
 
-function weightedSlice({ set, weight }: Operand, start: number, end: number) {
+function weightedSlice(
+  { set, weight }: Operand,
+  { start, end }: { readonly start: number; readonly end: number },
+  aggregate: Aggregate,
+) {
   return sliceOf(set, start, end).map(({ member, score }) => {
-    return { member, score: orZero(score * weight) };
+    return { member, score: orZero(weigh(score, weight, aggregate)) };
   });
 }
 
@@ -78,7 +85,7 @@ function keepCommon(elements: Scored[], others: readonly Operand[], aggregate: A
       const other = scores[index];
       return other === undefined
         ? []
-        : { member, score: combine(score, other * weight, aggregate) };
+        : { member, score: combine(score, weigh(other, weight, aggregate), aggregate) };
     });
   }
   return kept;
@@ -103,8 +110,12 @@ function scoresIn(set: Operand['set'], elements: readonly Scored[]): (number | u
   return set.hasEach(elements.map(memberOf)).map((isMember) => (isMember ? 1 : undefined));
 }
 
+function weigh(score: number, weight: number, aggregate: Aggregate): number {
+  return aggregate === 'count' ? weight : score * weight;
+}
+
 function combine(known: number, score: number, aggregate: Aggregate): number {
-  if (aggregate === 'sum') return orZero(known + score);
+  if (aggregate === 'sum' || aggregate === 'count') return orZero(known + score);
   return (aggregate === 'min' ? score < known : score > known) ? score : known;
 }
 

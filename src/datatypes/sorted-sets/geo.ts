@@ -7,10 +7,11 @@ export interface Position {
   readonly latitude: number;
 }
 
-/** The area of a search, in meters. */
+/** The area of a search: a circle or a box in meters, or a polygon. */
 export type Shape =
   | { readonly radius: number }
-  | { readonly width: number; readonly height: number };
+  | { readonly width: number; readonly height: number }
+  | { readonly vertices: readonly Position[] };
 
 const LONGITUDE_MAX = 180;
 /** The limit of the Web Mercator projection. */
@@ -89,6 +90,9 @@ export function distanceBetween(a: Position, b: Position): number {
 
 /** Returns the distance of a position from the center, or undefined if it is outside the shape. */
 export function distanceWithin(center: Position, shape: Shape, position: Position) {
+  if ('vertices' in shape) {
+    return isInside(shape.vertices, position) ? distanceBetween(center, position) : undefined;
+  }
   if ('radius' in shape) {
     const distance = distanceBetween(center, position);
     return distance > shape.radius ? undefined : distance;
@@ -97,6 +101,58 @@ export function distanceWithin(center: Position, shape: Shape, position: Positio
   if (distanceBetween(corner, center) > shape.height / 2) return undefined;
   if (distanceBetween(position, corner) > shape.width / 2) return undefined;
   return distanceBetween(center, position);
+}
+
+/** Counts the edges east of a position. An edge is a straight line in longitude and latitude. */
+function isInside(vertices: readonly Position[], { longitude, latitude }: Position): boolean {
+  let crossings = 0;
+  let from = vertices.at(-1) as Position;
+  for (const to of vertices) {
+    if (from.latitude > latitude !== to.latitude > latitude) {
+      const east = (from.longitude - to.longitude) * (latitude - to.latitude);
+      if (longitude < east / (from.latitude - to.latitude) + to.longitude) crossings++;
+    }
+    from = to;
+  }
+  return crossings % 2 === 1;
+}
+
+/** Returns the position above the mean of the vertices in space. */
+export function centerOfPolygon(vertices: readonly Position[]): Position {
+  let [x, y, z] = [0, 0, 0];
+  for (const { longitude, latitude } of vertices) {
+    const [east, north] = [longitude * RADIANS_PER_DEGREE, latitude * RADIANS_PER_DEGREE];
+    x += Math.cos(north) * Math.cos(east);
+    y += Math.cos(north) * Math.sin(east);
+    z += Math.sin(north);
+  }
+  return {
+    longitude: Math.atan2(y, x) / RADIANS_PER_DEGREE,
+    latitude: Math.atan2(z, Math.hypot(x, y)) / RADIANS_PER_DEGREE,
+  };
+}
+
+/** Returns the cells of the finest grid in which a polygon spans at most three columns and rows. */
+function scoreRangesOfPolygon(vertices: readonly Position[]): (readonly [number, number])[] {
+  const spanOf = (coordinate: keyof Position, limit: number) => {
+    const cells = vertices.map((vertex) => cellOf(vertex[coordinate], limit, BITS));
+    return [
+      cells.reduce((a, b) => Math.min(a, b)),
+      cells.reduce((a, b) => Math.max(a, b)),
+    ] as const;
+  };
+  const [west, east] = spanOf('longitude', LONGITUDE_MAX);
+  const [south, north] = spanOf('latitude', LATITUDE_MAX);
+  let shift = 0;
+  while ((east >> shift) - (west >> shift) > 2 || (north >> shift) - (south >> shift) > 2) shift++;
+  const ranges: (readonly [number, number])[] = [];
+  for (let column = west >> shift; column <= east >> shift; column++) {
+    for (let row = south >> shift; row <= north >> shift; row++) {
+      const cell = interleave(column, row);
+      ranges.push([cell * 4 ** shift, (cell + 1) * 4 ** shift]);
+    }
+  }
+  return ranges;
 }
 
 /** The offsets of the cells around a center, in the order in which Redis reports their members. */
@@ -114,6 +170,7 @@ const NEIGHBORS = [
 
 /** Returns ranges of scores that contain the whole shape. Each excludes its end. */
 export function scoreRangesOf(center: Position, shape: Shape): (readonly [number, number])[] {
+  if ('vertices' in shape) return scoreRangesOfPolygon(shape.vertices);
   const isCircle = 'radius' in shape;
   const halfWidth = isCircle ? shape.radius : shape.width / 2;
   const halfHeight = isCircle ? shape.radius : shape.height / 2;

@@ -5,10 +5,13 @@
 //   tree 3   group number, consumer name → number │ varint seen time │ varint active time, or 0
 //   tree 4   group number, id → varint delivery time │ count deliveries │ owner number │ its name
 //   tree 5   consumer number, id → nothing
+//            group number, release number → id
 //
-// The keys of one group or consumer are adjacent, so two ranks count them.
+// The keys of one group or consumer are adjacent, so two ranks count them. An entry that XNACK has
+// released has its group as its owner, and its release number in place of the owner's name.
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { INT64_MAX } from '../../base/integer64.ts';
 import { type Entry, NO_BYTES } from '../tree/node.ts';
 import type { Tree } from '../tree/tree.ts';
 import { idOfKey, keyOfId, MAX_ID, MIN_ID, type StreamId } from './stream-id.ts';
@@ -39,12 +42,20 @@ export interface Consumer {
   readonly activeMs: number;
 }
 
+type Owner = Pick<Consumer, 'name' | 'number'>;
+
 /** An entry that was delivered and is not acknowledged yet. */
 export interface PendingEntry {
   readonly id: StreamId;
-  readonly owner: Pick<Consumer, 'name' | 'number'>;
+  /** Undefined if the entry was released. Its delivery time is then 0. */
+  readonly owner: Owner | undefined;
   readonly deliveredMs: number;
   readonly deliveries: bigint;
+}
+
+/** Counts one more delivery. The highest count stays, because it marks a fatal failure. */
+export function withDelivery(deliveries: bigint): bigint {
+  return deliveries < INT64_MAX ? deliveries + 1n : deliveries;
 }
 
 export function groupCountOf(stream: Stream): number {
@@ -119,6 +130,7 @@ export class ConsumerGroup {
 
   destroy(): void {
     for (const { number } of this.consumers()) removeAll(this.#owned, number);
+    removeAll(this.#owned, this.#number);
     removeAll(this.#consumers, this.#number);
     removeAll(this.#pending, this.#number);
     this.stream.collection.tree(GROUPS).delete(this.name);
@@ -182,7 +194,7 @@ export class ConsumerGroup {
 
   findPending(id: StreamId): PendingEntry | undefined {
     const value = this.#pending.get(keyOfId(id, this.#number));
-    return value && decodePending(id, value);
+    return value && this.#decodePending(id, value);
   }
 
   /** Starts to load pending entries that will be used one by one. */
@@ -197,31 +209,48 @@ export class ConsumerGroup {
     const start = tree.rank(keyOfId(first, prefix));
     const end = tree.rank(last === MAX_ID ? successorOf(prefix) : keyOfId(last + 1n, prefix));
     const entries = tree.slice(start, Math.min(end, start + count));
-    if (!owner) return entries.map(({ key, value }) => decodePending(idOfKey(key), value));
+    if (!owner) return entries.map(({ key, value }) => this.#decodePending(idOfKey(key), value));
     const ids = entries.map(({ key }) => idOfKey(key));
     this.prefetchPending(ids);
     return ids.map((id) => this.findPending(id) as PendingEntry);
   }
 
+  get releasedCount(): number {
+    return countAll(this.#owned, this.#number);
+  }
+
+  /** Returns a part of the released entries, in the order of their release. */
+  released(from: number, count: number): PendingEntry[] {
+    const [start, end] = spanOf(this.#owned, this.#number);
+    const entries = this.#owned.slice(start + from, Math.min(end, start + from + count));
+    const ids = entries.map(({ value }) => idOfKey(value));
+    this.prefetchPending(ids);
+    return ids.map((id) => this.findPending(id) as PendingEntry);
+  }
+
   /** Makes an entry pending, or changes its owner and its delivery. */
-  setPending({ id, owner, deliveredMs, deliveries }: PendingEntry): void {
+  setPending({ id, owner: consumer, deliveredMs, deliveries }: PendingEntry): void {
+    const owner = consumer ?? {
+      number: this.#number,
+      name: encodeNumber(this.stream.takeNumber()),
+    };
     const w = new ByteWriter(24 + owner.name.length);
     w.varint(deliveredMs);
     writeCount(w, deliveries);
     w.raw(owner.number);
     w.raw(owner.name);
     const replaced = this.#pending.set(keyOfId(id, this.#number), w.view());
-    const previous = replaced && decodePending(id, replaced).owner.number;
-    if (previous?.equals(owner.number)) return;
-    if (previous !== undefined) this.#owned.delete(keyOfId(id, previous));
-    this.#owned.set(keyOfId(id, owner.number), NO_BYTES);
+    const previous = replaced && decodePending(id, replaced).owner;
+    if (consumer !== undefined && previous?.number.equals(consumer.number)) return;
+    if (previous !== undefined) this.#owned.delete(this.#ownedKey(id, previous));
+    this.#owned.set(this.#ownedKey(id, owner), consumer === undefined ? keyOfId(id) : NO_BYTES);
   }
 
   /** Returns whether the entry was pending. */
   acknowledge(id: StreamId): boolean {
     const removed = this.#pending.delete(keyOfId(id, this.#number));
     if (removed === undefined) return false;
-    this.#owned.delete(keyOfId(id, decodePending(id, removed).owner.number));
+    this.#owned.delete(this.#ownedKey(id, decodePending(id, removed).owner));
     return true;
   }
 
@@ -256,11 +285,20 @@ export class ConsumerGroup {
       const entry = this.stream.get(id);
       if (entry !== undefined) {
         if (!fits(entry)) break;
-        this.setPending({ id, owner, deliveredMs, deliveries: deliveries + 1n });
+        this.setPending({ id, owner, deliveredMs, deliveries: withDelivery(deliveries) });
       }
       delivered.push(entry ?? id);
     }
     return delivered;
+  }
+
+  #decodePending(id: StreamId, value: Buffer): PendingEntry {
+    const entry = decodePending(id, value);
+    return entry.owner.number.equals(this.#number) ? { ...entry, owner: undefined } : entry;
+  }
+
+  #ownedKey(id: StreamId, { name, number }: Owner): Buffer {
+    return number.equals(this.#number) ? Buffer.concat([number, name]) : keyOfId(id, number);
   }
 
   #consumerKey(name: Buffer): Buffer {
@@ -306,7 +344,7 @@ function decodeConsumer(name: Buffer, value: Buffer): Consumer {
   return { name, number: r.raw(NUMBER_BYTES), seenMs: r.varint(), activeMs: r.varint() };
 }
 
-function decodePending(id: StreamId, value: Buffer): PendingEntry {
+function decodePending(id: StreamId, value: Buffer): PendingEntry & { readonly owner: Owner } {
   const r = new ByteReader(value);
   const [deliveredMs, deliveries] = [r.varint(), readCount(r)];
   return { id, deliveredMs, deliveries, owner: { number: r.raw(NUMBER_BYTES), name: r.rest() } };

@@ -1,4 +1,5 @@
-// The semantics of a stream's entries. Consumer groups are in consumer-groups.ts.
+// The semantics of a stream's entries. Consumer groups are in consumer-groups.ts, and the records
+// of idempotent producers in producers.ts.
 //
 //   tree 0     id → (bytes field or value)*
 //   tree 1     id of a block's first entry → id of its last entry, or nothing for the open block
@@ -14,6 +15,7 @@ import { integer64 } from '../../base/integer64.ts';
 import type { Collection } from '../collection.ts';
 import type { EncodingLimits } from '../encoding-limits.ts';
 import type { Head } from '../head.ts';
+import type { Steps } from '../steps.ts';
 import { type Entry, NO_BYTES } from '../tree/node.ts';
 import { EMPTY_ROOT, type Tree } from '../tree/tree.ts';
 import {
@@ -218,6 +220,39 @@ export class Stream {
     this.#entries.removeRange(0, removed);
     this.#removeBlocks(0, blocks);
     return removed;
+  }
+
+  /**
+   * Like trim(), but removes only entries up to `lastId` for which `release` returns true. As in
+   * Redis, it ends with the first block that is not wholly surplus, whatever that block has kept,
+   * and an approximate trim differs from an exact trim only in its limit.
+   */
+  *trimEach(
+    { keep, limit }: Trim,
+    { lastId, release }: { readonly lastId: StreamId; release(id: StreamId): boolean },
+  ): Steps<number> {
+    const { length } = this;
+    for (let block = 0, isSurplus = true; isSurplus && block < this.blockCount; yield) {
+      const [start, end] = [this.#startOf(block), this.#startOf(block + 1)];
+      const surplus = 'length' in keep ? this.length - keep.length : Number.POSITIVE_INFINITY;
+      isSurplus = 'length' in keep ? end - start <= surplus : this.#lastIdOf(block) < keep.fromId;
+      const isOverLimit = length - this.length + end - start > limit;
+      if (isOverLimit || this.#idAt(start) > lastId) break;
+      const released: Buffer[] = [];
+      for (const { key } of this.#entries.slice(start, end)) {
+        const id = idOfKey(key);
+        if (released.length >= surplus || id > lastId) break;
+        if (('length' in keep || id < keep.fromId) && release(id)) released.push(key);
+      }
+      if (released.length === end - start) {
+        this.#entries.removeRange(start, end);
+        this.#removeBlocks(block, block + 1);
+      } else {
+        for (const key of released) this.#entries.delete(key);
+        block++;
+      }
+    }
+    return length - this.length;
   }
 
   /** Whether XDEL may have removed an entry that is not below `id`. */

@@ -56,3 +56,60 @@ export function combineBits(operator: 'and' | 'or' | 'xor', a: Buffer, b: Buffer
   for (; at < b.length; at++) result[at] = apply(result[at] as number, b[at] as number);
   return operator === 'and' ? result.fill(0, b.length) : result;
 }
+
+export const BIT_OPERATORS = ['and', 'or', 'xor', 'not', 'one', 'diff', 'diff1', 'andor'] as const;
+
+export type BitOperator = (typeof BIT_OPERATORS)[number];
+
+/** Whether an operator combines its first operand with the union of the other operands. */
+export function singlesOutFirst(operator: BitOperator): boolean {
+  return operator === 'diff' || operator === 'diff1' || operator === 'andor';
+}
+
+/** Computes the result of BITOP from operands that arrive in any order, and keeps none of them. */
+export class BitOperation {
+  readonly #operator: BitOperator;
+  #combined: Buffer | undefined;
+  /** The first operand if that is singled out. For ONE, the bits that several operands have. */
+  #aside: Buffer = Buffer.alloc(0);
+
+  constructor(operator: BitOperator) {
+    this.#operator = operator;
+  }
+
+  add(value: Buffer, isFirst: boolean): void {
+    const [operator, combined] = [this.#operator, this.#combined];
+    if (isFirst && singlesOutFirst(operator)) this.#aside = Buffer.from(value);
+    else if (combined === undefined) this.#combined = Buffer.from(value);
+    else {
+      if (operator === 'one') {
+        const repeated = combineBits('and', Buffer.from(value), combined);
+        this.#aside = combineBits('or', repeated, this.#aside);
+      }
+      const kind = operator === 'and' || operator === 'xor' ? operator : 'or';
+      this.#combined = combineBits(kind, combined, value);
+    }
+  }
+
+  copy(): BitOperation {
+    const copy = new BitOperation(this.#operator);
+    copy.#combined = this.#combined && Buffer.from(this.#combined);
+    copy.#aside = this.#aside;
+    return copy;
+  }
+
+  /** Returns the result, which is as long as the longest operand. No operand may follow. */
+  finish(): Buffer {
+    const [operator, aside, combined = Buffer.alloc(0)] = [
+      this.#operator,
+      this.#aside,
+      this.#combined,
+    ];
+    if (operator === 'not') return combineBits('xor', Buffer.alloc(combined.length, 255), combined);
+    if (operator === 'one') return combineBits('xor', combined, aside);
+    if (!singlesOutFirst(operator)) return combined;
+    const common = combineBits('and', Buffer.from(aside), combined);
+    if (operator === 'andor') return common;
+    return combineBits('xor', common, operator === 'diff' ? aside : combined);
+  }
+}

@@ -19,6 +19,10 @@ const TEXT_MAX = 5 * 1024;
 const FRACTION_DIGITS = 17;
 
 const ZERO: Finite = { mantissa: 0n, exponent: 0 };
+export const LONG_DOUBLE_MAX: Finite = {
+  mantissa: 2n ** BigInt(SIGNIFICANT_BITS) - 1n,
+  exponent: BITS_MAX - SIGNIFICANT_BITS,
+};
 const DECIMAL = /^([+-]?)(\d*)(?:\.(\d*))?(?:e([+-]?\d+))?$/i;
 const HEXADECIMAL = /^([+-]?)0x([\da-f]*)(?:\.([\da-f]*))?(?:p([+-]?\d+))?$/i;
 const INFINITE = /^[+-]?inf(inity)?$/i;
@@ -62,6 +66,15 @@ export function sumOf(a: LongDouble, b: LongDouble): LongDouble {
   const exponent = Math.min(a.exponent, b.exponent);
   const sum = rounded(shifted(a, exponent) + shifted(b, exponent), exponent);
   return isOverflow(sum) ? 'infinite' : sum;
+}
+
+export function differenceOf(a: Finite, { mantissa, exponent }: Finite): LongDouble {
+  return sumOf(a, { mantissa: -mantissa, exponent });
+}
+
+export function isBelow(a: Finite, b: Finite): boolean {
+  const exponent = Math.min(a.exponent, b.exponent);
+  return shifted(a, exponent) < shifted(b, exponent);
 }
 
 function isOverflow({ mantissa, exponent }: Finite): boolean {

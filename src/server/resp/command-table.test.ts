@@ -82,6 +82,7 @@ it('COMMAND INFO of every command is as in redis-server 7.0.15', NEEDS, async (t
   const redis = await TestRedisServer.start();
   try {
     const names = every(COMMANDS)
+      .filter(({ docs }) => docs.since <= '7.0.0')
       .map(({ name }) => name)
       .filter((name) => ![...NEWER, ...EXTENDED].includes(name) && !name.startsWith('kv.'))
       // redis-server has SENTINEL only when it runs as a sentinel.
@@ -165,7 +166,7 @@ it('COMMAND DOCS returns the arguments from which redis-cli builds its hints', a
     [
       'key',
       'value',
-      'NX | XX | IFEQ comparison-value',
+      'NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest',
       'GET',
       'EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL',
     ],
@@ -177,7 +178,7 @@ it('every command that clients know exists, or its error names the missing featu
   const unexplained = names.filter((name) => {
     return findCommand(wordsOf(name)).kind !== 'command' && missingHint(name) === '';
   });
-  assert.deepEqual(unexplained, ['lolwut']);
+  assert.deepEqual(unexplained, []);
 });
 
 it('a transaction admits no command with keys whose handler needs a session', () => {

@@ -127,7 +127,8 @@ function keysWithFlags(command: ServerCommand, words: readonly Buffer[]): Reply 
       : reads
         ? ['RW', 'access', 'update']
         : ['OW', 'update'];
-    const flags = statuses(keys.access.includes('variable_flags') ? actual : keys.access);
+    const varying = command.name === 'delex' ? [words.length > 2 ? 'RW' : 'RM', 'delete'] : actual;
+    const flags = statuses(keys.access.includes('variable_flags') ? varying : keys.access);
     return keysOf({ ...command, keys }, words).map((key) => [key, flags]);
   });
 }

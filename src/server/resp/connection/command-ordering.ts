@@ -2,6 +2,7 @@
 // (session/command-sequence.ts), instead of waiting for the replies to earlier commands. Apart from
 // transactions, such a command makes exactly one request for one key.
 
+import { isComparison } from '../../../commands/strings/compare-and-set.ts';
 import type { ServerCommand } from '../session/client-call.ts';
 
 /**
@@ -14,7 +15,7 @@ const ORDERINGS = new Map<string, Ordering>([
   ...each('leader', 'incr decr incrby decrby incrbyfloat append setrange setbit bitfield'),
   ...each('leader', 'setnx getset getdel getex del unlink'),
   ...each('leader', 'expire pexpire expireat pexpireat persist'),
-  ...each('optional', 'get set setex psetex strlen getrange substr exists type'),
+  ...each('optional', 'get set setex psetex strlen getrange substr exists type digest'),
   ...each('optional', 'getbit bitcount bitpos bitfield_ro ttl pttl expiretime pexpiretime'),
   ...each('transaction', 'multi exec msetnx eval evalsha eval_ro evalsha_ro fcall fcall_ro'),
 ]);
@@ -44,6 +45,6 @@ function orderingOfSet(args: readonly Buffer[]): Ordering | undefined {
   const options = args.slice(3).map((word) => {
     return word.length > OPTION_BYTES_MAX ? '' : word.toString('latin1').toLowerCase();
   });
-  if (options.includes('ifeq')) return undefined;
+  if (options.some(isComparison)) return undefined;
   return options.some((option) => DEPENDENT_OPTIONS.includes(option)) ? 'leader' : 'optional';
 }

@@ -34,7 +34,7 @@ export async function runBlocking(call: ClientCall): Promise<Reply> {
 
 async function awaitKeys(call: ClientCall, first: BlockedReply): Promise<Reply> {
   const { server, session, store } = call;
-  const [, blockedAtMs, timeoutMs, needs, args] = first;
+  const [, blockedAtMs, timeoutMs, needs, args, intervalMs = Number.POSITIVE_INFINITY] = first;
   const keys = needs.map(([key, need]) => ({ key, need: need.toString() }));
   const sinceMs = server.clock.monotonicMs();
   let ending: Unblocking | undefined = session.unblocksAtOnce;
@@ -47,16 +47,18 @@ async function awaitKeys(call: ClientCall, first: BlockedReply): Promise<Reply> 
     };
     session.onBlocked?.();
     try {
-      const reply = await runOnLeader(
-        { ...call, args: args.length > 0 ? args : call.args },
-        (request) => {
-          const limitMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs;
+      const waiting = { ...call, args: args.length > 0 ? args : call.args };
+      const totalMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs;
+      for (let leftMs = totalMs; leftMs > 0 && ending === undefined; ) {
+        const limitMs = Math.min(leftMs, intervalMs);
+        const reply = await runOnLeader(waiting, (request) => {
           wait = store.transactions.wait({ ...request, keys, blockedAtMs, timeoutMs: limitMs });
           if (ending !== undefined) wait.cancel();
           return wait.outcome;
-        },
-      );
-      if (reply !== WAITED) return reply;
+        });
+        if (reply !== WAITED) return reply;
+        leftMs = limitMs === leftMs ? 0 : sinceMs + totalMs - server.clock.monotonicMs();
+      }
     } finally {
       session.unblock = undefined;
       // The invalidation for the write that has ended the wait may have preceded the reply.

@@ -1,0 +1,174 @@
+// The messages that idempotent producers have recently added to a stream, by which XADD recognizes
+// a repetition. A record ends when its entry is older than the duration, or when its producer has
+// added too many later messages. One tree has all records, under keys that begin with their kind:
+//
+//   tree 6   0 → varint duration │ varint size │ varint added │ varint duplicates
+//            1, bytes producer → nothing
+//            2, bytes producer, message → id
+//            3, bytes producer, id → message
+//            4, id, producer → nothing
+
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { type Entry, NO_BYTES } from '../tree/node.ts';
+import type { Tree } from '../tree/tree.ts';
+import {
+  ID_BYTES,
+  idOfKey,
+  keyOfId,
+  loadId,
+  MAX_ID,
+  type StreamId,
+  streamId,
+} from './stream-id.ts';
+import type { Stream } from './streams.ts';
+
+const TREE = 6;
+const [STATE, PRODUCERS, BY_MESSAGE, BY_PRODUCER, BY_ID] = [0, 1, 2, 3, 4];
+/** Each new record removes up to this many expired records, so these cannot pile up. */
+const EXPIRED_PER_ADD = 8;
+
+export interface ProducerSettings {
+  readonly durationSeconds: number;
+  /** Maximum number of records for each producer. */
+  readonly size: number;
+}
+
+interface State extends ProducerSettings {
+  /** How many messages were ever added, and how many were recognized as repetitions. */
+  readonly added: number;
+  readonly duplicates: number;
+}
+
+/** The settings are the defaults of Redis. */
+const FIRST_STATE: State = { durationSeconds: 100, size: 100, added: 0, duplicates: 0 };
+
+export interface Message {
+  readonly producer: Buffer;
+  /** What identifies the message among those of its producer. */
+  readonly name: Buffer;
+}
+
+/** Whether a stream has ever had an idempotent producer, or settings for producers. */
+export function hasProducers({ collection }: Stream): boolean {
+  return collection.hasTree(TREE);
+}
+
+export class Producers {
+  readonly #tree: Tree;
+  readonly #nowMs: number;
+  #state: State;
+
+  constructor({ collection }: Stream, nowMs: number) {
+    this.#tree = collection.tree(TREE);
+    this.#nowMs = nowMs;
+    const value = this.#tree.get(Buffer.of(STATE));
+    this.#state = value === undefined ? FIRST_STATE : decodeState(value);
+  }
+
+  get state(): State {
+    return this.#state;
+  }
+
+  /** The number of producers with records, which may have expired. */
+  get producerCount(): number {
+    return this.#tree.rank(Buffer.of(BY_MESSAGE)) - this.#tree.rank(Buffer.of(PRODUCERS));
+  }
+
+  get messageCount(): number {
+    return this.#tree.count - this.#tree.rank(keyOfId(this.#oldestId, Buffer.of(BY_ID)));
+  }
+
+  /** As in Redis, a change of a setting drops all records. */
+  configure(settings: ProducerSettings): void {
+    const { durationSeconds, size } = this.#state;
+    if (settings.durationSeconds !== durationSeconds || settings.size !== size) this.#tree.clear();
+    this.#update(settings);
+  }
+
+  /** Returns the id of a message that was added before, and counts the repetition. */
+  recognize({ producer, name }: Message): StreamId | undefined {
+    const id = this.#idOf({ producer, name });
+    if (id === undefined || id < this.#oldestId) return undefined;
+    this.#update({ duplicates: this.#state.duplicates + 1 });
+    return id;
+  }
+
+  record(message: Message, id: StreamId): void {
+    const { producer, name } = message;
+    const tree = this.#tree;
+    this.#removeExpired();
+    // The message may have an expired record, and after XSETID the id may have a record too.
+    for (const each of [this.#idOf(message), id])
+      if (each !== undefined) this.#remove(producer, each);
+    const [start, end] = this.#spanOf(producer);
+    if (end - start >= this.#state.size)
+      this.#remove(producer, idOfKey((tree.at(start) as Entry).key));
+    tree.set(prefixOf(PRODUCERS, producer), NO_BYTES);
+    tree.set(messageKey(message), keyOfId(id));
+    tree.set(keyOfId(id, prefixOf(BY_PRODUCER, producer)), name);
+    tree.set(idKey(id, producer), NO_BYTES);
+    this.#update({ added: this.#state.added + 1 });
+  }
+
+  /** The records of lower ids have expired. */
+  get #oldestId(): StreamId {
+    return streamId(BigInt(Math.max(0, this.#nowMs - 1_000 * this.#state.durationSeconds)), 0n);
+  }
+
+  #idOf(message: Message): StreamId | undefined {
+    const value = this.#tree.get(messageKey(message));
+    return value && idOfKey(value);
+  }
+
+  #spanOf(producer: Buffer): [start: number, end: number] {
+    const prefix = prefixOf(BY_PRODUCER, producer);
+    const beyond = Buffer.concat([keyOfId(MAX_ID, prefix), Buffer.of(0)]);
+    return [this.#tree.rank(prefix), this.#tree.rank(beyond)];
+  }
+
+  #removeExpired(): void {
+    const start = this.#tree.rank(Buffer.of(BY_ID));
+    const end = Math.min(this.#tree.count - this.messageCount, start + EXPIRED_PER_ADD);
+    for (const { key } of this.#tree.slice(start, end)) {
+      this.#remove(key.subarray(1 + ID_BYTES), loadId(key, 1));
+    }
+  }
+
+  #remove(producer: Buffer, id: StreamId): void {
+    const name = this.#tree.delete(keyOfId(id, prefixOf(BY_PRODUCER, producer)));
+    if (name === undefined) return;
+    this.#tree.delete(messageKey({ producer, name }));
+    this.#tree.delete(idKey(id, producer));
+    const [start, end] = this.#spanOf(producer);
+    if (start === end) this.#tree.delete(prefixOf(PRODUCERS, producer));
+  }
+
+  #update(changes: Partial<State>): void {
+    this.#state = { ...this.#state, ...changes };
+    const { durationSeconds, size, added, duplicates } = this.#state;
+    const w = new ByteWriter(24);
+    for (const number of [durationSeconds, size, added, duplicates]) w.varint(number);
+    this.#tree.set(Buffer.of(STATE), w.view());
+  }
+}
+
+function decodeState(value: Buffer): State {
+  const r = new ByteReader(value);
+  const [durationSeconds, size] = [r.varint(), r.varint()];
+  return { durationSeconds, size, added: r.varint(), duplicates: r.varint() };
+}
+
+function prefixOf(kind: number, producer: Buffer): Buffer {
+  const w = new ByteWriter(8 + producer.length);
+  w.u8(kind);
+  w.bytes(producer);
+  return w.view();
+}
+
+function messageKey({ producer, name }: Message): Buffer {
+  return Buffer.concat([prefixOf(BY_MESSAGE, producer), name]);
+}
+
+function idKey(id: StreamId, producer: Buffer): Buffer {
+  return Buffer.concat([keyOfId(id, Buffer.of(BY_ID)), producer]);
+}
