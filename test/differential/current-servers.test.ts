@@ -1,5 +1,5 @@
 // Compares what has changed since Redis 7.0 with Redis 8 and Valkey 9, byte for byte: the text of
-// doubles, the order of small sets, and the syntax of cursors.
+// doubles, digests, the order of small sets, and the syntax of cursors.
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
@@ -85,6 +85,22 @@ for (const tool of ['redis8', 'valkey9'] as const) {
       }
       for (const value of OTHER_CONVERSIONS) await assertSame('EVAL', `return ${value}`, 0);
     });
+
+    if (tool === 'valkey9') {
+      it('SCRIPT SHOW returns the text of a cached script', async () => {
+        await assertSame('SCRIPT', 'LOAD', 'return 1');
+        await assertLines('SCRIPT SHOW E0E1F9FABFC9D4800C877A703B823AC0578FF8DB', 'SCRIPT SHOW x');
+      });
+    } else {
+      it('DIGEST is the same at each length at which XXH3 changes its formula', async () => {
+        const lengths = [...range(260), 1_023, 1_024, 1_025, 1_088, 1_089, 2_048, 2_049, 70_000];
+        for (const length of lengths) {
+          const bytes = Buffer.from(range(length).map((at) => (at * at + 201 * length + at) % 251));
+          await assertSame('SET', 'digested', bytes.toString('latin1'));
+          await assertSame('DIGEST', 'digested');
+        }
+      });
+    }
 
     it('a small set has the same order', async () => {
       await assertLines('SADD s 3 1 2 -5 01', 'SMEMBERS s', 'SSCAN s 0', 'SORT s BY nosort');

@@ -15,6 +15,7 @@ import {
 } from './commands/connection-commands.ts';
 import { DEBUG_COMMANDS } from './commands/debug-command.ts';
 import { DIAGNOSTIC_COMMANDS } from './commands/diagnostic-commands.ts';
+import { DURABILITY_COMMANDS } from './commands/durability-commands.ts';
 import { FUNCTION_COMMANDS } from './commands/function-commands.ts';
 import { introspectionCommands } from './commands/introspection-commands.ts';
 import { KV_COMMANDS } from './commands/kv-commands.ts';
@@ -36,6 +37,7 @@ export const COMMAND_INDEX = new CommandIndex<ServerCommand>([
   ...TRANSACTION_COMMANDS,
   ...PUBSUB_COMMANDS,
   ...SERVER_COMMANDS,
+  ...DURABILITY_COMMANDS,
   ...CLUSTER_COMMANDS,
   ...SENTINEL_COMMANDS,
   ...ROUTING_COMMANDS,

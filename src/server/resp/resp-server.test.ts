@@ -244,9 +244,9 @@ describe('RespServer replies', () => {
     ],
     [
       'a command that has an alternative in Kvorum',
-      'SAVE\r\n',
-      "-ERR unknown command 'SAVE', with args beginning with: " +
-        '(writes are persisted automatically; for backups, see docs/operating/backup.md)\r\n',
+      'SHUTDOWN\r\n',
+      "-ERR unknown command 'SHUTDOWN', with args beginning with: " +
+        '(stop a node with SIGTERM; see docs/operating/install.md)\r\n',
     ],
     [
       'an unknown subcommand',

@@ -10,10 +10,14 @@ import { flagsOf, secondsSince, typeOf } from '../session/client-line.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import type { Session } from '../session/session.ts';
 
+/** The filters that also have a form with `NOT-`. */
+const NEGATABLE_SYNTAX =
+  '[ID client-id [client-id ...]] [TYPE NORMAL | MASTER | PRIMARY | REPLICA | SLAVE | PUBSUB] ' +
+  '[USER username] [ADDR ip:port] [LADDR ip:port] [NAME name] [FLAGS flags] [LIB-NAME libname] ' +
+  '[LIB-VER libver] [DB index] [CAPA capa] [IP ip]';
 export const FILTER_SYNTAX =
-  '[ID client-id [client-id ...]] [TYPE NORMAL | MASTER | REPLICA | PUBSUB] [USER username] ' +
-  '[ADDR ip:port] [LADDR ip:port] [SKIPME yes | no] [MAXAGE seconds] [IDLE seconds] ' +
-  '[NAME name] [FLAGS flags] [LIB-NAME libname] [LIB-VER libver] [DB index] [CAPA capa] [IP ip]';
+  `${NEGATABLE_SYNTAX} [SKIPME YES | NO] [MAXAGE seconds] [IDLE seconds] ` +
+  NEGATABLE_SYNTAX.replace(/\[(?=[A-Z])/g, '[NOT-');
 
 const CLIENT_TYPES = ['normal', 'master', 'primary', 'replica', 'slave', 'pubsub'];
 /** The flags that Valkey knows. Those that flagsOf() never returns match no connection. */

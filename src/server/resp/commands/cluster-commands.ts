@@ -10,7 +10,7 @@ import {
 } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { NOT_AN_INTEGER, readFailedReply } from '../../../commands/replies/error-replies.ts';
-import { error, map, type Reply } from '../../../commands/replies/reply.ts';
+import { error, errorWithBytes, map, type Reply } from '../../../commands/replies/reply.ts';
 import type { ClusterStatus, MemberStatus } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { type ServerRow, serverCommands } from '../session/client-call.ts';
@@ -23,6 +23,24 @@ const subcommandRow = (row: Omit<ServerRow, 'flags' | 'categories'>): ServerRow 
   flags: 'stale',
   categories: '@slow',
 });
+
+function replicasRow(name: string, since: string): ServerRow {
+  return {
+    name,
+    arity: 3,
+    flags: 'admin stale',
+    categories: '@admin @slow @dangerous',
+    tips: NONDETERMINISTIC,
+    syntax: 'node-id',
+    summary: 'Returns an empty list, because each node appears as a primary without replicas.',
+    since,
+    run({ args, store }) {
+      const wanted = (args[2] as Buffer).toString('latin1', 0, 128);
+      const isKnown = store.cluster.status().members.some(({ id }) => id === wanted);
+      return isKnown ? [] : errorWithBytes(`ERR Unknown node ${wanted}`);
+    },
+  };
+}
 
 const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
@@ -83,6 +101,16 @@ const SUBCOMMANDS: readonly ServerRow[] = [
       return store.cluster.status().self;
     },
   }),
+  subcommandRow({
+    name: 'myshardid',
+    arity: 2,
+    tips: NONDETERMINISTIC,
+    summary: 'Returns the id of this node, because each node appears as a shard of its own.',
+    since: '7.2.0',
+    run: ({ store }) => store.cluster.status().self,
+  }),
+  replicasRow('replicas', '5.0.0'),
+  replicasRow('slaves', '3.0.0'),
   subcommandRow({
     name: 'keyslot',
     arity: 3,

@@ -40,7 +40,10 @@ import {
 import { type ClientCall, serverCommands } from '../session/client-call.ts';
 
 const PER_KEY = 'O(N) for N keys in the keyspace';
-const SWAPDB_REFUSED = error('ERR SWAPDB is not allowed in cluster mode (nothing was swapped)');
+const SWAPDB_REFUSED = error(
+  'ERR SWAPDB is not allowed in cluster mode (the nodes cannot all switch at one instant; ' +
+    'nothing was swapped)',
+);
 const NO_VALUES_REFUSED = error('ERR NOVALUES option can only be used in HSCAN');
 const FLUSH_TIPS = 'request_policy:all_shards response_policy:all_succeeded';
 const FLUSH_CATEGORIES = '@keyspace @write @slow @dangerous';

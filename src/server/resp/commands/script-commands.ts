@@ -91,6 +91,19 @@ const SUBCOMMANDS: readonly ServerRow[] = [
       return added.sha;
     },
   }),
+  subcommandRow({
+    name: 'show',
+    arity: 3,
+    flags: 'stale',
+    syntax: 'sha1',
+    summary: 'Returns the text of a script that is cached on any node.',
+    since: '8.0.0',
+    async run({ args, server, store }) {
+      const sha = (args[2] as Buffer).toString('latin1').toLowerCase();
+      await learnScripts(server.scripts, store, [sha].filter(isSha));
+      return server.scripts.known.find(sha)?.text ?? error('NOSCRIPT No matching script.');
+    },
+  }),
 ];
 
 export const SCRIPT_COMMANDS = serverCommands('scripting', [

@@ -117,6 +117,39 @@ describe('WAIT', () => {
   it('without a write counts the other nodes that are alive', async () => {
     assert.equal(await newClient().run('WAIT 1 0'), 2);
   });
+
+  it('WAITAOF counts the first node apart, and only nodes that have synced', async () => {
+    const { client, settle } = await afterWrite();
+    assert.deepEqual(await client.run('WAITAOF 1 2 5'), [1, 0]);
+    const waiting = client.run('WAITAOF 1 2 0');
+    settle();
+    assert.deepEqual(await waiting, [1, 2]);
+    for (const line of ['WAITAOF 2 0 0', 'WAITAOF x 0 0', 'WAITAOF 0 -1 0', 'WAITAOF 0 0 -1']) {
+      assert.match(textOf(await client.run(line)), /^ERR (value|timeout) is /, line);
+    }
+    const receipt = client.session.lastReceipt as WriteReceipt;
+    client.session.lastReceipt = { ...receipt, durability: 'interval' };
+    assert.match(textOf(await client.run('WAITAOF 1 0 0')), /^ERR .* before it syncs/);
+  });
+});
+
+it('no command reports a file as saved, and LASTSAVE holds only if writes are synced', async () => {
+  const store = new TestStore();
+  const client = new TestConnection(store);
+  for (const line of ['SAVE', 'BGSAVE', 'BGSAVE SCHEDULE', 'BGREWRITEAOF']) {
+    assert.match(textOf(await client.run(line)), /^ERR .*`kvorum backup`/, line);
+  }
+  assert.equal(await client.run('LASTSAVE'), Math.floor(store.wallMs() / 1000));
+  store.keyspaces[1] = { ...store.keyspaces[1]!, durability: 'interval' };
+  assert.match(textOf(await client.run('LASTSAVE')), /^ERR .*`kvorum backup`/);
+});
+
+it('each node appears as a shard without replicas', async () => {
+  const client = newClient();
+  const id = await client.run('CLUSTER MYID');
+  assert.equal(await client.run('CLUSTER MYSHARDID'), id);
+  assert.deepEqual(await client.run(`CLUSTER REPLICAS ${id}`), []);
+  assert.equal(textOf(await client.run('CLUSTER SLAVES nobody')), 'ERR Unknown node nobody');
 });
 
 describe('HELLO, RESET, CLIENT', () => {

@@ -1,104 +1,67 @@
-// INFO and TIME describe this server; WAIT reports how many nodes have the last write.
+// INFO, TIME and LOLWUT, which describe this server.
 
 import { arch, platform, totalmem } from 'node:os';
-import { integer64 } from '../../../base/integer64.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { KVORUM_VERSION, REDIS_VERSION } from '../../../base/versions.ts';
-import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
-import { error } from '../../../commands/replies/reply.ts';
 import type { ClusterStatus, KeyStatistics } from '../../../node/store.ts';
 import { type ClientCall, serverCommands } from '../session/client-call.ts';
 import type { CallCounts } from '../session/counters.ts';
 import { totalCalls } from '../session/rate-meter.ts';
 import { CONFIG_SUBCOMMANDS } from './config-commands.ts';
 
-export const SERVER_COMMANDS = [
-  ...serverCommands('server', [
-    {
-      name: 'config',
-      arity: -2,
-      flags: '',
-      categories: '@slow',
-      summary: 'Reads and changes the configuration.',
-      since: '2.0.0',
-      complexity: 'See each subcommand',
-      subcommands: CONFIG_SUBCOMMANDS,
+export const SERVER_COMMANDS = serverCommands('server', [
+  {
+    name: 'config',
+    arity: -2,
+    flags: '',
+    categories: '@slow',
+    summary: 'Reads and changes the configuration.',
+    since: '2.0.0',
+    complexity: 'See each subcommand',
+    subcommands: CONFIG_SUBCOMMANDS,
+  },
+  {
+    name: 'info',
+    arity: -1,
+    flags: 'loading stale',
+    categories: '@slow @dangerous',
+    tips: 'nondeterministic_output request_policy:all_shards response_policy:special',
+    syntax: '[section [section ...]]',
+    summary: 'Describes this node, section by section.',
+    since: '1.0.0',
+    run(call) {
+      const names = call.args.slice(1).map((word) => word.toString('latin1').toLowerCase());
+      const buildReply = () => ({ kind: 'verbatim', text: infoText(call, names) }) as const;
+      return thenOrNow(call.store.limits.refresh(), buildReply);
     },
-    {
-      name: 'info',
-      arity: -1,
-      flags: 'loading stale',
-      categories: '@slow @dangerous',
-      tips: 'nondeterministic_output request_policy:all_shards response_policy:special',
-      syntax: '[section [section ...]]',
-      summary: 'Describes this node, section by section.',
-      since: '1.0.0',
-      run(call) {
-        const names = call.args.slice(1).map((word) => word.toString('latin1').toLowerCase());
-        const buildReply = () => ({ kind: 'verbatim', text: infoText(call, names) }) as const;
-        return thenOrNow(call.store.limits.refresh(), buildReply);
-      },
+  },
+  {
+    name: 'time',
+    arity: 1,
+    flags: 'loading stale fast',
+    categories: '@fast',
+    tips: 'nondeterministic_output',
+    summary: 'Returns the time of this node: Unix seconds and microseconds.',
+    since: '2.6.0',
+    run({ server }) {
+      const nowUs = server.clock.wallUs();
+      return [String(Math.floor(nowUs / 1e6)), String(nowUs % 1e6)];
     },
-    {
-      name: 'time',
-      arity: 1,
-      flags: 'loading stale fast',
-      categories: '@fast',
-      tips: 'nondeterministic_output',
-      summary: 'Returns the time of this node: Unix seconds and microseconds.',
-      since: '2.6.0',
-      run({ server }) {
-        const nowUs = server.clock.wallUs();
-        return [String(Math.floor(nowUs / 1e6)), String(nowUs % 1e6)];
-      },
-    },
-  ]),
-  ...serverCommands('generic', [
-    {
-      name: 'wait',
-      arity: 3,
-      flags: 'noscript',
-      categories: '@slow @connection',
-      tips: 'request_policy:all_shards response_policy:agg_min',
-      syntax: 'numreplicas timeout',
-      summary: 'Waits until this many additional nodes have the last write of this connection.',
-      since: '3.0.0',
-      /**
-       * Returns how many nodes, besides the coordinator, have this connection's last write on disk.
-       * It waits until `numreplicas` nodes do, every primary has responded, or the timeout expires.
-       * A timeout of 0 means no timeout, but the write itself has a deadline.
-       */
-      async run({ args, session, store, server }) {
-        const replicas = integer64(args[1]);
-        if (replicas === undefined) return NOT_AN_INTEGER;
-        const timeoutMs = integer64(args[2]);
-        if (timeoutMs === undefined) return error('ERR timeout is not an integer or out of range');
-        if (timeoutMs < 0n) return error('ERR timeout is negative');
-        const receipt = session.lastReceipt;
-        // If the connection has not written anything, WAIT counts every live node.
-        if (receipt === undefined)
-          return store.cluster.status().members.filter((each) => each.isAlive).length - 1;
-        if (receipt.nodes.length - 1 >= replicas) return receipt.nodes.length - 1;
-        await new Promise<void>((resolve) => {
-          const timer =
-            timeoutMs === 0n
-              ? undefined
-              : server.clock.after(capTimerMs(timeoutMs), () => resolve());
-          receipt.settled.then(() => {
-            timer?.cancel();
-            resolve();
-          });
-        });
-        return receipt.nodes.length - 1;
-      },
-    },
-  ]),
-];
-
-/** Caps a delay, because Node.js timers accept at most 2^31 − 1 milliseconds. */
-function capTimerMs(ms: bigint): number {
-  return Math.min(Number(ms), 2 ** 31 - 1);
-}
+  },
+  {
+    name: 'lolwut',
+    arity: -1,
+    flags: 'readonly fast',
+    categories: '@read @fast',
+    syntax: '[VERSION version]',
+    summary: 'Returns the version of Kvorum, and the version of Redis that it implements.',
+    since: '5.0.0',
+    run: () => ({
+      kind: 'verbatim',
+      text: `Kvorum ${KVORUM_VERSION}, Redis ver. ${REDIS_VERSION}\n`,
+    }),
+  },
+]);
 
 /**
  * Returns the text of INFO: the sections and field names of Redis, plus our own section `# Kvorum`.

@@ -82,7 +82,7 @@ function recordEnd(call: ClientCall, fromMs: number, reply: Reply | undefined): 
   if (reply === undefined || isError(reply)) counts.failed += 1;
   diagnostics.slowLog.offer(args, tookMs, session);
   // WAIT is slow by request.
-  if (command.name !== 'wait') diagnostics.latency.offer(command.flags, tookMs);
+  if (!command.name.startsWith('wait')) diagnostics.latency.offer(command.flags, tookMs);
 }
 
 function showToMonitors({ args, command, server, session }: ClientCall): void {

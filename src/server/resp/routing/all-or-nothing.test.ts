@@ -27,11 +27,12 @@ async function transact(client: TestConnection, ...lines: readonly string[]): Pr
 
 /** The commands that a transaction rejects. Every other command must run. */
 const REJECTED = [
-  ...['acl|deluser', 'acl|load', 'acl|setuser', 'auth', 'client|caching', 'client|tracking'],
+  ...['acl|deluser', 'acl|load', 'acl|setuser', 'auth', 'bgrewriteaof', 'bgsave'],
+  ...['client|caching', 'client|tracking'],
   ...['function|delete', 'function|flush', 'function|load', 'function|restore'],
   ...['kv.cluster', 'kv.del', 'kv.explain', 'kv.get', 'kv.http', 'kv.keyspaces', 'kv.put'],
-  ...['kv.scan', 'psubscribe', 'punsubscribe', 'ssubscribe', 'subscribe', 'sunsubscribe'],
-  ...['swapdb', 'unsubscribe'],
+  ...['kv.scan', 'psubscribe', 'punsubscribe', 'save', 'ssubscribe', 'subscribe'],
+  ...['sunsubscribe', 'swapdb', 'unsubscribe'],
 ];
 /** These commands are never queued, or they would hold up or slow down the test. */
 const NOT_CALLED = /^(multi|exec|discard|watch|reset|quit|client\|pause|pfselftest|.*\|help)$/;

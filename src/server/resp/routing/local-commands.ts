@@ -33,14 +33,15 @@ type Place = (call: ClientCall, transaction: OpenTransaction) => Placement;
 /** These commands neither depend on later commands with keys nor affect them. */
 const INDEPENDENT = new Set([
   ...['ping', 'echo', 'time', 'select', 'unwatch', 'readonly', 'readwrite', 'asking'],
-  ...['wait', 'info', 'role', 'monitor', 'pfselftest', 'module|list'],
+  ...['wait', 'waitaof', 'lastsave', 'lolwut'],
+  ...['info', 'role', 'monitor', 'pfselftest', 'module|list'],
   ...subcommands('command', 'count info docs list getkeys getkeysandflags'),
   'command',
   ...subcommands('client', 'id info list setname getname setinfo no-evict maint_notifications'),
   ...subcommands('client', 'capa reply getredir trackinginfo kill pause unpause unblock'),
   ...subcommands('pubsub', 'channels numsub numpat shardchannels shardnumsub'),
   ...subcommands('config', 'get resetstat rewrite'),
-  ...subcommands('cluster', 'slots shards nodes info myid keyslot links'),
+  ...subcommands('cluster', 'slots shards nodes info myid myshardid replicas slaves keyslot links'),
   ...subcommands('slowlog', 'get len reset'),
   ...subcommands('latency', 'latest history reset graph doctor histogram'),
   ...subcommands('memory', 'stats doctor malloc-stats purge'),
@@ -82,10 +83,8 @@ const RULES: ReadonlyMap<string, Place> = new Map<string, Place>([
   ['publish', placeMessage],
   ['spublish', placeMessage],
   ['config|set', placeSettings],
-  [
-    'script|exists',
-    (_, { usedCommands }) => ({ isEarly: !usedCommands.values().some(addsScript) }),
-  ],
+  ['script|exists', placeScriptLookUp],
+  ['script|show', placeScriptLookUp],
   ['script|flush', placeScriptFlush],
 ]);
 
@@ -132,6 +131,10 @@ function precedingNothing(cause: string): Placement {
 
 function isLogin(args: readonly Buffer[]): boolean {
   return args.slice(2, -2).some((word) => wordOf(word) === 'auth');
+}
+
+function placeScriptLookUp(_: ClientCall, { usedCommands }: OpenTransaction): Placement {
+  return { isEarly: !usedCommands.values().some(addsScript) };
 }
 
 function addsScript(command: CommandSpec): boolean {

@@ -38,7 +38,7 @@ test('every command that reads or writes keys is denied in another keyspace', as
   ok(commands.length > 200);
   deepEqual(
     allowed.map(({ name }) => name),
-    ['kv.keyspaces'],
+    ['lolwut', 'kv.keyspaces'],
   );
 });
 

@@ -67,7 +67,7 @@ export class SlowLog {
     const name = wordAt(args, 0);
     // WAIT is slow by request. Redis logs the commands of a transaction instead of EXEC; here the
     // commit belongs to none of those commands, so EXEC is logged too if it is really slow.
-    if (name === 'wait' || (name === 'exec' && this.slowerThanUs === 0)) return;
+    if (name.startsWith('wait') || (name === 'exec' && this.slowerThanUs === 0)) return;
     this.#commands.push({
       id: this.#nextId++,
       atSeconds: Math.floor(this.#clock.wallMs() / 1_000),

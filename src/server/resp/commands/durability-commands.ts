@@ -1,0 +1,119 @@
+// The commands with which clients of Redis make sure that their writes are safe. WAIT and WAITAOF
+// count the nodes that have the last write. Kvorum writes no snapshot and no append-only file, so
+// the commands that ask for these files fail: a tool would otherwise copy a file that is not there.
+
+import { integer64 } from '../../../base/integer64.ts';
+import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
+import { error, type Reply } from '../../../commands/replies/reply.ts';
+import { type ClientCall, type ServerRow, serverCommands } from '../session/client-call.ts';
+
+const BACKUP = 'for a copy of the data, run `kvorum backup`';
+const NOT_SYNCED = 'a keyspace with durability = "interval" acknowledges writes before it syncs';
+const WAITS = { flags: 'noscript', tips: 'request_policy:all_shards response_policy:agg_min' };
+
+function fileRow(row: Pick<ServerRow, 'name' | 'arity' | 'syntax'>, file: string): ServerRow {
+  const refusal = error(
+    `ERR Kvorum makes no ${file}, because it stores each write on disk as it happens: ${BACKUP}`,
+  );
+  return {
+    ...row,
+    flags: `admin noscript no_async_loading${row.name === 'save' ? ' no_multi' : ''}`,
+    categories: '@admin @slow @dangerous',
+    summary: `Always fails, because Kvorum makes no ${file}.`,
+    since: '1.0.0',
+    run: () => refusal,
+  };
+}
+
+export const DURABILITY_COMMANDS = [
+  ...serverCommands('server', [
+    fileRow({ name: 'save', arity: 1 }, 'RDB file'),
+    fileRow({ name: 'bgsave', arity: -1, syntax: '[SCHEDULE | CANCEL]' }, 'RDB file'),
+    fileRow({ name: 'bgrewriteaof', arity: 1 }, 'append-only file'),
+    {
+      name: 'lastsave',
+      arity: 1,
+      flags: 'loading stale fast',
+      categories: '@admin @fast @dangerous',
+      tips: 'nondeterministic_output',
+      summary: 'Returns the current Unix time, because every acknowledged write is on disk.',
+      since: '1.0.0',
+      run({ server, store }) {
+        const isSynced = store.keyspaces.every(({ durability }) => durability === 'fsync');
+        if (isSynced) return Math.floor(server.clock.wallMs() / 1000);
+        return error(`ERR there is no time of a last save, because ${NOT_SYNCED}: ${BACKUP}`);
+      },
+    },
+  ]),
+  ...serverCommands('generic', [
+    {
+      ...WAITS,
+      name: 'wait',
+      arity: 3,
+      categories: '@slow @connection',
+      syntax: 'numreplicas timeout',
+      summary: 'Waits until this many additional nodes have the last write of this connection.',
+      since: '3.0.0',
+      run(call) {
+        const replicas = integer64(call.args[1]);
+        return replicas === undefined ? NOT_AN_INTEGER : awaitReplicas(call, replicas);
+      },
+    },
+    {
+      ...WAITS,
+      name: 'waitaof',
+      arity: 4,
+      categories: '@slow @blocking @connection',
+      syntax: 'numlocal numreplicas timeout',
+      summary: 'Waits until one node and this many additional nodes have synced the last write.',
+      since: '7.2.0',
+      run: awaitSyncs,
+    },
+  ]),
+];
+
+/** The first node that has the write takes the place of the local disk of Redis. */
+async function awaitSyncs(call: ClientCall): Promise<Reply> {
+  const [local, replicas = -1n] = [integer64(call.args[1]), integer64(call.args[2])];
+  if (local === undefined) return NOT_AN_INTEGER;
+  if (local !== 0n && local !== 1n) {
+    return error('ERR value is out of range, value must between 0 and 1');
+  }
+  if (replicas < 0n) return error('ERR value is out of range, must be positive');
+  if (call.session.lastReceipt?.durability === 'interval') {
+    return error(`ERR WAITAOF cannot tell when the last write is on disk, because ${NOT_SYNCED}`);
+  }
+  const count = await awaitReplicas(call, replicas);
+  return typeof count === 'number' ? [1, count] : count;
+}
+
+/**
+ * Returns how many nodes, besides the first, have this connection's last write. It waits until
+ * `replicas` nodes do, every primary has responded, or the timeout in the last argument expires. A
+ * timeout of 0 means no timeout, but the write itself has a deadline.
+ */
+async function awaitReplicas(call: ClientCall, replicas: bigint): Promise<Reply> {
+  const { args, session, store, server } = call;
+  const timeoutMs = integer64(args.at(-1));
+  if (timeoutMs === undefined) return error('ERR timeout is not an integer or out of range');
+  if (timeoutMs < 0n) return error('ERR timeout is negative');
+  const receipt = session.lastReceipt;
+  // If the connection has not written anything, every live node counts.
+  if (receipt === undefined)
+    return store.cluster.status().members.filter((each) => each.isAlive).length - 1;
+  if (receipt.nodes.length - 1 >= replicas) return receipt.nodes.length - 1;
+  await new Promise<void>((resolve) => {
+    const timer =
+      timeoutMs === 0n ? undefined : server.clock.after(capTimerMs(timeoutMs), () => resolve());
+    receipt.settled.then(() => {
+      timer?.cancel();
+      resolve();
+    });
+  });
+  return receipt.nodes.length - 1;
+}
+
+/** Caps a delay, because Node.js timers accept at most 2^31 − 1 milliseconds. */
+function capTimerMs(ms: bigint): number {
+  return Math.min(Number(ms), 2 ** 31 - 1);
+}
