@@ -401,7 +401,7 @@ function nodeId(name: string): NodeId {
   return createHash('sha1').update(name).digest('hex') as NodeId;
 }
 
-function member(name: string, dataCenter = 'dc1'): ClusterMember {
+export function member(name: string, dataCenter = 'dc1'): ClusterMember {
   return {
     id: nodeId(name),
     name,

@@ -198,9 +198,15 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a newer command runs although a member is not upgraded',
-    file: 'src/node/node.ts',
-    text: "this.#peers.allSupport('redis-8-commands') === true",
+    file: 'src/node/control/member-changes.ts',
+    text: "this.#peers.allSupport('redis-8-commands')",
     becomes: 'true',
+  },
+  {
+    name: 'a join makes the cluster count as not upgraded',
+    file: 'src/node/control/member-changes.ts',
+    text: ' ?? this.#map.topology.isUpgraded',
+    becomes: '',
   },
   {
     name: 'a script calls a newer command although a member is not upgraded',

@@ -3,7 +3,9 @@
 
 import { deepEqual, doesNotMatch, equal, match, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Node } from '../../src/node/node.ts';
 import { RemotePeers } from '../../src/node/transport/remote-peers.ts';
+import { member } from '../cluster/cluster.ts';
 import type { Value } from './redis-client.ts';
 import { QueueScenario } from './test-queue-scenario.ts';
 
@@ -100,4 +102,13 @@ test('a node that restarts while a member is down still serves the newer command
   s.cluster.crash('n3');
   await s.restart('n2');
   deepEqual(await s.run('n2', 'INCREX restarts'), [2, 1]);
+});
+
+test('a new member that has sent no frame does not stop the newer commands', async () => {
+  const grown = await QueueScenario.start();
+  const { members, topology } = grown.cluster.node('n1') as Node;
+  const joining = members.join({ ...member('n4'), keyspaces: topology.copies });
+  equal((await grown.world.settle(joining)).kind, 'decided');
+  await grown.world.runFor(3_000);
+  deepEqual(await grown.run('n2', 'INCREX joins'), [1, 1]);
 });

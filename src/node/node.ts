@@ -456,7 +456,7 @@ export class Node implements Store {
   }
 
   get isUpgraded(): boolean {
-    return this.#peers.allSupport('redis-8-commands') === true;
+    return this.members.isUpgraded;
   }
 
   get gate(): Gate {

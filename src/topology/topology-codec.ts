@@ -35,12 +35,12 @@ const FORMAT = 1;
 
 export function encodeTopology(topology: AgreedTopology): Buffer {
   const { clusterId, copies, epoch, members, placement, voters, wanted } = topology;
-  const { definitions, libraries, partitions, users } = topology;
+  const { definitions, isUpgraded, libraries, partitions, users } = topology;
   const { owners, homes, moving, quorums } = placement;
   const text = JSON.stringify({
     ...{ format: FORMAT, clusterId, epoch, wanted, voters, members, copies },
     ...{ users, libraries, partitions, homes, nextHomes: moving?.homes },
-    ...{ definitions, quorums, nextQuorums: moving?.quorums },
+    ...{ definitions, isUpgraded, quorums, nextQuorums: moving?.quorums },
     owners: encodeRuns(owners),
     next: moving && encodeRuns(moving.owners),
     stages: moving && encodeRuns(moving.stages),
@@ -76,6 +76,7 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
     users,
     libraries,
     ...(partitions && { partitions }),
+    ...(json.isUpgraded === true && { isUpgraded: true as const }),
     ...parseRecords(json.definitions),
   };
   return { clusterId, epoch, members, placement, voters, wanted, copies, ...definitions };

@@ -157,6 +157,11 @@ export interface AgreedTopology {
   readonly users?: readonly UserRecord[] | undefined;
   /** The source code of the function libraries (FUNCTION LOAD), one character per byte. */
   readonly libraries?: readonly string[] | undefined;
+  /**
+   * Set if all members were upgraded when the members changed. It speaks for the members from which
+   * a node has had no frame yet, so that a join does not interrupt the commands that need that.
+   */
+  readonly isUpgraded?: true | undefined;
   /** The choices that the homes follow. A keyspace without a choice is partitioned. */
   readonly partitions?: readonly PartitionChoice[] | undefined;
   /**
@@ -210,6 +215,7 @@ export class PlacedTopology implements AgreedTopology {
   readonly copies: readonly KeyspaceCopies[];
   readonly users: readonly UserRecord[];
   readonly libraries: readonly string[];
+  readonly isUpgraded: true | undefined;
   readonly partitions: readonly PartitionChoice[] | undefined;
   /** The members that own slots, before or after the current migration. */
   readonly slotHolders: readonly MemberIndex[];
@@ -252,6 +258,7 @@ export class PlacedTopology implements AgreedTopology {
     this.wanted = topology.wanted;
     this.users = topology.users ?? [];
     this.libraries = topology.libraries ?? [];
+    this.isUpgraded = topology.isUpgraded;
     this.partitions = topology.partitions;
     this.copies = topology.copies ?? copiesOf(keyspaces);
     this.members =

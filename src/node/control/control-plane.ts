@@ -51,7 +51,7 @@ export class ControlPlane {
 
   constructor(options: NodeOptions, dependencies: ControlPlaneDependencies) {
     const { context, map, identity, voter, follower, reservations, requestWithin } = dependencies;
-    const { clock, engine, log, random, requestMs, traffic } = context;
+    const { clock, engine, log, peers, random, requestMs, traffic } = context;
     this.#map = map;
     this.proposer = new Proposer({
       ...{ clock, random, number: map.selfNumber, answerMs: requestMs },
@@ -80,7 +80,7 @@ export class ControlPlane {
       addresses && new AddressUpdater({ map, clock, log, controller, addresses, host });
     this.#moves = new MoveProgress(map, clock, engine);
     const progress = this.#moves;
-    this.members = new MemberChanges({ map, identity, reservations, controller, progress });
+    this.members = new MemberChanges({ map, identity, reservations, controller, progress, peers });
     if (scaling !== undefined) {
       const exchange = new ScaleExchange({ clock, servers: dependencies.servers, traffic });
       this.#scaler = new Scaler({ map, clock, log, controller, exchange, options: scaling });

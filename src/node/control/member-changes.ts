@@ -13,6 +13,7 @@ import { isFirstProcess, machineOf } from '../../base/process-names.ts';
 import { UNKNOWN_DISK_ID } from '../../consensus/acceptor.ts';
 import { quorumOf } from '../../consensus/proposer.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { Peers } from '../../protocol/cluster-view.ts';
 import { findKeyspace } from '../../protocol/keyspace.ts';
 import { checkReplicationFactors, type KeyspaceCopies } from '../../topology/keyspace-copies.ts';
 import { refuseAgainstConfiguration, withChoice } from '../../topology/partitions.ts';
@@ -111,6 +112,7 @@ interface MemberChangesDependencies {
   readonly reservations: StopReservations;
   readonly controller: Controller;
   readonly progress: MoveProgress;
+  readonly peers: Pick<Peers, 'allSupport'>;
 }
 
 export class MemberChanges {
@@ -119,13 +121,21 @@ export class MemberChanges {
   readonly #controller: Controller;
   readonly #progress: MoveProgress;
   readonly #reservations: StopReservations;
+  readonly #peers: MemberChangesDependencies['peers'];
 
-  constructor({ map, identity, reservations, controller, progress }: MemberChangesDependencies) {
+  constructor(dependencies: MemberChangesDependencies) {
+    const { map, identity, reservations, controller, progress, peers } = dependencies;
     this.#map = map;
     this.#identity = identity;
     this.#controller = controller;
     this.#progress = progress;
     this.#reservations = reservations;
+    this.#peers = peers;
+  }
+
+  /** Whether all members have the commands and stored formats of this release. */
+  get isUpgraded(): boolean {
+    return this.#peers.allSupport('redis-8-commands') ?? this.#map.topology.isUpgraded ?? false;
   }
 
   report(): TopologyReport {
@@ -423,7 +433,9 @@ export class MemberChanges {
       voters = decidersOf(latest, next);
       checkPlacementPossible(next, configured);
       if (!isConfirmed) refuseCopyLoss(this.#map.topology, next);
-      return next;
+      return next.members !== latest.members && this.isUpgraded
+        ? { ...next, isUpgraded: true }
+        : next;
     });
     if (outcome.kind === 'decided') {
       return { kind: 'decided', topology: encodeTopology(outcome.topology) };
