@@ -1,7 +1,12 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ByteWriter } from '../../base/bytes.ts';
+import { nodeClock } from '../../host/node-clock.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { Group } from './group.ts';
+import { ClientQueue, Proposal, type ProposalOptions } from './proposal.ts';
 import { RememberedReplies } from './remembered-replies.ts';
+import { ReplyFinder } from './reply-lookup.ts';
 
 const SENDER = 7;
 
@@ -60,4 +65,19 @@ test('small replies do not keep the buffers in memory that were allocated betwee
     numbers.map((number) => `reply ${number}`),
   );
   equal(new Set(found.map(({ buffer }) => buffer)).size, 1);
+});
+
+test('a reply look-up does not end a proposal again that has timed out', async () => {
+  const results: string[] = [];
+  const [late, open] = [0, Number.POSITIVE_INFINITY].map((deadlineMs) => {
+    const onResult: ProposalOptions['onResult'] = ({ kind }) => void results.push(kind);
+    const options = { command: { kind: 'write' }, deadlineMs, onResult } as ProposalOptions;
+    return new Proposal(options, new ClientQueue());
+  }) as [Proposal, Proposal];
+  late.finish({ kind: 'unknown' });
+  const context = { clock: nodeClock() } as ReplicationContext;
+  const finder = new ReplyFinder(context, () => Promise.resolve({ kind: 'late' }));
+  const lost = [late, open].map((proposal) => ({ proposal, attempt: undefined }));
+  for (const proposal of await finder.lookUp({} as Group, lost)) proposal.abandon();
+  deepEqual(results, ['unknown', 'unknown']);
 });

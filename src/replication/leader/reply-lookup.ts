@@ -64,7 +64,7 @@ export class ReplyFinder {
     for (const proposal of proposals) {
       proposal.hasWritten = proposal.mayHaveWritten;
       // In this state, the router ends a proposal at its deadline.
-      if (!isPatient(proposal)) proposal.state = 'logged';
+      if (!proposal.isDone && !isPatient(proposal)) proposal.state = 'logged';
     }
     const shared = this.#shared.get(group) ?? this.#share(group);
     for (const { attempt } of open) if (attempt !== undefined) shared.attempts.add(attempt);
