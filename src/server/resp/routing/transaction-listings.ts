@@ -14,6 +14,7 @@ import type { Transaction } from '../../../commands/call.ts';
 import { readFailedReply, replyOf } from '../../../commands/replies/error-replies.ts';
 import { OK, type Reply } from '../../../commands/replies/reply.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
+import { inBatches } from '../../../commands/transactions/executor.ts';
 import { declaredKeys } from '../../../commands/transactions/run-commands.ts';
 import {
   type GetOutcome,
@@ -28,7 +29,7 @@ import type { ClientCall } from '../session/client-call.ts';
 type TransactionCall = ClientCall & { readonly transaction: Transaction };
 
 /** The deletes form one log entry, and this many take several seconds. */
-const FLUSHED_KEYS_MAX = 100_000;
+const FLUSHED_KEYS_MAX = 50_000;
 /** A flush gives up if this many listings in a row have found new keys. */
 const LISTINGS_MAX = 5;
 const PAGE_KEYS = 1_000;
@@ -104,7 +105,7 @@ export async function flushInTransaction(
   }
   const deleted = new Set<string>();
   const deleteAll = async (keys: ReadonlyMap<string, Buffer>) => {
-    await execution.load(keys.values());
+    await slices.forEach(inBatches([keys.values()], PAGE_KEYS), (some) => execution.load(some));
     await slices.forEach(keys, ([name, key]) => {
       execution.write({ keyspace, key, change: { kind: 'delete' } });
       deleted.add(name);
