@@ -281,6 +281,8 @@ export interface PreparedReplies {
 
 /** The local copy that a fast-path read found. */
 export interface FoundCopy {
+  /** Whether the bytes of `value` never change, so that a reply may keep them without a copy. */
+  readonly isValueStable?: boolean;
   readonly value: ByteSpan;
   /** Expiry time in milliseconds since 1970; 0 means no expiry. */
   readonly expiresAt: number;

@@ -161,7 +161,8 @@ export class BatchedRequests implements PreparedReplies {
 /** Copies the result of a fast-path read that has found a value. */
 export function foundOutcome(copy: FoundCopy, receipt: Receipt): GetOutcome {
   const { value, expiresAt, dot, time } = copy;
-  const found = { value: Buffer.from(value.view()), expiresAt, dot, time };
+  const bytes = copy.isValueStable ? value.view() : Buffer.from(value.view());
+  const found = { value: bytes, expiresAt, dot, time };
   return { kind: 'found', values: [found], context: vectorOf(copy.context), receipt };
 }
 

@@ -38,6 +38,7 @@ export class FastPathCopies implements FoundCopy {
   readonly copy = new PlainObject();
   /** The value of the copy found by peek(), set by loadValue(). */
   readonly value = new ByteSpan();
+  isValueStable = false;
   /** The context of the copy, set by loadValue() and by put(). */
   readonly context = new ByteSpan();
   /**
@@ -105,7 +106,8 @@ export class FastPathCopies implements FoundCopy {
    */
   addValue(stored: Stored | undefined): boolean {
     if (stored?.sequence !== this.sequence) return false;
-    return this.copy.read(stored.value, 0, stored.value.length) && this.loadValue();
+    this.isValueStable = this.copy.read(stored.value, 0, stored.value.length) && this.loadValue();
+    return this.isValueStable;
   }
 
   get expiresAt(): number {
@@ -127,6 +129,7 @@ export class FastPathCopies implements FoundCopy {
   loadValue(): boolean {
     const { copy } = this;
     const { bytes, expiresAt, isTombstone, valueFrom, valueLength } = copy;
+    this.isValueStable = false;
     copy.pointAtContext(this.context);
     if (isTombstone) return false;
     this.value.pointAt(bytes, valueFrom, valueLength);

@@ -342,7 +342,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
       return this.#expect(state);
     }
     const number = this.#expect(state);
-    this.#setOther(number, Buffer.from(value.view()));
+    this.#setOther(number, found.isValueStable ? value.view() : Buffer.from(value.view()));
     return number;
   }
 
