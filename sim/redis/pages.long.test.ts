@@ -1,6 +1,6 @@
 // Tests large collections through failures, flushes, moves and backups.
 
-import { deepEqual, equal, ok } from 'node:assert/strict';
+import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { type CopyPosition, type RestoreExtent, withCollections } from '../../src/node/store.ts';
@@ -152,6 +152,26 @@ test('a backup has a collection as it was at one moment, and restores it anywher
   await scenario.expect('n2', 'medium', MEMBERS);
   await scenario.expect('n2', 'extra', []);
   await scenario.expectNoLeftovers(60_000);
+});
+
+test('a backup keeps the expiries of fields', async () => {
+  const scenario = await PageScenario.begin(2);
+  const pairs = MEMBERS.flatMap((field) => [field, 'v']);
+  await scenario.send('n1', 'HSETEX', 'large', 'EX', 20, 'FIELDS', MEMBERS.length, ...pairs);
+  await scenario.send('n1', 'HSETEX', 'large', 'EX', 999, 'FIELDS', 1, 'late', 'v');
+  const read = ['HPEXPIRETIME', 'large', 'FIELDS', 2, 'late', MEMBERS[0] as string];
+  const other = await PageScenario.begin(1);
+  const parts = await backUp(scenario, async () => undefined);
+  const node = other.cluster.node('n1') as Node;
+  Object.defineProperty(node, 'isUpgraded', { value: false, configurable: true });
+  await rejects(restore(other, parts, 'missing'), { code: 'NOT_UPGRADED' });
+  Reflect.deleteProperty(node, 'isUpgraded');
+  equal(await restore(other, parts, 'missing'), 1);
+  deepEqual(await other.send('n1', ...read), await scenario.send('n1', ...read));
+  await other.world.runFor(25_000);
+  const { all, freed } = await other.pagesOn('n1');
+  equal(all - freed, 1, 'only the anchor is left');
+  deepEqual(await other.send('n1', 'HKEYS', 'large'), ['late']);
 });
 
 /** Fetches the slots in the same way as `kvorum backup`. */

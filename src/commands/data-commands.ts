@@ -2,6 +2,7 @@
 
 import type { Command } from './command.ts';
 import { EXPIRY_COMMANDS } from './expiry.ts';
+import { FIELD_EXPIRY_COMMANDS } from './field-expiry.ts';
 import { HASH_COMMANDS } from './hashes.ts';
 import { KEY_COMMANDS } from './keys/keys.ts';
 import { OBJECT_COMMANDS } from './keys/object.ts';
@@ -41,6 +42,7 @@ export const DATA_COMMANDS: readonly Command[] = [
   ...RANGE_COMMANDS,
   ...BIT_COMMANDS,
   ...HASH_COMMANDS,
+  ...FIELD_EXPIRY_COMMANDS,
   ...SET_COMMANDS,
   ...SORTED_SET_COMMANDS,
   ...LIST_COMMANDS,

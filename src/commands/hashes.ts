@@ -1,4 +1,4 @@
-// The commands of hashes. datatypes/hashes.ts has the semantics.
+// The commands of hashes. datatypes/hashes.ts has the semantics, and field-expiry.ts further rows.
 
 import { integer64, isInteger64 } from '../base/integer64.ts';
 import { Hash } from '../datatypes/hashes.ts';
@@ -110,12 +110,12 @@ function addInteger(call: Call, keys: CollectionKeys): Reply {
   const [, key, field, increment] = call.args as Args;
   const added = parseBigInteger(increment);
   const hash = openForWriting(call, keys);
-  const value = hash.get(field);
-  const old = value === undefined ? 0n : integer64(value);
+  const found = hash.find(field);
+  const old = found === undefined ? 0n : integer64(found.value);
   if (old === undefined) fail('hash value is not an integer');
   const sum = old + added;
   if (!isInteger64(sum)) fail('increment or decrement would overflow');
-  hash.set(field, Buffer.from(String(sum), 'latin1'));
+  hash.set(field, Buffer.from(String(sum), 'latin1'), found?.expiresAt);
   keys.publish('hincrby', key);
   return sum;
 }
@@ -126,12 +126,13 @@ function addFloat(call: Call, keys: CollectionKeys): Reply {
   if (added === undefined) fail('value is not a valid float');
   if (added === 'infinite') fail('value is NaN or Infinity');
   const hash = openForWriting(call, keys);
-  const old = parseLongDouble(hash.get(field)?.toString('latin1') ?? '0');
+  const found = hash.find(field);
+  const old = parseLongDouble(found?.value.toString('latin1') ?? '0');
   if (old === undefined) fail('hash value is not a float');
   const sum = sumOf(old, added);
   if (sum === 'infinite') fail('increment would produce NaN or Infinity');
   const value = Buffer.from(formatLongDouble(sum), 'latin1');
-  hash.set(field, value);
+  hash.set(field, value, found?.expiresAt);
   keys.publish('hincrbyfloat', key);
   return value;
 }

@@ -2,6 +2,7 @@
 // notify-keyspace-events.
 
 import type { KeyspaceNumber } from '../base/ids.ts';
+import type { FieldExpiry } from '../protocol/execution.ts';
 import type { Change, WriteOk } from '../protocol/request.ts';
 
 /** Maps each event that Kvorum's commands can cause to the letter of its class. */
@@ -16,6 +17,9 @@ const CLASS_OF = {
   hdel: 'h',
   hincrby: 'h',
   hincrbyfloat: 'h',
+  hexpire: 'h',
+  hexpired: 'h',
+  hpersist: 'h',
   sadd: 's',
   srem: 's',
   spop: 's',
@@ -118,6 +122,16 @@ export function publishWrite(sink: EventSink, written: WrittenKey, { previous }:
   const isNew = (previous === undefined || as !== undefined) && !isRemoval(change);
   if (isNew) sink.publish('new', keyspace, key);
   for (const event of eventsOf(change, as)) sink.publish(event, keyspace, key);
+}
+
+/** Publishes the events for the fields of a hash that the leader has expired. */
+export function publishFieldExpiry(
+  sink: EventSink,
+  { keyspace, key }: Pick<WrittenKey, 'keyspace' | 'key'>,
+  expiry: FieldExpiry,
+): void {
+  if (expiry === 'expired' || expiry === 'deleted') sink.publish('hexpired', keyspace, key);
+  if (expiry === 'deleted') sink.publish('del', keyspace, key);
 }
 
 function isRemoval(change: Change): boolean {

@@ -2,10 +2,8 @@
 // that their error messages can explain this.
 
 const MISSING: Readonly<Record<string, string>> = {
-  'expiry of single fields or members':
-    'hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex ' +
-    'httl saddex sexpire sexpireat sexpiretime spersist spexpire spexpireat spexpiretime spttl ' +
-    'sttl',
+  'expiry of single members':
+    'saddex sexpire sexpireat sexpiretime spersist spexpire spexpireat spexpiretime spttl sttl',
   arrays:
     'arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen ' +
     'armget armset arnext arop arring arscan arseek arset bitrangeintarray',
@@ -30,7 +28,7 @@ const ALTERNATIVES: readonly (readonly [names: string, hint: string])[] = [
   ],
   ['migrate', 'to copy data to another store, see docs/guides/migration.md'],
   ['bless delex digest hotkeys increx msetex', 'newer than Redis 7, which Kvorum follows'],
-  ['bzmove hgetdel himport sdiffcard sunioncard zmove zmovemember', 'newer than Redis 7'],
+  ['bzmove himport sdiffcard sunioncard zmove zmovemember', 'newer than Redis 7'],
   ['blmovem lmovem xackdel xcfgset xdelex xidmprecord xnack', 'newer than Redis 7'],
   ['shutdown', 'stop a node with SIGTERM; see docs/operating/install.md'],
   ['waitaof', 'WAIT counts the nodes that have the write on disk'],

@@ -2,12 +2,20 @@
 // any size with little memory. A stream has its entries first, then its state, and then each group
 // followed by its consumers and its pending entries.
 
+import { hasExpired } from '../base/expiry.ts';
+import { FIELD_EXPIRY_MAX } from './expiring-fields.ts';
 import type { StreamId } from './streams/stream-id.ts';
 
 export type CollectionPart =
   /** An element of a list or set. */
   | { readonly kind: 'element'; readonly value: Buffer }
-  | { readonly kind: 'field'; readonly field: Buffer; readonly value: Buffer }
+  | {
+      readonly kind: 'field';
+      readonly field: Buffer;
+      readonly value: Buffer;
+      /** In milliseconds since 1970, and possibly in the past. Absent if it never expires. */
+      readonly expiresAt?: number;
+    }
   | { readonly kind: 'member'; readonly member: Buffer; readonly score: number }
   | StreamPart;
 
@@ -43,6 +51,22 @@ export type StreamPart =
     };
 
 export type PartOf<Kind extends CollectionPart['kind']> = Extract<CollectionPart, { kind: Kind }>;
+
+/** Returns the part for a field. A time that a hash cannot store becomes the nearest time. */
+export function fieldPart(field: Buffer, value: Buffer, expiresAt?: number): PartOf<'field'> {
+  if (expiresAt === undefined) return { kind: 'field', field, value };
+  const stored = Math.max(1, Math.min(expiresAt, FIELD_EXPIRY_MAX));
+  return { kind: 'field', field, value, expiresAt: stored };
+}
+
+/** Returns the expiry of a part, which only a field can have. */
+export function expiryOf(part: CollectionPart): number | undefined {
+  return part.kind === 'field' ? part.expiresAt : undefined;
+}
+
+export function isLivePart(part: CollectionPart, nowMs: number): boolean {
+  return !hasExpired(expiryOf(part) ?? 0, nowMs);
+}
 
 /** The bytes that a part counts beyond its strings, for lengths, ids and scores. */
 const PART_OVERHEAD_BYTES = 8;

@@ -6,6 +6,7 @@ import {
   decodeHead,
   type Encoding,
   encodeHead,
+  type FieldExpiries,
   type Head,
   type HeadFormat,
 } from './head.ts';
@@ -28,6 +29,8 @@ export class Collection {
   encoding: Encoding;
   /** State of the type beside its trees, such as a stream's last id. Replace it to change it. */
   metadata: Buffer;
+  /** Set while a hash has expiring fields, which are in two further trees. Replace it too. */
+  expiries: FieldExpiries | undefined;
   readonly #pages: PageChanges;
   readonly #trees: Tree[];
   #saved: Head;
@@ -38,6 +41,7 @@ export class Collection {
     this.type = head.type;
     this.encoding = head.encoding;
     this.metadata = head.metadata;
+    this.expiries = head.expiries;
     this.#saved = head;
     this.#pages = new PageChanges(pages, sizes, head.nextPage);
     this.#trees = head.roots.map((root) => new Tree(this.#pages, root));
@@ -54,13 +58,16 @@ export class Collection {
     return new Collection(decodeHead(head), pages, sizes);
   }
 
-  /** The number of elements. Every type keeps them in its first tree. */
+  /** The number of elements. They are in the first tree, except for expiring fields. */
   get count(): number {
-    return this.#trees[0]?.count ?? 0;
+    const count = this.#trees[0]?.count ?? 0;
+    return this.expiries ? count + this.tree(1).count - this.expiries.expiredCount : count;
   }
 
   get averageElementBytes(): number {
-    return (this.#trees[0]?.root.bytes ?? 0) / Math.max(1, this.count);
+    const { bytes, count } = this.#trees[0]?.root ?? EMPTY_ROOT;
+    const expiring = this.expiries ? this.tree(1).root : EMPTY_ROOT;
+    return (bytes + expiring.bytes) / Math.max(1, count + expiring.count);
   }
 
   /** Whether the key must be deleted. As in Redis, only a stream exists without elements. */
@@ -70,7 +77,8 @@ export class Collection {
 
   /** Whether anything has changed since the collection was created, opened or saved. */
   get isChanged(): boolean {
-    const { encoding, metadata, roots } = this.#saved;
+    const { encoding, expiries, metadata, roots } = this.#saved;
+    if (this.expiries !== expiries) return true;
     if (this.#isTouched || this.encoding !== encoding || this.metadata !== metadata) return true;
     return this.#trees.some((tree, index) => tree.root !== (roots[index] ?? EMPTY_ROOT));
   }
@@ -98,11 +106,13 @@ export class Collection {
 
   /** Passes the changed pages to storage, and returns the new head. The object stays usable. */
   savePages(): Head {
-    const { format, type, encoding, metadata } = this;
+    const { format, type, encoding, expiries, metadata } = this;
     const roots = this.#trees.map((tree) => tree.root);
     this.#pages.save();
     this.#isTouched = false;
-    this.#saved = { format, type, encoding, nextPage: this.#pages.nextPage, metadata, roots };
-    return this.#saved;
+    const { nextPage } = this.#pages;
+    this.#saved = { format, type, encoding, expiries, nextPage, metadata, roots };
+    const hasUnusedTrees = type === 'hash' && !expiries && roots.length > 1;
+    return hasUnusedTrees ? { ...this.#saved, roots: roots.slice(0, 1) } : this.#saved;
   }
 }

@@ -4,6 +4,7 @@ import { badBytes } from '../base/bytes.ts';
 import type { Collection } from './collection.ts';
 import {
   type CollectionPart,
+  fieldPart,
   type PartOf,
   partBytes,
   type StreamPart,
@@ -42,7 +43,7 @@ function sliceOf(collection: Collection, start: number, end: number): Collection
     case 'hash':
       return new Hash(collection)
         .slice(start, end)
-        .map(({ key, value }) => ({ kind: 'field', field: key, value }));
+        .map(({ key, value, expiresAt }) => fieldPart(key, value, expiresAt));
     default:
       return new SortedSet(collection)
         .slice(start, end)
@@ -169,16 +170,19 @@ export class CollectionBuilder {
     else if (collection.type === 'set') new MemberSet(collection, limits).restoreAll(values());
     else if (collection.type === 'zset')
       new SortedSet(collection, limits).addAll(parts as PartOf<'member'>[]);
-    else if (collection.type === 'hash') {
-      const fields = parts as PartOf<'field'>[];
-      new Hash(collection, limits).setAll(
-        fields.map(({ field, value }) => ({ key: field, value })),
-      );
-    } else {
+    else if (collection.type === 'hash')
+      addToHash(new Hash(collection, limits), parts as PartOf<'field'>[]);
+    else {
       const stream = new Stream(collection, limits);
       for (const part of parts) addToStream(stream, part as StreamPart);
     }
   }
+}
+
+function addToHash(hash: Hash, parts: readonly PartOf<'field'>[]): void {
+  if (parts.some(({ expiresAt }) => expiresAt !== undefined)) {
+    for (const { field, value, expiresAt } of parts) hash.set(field, value, expiresAt);
+  } else hash.setAll(parts.map(({ field, value }) => ({ key: field, value })));
 }
 
 function addToStream(stream: Stream, part: StreamPart): void {

@@ -9,6 +9,8 @@ import {
   type CollectionType,
   decodeHead,
   encodeHead,
+  expiriesOfHead,
+  type FieldExpiries,
   type Head,
   pageBytesOfHead,
   typeOfHead,
@@ -80,4 +82,19 @@ export function sizeOfValue({ value, isCollection }: Value): number {
 /** Returns the type of a key's value, as TYPE names it. */
 export function typeOfValue(live: Value): ValueType {
   return live.isCollection ? typeOfHead(decodeEnvelope(live.value).head) : 'string';
+}
+
+/** Returns the expiries of a hash that has expiring fields. This decodes nothing else. */
+export function fieldExpiriesOf({ value, isCollection }: Value): FieldExpiries | undefined {
+  if (!isCollection) return undefined;
+  let idEnd = 1;
+  while (idEnd < value.length && value[idEnd]! >= 0x80) idEnd += 1;
+  return expiriesOfHead(value, idEnd + 1);
+}
+
+/** Whether a value is a hash whose last field has expired, so that its key counts as missing. */
+export function hasOnlyExpiredFields(live: Value, nowMs: number): boolean {
+  const expiries = fieldExpiriesOf(live);
+  if (expiries === undefined || expiries.lastMs > nowMs) return false;
+  return decodeValue(live.value).head.roots[0]?.count === 0;
 }

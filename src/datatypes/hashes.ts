@@ -1,70 +1,128 @@
-// The semantics of a Redis hash. An entry's key is the field.
+// The semantics of a Redis hash. An entry's key is the field. A field is either in the dictionary
+// or, if it has an expiry, among the expiring fields. As in Redis, those are listed first.
 
 import type { Collection } from './collection.ts';
 import { Dictionary } from './dictionary.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from './encoding-limits.ts';
+import { ExpiringFields, type Field } from './expiring-fields.ts';
 import type { ScanStep } from './tree/hashed-tree.ts';
+import { NAME_HASHES } from './tree/name-hash.ts';
 import type { Entry } from './tree/node.ts';
+
+const SCAN_END = 2 ** 32;
 
 export class Hash {
   readonly #collection: Collection;
   readonly #limits: EncodingLimits;
   readonly #fields: Dictionary;
+  /** Undefined until a field has an expiry. */
+  #expiring: ExpiringFields | undefined;
 
   constructor(collection: Collection, limits = DEFAULT_ENCODING_LIMITS) {
     this.#collection = collection;
     this.#limits = limits;
     this.#fields = new Dictionary(collection);
+    this.#expiring = collection.expiries && new ExpiringFields(collection);
   }
 
   get size(): number {
-    return this.#fields.size;
+    return this.#collection.count;
   }
 
   get(field: Buffer): Buffer | undefined {
-    return this.#fields.get(field);
+    return this.#fields.get(field) ?? this.#expiring?.get(field)?.value;
+  }
+
+  /** Like get(), but also returns the expiry. */
+  find(field: Buffer): Field | undefined {
+    const value = this.#fields.get(field);
+    return value === undefined ? this.#expiring?.get(field) : { key: field, value };
   }
 
   getAll(fields: readonly Buffer[]): (Buffer | undefined)[] {
-    this.#fields.prefetch(fields);
-    return fields.map((field) => this.#fields.get(field));
+    this.prefetch(fields);
+    return fields.map((field) => this.get(field));
   }
 
-  /** Returns whether the field is new. As in Redis, setting the same value again is a write. */
-  set(field: Buffer, value: Buffer): boolean {
+  /** Starts to load the pages of many fields side by side. */
+  prefetch(fields: readonly Buffer[]): void {
+    this.#fields.prefetch(fields);
+    this.#expiring?.prefetch(fields);
+  }
+
+  /** Replaces the value and the expiry. As in Redis, setting the same value again is a write. */
+  set(field: Buffer, value: Buffer, expiresAt?: number): void {
     const collection = this.#collection;
     const { hashEntries, hashValueBytes } = this.#limits;
     if (Math.max(field.length, value.length) > hashValueBytes) collection.encoding = 'hashtable';
-    const isNew = this.#fields.set(field, value);
+    if (expiresAt === undefined) {
+      this.#expiring?.delete(field);
+      this.#fields.set(field, value);
+    } else {
+      if (this.#fields.size > 0) this.#fields.delete(field);
+      (this.#expiring ??= new ExpiringFields(collection)).set(field, value, expiresAt);
+    }
     if (this.size > hashEntries) collection.encoding = 'hashtable';
     collection.touch();
-    return isNew;
   }
 
-  /** Returns the number of new fields. */
+  /** Sets fields without an expiry, and returns the number of new fields. */
   setAll(entries: readonly Entry[]): number {
     const before = this.size;
+    const expiring = this.#expiring;
+    if (expiring !== undefined) {
+      expiring.prefetch(entries.map(({ key }) => key));
+      for (const { key } of entries) expiring.delete(key);
+    }
     this.#fields.setAll(entries, ({ key, value }) => this.set(key, value));
     if (entries.length > 0) this.#collection.touch();
     return this.size - before;
   }
 
+  /** Returns whether the field existed. */
+  delete(field: Buffer): boolean {
+    return this.#fields.delete(field) || this.#expiring?.delete(field) === true;
+  }
+
   /** Returns the number of fields that existed. */
   deleteAll(fields: readonly Buffer[]): number {
-    this.#fields.prefetch(fields);
-    return fields.filter((field) => this.#fields.delete(field)).length;
+    this.prefetch(fields);
+    return fields.filter((field) => this.delete(field)).length;
   }
 
   /** Returns the entries from index `start` to before `end`; by default all. */
-  slice(start?: number, end?: number): Entry[] {
-    return this.#fields.slice(start, end);
+  slice(start = 0, end = this.size): Field[] {
+    const expiring = this.#expiring;
+    if (expiring === undefined) return this.#fields.slice(start, end);
+    const { size } = expiring;
+    return [...expiring.slice(start, end), ...this.#fields.slice(start - size, end - size)];
   }
 
   pick(indexes: readonly number[]): Entry[] {
-    return this.#fields.pick(indexes);
+    const expiring = this.#expiring;
+    if (expiring === undefined) return this.#fields.pick(indexes);
+    const { size } = expiring;
+    const first = expiring.pick(indexes.filter((index) => index < size)).values();
+    const later = indexes.filter((index) => index >= size).map((index) => index - size);
+    const second = this.#fields.pick(later).values();
+    return indexes.map((index) => (index < size ? first : second).next().value as Entry);
   }
 
+  /**
+   * A step covers the same range of hashes in both kinds of fields, so it also returns a field that
+   * has got or lost an expiry during the scan.
+   */
   scan(cursor: number, count: number): ScanStep<Entry> {
-    return this.#fields.scan(cursor, count);
+    if (this.#expiring === undefined) return this.#fields.scan(cursor, count);
+    const { encoding, format } = this.#collection;
+    if (encoding !== 'hashtable') return { cursor: 0, elements: this.slice() };
+    const steps = [this.#expiring.scan(cursor, count), this.#fields.scan(cursor, count)];
+    const end = Math.min(...steps.map((step) => step.cursor || SCAN_END));
+    const isInRange = ({ key }: Entry) => {
+      const hash = NAME_HASHES[format](key);
+      return hash >= cursor && hash < end;
+    };
+    const elements = steps.flatMap((step) => step.elements.filter(isInRange));
+    return { cursor: end % SCAN_END, elements };
   }
 }

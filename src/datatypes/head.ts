@@ -1,10 +1,13 @@
 // The byte format of a collection's head, which is the value under the user's key.
 //
-//   head   u8 format │ u8 type │ u8 encoding │ varint next page number │ bytes metadata │ tree …
-//   tree   varint number of elements │ varint size of the elements │ bytes root node
+//   head      u8 format │ u8 type │ u8 encoding │ expiries, only in formats 3 and 4
+//             │ varint next page number │ bytes metadata │ tree …
+//   expiries  u48 next time │ u48 last time │ u48 number of expired fields
+//   tree      varint number of elements │ varint size of the elements │ bytes root node
 //
 // The type defines the meaning of the metadata and of each tree. Formats 1 and 2 differ only in
-// the hash of names (name-hash.ts). A collection keeps the format with which it was created.
+// the hash of names (name-hash.ts). A collection keeps the format with which it was created. A
+// hash has format 3 or 4 instead while it has expiring fields (expiring-fields.ts).
 
 import { ByteReader, badBytes, storeVarint } from '../base/bytes.ts';
 import { isLeaf, pagesOfPage, storeBytes, varintBytes } from './tree/node.ts';
@@ -21,10 +24,26 @@ export type CollectionType = (typeof COLLECTION_TYPES)[number];
 /** The name that OBJECT ENCODING returns: the encoding that Redis would have chosen. */
 export type Encoding = (typeof ENCODINGS)[number];
 
+export const TIME_BYTES = 6;
+const FIXED_BYTES = 3;
+const EXPIRIES_BYTES = 3 * TIME_BYTES;
+/** The expiries add this to the format. */
+const WITH_EXPIRIES = 2;
+
+/** The state of a hash's expiring fields. Times are milliseconds since 1970. */
+export interface FieldExpiries {
+  /** The earliest and the latest time of the fields that have not expired. */
+  readonly nextMs: number;
+  readonly lastMs: number;
+  /** The number of fields that have expired, and are still in the trees. */
+  readonly expiredCount: number;
+}
+
 export interface Head {
   readonly format: HeadFormat;
   readonly type: CollectionType;
   readonly encoding: Encoding;
+  readonly expiries?: FieldExpiries | undefined;
   readonly nextPage: PageNumber;
   readonly metadata: Buffer;
   readonly roots: readonly Root[];
@@ -32,16 +51,22 @@ export interface Head {
 
 /** The result begins with `frontBytes` uninitialized bytes, which the caller must fill. */
 export function encodeHead(decoded: Head, frontBytes = 0): Buffer {
-  const { format, type, encoding, nextPage, metadata, roots } = decoded;
-  let length = 3 + varintBytes(nextPage) + varintBytes(metadata.length) + metadata.length;
+  const { format, type, encoding, expiries, nextPage, metadata, roots } = decoded;
+  const fixedBytes = expiries ? FIXED_BYTES + EXPIRIES_BYTES : FIXED_BYTES;
+  let length = fixedBytes + varintBytes(nextPage) + varintBytes(metadata.length) + metadata.length;
   for (const { node, count, bytes } of roots) {
     length += varintBytes(count) + varintBytes(bytes) + varintBytes(node.length) + node.length;
   }
   const head = Buffer.allocUnsafe(frontBytes + length);
-  head[frontBytes] = format;
+  head[frontBytes] = expiries ? format + WITH_EXPIRIES : format;
   head[frontBytes + 1] = COLLECTION_TYPES.indexOf(type);
   head[frontBytes + 2] = ENCODINGS.indexOf(encoding);
-  let at = storeVarint(head, frontBytes + 3, nextPage);
+  if (expiries) {
+    const afterNext = head.writeUIntBE(expiries.nextMs, frontBytes + FIXED_BYTES, TIME_BYTES);
+    const afterLast = head.writeUIntBE(expiries.lastMs, afterNext, TIME_BYTES);
+    head.writeUIntBE(expiries.expiredCount, afterLast, TIME_BYTES);
+  }
+  let at = storeVarint(head, frontBytes + fixedBytes, nextPage);
   at = storeBytes(head, storeVarint(head, at, metadata.length), metadata);
   for (const { node, count, bytes } of roots) {
     at = storeVarint(head, storeVarint(head, at, count), bytes);
@@ -53,8 +78,9 @@ export function encodeHead(decoded: Head, frontBytes = 0): Buffer {
 /** Returns views of the bytes. Throws BAD_BYTES, as do the other functions that read a head. */
 export function decodeHead(head: Buffer): Head {
   const type = typeOfHead(head);
-  const reader = new ByteReader(head, 2);
-  const encoding = ENCODINGS[reader.u8()];
+  const expiries = expiriesOfHead(head);
+  const reader = new ByteReader(head, expiries ? FIXED_BYTES + EXPIRIES_BYTES : FIXED_BYTES);
+  const encoding = ENCODINGS[head[2] ?? -1];
   if (encoding === undefined) throw badBytes(`a collection has the unknown encoding ${head[2]}`);
   const nextPage = reader.varint();
   const metadata = reader.bytes();
@@ -64,11 +90,29 @@ export function decodeHead(head: Buffer): Head {
     const bytes = reader.varint();
     roots.push({ node: reader.bytes(), count, bytes });
   }
-  return { format: head[0] as HeadFormat, type, encoding, nextPage, metadata, roots };
+  const format = (head[0]! - (expiries ? WITH_EXPIRIES : 0)) as HeadFormat;
+  return { format, type, encoding, expiries, nextPage, metadata, roots };
+}
+
+/** Reads only the expiries of the head that begins at the offset `from`. */
+export function expiriesOfHead(bytes: Buffer, from = 0): FieldExpiries | undefined {
+  if (bytes[from] !== 3 && bytes[from] !== 4) return undefined;
+  const at = from + FIXED_BYTES;
+  if (at + EXPIRIES_BYTES > bytes.length) throw badBytes('a head ends within its expiries');
+  return {
+    nextMs: bytes.readUIntBE(at, TIME_BYTES),
+    lastMs: bytes.readUIntBE(at + TIME_BYTES, TIME_BYTES),
+    expiredCount: bytes.readUIntBE(at + 2 * TIME_BYTES, TIME_BYTES),
+  };
+}
+
+/** Returns the number of elements. They are in the first tree, except for expiring fields. */
+export function countOfHead({ expiries, roots }: Head): number {
+  return (roots[0]?.count ?? 0) + (expiries ? (roots[1]?.count ?? 0) - expiries.expiredCount : 0);
 }
 
 export function typeOfHead(head: Buffer): CollectionType {
-  if (head[0] !== 1 && head[0] !== 2) {
+  if (!(head[0]! >= 1 && head[0]! <= 4)) {
     throw badBytes(`a collection has the unknown format ${head[0]}`);
   }
   const type = COLLECTION_TYPES[head[1] ?? -1];

@@ -8,7 +8,7 @@ import { LOG } from '../causality/position.ts';
 import type { SiblingFacts } from '../causality/stored-object.ts';
 import { CUT_ACTOR, type VectorEntry } from '../causality/version-vector.ts';
 import { decodeEnvelope, sizeOfValue } from '../datatypes/envelope.ts';
-import { type CollectionType, decodeHead } from '../datatypes/head.ts';
+import { type CollectionType, countOfHead, decodeHead } from '../datatypes/head.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { Fate, KeyExplanation, ReplicaReport } from '../replication/scan/explain.ts';
 import type { ClusterMap } from './cluster-map.ts';
@@ -93,10 +93,10 @@ export function explanationOf(
 }
 
 function explainCollection(value: Buffer): ExplainedCollection {
-  const { type, roots } = decodeHead(decodeEnvelope(value).head);
+  const head = decodeHead(decodeEnvelope(value).head);
   return {
-    type,
-    elements: roots[0]?.count ?? 0,
+    type: head.type,
+    elements: countOfHead(head),
     bytes: sizeOfValue({ value, isCollection: true }),
   };
 }

@@ -277,6 +277,7 @@ export class Node implements Store {
     this.backup = new Backup(context, this.#sendRequest, {
       write: (request) => this.write(request),
       runOnPages,
+      isUpgraded: () => this.isUpgraded,
     });
     this.#tombstoneCollector = new TombstoneCollector(context, {
       sendRequest: this.#sendRequest,
@@ -353,6 +354,10 @@ export class Node implements Store {
     this.#gossip.start();
     this.limits.start();
     this.#coordinator.log.start();
+    this.#context.fieldExpirer.start(
+      (keyspace, command) => this.#coordinator.log.runOnPages(keyspace, command),
+      (at, expiry) => this.servers.onFieldExpiry?.(at, expiry),
+    );
     this.#follower.start();
     this.#control.start();
     this.#keyspaceEraser.follow();
@@ -365,6 +370,7 @@ export class Node implements Store {
   /** Closes the node. All requests of this node's clients must have finished. */
   async close(): Promise<void> {
     this.#sweeper.close();
+    this.#context.fieldExpirer.close();
     await this.#coordinator.log.stop();
     this.#gossip.leave();
     const limitsClosed = this.limits.close();

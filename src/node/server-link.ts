@@ -10,6 +10,7 @@ import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { Capability } from '../protocol/capabilities.ts';
 import type { PeerResponse, Peers } from '../protocol/cluster-view.ts';
+import type { FieldExpiryListener } from '../protocol/execution.ts';
 import type {
   CopyExpiryListener,
   ExpiryListener,
@@ -45,6 +46,8 @@ type KindHandler = (call: Buffer) => MaybePromise<Buffer>;
 export class ServerLink {
   /** Called for each key that this node evicts. */
   onEvicted: ExpiryListener | undefined;
+  /** Called for each hash whose fields this node has had expired. */
+  onFieldExpiry: FieldExpiryListener | undefined;
   #node: NodeDependencies | undefined;
   #onKeyExpired: ExpiryListener | undefined;
   #onCopyExpired: CopyExpiryListener | undefined;

@@ -13,6 +13,7 @@ import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { CollectionId } from '../datatypes/envelope.ts';
 import type { HeadCache } from '../datatypes/head-cache.ts';
 import type { Pages } from '../datatypes/tree/pages.ts';
+import type { KeyAt } from './addressing.ts';
 import type { Keyspace } from './keyspace.ts';
 import type {
   CommandStream,
@@ -119,6 +120,13 @@ export type TransactionOutcome =
  */
 export type TransactionRunner = (transaction: Buffer, execution: Execution) => MaybePromise<Buffer>;
 
+/**
+ * What the leader has done about the expiring fields of a hash. `freed`: it has only removed fields
+ * that had expired earlier. `deleted`: no field is left.
+ */
+export type FieldExpiry = 'unchanged' | 'freed' | 'expired' | 'deleted';
+export type FieldExpiryListener = (at: KeyAt, expiry: FieldExpiry) => void;
+
 /** The pages of one collection. Their changes are undone and logged like the writes of keys. */
 export interface StoredPages extends Pages {
   /** NO_PAGES until the first page is written. */
@@ -143,7 +151,9 @@ export interface Execution {
   readonly laterCommandCount: number;
   /** Shared by all runs of a batch. */
   readonly heads: HeadCache;
-  /** Reads a key. Throws the error of refusalOf(). */
+  /** The runner may set this to learn of the fields that get() expires. */
+  onFieldExpiry?: FieldExpiryListener | undefined;
+  /** Reads a key, and first expires the due fields of a hash. Throws the error of refusalOf(). */
   get(key: Buffer): Exclude<GetOutcome, NoResponse>;
   /**
    * Writes a key, and copies what it keeps of the request. Each write gets its own dot. Throws

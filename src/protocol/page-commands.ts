@@ -1,5 +1,5 @@
-// The commands of the log that work on the pages of a collection without knowing its type. Each has
-// the result `executed`, with the bytes that are described here.
+// The commands of the log with which nodes maintain, copy and restore collections. Each has the
+// result `executed`, with the bytes that are described here.
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
@@ -14,12 +14,13 @@ import {
   readChunk,
   writeChunk,
 } from './collection-chunks.ts';
+import type { FieldExpiry } from './execution.ts';
 import { oneOf, readMany } from './field-codec.ts';
 
 export interface PageCommand {
   readonly kind: 'pages';
   readonly slot: Slot;
-  readonly task: Sweep | Copy | Load;
+  readonly task: Sweep | Copy | Load | Expire;
 }
 
 /** See ReplicatedLog.runOnPages(). */
@@ -55,13 +56,25 @@ export interface Load {
   readonly keepsValue: boolean;
 }
 
-const TASKS = ['sweep', 'copy', 'load'] as const;
+/**
+ * Expires the due fields of a hash, and frees some of its expired fields. The result is the index
+ * in FIELD_EXPIRIES. Such a hash exists only if all members have been upgraded.
+ */
+export interface Expire {
+  readonly kind: 'expire';
+  readonly key: Buffer;
+}
+
+export const FIELD_EXPIRIES: readonly FieldExpiry[] = ['unchanged', 'freed', 'expired', 'deleted'];
+
+const TASKS = ['sweep', 'copy', 'load', 'expire'] as const;
 
 export function writeTask(w: ByteWriter, task: PageCommand['task']): void {
   w.u8(TASKS.indexOf(task.kind));
   if (task.kind === 'sweep') {
     for (const number of [task.id, task.pages.length, ...task.pages]) w.varint(number);
   } else if (task.kind === 'copy') w.bytes(encodeCursor(task.cursor));
+  else if (task.kind === 'expire') w.bytes(task.key);
   else {
     writeChunk(w, task.chunk);
     w.varint(task.time);
@@ -74,11 +87,13 @@ export function readTask(r: ByteReader): PageCommand['task'] {
   const kind = oneOf(TASKS, r.u8(), 'task');
   if (kind === 'sweep') return { kind, id: r.varint(), pages: readMany(r, () => r.varint()) };
   if (kind === 'copy') return { kind, cursor: decodeCursor(r.bytes()) };
+  if (kind === 'expire') return { kind, key: Buffer.from(r.bytes()) };
   return { kind, chunk: readChunk(r), time: r.varint(), keepsValue: r.u8() === 1 };
 }
 
 /** Returns the approximate size of the encoded task. */
 export function sizeOfTask(task: PageCommand['task']): number {
+  if (task.kind === 'expire') return task.key.length;
   if (task.kind !== 'load')
     return 5 * (task.kind === 'sweep' ? task.pages : task.cursor.unread).length;
   const { pages, value } = task.chunk;

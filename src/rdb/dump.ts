@@ -10,13 +10,15 @@ import { ByteInput, type Reading } from './byte-input.ts';
 import { Crc64 } from './crc64.ts';
 import { KEY_METADATA, skipKeyMetadata } from './module-data.ts';
 import { encodeString, readString } from './rdb-string.ts';
-import { encodeCollection, findOtherType, STRING_TYPE } from './rdb-types.ts';
+import { encodeCollection, findOtherType, firstExpiryOf, STRING_TYPE } from './rdb-types.ts';
 import { type Obstacle, ValueInput } from './value-input.ts';
 
 /** The opcode that precedes each function library. */
 const LIBRARY = 245;
 /** The RDB version of Redis 7.0, which every later release can read. */
 const VERSION = 10;
+/** The version of Redis 7.4, the first with expiring fields. */
+const FIELD_EXPIRY_VERSION = 12;
 /**
  * Redis uses versions up to 79 and Valkey from 80. Strings are encoded the same way in every
  * version, and a new encoding would be rejected by its tag, so future versions are accepted too.
@@ -49,7 +51,7 @@ export function* dumpOfCollection(
     flush();
     yield;
   }
-  pieces.push(Buffer.of(VERSION, 0));
+  pieces.push(Buffer.of(firstExpiryOf(parts) === undefined ? VERSION : FIELD_EXPIRY_VERSION, 0));
   flush();
   return Buffer.concat([...done, checksum.bytes()]);
 }

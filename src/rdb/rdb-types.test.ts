@@ -15,7 +15,7 @@ import {
   SOURCE_TOOLS,
   TestSource,
 } from '../../test/support/transfer/test-source-server.ts';
-import type { CollectionPart } from '../datatypes/collection-part.ts';
+import { type CollectionPart, expiryOf } from '../datatypes/collection-part.ts';
 import { finish } from '../datatypes/steps.ts';
 import {
   collectionTypeOfDump,
@@ -47,9 +47,10 @@ for (const tool of SOURCE_TOOLS) {
         const { type, parts, fault } = parse(dump);
         if (type === undefined) continue;
         const expected = await describeOnServer(source.connection, key, type);
-        assert.equal(fault, expected === undefined ? 'field expiry' : undefined, String(key));
-        if (expected === undefined) continue;
+        assert.equal(fault, undefined, String(key));
         assert.equal(describeParts(type, parts), expected);
+        // Valkey has its own encoding of expiring fields, and does not read that of Redis.
+        if (tool === 'valkey9' && parts.some(expiryOf)) continue;
         await source.run('RESTORE', key, 0, finish(dumpOfCollection(type, parts)), 'REPLACE');
         assert.equal(await describeOnServer(source.connection, key, type), expected);
         if (dump.length < 5_000) contents.push(dump.subarray(0, -10));

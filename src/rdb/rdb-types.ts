@@ -3,7 +3,8 @@
 // types up to 21; from 22 on, the same number means different things.
 
 import { badBytes } from '../base/bytes.ts';
-import type { CollectionPart } from '../datatypes/collection-part.ts';
+import { integer64 } from '../base/integer64.ts';
+import { type CollectionPart, expiryOf, fieldPart } from '../datatypes/collection-part.ts';
 import type { CollectionType } from '../datatypes/head.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
 import { skipModuleFields } from './module-data.ts';
@@ -64,9 +65,10 @@ const MEMBERS: Layout = {
 };
 const FIELDS_WITH_EXPIRY: Layout = {
   width: 3,
-  emit(input, items) {
-    if (String(items[2]) !== '0') input.obstacle ??= 'field expiry';
-    FIELDS.emit(input, items);
+  emit(input, [field, value, time]) {
+    const ms = integer64(time);
+    if (ms === undefined) throw badBytes('the expiry of a field is not an integer');
+    input.emit(fieldPart(field, value, Number(ms) || undefined));
   },
 };
 
@@ -112,10 +114,10 @@ const SHARED_TYPES: TypeTable = {
 const REDIS_TYPES: TypeTable = {
   ...SHARED_TYPES,
   // Hashes whose fields may expire. The first two come from release candidates of Redis 7.4.
-  22: { type: 'hash', read: counted(readFieldAfterExpiry) },
+  22: { type: 'hash', read: fieldsAfterExpiries(1) },
   23: { type: 'hash', read: packed(decodeListpack, FIELDS_WITH_EXPIRY) },
-  24: { type: 'hash', read: afterTime(counted(readFieldAfterExpiry)) },
-  25: { type: 'hash', read: afterTime(packed(decodeListpack, FIELDS_WITH_EXPIRY)) },
+  24: { type: 'hash', read: afterTime(fieldsAfterExpiries) },
+  25: { type: 'hash', read: afterTime(() => packed(decodeListpack, FIELDS_WITH_EXPIRY)) },
   26: stream(4),
   27: stream(5),
   28: { unsupported: 'array', skip: skipArray },
@@ -149,20 +151,24 @@ function* readField(input: ValueInput): Reading<void> {
   input.emit({ kind: 'field', field: yield* input.string(), value: yield* input.string() });
 }
 
-function* readFieldAfterExpiry(input: ValueInput): Reading<void> {
-  if ((yield* readLength(input.bytes)) !== 0) input.obstacle ??= 'field expiry';
-  yield* readField(input);
+/** Each field follows its expiry, which is 0 for none, and 1 for the time `firstMs`. */
+function fieldsAfterExpiries(firstMs: number): Reader {
+  return counted(function* (input) {
+    const offset = yield* readLength(input.bytes);
+    const expiresAt = offset === 0 ? undefined : firstMs + offset - 1;
+    input.emit(fieldPart(yield* input.string(), yield* input.string(), expiresAt));
+  });
 }
 
 function* readFieldBeforeExpiry(input: ValueInput): Reading<void> {
-  yield* readField(input);
-  if ((yield* input.time()) !== -1) input.obstacle ??= 'field expiry';
+  const [field, value, ms] = [yield* input.string(), yield* input.string(), yield* input.time()];
+  input.emit(fieldPart(field, value, ms === -1 ? undefined : ms));
 }
 
-function afterTime(read: Reader): Reader {
+/** Reads the earliest expiry of a hash, and then its fields. */
+function afterTime(readerOf: (firstMs: number) => Reader): Reader {
   return function* (input) {
-    yield* input.time();
-    yield* read(input);
+    yield* readerOf(yield* input.time())(input);
   };
 }
 
@@ -218,16 +224,24 @@ function* skipArray(input: ByteInput): Reading<void> {
 
 /** The types in which collections are written. They need no packed lists, except for streams. */
 const WRITTEN_TYPES = { list: 1, set: 2, hash: 4, zset: 5, stream: 19 } as const;
+const HASH_WITH_EXPIRIES = 24;
 
 /** Encodes a collection with its type byte. */
 export function* encodeCollection(
   type: CollectionType,
   parts: readonly CollectionPart[],
 ): Generator<Buffer, void> {
-  yield Buffer.of(WRITTEN_TYPES[type]);
+  const firstMs = firstExpiryOf(parts);
+  yield Buffer.of(firstMs === undefined ? WRITTEN_TYPES[type] : HASH_WITH_EXPIRIES);
+  if (firstMs !== undefined) {
+    const time = Buffer.allocUnsafe(WORD_BYTES);
+    time.writeBigInt64LE(BigInt(firstMs));
+    yield time;
+  }
   if (type === 'stream') return yield* encodeStream(parts);
   yield encodeLength(parts.length);
   for (const part of parts) {
+    if (firstMs !== undefined) yield encodeLength((expiryOf(part) ?? firstMs - 1) - firstMs + 1);
     if (part.kind === 'field') yield* encodeString(part.field);
     if (part.kind === 'field' || part.kind === 'element') yield* encodeString(part.value);
     if (part.kind !== 'member') continue;
@@ -235,4 +249,11 @@ export function* encodeCollection(
     score.writeDoubleLE(part.score);
     yield* [...encodeString(part.member), score];
   }
+}
+
+/** Returns undefined unless the parts are those of a hash with expiring fields. */
+export function firstExpiryOf(parts: readonly CollectionPart[]): number | undefined {
+  let firstMs = Number.POSITIVE_INFINITY;
+  for (const part of parts) firstMs = Math.min(firstMs, expiryOf(part) ?? firstMs);
+  return Number.isFinite(firstMs) ? firstMs : undefined;
 }

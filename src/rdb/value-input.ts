@@ -6,7 +6,7 @@ import type { ByteInput, Reading } from './byte-input.ts';
 import { readString } from './rdb-string.ts';
 
 /** Why a collection cannot be stored. */
-export type Obstacle = 'long element' | 'field expiry';
+export type Obstacle = 'long element';
 
 /** Maps the id of each hash template in a file to its field names (Redis 8.10). */
 export type HashTemplates = ReadonlyMap<number, readonly Buffer[]>;

@@ -6,6 +6,7 @@
 // its last element and does not log that, so such a key is then reported as "possibly empty".
 
 import { KvorumError } from '../../base/errors.ts';
+import { optionOf } from '../../commands/arguments.ts';
 import type { Command } from '../../commands/command.ts';
 import { CommandIndex } from '../../commands/command-index.ts';
 import { DATA_COMMANDS } from '../../commands/data-commands.ts';
@@ -45,11 +46,8 @@ const NEWER_COMMANDS = new Map<string, Handler>([
   ...each('ardel ardelrange', marking('array', true)),
   ['vadd', marking(MODULE_VALUE)],
   ['vrem', marking(MODULE_VALUE, true)],
-  ...each('hexpire hexpireat hpexpire hpexpireat hgetex', marking(OBSTACLES['field expiry'])),
   ...each('xackdel xdelex xnack', marking(NEWER_COMMAND)),
-  ...each('arseek vsetattr hpersist xcfgset xidmprecord', () => undefined),
-  ['hgetdel', (command, keys) => replayAs(['HDEL', command.key, ...command.words.slice(4)], keys)],
-  ['hsetex', setFields],
+  ...each('arseek vsetattr xcfgset xidmprecord', () => undefined),
   ['xadd', addEntry],
 ]);
 
@@ -64,17 +62,6 @@ export function findCollectionHandler({ name, words }: LoggedCommand): Handler |
     if (arity < 0 ? words.length < -arity : words.length !== arity) throw command.malformed();
     replay(found.command, words, keys);
   };
-}
-
-function setFields(command: LoggedCommand, keys: ReplayedKeys): void {
-  const fieldsAt = command.keywords(0).indexOf('fields', 2);
-  if (fieldsAt < 0 || command.words.length < fieldsAt + 4) throw command.malformed();
-  const hasExpiry = command
-    .keywords(0)
-    .slice(2, fieldsAt)
-    .some((word) => /^[ep]x(at)?$/.test(word));
-  if (hasExpiry) markUnsupported(keys, command.key, { misfit: OBSTACLES['field expiry'] });
-  else replayAs(['HSET', command.key, ...command.words.slice(fieldsAt + 2)], keys);
 }
 
 function addEntry(command: LoggedCommand, keys: ReplayedKeys): void {
@@ -104,7 +91,7 @@ function replay(command: Command, words: readonly Buffer[], keys: ReplayedKeys):
   let misfit = NEWER_COMMAND;
   try {
     // The command has succeeded on the server, so an error here comes from an unknown option.
-    if (!isError(runDetached(command, words, detachedKeys(keys)))) return;
+    if (!isError(runDetached(command, words, detachedKeys(keys, timeOf(command, words))))) return;
   } catch (error) {
     if (error instanceof UnknownContent) misfit = error.message;
     else if (error instanceof KvorumError && error.code === 'VALUE_TOO_LARGE')
@@ -128,9 +115,19 @@ function markUnsupported(
   keys.set(key, { ...value, expiresAt: hasExpiry ? old.expiresAt : 0 });
 }
 
-function detachedKeys(keys: ReplayedKeys): DetachedKeys {
+/**
+ * Returns the time at which a command is replayed. An absolute expiry of a field never counts as
+ * past, because a later command may have extended it. A relative expiry counts from now.
+ */
+function timeOf({ name }: Command, words: readonly Buffer[]): number {
+  const hasOption = (word: Buffer) => /^[ep]xat$/.test(optionOf(word));
+  const isAbsolute = /^h[gs]etex$/.test(name) ? words.some(hasOption) : /^hp?expireat$/.test(name);
+  return isAbsolute ? 0 : Date.now();
+}
+
+function detachedKeys(keys: ReplayedKeys, nowMs: number): DetachedKeys {
   return {
-    nowMs: Date.now(),
+    nowMs,
     pagesOf: (id) => keys.staging.pagesOf(id),
     get(key) {
       const found = keys.get(key);

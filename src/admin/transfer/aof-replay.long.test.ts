@@ -45,9 +45,9 @@ const TEMPLATES = `
   RPUSH K V|LPUSH K V V|RPUSHX K V|LPOP K|RPOP K 2|LREM K 0 V|LTRIM K 1 -1|LMOVE K K LEFT RIGHT
   RPOPLPUSH K K|LMPOP 2 K K LEFT COUNT 2|LINSERT K BEFORE V V|SORT K BY store ALPHA STORE K
   SADD K V|SADD K V V|SREM K V V|SPOP K|SPOP K 2|SMOVE K K V|SINTERSTORE K K K|SUNIONSTORE K K K
-  HSET K V V|HDEL K V|HINCRBY K V N|HSETEX U EX T FIELDS 1 V V
+  HSET K V V|HDEL K V|HINCRBY K V N|HSETEX K EX T FIELDS 1 V V
   HSETEX K FIELDS 1 V V|HGETDEL K FIELDS 1 V
-  HEXPIRE K 0 FIELDS 1 V|HGETEX U EX T FIELDS 1 V|ZADD K N V|ZREM K V|ZPOPMIN K|ZMPOP 1 K MAX
+  HEXPIRE K 0 FIELDS 1 V|HGETEX K EX T FIELDS 1 V|ZADD K N V|ZREM K V|ZPOPMIN K|ZMPOP 1 K MAX
   ZREMRANGEBYRANK K 0 0|ZUNIONSTORE K 2 K K|ZRANGESTORE K K 0 -1|GEOADD K 1 2 V
   GEORADIUS K 1 2 9 km COUNT 1 STORE K|XADD K * V V|XTRIM K MAXLEN 0|XGROUP CREATE K V $ MKSTREAM
   XREADGROUP GROUP 1 V COUNT 1 STREAMS K >|XADD K MAXLEN ~ 1 * V V|XGROUP CREATE K 1 0 MKSTREAM
@@ -189,15 +189,22 @@ describe('a log', () => {
     assert.deepEqual(listLog('RPUSH q a b', 'LPOP q', 'RPOP q', 'SADD s a', 'SREM s a'), {});
   });
 
+  it('keeps a field whose expiry was extended before it passed', () => {
+    const first = ['HSETEX h PXAT 9 FIELDS 2 a 1 b 2', 'HSET h c 3', 'HPEXPIREAT h 9 FIELDS 1 c'];
+    const later = ['HPERSIST h FIELDS 1 a', 'HPEXPIREAT h 4102444800000 FIELDS 1 c'];
+    const fields = ['a 1', 'b 2 9', 'c 3 4102444800000'];
+    assert.deepEqual(listLog(...first, ...later), { '0:h': `hash ${JSON.stringify(fields)}@0` });
+  });
+
   it('names the keys that it cannot compute, and what is derived from them', () => {
     assert.deepEqual(
       listLog(
-        ...['HSET h a 1', 'HPEXPIREAT h 9 FIELDS 1 a', 'RPUSH l h', 'SORT l BY *->a STORE sorted'],
+        ...['ARSET h 0 1', 'RPUSH l h', 'SORT l BY *->a STORE sorted'],
         ...['DEL l', 'SETRANGE big 400000000 x', 'BITOP NOT not big'],
       ),
       {
-        '0:h': 'hash with expiring fields',
-        '0:sorted': 'hash with expiring fields',
+        '0:h': 'array',
+        '0:sorted': 'array',
         '0:big': 'value of more than 20 MiB',
         '0:not': 'value of more than 20 MiB',
       },

@@ -9,6 +9,7 @@ import type { RespValue } from '../../client/reply-parser.ts';
 import {
   batchesOf,
   type CollectionPart,
+  fieldPart,
   partBytes,
   stringsOf,
 } from '../../datatypes/collection-part.ts';
@@ -27,6 +28,8 @@ export const KVORUM_DUMP_BYTES_MAX = 8 * 1024 * 1024;
 export const BATCH_LIMITS = { count: 1_000, bytes: 1024 * 1024 } as const;
 /** The size of the elements is unknown until the first page has arrived. */
 const FIRST_PAGE_COUNT = 4;
+/** The reply of HPEXPIRETIME for a field without an expiry. For a missing field it is lower. */
+const NO_EXPIRY = -1;
 const REFUSALS: readonly string[] = ['BAD_OPTION', 'NOT_PERMITTED', 'VALUE_TOO_LARGE'];
 
 /** Limits the total size of the collections that are being read. */
@@ -100,7 +103,7 @@ export class CollectionReader {
     const fault = finish(
       parseDumpedCollection(dump, ARGUMENT_BYTES_MAX, (part) => parts.push(part)),
     );
-    if (fault === 'long element' || fault === 'field expiry') return { misfit: OBSTACLES[fault] };
+    if (fault === 'long element') return { misfit: OBSTACLES[fault] };
     if (fault !== undefined) return 'unreadable';
     for (const batch of batchesOf(parts, BATCH_LIMITS)) await onParts(batch);
     return undefined;
@@ -119,7 +122,6 @@ export class CollectionReader {
       if (parts.some((part) => stringsOf(part).some(({ length }) => length > ARGUMENT_BYTES_MAX))) {
         return OBSTACLES['long element'];
       }
-      if (await this.#hasExpiringField(parts)) return OBSTACLES['field expiry'];
       const averageBytes = parts.reduce((sum, part) => sum + partBytes(part), 0) / parts.length;
       const fitting = Math.ceil(BATCH_LIMITS.bytes / averageBytes);
       this.#pageCount = Math.min(fitting, 4 * this.#pageCount, BATCH_LIMITS.count);
@@ -146,7 +148,8 @@ export class CollectionReader {
       const [next, items] = reply as [Buffer, Buffer[]];
       cursor = String(next);
       if (this.#type === 'set') yield items.map((value) => ({ kind: 'element', value }));
-      else yield toPairs(items).map(this.#type === 'hash' ? toField : toMember);
+      else if (this.#type === 'hash') yield await this.#withExpiries(toPairs(items));
+      else yield toPairs(items).map(toMember);
     } while (cursor !== '0');
   }
 
@@ -194,12 +197,24 @@ export class CollectionReader {
     }
   }
 
-  async #hasExpiringField(parts: readonly CollectionPart[]): Promise<boolean> {
-    const fields = parts.flatMap((part) => (part.kind === 'field' ? [part.field] : []));
-    if (fields.length === 0 || !this.#mayHaveFieldExpiry) return false;
-    const times = await this.#sendIfAllowed('HPTTL', this.#key, 'FIELDS', fields.length, ...fields);
-    this.#mayHaveFieldExpiry = times !== undefined;
-    return Array.isArray(times) && times.some((ms) => Number(ms) >= 0);
+  /** Returns the parts of fields and values, without the fields that have ended meanwhile. */
+  async #withExpiries(pairs: readonly [Buffer, Buffer][]): Promise<CollectionPart[]> {
+    let times: RespValue | undefined;
+    if (pairs.length > 0 && this.#mayHaveFieldExpiry) {
+      const fields = pairs.map(([field]) => field);
+      times = await this.#sendIfAllowed(
+        'HPEXPIRETIME',
+        this.#key,
+        'FIELDS',
+        fields.length,
+        ...fields,
+      );
+      this.#mayHaveFieldExpiry = times !== undefined;
+    }
+    return pairs.flatMap(([field, value], at) => {
+      const ms = Array.isArray(times) ? Number(times[at]) : NO_EXPIRY;
+      return ms < NO_EXPIRY ? [] : [fieldPart(field, value, ms === NO_EXPIRY ? undefined : ms)];
+    });
   }
 
   /** Returns undefined if the server does not have the command, or refuses it. */
@@ -212,10 +227,6 @@ export class CollectionReader {
       throw error;
     }
   }
-}
-
-function toField([field, value]: [Buffer, Buffer]): CollectionPart {
-  return { kind: 'field', field, value };
 }
 
 function toMember([member, score]: [Buffer, Buffer]): CollectionPart {

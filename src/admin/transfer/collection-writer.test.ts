@@ -3,9 +3,10 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { requires } from '../../../test/support/tools.ts';
+import { describeParts } from '../../../test/support/transfer/test-collection-lines.ts';
 import { TestSource } from '../../../test/support/transfer/test-source-server.ts';
-import type { CollectionPart } from '../../datatypes/collection-part.ts';
-import { BATCH_LIMITS } from './collection-reader.ts';
+import { type CollectionPart, fieldPart } from '../../datatypes/collection-part.ts';
+import { BATCH_LIMITS, CollectionReader, DumpBudget, type Send } from './collection-reader.ts';
 import { writeCollection } from './collection-writer.ts';
 
 it('a collection is not renamed if its first batch was evicted', requires('redis7'), async (t) => {
@@ -30,3 +31,51 @@ it('a collection is not renamed if its first batch was evicted', requires('redis
   assert.equal(await write(), 'written');
   assert.equal(await server.run('LLEN', 'mail'), parts.length);
 });
+
+it(
+  'a large hash keeps its expiries, and loses the expired fields',
+  requires('redis8'),
+  async (t) => {
+    const server = await TestSource.start('redis8');
+    t.after(() => server.stop());
+    const send: Send = (...words) => server.run(...words);
+    const target: Parameters<typeof writeCollection>[0] = {
+      send: (_, { words }) => send(...words),
+    };
+    const key = Buffer.from('sessions');
+    const write = (parts: readonly CollectionPart[], overwrites: boolean) => {
+      const hash = {
+        keyspace: '0',
+        key,
+        type: 'hash',
+        expiresAt: 0,
+        dump: undefined,
+        bytes: 0,
+      } as const;
+      return writeCollection(target, { ...hash, parts: () => parts }, { overwrites });
+    };
+    const fieldsOf = (prefix: string, expiryOf: (number: number) => number | undefined) => {
+      return Array.from({ length: 500 }, (_, number) => {
+        return fieldPart(Buffer.from(`${prefix}${number}`), key, expiryOf(number));
+      });
+    };
+    const expired = fieldsOf('expired', () => 9);
+    const live = [...fieldsOf('a', (number) => 4e12 + number), ...fieldsOf('b', () => undefined)];
+    assert.equal(await write([...expired, ...live], false), 'written');
+    const read: CollectionPart[] = [];
+    // A collection of unknown size is read in pages.
+    const withoutSize: Send = async (...words) => (words[0] === 'MEMORY' ? null : send(...words));
+    const reader = new CollectionReader({
+      send: withoutSize,
+      key,
+      type: 'hash',
+      budget: new DumpBudget(BATCH_LIMITS.bytes),
+    });
+    await reader.read((parts) => void read.push(...parts));
+    assert.ok(reader.isPaged);
+    assert.equal(describeParts('hash', read), describeParts('hash', live));
+    assert.equal(await write([...expired, ...live], false), 'same');
+    assert.equal(await write(expired, true), 'written');
+    assert.equal(await server.run('DBSIZE'), 0);
+  },
+);

@@ -7,6 +7,8 @@ import { hasCode, KvorumError } from '../../base/errors.ts';
 import {
   batchesOf,
   type CollectionPart,
+  expiryOf,
+  isLivePart,
   type PartOf,
   partBytes,
   stringsOf,
@@ -50,10 +52,11 @@ const SORTED_BATCH = { ...BATCH_LIMITS, count: 4_000 } as const;
 const TEMPORARY_TTL_MS = 3_600_000;
 const INCOMPLETE = -1;
 const ADDING = { list: 'RPUSH', set: 'SADD', hash: 'HSET', zset: 'ZADD' } as const;
+/** The fields of a hash may expire meanwhile, so it has a first field that HDEL counts instead. */
 const COUNTING = {
   list: 'LLEN',
   set: 'SCARD',
-  hash: 'HLEN',
+  hash: 'HDEL',
   zset: 'ZCARD',
   stream: 'XLEN',
 } as const;
@@ -72,11 +75,16 @@ end`;
 
 /**
  * Renames KEYS[1] to KEYS[2] with the command in ARGV[1], and sets the expiry in ARGV[2]. Returns
- * INCOMPLETE unless the command in ARGV[3] counts ARGV[4] elements: if the temporary key has been
- * evicted or flushed, the next batch has created it again without the earlier ones.
+ * INCOMPLETE unless the command in ARGV[3], with the further arguments, counts ARGV[4] elements: if
+ * the temporary key has been evicted or flushed, the next batch has created it again without the
+ * earlier ones. The key is deleted instead if all its fields have expired.
  */
 const PUBLISH = `
-if redis.call(ARGV[3], KEYS[1]) ~= tonumber(ARGV[4]) then return ${INCOMPLETE} end
+if redis.call(ARGV[3], KEYS[1], unpack(ARGV, 5)) ~= tonumber(ARGV[4]) then return ${INCOMPLETE} end
+if redis.call('EXISTS', KEYS[1]) == 0 then
+  if ARGV[1] == 'RENAME' then redis.call('UNLINK', KEYS[2]) end
+  return 1
+end
 if redis.call(ARGV[1], KEYS[1], KEYS[2]) == 0 then return 0 end
 if ARGV[2] == '0' then redis.call('PERSIST', KEYS[2])
 else redis.call('PEXPIREAT', KEYS[2], ARGV[2]) end
@@ -134,13 +142,16 @@ async function buildAndRename(
   let isRenamed = false;
   let count = 0;
   try {
+    if (type === 'hash') await write('HSET', temporary, temporary, '');
     for (const batch of batchesToWrite(collection)) {
-      if (type === 'stream') await writeStreamParts(write, temporary, batch);
+      const needsScript = type === 'stream' || batch.some((part) => expiryOf(part) !== undefined);
+      if (needsScript) await writeSingleParts(write, temporary, batch);
       else await write(ADDING[type], temporary, ...batch.flatMap(elementWords));
       await write('PEXPIRE', temporary, TEMPORARY_TTL_MS);
       count += batch.filter(({ kind }) => ELEMENT_KINDS.includes(kind)).length;
     }
-    const options = [rename, expiresAt, COUNTING[type], count];
+    const counted = type === 'hash' ? [1, temporary] : [count];
+    const options = [rename, expiresAt, COUNTING[type], ...counted];
     const result = await write('EVAL', PUBLISH, 2, temporary, key, ...options);
     if (result === INCOMPLETE) {
       const message = `${excerpt(key)} was evicted or deleted while it was being written`;
@@ -187,9 +198,9 @@ const SCRIPT_COMMAND_WORDS_MAX = 4_000;
 /** The leader stops a script that takes too long. */
 const SCRIPT_LIMITS = { count: 100, bytes: 256 * 1024 } as const;
 
-async function writeStreamParts(write: Send, key: string, parts: readonly CollectionPart[]) {
+async function writeSingleParts(write: Send, key: string, parts: readonly CollectionPart[]) {
   for (const batch of batchesOf(parts, SCRIPT_LIMITS)) {
-    const commands = batch.flatMap((part) => streamCommands(key, part));
+    const commands = batch.flatMap((part) => commandsOf(key, part));
     if (commands.every(({ length }) => length <= SCRIPT_COMMAND_WORDS_MAX)) {
       const args = commands.flatMap((words) => [words.length, ...words]);
       await write('EVAL', RUN_ALL, 1, key, ...args);
@@ -198,11 +209,15 @@ async function writeStreamParts(write: Send, key: string, parts: readonly Collec
 }
 
 /**
- * Returns the commands that add a part to a stream. No command sets the time at which a consumer
- * was seen, or makes an entry pending that has been deleted.
+ * Returns the commands that add a part to a hash or a stream. No command sets the time at which a
+ * consumer was seen, or makes an entry pending that has been deleted.
  */
-function streamCommands(key: string, part: CollectionPart): Words[] {
+function commandsOf(key: string, part: CollectionPart): Words[] {
   switch (part.kind) {
+    case 'field': {
+      const expiry = part.expiresAt === undefined ? [] : ['PXAT', part.expiresAt];
+      return [['HSETEX', key, ...expiry, 'FIELDS', 1, part.field, part.value]];
+    }
     case 'entry':
       return [['XADD', key, formatId(part.id), ...part.fields]];
     case 'state': {
@@ -253,5 +268,7 @@ async function hasSameContent(send: Send, collection: ReadyCollection): Promise<
   await new CollectionReader({ send, key, type, budget }).read(
     (parts) => void existing.addAll(parts),
   );
-  return String(existing) === String(new ContentDigest(type).addAll(collection.parts()));
+  const nowMs = Date.now();
+  const live = Iterator.from(collection.parts()).filter((part) => isLivePart(part, nowMs));
+  return String(existing) === String(new ContentDigest(type).addAll(live));
 }

@@ -38,6 +38,7 @@ const [A, BINARY] = [Buffer.from('a'), Buffer.of(0xff)];
 const PARTS: readonly (readonly [CollectionPiece['type'], ...CollectionPiece['parts']])[] = [
   ['list', { kind: 'element', value: BINARY }],
   ['hash', { kind: 'field', field: A, value: BINARY }],
+  ['hash', { kind: 'field', field: A, value: A, expiresAt: 4_102_444_800_123 }],
   [
     'zset',
     { kind: 'member', member: A, score: -Infinity },

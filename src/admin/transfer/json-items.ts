@@ -1,15 +1,20 @@
 // The items of a collection in a JSON file. Numbers that may need 64 bits are written as text.
 
 import { integer64 } from '../../base/integer64.ts';
-import type { CollectionPart, StreamPart } from '../../datatypes/collection-part.ts';
+import {
+  type CollectionPart,
+  fieldPart,
+  type StreamPart,
+} from '../../datatypes/collection-part.ts';
 import type { CollectionType } from '../../datatypes/head.ts';
 import { formatId, parseId } from '../../datatypes/streams/stream-id.ts';
 import { parseScore } from '../../rdb/rdb-types.ts';
+import { parseExpiry } from './json-times.ts';
 
 export const ITEM_FORMS: Readonly<Record<CollectionType, string>> = {
   list: 'Write the items like ["a","b"].',
   set: 'Write the items like ["a","b"].',
-  hash: 'Write the items like [["field","value"]].',
+  hash: 'Write the items like [["field","value"],["expiring","value",4102444800000]].',
   zset: 'Write the items like [["a",1.5],["b","inf"]].',
   stream: 'Write the items like [{"kind":"entry","id":"1-0","fields":["field","value"]}].',
 };
@@ -32,7 +37,10 @@ const STREAM_FIELDS: Readonly<Record<StreamPart['kind'], Readonly<Record<string,
 
 export function formatItem(part: CollectionPart, formatBytes: (bytes: Buffer) => unknown): unknown {
   if (part.kind === 'element') return formatBytes(part.value);
-  if (part.kind === 'field') return [formatBytes(part.field), formatBytes(part.value)];
+  if (part.kind === 'field') {
+    const pair = [formatBytes(part.field), formatBytes(part.value)];
+    return part.expiresAt === undefined ? pair : [...pair, part.expiresAt];
+  }
   if (part.kind === 'member') return [formatBytes(part.member), scoreWord(part.score)];
   const format = (value: unknown, type: FieldType | undefined): unknown => {
     if (type === 'bytes') return formatBytes(value as Buffer);
@@ -61,9 +69,14 @@ export function parseItem(
 ): CollectionPart | undefined {
   if (type === 'list' || type === 'set') return { kind: 'element', value: parseBytes(item) };
   if (type === 'stream') return parseStreamItem(item, parseBytes);
-  if (!Array.isArray(item) || item.length !== 2) return undefined;
-  const [name, value] = item as [unknown, unknown];
-  if (type === 'hash') return { kind: 'field', field: parseBytes(name), value: parseBytes(value) };
+  const lengthMax = type === 'hash' ? 3 : 2;
+  if (!Array.isArray(item) || item.length < 2 || item.length > lengthMax) return undefined;
+  const [name, value, time] = item as unknown[];
+  if (type === 'hash') {
+    const expiresAt = parseExpiry(time);
+    if (typeof expiresAt !== 'number') return undefined;
+    return fieldPart(parseBytes(name), parseBytes(value), expiresAt || undefined);
+  }
   const score = typeof value === 'string' ? parseScore(value) : value;
   if (typeof score !== 'number' || Number.isNaN(score)) return undefined;
   return { kind: 'member', member: parseBytes(name), score };

@@ -58,9 +58,7 @@ export function stageDump(staging: StagingArea, dump: Buffer): StagedValue | Mis
     parseDumpedCollection(dump, ARGUMENT_BYTES_MAX, (part) => builder.add(part)),
   );
   if (fault === undefined) return builder.finish();
-  return fault === 'long element' || fault === 'field expiry'
-    ? { misfit: OBSTACLES[fault] }
-    : undefined;
+  return fault === 'long element' ? { misfit: OBSTACLES[fault] } : undefined;
 }
 
 export function stagedParts(staging: StagingArea, value: StagedValue): Iterable<CollectionPart> {

@@ -2,7 +2,12 @@
 
 import { badBytes } from '../../base/bytes.ts';
 import { Collection } from '../../datatypes/collection.ts';
-import { type CollectionPart, partBytes } from '../../datatypes/collection-part.ts';
+import {
+  type CollectionPart,
+  expiryOf,
+  isLivePart,
+  partBytes,
+} from '../../datatypes/collection-part.ts';
 import { CollectionBuilder, consistencyCheck, partsOf } from '../../datatypes/content.ts';
 import type { CollectionType } from '../../datatypes/head.ts';
 import { forEachRange, STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
@@ -10,11 +15,11 @@ import { dumpOf, dumpOfCollection, parseDumpedCollection } from '../../rdb/dump.
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import type { Call } from '../call.ts';
 import { error, OK, type Reply } from '../replies/reply.ts';
+import { NOT_UPGRADED } from '../upgrade-check.ts';
 
 export const BAD_CHECKSUM = error('ERR DUMP payload version or checksum are wrong');
 export const BAD_FORMAT = error('ERR Bad data format');
 export const BUSY_KEY = error('BUSYKEY Target key name already exists.');
-const FIELD_EXPIRY = error('ERR Bad data format (the fields of a hash cannot expire in Kvorum)');
 
 function tooLarge(bytesMax: number): Reply {
   const hint = 'kvorum export and kvorum import move collections of any size';
@@ -26,7 +31,7 @@ export const dumpOnLeader = onLeader(function* ({ args, environment }, keys): St
   if (!(value instanceof Collection)) return value === undefined ? null : dumpOf(value);
   const { valueBytesMax } = environment.limits;
   // Refusing by the estimate saves loading the pages of a collection that is far too large.
-  if (value.tree(0).root.bytes > 2 * valueBytesMax) return tooLarge(valueBytesMax);
+  if (value.count * value.averageElementBytes > 2 * valueBytesMax) return tooLarge(valueBytesMax);
   const parts: CollectionPart[] = [];
   let bytes = 0;
   for (const part of partsOf(value)) {
@@ -59,13 +64,13 @@ export function* restoreCollection(
     bytes += partBytes(part);
     if (bytes > valueBytesMax) throw badBytes('the collection is too large');
     if (!isConsistent(part)) throw badBytes('the collection is inconsistent');
-    parts.push(part);
+    if (isLivePart(part, keys.nowMs)) parts.push(part);
   });
   if (bytes > valueBytesMax || fault === 'long element') return tooLarge(valueBytesMax);
   if (fault === 'seal') return BAD_CHECKSUM;
-  if (fault === 'field expiry') return FIELD_EXPIRY;
-  if (fault !== undefined || parts.length === 0) return BAD_FORMAT;
-  if (expiresAt !== 0 && expiresAt <= keys.nowMs) {
+  if (fault !== undefined || bytes === 0) return BAD_FORMAT;
+  if (!environment.node.isUpgraded && parts.some(expiryOf)) return NOT_UPGRADED;
+  if (parts.length === 0 || (expiresAt !== 0 && expiresAt <= keys.nowMs)) {
     if (keys.delete(key)) keys.publish('del', key);
     return OK;
   }

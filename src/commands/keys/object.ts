@@ -68,7 +68,10 @@ const objectRow = (
 });
 
 export function encodingOf({ value, isCollection }: LiveValue): string {
-  if (isCollection) return decodeHead(decodeEnvelope(value).head).encoding;
+  if (isCollection) {
+    const { encoding, expiries } = decodeHead(decodeEnvelope(value).head);
+    return expiries && encoding === 'listpack' ? 'listpackex' : encoding;
+  }
   // Redis stores a value as a number if it is a canonical integer.
   if (integer64(value) !== undefined) return 'int';
   return value.length <= EMBEDDED_BYTES_MAX ? 'embstr' : 'raw';

@@ -17,6 +17,7 @@ import {
   type TransactionKeys,
 } from '../call.ts';
 import { keysOf } from '../command-keys.ts';
+import { publishFieldExpiry } from '../keyspace-events.ts';
 import type { PermissionCodec } from '../permissions.ts';
 import { replyOfFailure } from '../replies/error-replies.ts';
 import type { Reply } from '../replies/reply.ts';
@@ -205,6 +206,7 @@ class LeaderRun implements TransactionKeys {
     if (message.libraries !== libraries && callsFunction(environment, commands)) throw DECLINED;
     const { eventClasses, monitoredAddress, slowerThanUs } = message.journal;
     const journal = new Journal({ eventClasses, monitoredAddress, slowerThanUs, isNoLoop });
+    this.#execution.onFieldExpiry = (at, expiry) => publishFieldExpiry(journal, at, expiry);
     const replySize = new ReplySize();
     const blocking = flags.isWaiting ? 'waiting' : flags.mayBlock ? 'first' : undefined;
     const account = permissions.decode(message.rights);

@@ -7,11 +7,12 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';
 import type { HeadCache } from '../../datatypes/head-cache.ts';
-import type { Execution, StoredPages } from '../../protocol/execution.ts';
+import type { Execution, FieldExpiryListener, StoredPages } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Result } from '../../protocol/log-commands.ts';
 import type { WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
+import { expireFields } from '../pages/expire-fields.ts';
 import { WriteSetPages } from '../pages/write-set-pages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { type BatchReads, nameOfKey } from './batch-reads.ts';
@@ -42,6 +43,7 @@ export class TransactionExecution implements Execution {
   readonly nowMs: number;
   readonly laterCommandCount: number;
   hasRefusedSlot = false;
+  onFieldExpiry: FieldExpiryListener | undefined;
   readonly #setting: TransactionSetting;
   readonly #writeSet: WriteSet;
   readonly #home: Slot;
@@ -70,7 +72,12 @@ export class TransactionExecution implements Execution {
   }
 
   get(key: Buffer) {
-    return this.#writeSet.get(this.#enter(key), key);
+    const slot = this.#enter(key);
+    const expiry = expireFields(this.#writeSet, { slot, key }, 'transaction');
+    if (expiry !== 'unchanged') {
+      this.onFieldExpiry?.({ keyspace: this.keyspace.number, slot, key }, expiry);
+    }
+    return this.#writeSet.get(slot, key);
   }
 
   write(request: WriteRequest, isAlone = false) {

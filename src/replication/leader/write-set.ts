@@ -20,7 +20,7 @@ import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
 import { descends, mergeVectors } from '../../causality/version-vector.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
-import { type CollectionId, sizeOfValue } from '../../datatypes/envelope.ts';
+import { type CollectionId, hasOnlyExpiredFields, sizeOfValue } from '../../datatypes/envelope.ts';
 import type { Steps } from '../../datatypes/steps.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
@@ -29,6 +29,7 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import { ANCHOR, type PageAt, pageKey } from '../../protocol/page-keys.ts';
 import type {
   GetOutcome,
+  LiveValue,
   NoResponse,
   Receipt,
   WriteOutcome,
@@ -36,6 +37,7 @@ import type {
   WriteRequest,
 } from '../../protocol/request.ts';
 import { bytesOfPage } from '../pages/anchor.ts';
+import { expiringHeadOf } from '../pages/expiring-head.ts';
 import { isFlushedHead } from '../pages/flushed-heads.ts';
 import type { Freeze, Freezes } from '../pages/freezes.ts';
 import { type MergedValues, mergedValues, mergeFailed } from '../quorum/merged-values.ts';
@@ -338,6 +340,12 @@ export class WriteSet implements Author {
     this.#store(read, replacement(this.#current(read), put), order);
   }
 
+  /** Replaces a head whose collection has only lost elements. A full disk does not reject that. */
+  shrink(slot: Slot, key: Buffer, head: LiveValue): void {
+    const read = this.#read(slot, key);
+    this.#store(read, { ...replacement(this.#current(read), head), previous: head }, 'derived');
+  }
+
   /** Returns undefined if the page does not exist. Throws if it must be loaded first. */
   readPage(at: PageAt): Buffer | undefined {
     const name = this.#nameOfPage(at);
@@ -550,7 +558,8 @@ export class WriteSet implements Author {
    */
   #settled(read: KeyRead): StoredObject {
     const object = this.#current(read);
-    if (this.isFlushed(read.at.slot, object)) {
+    const hash = expiringHeadOf(object, this.nowMs)?.sibling;
+    if (this.isFlushed(read.at.slot, object) || (hash && hasOnlyExpiredFields(hash, this.nowMs))) {
       this.replace(read.at.slot, read.at.key, undefined, 'derived');
       return this.#current(read);
     }

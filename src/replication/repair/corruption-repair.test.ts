@@ -58,7 +58,7 @@ test('a node with a nearly full disk keeps its term promises during a repair', a
   const none = { records: () => [] };
   const context = testContext({
     ...{ clock: host.clock, engine, logs, view: { keyspaces: [] } },
-    ...{ watermarks: none, dead: none, rebuild: none, rollback: none },
+    ...{ watermarks: none, dead: none, fieldExpirer: none, rebuild: none, rollback: none },
     hints: { pending: new Map(), forget: () => undefined },
   });
   const healer = new CorruptionRepairer(context, {} as RoundMember);

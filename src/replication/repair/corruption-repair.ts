@@ -219,9 +219,10 @@ export class CorruptionRepairer {
 
   /** Rewrites the node's metadata records (watermarks, dead slots, rebuild state) from memory. */
   #rewriteMetadata(): void {
-    const { dead, engine, watermarks, log, logs, rebuild, rollback } = this.#context;
+    const { dead, engine, fieldExpirer, watermarks, log, logs, rebuild, rollback } = this.#context;
     if (engine.damagedSlots(PURGE_KEYSPACE).size === 0) return;
-    const records = [watermarks, dead, rebuild, logs, rollback].flatMap((each) => each.records());
+    const owners = [watermarks, dead, fieldExpirer, rebuild, logs, rollback];
+    const records = owners.flatMap((each) => each.records());
     engine.replace({ keyspace: PURGE_KEYSPACE, ...ALL_SLOTS }, records);
     log.info('watermarks written anew');
   }

@@ -85,10 +85,12 @@ export class CopyWriter {
   }
 
   #changesOf(at: KeyAt, step: ObjectChange): readonly Change[] {
-    const { dead, digestSeed } = this.#context;
+    const { dead, digestSeed, fieldExpirer } = this.#context;
     const put = putOf(digestSeed, at, step);
+    const fieldMark = fieldExpirer.missingMark(at, step.after);
+    const puts = fieldMark === undefined ? [put] : [put, fieldMark];
     const neverDies = deadFrom(step.after) === Number.POSITIVE_INFINITY;
-    return neverDies ? [put] : [put, ...dead.missingMark(at)];
+    return neverDies ? puts : [...puts, ...dead.missingMark(at)];
   }
 
   #note(at: KeyAt, { before, after }: ObjectChange): void {
@@ -105,7 +107,9 @@ export class CopyWriter {
       return;
     }
     this.sizes?.noteObject(at, before, after);
-    if (hasCollection(before) || hasCollection(after)) this.pages?.noteHead(at, before, after);
+    if (!hasCollection(before) && !hasCollection(after)) return;
+    this.pages?.noteHead(at, before, after);
+    this.#context.fieldExpirer.noteHead(at, before, after);
   }
 
   notePage(at: KeyAt): void {

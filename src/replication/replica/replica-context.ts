@@ -1,6 +1,7 @@
 // The base context with the state that a node has loaded from its data directory.
 
 import type { LogStore } from '../leader/log-store.ts';
+import type { FieldExpirer } from '../pages/field-expirer.ts';
 import type { BaseContext } from './base-context.ts';
 import type { DeadSlots } from './dead-slots.ts';
 import type { ExpiringKeys } from './expiring-keys.ts';
@@ -16,6 +17,7 @@ export interface ReplicaContext extends BaseContext {
   readonly watermarks: PurgeWatermarks;
   readonly dead: DeadSlots;
   readonly expiring: ExpiringKeys;
+  readonly fieldExpirer: FieldExpirer;
   readonly rebuild: RebuildState;
   readonly logs: LogStore;
   readonly actor: OwnActor;

@@ -26,7 +26,7 @@ import { decodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
 import type { Sibling } from '../../causality/stored-object.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
-import { NO_PAGES } from '../../datatypes/envelope.ts';
+import { fieldExpiriesOf, NO_PAGES } from '../../datatypes/envelope.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
@@ -88,6 +88,8 @@ interface KeyPair {
 export interface Writers {
   readonly write: Write;
   readonly runOnPages: RunOnPages;
+  /** Returns whether all members can read the stored formats of this release. */
+  readonly isUpgraded: () => boolean;
 }
 
 export class Restorer {
@@ -95,8 +97,10 @@ export class Restorer {
   readonly #view: ClusterView;
   readonly #copies: QuorumCopies;
   readonly #write: Write;
+  readonly #isUpgraded: () => boolean;
 
-  constructor(view: ClusterView, copies: QuorumCopies, { write, runOnPages }: Writers) {
+  constructor(view: ClusterView, copies: QuorumCopies, { write, runOnPages, isUpgraded }: Writers) {
+    this.#isUpgraded = isUpgraded;
     this.#runOnPages = runOnPages;
     this.#view = view;
     this.#copies = copies;
@@ -140,6 +144,10 @@ export class Restorer {
   }
 
   async #load({ extent, keyspace, time }: RestoreRequest, chunk: Chunk): Promise<Result> {
+    if (chunk.value && fieldExpiriesOf(chunk.value) && !this.#isUpgraded()) {
+      const why = 'the backup has a hash with expiring fields, which needs upgraded nodes';
+      throw new KvorumError('NOT_UPGRADED', why, 'Finish the upgrade, and run the restore again.');
+    }
     const task = { kind: 'load', chunk, time, keepsValue: extent === 'missing' } as const;
     const [isWritten] = await this.#runOnPages(keyspace, {
       kind: 'pages',

@@ -11,6 +11,7 @@ import { fallbackCoordinators } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import { LogStore } from '../leader/log-store.ts';
+import { FieldExpirer } from '../pages/field-expirer.ts';
 import type { DigestSnapshots } from '../repair/digest-snapshots.ts';
 import { PacedWindow } from '../repair/paced-window.ts';
 import { SlotRepair } from '../repair/slot-repair.ts';
@@ -347,6 +348,7 @@ export interface PurgeState {
   readonly watermarks: PurgeWatermarks;
   readonly dead: DeadSlots;
   readonly expiring: ExpiringKeys;
+  readonly fieldExpirer: FieldExpirer;
   /** The replicated logs and the disk states are stored in the keyspace of the purge records. */
   readonly logs: LogStore;
   readonly rollback: RollbackDetector;
@@ -365,17 +367,18 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
   const unreadable = new Set<Slot>();
   const watermarks = new PurgeWatermarks(engine, bystandersOf(context), unreadable);
   const dead = new DeadSlots(context);
+  const fieldExpirer = new FieldExpirer(context);
   const logs = new LogStore(engine);
   const rollback = new RollbackDetector(context);
   for await (const entry of readableEntries(engine, PURGE_KEYSPACE, unreadable)) {
     const record = readPurgeRecord(entry);
-    if (record === undefined) for (const owner of [logs, rollback]) owner.load(entry);
+    if (record === undefined) for (const owner of [fieldExpirer, logs, rollback]) owner.load(entry);
     else if (record.kind === 'watermark') watermarks.load(record, record.watermark);
     else if (record.kind === 'mark') dead.load(record, record.sinceMs);
     else watermarks.loadKeyspace(record.keyspace, record.watermark);
   }
   const expiring = new ExpiringKeys(context, dead);
-  return { watermarks, dead, expiring, logs, rollback, unreadable };
+  return { watermarks, dead, expiring, fieldExpirer, logs, rollback, unreadable };
 }
 
 /**

@@ -15,10 +15,14 @@ function describe(type: string, lines: readonly (readonly unknown[])[]): string 
   return `${type} ${JSON.stringify(type === 'list' ? texts : texts.sort())}`;
 }
 
+function expiryWords(ms = -1): number[] {
+  return ms < 0 ? [] : [ms];
+}
+
 export function describeParts(type: string, parts: Iterable<CollectionPart>): string {
   const wordsOf = (part: CollectionPart): unknown[] => {
     if (part.kind === 'element') return [part.value];
-    if (part.kind === 'field') return [part.field, part.value];
+    if (part.kind === 'field') return [part.field, part.value, ...expiryWords(part.expiresAt)];
     if (part.kind === 'member') return [part.member, part.score];
     if (part.kind === 'entry') return [formatId(part.id), ...part.fields];
     if (part.kind === 'state') return ['state', formatId(part.lastId), part.entriesAdded];
@@ -29,7 +33,7 @@ export function describeParts(type: string, parts: Iterable<CollectionPart>): st
   return describe(type, [...parts].map(wordsOf));
 }
 
-/** Returns undefined for a hash with expiring fields. The connection must use RESP2. */
+/** The connection must use RESP2. */
 export async function describeOnServer(connection: Connection, key: Buffer, type: string) {
   const send = async (...words: (string | number | Buffer)[]) =>
     (await connection.send(...words)) as Buffer[];
@@ -45,8 +49,14 @@ export async function describeOnServer(connection: Connection, key: Buffer, type
   }
   const pairs = inGroups(await send('HGETALL', key), 2);
   const fields = pairs.map(([field]) => field as Buffer);
-  const times: unknown = await send('HPTTL', key, 'FIELDS', fields.length, ...fields);
-  return Array.isArray(times) && times.some((ms) => ms >= 0) ? undefined : describe(type, pairs);
+  const times: unknown = await send('HPEXPIRETIME', key, 'FIELDS', fields.length, ...fields);
+  return describe(
+    type,
+    pairs.map((pair, at) => [
+      ...pair,
+      ...expiryWords(Array.isArray(times) ? times[at] : undefined),
+    ]),
+  );
 }
 
 async function streamLines(connection: Connection, key: Buffer): Promise<unknown[][]> {

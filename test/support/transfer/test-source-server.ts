@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { isEntry, isUnsupportedKey, OBSTACLES } from '../../../src/admin/transfer/entry.ts';
+import { isEntry, isUnsupportedKey } from '../../../src/admin/transfer/entry.ts';
 import { stagedParts } from '../../../src/admin/transfer/staged-collections.ts';
 import type { StagingArea } from '../../../src/admin/transfer/staging-area.ts';
 import { joinAddress } from '../../../src/base/ids.ts';
@@ -25,7 +25,6 @@ export type Listing = Record<string, string>;
 
 const TYPE_NAMES: Readonly<Record<string, string>> = {
   array: 'array',
-  hash: OBSTACLES['field expiry'],
   vectorset: 'value of a module',
 };
 
@@ -201,6 +200,7 @@ const FIELD_EXPIRY = [
   'HSETEX expiring-fields EX 100000 FIELDS 1 a b',
   `HSET large-expiring-fields ${PAIRS}`,
   'HEXPIRE large-expiring-fields 100000 FIELDS 2 0.5 7.5',
+  `HPEXPIREAT large-expiring-fields ${EXPIRES_AT} FIELDS 1 9.5`,
 ];
 const ONLY_IN: Readonly<Record<SourceTool, readonly string[]>> = {
   redis7: [],

@@ -11,6 +11,7 @@ import {
   type EventName,
   type EventSink,
   isEventEnabled,
+  publishFieldExpiry,
 } from '../../../commands/keyspace-events.ts';
 import type { Clock } from '../../../host/host.ts';
 import type { ServerLink } from '../../../node/store.ts';
@@ -35,6 +36,7 @@ export class KeyspaceEvents implements EventSink {
     this.#channels = channels;
     this.#servers = servers;
     this.#tickEnd = new TickEndQueue(clock, () => this.#send());
+    servers.onFieldExpiry = (at, expiry) => publishFieldExpiry(this, at, expiry);
   }
 
   get isOn(): boolean {

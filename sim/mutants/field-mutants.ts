@@ -1,0 +1,48 @@
+// Mutants of the expiry of hash fields.
+
+import type { Mutant } from './mutant.ts';
+
+export const FIELD_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a transaction reads a hash without expiring its fields',
+    file: 'src/replication/leader/transaction-execution.ts',
+    text: "expireFields(this.#writeSet, { slot, key }, 'transaction');",
+    becomes: "'unchanged';",
+  },
+  {
+    name: 'a write finds a hash whose last field has expired',
+    file: 'src/replication/leader/write-set.ts',
+    text: '(hash && hasOnlyExpiredFields(hash, this.nowMs))',
+    becomes: '(hash && false)',
+  },
+  {
+    name: 'a quorum read finds a hash whose last field has expired',
+    file: 'src/replication/coordinator/coordinator.ts',
+    text: ' || hasOnlyExpiredFields(values[0], nowMs)',
+    becomes: '',
+  },
+  {
+    name: 'the slots with expiring fields are not marked on disk',
+    file: 'src/replication/replica/copy-writer.ts',
+    text: 'fieldMark === undefined ? [put] : [put, fieldMark]',
+    becomes: '[put]',
+  },
+  {
+    name: 'a hash that does not fit into the index is forgotten',
+    file: 'src/replication/pages/field-expirer.ts',
+    text: 'index.unindexedFromMs = Math.min(index.unindexedFromMs, dueMs);',
+    becomes: '',
+  },
+  {
+    name: 'a new expiry may lie among those of expired fields',
+    file: 'src/datatypes/expiring-fields.ts',
+    text: 'expiredCount > 0 && wantedMs < nextMs',
+    becomes: 'false',
+  },
+  {
+    name: 'RESTORE stores expiring fields before the upgrade',
+    file: 'src/commands/keys/dump.ts',
+    text: '!environment.node.isUpgraded && parts.some(expiryOf)',
+    becomes: 'false',
+  },
+];

@@ -1,0 +1,47 @@
+// The leader's part of expiring the fields of a hash. It runs before a transaction reads a key, and
+// for the hashes that nobody reads (field-expirer.ts). The expiry is a write of the log, so all
+// commands agree on it, and a later leader with a slower clock cannot undo it.
+
+import type { Slot } from '../../base/ids.ts';
+import { Collection } from '../../datatypes/collection.ts';
+import { decodeValue, encodeValue, hasOnlyExpiredFields } from '../../datatypes/envelope.ts';
+import { ExpiringFields } from '../../datatypes/expiring-fields.ts';
+import type { FieldExpiry } from '../../protocol/execution.ts';
+import type { WriteSet } from '../leader/write-set.ts';
+import { expiringHeadOf } from './expiring-head.ts';
+import { WriteSetPages } from './write-set-pages.ts';
+
+/**
+ * The number of expired fields that are removed at a time. Each may cost a page. A transaction
+ * removes a few, and only if it has to write the head anyway.
+ */
+const FREED_FIELDS_MAX = { transaction: 16, background: 512 } as const;
+
+export function expireFields(
+  writeSet: WriteSet,
+  at: { readonly slot: Slot; readonly key: Buffer },
+  cause: keyof typeof FREED_FIELDS_MAX,
+): FieldExpiry {
+  const { key, slot } = at;
+  const { nowMs } = writeSet;
+  const object = writeSet.objectOf(slot, key);
+  const head = expiringHeadOf(object, nowMs);
+  if (head === undefined) return 'unchanged';
+  const { expiredCount, nextMs } = head.expiries;
+  const isDue = nextMs <= nowMs || (cause === 'background' && expiredCount > 0);
+  if (!isDue || writeSet.isFlushed(slot, object)) return 'unchanged';
+  if (hasOnlyExpiredFields(head.sibling, nowMs)) {
+    writeSet.replace(slot, key, undefined, 'derived');
+    return 'deleted';
+  }
+  const decoded = decodeValue(head.sibling.value);
+  const pages = new WriteSetPages(writeSet, at, decoded.id);
+  const collection = new Collection(decoded.head, pages);
+  const fields = new ExpiringFields(collection);
+  const hasExpired = fields.expire(nowMs);
+  fields.free(FREED_FIELDS_MAX[cause]);
+  const saved = collection.savePages();
+  const value = encodeValue({ id: pages.id, head: saved });
+  writeSet.shrink(slot, key, { ...head.sibling, value });
+  return hasExpired ? 'expired' : 'freed';
+}

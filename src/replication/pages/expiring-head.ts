@@ -1,0 +1,18 @@
+// Finds the head of a hash with expiring fields in an object. Every read and write of the leader
+// passes here, so other objects are recognized without decoding or allocating anything.
+
+import { liveSiblings } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
+import { fieldExpiriesOf } from '../../datatypes/envelope.ts';
+
+export function hasExpiringHead({ siblings }: StoredObject): boolean {
+  return siblings.some(fieldExpiriesOf);
+}
+
+/** Returns the value of a key, if that is a hash with expiring fields. */
+export function expiringHeadOf(object: StoredObject, nowMs: number) {
+  if (!hasExpiringHead(object)) return undefined;
+  const [sibling] = liveSiblings(object, nowMs);
+  const expiries = sibling && fieldExpiriesOf(sibling);
+  return expiries && { sibling, expiries };
+}
