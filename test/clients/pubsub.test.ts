@@ -1,7 +1,7 @@
 // Tests that messages, keyspace events and invalidations reach popular clients through any of three
 // nodes. Behaviour that depends on timing or faults is tested in sim/redis/.
 
-import { deepEqual, equal, match } from 'node:assert/strict';
+import { deepEqual, equal } from 'node:assert/strict';
 import { after, before, it } from 'node:test';
 import { Redis } from 'ioredis';
 import { createClient } from 'redis';
@@ -71,9 +71,12 @@ it('a subscriber that does not read is disconnected without affecting others', a
   slowSubscriber.stream.pause();
   const closed = new Promise((resolve) => slowSubscriber.on('close', resolve));
   const message = Buffer.alloc(1024 * 1024);
-  const isDisconnected = async () => (await publisher.send('PUBLISH', 'flood', message)) === 0;
+  // PUBLISH also counts no receiver if the subscriber's node has not responded within a second.
+  const isDisconnected = async () => {
+    const count = await publisher.send('PUBLISH', 'flood', message);
+    return count === 0 && /slow-reader-closed/.test(cluster.nodes[0]?.log ?? '');
+  };
   await until('the subscriber is disconnected', isDisconnected, { everyMs: 1 });
-  match(cluster.nodes[0]?.log ?? '', /slow-reader-closed/);
   slowSubscriber.stream.resume();
   await closed;
 });
