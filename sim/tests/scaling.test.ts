@@ -3,6 +3,8 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Machines, MachineTarget } from '../../src/node/control/machines.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { isPresent } from '../../src/topology/topology.ts';
 import { type Saboteur, SimCluster } from '../cluster/cluster.ts';
 import { PartitionScenario } from '../redis/test-partition-scenario.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -53,6 +55,25 @@ test('an isolated node cannot confirm which machines should exist', async () => 
   ok(machines.requests.length > 0);
   deepEqual(orders(false), []);
   await world.settle(cluster.closeAll());
+});
+
+test('the autoscaler counts and removes whole machines', async () => {
+  const world = new SimWorld(1);
+  const machines = new RecordingMachines();
+  const rules = { min: 2, max: 9, upAfterMs: 1_000, downAfterMs: 1_000 };
+  const keyspaces = [{ ...DEFAULT_KEYSPACE, n: 1, r: 1, w: 1 }];
+  const options = { keyspaces, storage: {}, antiEntropyMs: 10_000, scaling: { rules, machines } };
+  const cluster = new SimCluster(world, 2, options);
+  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  for (const name of ['n1~2', 'n2~2']) ok(await world.settle(cluster.join(name)));
+  await world.runUntil(() => cluster.topology.wanted !== undefined, 60_000);
+  deepEqual([cluster.node('n1')?.scale.nodes, cluster.topology.wanted], [2, 2]);
+
+  for (const node of cluster.running()) node.setScaleRange({ min: 1, max: 1 });
+  await world.runUntil(() => machines.requests.at(-1)?.target.nodes === 1, 120_000);
+  const { gone, present } = (machines.requests.at(-1) as { target: MachineTarget }).target;
+  const names = cluster.topology.members.filter(isPresent).map(({ name }) => name);
+  deepEqual([gone.length, names.sort()], [1, [present[0], `${present[0]}~2`]]);
 });
 
 const QUICK_RULES = { min: 3, max: 9, upAfterMs: 2_000, downAfterMs: 600_000 };

@@ -33,7 +33,7 @@ export const TopologyResponse = Type.Object({
 });
 
 export const ScaleResponse = Type.Object({
-  nodes: integer('Number of members that are not leaving.'),
+  nodes: integer('Number of nodes that are not leaving; the processes of a machine count once.'),
   wanted: integer('Target number of nodes; equals `nodes` without autoscaling.'),
   why: optional(text('Reason for the target; only from the deciding node.')),
   problem: optional(text('Why machines are failing to start or stop.')),

@@ -29,3 +29,7 @@ export function isSameMachine(
 ): boolean {
   return machineOf(one.name) === machineOf(other.name);
 }
+
+export function countMachines(nodes: readonly { readonly name: string }[]): number {
+  return new Set(nodes.map(({ name }) => machineOf(name))).size;
+}

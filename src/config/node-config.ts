@@ -570,18 +570,14 @@ function storageOptions(settings: Settings): StorageOptions {
   });
 }
 
-/** Returns the number of processes, which must suit the other settings. Throws BAD_OPTION. */
+/** Returns the number of processes, which must suit the memory setting. Throws BAD_OPTION. */
 function processCount(settings: Settings): number {
   const setting = settings.get('processes');
-  if (setting === undefined || setting.value === '1') return 1;
-  const [memory, scale] = [settings.get('memory'), settings.get('scale')];
+  if (setting === undefined) return 1;
+  const memory = settings.get('memory');
   const memoryBytes = memory && parseMemory(memory);
   const resources = { cores: availableParallelism(), availableBytes: memoryAvailable() };
   const count = parseProcessCount(setting, { ...resources, memoryBytes });
-  if (scale !== undefined) {
-    const why = `${setting.from} cannot be combined with ${scale.from}`;
-    throw badOption(why, 'Remove either setting: the autoscaler adds machines of one process.');
-  }
   if (memoryBytes === undefined || memoryBytes >= count * MEMORY_BYTES_MIN) return count;
   const why = `${memory?.from} is "${memory?.value}", too little for ${count} processes`;
   throw badOption(why, `They share it, so give it ${(count * MEMORY_BYTES_MIN) / MIB}mb or more.`);

@@ -406,3 +406,15 @@ test('growth stops after a step that has not lowered the load, until the load ha
   const withPause = run((nowMs) => (nowMs > HOUR && nowMs < HOUR + 10 * MINUTE ? 52 : 95));
   deepEqual(withPause.counts, [3, 6, 11], 'one more step is tried when the load returns');
 });
+
+test('a cluster grows by machines, however many processes each of them runs', () => {
+  const members = membersWith(3, { busyPercent: 90 }).flatMap((member) => {
+    return [member, { ...member, name: `${member.name}~2` }];
+  });
+  let decision: ScaleDecision | undefined;
+  for (let nowMs = 0; (decision?.wanted ?? 3) === 3 && nowMs < HOUR; nowMs += TICK_MS) {
+    const cluster = { nowMs, members, wanted: 3, needed: 3, isMoving: false };
+    decision = decideScale(decision?.memory, cluster, RULES);
+  }
+  equal(decision?.wanted, 5);
+});

@@ -8,6 +8,8 @@
 //   wait     while slots migrate or a member is down or rebuilding, because the load will differ
 //            afterwards; and during the cooldown after each change
 //
+// A machine with several processes counts as one node, but each process reports its own load.
+//
 // Nodes are added only where they help:
 //
 // - More nodes do not relieve an unpartitioned keyspace. So the two figures are those of the
@@ -21,6 +23,7 @@
 // nor vice versa: the direction reverses only when the load does.
 
 import { assert } from '../base/assert.ts';
+import { countMachines } from '../base/process-names.ts';
 import type { Load } from '../membership/gossip-message.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { Member } from '../ring/ring.ts';
@@ -231,7 +234,7 @@ export function decideScale(
   const known = memory?.trend;
   const isFresh = known !== undefined && nowMs - known.atMs < PAUSE_MS;
   const trend = updateTrend(isFresh ? known : undefined, cluster, rules);
-  const count = cluster.members.length;
+  const count = countMachines(cluster.members);
   const isSettled = isCooledDown && nowMs - trend.sinceMs >= rules.upAfterMs;
   const step = isSettled ? checkStep(memory?.step, trend, count) : memory?.step;
   const load = describeLoad(trend, rules);
@@ -333,7 +336,7 @@ function nextCount(
   { upAfterMs, downAfterMs }: ScaleRules,
 ): number | undefined {
   const { busy, full, refusing, highSinceMs, lowSinceMs } = trend;
-  const count = members.length;
+  const count = countMachines(members);
   const isAbove = busy > UTILIZATION_THRESHOLDS.high || full > DISK_USAGE_THRESHOLDS.high;
   const isHigh = isAbove && highSinceMs !== undefined && nowMs - highSinceMs >= upAfterMs;
   // Rejections count only on busy nodes. Idle nodes that reject requests are waiting for a disk or
@@ -386,7 +389,8 @@ function updateTrend(
   const peak = smoothed(before?.peak, sample.peak);
   // The smoothed rejection fraction starts at 0, because a single rejection proves nothing.
   const refusing = smoothed(before?.refusing ?? 0, sample.refusing);
-  const withoutOne = members.length / (members.length - 1);
+  const count = countMachines(members);
+  const withoutOne = count / (count - 1);
   const isHigh = busy > UTILIZATION_THRESHOLDS.high || full > DISK_USAGE_THRESHOLDS.high;
   const isLow =
     busy * withoutOne < UTILIZATION_THRESHOLDS.low &&

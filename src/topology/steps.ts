@@ -11,7 +11,7 @@
 import type { UserRecord } from '../access/user.ts';
 import { KvorumError } from '../base/errors.ts';
 import { type NodeId, SLOT_COUNT } from '../base/ids.ts';
-import { isFirstProcess, isSameMachine, machineOf } from '../base/process-names.ts';
+import { countMachines, isFirstProcess, isSameMachine, machineOf } from '../base/process-names.ts';
 import { SlotSet, uniformSpans } from '../base/slot-set.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { haveSameQuorums, quorumsOf } from '../protocol/keyspace.ts';
@@ -595,7 +595,7 @@ export function withWantedNodeCount(
  */
 export function withSurplusMemberLeaving(topology: AgreedTopology, id: NodeId): AgreedTopology {
   const staying = topology.members.filter(isStaying);
-  const isWanted = staying.length <= (topology.wanted ?? staying.length);
+  const isWanted = topology.wanted === undefined || countMachines(staying) <= topology.wanted;
   if (isWanted || !staying.some((member) => member.id === id)) return topology;
   return withChangedMember(topology, id, { membership: 'leaving' });
 }
@@ -638,9 +638,10 @@ function wantedCountAfterChange(
   members: readonly ClusterMember[],
   change: 'joined' | 'cancelled' | Membership | undefined,
 ): number | undefined {
-  const staying = members.filter(isStaying).length;
   if (wanted === undefined) return undefined;
-  if (change === 'cancelled') return staying === before.filter(isStaying).length ? wanted : staying;
+  const count = (all: readonly ClusterMember[]) => countMachines(all.filter(isStaying));
+  const staying = count(members);
+  if (change === 'cancelled') return staying === count(before) ? wanted : staying;
   if (change === 'joined') return Math.max(wanted, staying);
   return change === 'leaving' ? Math.min(wanted, staying) : wanted;
 }

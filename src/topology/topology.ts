@@ -33,7 +33,7 @@ import {
   SLOT_COUNT,
   type Slot,
 } from '../base/ids.ts';
-import { machineOf } from '../base/process-names.ts';
+import { countMachines, machineOf } from '../base/process-names.ts';
 import { SlotSet, type SlotSpan, uniformSpans } from '../base/slot-set.ts';
 import { NODE_NUMBER_MAX } from '../causality/dot.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
@@ -684,8 +684,7 @@ export function chooseVoters(
   const eligible = [...byMachine.values()].flatMap((processes) => processes.slice(0, 1));
   assert(eligible.length > 0, 'a cluster must have at least one member that can vote');
   const staying = members.filter((member) => !isLeaving(member) && isPresent(member));
-  const machines = new Set(staying.map(({ name }) => machineOf(name))).size;
-  const most = Math.max(1, Math.min(VOTERS_MAX, machines, eligible.length));
+  const most = Math.max(1, Math.min(VOTERS_MAX, countMachines(staying), eligible.length));
   const count = most - (most % 2 === 0 ? 1 : 0);
   const voters: MemberIndex[] = [];
   const seen = new Map<string, number>();

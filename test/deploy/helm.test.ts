@@ -137,7 +137,6 @@ test('unusable values are rejected with the reason', HELM, () => {
     'zones={a,b},autoscaling.enabled=true': /use only one of the two/,
     'settings.join=other:8001': /settings\.join is set by the chart/,
     'processes=4': /1024 MiB and the processes need 1200 MiB more/,
-    'processes=2,autoscaling.enabled=true': /use either it or processes/,
     'resources.limits.memory=1Gi': /1024 MiB and the process needs 300 MiB more/,
   };
   for (const [values, reason] of Object.entries(cases)) {

@@ -34,3 +34,11 @@ test('a restarted machine is not stopped because of its earlier membership', () 
   const back = [...left, member('n2')];
   deepEqual(machineTarget(back, 2), { nodes: 2, present: ['n1', 'n2'], gone: [], lost: [] });
 });
+
+test('a machine stops only after all its processes have left', () => {
+  const staying = [member('n1'), member('n1~2'), member('n1~3', 'gone'), member('n2', 'gone')];
+  const targetWith = (state: 'leaving' | 'gone') =>
+    machineTarget([...staying, member('n2~2', state)], 1);
+  deepEqual(targetWith('leaving'), { nodes: 2, present: ['n1', 'n2'], gone: [], lost: [] });
+  deepEqual(targetWith('gone'), { nodes: 1, present: ['n1'], gone: ['n2'], lost: [] });
+});

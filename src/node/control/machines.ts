@@ -5,6 +5,7 @@
 //   more nodes   machines start, and their nodes join
 //   fewer        a member leaves gracefully, and only then may its machine stop
 
+import { isFirstProcess, machineOf } from '../../base/process-names.ts';
 import type { ScaleRules } from '../../topology/scaling.ts';
 
 export { DEFAULT_SCALE_DELAYS } from '../../topology/scaling.ts';
@@ -53,13 +54,14 @@ interface MemberOfTopology {
 
 /**
  * Computes the target for the provider. A name can be reused, so a starting machine must not be
- * stopped because of an earlier member with its name.
+ * stopped because of an earlier member with its name. A machine is present as long as any of its
+ * processes is.
  */
 export function machineTarget(members: readonly MemberOfTopology[], wanted: number): MachineTarget {
   const isPresent = ({ state }: MemberOfTopology) => state === 'in' || state === 'leaving';
-  const present = members.filter(isPresent).map(({ name }) => name);
-  const former = members.filter((each) => !isPresent(each) && !present.includes(each.name));
-  const namesOf = (some: typeof members) => [...new Set(some.map(({ name }) => name))];
+  const namesOf = (some: typeof members) => [...new Set(some.map(({ name }) => machineOf(name)))];
+  const present = namesOf(members.filter(isPresent));
+  const former = members.filter((each) => isFirstProcess(each) && !present.includes(each.name));
   const lost = namesOf(former.filter(({ state }) => state === 'lost'));
   if (wanted > present.length) return { nodes: wanted, present, gone: [], lost };
   return { nodes: present.length, present, gone: namesOf(former), lost };

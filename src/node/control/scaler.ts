@@ -7,7 +7,9 @@
 // without being notified, such as `kvorum dev`, polls the target (GET /v1/scale).
 
 import { messageOf } from '../../base/errors.ts';
+import { isFirstProcess } from '../../base/process-names.ts';
 import type { Clock, Log, Timer } from '../../host/host.ts';
+import type { Load } from '../../membership/gossip-message.ts';
 import {
   decideScale,
   nodesNeeded,
@@ -109,14 +111,15 @@ export class Scaler {
     if (this.#isClosed || !controller.isController) return;
     const nowMs = clock.monotonicMs();
     const { members, topology } = map;
-    const staying = map.present.filter((member) => isStaying(members[member]));
+    const processes = map.present.filter((member) => isStaying(members[member]));
+    const staying = listStayingMachines(map);
     const { wanted } = scaleOf(map);
     const decision = decideScale(
       { changedMs: nowMs, ...this.#memory, step: exchange.step },
       {
         nowMs,
         hotspot: findHotspot(topology, traffic),
-        members: staying.map((member) => ({
+        members: processes.map((member) => ({
           name: members[member]?.name ?? '',
           isAlive: map.isAlive(member),
           holdsUnpartitioned: topology.keyspaces.some((keyspace) => {
@@ -124,7 +127,7 @@ export class Scaler {
               topology.movesAsOne(keyspace.number) && topology.heldBy(keyspace, member).size > 0
             );
           }),
-          load: map.gossip.heartbeat(member).load,
+          load: readLoad(map, member),
         })),
         wanted,
         needed: nodesNeeded(
@@ -188,9 +191,23 @@ export class Scaler {
 }
 
 /** Returns the scale report of a cluster without autoscaling. */
-export function scaleOf({ members, present, topology }: ClusterMap): ScaleReport {
-  const nodes = present.filter((member) => isStaying(members[member])).length;
-  return { nodes, wanted: topology.wanted ?? nodes, why: undefined, problem: undefined };
+export function scaleOf(map: ClusterMap): ScaleReport {
+  const nodes = listStayingMachines(map).length;
+  return { nodes, wanted: map.topology.wanted ?? nodes, why: undefined, problem: undefined };
+}
+
+/** Returns the first process of each machine that is not leaving. */
+function listStayingMachines({ members, present }: ClusterMap): number[] {
+  return present.filter((index) => {
+    return isStaying(members[index]) && isFirstProcess(members[index] as ClusterMember);
+  });
+}
+
+/** Returns a member's load, with the data of all processes that share its disk. */
+function readLoad(map: ClusterMap, member: number): Load {
+  const loadOf = (each: number) => map.gossip.heartbeat(each).load;
+  const shares = map.processesOf(member).map((each) => loadOf(each).dataPercent);
+  return { ...loadOf(member), dataPercent: shares.reduce((sum, share) => sum + share, 0) };
 }
 
 function isStaying(member: ClusterMember | undefined): boolean {

@@ -27,9 +27,6 @@
 {{- if and $values.autoscaling.enabled $values.zones -}}
   {{- fail "autoscaling.enabled scales one StatefulSet, but zones creates several: use only one of the two." -}}
 {{- end -}}
-{{- if and $values.autoscaling.enabled (gt (int $values.processes) 1) -}}
-  {{- fail "autoscaling.enabled adds pods of one process: use either it or processes." -}}
-{{- end -}}
 {{- if and $values.autoscaling.enabled (lt (int $values.autoscaling.maxReplicas) (int $values.replicas)) -}}
   {{- fail "autoscaling.maxReplicas is below replicas, which is the minimum." -}}
 {{- end -}}
