@@ -120,6 +120,8 @@ test('machines of several processes fail, join, change and leave under load', as
     'a removed process returns, and a machine leaves with all its own',
     [0, 1],
     async () => {
+      // The machine still runs if the previous step has failed.
+      await cluster.kill(2);
       await cluster.restart(2);
       await untilMembersAre(machine(0), two('n1', 'n2', 'n3', 'n4'));
       match((await kvorum('leave', 'n4~2')).stderr, /n4~2 is only a process of n4/);
