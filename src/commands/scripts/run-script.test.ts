@@ -47,7 +47,7 @@ it('a script for Upstash runs, and the error for a missing command names it', as
     rcall("SET", KEYS[1], 1)
     return rcall("ARSET", KEYS[1], 1)`;
   const error =
-    /^-ERR Unknown Redis .* script 'ARSET' \(Kvorum has no arrays: docs\/reference\/redis.md\)/;
+    /^-ERR Unknown Redis .* script 'ARSET' \(Kvorum has no arrays: they are out of scope; .*\)/;
   assert.match(String(await sendRequest('EVAL', push, '1', 'a')), error);
   assert.match(
     String(await sendRequest('EVAL', push, '2', 'a', 'b')),

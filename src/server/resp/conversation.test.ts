@@ -142,7 +142,7 @@ describe('a transaction', () => {
   it('names the unsupported command in the reply to EXEC too', async () => {
     const lines = ['MULTI', 'SELECT 1', 'VADD a b c', 'ARSET a b', 'EXEC', 'MULTI', 'EXEC'];
     const all = await replies(kvorum.info.port, lines);
-    assert.match(all[4] as string, /^-EXECABORT .* 'VADD', .* \(Kvorum has no vector sets: docs/);
+    assert.match(all[4] as string, /^-EXECABORT .* 'VADD', .* \(Kvorum has no vector sets: they/);
     assert.equal(all[6], '*0');
   });
 

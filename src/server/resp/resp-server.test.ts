@@ -234,13 +234,14 @@ describe('RespServer replies', () => {
       'a command of Redis that is missing',
       'ARSET a b\r\n',
       "-ERR unknown command 'ARSET', with args beginning with: 'a' 'b' " +
-        '(Kvorum has no arrays: docs/reference/redis.md)\r\n',
+        '(Kvorum has no arrays: they are out of scope; see docs/reference/redis-exceptions.md)\r\n',
     ],
     [
       'a command of a module',
       'JSON.GET a\r\n',
       "-ERR unknown command 'JSON.GET', with args beginning with: 'a' " +
-        '(Kvorum has no modules: docs/reference/redis.md)\r\n',
+        '(Kvorum has no modules: they are out of scope; ' +
+        'see docs/reference/redis-exceptions.md)\r\n',
     ],
     [
       'a command that has an alternative in Kvorum',

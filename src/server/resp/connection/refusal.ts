@@ -23,9 +23,9 @@ export function findRejection(
   if (found.kind === 'unknown-command') return unknownCommand(args);
   if (found.kind === 'unknown-subcommand') {
     const sub = echo(args[1] as Buffer, ECHOED_BYTES_MAX);
-    return errorWithBytes(
-      `ERR unknown subcommand '${sub}'. Try ${found.parent.name.toUpperCase()} HELP.`,
-    );
+    const { name } = found.parent;
+    const text = `ERR unknown subcommand '${sub}'. Try ${name.toUpperCase()} HELP.`;
+    return errorWithBytes(`${text} ${missingHint(`${name}|${sub}`)}`.trimEnd());
   }
   const { name, arity, run } = found.command;
   const isWrongCount = arity < 0 ? args.length < -arity : args.length !== arity;
