@@ -100,6 +100,8 @@ function parseTimedFields(call: Call, flag: 'persist' | 'keepttl') {
   const isSet = flag === 'keepttl';
   let expiry: number | typeof flag | undefined;
   let condition: string | undefined;
+  /** Valkey also has conditions on the key. */
+  let keyCondition: string | undefined;
   const words = parseFields(call, {
     from: 2,
     width: isSet ? 2 : 1,
@@ -113,6 +115,10 @@ function parseTimedFields(call: Call, flag: 'persist' | 'keepttl') {
         condition = option;
         return 1;
       }
+      if (isSet && (option === 'nx' || option === 'xx')) {
+        if ((keyCondition ??= option) !== option) fail('syntax error');
+        return 1;
+      }
       const unit = UNIT_OF_OPTION.get(option);
       if (unit === undefined && option !== flag) return undefined;
       if (expiry !== undefined) {
@@ -122,7 +128,7 @@ function parseTimedFields(call: Call, flag: 'persist' | 'keepttl') {
       return unit ? 2 : 1;
     },
   });
-  return { words, expiry, condition };
+  return { words, expiry, condition, keyCondition };
 }
 
 function open(call: Call, keys: CollectionKeys, how: 'read' | 'update'): Hash | undefined {
@@ -243,12 +249,13 @@ function* getAndExpire(call: Call, keys: CollectionKeys): Steps<Reply> {
 }
 
 function* setAndExpire(call: Call, keys: CollectionKeys): Steps<Reply> {
-  const { words, expiry, condition } = parseTimedFields(call, 'keepttl');
+  const { words, expiry, condition, keyCondition } = parseTimedFields(call, 'keepttl');
   const key = call.args[1] as Buffer;
   const fields: Field[] = [];
   for (let at = 0; at < words.length; at += 2)
     fields.push({ key: words[at]!, value: words[at + 1]! });
   const old = open(call, keys, 'update');
+  if (keyCondition === (old === undefined ? 'xx' : 'nx')) return 0;
   if (condition !== undefined) {
     const found = yield* sumOverBatches(fields, (batch) => {
       const values = old?.getAll(batch.map((field) => field.key)) ?? [];
@@ -348,7 +355,9 @@ export const FIELD_EXPIRY_COMMANDS = commandGroup('hash', [
     name: 'hsetex',
     arity: -6,
     flags: 'write denyoom fast',
-    syntax: `key [FNX | FXX] [${TIMES} | KEEPTTL] FIELDS numfields field value [field value ...]`,
+    syntax:
+      `key [NX | XX] [FNX | FXX] [${TIMES} | KEEPTTL] ` +
+      'FIELDS numfields field value [field value ...]',
     summary: 'Sets fields with their expiry, if none or all of them exist with FNX or FXX.',
     since: '8.0.0',
     run: onLeader(setAndExpire),

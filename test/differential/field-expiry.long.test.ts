@@ -76,7 +76,7 @@ const ALL_COMMANDS = family('expiring fields', (c, key) => {
     return c.oneIn(6) ? [last, options] : [options, last];
   };
   const set = () => {
-    const options = [c.maybe(c.mostly<Phrase>(['FNX', 'fxx'], [['FNX', 'FXX'], 'NX'])), expiry()];
+    const options = [c.maybe(c.mostly<Phrase>(['FNX', 'fxx'], [['FNX', 'FXX'], 'GT'])), expiry()];
     return [
       'HSETEX',
       key(),
@@ -112,6 +112,7 @@ const RELATIVE_TIMES = family('times to live of fields', (c, key) => [
 const COMMON_COMMANDS = family('valid commands on expiring fields', (c, key) => [
   ...otherCommands(c, key),
   () => ['HSETEX', key(), 'PXAT', c.pick(MILLISECONDS), fields(c, () => [name(c), value(c)])],
+  () => ['HSETEX', key(), c.pick(['NX', 'xx']), c.maybe('FNX'), fields(c, () => [name(c), 'v'])],
   () => ['HPEXPIREAT', key(), c.pick(MILLISECONDS), c.maybe(c.pick(['NX', 'GT', 'LT'])), fields(c)],
   () => ['HGETEX', key(), c.pick<Phrase>([['EXAT', c.pick(SECONDS)], 'PERSIST']), fields(c)],
   () => [c.pick(['HPERSIST', 'HGETDEL', 'HTTL']), key(), fields(c)],
