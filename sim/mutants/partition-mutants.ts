@@ -34,6 +34,12 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
+    name: 'a transaction that has waited for its keyspace runs commands that its user has lost',
+    file: 'src/server/resp/routing/run-atomically.ts',
+    text: ' ?? this.#work.multi?.recheck();',
+    becomes: ';',
+  },
+  {
     name: 'a node without slots of the first keyspace has no share of maxmemory',
     file: 'src/replication/eviction/limited-keys.ts',
     text: 'const keyspace = view.keyspace(number);\n      return sum',

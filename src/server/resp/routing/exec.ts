@@ -42,8 +42,8 @@ export async function exec(
   const { session } = call;
   const keyspace = transaction.keyspace ?? session.keyspace;
   if (watched.some((each) => each.keyspace !== keyspace)) return OTHER_KEYSPACE;
-  const denied = session.account.mayAll ? undefined : recheck(call, { transaction, watched });
-  if (denied !== undefined) return abortedReply(denied);
+  const denied = recheck(call, { transaction, watched });
+  if (denied !== undefined) return denied;
   for (const { key } of watched) commands.declare(key);
   const used = [...transaction.usedCommands];
   const { limits } = call.store;
@@ -79,7 +79,12 @@ async function runAdmitted(
       isOutOfMemory,
       extraMs: atomic.size > 0 ? LISTING_MS : 0,
       mayPublish: used.some(isScript),
-      multi: { watched, runLocal: () => local.runNext(), setsParameters: used.some(isConfigSet) },
+      multi: {
+        watched,
+        setsParameters: used.some(isConfigSet),
+        recheck: () => recheck(call, { transaction, watched }),
+        runLocal: () => local.runNext(),
+      },
     },
   );
 }
@@ -107,6 +112,7 @@ function isConfigSet({ name }: Pick<ServerCommand, 'name'>): boolean {
  * commands with keys are checked when they run, and abort the transaction in the same way.
  */
 function recheck(call: ClientCall, { transaction, watched }: ClosedTransaction) {
+  if (call.session.account.mayAll) return undefined;
   const checked = [
     ...transaction.localCommands,
     ...watched.map(({ key, keyspace }) => {
@@ -115,7 +121,7 @@ function recheck(call: ClientCall, { transaction, watched }: ClosedTransaction) 
   ];
   for (const { command, args, keyspace } of checked) {
     const denied = checkPermission({ ...call, command, args, keyspace }, 'multi');
-    if (denied !== undefined) return denied;
+    if (denied !== undefined) return abortedReply(denied);
   }
   return undefined;
 }

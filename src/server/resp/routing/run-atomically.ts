@@ -80,6 +80,8 @@ export interface AtomicWork {
     readonly watched: readonly KeyVersion[];
     /** Whether the settings of keyspace events or of the slow log may change between commands. */
     readonly setsParameters: boolean;
+    /** Returns the error if the user has lost a permission that the leader does not check. */
+    recheck(): Reply | undefined;
     /** Runs the next command that `commands` has only a placeholder for. */
     runLocal(): MaybePromise<Reply>;
   };
@@ -221,8 +223,9 @@ class AtomicRun {
         // Unless this node refuses the slots too, one of the two nodes is about to get a topology.
         mustGather = isRefused();
         if (mustGather) continue;
-        await sleep(server.clock, DECLINE_PAUSE_MS);
-        if (this.#isAbandoned || server.clock.monotonicMs() >= endMs) throw STILL_MOVING;
+        const denial = await this.#pause(DECLINE_PAUSE_MS);
+        if (denial !== undefined) return denial;
+        if (server.clock.monotonicMs() >= endMs) throw STILL_MOVING;
         continue;
       }
       const isDeclined = attempt.kind === 'declined';
@@ -257,7 +260,7 @@ class AtomicRun {
 
   /**
    * Waits until the keyspace has been gathered. Resolves with the error reply if the user has lost
-   * a permission meanwhile. Rejects with CROSS_SLOT or KEYSPACE_GATHERING.
+   * a permission meanwhile. Rejects with the errors of Partitioning.gather.
    */
   async #awaitGathering(): Promise<Reply | undefined> {
     const { server, store } = this.#call;
@@ -266,11 +269,16 @@ class AtomicRun {
       const state = store.partitioning.gather(this.#keyspace.number);
       if (state === undefined) return undefined;
       if (state !== 'waiting') throw state;
-      await sleep(server.clock, GATHER_POLL_MS);
-      if (this.#isAbandoned) throw STILL_MOVING;
-      const denial = recheckPermission(this.#call);
+      const denial = await this.#pause(GATHER_POLL_MS);
       if (denial !== undefined) return denial;
     }
+  }
+
+  /** Waits while slots move. Resolves with the error reply if the user has lost a permission. */
+  async #pause(ms: number): Promise<Reply | undefined> {
+    await sleep(this.#call.server.clock, ms);
+    if (this.#isAbandoned) throw STILL_MOVING;
+    return recheckPermission(this.#call) ?? this.#work.multi?.recheck();
   }
 
   /** Whether the leader should be asked to run the commands. */
