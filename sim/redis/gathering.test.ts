@@ -5,6 +5,7 @@ import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { ReplyError, type Value, type Word } from './redis-client.ts';
+import { KeyspaceScenario } from './test-keyspace-scenario.ts';
 import { PartitionScenario } from './test-partition-scenario.ts';
 
 function textOf(reply: Value): string {
@@ -119,4 +120,43 @@ test('with a node down the wait ends without effect, and the migration resumes',
   deepEqual(await scenario.transfer('n3'), [-1, 1]);
   await world.runFor(1_000);
   equal(await scenario.send('n4', 'LLEN', 'jobs'), 1, 'no job is popped for a client that left');
+});
+
+test('a request whose user loses a permission during the wait does not run', async () => {
+  const scenario = await PartitionScenario.start(4);
+  await scenario.send('n1', 'ACL', 'SETUSER', 'ann', 'on', 'nopass', '~*', '&*', '+@all');
+  const requests = [
+    wordsOf('MSETNX x 1 y 1'),
+    wordsOf('MULTI', 'SET x 1', 'INCR y', 'EXEC'),
+    wordsOf('MULTI', 'SET x 1', 'SET y 1', 'CONFIG SET slowlog-max-len 7', 'EXEC'),
+    wordsOf('WATCH secret', 'MULTI', 'SET x 1', 'SET y 1', 'EXEC'),
+  ];
+  const replies = requests.map(async (commands) => {
+    return (await sendAll(scenario, 'n1', [['AUTH', 'ann', 'any'], ...commands])).at(-1) as Value;
+  });
+  await scenario.world.runFor(100);
+  const rules = ['-msetnx', '-incr', '-config', 'resetkeys', '~x', '~y'];
+  equal(await scenario.send('n1', 'ACL', 'SETUSER', 'ann', ...rules), 'OK');
+  const [single, ...transactions] = await scenario.world.settle(Promise.all(replies));
+  match(textOf(single as Value), /^NOPERM /);
+  for (const reply of transactions) match(textOf(reply), /^EXECABORT .*NOPERM /);
+  deepEqual(await scenario.send('n2', 'MGET', 'x', 'y'), [null, null]);
+});
+
+test('a drop ends the wait, and the next keyspace of that number starts afresh', async () => {
+  const scenario = await KeyspaceScenario.start(4);
+  const { cluster, world } = scenario;
+  await scenario.create('jobs', { number: 20 });
+  const client = await scenario.connect('n2', 'SELECT jobs');
+  const reply = client.send('MSETNX', 'x', 1, 'y', 1);
+  await world.runFor(100);
+  await scenario.drop('jobs');
+  match(textOf(await world.settle(reply)), /NO_SUCH_KEYSPACE/);
+  await scenario.untilAtRest();
+  deepEqual(cluster.topology.partitions, []);
+
+  await world.runFor(30_000);
+  await scenario.create('mail', { number: 20 });
+  await world.runFor(1_000);
+  equal(await scenario.sendIn('mail', 'n2', 'MSETNX', 'x', 1, 'y', 1), 1);
 });

@@ -23,6 +23,7 @@ export interface Partitioning {
    * Starts to gather the keyspace for a request across slots, if it is small and has no chosen
    * mode. Returns undefined if the request may go to the leader, the error if it must be rejected,
    * and `waiting` if the caller must ask again. No keyspace is `waiting` for more than 30 seconds.
+   * Throws NO_SUCH_KEYSPACE if the keyspace has been dropped.
    */
   gather(keyspace: KeyspaceNumber): KvorumError | 'waiting' | undefined;
 }

@@ -13,8 +13,9 @@ import { KvorumError, messageOf } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Clock, Log } from '../../host/host.ts';
 import type { Peers } from '../../protocol/cluster-view.ts';
-import type { Keyspace } from '../../protocol/keyspace.ts';
+import { type Keyspace, refuseDropped } from '../../protocol/keyspace.ts';
 import type { Partitioning } from '../../protocol/partitioning.ts';
+import { findRecord } from '../../topology/keyspace-records.ts';
 import { findChoice, isOnAllOwners, isOneGroup, withChoice } from '../../topology/partitions.ts';
 import type { AgreedTopology, PartitionChoice, PlacedTopology } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
@@ -64,6 +65,14 @@ interface Measurement {
   expiresMs: number;
 }
 
+/** The wait of all requests for one keyspace. */
+interface Wait {
+  /** See KeyspaceRecord. It tells the keyspace from a later keyspace with the same number. */
+  readonly since: number | undefined;
+  /** The monotonic time at which the wait ends. */
+  readonly endMs: number;
+}
+
 export class Partitioner implements Partitioning {
   readonly #dependencies: PartitionerDependencies;
   /** The verdicts of `#epoch`, by keyspace number. */
@@ -72,8 +81,7 @@ export class Partitioner implements Partitioning {
   /** The keyspaces whose choice is being proposed, each with its wait while that lasts. */
   readonly #choosing = new Map<KeyspaceNumber, Promise<void> | undefined>();
   readonly #measurements = new Map<KeyspaceNumber, Measurement>();
-  /** The monotonic time until which requests wait for each keyspace that is being gathered. */
-  readonly #waitEndsMs = new Map<KeyspaceNumber, number>();
+  readonly #waits = new Map<KeyspaceNumber, Wait>();
   #isClosed = false;
 
   constructor(dependencies: PartitionerDependencies) {
@@ -101,22 +109,31 @@ export class Partitioner implements Partitioning {
   }
 
   gather(keyspace: KeyspaceNumber): KvorumError | 'waiting' | undefined {
+    const { map } = this.#dependencies;
+    refuseDropped(map.keyspace(keyspace));
     const { isChoosing, isFinal, needsSize, refusal } = this.#verdictOf(keyspace);
     if (refusal === undefined || isFinal || this.#isSupported === false) {
-      this.#waitEndsMs.delete(keyspace);
+      this.#waits.delete(keyspace);
       return refusal;
     }
     const isProposed = this.#choosing.has(keyspace);
     if (isChoosing && !isProposed) this.#startChoosing(keyspace);
     const tooLarge = needsSize && !isProposed ? this.#measure(keyspace).refusal : undefined;
     if (tooLarge !== undefined) return tooLarge;
-    const { clock, map } = this.#dependencies;
-    const nowMs = clock.monotonicMs();
-    const endMs = this.#waitEndsMs.get(keyspace) ?? nowMs + GATHER_WAIT_MS;
-    this.#waitEndsMs.set(keyspace, endMs);
-    if (nowMs < endMs) return 'waiting';
+    if (this.#hasTimeLeft(keyspace)) return 'waiting';
     const down = map.present.filter((each) => !map.isAlive(each)).map((each) => map.nameOf(each));
     return stillGathering(map.keyspace(keyspace), down);
+  }
+
+  /** Whether requests still wait for the keyspace. The first call begins the wait. */
+  #hasTimeLeft(keyspace: KeyspaceNumber): boolean {
+    const { clock, map } = this.#dependencies;
+    const nowMs = clock.monotonicMs();
+    const since = findRecord(map.topology.definitions, keyspace)?.since;
+    const known = this.#waits.get(keyspace);
+    if (known !== undefined && known.since === since) return nowMs < known.endMs;
+    this.#waits.set(keyspace, { since, endMs: nowMs + GATHER_WAIT_MS });
+    return true;
   }
 
   get #isSupported(): boolean | undefined {
@@ -134,7 +151,7 @@ export class Partitioner implements Partitioning {
       if (bytes === undefined || this.#choosing.has(keyspace)) return;
       if (bytes <= sizes.bytesMax) return this.#startChoosing(keyspace);
       measurement.refusal = tooLargeToGather(map.keyspace(keyspace), sizes.bytesMax);
-      this.#waitEndsMs.delete(keyspace);
+      this.#waits.delete(keyspace);
     };
     void sizes
       .measure(keyspace)
@@ -177,6 +194,8 @@ export class Partitioner implements Partitioning {
     const { change, clock, log, map } = this.#dependencies;
     const { name } = map.keyspace(choice.keyspace);
     while (!this.#isClosed && findChoice(map.topology, choice.keyspace) === undefined) {
+      // The next keyspace with this number would inherit the choice.
+      if (map.keyspace(choice.keyspace).isDropped) return;
       try {
         const outcome = await change((latest) => {
           return withChoice(latest, choice, map.topology.configured);
