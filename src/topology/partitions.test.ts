@@ -156,6 +156,14 @@ test('unpartitioned keyspaces move apart when the cluster grows, and no further'
   deepEqual(KEYSPACES.map(holdersOf), apart);
 });
 
+test('a plan keeps the home of a keyspace that the controller has not configured', () => {
+  const gathered = settled(choose(cluster(5), 'none', 'request', OTHER));
+  const joined = decodeTopology(encodeTopology(withJoinedMember(gathered, member(6))));
+  const { homes, moving } = withPlan(joined, [JOBS]).placement;
+  ok(homes?.[OTHER.number] !== undefined);
+  deepEqual(moving?.homes, homes);
+});
+
 test('a slot is led since the epoch in which its keyspace got other primaries', () => {
   const steps = stepsFrom(choose(cluster(5), 'none')).slice(1, -1);
   const last = steps.at(-1) as PlacedTopology;

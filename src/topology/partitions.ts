@@ -167,7 +167,9 @@ function chooseHomes(planned: PlacedTopology): Homes {
   const chosen = planned.configured.filter(isChosen);
   const kept = chosen.filter(hasHome);
   const holders = new Map(kept.map((keyspace) => [keyspace, heldNow(keyspace)]));
-  const homes: Record<number, Slot> = {};
+  // A keyspace that is missing from this node's configuration keeps its home.
+  const homes: Record<number, Slot> = { ...next.homes };
+  for (const { number } of planned.configured) delete homes[number];
   // The last keyspaces move first, so that the default keyspace tends to stay.
   for (const keyspace of [...kept.toReversed(), ...chosen.filter((each) => !hasHome(each))]) {
     holders.delete(keyspace);
