@@ -61,7 +61,7 @@ export class ProgressOracle {
   }
 
   /** Returns the function that records the end of a request that begins now. */
-  begin(node: string): (isServed: boolean) => void {
+  begin(node: string | undefined): (isServed: boolean) => void {
     const startMs = this.#world.nowMs;
     return (isServed) => {
       this.#requests.push({ node, startMs, endMs: this.#world.nowMs, isServed });

@@ -58,7 +58,7 @@ export class RedisClient {
   onPush: (push: readonly Value[]) => void = () => undefined;
   onClose: () => void = () => undefined;
   /** Called for each command that is sent. The returned function is called with its reply. */
-  onRequest: ((command: string) => (reply: Value) => void) | undefined;
+  onRequest: ((command: string, words: readonly Word[]) => (reply: Value) => void) | undefined;
   readonly #world: SimWorld;
   readonly #pending: Pending[] = [];
   #socket: SimSocket | undefined;
@@ -105,7 +105,7 @@ export class RedisClient {
     const command = String(words[0]).toLowerCase();
     this.#isMonitor ||= command === 'monitor';
     const confirmations = SUBSCRIPTION.test(command) ? words.length - 1 : 0;
-    const record = this.onRequest?.(command);
+    const record = this.onRequest?.(command, words);
     const resolve = (reply: Value) => {
       record?.(reply);
       onReply(reply);
