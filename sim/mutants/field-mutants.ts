@@ -17,9 +17,9 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a quorum read finds a hash whose last field has expired',
-    file: 'src/replication/coordinator/coordinator.ts',
-    text: ' || hasOnlyExpiredFields(values[0], nowMs)',
-    becomes: '',
+    file: 'src/replication/pages/expiring-head.ts',
+    text: 'hasOnlyExpiredFields(values[0], nowMs)',
+    becomes: 'false',
   },
   {
     name: 'the slots with expiring fields are not marked on disk',

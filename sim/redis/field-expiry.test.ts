@@ -73,6 +73,21 @@ test('every command sees a field end on time, before the background work does', 
   }
 });
 
+test('a node without a replica sees a hash end with its last field', async () => {
+  const scenario = await PageScenario.begin(4);
+  const { cluster, world } = scenario;
+  const clients = cluster.names.map((name) => cluster.connect(name));
+  const readAll = () => world.settle(Promise.all(clients.map((each) => each.send('EXISTS', 'h'))));
+  // The first requests elect the leader, and are never batched.
+  await scenario.send('n1', 'DEL', 'h');
+  await readAll();
+  await world.runFor(300);
+  // The replicas agree by then, and the next check of the background work is 70 ms later.
+  await scenario.send('n1', ...setFields('h', 530, 'f'));
+  await world.runFor(535);
+  deepEqual(await readAll(), [0, 0, 0, 0]);
+});
+
 test('fields are freed in steps and without a read, and each expiry has one event', async () => {
   const scenario = await PageScenario.begin(3, WITH_EVENTS);
   const takeEvents = await listen(scenario);

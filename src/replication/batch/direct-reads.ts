@@ -13,7 +13,6 @@ import { hasExpired } from '../../base/expiry.ts';
 import type { Actor } from '../../causality/dot.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
-import { liveSiblings } from '../../causality/siblings.ts';
 import { readVector } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/batch-items.ts';
@@ -22,6 +21,7 @@ import type { Request } from '../../protocol/messages.ts';
 import { addReadItem, EntryReader } from '../../protocol/read-items.ts';
 import type { GetOutcome, Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
+import { visibleSiblings } from '../pages/expiring-head.ts';
 import type { PendingRead } from '../quorum/hedger.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import type { ForwardedRequest } from './forwarded-batch.ts';
@@ -243,7 +243,7 @@ function outcomeOf(read: DirectRead, wallMs: number): Exclude<GetOutcome, { kind
     // The object is a collection, or has several siblings.
     const object = decodeObject(bytes.subarray(from, from + length));
     const { context } = object;
-    const values = liveSiblings(object, wallMs);
+    const values = visibleSiblings(object, wallMs);
     if (values.length === 0) return { kind: 'missing', context, receipt };
     return { kind: 'found', values, context, receipt };
   }

@@ -19,8 +19,6 @@
 import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { rejectFutureIncarnations } from '../../causality/context.ts';
-import { liveSiblings } from '../../causality/siblings.ts';
-import { hasOnlyExpiredFields } from '../../datatypes/envelope.ts';
 import type { Edit } from '../../datatypes/strings/edit.ts';
 import { sleep } from '../../host/host.ts';
 import type { Merger } from '../../merge/merger.ts';
@@ -38,6 +36,7 @@ import type {
 } from '../../protocol/request.ts';
 import { ReplicatedLog, type Routing } from '../leader/replicated-log.ts';
 import { extraMs } from '../load/admission.ts';
+import { visibleSiblings } from '../pages/expiring-head.ts';
 import { Forwarder, isRequestError } from '../quorum/forwarder.ts';
 import { type Hedger, noHedges } from '../quorum/hedger.ts';
 import { LeaderClocks } from '../quorum/leader-clocks.ts';
@@ -149,10 +148,8 @@ export class Coordinator {
     const { keyspace, at } = located;
     const { context } = read.object;
     const receipt = this.#receiptOf(located, read.members);
-    const nowMs = view.wallMs();
-    const values = liveSiblings(read.object, nowMs);
-    const isMissing = values[0] === undefined || hasOnlyExpiredFields(values[0], nowMs);
-    if (isMissing) return { kind: 'missing', context, receipt };
+    const values = visibleSiblings(read.object, view.wallMs());
+    if (values.length === 0) return { kind: 'missing', context, receipt };
     const found = { kind: 'found', context, receipt, values } as const;
     if (keyspace.merge === undefined) return found;
     const merged = mergedValues(this.#merger, keyspace, at, values);

@@ -3,7 +3,7 @@
 
 import { liveSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import { fieldExpiriesOf } from '../../datatypes/envelope.ts';
+import { fieldExpiriesOf, hasOnlyExpiredFields } from '../../datatypes/envelope.ts';
 
 export function hasExpiringHead({ siblings }: StoredObject): boolean {
   return siblings.some(fieldExpiriesOf);
@@ -15,4 +15,10 @@ export function expiringHeadOf(object: StoredObject, nowMs: number) {
   const [sibling] = liveSiblings(object, nowMs);
   const expiries = sibling && fieldExpiriesOf(sibling);
   return expiries && { sibling, expiries };
+}
+
+/** Returns the live siblings, or none if the newest is a hash whose last field has expired. */
+export function visibleSiblings(object: StoredObject, nowMs: number) {
+  const values = liveSiblings(object, nowMs);
+  return values[0] !== undefined && hasOnlyExpiredFields(values[0], nowMs) ? [] : values;
 }
