@@ -202,13 +202,12 @@ export class CollectionReader {
     let times: RespValue | undefined;
     if (pairs.length > 0 && this.#mayHaveFieldExpiry) {
       const fields = pairs.map(([field]) => field);
-      times = await this.#sendIfAllowed(
-        'HPEXPIRETIME',
-        this.#key,
-        'FIELDS',
-        fields.length,
-        ...fields,
-      );
+      try {
+        times = await this.#send('HPEXPIRETIME', this.#key, 'FIELDS', fields.length, ...fields);
+      } catch (error) {
+        // After any other error, the fields would be copied without the expiries that they have.
+        if (!lacksFieldExpiry(error)) throw error;
+      }
       this.#mayHaveFieldExpiry = times !== undefined;
     }
     return pairs.flatMap(([field, value], at) => {
@@ -227,6 +226,12 @@ export class CollectionReader {
       throw error;
     }
   }
+}
+
+/** Whether HPEXPIRETIME has failed because no field of the server can have an expiry. */
+function lacksFieldExpiry(error: unknown): boolean {
+  if (!(error instanceof KvorumError)) return false;
+  return error.code === 'NOT_UPGRADED' || /(unknown|unsupported) command/i.test(error.message);
 }
 
 function toMember([member, score]: [Buffer, Buffer]): CollectionPart {
