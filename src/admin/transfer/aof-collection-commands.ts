@@ -23,7 +23,7 @@ import type { Handler, LoggedCommand } from './logged-command.ts';
 import type { ReplayedKeys } from './replayed-keys.ts';
 
 const COMMANDS = new CommandIndex(DATA_COMMANDS);
-const NEWER_COMMAND = 'collection that was changed by a command newer than Redis 7';
+const NEWER_COMMAND = 'collection that was changed with an unknown option';
 /** Matches commands of modules that write the key in their first argument, and never a string. */
 const MODULE_COMMAND = /^(json|bf|cf|cms|topk|tdigest|ts)\./;
 /** Options of XADD in Redis 8 that do not change the entries, with the number of their operands. */
@@ -46,7 +46,6 @@ const NEWER_COMMANDS = new Map<string, Handler>([
   ...each('ardel ardelrange', marking('array', true)),
   ['vadd', marking(MODULE_VALUE)],
   ['vrem', marking(MODULE_VALUE, true)],
-  ...each('xackdel xdelex xnack', marking(NEWER_COMMAND)),
   ...each('arseek vsetattr xcfgset xidmprecord', () => undefined),
   ['xadd', addEntry],
 ]);

@@ -90,8 +90,8 @@ async function sendRandomCommands(source: TestSource, seed: number): Promise<voi
 }
 
 /**
- * Replays the files and lists their keys. The content of an unsupported key is unknown, so one that
- * commands of Redis 8 have written is listed as the server has it.
+ * Replays the files and lists their keys. The content of an unsupported key is unknown, so an array
+ * or a vector set is listed as the server has it.
  */
 async function replay(path: string, actual: Listing) {
   const content = new SourceContent();
@@ -100,7 +100,7 @@ async function replay(path: string, actual: Listing) {
     const listing = listStaged(content.keys);
     for (const [name, found] of Object.entries(listing)) {
       if (found.endsWith('@1')) delete listing[name];
-      if (/@\d+$/.test(found) || !/:(u|v|stream)$/.test(name)) continue;
+      if (/@\d+$/.test(found) || !/:(u|v)$/.test(name)) continue;
       delete listing[name];
       if (name in actual) listing[name] = actual[name] as string;
     }
@@ -208,6 +208,16 @@ describe('a log', () => {
         '0:big': 'value of more than 20 MiB',
         '0:not': 'value of more than 20 MiB',
       },
+    );
+  });
+
+  it('has the deletions and releases of Redis 8 in its streams', () => {
+    const first = ['XADD s 1-0 a b', 'XADD s 2-0 a b', 'XADD s 3-0 a b', 'XGROUP CREATE s g 0'];
+    const claim = 'XCLAIM s g c 0 1-0 2-0 TIME 1 RETRYCOUNT 1 FORCE JUSTID LASTID 2-0';
+    const newer = ['XNACK s g FAIL IDS 1 1-0', 'XACKDEL s g IDS 1 1-0', 'XDELEX s IDS 1 3-0'];
+    assert.deepEqual(
+      listLog(...first, claim, ...newer),
+      listLog(...first, claim, 'XACK s g 1-0', 'XDEL s 1-0 3-0'),
     );
   });
 
