@@ -174,6 +174,24 @@ test('a backup keeps the expiries of fields', async () => {
   deepEqual(await other.send('n1', 'HKEYS', 'large'), ['late']);
 });
 
+test('a stream with released entries or producers is restored only after the upgrade', async () => {
+  const scenario = await PageScenario.begin(2);
+  const other = await PageScenario.begin(1);
+  Object.defineProperty(other.cluster.node('n1'), 'isUpgraded', { value: false });
+  const copy = async () => restore(other, await backUp(scenario, async () => undefined), 'all');
+  const earlier = [
+    ...['DEL small', 'XADD small 1-0 a b', 'XGROUP CREATE small g 0'],
+    ...['XREADGROUP GROUP g c STREAMS small >', 'XINFO STREAM small'],
+  ];
+  for (const line of ['XNACK small g FAIL IDS 1 1-0', 'XADD small IDMP producer message * a b']) {
+    for (const each of earlier) await scenario.send('n1', ...each.split(' '));
+    await copy();
+    await scenario.send('n1', ...line.split(' '));
+    await rejects(copy(), { code: 'NOT_UPGRADED' }, line);
+  }
+  equal(await other.send('n1', 'XLEN', 'small'), 1);
+});
+
 /** Fetches the slots in the same way as `kvorum backup`. */
 function backUp({ cluster, world }: PageScenario, beforeChunk: () => Promise<void>) {
   const { backup } = cluster.node('n2') as Node;

@@ -12,6 +12,7 @@
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { INT64_MAX } from '../../base/integer64.ts';
+import { UPGRADED_TREE } from '../head.ts';
 import { type Entry, NO_BYTES } from '../tree/node.ts';
 import type { Tree } from '../tree/tree.ts';
 import { idOfKey, keyOfId, MAX_ID, MIN_ID, type StreamId } from './stream-id.ts';
@@ -230,6 +231,8 @@ export class ConsumerGroup {
 
   /** Makes an entry pending, or changes its owner and its delivery. */
   setPending({ id, owner: consumer, deliveredMs, deliveries }: PendingEntry): void {
+    // The root shows in the head that the stream needs upgraded nodes.
+    if (consumer === undefined) this.stream.collection.tree(UPGRADED_TREE);
     const owner = consumer ?? {
       number: this.#number,
       name: encodeNumber(this.stream.takeNumber()),

@@ -9,6 +9,7 @@
 //            4, id, producer → nothing
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { UPGRADED_TREE } from '../head.ts';
 import { type Entry, NO_BYTES } from '../tree/node.ts';
 import type { Tree } from '../tree/tree.ts';
 import {
@@ -22,7 +23,6 @@ import {
 } from './stream-id.ts';
 import type { Stream } from './streams.ts';
 
-const TREE = 6;
 const [STATE, PRODUCERS, BY_MESSAGE, BY_PRODUCER, BY_ID] = [0, 1, 2, 3, 4];
 /** Each new record removes up to this many expired records, so these cannot pile up. */
 const EXPIRED_PER_ADD = 8;
@@ -50,7 +50,7 @@ export interface Message {
 
 /** Whether a stream has ever had an idempotent producer, or settings for producers. */
 export function hasProducers({ collection }: Stream): boolean {
-  return collection.hasTree(TREE);
+  return collection.hasTree(UPGRADED_TREE);
 }
 
 export class Producers {
@@ -59,7 +59,7 @@ export class Producers {
   #state: State;
 
   constructor({ collection }: Stream, nowMs: number) {
-    this.#tree = collection.tree(TREE);
+    this.#tree = collection.tree(UPGRADED_TREE);
     this.#nowMs = nowMs;
     const value = this.#tree.get(Buffer.of(STATE));
     this.#state = value === undefined ? FIRST_STATE : decodeState(value);

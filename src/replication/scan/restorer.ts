@@ -26,7 +26,7 @@ import { decodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
 import type { Sibling } from '../../causality/stored-object.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
-import { fieldExpiriesOf, NO_PAGES } from '../../datatypes/envelope.ts';
+import { NO_PAGES, needsUpgradedNodes } from '../../datatypes/envelope.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
@@ -144,8 +144,8 @@ export class Restorer {
   }
 
   async #load({ extent, keyspace, time }: RestoreRequest, chunk: Chunk): Promise<Result> {
-    if (chunk.value && fieldExpiriesOf(chunk.value) && !this.#isUpgraded()) {
-      const why = 'the backup has a hash with expiring fields, which needs upgraded nodes';
+    if (chunk.value && !this.#isUpgraded() && needsUpgradedNodes(chunk.value)) {
+      const why = 'the backup has a hash or a stream in a format that needs upgraded nodes';
       throw new KvorumError('NOT_UPGRADED', why, 'Finish the upgrade, and run the restore again.');
     }
     const task = { kind: 'load', chunk, time, keepsValue: extent === 'missing' } as const;
