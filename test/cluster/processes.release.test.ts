@@ -30,8 +30,8 @@ test('machines of several processes fail, join, change and leave under load', as
   /** Runs a step under load. Clients use only the machines that stay up in this step. */
   const step = (name: string, staying: readonly number[], run: () => Promise<unknown>) => {
     return t.test(name, async () => {
-      // Two clients in a row reach different processes of a machine.
-      const writers = staying.flatMap((index) => [[index], [index]]);
+      // The writer and the reader of a machine connect in a row, and so reach different processes.
+      const writers = staying.map((index) => [index]);
       const load = new Load({ cluster, ledger, writers, readers: staying, prefix: `${phase++}-` });
       try {
         await load.waitForMoreWrites(WRITES);
