@@ -226,6 +226,12 @@ const SURROUNDINGS: readonly Mutant[] = [
     becomes: ' || true) return;',
   },
   {
+    name: 'WAIT counts a member that has skipped the write',
+    file: 'src/replication/leader/copy-count.ts',
+    text: ' || reply.skipped > entries.previous',
+    becomes: '',
+  },
+  {
     name: 'the terms of the previous release are forgotten',
     file: STORE,
     text: 'if (kind === SLOT_TERM) this.raiseFence(readKeyspace(k), v.varint());',

@@ -54,6 +54,7 @@ export class StartingStore implements Store {
     submit: async (request) => await this.#requireNode().transactions.submit(request),
     propose: (request) => this.#servingNode?.transactions.propose(request) ?? false,
     wait: (request) => this.#requireNode().transactions.wait(request),
+    countCopies: (request) => this.#requireNode().transactions.countCopies(request),
     setRunner: (runner) => {
       this.#runner = runner;
       this.#node?.transactions.setRunner(runner);

@@ -219,6 +219,7 @@ export class Node implements Store {
       submit: (request) => this.#submit(request),
       propose: (request) => this.plain.logged.propose(request),
       wait: (request) => replicatedLog.wait(request),
+      countCopies: (request) => replicatedLog.countCopies(request),
     };
     const meters = { gets: this.#gets, puts: this.#writes };
     this.plain = new FastPath(context, this.#coordinator, meters);

@@ -31,6 +31,8 @@ export const CAPABILITIES = {
   gathering: 35,
   /** The exchange with the autoscaler (node/control/scale-exchange.ts). */
   'scale-notices': 36,
+  /** Receipts with the positions of their entries (replication/leader/copy-count.ts). */
+  'entry-ranges': 37,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

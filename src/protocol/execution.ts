@@ -47,6 +47,19 @@ export interface Transactions {
   wait(request: WaitRequest): RunningWait;
   /** Registers the function that runs transactions when this node is the leader. */
   setRunner(runner: TransactionRunner): void;
+  /**
+   * Counts the nodes that have an acknowledged write. Waits for the members that are about to apply
+   * it, until there are enough.
+   */
+  countCopies(request: CopyCountRequest): Promise<number>;
+}
+
+export interface CopyCountRequest {
+  readonly receipt: WriteReceipt;
+  readonly needed: number;
+  /** By default the request timeout. */
+  readonly timeoutMs: number | undefined;
+  readonly isCancelled: () => boolean;
 }
 
 export interface TransactionRequest {

@@ -61,7 +61,12 @@ const COMMANDS = (
   return { command, stream: index, leftMs: 3_000, termMax, home, deferral, attempt };
 });
 
-const written = { ...receipt, settled: Promise.resolve() };
+const entries = {
+  group: { keyspace: request.keyspace, members: [0, 2] },
+  previous: 5,
+  last: 2 ** 52,
+};
+const written = { ...receipt, settled: Promise.resolve(), entries };
 const RESULTS: Result[] = [
   { kind: 'missing', context: [dot], receipt },
   { kind: 'ok', dot, context: [dot], previous: undefined, receipt: written },
@@ -83,13 +88,21 @@ test('commands and results round-trip', () => {
   deepEqual(decodeCommands(encodeCommands(COMMANDS)), COMMANDS);
   // Promises are compared by identity, and JSON leaves out their content.
   const plain = (results: Result[]) => JSON.parse(JSON.stringify(results));
-  deepEqual(plain(decodeResults(encodeResults(RESULTS))), plain(RESULTS));
+  deepEqual(plain(decodeResults(encodeResults(RESULTS, true))), plain(RESULTS));
+});
+
+test('results for release 13e39e46 have no entry ranges', () => {
+  const bytesWith = (range: typeof entries | undefined) => {
+    const receipt = { ...written, entries: range };
+    return encodeResults([{ kind: 'executed', result: key, receipt, isDeclined: false }]);
+  };
+  deepEqual(bytesWith(entries), bytesWith(undefined));
 });
 
 test('mutated commands and results decode or throw BAD_BYTES', () => {
   const codecs = [
     [encodeCommands(COMMANDS), decodeCommands],
-    [encodeResults(RESULTS), decodeResults],
+    [encodeResults(RESULTS, true), decodeResults],
   ] as const;
   for (const [sample, decode] of codecs) {
     const decodes = (bytes: Buffer) => void readOrExpectedError(() => decode(bytes), ['BAD_BYTES']);

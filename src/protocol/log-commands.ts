@@ -8,6 +8,7 @@ import { readVector, writeVector } from '../causality/version-vector.ts';
 import type { MemberIndex } from './addressing.ts';
 import type { TransactionOutcome, WaitedKey } from './execution.ts';
 import { oneOf, readDot, readMany, readSlot, writeDot } from './field-codec.ts';
+import { type EntryRange, readGroupId, writeGroupId } from './log-messages.ts';
 import { readWriteRequest, writeWriteRequest } from './message-codec.ts';
 import {
   readGetOutcome,
@@ -126,6 +127,8 @@ const RESULTS = [
 const DEFERRALS = ['unsupported', 'allowed', 'done'] as const;
 const HAS_RECEIPT = 1;
 const IS_DECLINED = 2;
+/** Precedes a receipt in place of 0, for the previous receipt, or 1, for a new receipt. */
+const NEW_WITH_RANGE = 2;
 const SETTLED = Promise.resolve();
 
 export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
@@ -231,9 +234,10 @@ function readCommand(r: ByteReader): Command {
   return wait === undefined ? { kind, slot, transaction } : { kind, slot, transaction, wait };
 }
 
-export function encodeResults(results: readonly Result[]): Buffer {
+/** `hasRanges` requires that the reader has the capability `entry-ranges`. */
+export function encodeResults(results: readonly Result[], hasRanges = false): Buffer {
   const w = new ByteWriter(64 * results.length);
-  const receipts = new Receipts();
+  const receipts = new Receipts(hasRanges);
   w.varint(results.length);
   for (const result of results) writeResult(w, result, receipts);
   return w.view();
@@ -336,20 +340,41 @@ function readPrevious(r: ByteReader): LiveValue | undefined {
   return r.u8() === 0 ? undefined : readValue(r);
 }
 
+function writeRange(w: ByteWriter, { group, last, previous }: EntryRange): void {
+  writeGroupId(w, group);
+  w.varint(previous);
+  w.varint(last);
+}
+
+function readRange(r: ByteReader): EntryRange {
+  return { group: readGroupId(r), previous: r.varint(), last: r.varint() };
+}
+
 /** The writes of a batch share their receipt except for the token, so it is sent once. */
 class Receipts {
+  readonly #writesRanges: boolean;
   #last: WriteReceipt | undefined;
+
+  constructor(writesRanges = false) {
+    this.#writesRanges = writesRanges;
+  }
 
   write(w: ByteWriter, receipt: WriteReceipt): void {
     const isNew = receipt.nodes !== this.#last?.nodes;
     this.#last = receipt;
-    w.u8(Number(isNew));
+    const range = isNew && this.#writesRanges ? receipt.entries : undefined;
+    w.u8(range === undefined ? Number(isNew) : NEW_WITH_RANGE);
     if (isNew) writeReceipt(w, { ...receipt, token: undefined });
+    if (range !== undefined) writeRange(w, range);
     w.varint(receipt.token ?? 0);
   }
 
   read(r: ByteReader): WriteReceipt {
-    if (r.u8() === 1) this.#last = { ...readReceipt(r), settled: SETTLED };
+    const flag = r.u8();
+    if (flag === 1) this.#last = { ...readReceipt(r), settled: SETTLED };
+    else if (flag === NEW_WITH_RANGE) {
+      this.#last = { ...readReceipt(r), settled: SETTLED, entries: readRange(r) };
+    }
     if (this.#last === undefined) throw badBytes('a result refers to a missing receipt');
     const token = r.varint();
     return token === 0 ? this.#last : { ...this.#last, token };

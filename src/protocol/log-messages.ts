@@ -13,6 +13,14 @@ export interface GroupId {
   readonly members: readonly MemberIndex[];
 }
 
+/** The entries of a group's log that hold an acknowledged write. There may be others among them. */
+export interface EntryRange {
+  readonly group: GroupId;
+  /** The position that precedes the entries. */
+  readonly previous: number;
+  readonly last: number;
+}
+
 export interface LogEntry {
   /** The position of the entry's last write. An entry without writes has a position of its own. */
   readonly position: number;
@@ -30,6 +38,8 @@ export type LogRequest =
   | CheckRequest
   | ExecuteRequest
   | RenewRequest
+  /** Asks how far the receiver has applied the group's log. Reply: `log-applied`. */
+  | ({ readonly kind: 'log-progress' } & GroupId)
   /** Fetches the next part of a long `log-executed`. Reply: `log-executed`. */
   | { readonly kind: 'log-results'; readonly token: number }
   /** Reads the state of the groups that sender and receiver share. Reply: `log-states`. */
@@ -100,6 +110,7 @@ export type LogReply =
   | CheckReply
   | ExecuteReply
   | RenewReply
+  | AppliedReply
   | { readonly kind: 'log-states'; readonly groups: readonly GroupState[] }
   /** `term` is the highest term of the keyspace that the node knows. */
   | { readonly kind: 'log-fenced'; readonly term: number };
@@ -152,6 +163,14 @@ export interface RenewReply {
   readonly missing: readonly number[];
 }
 
+export interface AppliedReply {
+  readonly kind: 'log-applied';
+  /** The position up to which the member has durably applied or skipped the log. */
+  readonly applied: number;
+  /** The member has skipped no entry after this position. */
+  readonly skipped: number;
+}
+
 export interface GroupState extends GroupId {
   readonly term: number;
   readonly last: number;
@@ -174,6 +193,7 @@ export function writeLogRequest(w: ByteWriter, request: LogRequest): void {
     return;
   }
   writeGroupId(w, request);
+  if (request.kind === 'log-progress') return;
   if (request.kind === 'log-execute') {
     w.varint(request.sentMs);
     w.u8(request.hops);
@@ -206,6 +226,7 @@ export function readLogRequest(r: ByteReader, kind: LogRequest['kind']): LogRequ
     return { kind, sentMs: r.varint(), sender: r.varint(), numbers: readMany(r, () => r.varint()) };
   }
   const { keyspace, members } = readGroupId(r);
+  if (kind === 'log-progress') return { kind, keyspace, members };
   if (kind === 'log-execute') {
     return { kind, keyspace, members, sentMs: r.varint(), hops: r.u8(), commands: r.bytes() };
   }
@@ -242,6 +263,11 @@ export function writeLogReply(w: ByteWriter, reply: LogReply): void {
     for (const number of reply.missing) w.varint(number);
     return;
   }
+  if (reply.kind === 'log-applied') {
+    w.varint(reply.applied);
+    w.varint(reply.skipped);
+    return;
+  }
   w.varint(reply.term);
   if (reply.kind === 'log-fenced') return;
   if (reply.kind === 'log-executed') {
@@ -273,6 +299,7 @@ export function readLogReply(r: ByteReader, kind: LogReply['kind']): LogReply {
   if (kind === 'log-renewed') {
     return { kind, isRenewed: r.u8() === 1, missing: readMany(r, () => r.varint()) };
   }
+  if (kind === 'log-applied') return { kind, applied: r.varint(), skipped: r.varint() };
   const term = r.varint();
   if (kind === 'log-fenced') return { kind, term };
   if (kind === 'log-executed') {

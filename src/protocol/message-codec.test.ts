@@ -100,6 +100,7 @@ const REQUESTS: Request[] = [
   { kind: 'log-execute', ...group, sentMs: 2 ** 45, hops: 1, commands: Buffer.from('any') },
   { kind: 'log-results', token: 2 ** 32 - 1 },
   { kind: 'log-state' },
+  { kind: 'log-progress', keyspace, members: [0, 2, 300] },
   { kind: 'log-fence', keyspace, term: 2 ** 27 },
   { kind: 'log-renew', sentMs: 2 ** 45, sender: 2 ** 44, numbers: [1, 300] },
   { kind: 'read-clock' },
@@ -158,6 +159,7 @@ const REPLIES: Reply[] = [
   { kind: 'log-executed', term: 7, leader: undefined, token: 2 ** 32 - 1, results: key },
   { kind: 'log-states', groups: [{ ...group, term: 7, last: 2 ** 52 }] },
   { kind: 'log-fenced', term: 7 },
+  { kind: 'log-applied', applied: 2 ** 52, skipped: 2 ** 40 },
   { kind: 'log-renewed', isRenewed: true, missing: [300] },
   {
     kind: 'got',

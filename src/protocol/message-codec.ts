@@ -279,6 +279,7 @@ const REQUESTS: Formats<Request> = {
   'log-fence': [51, logRequest('log-fence')],
   'log-renew': [56, logRequest('log-renew')],
   'read-backlog': [57, NOTHING],
+  'log-progress': [58, logRequest('log-progress')],
 };
 
 /** The numbers 10 and 26 to 29 are unused. */
@@ -352,6 +353,7 @@ const REPLIES: Formats<Reply> = {
   'log-fenced': [43, logReply('log-fenced')],
   'log-renewed': [48, logReply('log-renewed')],
   backlog: [49, record({ hints: VARINT, isRebuilding: indexIn<boolean>([false, true], 'flag') })],
+  'log-applied': [50, logReply('log-applied')],
 };
 
 /** The numbers of the kinds that carry batches. */

@@ -12,6 +12,7 @@ import type { Edit } from '../datatypes/strings/edit.ts';
 import type { ConsistencyLevel } from './consistency-level.ts';
 import type { FastPathCounters } from './fast-path-counters.ts';
 import type { Durability } from './keyspace.ts';
+import type { EntryRange } from './log-messages.ts';
 import type { Progress } from './quorum-requirement.ts';
 
 /**
@@ -329,6 +330,8 @@ export interface Receipt {
 export interface WriteReceipt extends Receipt {
   /** Resolves when every primary has responded, or the deadline has passed. */
   readonly settled: Promise<void>;
+  /** Set for a write of the log, whose further copies Transactions.countCopies() can find. */
+  readonly entries?: EntryRange | undefined;
 }
 
 export interface ListRequest {

@@ -195,6 +195,7 @@ export class Responder {
       case 'log-append':
       case 'log-check':
       case 'log-execute':
+      case 'log-progress':
       case 'log-renew':
       case 'log-results':
       case 'log-state':

@@ -20,6 +20,7 @@ import type { Merger } from '../../merge/merger.ts';
 import type { TransactionRunner } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Barrier, Command, Result } from '../../protocol/log-commands.ts';
+import type { GroupId } from '../../protocol/log-messages.ts';
 import {
   defaultRequirement,
   fromAny,
@@ -172,6 +173,7 @@ export class Batch {
   readonly #keyspace: Keyspace;
   readonly #reads: BatchReads;
   readonly #checkedBy: NodeId[];
+  readonly #entries: { readonly group: GroupId; readonly previous: number; last: number };
   readonly #need: QuorumRequirement;
   readonly #transactionSetting: TransactionSetting;
   /** The slots that the current write set has used, and the slots that have an intent. */
@@ -203,6 +205,7 @@ export class Batch {
     const readSetting = { keyspace: this.#keyspace, term, pages, slowReads };
     this.#reads = new BatchReads(context, readSetting, overlay);
     this.#checkedBy = [view.nodeId(view.self)];
+    this.#entries = { group: group.id, previous: lastOf(group.log), last: 0 };
     this.#need = this.#readNeed();
     this.#transactionSetting = {
       partitioning: context.partitioning,
@@ -276,6 +279,7 @@ export class Batch {
 
   /** Records that the batch's entry is in the log. */
   noteLogged(): void {
+    this.#entries.last = lastOf(this.#setting.group.log);
     for (const slot of this.#slots) this.#setting.cleanSlots.add(slot);
     if (this.#setting.apart !== undefined) this.#reads.release();
   }
@@ -360,7 +364,7 @@ export class Batch {
     const keyspace = this.#keyspace;
     const { durability } = keyspace;
     const { epoch } = context.view;
-    const settled = this.settled.promise;
+    const [settled, entries] = [this.settled.promise, this.#entries];
     const writeSet = new WriteSet({
       context,
       merger,
@@ -375,7 +379,7 @@ export class Batch {
       isSlow: this.#isSlow,
       coverage: this.#coverage(),
       readReceipt: { fallbacks: [], durability, epoch, nodes: this.#checkedBy },
-      writeReceipt: { fallbacks: [], durability, epoch, nodes: this.appliedBy, settled },
+      writeReceipt: { fallbacks: [], durability, epoch, nodes: this.appliedBy, settled, entries },
     });
     this.#slots = new Set();
     this.#mayRefuse = false;

@@ -80,6 +80,7 @@ export class Driver {
     if (first?.kind === 'persist') this.#context.logs.save(group.stored, first.log, use);
     const hasOtherMarks = raft.log !== group.log || raft.applied !== group.raft.applied;
     group.raft = raft;
+    if (isSkipping) group.skipped = raft.applied;
     if (hasOtherMarks) {
       const { marks } = this.#context.replica;
       if (isSkipping) marks.skip(group);

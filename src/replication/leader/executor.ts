@@ -115,6 +115,8 @@ export class Executor implements Leadership, RoundMember {
   readonly #apart = new Set<Batch>();
   /** The large transactions that wait to append an entry. Each takes the place of a batch. */
   readonly #appending: (() => void)[] = [];
+  /** By member, the position up to which it was last allowed to skip entries. */
+  readonly #skipped: number[] = [];
   #queue: Proposal[] = [];
   #overlay: Overlay = [];
   #logged: LoggedBatch[] = [];
@@ -244,7 +246,10 @@ export class Executor implements Leadership, RoundMember {
     const { raft, view } = this.#group;
     // A backlog could fill the reserve of a full disk, which then has no room to flush it.
     const skipsBacklog = view.isDiskFull(follower) && this.#awaited > raft.settled;
-    return skipsBacklog ? undefined : this.#leaderLog.retained.after(position);
+    const backlog = skipsBacklog ? undefined : this.#leaderLog.retained.after(position);
+    const previous = backlog?.previous ?? raft.settled;
+    if (previous > position) this.#skipped[follower] = previous;
+    return backlog;
   }
 
   onApplied(): void {
@@ -591,7 +596,9 @@ export class Executor implements Leadership, RoundMember {
     if (logged.waiting.length > 0) this.#pacer.noteReply();
     const isCopied = !hasEntry || copies.isCopied(position);
     const members = membersWith(raft.leader, position);
-    const holders = copiesOf(raft, position, this.#group.view);
+    const holders = copiesOf(raft, position, this.#group.view).filter((member) => {
+      return (this.#skipped[member] ?? 0) < position;
+    });
     if (holders.length > batch.appliedBy.length) {
       batch.appliedBy.splice(0, Infinity, ...holders.map((member) => view.nodeId(member)));
     }

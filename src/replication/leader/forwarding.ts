@@ -243,11 +243,12 @@ export class Forwarding {
   }
 
   /** Returns the reply to `log-execute`. */
-  reply(group: Group, results: readonly Result[]): Reply {
-    const { view } = this.#dependencies.context;
+  reply(group: Group, results: readonly Result[], sender: MemberIndex): Reply {
+    const { peers, view } = this.#dependencies.context;
     const leader = group.leadership === undefined ? group.liveLeader() : view.self;
     const term = group.leadership?.term ?? group.term;
-    return { kind: 'log-executed', leader, term, ...this.#firstPartOf(encodeResults(results)) };
+    const encoded = encodeResults(results, peers.supports(sender, 'entry-ranges') === true);
+    return { kind: 'log-executed', leader, term, ...this.#firstPartOf(encoded) };
   }
 
   /** Returns the reply to `log-results`. */

@@ -58,6 +58,8 @@ export class Group {
   syncingSinceMs = Number.POSITIVE_INFINITY;
   /** The monotonic time since which this node has had a committed entry to apply. */
   applyingSinceMs = Number.POSITIVE_INFINITY;
+  /** This node has skipped no entry after this position. A restart forgets what it has skipped. */
+  skipped: number;
   /** The members as gossip reports them. Unlike in `view`, a silent member is alive here. */
   readonly #membership: Membership;
 
@@ -70,6 +72,7 @@ export class Group {
     this.#membership = context.view;
     this.view = createView(context, this);
     this.raft = createRaft({ id: this.id, self, log: this.stored.state, unheard });
+    this.skipped = this.log.base;
     context.replica.marks.follow(this, markedEntriesOf(this.raft));
   }
 

@@ -13,6 +13,7 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import {
+  type CopyCountRequest,
   type RunningWait,
   type SingleCommandOutcome,
   type SingleCommandRequest,
@@ -51,6 +52,7 @@ import type { ReplicationContext } from '../replica/context.ts';
 import { BatchRounds } from './batch-rounds.ts';
 import { BlockedCommands } from './blocked-commands.ts';
 import { respondToCheck } from './check.ts';
+import { countCopies, reportApplied } from './copy-count.ts';
 import { Driver } from './driver.ts';
 import { Forwarding } from './forwarding.ts';
 import { Group } from './group.ts';
@@ -281,6 +283,11 @@ export class ReplicatedLog {
     return this.#blocked.wait(request);
   }
 
+  /** See Transactions.countCopies(). */
+  countCopies(request: CopyCountRequest): Promise<number> {
+    return countCopies({ context: this.#context, groups: this.#groups }, request);
+  }
+
   #createBlockedCommands({ clock }: ReplicationContext, sender: number): BlockedCommands {
     return new BlockedCommands({
       ...{ clock, sender },
@@ -467,6 +474,8 @@ export class ReplicatedLog {
     switch (request.kind) {
       case 'log-check':
         return respondToCheck({ context: this.#context, driver }, group, request, sender);
+      case 'log-progress':
+        return reportApplied(this.#context, group);
       case 'log-vote':
         this.#recovery.hurry(group);
         return driver.respond(group, request, sender);

@@ -26,6 +26,8 @@ interface Findings {
   readonly found: ReadonlyMap<Attempt, Buffer>;
   readonly completeSinceMs: number;
   readonly members: readonly MemberIndex[];
+  /** The position of the look-up, which follows the attempts. */
+  readonly position: number;
 }
 
 interface SharedLookup {
@@ -91,20 +93,19 @@ export class ReplyFinder {
     const sender = attempts[0]?.sender ?? 0;
     const lookup = { sender, numbers: attempts.map(({ number }) => number) };
     const passed = await this.#run(group, { kind: 'barrier', epoch: 0, above: 0, lookup });
-    const foundReplies = passed.kind === 'passed' ? passed.foundReplies : undefined;
+    if (passed.kind !== 'passed') return undefined;
+    const { foundReplies, position } = passed;
     if (foundReplies?.results.length !== attempts.length) return undefined;
     return {
       found: new Map(attempts.map((attempt, index) => [attempt, foundReplies.results[index]!])),
       completeSinceMs: this.#context.clock.monotonicMs() - foundReplies.completeMs,
       members: foundReplies.members,
+      position,
     };
   }
 
-  #conclude(
-    group: Group,
-    open: readonly OpenProposal[],
-    { completeSinceMs, found, members }: Findings,
-  ): Proposal[] {
+  #conclude(group: Group, open: readonly OpenProposal[], findings: Findings): Proposal[] {
+    const { completeSinceMs, found } = findings;
     /** The client queues in which a later proposal may have had an effect. */
     const overtaken = new Set<ClientQueue>();
     const outcomes = open.toReversed().map(({ attempt, proposal, result }): Result => {
@@ -117,7 +118,7 @@ export class ReplyFinder {
       overtaken.add(proposal.queue);
       const known = wasExecuted ? (result ?? decodeResult(encoded)) : undefined;
       return (
-        (known && this.#withReceipt(known, { group, proposal, members })) ?? { kind: 'unknown' }
+        (known && this.#withReceipt(known, { group, proposal }, findings)) ?? { kind: 'unknown' }
       );
     });
     const unknown: Proposal[] = [];
@@ -133,18 +134,17 @@ export class ReplyFinder {
   /** Returns undefined if the write has fewer copies than its client wants. */
   #withReceipt(
     result: Result,
-    {
-      group,
-      proposal,
-      members,
-    }: { group: Group; proposal: Proposal; members: readonly MemberIndex[] },
+    { group, proposal }: { group: Group; proposal: Proposal },
+    { members, position }: Findings,
   ): Result | undefined {
     const { view } = this.#context;
     if (!(result.kind === 'ok' || result.kind === 'executed') || !result.receipt) return result;
     const need = requiredCopiesOf(view, group, proposal);
     if (need !== undefined && !hasCopies(view, need, members)) return undefined;
     const nodes = members.map((member) => view.nodeId(member));
-    return { ...result, receipt: { ...result.receipt, nodes, settled: SETTLED } };
+    // A remembered reply does not tell its position.
+    const entries = result.receipt.entries ?? { group: group.id, previous: 0, last: position };
+    return { ...result, receipt: { ...result.receipt, nodes, settled: SETTLED, entries } };
   }
 }
 

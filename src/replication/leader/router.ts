@@ -96,7 +96,7 @@ export class Router implements Deadlines {
         const onResult = (result: Result) => {
           results[index] = result;
           open -= 1;
-          if (open === 0) resolve(forwarding.reply(group, results));
+          if (open === 0) resolve(forwarding.reply(group, results, sender));
         };
         const options = {
           command,
@@ -120,7 +120,7 @@ export class Router implements Deadlines {
         return proposal;
       },
     );
-    if (proposals.length === 0) resolve(forwarding.reply(group, results));
+    if (proposals.length === 0) resolve(forwarding.reply(group, results, sender));
     else this.#send(group, proposals, sender);
     return promise;
   }

@@ -142,6 +142,7 @@ export class TestStore implements Store, ClusterInfo {
       this.#runner = runner;
     },
     propose: () => false,
+    countCopies: async ({ receipt }) => receipt.nodes.length,
     // Waiters are a part of the log, so sim/redis/ tests them.
     wait: () => ({ outcome: Promise.resolve({ kind: 'waited' }), cancel: () => undefined }),
     submit: (request) => {

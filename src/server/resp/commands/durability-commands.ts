@@ -89,8 +89,8 @@ async function awaitSyncs(call: ClientCall): Promise<Reply> {
 
 /**
  * Returns how many nodes, besides the first, have this connection's last write. It waits until
- * `replicas` nodes do, every primary has responded, or the timeout in the last argument expires. A
- * timeout of 0 means no timeout, but the write itself has a deadline.
+ * `replicas` nodes do, no further primary is about to store it, or the timeout in the last argument
+ * expires. With a timeout of 0, the deadline of a request applies.
  */
 async function awaitReplicas(call: ClientCall, replicas: bigint): Promise<Reply> {
   const { args, session, store, server } = call;
@@ -102,15 +102,24 @@ async function awaitReplicas(call: ClientCall, replicas: bigint): Promise<Reply>
   if (receipt === undefined)
     return store.cluster.status().members.filter((each) => each.isAlive).length - 1;
   if (receipt.nodes.length - 1 >= replicas) return receipt.nodes.length - 1;
+  const limitMs = timeoutMs === 0n ? undefined : capTimerMs(timeoutMs);
+  const startMs = server.clock.monotonicMs();
   await new Promise<void>((resolve) => {
-    const timer =
-      timeoutMs === 0n ? undefined : server.clock.after(capTimerMs(timeoutMs), () => resolve());
+    const timer = limitMs === undefined ? undefined : server.clock.after(limitMs, () => resolve());
     receipt.settled.then(() => {
       timer?.cancel();
       resolve();
     });
   });
-  return receipt.nodes.length - 1;
+  const leftMs = limitMs && limitMs - (server.clock.monotonicMs() - startMs);
+  if (leftMs !== undefined && leftMs <= 0) return receipt.nodes.length - 1;
+  const copies = await store.transactions.countCopies({
+    receipt,
+    needed: Number(replicas) + 1,
+    timeoutMs: leftMs,
+    isCancelled: () => session.isClosed,
+  });
+  return copies - 1;
 }
 
 /** Caps a delay, because Node.js timers accept at most 2^31 − 1 milliseconds. */
