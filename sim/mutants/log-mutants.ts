@@ -226,6 +226,12 @@ const SURROUNDINGS: readonly Mutant[] = [
     becomes: ' || true) return;',
   },
   {
+    name: 'a receipt lists a follower that has skipped the write',
+    file: EXECUTOR,
+    text: 'if (previous > position) this.#skipped[follower] = previous;',
+    becomes: '',
+  },
+  {
     name: 'WAIT counts a member that has skipped the write',
     file: 'src/replication/leader/copy-count.ts',
     text: ' || reply.skipped > entries.previous',

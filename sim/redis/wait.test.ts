@@ -39,7 +39,7 @@ test('WAIT counts a replica when it has received the write, and not before', asy
   const { world, cluster, send, leader, follower, third } = await start(3);
   for (const name of [leader, follower]) {
     const client = cluster.connect(name);
-    world.network.setLink(leader, third, { delayMsMin: 200, delayMsMax: 200 });
+    world.network.setLink(leader, third, { delayMsMin: 200 });
     await send(client, 'INCR k');
     deepEqual(await send(client, 'WAIT 2 50', 'WAIT 2 5000'), [1, 2], name);
   }
@@ -69,7 +69,7 @@ test('WAIT on the leader does not count a follower that has fallen too far behin
   const storage = { memoryBytes: 32 * 1024 * 1024 };
   const { world, cluster, send, leader, third } = await start(3, { storage });
   const [client, bulk] = [cluster.connect(leader), cluster.connect(leader)];
-  world.network.setLink(third, leader, { delayMsMin: 400, delayMsMax: 400 });
+  world.network.setLink(third, leader, { delayMsMin: 400 });
   // The requests in flight use up the follower's share, so the leader sends it no further entry.
   for (let count = 0; count < 8; count++) await send(bulk, 'INCR {k}other');
   await send(client, 'INCR k');
