@@ -73,6 +73,12 @@ const MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
+    name: 'a flush in a transaction lists the keys while an earlier command is being checked',
+    file: 'src/server/resp/routing/transaction-listings.ts',
+    text: 'await execution.awaitRunningCommands();',
+    becomes: '',
+  },
+  {
     name: 'a flush in a transaction lists the keys only once',
     file: 'src/server/resp/routing/transaction-listings.ts',
     text: 'await deleteAll(found);',

@@ -3,7 +3,11 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { ListRequest } from '../../src/node/store.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { type Check, Checker } from '../../src/replication/leader/check.ts';
+import { SimWorld } from '../world/sim-host.ts';
 import type { RedisClient, ReplyError, Value } from './redis-client.ts';
+import { RedisCluster } from './redis-cluster.ts';
 import { RedisScenario } from './test-scenario.ts';
 
 const s = await RedisScenario.begin();
@@ -58,6 +62,35 @@ test('a flush removes all or nothing of a concurrent transaction', async (t) => 
   deepEqual(await s.world.settle(transact(first, 'FLUSHDB', 'GET absent')), ['OK', null]);
   deepEqual(await other, [1, 1]);
   deepEqual(await allKeys(), []);
+});
+
+test('a flush does not miss the copy of a key that was read before its lock', async (t) => {
+  await s.send(first, 'SET', 'old', 0);
+  const { run } = Checker.prototype;
+  const hasRun = Promise.withResolvers<void>();
+  async function checkSlowly(this: Checker, check: Check) {
+    hasRun.resolve();
+    await new Promise<void>((done) => s.world.after(200, 'a slow check', done));
+    return await run.call(this, check);
+  }
+  let copying: Promise<Value> | undefined;
+  delayListings(t, () => {
+    if (copying === undefined) t.mock.method(Checker.prototype, 'run', checkSlowly, { times: 1 });
+    copying ??= second.send('COPY', 'old', 'copy');
+    return hasRun.promise;
+  });
+  deepEqual(await s.world.settle(transact(first, 'FLUSHDB', 'GET absent')), ['OK', null]);
+  equal(await s.world.settle(copying as Promise<Value>), 1);
+  deepEqual(await allKeys(), []);
+});
+
+test('DBSIZE does not wait for its own locks in a linearizable keyspace', async () => {
+  const keyspaces = [{ ...DEFAULT_KEYSPACE, isLinearizable: true, isSloppy: false }];
+  const cluster = await RedisCluster.started(new SimWorld(1), 3, { keyspaces });
+  const client = cluster.connect('n1');
+  await cluster.world.settle(client.send('MSET', 'old', 0, 'other', 0));
+  const lines = ['SET old 1', 'HSET new f v', 'DBSIZE', 'DEL other', 'KEYS oth*', 'SET last 1'];
+  deepEqual(await cluster.world.settle(transact(client, ...lines)), ['OK', 1, 3, 1, [], 'OK']);
 });
 
 test('a flush aborts while other clients keep creating keys', async () => {

@@ -151,6 +151,8 @@ export interface Transaction {
 export interface TransactionKeys extends Keys {
   /** Whether the run is on the leader and will be repeated; see Execution.isIncomplete. */
   readonly isIncomplete?: boolean;
+  /** Defined on the leader; see Execution.hadKey(). Call get() for the key first. */
+  hadKey?(key: Buffer): boolean;
   /** Returns the reason why the transaction cannot use the slot, if any. May throw DECLINED. */
   refusalOf(slot: Slot): KvorumError | undefined;
   /** Returns a function that undoes the writes made after this call. */

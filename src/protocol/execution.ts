@@ -168,6 +168,8 @@ export interface Execution {
   onFieldExpiry?: FieldExpiryListener | undefined;
   /** Reads a key, and first expires the due fields of a hash. Throws the error of refusalOf(). */
   get(key: Buffer): Exclude<GetOutcome, NoResponse>;
+  /** Whether the key existed before the writes that are not logged yet. Throws like get(). */
+  hadKey(key: Buffer): boolean;
   /**
    * Writes a key, and copies what it keeps of the request. Each write gets its own dot. Throws
    * VALUE_TOO_LARGE, TOO_MANY_SIBLINGS and the error of refusalOf(), and has then changed nothing.
@@ -193,6 +195,11 @@ export interface Execution {
    * throws a KvorumError, and the transaction begins again there.
    */
   runApart(): void;
+  /**
+   * Like runApart(), and resolves when the running commands are logged or undone. They may have
+   * read keys before this transaction locked them.
+   */
+  awaitRunningCommands(): Promise<void>;
   /** Returns a function that undoes the writes made after this call. Takes constant time. */
   checkpoint(): () => void;
   /**

@@ -248,6 +248,10 @@ class LeaderRun implements TransactionKeys {
     return thenOrNow(this.#loadIfSlow(key), () => this.#execution.get(key));
   }
 
+  hadKey(key: Buffer): boolean {
+    return this.#execution.hadKey(key);
+  }
+
   write(request: WriteRequest) {
     assert(request.keyspace === this.#execution.keyspace.number, 'a transaction has one keyspace');
     return thenOrNow(this.#loadIfSlow(request.key), () => this.#execution.write(request));

@@ -121,6 +121,8 @@ export interface BatchSetting {
 
 export interface Apart {
   readonly locks: LockSet;
+  /** Resolves when the ordinary batch that is running has ended. */
+  awaitBatch(): Promise<void>;
   /**
    * Gives the write set its place in the log, and calls `log` there if `isValid` still holds.
    * Resolves with whether it has done so.
@@ -213,6 +215,7 @@ export class Batch {
       cleanSlots: setting.cleanSlots,
       mayUse: (slot) => this.#slots.has(slot) || this.#mayExecuteIn(slot),
       enter: (writeSet, slot) => this.#enter(writeSet, slot),
+      awaitBatch: async () => await setting.apart?.awaitBatch(),
     };
   }
 

@@ -423,6 +423,9 @@ export class Executor implements Leadership, RoundMember {
       diskFull === 'only-here' ? undefined : diskFull,
       {
         locks,
+        awaitBatch: async () => {
+          if (this.#batch !== undefined) await this.#betweenBatches(batch, () => undefined);
+        },
         commit: (writeSet, steps) => this.#commitApart(batch, writeSet, steps),
       },
     );

@@ -4,6 +4,7 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { liveSiblings } from '../../causality/siblings.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';
 import type { HeadCache } from '../../datatypes/head-cache.ts';
@@ -31,6 +32,8 @@ export interface TransactionSetting {
   mayUse(slot: Slot): boolean;
   /** Records that the write set uses a slot. */
   enter(writeSet: WriteSet, slot: Slot): void;
+  /** See Apart.awaitBatch(). Resolves at once in an ordinary batch. */
+  awaitBatch(): Promise<void>;
 }
 
 interface SlotKey {
@@ -80,6 +83,11 @@ export class TransactionExecution implements Execution {
     return this.#writeSet.get(slot, key);
   }
 
+  hadKey(key: Buffer): boolean {
+    const object = this.#writeSet.objectBefore(this.#enter(key), key);
+    return liveSiblings(object, this.nowMs).length > 0;
+  }
+
   write(request: WriteRequest, isAlone = false) {
     return this.#writeSet.write(this.#enter(request.key), request, !isAlone);
   }
@@ -113,6 +121,11 @@ export class TransactionExecution implements Execution {
 
   runApart(): void {
     this.#writeSet.runApart();
+  }
+
+  awaitRunningCommands(): Promise<void> {
+    this.runApart();
+    return this.#setting.awaitBatch();
   }
 
   checkpoint(): () => void {

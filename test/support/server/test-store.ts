@@ -209,14 +209,19 @@ export class TestStore implements Store, ClusterInfo {
     const undoTo = (length: number) => {
       for (const step of undoSteps.splice(length).reverse()) step();
     };
+    /** Whether each written key existed before its first write. */
+    const existed = new Map<string, boolean>();
+    const exists = (key: Buffer) => this.#get({ keyspace, key }).kind === 'found';
     const execution: Execution = {
       ...{ keyspace: this.keyspaces[keyspace]!, nowMs: this.nowMs, isIncomplete: false },
       laterCommandCount: 0,
       hasRefusedSlot: false,
       heads: new HeadCache(),
       get: (key) => this.#get({ keyspace, key }),
+      hadKey: (key) => existed.get(key.toString('latin1')) ?? exists(key),
       write: (request) => {
         const name = request.key.toString('latin1');
+        if (!existed.has(name)) existed.set(name, exists(request.key));
         const before = held.get(name);
         undoSteps.push(() => (before ? held.set(name, before) : held.delete(name)));
         return this.#write(request);
@@ -225,6 +230,7 @@ export class TestStore implements Store, ClusterInfo {
       refusalOf: (slot) => (slot === firstSlot ? undefined : this.partitioning.refusal(keyspace)),
       load: () => undefined,
       runApart: () => undefined,
+      awaitRunningCommands: async () => undefined,
       checkpoint: () => undoTo.bind(undefined, undoSteps.length),
       decline: () => undoTo(0),
     };

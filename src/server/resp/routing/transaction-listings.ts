@@ -70,13 +70,16 @@ export async function countInTransaction(
   call: TransactionCall,
   countStored: () => Promise<number> | number,
 ): Promise<Reply> {
-  const { keys: view, keyspace, store, transaction } = call;
+  const { keyspace, store, transaction } = call;
+  const { keys: view } = transaction;
   const changed = [...changedKeysOf(call).values()];
   const kindOf = (read: GetOutcome) => (read.kind === 'no-answer' ? read : read.kind);
   const present: ReturnType<typeof kindOf>[] = [];
   for (const key of changed) present.push(kindOf(await view.get({ keyspace, key })));
   const { hasFlushed } = transaction.journal;
   const stored = await fanOut(hasFlushed ? [] : changed, CONCURRENT_READS_MAX, async (key) => {
+    // In a linearizable keyspace, a read through the store would wait for this transaction's lock.
+    if (view.hadKey !== undefined) return view.hadKey(key) ? 'found' : 'missing';
     return kindOf(await store.get({ keyspace, key }));
   });
   const failed = [...present, ...stored].find((each) => typeof each !== 'string');
@@ -113,6 +116,8 @@ export async function flushInTransaction(
   };
   await deleteAll(changedKeysOf(call));
   for (let listings = 0; listings < LISTINGS_MAX; listings++) {
+    // A command that read a key before its lock precedes the flush, which must list its writes.
+    await execution.awaitRunningCommands();
     const found = await listStoredKeys(call, keyspace, FLUSHED_KEYS_MAX);
     if ('refused' in found) return found.refused;
     if (found.size > FLUSHED_KEYS_MAX) {
