@@ -1,7 +1,9 @@
 // One machine goes from one process to two and back. Each key has a single copy, so any mistake in
 // moving keys between the processes, or in deleting a directory, loses a key.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:net';
 import { test } from 'node:test';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { Ledger } from '../support/ledger.ts';
@@ -31,6 +33,20 @@ test('a machine runs as one process, as two, and as one again', async (t) => {
   };
   await runLoad('one-');
   await cluster.kill(0, 'SIGTERM');
+
+  await t.test('after a start that has failed, the previous number starts again', async (step) => {
+    const squatter = createServer().listen(machine.peerPort + 20, '127.0.0.1');
+    step.after(() => squatter.close());
+    step.after(() => cluster.kill(0, 'SIGTERM'));
+    await once(squatter, 'listening');
+    machine.env = { KVORUM_PROCESSES: '2' };
+    await rejects(cluster.restart(0), /PORT_IN_USE/);
+    machine.env = {};
+    await cluster.restart(0);
+    await untilDirectoryRemoved(machine, 2);
+    const { members } = await untilMembersAre(machine, ['n1']);
+    equal(members.length, 1, 'the second process has never joined');
+  });
 
   await t.test('two processes serve the old keys behind one address', async () => {
     machine.env = { KVORUM_PROCESSES: '2' };

@@ -1,12 +1,18 @@
 // Obtains the topology with which a further process of a machine starts. It requests membership
 // from the first process, which is a member already, so it needs neither a seed nor a login.
+//
+// A start that fails must not keep the machine from starting with its previous number of processes.
+// So a new process checks its peer port before it joins, and a surplus process never joins anew.
 
+import { once } from 'node:events';
+import { createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { badOption, type ErrorCode, hasCode, messageOf } from '../../base/errors.ts';
-import { asClusterUuid, isWildcard } from '../../base/ids.ts';
+import { type Address, asClusterUuid, isWildcard, splitAddress } from '../../base/ids.ts';
 import { isSameMachine } from '../../base/process-names.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { Disk, Log } from '../../host/host.ts';
+import { listenError } from '../../server/listen-error.ts';
 import { readIdentity } from '../../storage/open-engine.ts';
 import { isPresent } from '../../topology/topology.ts';
 import { decodeTopology } from '../../topology/topology-codec.ts';
@@ -31,11 +37,15 @@ export async function joinMachine(
 ): Promise<JoinedCluster> {
   const { keyspaces } = config.topology;
   const { body, isMember, known, uuid } = await readJoinRequest(config, disk, log);
+  const isSurplus = link.place.number > link.place.wanted;
+  const hasNoData = isMember === false || body.clusterId === undefined;
+  if (!isMember && !isSurplus) await checkPeerPort(config.peerBind);
   const endMs = performance.now() + PATIENCE_MS;
   let hasWarned = false;
   for (;;) {
     try {
       const timeoutMs = isMember ? PATIENCE_MS : REQUEST_TIMEOUT_MS;
+      if (isSurplus && hasNoData) await link.stopUnlessMember(timeoutMs);
       const joined = await link.requestJoin({ ...body, clusterUuid: uuid }, timeoutMs);
       return {
         topology: { ...decodeTopology(Buffer.from(joined.topology)), keyspaces },
@@ -56,6 +66,17 @@ export async function joinMachine(
       await sleep(RETRY_MS);
     }
   }
+}
+
+/** Rejects with PORT_IN_USE or BAD_OPTION if the node could not listen for its peers. */
+async function checkPeerPort(address: Address): Promise<void> {
+  const server = createServer((socket) => socket.destroy());
+  try {
+    await once(server.listen(splitAddress(address)), 'listening');
+  } catch (cause) {
+    throw listenError(address, '--peer', cause);
+  }
+  await once(server.close(), 'close');
 }
 
 /**

@@ -12,12 +12,14 @@ export interface ProcessStatus {
   /** Whether the Redis server takes connections. It replies LOADING until the node serves. */
   readonly isListening: boolean;
   readonly isServing: boolean;
-  /** Whether the process has handed over all its data and left the cluster. */
+  /** Whether the process is no member, and has no data left to hand over. */
   readonly hasLeft: boolean;
 }
 
 export type Call =
   | { readonly topic: 'join'; readonly node: JoiningNode }
+  /** Asks whether the cluster counts this process as a member. */
+  | { readonly topic: 'membership'; readonly name: string }
   | { readonly topic: 'metrics' };
 
 /** The fields of a message between two processes. Both are given by their numbers. */

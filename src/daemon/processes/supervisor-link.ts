@@ -17,6 +17,7 @@ import type { Log } from '../../host/host.ts';
 import type { Node } from '../../node/node.ts';
 import type { JoiningNode } from '../../node/store.ts';
 import type { MachineView, Stage } from '../../server/http/node-view.ts';
+import { isPresent } from '../../topology/topology.ts';
 import {
   type Call,
   type CallMessage,
@@ -101,6 +102,18 @@ export class SupervisorLink implements MachineView {
     return this.#call(1, { topic: 'join', node }, timeoutMs);
   }
 
+  /**
+   * Stops this surplus process, whose directory has no member's data, unless the cluster counts it
+   * as a member. Resolves only if it is a member. Rejects like requestJoin().
+   */
+  async stopUnlessMember(timeoutMs: number): Promise<void> {
+    if (await this.#call<boolean>(1, { topic: 'membership', name: this.#name }, timeoutMs)) return;
+    this.#hasLeft = true;
+    this.reportStatus();
+    this.#stopDue.resolve('it is not a member');
+    await new Promise(() => undefined);
+  }
+
   async collectOtherMetrics(): Promise<string[]> {
     const numbers = this.#machine?.listening.filter((number) => number !== 1) ?? [];
     const results = await Promise.allSettled(
@@ -162,11 +175,7 @@ export class SupervisorLink implements MachineView {
     try {
       const running = this.#running;
       if (running === undefined) throw startingError(this.#name);
-      const result =
-        call.topic === 'join'
-          ? await this.#admit(running, call.node)
-          : await running.renderMetrics();
-      this.#send({ ...reply, result });
+      this.#send({ ...reply, result: await this.#perform(running, call) });
     } catch (error) {
       // As with an HTTP request, an unexpected error fails only the call.
       const { code, message, fix } =
@@ -177,14 +186,30 @@ export class SupervisorLink implements MachineView {
     }
   }
 
+  #perform(running: LinkedNode, call: Call): Promise<unknown> {
+    switch (call.topic) {
+      case 'join':
+        return this.#admit(running, call.node);
+      case 'membership':
+        return this.#isMember(running, call.name);
+      case 'metrics':
+        return running.renderMetrics();
+    }
+  }
+
+  async #isMember({ node, stage }: LinkedNode, name: string): Promise<boolean> {
+    if (node === undefined || stage !== 'serving') throw startingError(this.#name);
+    // The process may have asked to join in an earlier run, without learning the outcome.
+    if ((await node.members.settleRequests()).kind !== 'decided') throw noMajorityError();
+    return node.topology.members.some((member) => member.name === name && isPresent(member));
+  }
+
   async #admit({ node, stage }: LinkedNode, joining: JoiningNode): Promise<JoinResult> {
     // This process waits for its known members before it serves, so only new members have to wait.
     const isKnown = stage === 'starting' && node?.members.isKnown(joining.name);
     if (node === undefined || (stage !== 'serving' && !isKnown)) throw startingError(this.#name);
     const outcome = await node.members.join(joining);
-    if (outcome.kind !== 'decided') {
-      throw new KvorumError('INDETERMINATE', NO_MAJORITY, 'Start the nodes that are down.');
-    }
+    if (outcome.kind !== 'decided') throw noMajorityError();
     const { clusterUuid } = node.cluster.status();
     return { topology: outcome.topology.toString(), clusterUuid };
   }
@@ -214,6 +239,10 @@ export class SupervisorLink implements MachineView {
 }
 
 const NO_MAJORITY = 'too few voters have agreed';
+
+function noMajorityError(): KvorumError {
+  return new KvorumError('INDETERMINATE', NO_MAJORITY, 'Start the nodes that are down.');
+}
 
 function startingError(name: string): KvorumError {
   return new KvorumError('UNREACHABLE', `${name} does not serve yet`, 'Wait for it.');

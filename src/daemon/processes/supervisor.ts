@@ -2,7 +2,7 @@
 // (config/process-config.ts). The supervisor stores nothing and sees no request: it accepts the
 // connections to the shared Redis address, and passes their descriptors to the processes in turn.
 //
-//   start    all configured processes, and every other process that still has a subdirectory
+//   start    the first process and all with a subdirectory; new processes once the first serves
 //   ready    when each of them has begun to serve
 //   exit of a process that has never served, with an error   the machine stops, with that code
 //   exit of a surplus process that has left the cluster      its subdirectory is deleted
@@ -47,6 +47,7 @@ export interface SupervisorOptions {
 export class Supervisor {
   readonly #options: SupervisorOptions;
   readonly #processes = new Map<number, SupervisedProcess>();
+  readonly #firstHasServed = Promise.withResolvers<void>();
   #server: Server | undefined;
   readonly #waiting: Socket[] = [];
   #connectionCount = 0;
@@ -90,11 +91,15 @@ export class Supervisor {
   }
 
   async #runProcess(number: number, process: SupervisedProcess): Promise<void> {
-    const { config, log } = this.#options;
+    const { config, log, stored } = this.#options;
     const fields = { process: process.name };
     const isSurplus = number > config.processes;
     if (isSurplus) log.info('surplus process hands over its keys', fields);
-    process.start();
+    // A machine that cannot start must not gain a subdirectory, which would change its next start.
+    if (number > 1 && !stored.includes(number)) {
+      await Promise.race([this.#firstHasServed.promise, process.ended]);
+    }
+    if (!this.#isStopping) process.start();
     const { code } = await process.ended;
     if (code !== 0) this.#exitCode ||= code ?? 1;
     if (!isSurplus || !process.status?.hasLeft) return;
@@ -120,6 +125,7 @@ export class Supervisor {
   #handleMessage(message: ProcessStatus | CallMessage | ResultMessage): void {
     if (message.kind !== 'status') this.#processes.get(message.to)?.send(message);
     else if (!this.#isStopping) {
+      if (this.#processes.get(1)?.hasServed) this.#firstHasServed.resolve();
       this.#publishStatus();
       this.#handOverConnections();
     }

@@ -25,6 +25,7 @@ import {
   withJoinedMember,
   withKnownPlacement,
   withLibraries,
+  withNextEpoch,
   withRecovery,
   withReplacedMember,
   withUsers,
@@ -256,6 +257,11 @@ export class MemberChanges {
         ? withChangedMember(latest, id, { membership: 'leaving' })
         : latest;
     });
+  }
+
+  /** Decides a topology without a change, so that no earlier request can still take effect. */
+  async settleRequests(): Promise<ChangeOutcome> {
+    return await this.#change(withNextEpoch);
   }
 
   /**
