@@ -11,6 +11,7 @@ import {
 } from '../admin/http-request.ts';
 import type { ChangeResponse, DropResponse, ReportResponse } from '../api/keyspaces.ts';
 import { badOption } from '../base/errors.ts';
+import { machineOf } from '../base/process-names.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import { PARTITION_SETTINGS, PRESETS } from '../protocol/keyspace.ts';
 import { EVICTION_POLICIES } from '../protocol/size-limit.ts';
@@ -207,8 +208,9 @@ export function formatChange({ change, name }: ReportResponse): string | undefin
 }
 
 export function formatAwaited(names: readonly string[]): string {
-  if (names.length === 0) return '';
-  return `; down: ${names.join(', ')} (start or replace, or kvorum leave ${names[0]} --lost)`;
+  const [first] = names.map(machineOf);
+  if (first === undefined) return '';
+  return `; down: ${names.join(', ')} (start or replace, or kvorum leave ${first} --lost)`;
 }
 
 async function drop(nameOrNumber: string, flags: ChangeFlags): Promise<void> {

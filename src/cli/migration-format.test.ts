@@ -11,6 +11,10 @@ test('shows the migration progress and the dead node that slots wait for', () =>
   deepEqual(formatBlockingNodes(moves), [
     '  5179 slots wait for n3, down: start it, replace it, or kvorum leave n3 --lost',
   ]);
+  // Only a whole machine can leave.
+  deepEqual(formatBlockingNodes({ ...moves, waitsFor: ['n3~2'] }), [
+    '  5179 slots wait for n3~2, down: start it, replace it, or kvorum leave n3 --lost',
+  ]);
   deepEqual(formatBlockingNodes({ ...moves, slotsWaiting: 0, waitsFor: [] }), []);
   deepEqual([formatDurationMs(119_000), formatDurationMs(130_000)], ['119 s', '3 min']);
 });

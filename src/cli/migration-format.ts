@@ -1,6 +1,7 @@
 // Formats the progress of a slot migration and the nodes that block it, for `kvorum status` and
 // `kvorum leave --wait`.
 
+import { machineOf } from '../base/process-names.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import type { MigrationProgress } from '../node/store.ts';
 
@@ -31,7 +32,7 @@ export function formatBlockingNodes(
   sinceOf: (name: string) => string = () => '',
 ): string[] {
   return waitsFor.map((name) => {
-    const remedies = `start it, replace it, or kvorum leave ${name} --lost`;
+    const remedies = `start it, replace it, or kvorum leave ${machineOf(name)} --lost`;
     return `  ${slotsWaiting} slots wait for ${name}, down${sinceOf(name)}: ${remedies}`;
   });
 }

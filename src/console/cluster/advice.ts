@@ -40,9 +40,11 @@ export function collectAdvice(status: StatusResponse): readonly Advice[] {
     const since =
       silentMs === undefined ? '' : ` and has not responded for ${formatDuration(silentMs)}`;
     const what = `${member.name} is down${since}`;
+    // The process n1~2 is replaced with its machine n1.
+    const [machine] = member.name.split('~');
     const remedy =
       'Restart it, and it will catch up on missed writes. If its machine is permanently lost, ' +
-      `start another node with --join and --replace ${member.name}, or declare it lost.`;
+      `start another node with --join and --replace ${machine}, or declare it lost.`;
     advice.push({ level: refused.length > 0 ? 'bad' : 'warning', what, remedy });
   }
   for (const { name, health } of members.filter((each) => each.isAlive)) {
