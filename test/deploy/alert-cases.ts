@@ -138,6 +138,16 @@ export const SLOW_ALERT_CASES: readonly AlertCase[] = [
     fires: {},
   },
   {
+    name: 'a single machine with two processes',
+    after: '3h',
+    series: {
+      'kvorum_members{job="kvorum", instance="n1", process="n1"}': '2x5',
+      'kvorum_members{job="kvorum", instance="n1", process="n1~2"}': '2x5',
+      'kvorum_keyspace_copies_missing{job="kvorum", instance="n1", keyspace="default"}': '2x5',
+    },
+    fires: {},
+  },
+  {
     name: 'a node that other nodes depend on is down for weeks',
     after: '400h',
     series: {

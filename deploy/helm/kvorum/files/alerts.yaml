@@ -95,7 +95,8 @@ groups:
       - alert: KvorumTooFewHosts
         expr: >-
           max by (job, keyspace) (kvorum_keyspace_copies_missing) > 0
-          and on (job) max by (job) (kvorum_members) > 1
+          and on (job) max by (job) (kvorum_members)
+          > max by (job) (count by (job, instance) (kvorum_members))
         for: 1h
         labels: { severity: warning }
         annotations:
