@@ -185,4 +185,6 @@ test('DUMP and RESTORE keep expiries, and need all nodes to be upgraded for that
   }
   match(await scenario.errorOf('n1', ...restore), /NOT_UPGRADED/);
   ok((await scenario.send('n1', 'EXISTS', 'other')) === 0);
+  // An export must get the expiries through a node that doubts the upgrade.
+  deepEqual(await scenario.send('n1', 'HPEXPIRETIME', 'h', 'FIELDS', 2, 'stays', 'late0'), times);
 });

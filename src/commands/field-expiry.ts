@@ -312,6 +312,9 @@ function timeToLiveRow(name: string, resultText: string, unit: ExpiryUnit): Row 
     flags: 'readonly fast',
     keys: oneKey('RO access'),
     categories: '@read @hash @fast',
+    // Only the key's leader can tell whether a field has an expiry, and an earlier release refuses
+    // the command itself. This node may not have heard yet that all members are upgraded.
+    needsUpgrade: undefined,
     tips: unit.isAbsolute ? '' : 'nondeterministic_output',
     summary: `Returns ${resultText}; -1 for a field without one, -2 for a missing field.`,
     run: onLeader((call, keys) => getExpiries(call, keys, unit)),

@@ -24,10 +24,11 @@ async function readHash(code: ErrorCode, message: string): Promise<CollectionPar
 it('a hash is read from an old server, and from a cluster that is being upgraded', async () => {
   const parts = [{ kind: 'field', field: FIELD, value: VALUE }];
   assert.deepEqual(await readHash('BAD_OPTION', "ERR unknown command 'HPEXPIRETIME'"), parts);
-  assert.deepEqual(await readHash('NOT_UPGRADED', 'a node runs an earlier release'), parts);
+  assert.deepEqual(await readHash('BAD_OPTION', 'the leader runs an earlier release'), parts);
 });
 
 it('a hash is not read without its expiries if the server refuses to tell them', async () => {
   await assert.rejects(readHash('NOT_PERMITTED', 'this user has no permissions'), /permissions/);
   await assert.rejects(readHash('BAD_OPTION', 'BUSY Redis is busy running a script'), /BUSY/);
+  await assert.rejects(readHash('NOT_UPGRADED', 'a node has never been reached'), /reached/);
 });

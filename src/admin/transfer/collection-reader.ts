@@ -31,6 +31,8 @@ const FIRST_PAGE_COUNT = 4;
 /** The reply of HPEXPIRETIME for a field without an expiry. For a missing field it is lower. */
 const NO_EXPIRY = -1;
 const REFUSALS: readonly string[] = ['BAD_OPTION', 'NOT_PERMITTED', 'VALUE_TOO_LARGE'];
+/** The errors of a server that lacks a command, and of a key's leader of release 13e39e46. */
+const MISSING_COMMAND = /(unknown|unsupported) command|the leader runs an earlier release/i;
 
 /** Limits the total size of the collections that are being read. */
 export class DumpBudget {
@@ -228,10 +230,9 @@ export class CollectionReader {
   }
 }
 
-/** Whether HPEXPIRETIME has failed because no field of the server can have an expiry. */
+/** Whether HPEXPIRETIME has failed because no field of the hash can have an expiry. */
 function lacksFieldExpiry(error: unknown): boolean {
-  if (!(error instanceof KvorumError)) return false;
-  return error.code === 'NOT_UPGRADED' || /(unknown|unsupported) command/i.test(error.message);
+  return error instanceof KvorumError && MISSING_COMMAND.test(error.message);
 }
 
 function toMember([member, score]: [Buffer, Buffer]): CollectionPart {
