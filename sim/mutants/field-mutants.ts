@@ -45,4 +45,10 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
     text: '!environment.node.isUpgraded && parts.some(expiryOf)',
     becomes: 'false',
   },
+  {
+    name: 'an earlier release joins an upgraded cluster',
+    file: 'src/node/control/member-changes.ts',
+    text: 'if (this.isUpgraded) {',
+    becomes: 'if (this.isUpgraded) return;\nif (false) {',
+  },
 ];

@@ -205,8 +205,8 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a newer command runs although a member is not upgraded',
     file: 'src/node/control/member-changes.ts',
-    text: "this.#peers.allSupport('redis-8-commands')",
-    becomes: 'true',
+    text: "return this.#peers.allSupport('redis-8-commands')",
+    becomes: 'return true',
   },
   {
     name: 'a join makes the cluster count as not upgraded',

@@ -1,7 +1,7 @@
 // The commands of Redis 8 on three nodes: what depends on time, or on the releases of the members.
 // test/differential/newer-commands.long.test.ts compares their replies with real servers.
 
-import { deepEqual, doesNotMatch, equal, match, notEqual, ok } from 'node:assert/strict';
+import { deepEqual, doesNotMatch, equal, match, notEqual, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { RemotePeers } from '../../src/node/transport/remote-peers.ts';
@@ -111,4 +111,23 @@ test('a new member that has sent no frame does not stop the newer commands', asy
   equal((await grown.world.settle(joining)).kind, 'decided');
   await grown.world.runFor(3_000);
   deepEqual(await grown.run('n2', 'INCREX joins'), [1, 1]);
+});
+
+test('a node of an earlier release joins only beside a member of that release', async (t) => {
+  const mixed = await QueueScenario.start();
+  const { members, topology } = mixed.cluster.node('n1') as Node;
+  const joining = { ...member('n4'), keyspaces: topology.copies };
+  const join = () => mixed.world.settle(members.join(joining, { isEarlierRelease: true }));
+  await mixed.world.runFor(2_000);
+  await rejects(join(), { code: 'BAD_OPTION', message: /n4 runs an earlier release/ });
+
+  let support: boolean | undefined;
+  const { supports } = RemotePeers.prototype;
+  t.mock.method(RemotePeers.prototype, 'supports', function (this: RemotePeers, ...args: Asked) {
+    return args[0] === 2 && args[1] === 'redis-8-commands' ? support : supports.apply(this, args);
+  });
+  await rejects(join(), { code: 'NO_ANSWER' });
+  equal(members.isKnown('n4'), false);
+  support = false;
+  equal((await join()).kind, 'decided');
 });

@@ -107,6 +107,11 @@ export interface Confirmation {
   readonly isConfirmed?: boolean;
 }
 
+interface JoinOptions {
+  /** Whether the joining node runs release 13e39e46, which cannot read the later formats. */
+  readonly isEarlierRelease?: boolean;
+}
+
 interface MemberChangesDependencies {
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
@@ -181,9 +186,9 @@ export class MemberChanges {
    * Adds a node as a member, or updates the addresses of an existing member. The request is
    * idempotent: an existing member replaces nobody. A replaced member hands over its slots, or is
    * declared lost if no node can reach it. Rejects with BAD_OPTION, CONFIRMATION_REQUIRED,
-   * FOREIGN_DIRECTORY, PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
+   * FOREIGN_DIRECTORY, NO_ANSWER, PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
    */
-  async join(request: JoiningNode): Promise<ChangeOutcome> {
+  async join(request: JoiningNode, { isEarlierRelease }: JoinOptions = {}): Promise<ChangeOutcome> {
     const { clusterId, clusterUuid, keyspaces, replace, ...newcomer } = request;
     const { members, topology } = this.#map;
     if (clusterId !== undefined && clusterId !== topology.clusterId) {
@@ -202,20 +207,28 @@ export class MemberChanges {
     // A node with an empty directory may be a member that has lost its disk, and so keeps its id.
     const id = clusterId === undefined ? (known?.id ?? newcomer.id) : newcomer.id;
     const member = { ...newcomer, id };
-    if (known !== undefined && isPresent(known)) {
+    const isMember = known !== undefined && isPresent(known);
+    if (isEarlierRelease) this.#checkEarlierRelease(newcomer.name, isMember);
+    if (isMember) {
       if (isSame(known, withKnownPlacement(topology, member))) return this.#unchanged();
       if (this.#map.isAlive(index) && known.peerAddress !== member.peerAddress) {
         throw nameTaken(known);
       }
     }
     const replacedIndex = replace === undefined ? index : this.#indexOfMachine(replace);
-    const isMember = known !== undefined && isPresent(known);
+    const change = (step: (latest: AgreedTopology) => AgreedTopology) => {
+      return this.#change((latest) => {
+        // The upgrade may have been finished while this request has waited.
+        if (isEarlierRelease) this.#checkEarlierRelease(newcomer.name, isMember);
+        return step(latest);
+      });
+    };
     if (isMember || replacedIndex === index || !this.#map.isPresent(replacedIndex)) {
-      return await this.#change((latest) => withJoinedMember(latest, member));
+      return await change((latest) => withJoinedMember(latest, member));
     }
     const to = (await this.#isMachineSilent(replacedIndex)) ? 'lost' : 'leaving';
     const left = { id: (members[replacedIndex] as ClusterMember).id, to } as const;
-    return await this.#change((latest) => {
+    return await change((latest) => {
       const old = latest.members.find((each) => each.id === left.id);
       return old !== undefined && isPresent(old)
         ? withReplacedMember(latest, member, left)
@@ -450,6 +463,20 @@ export class MemberChanges {
     const needed = isFirst ? voters.length : Math.floor(voters.length / 2) + 1;
     const names = voters.map(({ member }) => this.#nameOf(member));
     return { kind: 'no-majority', voters: names, needed };
+  }
+
+  /**
+   * Rejects a node of release 13e39e46 if the cluster may store formats that it cannot read. A new
+   * member is admitted only beside a member that is known to run that release.
+   */
+  #checkEarlierRelease(name: string, isMember: boolean): void {
+    if (this.isUpgraded) {
+      const why = `${name} runs an earlier release, which cannot read the data of this cluster`;
+      throw new KvorumError('BAD_OPTION', why, `Upgrade ${name}.`);
+    }
+    if (isMember || this.#peers.allSupport('redis-8-commands') === false) return;
+    const why = `${name} runs an earlier release, and a member has not reported its own release`;
+    throw new KvorumError('NO_ANSWER', why, `Upgrade ${name}, or start all members.`);
   }
 
   /** Returns the outcome of a change that is already in effect. */
