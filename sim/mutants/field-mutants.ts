@@ -51,4 +51,10 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
     text: 'if (this.isUpgraded) {',
     becomes: 'if (this.isUpgraded) return;\nif (false) {',
   },
+  {
+    name: 'a write without a majority finds a hash whose last field has expired',
+    file: 'src/replication/replica/replica.ts',
+    text: 'withEndedHashExpired(known, this.#view.wallMs())',
+    becomes: 'known',
+  },
 ];

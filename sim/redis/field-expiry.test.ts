@@ -88,6 +88,26 @@ test('a node without a replica sees a hash end with its last field', async () =>
   deepEqual(await readAll(), [0, 0, 0, 0]);
 });
 
+test('without a majority, a write sees a hash end with its last field', async () => {
+  const scenario = await PageScenario.begin(5);
+  const { cluster, world } = scenario;
+  const [last, ...others] = cluster.holders('0/{h}') as [string, ...string[]];
+  await scenario.sendAll(last, [
+    ...['{h}lock', '{h}count', '{h}mixed'].map((key) => setFields(key, 5_000, 'f')),
+    ['HSET', '{h}mixed', 'stays', 1],
+  ]);
+  await world.runFor(300);
+  for (const name of others) cluster.crash(name);
+  await world.runFor(10_000);
+  equal(await scenario.send(last, 'SET', '{h}lock', 'mine', 'NX'), 'OK');
+  equal(await scenario.send(last, 'INCR', '{h}count'), 1);
+  equal(await scenario.send(last, 'INCR', '{h}count'), 2);
+  equal(await scenario.send(last, 'SET', '{h}mixed', 'mine', 'NX'), null);
+  for (const name of others) await scenario.start(name);
+  await world.runFor(3_000);
+  deepEqual(await scenario.send(others[0] as string, 'MGET', '{h}lock', '{h}count'), ['mine', '2']);
+});
+
 test('fields are freed in steps and without a read, and each expiry has one event', async () => {
   const scenario = await PageScenario.begin(3, WITH_EVENTS);
   const takeEvents = await listen(scenario);

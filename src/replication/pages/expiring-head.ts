@@ -22,3 +22,14 @@ export function visibleSiblings(object: StoredObject, nowMs: number) {
   const values = liveSiblings(object, nowMs);
   return values[0] !== undefined && hasOnlyExpiredFields(values[0], nowMs) ? [] : values;
 }
+
+/**
+ * Returns the object with an expired key in place of a hash whose last field has expired. Its
+ * siblings differ from those that other replicas have, so they must not be stored.
+ */
+export function withEndedHashExpired(object: StoredObject, nowMs: number): StoredObject {
+  const head = expiringHeadOf(object, nowMs);
+  if (head === undefined || !hasOnlyExpiredFields(head.sibling, nowMs)) return object;
+  const expiresAt = head.expiries.lastMs;
+  return { ...object, siblings: object.siblings.map((each) => ({ ...each, expiresAt })) };
+}

@@ -36,6 +36,7 @@ import { isPage, isPageSpan } from '../../protocol/page-keys.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
 import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
 import type { SpaceUse, Stored } from '../../storage/engine-key.ts';
+import { withEndedHashExpired } from '../pages/expiring-head.ts';
 import { type Decision, decide, decideOnStaleCopy, orderOf, type ReadCoverage } from './change.ts';
 import {
   CopyWriter,
@@ -611,7 +612,8 @@ export class Replica {
     const known = this.objectOf(at, stored?.value);
     if (this.learnContext(known.context)) return undefined;
     const decideOn = coverage === 'all' ? decide : decideOnStaleCopy;
-    const decision = decideOn(keyspace, known, request, this.#view.wallMs());
+    const shown = withEndedHashExpired(known, this.#view.wallMs());
+    const decision = decideOn(keyspace, shown, request, this.#view.wallMs());
     if (decision.kind === 'condition-failed') return decision;
 
     const { effect, previous } = decision;
@@ -629,7 +631,9 @@ export class Replica {
     if (wanted === 'derived' && previous !== undefined && !decision.isTombstone) {
       this.#writtenSlots.noteDerivedWrite(at.keyspace);
     }
-    const { dot, object } = nextObject(keyspace, known, decision, {
+    // Only a write with a context may leave siblings in place.
+    const replaced = request.context === undefined ? shown : known;
+    const { dot, object } = nextObject(keyspace, replaced, decision, {
       author: this.#author,
       order: mayOrder(keyspace, known, mayDerive) ? order : undefined,
       mayCount,
