@@ -72,7 +72,10 @@ export const DURABILITY_COMMANDS = [
   ]),
 ];
 
-/** The first node that has the write takes the place of the local disk of Redis. */
+/**
+ * The first node that has a write takes the place of the local disk of Redis. That count covers all
+ * writes of the connection. The other nodes are counted for the last write, as by WAIT.
+ */
 async function awaitSyncs(call: ClientCall): Promise<Reply> {
   const [local, replicas = -1n] = [integer64(call.args[1]), integer64(call.args[2])];
   if (local === undefined) return NOT_AN_INTEGER;
@@ -80,8 +83,8 @@ async function awaitSyncs(call: ClientCall): Promise<Reply> {
     return error('ERR value is out of range, value must between 0 and 1');
   }
   if (replicas < 0n) return error('ERR value is out of range, must be positive');
-  if (call.session.lastReceipt?.durability === 'interval') {
-    return error(`ERR WAITAOF cannot tell when the last write is on disk, because ${NOT_SYNCED}`);
+  if (call.session.hasUnsyncedWrite) {
+    return error(`ERR WAITAOF cannot tell when earlier writes are on disk, because ${NOT_SYNCED}`);
   }
   const count = await awaitReplicas(call, replicas);
   return typeof count === 'number' ? [1, count] : count;

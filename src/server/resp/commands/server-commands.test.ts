@@ -6,6 +6,7 @@ import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-st
 import type { NodeId } from '../../../base/ids.ts';
 import { KVORUM_VERSION } from '../../../base/versions.ts';
 import type { WriteReceipt } from '../../../node/store.ts';
+import { recordWrite } from '../session/session.ts';
 
 const newClient = () => new TestConnection(new TestStore());
 const textOf = (reply: unknown) => (reply as { text: string }).text;
@@ -128,7 +129,10 @@ describe('WAIT', () => {
       assert.match(textOf(await client.run(line)), /^ERR (value|timeout) is /, line);
     }
     const receipt = client.session.lastReceipt as WriteReceipt;
-    client.session.lastReceipt = { ...receipt, durability: 'interval' };
+    recordWrite(client.session, { ...receipt, durability: 'interval' });
+    assert.match(textOf(await client.run('WAITAOF 1 0 0')), /^ERR .* before it syncs/);
+    // A later write that is synced says nothing about the earlier write.
+    await client.run('SET b 1');
     assert.match(textOf(await client.run('WAITAOF 1 0 0')), /^ERR .* before it syncs/);
   });
 });

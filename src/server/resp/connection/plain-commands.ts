@@ -54,7 +54,7 @@ import {
   isNextTimed,
 } from '../session/counters.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
-import type { Session } from '../session/session.ts';
+import { recordWrite, type Session } from '../session/session.ts';
 import type { Effect } from './command-order.ts';
 import { beginFound, beginMissing, beginWritten, type ReceiptEncoder } from './kv-replies.ts';
 import type { FastPathReplies } from './pipeline.ts';
@@ -598,7 +598,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
       if (((this.#states[at] as number) & WRITE) === 0) continue;
       const receipt = this.#writeReceipts[at];
       if (receipt === undefined) continue;
-      this.#dependencies.session.lastReceipt = receipt;
+      recordWrite(this.#dependencies.session, receipt);
       return;
     }
   }

@@ -29,6 +29,7 @@ import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 import { logDenial } from '../session/client-rights.ts';
 import type { Ticket } from '../session/command-sequence.ts';
 import { keyspaceOf } from '../session/open-transaction.ts';
+import { recordWrite } from '../session/session.ts';
 import { runOnLeader } from './run-atomically.ts';
 
 /** A command as its connection has received it. */
@@ -147,6 +148,7 @@ class ClientKeys implements Keys, Effects {
     if (receipt.nodes.length <= (this.#leastReplicated ?? receipt).nodes.length) {
       this.#leastReplicated = receipt;
     }
+    recordWrite(session, receipt);
     session.lastReceipt = this.#leastReplicated;
     if (session.tracking !== undefined)
       server.tracking.afterWrite(session, { keyspace, key, ...dot });

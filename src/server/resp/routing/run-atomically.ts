@@ -59,6 +59,7 @@ import {
   type WriteReceipt,
 } from '../../../node/store.ts';
 import type { ClientCall, ServerCommand } from '../session/client-call.ts';
+import { recordWrite } from '../session/session.ts';
 import { replayJournal } from './replay-journal.ts';
 import { runForScript } from './script-server-commands.ts';
 import { StagedKeys } from './staged-keys.ts';
@@ -520,7 +521,7 @@ class AtomicRun {
     // The messages of a connection are published in the order of its commands.
     const earlier = call.ticket?.whenFirst();
     if (earlier !== undefined) await earlier;
-    if (this.#receipt !== undefined) call.session.lastReceipt = this.#receipt;
+    if (this.#receipt !== undefined) recordWrite(call.session, this.#receipt);
     const replaying = replayJournal(call, journal, {
       wasTracked: (key) => this.#trackedKeys?.has(key.toString('latin1')) ?? true,
       runLocal: (index) => {

@@ -23,6 +23,7 @@ import type {
 import { slotOf } from '../../../ring/slot.ts';
 import type { ClientCall } from '../session/client-call.ts';
 import type { Ticket } from '../session/command-sequence.ts';
+import { recordWrite } from '../session/session.ts';
 import { clientCall } from './client-keys.ts';
 import { routeCommand } from './route-command.ts';
 import { extraMsOfCommand, extraMsOfPipeline } from './run-atomically.ts';
@@ -127,7 +128,7 @@ class SingleCommand implements SingleCommandRequest {
     const { server, session } = this.#call;
     server.counters.keyspaceHits += result.journal.keyspaceHits;
     server.counters.keyspaceMisses += result.journal.keyspaceMisses;
-    if (outcome.receipt !== undefined) session.lastReceipt = outcome.receipt;
+    if (outcome.receipt !== undefined) recordWrite(session, outcome.receipt);
     return result.reply;
   }
 

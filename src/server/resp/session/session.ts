@@ -72,6 +72,8 @@ export interface Session extends Listener, TransactionState {
   notices: Notices | undefined;
   /** The receipt of the last write of this connection, for WAIT. */
   lastReceipt: WriteReceipt | undefined;
+  /** Whether any write of this connection was acknowledged before its sync, for WAITAOF. */
+  hasUnsyncedWrite: boolean;
   lastCommand: string;
   lastActiveMs: number;
   commandCount: number;
@@ -152,6 +154,7 @@ export function newSession(
     isHttp: false,
     notices: undefined,
     lastReceipt: undefined,
+    hasUnsyncedWrite: false,
     lastCommand: '',
     lastActiveMs: from.connectedAtMs,
     commandCount: 0,
@@ -218,4 +221,10 @@ export interface Tracker {
   hasNothing: boolean;
   /** Maps each key to the write that the client already knows and needs no invalidation for. */
   readonly known: Map<string, string>;
+}
+
+/** Records an acknowledged write of the connection, for WAIT and WAITAOF. */
+export function recordWrite(session: Session, receipt: WriteReceipt): void {
+  session.lastReceipt = receipt;
+  if (receipt.durability === 'interval') session.hasUnsyncedWrite = true;
 }
