@@ -3,11 +3,12 @@
 // also killed and lose their disks during the upgrade, so that hinted handoff, anti-entropy and the
 // recovery of the log run in both directions between the releases.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Redis } from 'ioredis';
+import { ReplyError, type RespValue } from '../../src/client/reply-parser.ts';
 import { BankClients } from '../support/bank-clients.ts';
 import {
   PROGRAM,
@@ -41,6 +42,7 @@ const PUSHES = 3;
 const JOBS = 50;
 /** Lists and streams in a default and in a linearizable keyspace. */
 const QUEUES = [0, 3].map((database) => ({ database, prefix: `{queue${database}}` }));
+const EXPIRE_FIELD = ['HEXPIRE', 'fields', 900, 'FIELDS', 1, 'f'] as const;
 const LOCKS = '[[keyspaces]]\nnumber = 3\nname = "locks"\nconsistency = "linearizable"\n';
 /**
  * Maximum number of commands in flight: six writers with sixteen commands each, plus six
@@ -63,6 +65,16 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   await clients.start();
 
   await t.test('the first node is upgraded', () => upgrade(0));
+  await t.test('fields cannot expire while a node is not upgraded', async () => {
+    const connection = await cluster.connect(0);
+    equal(await connection.send('HSET', 'fields', 'f', 'value'), 1);
+    match(textOf(await connection.send(...EXPIRE_FIELD)), /NOT_UPGRADED/);
+    // An export relies on this error of an old leader.
+    const time = textOf(await connection.send('HPEXPIRETIME', 'fields', 'FIELDS', 1, 'f'));
+    t.diagnostic(time);
+    match(time, /^\[-1\]$|the leader runs an earlier release/);
+    await connection.close();
+  });
   if (isThorough) {
     await t.test('the upgraded node is killed, and old nodes keep its writes', () => {
       return clients.interruptNode(0, { signal: 'SIGKILL' });
@@ -81,7 +93,18 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     await upgrade(2);
     for (const node of ALL) ok((await batchesOf(cluster, node)) > 0, `n${node + 1}`);
   });
+  await t.test('fields can expire through every node', async () => {
+    for (const node of ALL) {
+      const connection = await cluster.connect(node);
+      deepEqual(await connection.send(...EXPIRE_FIELD), [1]);
+      await connection.close();
+    }
+  });
   await t.test('no acknowledged write, transfer or job is lost', () => clients.finish());
+  await t.test('a node of the previous release cannot join', async () => {
+    // The fixture starts a further node with the program that the cluster began with.
+    await rejects(cluster.join(), /n4 runs an earlier release/);
+  });
 });
 
 interface Interruption {
@@ -334,6 +357,10 @@ async function waitUntilSafeToStop({ nodes }: RunningCluster, node: number): Pro
   const name = (nodes[node] as RunningNode).name;
   const { code, stderr } = await runKvorum(['safe-to-stop', name, '--wait', '--url', httpUrl]);
   equal(code, 0, stderr);
+}
+
+function textOf(reply: RespValue): string {
+  return reply instanceof ReplyError ? reply.text : JSON.stringify(reply);
 }
 
 function useNewProgram(node: RunningNode): void {
