@@ -16,6 +16,7 @@ import {
   writeRequest,
 } from '../../../src/protocol/message-codec.ts';
 import type { Reply, Request } from '../../../src/protocol/messages.ts';
+import { FieldExpirer } from '../../../src/replication/pages/field-expirer.ts';
 import { Comparison } from '../../../src/replication/repair/comparison.ts';
 import { handleCopySlots } from '../../../src/replication/repair/slot-copier.ts';
 import type { ReplicationContext } from '../../../src/replication/replica/context.ts';
@@ -79,6 +80,7 @@ export class Side {
       hints: new HintStore(base),
       watermarks: new PurgeWatermarks(engine, () => undefined, new Set()),
       expiring: new ExpiringKeys(base, dead),
+      fieldExpirer: new FieldExpirer(base),
     };
     this.engine = engine;
     this.replica = new Replica(loaded);
