@@ -23,7 +23,7 @@ import type { Handler, LoggedCommand } from './logged-command.ts';
 import type { ReplayedKeys } from './replayed-keys.ts';
 
 const COMMANDS = new CommandIndex(DATA_COMMANDS);
-const NEWER_COMMAND = 'collection that was changed with an unknown option';
+const UNKNOWN_OPTION = 'collection that was changed with an unknown option';
 /** Matches commands of modules that write the key in their first argument, and never a string. */
 const MODULE_COMMAND = /^(json|bf|cf|cms|topk|tdigest|ts)\./;
 /** Options of XADD in Redis 8 that do not change the entries, with the number of their operands. */
@@ -87,7 +87,7 @@ function replayAs([name, ...rest]: readonly [string, ...Buffer[]], keys: Replaye
 class UnknownContent extends Error {}
 
 function replay(command: Command, words: readonly Buffer[], keys: ReplayedKeys): void {
-  let misfit = NEWER_COMMAND;
+  let misfit = UNKNOWN_OPTION;
   try {
     // The command has succeeded on the server, so an error here comes from an unknown option.
     if (!isError(runDetached(command, words, detachedKeys(keys, timeOf(command, words))))) return;

@@ -2,7 +2,7 @@
 // from the first process, which is a member already, so it needs neither a seed nor a login.
 //
 // A start that fails must not keep the machine from starting with its previous number of processes.
-// So a new process checks its peer port before it joins, and a surplus process never joins anew.
+// So a new process checks its peer port before it joins, and a surplus process does not rejoin.
 
 import { once } from 'node:events';
 import { createServer } from 'node:net';

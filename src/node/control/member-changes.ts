@@ -238,7 +238,7 @@ export class MemberChanges {
 
   /**
    * Removes a member with all its processes: its slots migrate to the others, and then it is gone.
-   * With `isLost` it is declared dead, and the cluster no longer waits for it or accepts its
+   * With `isLost` it is declared dead, and the cluster neither waits for it nor accepts its
    * messages. Rejects like join().
    */
   async leave(
