@@ -1,17 +1,18 @@
 // Transactions for simulated nodes that run no Redis server. A transaction is a list of keys, each
 // with the value to write, or without a value if the key is only read. A number in the list
-// is a pause in milliseconds, as a large transaction makes between its time slices.
+// is a pause in milliseconds, as a large transaction makes between its time slices. A string is a
+// key that is only loaded, as a large transaction loads its declared keys first.
 
 import { ok } from 'node:assert/strict';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import type { MaybePromise } from '../../src/base/maybe-promise.ts';
+import { type MaybePromise, thenOrNow } from '../../src/base/maybe-promise.ts';
 import { type Host, sleep } from '../../src/host/host.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { Execution } from '../../src/protocol/execution.ts';
 import type { CommandStream } from '../../src/protocol/request.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 
-export type Item = readonly [key: string, value?: string] | number;
+export type Item = readonly [key: string, value?: string] | number | string;
 
 export interface Transacted {
   readonly kind: 'executed' | 'not-applied' | 'indeterminate';
@@ -32,7 +33,7 @@ export async function transact(
   items: readonly Item[],
   stream?: CommandStream,
 ): Promise<Transacted> {
-  const slot = slotOf(Buffer.from(items.find((item) => typeof item !== 'number')?.[0] ?? ''));
+  const slot = slotOf(Buffer.from(items.find((item) => typeof item === 'object')?.[0] ?? ''));
   const transaction = Buffer.from(JSON.stringify(items));
   const outcome = await node.transactions.submit({ keyspace, slot, transaction, stream });
   const seen = outcome.kind === 'executed' ? JSON.parse(outcome.result.toString()) : [];
@@ -48,6 +49,10 @@ function runItems(
     if (typeof item === 'number') {
       ok(host, 'a pause needs the host of the node');
       return sleep(host.clock, item).then(() => runItems(items.slice(index + 1), run));
+    }
+    if (typeof item === 'string') {
+      const loading = execution.load([Buffer.from(item)]);
+      return thenOrNow(loading, () => runItems(items.slice(index + 1), run));
     }
     const [name, text] = item;
     const [keyspace, key] = [execution.keyspace.number, Buffer.from(name)];

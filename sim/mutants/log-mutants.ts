@@ -222,8 +222,8 @@ const SURROUNDINGS: readonly Mutant[] = [
   {
     name: 'an unfinished transaction of the previous release is ignored',
     file: BATCH,
-    text: ' || findIntent(writeSet, slot) === undefined) return;',
-    becomes: ' || true) return;',
+    text: 'if (intent === undefined) return;',
+    becomes: 'if (true) return;',
   },
   {
     name: 'a receipt lists a follower that has skipped the write',

@@ -50,7 +50,12 @@ function encodeIntent(time: number, reads: ReadonlyMap<string, VersionVector>, m
   return w.copy();
 }
 
-test('an unfinished transaction of 967a4e78 is applied whole or not at all', async () => {
+function keysOf(index: number) {
+  return [`{${index}}a`, `{${index}}b`] as const;
+}
+
+/** Starts a cluster in which each leftover has a slot of its own, with the keys of keysOf(). */
+async function startWith(leftovers: readonly Leftover[]) {
   // Purging would remove the intents.
   const { cluster, node, world } = await started({ purgePauseMs: 3_600_000 });
   const put = async (key: string | Buffer, value: string | Buffer, expiresAt = 0) => {
@@ -60,8 +65,7 @@ test('an unfinished transaction of 967a4e78 is applied whole or not at all', asy
     ok(outcome.kind === 'ok');
     return outcome.context;
   };
-  const keysOf = (index: number) => [`{${index}}a`, `{${index}}b`] as const;
-  for (const [index, [{ hasWritten, isMarked }]] of CASES.entries()) {
+  for (const [index, { hasWritten, isMarked }] of leftovers.entries()) {
     const keys = keysOf(index);
     const reads = new Map<string, VersionVector>();
     for (const key of keys) reads.set(key, await put(key, 'old'));
@@ -76,6 +80,11 @@ test('an unfinished transaction of 967a4e78 is applied whole or not at all', asy
   cluster.crash('n1');
   await world.settle(cluster.start('n1'));
   await world.runFor(3_000);
+  return { cluster, node, world, put };
+}
+
+test('an unfinished transaction of 967a4e78 is applied whole or not at all', async () => {
+  const { cluster, node, world, put } = await startWith(CASES.map(([leftover]) => leftover));
   for (const [index, [leftover, expected]] of CASES.entries()) {
     const keys = keysOf(index);
     if (leftover.isOverwritten) await put(keys[0], 'newer');
@@ -90,4 +99,22 @@ test('an unfinished transaction of 967a4e78 is applied whole or not at all', asy
   }
   equal(await world.settle(node('n3').countKeys(LATEST)), 2 * CASES.length, 'no intent is a key');
   await world.settle(cluster.closeAll());
+});
+
+test('no command sees half of such a transaction while a large transaction has locks', async () => {
+  const { node, world } = await startWith([{ hasWritten: true }]);
+  const large = transact(node('n2'), LATEST, [['{0}other'], 1_000]);
+  await world.runFor(500);
+  const reads = [1, 2, 3].map(() => transact(node('n2'), LATEST, [['{0}a'], ['{0}b']]));
+  for (const { seen } of await world.settle(Promise.all(reads))) deepEqual(seen, ['new', 'new']);
+  equal((await world.settle(large)).kind, 'executed');
+});
+
+test('a command waits if a large transaction has locked only a key of an intent', async () => {
+  const { node, world } = await startWith([{ hasWritten: true }]);
+  // The large transaction begins in another slot, and so has not looked for the intent.
+  const large = transact(node('n2'), LATEST, [['{1}other'], '{0}b', 1_000]);
+  await world.runFor(500);
+  deepEqual((await world.settle(transact(node('n2'), LATEST, [['{0}a']]))).seen, ['new']);
+  equal((await world.settle(large)).kind, 'executed');
 });

@@ -612,11 +612,12 @@ export class Batch {
     }
   }
 
-  /** Records that the write set uses a slot. */
+  /** Records that the write set uses a slot. If this throws, the next command looks again. */
   #enter(writeSet: WriteSet, slot: Slot): void {
     if (this.#slots.has(slot)) return;
+    const intent = this.#setting.cleanSlots.has(slot) ? undefined : findIntent(writeSet, slot);
     this.#slots.add(slot);
-    if (this.#setting.cleanSlots.has(slot) || findIntent(writeSet, slot) === undefined) return;
+    if (intent === undefined) return;
     this.#intents.add(slot);
     writeSet.isIncomplete = true;
   }

@@ -24,12 +24,13 @@ import type { WriteSet } from './write-set.ts';
 const FORMAT = 1;
 const KEY_PREFIX = '\0kvorum:intent:';
 
-/** Returns the stored intent of a slot, if there is one. */
+/** Returns the stored intent of a slot, if there is one. Throws if any of its keys is locked. */
 export function findIntent(writeSet: WriteSet, slot: Slot): Sibling | undefined {
   // No intent is written any more, so the absence of an intent needs no lock.
   const latest = latestOf(writeSet.peek(slot, intentKeyOf(slot)));
   if (latest === undefined || !isLive(latest, 0)) return undefined;
   writeSet.claim(nameOfKey(intentKeyOf(slot)));
+  for (const { key } of decodeIntent(latest.value).items) writeSet.claim(nameOfKey(key));
   return latest;
 }
 
