@@ -20,7 +20,7 @@ const NOTHING_DECIDED: KnownDecisions = {
   hasStored: async (epoch) => epoch <= 1,
 };
 
-test('a vote is stored as in docs/internals/disk-format.md', () => {
+test('a vote is stored in its documented format', () => {
   const { key, value } = votePut(VOTE, true);
   equal(key.toString('hex'), '05');
   equal(value.toString('hex'), 'b424 04 02 07 01 01 05 03 616e79'.replaceAll(' ', ''));

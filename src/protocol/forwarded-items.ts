@@ -7,6 +7,10 @@
 //            u8 1 | varint receipt | context                           the key is missing
 //            u8 2 | varint receipt | context | live value              the key was found
 //            u8 3 | varint receipt | context | dot                     the put was written
+//   reply    varint count | receipt* | bytes results | corrections: outcomes (outcome-codec.ts)
+//            | varint item index of each correction
+//   receipt  nodes | fallbacks | u8 durability | varint epoch
+//   nodes    varint count | varint index*; the 20 bytes of a node id follow its first index
 //
 // The coordinator encodes each expected result immediately, in the order of the items. The few
 // results that turn out differently are listed as corrections. Results refer to receipts by index,

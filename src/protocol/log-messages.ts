@@ -1,5 +1,30 @@
 // The messages of the replicated log (replication/leader/), with the encoding of their fields.
 // message-codec.ts encodes their kinds.
+//
+//   log-vote      group │ term, or 0 for a pre-vote │ last position
+//   log-voted     term │ u8 trusted │ u8 granted │ leader
+//   log-append    group │ term │ previous │ u8 may skip │ epoch │ committed │ settled
+//                 │ count │ entry*
+//   log-appended  term │ u8 trusted │ u8 matched │ applied
+//   log-check     group │ term │ bytes items, each with a vector
+//   log-checked   term │ u8 trusted │ items checked │ bytes items, each with a newer object
+//   log-execute   group │ sent │ u8 hops │ bytes commands
+//   log-results   u32 token
+//   log-executed  term │ leader │ u32 token, or 0 │ bytes results, at most 8 MiB of them
+//   log-state     nothing
+//   log-states    count │ (group │ term │ last position)*
+//   log-fence     u8 keyspace │ term, or 0
+//   log-fenced    highest term
+//   log-renew     sent │ sender │ count, or 0 if unchanged │ attempt*
+//   log-renewed   u8 renewed │ count │ attempt that is not held*
+//   log-progress  group
+//   log-applied   applied │ skipped
+//
+//   group   u8 keyspace │ count │ member index*, ascending
+//   entry   position │ epoch, + 2^32 if replies follow │ bytes items │ bytes replies
+//   leader  0 for none, or its member index + 1
+//
+// Numbers without a type are varints.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';

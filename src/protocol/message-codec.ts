@@ -1,6 +1,6 @@
-// The encoding of requests and responses, as documented in docs/internals/wire-protocol.md: one
-// byte for the kind, then the fields in the order in which the tables here list them. Decoded
-// buffers are views of the input.
+// The encoding of requests and responses: one byte for the kind, then the fields in the order in
+// which the tables here list them. messages.ts says what the fields mean, and
+// docs/internals/wire-protocol.md has examples. Decoded buffers are views of the input.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { ERROR_CODES } from '../base/errors.ts';
@@ -408,6 +408,13 @@ const CHANGES = ['put', 'delete', 'expire', 'edit'] as const;
 const CONDITIONS = [undefined, 'absent', 'present', 'unchanged'] as const;
 const PUT_EXPIRIES = ['given', 'keep', 'default'] as const;
 
+/**
+ *   write   u8 keyspace │ bytes key │ u8 condition │ u8 1 or 2 to return the previous value
+ *           │ level W │ text home │ varint `before`, or 0 │ u8 present + vector context │ change
+ *   change  0 put: expiry │ bytes value;  1 delete;  2 expire: varint expiry;
+ *           3 edit: u8 name │ varint count │ bytes word*
+ *   expiry  0 │ varint milliseconds since 1970, or 0 for never;  1 unchanged;  2 the default
+ */
 export function writeWriteRequest(w: ByteWriter, request: WriteRequest): void {
   w.u8(request.keyspace);
   w.bytes(request.key);

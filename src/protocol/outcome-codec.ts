@@ -1,5 +1,23 @@
 // Encodes the outcomes of reads and writes that one node coordinated for another, as well as
 // consistency levels and request progress. message-codec.ts encodes everything else.
+//
+//   got       0 found      vector context │ receipt │ varint count │ value* │ merge
+//             1 missing    vector context │ receipt
+//             2 no-answer  progress │ u8 reason: 0 too few replicas, 1 all are behind the requested
+//                          version, 2 some are being rebuilt
+//   wrote     0 ok         u8 present + previous value │ dot │ vector context │ receipt
+//             1 condition-failed  u8 present + value
+//             2 not-applied, 3 indeterminate  progress
+//   outcomes  varint count │ (u8: 0 not done, 1 got, 2 wrote │ outcome)*
+//   progress  varint needed │ varint got │ text data center of the counted replicas, empty for all
+//   value     varint expiry │ dot │ 00 01, for a collection │ varint hybrid time │ bytes value
+//   merge     0 none; 1 merged: varint number of siblings; 2 not merged: text reason
+//   dot       varint actor: node number × 2^32 + incarnation │ varint counter
+//   receipt   nodes │ nodes: the fallbacks among them │ u8 durability: 0 fsync, 1 interval,
+//             2 fsync with a token │ varint epoch │ varint token, if there is one
+//   nodes     varint count │ (node id, 20 bytes)*
+//   level     0 the keyspace's default; 1 │ varint number; 2 one; 3 quorum; 4 local-quorum;
+//             5 each-quorum; 6 all
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import type { NodeId } from '../base/ids.ts';

@@ -28,7 +28,7 @@ async function exampleOf(section: string): Promise<string> {
   );
   const [, text = ''] = page.split(`\n## ${section}\n`);
   const blocks = [...(text.split(/\n## /)[0] as string).matchAll(/```\n([^`]*)```/g)];
-  ok(blocks.length >= 2, `${section} has a diagram and an example`);
+  ok(blocks.length > 0, `${section} has an example`);
   const [, example = ''] = blocks.at(-1) as RegExpExecArray;
   return example.replaceAll(/^[a-z]+ /gm, '').replaceAll(/\s/g, '');
 }

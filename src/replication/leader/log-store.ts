@@ -3,7 +3,12 @@
 //   keyspace 255, slot 0
 //   key: 07                        value: u8 flags │ varint count │ (u8 keyspace │ varint term)*
 //   key: 08 │ group                value: varint term │ base │ base epoch │ lost position
-//   key: 09 │ group │ varint cell  value: varint position │ varint epoch │ bytes items
+//   key: 09 │ group │ varint cell  value: entry (protocol/log-messages.ts)
+//
+// The flags are 1, which is always set, 2 while the node is recovering, and 4 if marked entries
+// were just skipped. The terms after them are fences: there is no election up to such a term. The
+// base is the last trimmed position. The lost position is one that a lost log may have reached,
+// or 0.
 //
 // An entry takes the lowest free cell of its group. A few keys are thus overwritten again and
 // again, and trimmed entries leave no trail of removals that a start would have to scan.

@@ -39,7 +39,7 @@ test('two targets, keyspaces or keys never share a record', () => {
   fc.assert(check);
 });
 
-test('a hint is encoded as in docs/internals/disk-format.md', () => {
+test('a hint is stored in its documented format', () => {
   const at = { keyspace: 1 as KeyspaceNumber, slot: 0 as Slot, key: Buffer.from('k') };
   const put = hintPut({ target: 7, at, sinceMs: Date.UTC(2027, 0, 15, 8) });
   equal(`${put.key.toString('hex')} ${put.value.toString('hex')}`, '00000007016b 80a0f1c2b134');

@@ -29,7 +29,7 @@ test('purge records are read back unchanged', () => {
   deepEqual([mark.key, mark.growth], [markRemoval(at).key, -markRemoval(at).growth]);
 });
 
-test('purge records are encoded as in docs/internals/disk-format.md', () => {
+test('purge records are stored in their documented format', () => {
   const hex = ({ keyspace, key, value }: ReturnType<typeof markPut>) => {
     equal(keyspace, PURGE_KEYSPACE);
     return `${key.toString('hex')} ${value.toString('hex')}`;

@@ -231,7 +231,7 @@ test('a comparison does not count if it began before the last old request ended'
 
 const KEYSPACE = 1 as KeyspaceNumber;
 
-test('complete slots are stored as in docs/internals/disk-format.md', () => {
+test('complete slots are stored in their documented format', () => {
   const full = SlotSet.of([1, 16_383] as Slot[]);
   const { key, value } = rebuiltPut(KEYSPACE, full, true);
   equal(key.toString('hex'), '0301');

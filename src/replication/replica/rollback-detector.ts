@@ -19,6 +19,16 @@
 //   durably recorded any rollback. Until then the peer keeps its evidence.
 // - After a rollback the history begins again, because the node then recovers like a node with an
 //   empty directory. Evidence of the same rollback from another peer has no effect.
+//
+// The records in slot 0 of keyspace 255:
+//
+//   key 0a                        value varint current run │ varint count │ state*, the end of each
+//                                       earlier run
+//   key 0b │ varint node number   value state, the latest that this node has seen of that peer
+//   state   varint run │ varint sequence number of a write
+//
+// A run is numbered by the milliseconds since 2026, and is greater than the run before it. The time
+// before a directory got its history is run 0.
 
 import { assert } from '../../base/assert.ts';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
@@ -32,7 +42,7 @@ import type { Entry } from '../../storage/engine.ts';
 import type { Put, SpaceUse } from '../../storage/engine-key.ts';
 import type { BaseContext } from './base-context.ts';
 
-/** The kinds of records in slot 0 of keyspace 255 (docs/internals/disk-format.md). */
+/** The kinds of records. */
 const HISTORY = 10;
 const PEER = 11;
 /** Number of runs in the history. A peer that has missed more starts than this proves nothing. */

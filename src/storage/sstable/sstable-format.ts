@@ -26,17 +26,7 @@
 // that a damaged format number is not mistaken for a newer format. The checksum of the footer
 // covers the 28 bytes before it.
 //
-// Example: table 1 with user:1 = ada (sequence 9), user:17 = alan (300), user:2 removed (8) and
-// user:3 at offset 4 of value file 2 (7), in slot 2a07:
-//
-//   block       00 · 0001 · 00000018 · 0000 0000 · 00 09 04 002a07757365723a31 · 09 01 06 37 ·
-//               08 01 01 32 · 08 01 06 33 · 24 616461 · b009 616c616e · 21 · 1e 02 04 12 0d 00 ·
-//               0bd1b5f9
-//   filter      00 · 0001 · 514e28b7 01 0000000a 000000f100008600002b000000d40000 · bd77ddb9
-//   index       00 · 00000001 · 00 01 00 38 · 10354ecf
-//   properties  00 · 04 01 07 ac02 · 09 002a07757365723a31 · 09 002a07757365723a33 · 31 ·
-//               01 02 01 16 · 01 00 · 9cd15af8
-//   footer      0000000000000038 00000020 0000000d 00000025 00000001 00000005 954d01fc 4b565442
+// docs/internals/disk-format.md has an example.
 
 import { ByteReader, ByteWriter, badBytes, copyUnpooled } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';

@@ -12,6 +12,7 @@
 //   flags    1: suspect, a part of the table could not be read (table-set.ts)
 //   drop     keyspace u8 · first slot u16 · last slot u16 · sequence varint   (drop-map.ts)
 //   summary  newest time varint · counts · digests                            (slot-summary.ts)
+//            A count is a varint, and a digest a u64.
 //
 // Every future format must keep the checksum at the end. The file is replaced as a whole after each
 // flush and compaction. It takes about 20 KB for a few hundred tables, plus up to 192 KB for the

@@ -11,7 +11,9 @@
 // heard from this node; it is refused, and that release then sends the kind 7.
 //
 // The kinds 5 and 6 are in write-notifier.ts, 7 is in session/shared-settings.ts, 8 to 10 and 12
-// are in commands/client-requests.ts, and 16 to 20 are in script-requests.ts.
+// are in commands/client-requests.ts, 11 is in session/blocked-clients.ts, and 16 to 20 are in
+// script-requests.ts. Outside this server, 30 is in server/http/reports/reporter.ts, 40 is in
+// node/control/keyspace-sizes.ts, and 41 is in node/control/scale-exchange.ts.
 
 import {
   ByteReader,
