@@ -21,7 +21,10 @@ function rowsBelow(heading: string): string[][] {
 test('docs/reference/configuration.md lists every setting, with its default', () => {
   const { options } = addSettingFlags(new Command());
   deepEqual(
-    rowsBelow('Settings of a node').map(([, ...cells]) => cells.slice(0, 3)),
+    rowsBelow('Settings of a node').map(([, flag = '', byDefault]) => {
+      // The page states that the variable follows from the flag.
+      return [flag, `KVORUM_${flag.slice(2).toUpperCase().replaceAll('-', '_')}`, byDefault];
+    }),
     options.map(({ long, description }) => {
       const name = long?.slice(2) as Parameters<typeof variableOf>[0];
       return [long, variableOf(name), /\((.*)\)$/.exec(description)?.[1] ?? '–'];
