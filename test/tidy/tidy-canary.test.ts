@@ -5,6 +5,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import * as documents from './document-rules.ts';
 import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
+import { guaranteeFindings } from './guarantee-rules.ts';
 import { layerFindings, undeclaredPackages } from './layer-rules.ts';
 import { referenceFindings } from './package-rules.ts';
 import { banFindings, machineFindings, purityFindings } from './purity-rules.ts';
@@ -39,6 +40,25 @@ canary('references', (files) => referenceFindings(files, PACKED), [
   ['src/a.ts', '// See docs/b.md.', false],
   ['deploy/a.service', 'Documentation=file:///opt/kvorum/docs/b.md', true],
 ]);
+
+test('guarantees', () => {
+  const tests = `test('it holds', f);\n  test(\`it holds, seed \${seed}\`, f);\n// test('gone')`;
+  const files = ['sim/a.test.ts', 'sim/a.release.test.ts'].map((path) => sourceFile(path, tests));
+  const cases = [
+    ['**A.** Test: `sim/a.test.ts`, "it holds".\n\n- An exception.', 0],
+    ['**A.**\nTest: `sim/a.test.ts`, "it holds,\nseed …".', 0],
+    ['**A.** Test: `sim/a.test.ts`, "it".', 1],
+    ['**A.** Test: `sim/a.test.ts`, "gone".', 1],
+    ['**A.** Test: `sim/b.test.ts`, "it holds".', 1],
+    ['**A.** Test: `sim/a.release.test.ts`, "it holds".', 1],
+    ['**A.**\n\n**B.** Test: `sim/a.test.ts`, "it holds".', 1],
+    ['Nothing is lost.', 1],
+  ] as const;
+  for (const [section, count] of cases) {
+    const page = { path: 'docs/a.md', text: `# A\n\n## B\n\n${section}\n` };
+    equal(guaranteeFindings(page, files).length, count, section);
+  }
+});
 
 canary('skipped tests', skipFindings, [
   ['test/a.test.ts', "test('a', (t) => t.skip('no server'));", true],

@@ -9,6 +9,7 @@ import { ERROR_CODES } from '../../src/base/errors.ts';
 import { HISTOGRAM_ROWS, METRIC_ROWS } from '../../src/server/http/metrics/metric-table.ts';
 import * as documents from './document-rules.ts';
 import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
+import { guaranteeFindings } from './guarantee-rules.ts';
 import { layerFindings, undeclaredPackages } from './layer-rules.ts';
 import { isPacked, referenceFindings } from './package-rules.ts';
 import { banFindings, machineFindings, purityFindings } from './purity-rules.ts';
@@ -90,6 +91,11 @@ test('docs/reference/metrics.md lists exactly the existing metrics', () => {
   const missing = shown.filter((each) => !described.includes(each));
   const unknown = described.filter((each) => !shown.includes(each));
   deepEqual({ missing, unknown }, { missing: [], unknown: [] });
+});
+
+test('every guarantee names a test that CI runs', () => {
+  const path = 'docs/concepts/guarantees.md';
+  expectNone(guaranteeFindings({ path, text: read(path) }, files));
 });
 
 test('every error code is used', () => {
