@@ -3,6 +3,27 @@
 // guarantee.
 //
 // A write covers another write if its client sent a context that contains the other write's dot.
+//
+// The numbered oracles of this folder, and the invariant that each checks:
+//
+//   O1  lost             an acknowledged or observed write survives until it is superseded
+//   O2  came back        superseded, flushed and rejected writes never appear (also: phantom)
+//   O3  differs          at the end, replicas are equal, hints are delivered, and counts are right
+//   O4  false siblings   siblings come only from concurrent writes
+//   O5  dishonest        a write is on W disks when it is acknowledged
+//   O6  unaccounted      a fallback that counted towards W keeps hint and copy until delivery
+//   O7  session          a client that sends its context never reads an older version
+//   O8  not forgotten    tombstones that all replicas have are purged
+//   O9  forgotten        a primary's stored state never regresses
+//   O10 stale            a quorum read sees all writes that primaries acknowledged earlier
+//   O11 premature        a value that a client has read survives a power cut
+//   O12 distrustful      a node with an intact disk is never rebuilt
+//   O13 out of order     a pipelined read sees the preceding put or its successor, never a later
+//                        put of the pipeline
+//   O14 not handed over  when reads move to new replicas, a quorum has every acknowledged write
+//   O15 left behind      nodes discard slots that they do not own
+//   O16 two topologies   each epoch has one topology
+//   O17 two steps apart  a migration advances only after all nodes reach the previous stage
 
 import { isSameDot } from '../../src/causality/dot.ts';
 import { isBehind, mergeObjects } from '../../src/causality/siblings.ts';

@@ -4,6 +4,13 @@
 //
 // The row of such a command has `needsUpgrade`. A handler that recognizes a new format only while
 // it runs returns NOT_UPGRADED itself, unless `environment.node.isUpgraded`.
+//
+// A change of the members records in the topology that all nodes are upgraded, because a new member
+// has not exchanged frames with all others yet.
+//
+// HTTL and the other commands that only read expiries always go to the leader, because a node may
+// not know yet that the upgrade is finished. A leader of release 13e39e46 refuses them itself, and
+// only that refusal tells an export that a hash has no expiries.
 
 import type { Call } from './call.ts';
 import { replyOf } from './replies/error-replies.ts';

@@ -221,10 +221,10 @@ const HAS_DSYNC = process.platform === 'linux';
 
 /**
  * Writes that are durable when they complete. On Linux a file opened with O_DSYNC combines write
- * and fdatasync in one call, which saves a second trip through the thread pool: 30 of 180 µs
- * (docs/internals/storage.md). The kernel does the same work for both, for the bytes of this write
- * only. Other systems lack the flag or promise less (macOS leaves the bytes in the cache of the
- * drive), so fdatasync follows the write there.
+ * and fdatasync in one call, which saves a second trip through the thread pool: 30 of 180 µs. The
+ * kernel does the same work for both, for the bytes of this write only. Other systems lack the flag
+ * or promise less (macOS leaves the bytes in the cache of the drive), so fdatasync follows the
+ * write there.
  */
 class WriteThrough {
   readonly #handle: FileHandle;

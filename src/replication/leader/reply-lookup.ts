@@ -2,6 +2,9 @@
 // barrier that names their attempts. Its entry fences these attempts, so each of them is either in
 // an earlier entry, whose replies the leader remembers (remembered-replies.ts), or will never be
 // executed.
+//
+// A deposed leader looks replies up too. It has the replies for its own clients, and asks only
+// whether its entries were committed.
 
 import { KvorumError } from '../../base/errors.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';

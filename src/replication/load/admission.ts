@@ -390,7 +390,7 @@ const PROBE_LIMIT = 64;
 /**
  * Adapts the concurrency limit of this node to the number of requests that keeps it busy.
  * Additional requests would only queue inside the node and use memory. At four times that number,
- * the node spends half of its time on the excess (docs/internals/replication.md).
+ * the node spends half of its time on the excess.
  *
  * The lowest median latency seen so far is the baseline that the node, its disk and its peers need,
  * whether that is a millisecond or a round trip around the world. If all permits are in use and the

@@ -1,5 +1,8 @@
 // Performs the effects of a committed transaction (commands/transactions/journal.ts) on the
 // client's own node.
+//
+// If a transaction has a CONFIG SET, its journal records all events and times, and the replay keeps
+// those that the settings at each position ask for.
 
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
