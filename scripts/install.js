@@ -104,7 +104,8 @@ async function npmCi() {
     output = (output + chunk).slice(-OUTPUT_CHARS_MAX);
   };
   // --include=dev: the runtime and the compiler are needed regardless of NODE_ENV.
-  const args = ['ci', '--include=dev', '--no-audit', '--no-fund'];
+  // --engine-strict=false: an older Node.js may install, because the packages include a newer one.
+  const args = ['ci', '--include=dev', '--engine-strict=false', '--no-audit', '--no-fund'];
   const options = {
     cwd: checkout.ROOT,
     env: { ...process.env, PATH: pathWithoutPackages(), [checkout.IN_SETUP]: '1' },

@@ -5,6 +5,7 @@ import { deepEqual, fail } from 'node:assert/strict';
 import { lstatSync, readFileSync } from 'node:fs';
 import { posix } from 'node:path';
 import { test } from 'node:test';
+import { NODE_MIN } from '../../bin/node-version.js';
 import { ERROR_CODES } from '../../src/base/errors.ts';
 import { HISTOGRAM_ROWS, METRIC_ROWS } from '../../src/server/http/metrics/metric-table.ts';
 import * as documents from './document-rules.ts';
@@ -55,6 +56,10 @@ test('every imported package is declared', () => {
   );
   const libraries = JSON.parse(read('test/libraries/package.json')).dependencies;
   expectNone(undeclaredPackages(files.filter(isLibraryTest), new Set(Object.keys(libraries))));
+});
+
+test('the package asks for the Node.js that its command needs', () => {
+  deepEqual(JSON.parse(read('package.json')).engines, { node: `>=${NODE_MIN}` });
 });
 
 test('pure files perform no I/O', () => expectNone(purityFindings(files)));
