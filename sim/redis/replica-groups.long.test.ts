@@ -112,3 +112,16 @@ test('a command takes at most one more round trip on a node without a replica', 
   }
   deepEqual(costly, []);
 });
+
+test('commands that involve every node work on 48 nodes', async () => {
+  const s = scenarioOf(48);
+  for (const name of s.cluster.names) await s.connect(name, 'CLIENT SETNAME all', 'SUBSCRIBE news');
+  equal(await s.send('n1', 'PUBLISH', 'news', 'hello'), 48);
+  equal(String(await s.send('n1', 'CLIENT', 'LIST')).match(/ name=all /g)?.length, 48);
+  const digest = String(await s.send('n1', 'SCRIPT', 'LOAD', 'return 1'));
+  equal(await s.send('n48', 'EVALSHA', digest, '0'), 1);
+  equal(await s.send('n1', 'FLUSHALL'), 'OK');
+  equal(await s.send('n1', 'MSET', 'a', '1', 'b', '2'), 'OK');
+  equal(await s.send('n2', 'DBSIZE'), 2);
+  deepEqual(((await s.send('n3', 'KEYS', '*')) as unknown[]).map(String).sort(), ['a', 'b']);
+});

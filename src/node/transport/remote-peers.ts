@@ -25,6 +25,7 @@ import {
 } from '../../protocol/capabilities.ts';
 import type { PeerCall, PeerResponse, Peers, RelayableCall } from '../../protocol/cluster-view.ts';
 import { setDiskStates } from '../../protocol/disk-state.ts';
+import { COPIES_MAX } from '../../protocol/keyspace.ts';
 import type { Reply, Request } from '../../protocol/messages.ts';
 import {
   type FrameHeader,
@@ -198,6 +199,12 @@ export class RemotePeers implements Peers, Receiver {
   }
 
   sendRequest(members: readonly MemberIndex[], call: PeerCall): void {
+    if (members.length > COPIES_MAX) {
+      // A pending request tracks only so many recipients, and a broadcast may have more.
+      this.sendRequest(members.slice(0, COPIES_MAX), call);
+      this.sendRequest(members.slice(COPIES_MAX), call);
+      return;
+    }
     const { map, clock } = this.#dependencies;
     const { id } = this.#pendingRequests.open(members, call, clock.monotonicMs());
     this.#message.clear();
