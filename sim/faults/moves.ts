@@ -1,8 +1,8 @@
 // Changes the membership while clients are running: members join, leave, are replaced, fail
-// permanently or change their capacity, keyspaces are gathered and spread, and plans are
-// cancelled. The cluster decides each change
-// and migrates the slots itself. This module plays the operator, who requests a change and retries
-// until it is decided.
+// permanently or change their capacity, keyspaces are gathered and spread, large clusters are
+// placed in copysets, and plans are cancelled. The cluster decides each change and migrates the
+// slots itself. This module plays the operator, who requests a change and retries until it is
+// decided.
 //
 // A member fails permanently only when the disk-loss guard allows its disk to be destroyed. Half of
 // these machines hang instead of crashing and resume later, when all other nodes must ignore them.
@@ -162,6 +162,7 @@ export class Moves {
     });
     const changes = [() => this.#join(), () => this.#join(), () => this.#cancel()];
     changes.push(() => this.#repartition());
+    if (this.#membersMax > MEMBERS_MAX) changes.push(() => this.#placeInCopysets());
     if (free.length > 0) {
       const name = this.#random.pick(free);
       changes.push(() => this.#resize(name));
@@ -260,6 +261,12 @@ export class Moves {
       const request = (node: Node) => node.members.setPartition(name, partition);
       const outcome = await this.#requestFromAnyNode(request);
       if (outcome?.kind === 'decided') this.counts.repartitioned += 1;
+    });
+  }
+
+  #placeInCopysets(): void {
+    this.#begin('copysets', async () => {
+      await this.#requestFromAnyNode((node) => node.members.placeInCopysets());
     });
   }
 

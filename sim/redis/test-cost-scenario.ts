@@ -3,8 +3,10 @@
 
 import { ok } from 'node:assert/strict';
 import { ByteReader } from '../../src/base/bytes.ts';
+import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { readHeader, readMessage } from '../../src/protocol/wire.ts';
+import { needsPlan } from '../../src/topology/partitions.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { type RedisClient, ReplyError, type Word } from './redis-client.ts';
 import { RedisCluster } from './redis-cluster.ts';
@@ -35,7 +37,8 @@ export class CostScenario extends RedisScenario {
   readonly primaries = new Map<string, readonly string[]>();
   #requests = 0;
 
-  static async start(size: number): Promise<CostScenario> {
+  /** With `decides`, the cluster makes its first decision while it is empty, as real nodes do. */
+  static async start(size: number, { decides = false } = {}): Promise<CostScenario> {
     const background = { antiEntropyMs: 3_600_000, purgePauseMs: 3_600_000 };
     const options = { keyspaces: [DEFAULT_KEYSPACE], storage: {}, ...background };
     const s = new CostScenario(new RedisCluster(new SimWorld(1), size, options));
@@ -47,11 +50,28 @@ export class CostScenario extends RedisScenario {
       !cluster.isRebuilt() ||
       cluster.running().some((node) => node.served().writes !== 'all')
     );
-    await world.runFor(START_STEP_MS);
+    await (decides ? s.decide() : world.runFor(START_STEP_MS));
     for (let number = 0; number < size * KEYS_PER_NODE; number++) {
       s.primaries.set(`k${number}`, s.cluster.holders(`0/k${number}`));
     }
     return s;
+  }
+
+  /** Has the cluster make its first decision, and waits for the migration that it may begin. */
+  async decide(): Promise<void> {
+    for (const node of this.cluster.running()) node.firstDecision.start();
+    await this.untilAtRest();
+  }
+
+  async untilAtRest(): Promise<void> {
+    const isAtRest = ({ topology }: Node) => {
+      const { configured, epoch, placement } = topology;
+      return epoch > 1 && placement.moving === undefined && !needsPlan(topology, configured);
+    };
+    for (let steps = 0; !this.cluster.running().every(isAtRest); steps++) {
+      ok(steps < 60, 'the cluster comes to rest');
+      await this.world.runFor(START_STEP_MS);
+    }
   }
 
   keysWhere(isWanted: (primaries: readonly string[]) => boolean): string[] {

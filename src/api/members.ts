@@ -91,6 +91,7 @@ export const PlanBody = Type.Object(
     ),
     gather: optional(text('A keyspace to make unpartitioned.')),
     spread: optional(text('A keyspace to make partitioned.')),
+    copysets: optional(boolean('Place the slots in copysets.')),
   },
   { additionalProperties: false, minProperties: 1 },
 );

@@ -25,6 +25,7 @@ Examples:
   It joins with: kvorum start --node-id n5 --listen HOST:PORT --join 127.0.0.1:7001
   $ kvorum plan --add n5 --replace n3        n5 gets the slots of n3, which is dead or leaves
   $ kvorum plan --gather jobs        what kvorum keyspace gather would move
+  $ kvorum plan --copysets           few replica groups, for a cluster that has grown
   $ kvorum plan --cancel
   the slot migration is being reverted: kvorum status shows the progress
 
@@ -39,6 +40,7 @@ interface PlanFlags extends HttpFlags {
   readonly capacity?: string;
   readonly gather?: string;
   readonly spread?: string;
+  readonly copysets?: boolean;
   readonly rack?: string;
   readonly dc?: string;
   readonly host?: string;
@@ -55,6 +57,7 @@ export function definePlan(command: Command): void {
     .option('--capacity <node=number>', "change a node's relative share of the keys")
     .option('--gather <keyspace>', 'a keyspace that would move to the same N nodes')
     .option('--spread <keyspace>', 'an unpartitioned keyspace that would spread over all nodes')
+    .option('--copysets', 'place the slots in few replica groups, which makes requests cheaper')
     .option('--rack <name>', 'rack of the --add node')
     .option('--dc <name>', 'data center of the --add node')
     .option('--host <name>', 'physical server of the --add node')
@@ -80,8 +83,8 @@ export function definePlan(command: Command): void {
 }
 
 async function cancel(flags: PlanFlags): Promise<void> {
-  const { add, remove, capacity, gather, spread } = flags;
-  if ([add, remove, capacity, gather, spread].some((change) => change !== undefined)) {
+  const { add, remove, capacity, gather, spread, copysets } = flags;
+  if ([add, remove, capacity, gather, spread, copysets].some((change) => change !== undefined)) {
     throw badOption('--cancel cannot be combined with a new change', 'Use it alone.');
   }
   const topology = await sendJson(flags, 'DELETE', '/v1/plan');
@@ -113,6 +116,7 @@ function parseChange(flags: PlanFlags, old: MemberReport | undefined): ProposedC
   if (remove !== undefined) changes.push({ remove });
   if (gather !== undefined) changes.push({ gather });
   if (spread !== undefined) changes.push({ spread });
+  if (flags.copysets) changes.push({ copysets: true });
   if (capacity !== undefined) {
     const [, node, share] = /^(.+)=(\d+(?:\.\d+)?)$/.exec(capacity) ?? [];
     if (node === undefined)
@@ -126,14 +130,15 @@ function parseChange(flags: PlanFlags, old: MemberReport | undefined): ProposedC
   if (change !== undefined && changes.length === 1) return change;
   throw badOption(
     'a plan covers exactly one change',
-    'Specify one of --add, --remove, --capacity, --gather and --spread.',
+    'Specify one of --add, --remove, --capacity, --gather, --spread and --copysets.',
   );
 }
 
 async function applyChange(
   flags: PlanFlags,
-  { remove, capacity = {}, gather, spread }: ProposedChange,
+  { remove, capacity = {}, gather, spread, copysets }: ProposedChange,
 ): Promise<void> {
+  if (copysets) await sendJson(flags, 'POST', '/v1/copysets');
   if (gather !== undefined) await setPartition(flags, gather, 'none');
   if (spread !== undefined) await setPartition(flags, spread, 'slots');
   if (remove !== undefined)

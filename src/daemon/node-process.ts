@@ -54,6 +54,8 @@ import { StartingStore } from './starting-store.ts';
  */
 const ALL_MEMBERS_WAIT_MS = 2_000;
 const QUORUM_WAIT_MS = 5_000;
+/** A new cluster needs about three seconds to move its empty slots to copysets. */
+const FIRST_MIGRATION_WAIT_MS = 15_000;
 const POLL_MS = 10;
 
 /** Responses to plaintext clients on ports that require TLS. */
@@ -304,6 +306,7 @@ export class NodeProcess implements LinkedNode {
     if (node === undefined) return false;
     // The keyspaces may have changed while this node was down.
     if (node.isBehind && waitedMs < QUORUM_WAIT_MS) return false;
+    if (node.firstDecision.isMigrating && waitedMs < FIRST_MIGRATION_WAIT_MS) return false;
     const { membersAlive, members, slotsRebuilding } = node.metrics();
     // In a new cluster the slots are rebuilt as soon as the nodes have compared their empty copies.
     const isIdentified = node.cluster.status().clusterUuid !== undefined;

@@ -51,7 +51,7 @@ function dueRuns(quotas: Int32Array, rng: SeededRng): number[] {
 }
 
 /** Assigns slots to runs in the given order, dividing the quota of each member equally. */
-function assignSlots(order: readonly number[], quotas: Int32Array): Uint16Array {
+export function assignSlots(order: readonly number[], quotas: Int32Array): Uint16Array {
   const owners = new Uint16Array(SLOT_COUNT);
   const runsLeft = new Int32Array(quotas.length);
   const slotsLeft = Int32Array.from(quotas);

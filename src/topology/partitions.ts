@@ -11,7 +11,13 @@ import { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import { ownersIn } from '../ring/ring.ts';
-import { isBalanced, withMigrationTo, withNextEpoch, withPlannedMigration } from './steps.ts';
+import {
+  findCopysetOwners,
+  isBalanced,
+  withMigrationTo,
+  withNextEpoch,
+  withPlannedMigration,
+} from './steps.ts';
 import {
   type AgreedTopology,
   balancedCopies,
@@ -112,9 +118,34 @@ export function withPlan(topology: AgreedTopology, keyspaces: readonly Keyspace[
   const planned = isBalanced(ready)
     ? withMigrationTo(ready, placement.owners)
     : withPlannedMigration(ready, balancedCopies(keyspaces));
+  return { ...withChosenHomes(planned, keyspaces, current), epoch: ready.epoch };
+}
+
+/**
+ * Returns the next topology, which migrates the slots to copysets (ring/copysets.ts), or undefined
+ * if that would gain nothing. Throws BAD_OPTION during a migration, and otherwise like withPlan().
+ */
+export function withCopysets(
+  topology: AgreedTopology,
+  keyspaces: readonly Keyspace[],
+): AgreedTopology | undefined {
+  if (topology.placement.moving !== undefined) {
+    const fix = 'Wait until kvorum status shows that the migration has finished.';
+    throw new KvorumError('BAD_OPTION', 'slots are migrating already', fix);
+  }
+  const owners = findCopysetOwners(topology, balancedCopies(keyspaces));
+  if (owners === undefined) return undefined;
+  return withChosenHomes(withMigrationTo(topology, owners), keyspaces, placed(topology, keyspaces));
+}
+
+function withChosenHomes(
+  planned: AgreedTopology,
+  keyspaces: readonly Keyspace[],
+  current: PlacedTopology,
+): AgreedTopology {
   const homes = chooseHomes(new PlacedTopology({ ...planned, keyspaces }, current));
   const moving = { ...(planned.placement.moving as Migration), homes };
-  return { ...planned, epoch: ready.epoch, placement: { ...planned.placement, moving } };
+  return { ...planned, placement: { ...planned.placement, moving } };
 }
 
 function placed(topology: AgreedTopology, keyspaces: readonly Keyspace[]): PlacedTopology {

@@ -15,6 +15,7 @@ import { countMachines, isFirstProcess, isSameMachine, machineOf } from '../base
 import { SlotSet, uniformSpans } from '../base/slot-set.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { haveSameQuorums, quorumsOf } from '../protocol/keyspace.ts';
+import { countGroups, placeInCopysets } from '../ring/copysets.ts';
 import { quotaRanges } from '../ring/quota.ts';
 import { rebalance } from '../ring/rebalance.ts';
 import type { Replication } from '../ring/replica-rule.ts';
@@ -207,6 +208,26 @@ export function withPlannedMigration(
     if (moved < leastMoved) [owners, leastMoved] = [planned, moved];
   }
   return withMigrationTo(topology, owners);
+}
+
+/**
+ * Returns owners that place the slots in copysets, regardless of how many slots must move. Returns
+ * undefined if the members have no such placement, or if a balanced topology has no more replica
+ * groups than that. Throws PLACEMENT_IMPOSSIBLE.
+ */
+export function findCopysetOwners(
+  topology: AgreedTopology,
+  copies: Replication,
+): Uint16Array | undefined {
+  const { epoch, members, placement } = topology;
+  const staying = members.filter(isStaying);
+  const ring = placeInCopysets(staying.map(withEffectiveCapacity), { n: copies });
+  if (ring === undefined) return undefined;
+  const current = { epoch, members, owners: placement.owners };
+  const hasFewGroups = () => countGroups(current, copies) <= countGroups(ring, copies);
+  if (isBalanced(topology) && hasFewGroups()) return undefined;
+  const indices = staying.map((member) => members.indexOf(member));
+  return ring.owners.map((owner) => indices[owner] as number);
 }
 
 /** Starts a migration to these owners and to the defined quorums. No slot has taken a step yet. */

@@ -19,7 +19,7 @@ import {
 
 /**
  * A change that an operator is considering: adding a node, removing one, new capacities by name,
- * or gathering or spreading a keyspace.
+ * gathering or spreading a keyspace, or placing the slots in copysets.
  */
 export interface ProposedChange {
   readonly add?: Pick<ClusterMember, 'name' | 'host' | 'rack' | 'dataCenter'>;
@@ -27,6 +27,7 @@ export interface ProposedChange {
   readonly capacity?: Readonly<Record<string, number>>;
   readonly gather?: string;
   readonly spread?: string;
+  readonly copysets?: boolean;
 }
 
 /** Placeholders for a node that has not joined yet. Plans depend on neither ids nor addresses. */

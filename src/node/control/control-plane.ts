@@ -12,6 +12,7 @@ import type { ServerLink } from '../server-link.ts';
 import type { ClusterWarning } from '../status.ts';
 import { AddressUpdater } from './address-updater.ts';
 import { Controller } from './controller.ts';
+import { createEmptyClusterCheck } from './empty-cluster.ts';
 import { HotNodeDetector } from './hot-node-detector.ts';
 import { MemberChanges } from './member-changes.ts';
 import { MoveProgress } from './move-progress.ts';
@@ -62,6 +63,7 @@ export class ControlPlane {
       ...{ proposer: this.proposer, sendRequest: requestWithin(requestMs) },
       vote: () => voter.vote(),
       slotBytes: () => this.#moves.slotBytes,
+      isEmpty: createEmptyClusterCheck({ map, engine, servers: dependencies.servers }),
     });
     this.controller = controller;
     const { addresses, scaling, relieveAfterMs: afterMs = REBALANCE_HOT_NODE_AFTER_MS } = options;

@@ -25,10 +25,12 @@ import {
   findConfiguredChoices,
   needsPlan,
   withChoice,
+  withCopysets,
   withPlan,
 } from '../../topology/partitions.ts';
 import {
   computeWaveSize,
+  isBalanced,
   nextMigrationStep,
   type Progress,
   withDownMembers,
@@ -70,6 +72,8 @@ export interface ControllerDependencies {
   readonly vote: () => Promise<Vote | undefined>;
   /** Returns the average size of a slot on this node; undefined if it has no slots. */
   readonly slotBytes: () => number | undefined;
+  /** Resolves with whether no member has any key. */
+  readonly isEmpty: () => Promise<boolean>;
   /** Sends a request to any member, including this node. */
   readonly sendRequest: (member: MemberIndex, request: TopologyRequest) => Promise<PeerResponse>;
 }
@@ -286,9 +290,22 @@ export class Controller {
     const isIdle = topology.placement.moving === undefined;
     const next =
       isIdle && needsPlan(topology, topology.configured)
-        ? withPlan(topology, topology.configured)
+        ? await this.#plan(topology)
         : nextMigrationStep(topology, this.#progressOf(states));
-    if (next !== undefined) await this.#propose(next, DECISION_TIMEOUT_MS);
+    if (next !== undefined && map.topology === topology) {
+      await this.#propose(next, DECISION_TIMEOUT_MS);
+    }
+  }
+
+  async #plan(topology: PlacedTopology): Promise<AgreedTopology> {
+    const inCopysets = isBalanced(topology) ? undefined : await this.planIfEmpty(topology);
+    return inCopysets ?? withPlan(topology, topology.configured);
+  }
+
+  /** Plans copysets for an idle topology, if the cluster has no keys that would have to move. */
+  async planIfEmpty(topology: PlacedTopology): Promise<AgreedTopology | undefined> {
+    const isEmpty = await this.#dependencies.isEmpty();
+    return isEmpty ? withCopysets(topology, topology.configured) : undefined;
   }
 
   /**

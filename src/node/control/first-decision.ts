@@ -1,5 +1,8 @@
 // Decides one topology as soon as all members are up. The first decision of a cluster needs all its
 // voters. With this decision made early, later changes need only a majority of the voters.
+//
+// The decision also moves the slots of an empty cluster to copysets. The first topology cannot have
+// them, because every release must derive the same first topology from a member list.
 
 import { messageOf } from '../../base/errors.ts';
 import type { Timer } from '../../host/host.ts';
@@ -15,6 +18,8 @@ export class FirstDecision {
   readonly #context: ReplicationContext;
   readonly #map: ClusterMap;
   readonly #controller: Controller;
+  /** Whether this node has started without the decision. */
+  readonly #wasUndecided: boolean;
   #timer: Timer | undefined;
   #isClosed = false;
 
@@ -22,6 +27,7 @@ export class FirstDecision {
     this.#context = context;
     this.#map = map;
     this.#controller = controller;
+    this.#wasUndecided = map.topology.definitions === undefined;
   }
 
   /** Whether the decision is missing although it is possible. A single node needs none. */
@@ -29,6 +35,11 @@ export class FirstDecision {
     const map = this.#map;
     if (map.topology.definitions !== undefined || map.present.length === 1) return false;
     return map.present.every((member) => map.isAlive(member));
+  }
+
+  /** Whether the migration that the decision has begun seems to be still running. */
+  get isMigrating(): boolean {
+    return this.#wasUndecided && this.#map.topology.placement.moving !== undefined;
   }
 
   start(): void {
@@ -45,8 +56,11 @@ export class FirstDecision {
     const controller = this.#controller;
     try {
       if (this.isDue && controller.isController && !controller.hasWork) {
+        const { topology } = this.#map;
+        const planned = await controller.planIfEmpty(topology);
         await controller.change((latest) => {
-          return this.isDue ? { ...withNextEpoch(latest), definitions: [] } : latest;
+          const next = (latest === topology ? planned : undefined) ?? withNextEpoch(latest);
+          return this.isDue ? { ...next, definitions: [] } : latest;
         });
       }
     } catch (error) {

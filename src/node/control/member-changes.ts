@@ -16,7 +16,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Peers } from '../../protocol/cluster-view.ts';
 import { findKeyspace } from '../../protocol/keyspace.ts';
 import { checkReplicationFactors, type KeyspaceCopies } from '../../topology/keyspace-copies.ts';
-import { refuseAgainstConfiguration, withChoice } from '../../topology/partitions.ts';
+import { refuseAgainstConfiguration, withChoice, withCopysets } from '../../topology/partitions.ts';
 import {
   withCancelledMigration,
   withCapacity,
@@ -348,6 +348,12 @@ export class MemberChanges {
     return (latest: AgreedTopology) => withChoice(latest, choice, configured);
   }
 
+  /** Migrates the slots to copysets, if that gives fewer replica groups. Rejects like join(). */
+  async placeInCopysets(): Promise<ChangeOutcome> {
+    const { configured } = this.#map.topology;
+    return await this.#change((latest) => withCopysets(latest, configured) ?? latest);
+  }
+
   /** Changes the cluster's users. Rejects with any error that `change` throws. */
   async changeUsers(
     change: (users: readonly UserRecord[]) => readonly UserRecord[],
@@ -399,14 +405,20 @@ export class MemberChanges {
     }
     if (proposal.gather !== undefined) next = this.#choose(proposal.gather, 'none')(next);
     if (proposal.spread !== undefined) next = this.#choose(proposal.spread, 'slots')(next);
-    return this.previewTopology(next);
+    return this.previewTopology(next, proposal);
   }
 
   /** Like preview(), for the topology that a change would produce. */
-  previewTopology(next: AgreedTopology): MovePreview {
+  previewTopology(next: AgreedTopology, { copysets }: ProposedChange = {}): MovePreview {
     const { present, topology } = this.#map;
     const down = new Set(present.filter((member) => !this.#map.isAlive(member)));
-    const planned = withNextPlan(withDownMembers(next, down), topology.configured);
+    const { configured } = topology;
+    const marked = withDownMembers(next, down);
+    const inCopysets = copysets ? withCopysets(marked, configured) : undefined;
+    const planned =
+      inCopysets === undefined
+        ? withNextPlan(marked, configured)
+        : new PlacedTopology({ ...inCopysets, keyspaces: configured });
     const { keyspaces } = planned.layouts.at(-1) as Layout;
     const known = copyWarnings(topology).map(({ message }) => message);
     const warnings = copyWarnings({ configured: planned.configured, keyspaces })

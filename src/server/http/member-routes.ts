@@ -128,6 +128,14 @@ export const MEMBER_ROUTES = [
     run: ({ node, params, body }) =>
       reportChange(node, node.members.setPartition(params.keyspace, body.partition)),
   }),
+  route('POST /v1/copysets', {
+    id: 'placeInCopysets',
+    summary: 'Migrate the slots so that they form few replica groups',
+    description: 'Requests cost less afterwards, but most of the data may have to move.',
+    returns: ['Slots migrate, unless that would not reduce the groups.', TopologyResponse],
+    ...MIGRATES,
+    run: ({ node }) => reportChange(node, node.members.placeInCopysets()),
+  }),
   route('POST /v1/plan', {
     id: 'previewPlan',
     summary: 'Preview the migration that a change of nodes, capacities or partitioning would cause',
