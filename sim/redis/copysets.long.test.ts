@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { countGroups } from '../../src/ring/copysets.ts';
-import { CostScenario } from './test-cost-scenario.ts';
+import { type Cost, CostScenario } from './test-cost-scenario.ts';
 
 const nodeOf = ({ cluster }: CostScenario, name = 'n1') => cluster.node(name) as Node;
 
@@ -14,7 +14,7 @@ function groupsOf(s: CostScenario): number {
   return countGroups({ epoch, members, owners: placement.owners }, DEFAULT_KEYSPACE.n);
 }
 
-test('a new cluster has as many groups as nodes, and keeps that while empty nodes join', async () => {
+test('an empty cluster has as many groups as nodes, also after a join', async () => {
   const s = await CostScenario.start(6, { decides: true });
   equal(groupsOf(s), 6);
   ok(await s.world.settle(s.cluster.join('n7')));
@@ -22,7 +22,7 @@ test('a new cluster has as many groups as nodes, and keeps that while empty node
   equal(groupsOf(s), 7);
 });
 
-test('a single key keeps all slots in place, although the controller has no copy of it', async () => {
+test('a single key keeps the slots in place, even if the controller has no copy', async () => {
   const s = await CostScenario.start(6);
   const { members, placement, voters } = nodeOf(s).topology;
   const controller = members[voters[0]?.member ?? -1]?.name as string;
@@ -69,7 +69,7 @@ test('a request of a cluster client costs no more on 48 nodes than on 12', async
   for (const command of commands) {
     for (const depth of [1, 16]) {
       const load = { client: 'cluster', command, connections: 4, depth, rounds: 3 } as const;
-      const costs = [];
+      const costs: Cost[] = [];
       for (const s of [small, large]) {
         await s.costOfRequest({ ...load, depth: 1, rounds: 1 });
         costs.push(await s.costOfRequest(load));

@@ -23,8 +23,8 @@ const ERROR_ACCEPTED = 0.02;
 const FAILURE_DOMAINS = ['dataCenter', 'rack', 'host', 'id'] as const;
 
 /**
- * Returns a cyclic ring that is as well balanced as the ring of placeTokens(), and has fewer replica
- * groups. Returns undefined if there is none: the members are too few or too unequal. Throws
+ * Returns a cyclic ring that is as well balanced as the ring of placeTokens(), and has fewer
+ * replica groups. Returns undefined if the members are too few or too unequal for that. Throws
  * PLACEMENT_IMPOSSIBLE, see checkMembers.
  */
 export function placeInCopysets(
@@ -59,7 +59,7 @@ export function countGroups(ring: Ring, n: Replication): number {
   return new Set(lists.map(({ primaries }) => String(primaries.toSorted((a, b) => a - b)))).size;
 }
 
-/** Orders runs, given by their owners, so that the runs of each failure domain are evenly spaced. */
+/** Orders runs, given by their owners, so that each failure domain recurs at even distances. */
 function alternate(
   runs: readonly number[],
   members: readonly Member[],
