@@ -82,6 +82,10 @@ const COMMANDS = [
   ...['GET #', 'MGET # #h', 'EXISTS #h', 'TTL #h', 'TYPE #l', 'STRLEN #', 'SET # v', 'MSET # v'],
   ...['SET # v GET', 'DEL #', 'EXPIRE #h 9', 'INCR #', 'SETBIT # 1 1', 'HSET #h f v', 'HGET #h f'],
   ...['BLPOP #l 1', 'ZADD #z 1 m', 'XADD #x * f v', 'WATCH #', 'MULTI;INCR #;EXEC'],
+  ...['RENAME #h #2', 'COPY # #2', 'COPY #h #2', 'LMOVE #l #2 LEFT LEFT', 'SORT #l ALPHA'],
+  ...['MSETNX #2 v #3 v', 'GETDEL #', 'GETEX # EX 9', 'DUMP #h', 'OBJECT ENCODING #h'],
+  ...['PFADD #p m', 'BITOP OR #2 #', 'SUNIONSTORE #2 #3', 'HSCAN #h 0', 'HEXPIRE #h 9 FIELDS 1 f'],
+  ...['UNLINK # #h', 'TOUCH #', 'MEMORY USAGE #h', 'LCS # #2', 'PERSIST #', 'SET # v NX'],
   "EVAL return(redis.call('INCR',KEYS[1])) 1 #",
 ];
 
