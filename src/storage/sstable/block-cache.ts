@@ -224,6 +224,8 @@ export class TableCache {
   blocks = 0;
   bytes = 0;
   isDropped = false;
+  /** Number of coming lookups that have already been counted as misses. */
+  #missesAhead = 0;
 
   constructor(cache: BlockCache, number: number, blocks: number) {
     this.#cache = cache;
@@ -244,8 +246,15 @@ export class TableCache {
       this.misses += 1;
       return undefined;
     }
-    this.hits += 1;
+    if (this.#missesAhead > 0) this.#missesAhead -= 1;
+    else this.hits += 1;
     return this.#cache.read(this.addresses[block] as number, true);
+  }
+
+  /** Counts a lookup that is repeated when its block has arrived, and must not be a hit then. */
+  countMissAhead(): void {
+    this.misses += 1;
+    this.#missesAhead += 1;
   }
 
   /** Returns a block for a scan, without counting a hit or protecting the block from eviction. */

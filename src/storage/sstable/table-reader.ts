@@ -174,7 +174,7 @@ export class Table {
     const block = this.#blocks.index.find(key);
     const cached = this.#blocks.cache.peek(block);
     if (cached !== undefined) return isAbsentFrom(cached, key);
-    this.#blocks.cache.misses += 1;
+    this.#blocks.cache.countMissAhead();
     this.#blocks.load(block, (read) =>
       onLoaded(!(read instanceof Error) && isAbsentFrom(read, key)),
     );

@@ -22,6 +22,7 @@ import {
   VALUE,
 } from '../table-entry.ts';
 import { BlockCache } from './block-cache.ts';
+import { hashOfTableKey } from './filter.ts';
 import { TableWriter } from './table-writer.ts';
 
 const SEQUENCE_MAX = 2 ** 51 - 1;
@@ -239,6 +240,26 @@ test('a lookup is synchronous when the block is cached, and shares a read otherw
   equal(lookUp(table, Buffer.from('j')), undefined);
   const { hits, misses, blocks } = cache.stats();
   deepEqual({ hits, misses, blocks }, { hits: 1, misses: 3, blocks: 2 });
+});
+
+test('a lookup that waits for load() counts as one miss, and as no hit', async () => {
+  const tests = new TestTables();
+  const entries = entriesUpTo(1000, 100);
+  const cache = new BlockCache(1e6);
+  const table = await tests.run(async () => {
+    await tests.write(1, entries);
+    return tests.open(1, cache);
+  });
+  const { key } = entries[0] as TableEntry;
+  await tests.run(() => new Promise((resolve) => table.load(key, hashOfTableKey(key), resolve)));
+  const counts = [1, 2].map(() => {
+    deepEqual(lookUp(table, key), entries[0]);
+    return [cache.stats().hits, cache.stats().misses];
+  });
+  deepEqual(counts, [
+    [0, 1],
+    [1, 1],
+  ]);
 });
 
 test('cursors read ahead, use the cache, and fill it only if allowed', async () => {
