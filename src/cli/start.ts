@@ -1,12 +1,15 @@
 // `kvorum start` runs one node, or the processes of one machine, in the foreground until a signal
 // stops it.
 
+import { type ChildProcess, spawn } from 'node:child_process';
 import { type Command, Option } from 'commander';
 import { badOption } from '../base/errors.ts';
-import { readNodeConfig } from '../config/node-config.ts';
+import { type NodeConfig, readNodeConfig } from '../config/node-config.ts';
 import { addSettingFlags } from '../config/node-setting.ts';
 import { type ProcessPlace, processConfig } from '../config/process-config.ts';
-import { listStoredProcesses } from '../daemon/processes/process-directories.ts';
+import { finishRemovals, listStoredProcesses } from '../daemon/processes/process-directories.ts';
+import { nodeClock } from '../host/node-clock.ts';
+import { announce, openProcessLog, type RunOptions, untilStopped } from './server-process.ts';
 
 const HELP = `
 Examples:
@@ -72,15 +75,46 @@ async function start(flags: Record<string, unknown>): Promise<void> {
   const place = flags.supervised === undefined ? undefined : parsePlace(String(flags.supervised));
   const stored = place === undefined ? await listStoredProcesses(config.dataDirectory) : [];
   if (place === undefined && (config.processes > 1 || stored.length > 0)) {
-    const { runMachine } = await import('./run-machine.ts');
     process.exitCode = await runMachine(config, stored, options);
     return;
   }
+  // The supervisor saves memory by not loading the code of a node.
   const { runNode } = await import('./run-node.ts');
   await runNode(place === undefined ? config : processConfig(config, place), options, place);
 }
 
-/** Parses the flag with which run-machine.ts starts each process. Throws BAD_OPTION. */
+/**
+ * Runs the supervisor, and resolves with the exit code. To a service manager it looks like a single
+ * node: the same signals, the same line when it is ready, and the same exit codes. `stored` has the
+ * numbers of the processes with a subdirectory.
+ */
+async function runMachine(
+  config: NodeConfig,
+  stored: readonly number[],
+  options: RunOptions,
+): Promise<number> {
+  const { Supervisor } = await import('../daemon/processes/supervisor.ts');
+  const log = openProcessLog(config);
+  const onReady = () => announce(config, options.asJson);
+  const parts = { clock: nodeClock(), log, spawn: spawnProcess, onReady };
+  const supervisor = new Supervisor({ config, stored, ...parts });
+  void untilStopped(log, options.stopsWithParent).then(() => supervisor.stop());
+  await finishRemovals(config.dataDirectory);
+  // The timer of a restart does not keep this process alive, so this timer does.
+  const awake = setInterval(() => undefined, 60_000);
+  return await supervisor.run().finally(() => clearInterval(awake));
+}
+
+/** Runs the command of this process again, so that the child reads the same configuration. */
+function spawnProcess(place: ProcessPlace): ChildProcess {
+  const [, program = '', command = '', ...flags] = process.argv;
+  const words = [program, command, '--supervised', JSON.stringify(place), ...flags];
+  return spawn(process.execPath, [...process.execArgv, ...words], {
+    stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+  });
+}
+
+/** Parses the flag with which spawnProcess() starts each process. Throws BAD_OPTION. */
 function parsePlace(text: string): ProcessPlace {
   if (process.send !== undefined) return JSON.parse(text);
   throw badOption('--supervised is only for the processes of a supervisor', 'Use --processes.');
