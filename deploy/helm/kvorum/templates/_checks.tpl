@@ -46,7 +46,8 @@
 {{- end -}}
 {{- $memory := include "kvorum.mebibytes" (get $values.settings "memory") | int -}}
 {{- $limit := include "kvorum.mebibytes" (dig "limits" "memory" "" ($values.resources | default dict)) | int -}}
-{{- $overhead := mul 300 $values.processes -}}
+{{- /* With --reuse-values, a release of an earlier chart has no value `processes`. */ -}}
+{{- $overhead := mul 300 ($values.processes | default 1) -}}
 {{- if and $memory $limit (lt $limit (add $memory $overhead)) -}}
   {{- $users := ternary "the process needs" "the processes need" (eq $overhead 300) -}}
   {{- fail (printf "settings.memory is %d MiB and %s %d MiB more, but resources.limits.memory is %d MiB: lower the first or raise the second." $memory $users $overhead $limit) -}}
