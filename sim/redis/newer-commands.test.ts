@@ -131,3 +131,22 @@ test('a node of an earlier release joins only beside a member of that release', 
   support = false;
   equal((await join()).kind, 'decided');
 });
+
+test('a machine adds a process only when all members are known to be upgraded', async (t) => {
+  const mixed = await QueueScenario.start();
+  const { members, topology } = mixed.cluster.node('n1') as Node;
+  const joining = { ...member('n1~2'), keyspaces: topology.copies };
+  const join = () => mixed.world.settle(members.join(joining));
+  const n3 = topology.members.findIndex(({ name }) => name === 'n3');
+  let support: boolean | undefined;
+  const { supports } = RemotePeers.prototype;
+  t.mock.method(RemotePeers.prototype, 'supports', function (this: RemotePeers, ...args: Asked) {
+    return args[0] === n3 && args[1] === 'redis-8-commands' ? support : supports.apply(this, args);
+  });
+  await rejects(join(), { code: 'NO_ANSWER', message: /knows the release of n3$/ });
+  support = false;
+  await rejects(join(), { code: 'BAD_OPTION', message: /an earlier release runs on n3$/ });
+  equal(members.isKnown('n1~2'), false);
+  support = true;
+  equal((await join()).kind, 'decided');
+});

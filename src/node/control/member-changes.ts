@@ -118,7 +118,7 @@ interface MemberChangesDependencies {
   readonly reservations: StopReservations;
   readonly controller: Controller;
   readonly progress: MoveProgress;
-  readonly peers: Pick<Peers, 'allSupport'>;
+  readonly peers: Pick<Peers, 'allSupport' | 'supports'>;
 }
 
 export class MemberChanges {
@@ -209,6 +209,7 @@ export class MemberChanges {
     const member = { ...newcomer, id };
     const isMember = known !== undefined && isPresent(known);
     if (isEarlierRelease) this.#checkEarlierRelease(newcomer.name, isMember);
+    if (!isMember && !isFirstProcess(newcomer)) this.#requireUpgradedMembers(newcomer.name);
     if (isMember) {
       if (isSame(known, withKnownPlacement(topology, member))) return this.#unchanged();
       if (this.#map.isAlive(index) && known.peerAddress !== member.peerAddress) {
@@ -489,6 +490,30 @@ export class MemberChanges {
     if (isMember || this.#peers.allSupport('redis-8-commands') === false) return;
     const why = `${name} runs an earlier release, and a member has not reported its own release`;
     throw new KvorumError('NO_ANSWER', why, `Upgrade ${name}, or start all members.`);
+  }
+
+  /**
+   * Rejects a new process unless all members are upgraded. Release 13e39e46 takes each process for
+   * a machine: it would give each a vote, and let each leave or stop on its own.
+   */
+  #requireUpgradedMembers(name: string): void {
+    if (this.isUpgraded) return;
+    const listNames = (support: false | undefined) => {
+      return this.#map.present
+        .filter((member) => this.#peers.supports(member, 'redis-8-commands') === support)
+        .map((member) => this.#nameOf(member))
+        .join(', ');
+    };
+    const machine = machineOf(name);
+    const earlier = listNames(false);
+    if (earlier !== '') {
+      const why = `${machine} cannot add processes while an earlier release runs on ${earlier}`;
+      const fix = `Start ${machine} without --processes, and add that when all nodes are upgraded.`;
+      throw new KvorumError('BAD_OPTION', why, fix);
+    }
+    const unknown = listNames(undefined);
+    const why = `${machine} adds processes only when it knows the release of ${unknown}`;
+    throw new KvorumError('NO_ANSWER', why, 'Start all members.');
   }
 
   /** Returns the outcome of a change that is already in effect. */
