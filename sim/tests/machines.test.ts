@@ -59,3 +59,21 @@ test('a single machine that gives up a process has lost no copy', async () => {
   await world.runUntil(() => node('n1').cluster.status().members.length === 1, WAIT_MS);
   deepEqual(node('n1').warnings(), []);
 });
+
+test('all nodes name the remedy if a machine runs without some of its processes', async () => {
+  const { cluster, node, world } = await startMachines(3, ['n1~2', 'n1~3']);
+  const warningsOf = (name: string) => {
+    const warnings = node(name).warnings();
+    return warnings.flatMap(({ kind, message }) => (kind === 'missing-process' ? message : []));
+  };
+  for (const name of ['n1~2', 'n1~3']) cluster.crash(name);
+  await world.runFor(10_000);
+  deepEqual(warningsOf('n2'), [], 'the supervisor may still restart them');
+  await world.runFor(15_000);
+  for (const name of ['n1', 'n2']) {
+    match(warningsOf(name).join(), /^n1 runs without n1~2, n1~3: .* with --processes 3, /);
+  }
+  cluster.crash('n1');
+  await world.runUntil(() => !cluster.wouldSendTo('n2', 'n1'));
+  deepEqual(warningsOf('n2'), [], 'the whole machine is down');
+});

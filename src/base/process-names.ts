@@ -18,6 +18,11 @@ export function machineOf(name: string): string {
   return name.split(SEPARATOR, 1)[0] as string;
 }
 
+/** Returns the number of a node among the processes of its machine. */
+export function processNumberOf(name: string): number {
+  return Number(name.split(SEPARATOR)[1] ?? 1);
+}
+
 /** Whether a node is the first or only process of its machine. */
 export function isFirstProcess({ name }: { readonly name: string }): boolean {
   return !name.includes(SEPARATOR);

@@ -1,7 +1,7 @@
 // Finds the problems that an operator should know about although requests are still served: wrong
-// clocks, keyspaces that differ between nodes, and missing replicas.
+// clocks, keyspaces that differ between nodes, and missing replicas or processes.
 
-import { isFirstProcess } from '../base/process-names.ts';
+import { isFirstProcess, machineOf, processNumberOf } from '../base/process-names.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { findKeyspaceByNumber, isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
 import { isPresent, type PlacedTopology } from '../topology/topology.ts';
@@ -16,6 +16,8 @@ const FIRST_COMPARISON_MS = 10_000;
  * How long a message from a lost member causes a warning. Such a member sends more often than this.
  */
 const LOST_NODE_WARNING_MS = 30_000;
+/** A supervisor has restarted a process within this time. */
+const PROCESS_RESTART_MS = 20_000;
 
 export function clusterWarnings(map: ClusterMap): ClusterWarning[] {
   const members = map.present.map((index) => memberStatus(map, index));
@@ -26,6 +28,7 @@ export function clusterWarnings(map: ClusterMap): ClusterWarning[] {
     ...warningsOf({ self: map.self, members, keyspaces: map.topology.keyspaces }),
     ...redundancyWarnings(map),
     ...rebuildWarnings(map),
+    ...processWarnings(map, members),
   ];
 }
 
@@ -58,6 +61,28 @@ function rebuildWarnings(map: ClusterMap): ClusterWarning[] {
     const name = map.nameOf(index);
     const message = `${name} is rebuilding its copies from the other nodes: keep them running`;
     return { kind: 'rebuilding', name, message };
+  });
+}
+
+/**
+ * Warns of processes that stay down on a running machine. A machine knows its surplus processes
+ * only by their subdirectories, so it does not start them after it has lost its disk. They are not
+ * declared lost, because their names could then never be used again.
+ */
+function processWarnings(map: ClusterMap, members: readonly MemberStatus[]): ClusterWarning[] {
+  const uptimeMs = map.clock.monotonicMs() - map.startMs;
+  const machines = Map.groupBy(members, ({ name }) => machineOf(name));
+  return [...machines].flatMap(([name, processes]): ClusterWarning[] => {
+    const missing = processes.filter(({ health, isAlive }) => {
+      return !isAlive && (health.silentMs ?? uptimeMs) >= PROCESS_RESTART_MS;
+    });
+    if (missing.length === 0 || !processes.find(isFirstProcess)?.isAlive) return [];
+    const count = Math.max(...processes.map((each) => processNumberOf(each.name)));
+    const fix =
+      `if ${name} has lost its disk, restart it with --processes ${count}, and only then with a ` +
+      'lower number; otherwise read its log';
+    const message = `${name} runs without ${namesOf(missing)}: ${fix}`;
+    return [{ kind: 'missing-process', name, message }];
   });
 }
 

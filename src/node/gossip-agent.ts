@@ -30,6 +30,7 @@ const UTILIZATION_SMOOTHING_MS = 5_000;
 const WARNING_EVENTS: Partial<Record<ClusterWarning['kind'], string>> = {
   'copies-given-up': 'copies missing',
   'lost-node': 'lost node runs',
+  'missing-process': 'process missing',
   rebuilding: 'node rebuilding',
 };
 

@@ -135,6 +135,7 @@ export interface ClusterWarning {
     | 'copies-given-up'
     | 'keyspace'
     | 'lost-node'
+    | 'missing-process'
     | 'other-cluster'
     | 'rebuilding'
     | 'scaling'
