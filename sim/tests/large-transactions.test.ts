@@ -57,6 +57,21 @@ for (const name of ['n1', 'n2']) {
   });
 }
 
+test('the leader lists a large transaction while it runs, and how many commands wait', async () => {
+  const { world, node, run } = await begin();
+  const list = () => node('n1').metrics().largeTransactions;
+  const large = run('n2', 'large', [['k', 'large'], LONG_MS]);
+  await world.runFor(200);
+  const waiting = ['n1', 'n3'].map((from) => run(from, 'waiting', [['k']]));
+  await world.runFor(3_000);
+  deepEqual(
+    list().map(({ runningMs, waiting }) => [Math.round(runningMs / 1_000), waiting]),
+    [[3, 2]],
+  );
+  await world.settle(Promise.all([large, ...waiting]));
+  deepEqual(list(), []);
+});
+
 test('a large transaction is logged above the entries that have overtaken it', async () => {
   const { world, run, read, tokenOf } = await begin({ ...LINEAR, number: keyspace });
   const large = run('n2', 'large', [['k', 'large'], 1_000]);

@@ -109,6 +109,11 @@ function adviceOf({ cluster }: PartitionScenario): string {
   return [...new Set(messages.map((each) => each.replaceAll(/\d+ %/g, 'X %')))].join('\n');
 }
 
+/** Returns the name of the first voter, which is the controller while it is up. */
+function findController({ topology: { members, voters } }: SimCluster): string {
+  return members[voters[0]?.member ?? 0]?.name as string;
+}
+
 test('a hot key or unpartitioned keyspace adds no nodes, and all nodes say why', async () => {
   const scenario = await startBusyCluster();
   await sendFor(scenario, 15, () => 'foo');
@@ -134,10 +139,24 @@ test('no controller adds more nodes after a step that has not lowered the load',
   const advice = /^growing from 3 to 4 nodes did not lower their load .*$/;
   match(adviceOf(scenario), advice);
 
-  const controller = cluster.names.find((name) => cluster.node(name)?.scale.why) as string;
+  const controller = findController(cluster);
   await scenario.restart(controller);
   cluster.node(controller)?.setScaleRange({ min: 3, max: 9 });
   await world.runFor(25_000);
   match(adviceOf(scenario), advice);
   equal(cluster.topology.wanted, 4);
+});
+
+test('all nodes say why the autoscaler does not act', async () => {
+  const { cluster, world } = await startBusyCluster(3);
+  const reasonsOf = () => {
+    const reasons = cluster.running().map(({ scale }) => scale.why?.replace(/\d+ %/, 'X %'));
+    return [...new Set(reasons)].join('\n');
+  };
+  await world.runFor(15_000);
+  match(reasonsOf(), /^event loops are busy X % .*, but the maximum of 3 nodes is reached$/);
+  const controller = findController(cluster);
+  cluster.crash(controller);
+  await world.runFor(15_000);
+  equal(reasonsOf(), `it waits while ${controller} is down`);
 });

@@ -32,13 +32,6 @@ export const TopologyResponse = Type.Object({
   partitions: PartitionsResponse,
 });
 
-export const ScaleResponse = Type.Object({
-  nodes: integer('Number of nodes that are not leaving; the processes of a machine count once.'),
-  wanted: integer('Target number of nodes; equals `nodes` without autoscaling.'),
-  why: optional(text('Reason for the target; only from the deciding node.')),
-  problem: optional(text('Why machines are failing to start or stop.')),
-});
-
 export const StopResponse = Type.Object({
   isSafe: boolean(),
   why: optional(text('Why the node should keep running.')),

@@ -18,13 +18,30 @@ const CommandCalls = Type.Record(
   { description: 'Redis commands by name: [calls, failed calls].' },
 );
 
+const StoredKeys = optional(integer('Keys of which the node has a replica.'));
+const DiskReads = optional(number('Lookups per second that missed the block cache.'));
+const CacheHitPercent = optional(number('Hit rate of the block cache; absent without lookups.'));
+
+const LargeCommand = Type.Object({
+  name: text('The command, or EXEC.'),
+  keyspace: text(),
+  slot: integer(),
+  runningMs: integer(),
+  waiting: integer('Commands that wait for the large commands of its replica group.'),
+});
+
+/** A node of release 13e39e46 reports none of the optional fields except `disk`. */
 const NodeReport = Type.Object({
   release: text(),
   runtime: text('The version of Node.js.'),
   clusterName: text(),
   uptimeMs: integer(),
   keys: integer('Keys whose first live replica is on this node. They add up over all nodes.'),
-  keyspaces: Type.Array(Type.Object({ name: text(), keys: integer(), expiring: integer() })),
+  storedKeys: StoredKeys,
+  slotsHeld: optional(integer('Slots of the first keyspace of which the node has a replica.')),
+  keyspaces: Type.Array(
+    Type.Object({ name: text(), keys: integer(), storedKeys: StoredKeys, expiring: integer() }),
+  ),
   dataBytes: integer('Size of all replicas on this node: tables, value files and commit log.'),
   tableBytes: integer(),
   valueFileBytes: integer(),
@@ -40,6 +57,15 @@ const NodeReport = Type.Object({
   slotsRebuilding: integer(),
   scrubbedAsOfMs: integer('The time as of which all files were verified; 0 during the first pass.'),
   damagedFiles: integer(),
+  cache: optional(
+    Type.Object(
+      { bytes: integer(), diskReads: DiskReads, hitPercent: CacheHitPercent },
+      { description: 'The block cache, with its lookups of the last minute.' },
+    ),
+  ),
+  largeCommands: optional(
+    Type.Array(LargeCommand, { description: 'The large commands that the node is running.' }),
+  ),
 });
 
 export const NodesResponse = Type.Object({
@@ -59,7 +85,10 @@ const HistoryPoint = Type.Object({
   writeP50Ms: Latency,
   writeP99Ms: Latency,
   cpuPercent: number('100 is one fully used core.'),
+  diskReads: DiskReads,
+  cacheHitPercent: CacheHitPercent,
   keys: integer(),
+  storedKeys: StoredKeys,
   dataBytes: integer(),
   memoryBytes: integer(),
   clients: integer(),
@@ -191,6 +220,7 @@ export type ClusterEvent = Json<typeof ClusterEvent>;
 export type CommandCalls = Json<typeof CommandCalls>;
 export type HistoryPoint = Json<typeof HistoryPoint>;
 export type KeyLoad = Json<typeof KeyLoad>;
+export type LargeCommand = Json<typeof LargeCommand>;
 export type NodeReport = Json<typeof NodeReport>;
 export type NodeEntry = NodesResponse['nodes'][number];
 /** The history of one node or of the whole cluster. */

@@ -91,6 +91,16 @@ export const PartitionsResponse = Type.Array(
   { description: 'The keyspaces for which a mode was chosen. All others are partitioned.' },
 );
 
+export const ScaleResponse = Type.Object({
+  nodes: integer('Number of nodes that are not leaving; the processes of a machine count once.'),
+  wanted: integer('Target number of nodes; equals `nodes` without autoscaling.'),
+  range: optional(
+    Type.Object({ min: integer(), max: integer() }, { description: 'Absent without autoscaling.' }),
+  ),
+  why: optional(text('Reason for the target, or for leaving it unchanged.')),
+  problem: optional(text('Why machines are failing to start or stop.')),
+});
+
 export const ClusterUuidResponse = optional(
   text('Unique to the cluster; absent until all members have connected once.'),
 );
@@ -131,6 +141,7 @@ export const StatusResponse = Type.Object({
   slotsRefilling: integer(),
   moves: optional(MovesResponse),
   partitions: PartitionsResponse,
+  scale: optional(ScaleResponse),
 });
 
 export type ReadinessResponse = Json<typeof ReadinessResponse>;

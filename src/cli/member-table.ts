@@ -2,11 +2,23 @@
 
 import type { NodeReport } from '../api/reports.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
+import { machineOf } from '../base/process-names.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import type { MemberStatus } from '../node/store.ts';
 import { type Column, textTable } from './output.ts';
 
-type Figures = Pick<NodeReport, 'release' | 'uptimeMs' | 'keys' | 'dataBytes' | 'memoryBytes'>;
+type Figures = Pick<
+  NodeReport,
+  | 'release'
+  | 'uptimeMs'
+  | 'keys'
+  | 'storedKeys'
+  | 'slotsHeld'
+  | 'dataBytes'
+  | 'memoryBytes'
+  | 'cache'
+  | 'largeCommands'
+>;
 
 /** A member with the figures that it reports, unless it is down. */
 export type MemberRow = MemberStatus & Partial<Figures>;
@@ -18,7 +30,7 @@ const COLUMNS: readonly Column<MemberRow>[] = [
   { title: 'State', text: formatState },
   { title: 'Address', text: ({ clientAddress }) => clientAddress },
   { title: 'Release', text: ({ release }) => release ?? UNKNOWN },
-  { title: 'Keys', align: 'right', text: ({ keys }) => keys?.toLocaleString('en') ?? UNKNOWN },
+  { title: 'Keys', align: 'right', text: ({ storedKeys }) => formatCount(storedKeys) },
   {
     title: 'Data on disk',
     align: 'right',
@@ -26,10 +38,16 @@ const COLUMNS: readonly Column<MemberRow>[] = [
   },
   { title: 'Busy', align: 'right', text: formatBusy },
   {
-    title: 'Share of slots',
+    title: 'Slots held',
     align: 'right',
-    text: ({ slots }) => `${((100 * slots) / SLOT_COUNT).toFixed(1)}%`,
+    text: ({ slotsHeld }) => formatPercent(slotsHeld && (100 * slotsHeld) / SLOT_COUNT),
   },
+];
+
+/** These columns are shown only if a node has looked for keys on its disk in the last minute. */
+const CACHE_COLUMNS: readonly Column<MemberRow>[] = [
+  { title: 'Disk reads/s', align: 'right', text: ({ cache }) => formatCount(cache?.diskReads) },
+  { title: 'Cache hits', align: 'right', text: ({ cache }) => formatPercent(cache?.hitPercent) },
 ];
 
 /** These columns are shown only if they tell the nodes apart in a way that their names do not. */
@@ -44,8 +62,9 @@ export function memberTable(members: readonly MemberRow[]): string {
     return compareNames(a.dataCenter, b.dataCenter) || compareNames(a.name, b.name);
   });
   const locations = LOCATION_COLUMNS.filter(({ text }) => new Set(members.map(text)).size > 1);
-  const hosts = members.some(({ name, host }) => name !== host) ? [HOST_COLUMN] : [];
-  return textTable([...COLUMNS, ...locations, ...hosts], sorted);
+  const hosts = members.some(({ name, host }) => machineOf(name) !== host) ? [HOST_COLUMN] : [];
+  const caches = members.some(({ cache }) => cache?.hitPercent !== undefined) ? CACHE_COLUMNS : [];
+  return textTable([...COLUMNS, ...caches, ...locations, ...hosts], sorted);
 }
 
 /** Returns the line with the totals; there is none unless every live node has reported. */
@@ -55,7 +74,26 @@ export function totalLines(members: readonly MemberRow[]): string[] {
   const keys = live.reduce((sum, member) => sum + (member.keys ?? 0), 0);
   const bytes = live.reduce((sum, member) => sum + (member.dataBytes ?? 0), 0);
   const count = `${keys.toLocaleString('en')} ${keys === 1 ? 'key' : 'keys'}`;
-  return [`Data: ${count}, each counted on one node; ${formatByteSize(bytes)} with all copies`];
+  return [`Data: ${count}, each counted once; ${formatByteSize(bytes)} with all copies`];
+}
+
+export function largeCommandLines(members: readonly MemberRow[]): string[] {
+  return members.flatMap(({ name: node, largeCommands = [] }) => {
+    return largeCommands.map(({ name, keyspace, slot, runningMs, waiting }) => {
+      const time = formatSilence(runningMs);
+      const what = `${name} in slot ${slot} of keyspace ${keyspace}, for ${time}`;
+      const others = waiting === 1 ? '1 command waits' : `${waiting} commands wait`;
+      return `Large command on ${node}: ${what}${waiting === 0 ? '' : `; ${others}`}`;
+    });
+  });
+}
+
+function formatCount(count: number | undefined): string {
+  return count === undefined ? UNKNOWN : Math.round(count).toLocaleString('en');
+}
+
+function formatPercent(percent: number | undefined): string {
+  return percent === undefined ? UNKNOWN : `${percent.toFixed(1)}%`;
 }
 
 function formatState({ state, health }: MemberRow): string {

@@ -2,8 +2,8 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address, NodeId } from '../base/ids.ts';
 import { HEALTHY, type MemberStatus } from '../node/store.ts';
-import { memberTable, totalLines } from './member-table.ts';
-import { syncLines } from './status.ts';
+import { largeCommandLines, memberTable, totalLines } from './member-table.ts';
+import { scaleLines, syncLines } from './status.ts';
 
 const N1: MemberStatus = {
   ...{ id: 'd9fd8819' as NodeId, name: 'n1', state: 'in', isAlive: true, slots: 8192 },
@@ -16,7 +16,13 @@ const N1: MemberStatus = {
 test('a rebuilding node is marked, and a node that is down shows no load', () => {
   const { health } = N1;
   const refilled = { ...health, load: { ...health.load, isRebuilding: true } };
-  const figures = { release: '0.1.0', keys: 1_200, dataBytes: 0 };
+  const figures = {
+    release: '0.1.0',
+    keys: 1_200,
+    storedKeys: 2_400,
+    slotsHeld: 16_384,
+    dataBytes: 0,
+  };
   const members = [
     { ...N1, name: 'n3', isAlive: false, health: { ...health, state: 'down', silentMs: 2_300 } },
     { ...N1, ...figures, name: 'n2', state: 'joining', health: refilled },
@@ -26,16 +32,55 @@ test('a rebuilding node is marked, and a node that is down shows no load', () =>
   deepEqual(
     rows.map((row) => row.split(/ {2,}/).join('|')),
     [
-      'Node|State|Address|Release|Keys|Data on disk|Busy|Share of slots|Host',
-      'n1|up|127.0.0.1:7001|0.1.0|1,200|0 B|40%|50.0%|n1',
-      'n2|up, joining, rebuilding|127.0.0.1:7001|0.1.0|1,200|0 B|40%|50.0%|n1',
-      'n3|down for 3 s|127.0.0.1:7001|–|–|–|–|50.0%|n1',
+      'Node|State|Address|Release|Keys|Data on disk|Busy|Slots held|Host',
+      'n1|up|127.0.0.1:7001|0.1.0|2,400|0 B|40%|100.0%|n1',
+      'n2|up, joining, rebuilding|127.0.0.1:7001|0.1.0|2,400|0 B|40%|100.0%|n1',
+      'n3|down for 3 s|127.0.0.1:7001|–|–|–|–|–|n1',
     ],
   );
-  deepEqual(totalLines(members), [
-    'Data: 2,400 keys, each counted on one node; 0 B with all copies',
-  ]);
+  deepEqual(totalLines(members), ['Data: 2,400 keys, each counted once; 0 B with all copies']);
   deepEqual(totalLines([...members, N1]), [], 'a total without a live node would be too low');
+});
+
+test('reads from disk and large commands are shown, also beside a node of 13e39e46', () => {
+  const earlier = { release: '0.1.0', keys: 5, dataBytes: 0 };
+  const cache = { bytes: 1, diskReads: 1_234.4, hitPercent: 87.5 };
+  const large = { name: 'SUNION', keyspace: 'default', slot: 7, runningMs: 3_900, waiting: 2 };
+  const members = [
+    { ...N1, ...earlier },
+    { ...N1, ...earlier, name: 'n1~2', storedKeys: 9, slotsHeld: 0, cache, largeCommands: [large] },
+  ];
+  deepEqual(
+    memberTable(members)
+      .split('\n')
+      .map((row) => row.split(/ {2,}/).slice(4).join('|')),
+    [
+      'Keys|Data on disk|Busy|Slots held|Disk reads/s|Cache hits',
+      '–|0 B|40%|–|–|–',
+      '9|0 B|40%|0.0%|1,234|87.5%',
+    ],
+  );
+  deepEqual(largeCommandLines(members), [
+    'Large command on n1~2: SUNION in slot 7 of keyspace default, for 4 s; 2 commands wait',
+  ]);
+});
+
+test('the autoscaler has a line only if it is configured', () => {
+  deepEqual(scaleLines({}), []);
+  deepEqual(scaleLines({ scale: { nodes: 3, wanted: 3 } }), []);
+  const scale = {
+    nodes: 3,
+    wanted: 3,
+    range: { min: 3, max: 9 },
+    why: 'it waits while n2 is down',
+  };
+  deepEqual(scaleLines({ scale }), [
+    'Autoscaling within 3 to 9 nodes stays at 3: it waits while n2 is down',
+  ]);
+  deepEqual(scaleLines({ scale: { ...scale, wanted: 5, why: undefined, problem: 'exit 1' } }), [
+    'Autoscaling within 3 to 9 nodes goes from 3 to 5: no decision is known yet',
+    '  machines do not start or stop: exit 1',
+  ]);
 });
 
 test('the sync line shows when the replicas were last in sync', () => {

@@ -12,6 +12,7 @@ import { addHttpOptions } from './http-options.ts';
 import {
   compareNames,
   formatSilence,
+  largeCommandLines,
   type MemberRow,
   memberTable,
   totalLines,
@@ -24,15 +25,21 @@ const HELP = `
 Examples:
   $ kvorum status
   Cluster 554aac8ab1cb, epoch 1, as n1 sees it
-  Node  State         Address         Release   Keys  Data on disk  Busy  Share of slots
-  n1    up            127.0.0.1:7001  0.1.0    5,104        2.1 MB   34%           33.3%
-  n2    up            127.0.0.1:7002  0.1.0    4,910        2.1 MB   31%           33.3%
-  n3    down for 3 s  127.0.0.1:7003  –            –             –     –           33.3%
+  Node  State         Address         Release    Keys  Data on disk  Busy  Slots held
+  n1    up            127.0.0.1:7001  0.1.0    10,014        2.1 MB   34%      100.0%
+  n2    up            127.0.0.1:7002  0.1.0    10,014        2.1 MB   31%      100.0%
+  n3    down for 3 s  127.0.0.1:7003  –             –             –     –           –
   Degraded: 2 of 3 nodes up, every slot is served
-  Data: 10,014 keys, each counted on one node; 4.2 MB with all copies
+  Data: 10,014 keys, each counted once; 4.2 MB with all copies
   Disk of n1: 79 GB of 252 GB free, checked as of 2026-11-20T04:10Z
   Copies of n1, compared: n2 in sync as of 3 s ago; n3 in sync as of 61 s ago
   $ kvorum status --json
+
+"Keys" and "Slots held" count every replica on a node; the slots are those of the first keyspace.
+If nodes have read their tables in the last minute, two more columns show the reads that missed
+the block cache, and its hit rate. Large commands and the autoscaler have lines of their own:
+  Large command on n2: ZUNIONSTORE in slot 866 of keyspace default, for 4 s; 3 commands wait
+  Autoscaling within 3 to 12 nodes stays at 3: it waits while n3 is down
 
 During a slot migration, a node that is down blocks the slots that it holds:
   Moving: 3011 of 8190 slots moved, 13 MB left
@@ -76,7 +83,9 @@ function withFigures(page: StatusPage, nodes: NodesResponse['nodes']): StatusPag
     const report = nodes.find(({ name }) => name === member.name)?.report;
     if (report === undefined) return member;
     const { release, uptimeMs, keys, dataBytes, memoryBytes } = report;
-    return { ...member, release, uptimeMs, keys, dataBytes, memoryBytes };
+    const { storedKeys, slotsHeld, cache, largeCommands } = report;
+    const sizes = { keys, storedKeys, slotsHeld, dataBytes, memoryBytes };
+    return { ...member, release, uptimeMs, ...sizes, cache, largeCommands };
   });
   return { ...page, members };
 }
@@ -91,6 +100,8 @@ function formatStatus(page: StatusPage): string {
     healthLine(page),
     ...migrationLines(page),
     ...page.warnings.map(({ message }) => styled('yellow', `  ${message}`, process.stdout)),
+    ...scaleLines(page),
+    ...largeCommandLines(members),
     ...formatPartitions(page.partitions),
     ...totalLines(members),
     ...storageLines(page),
@@ -110,6 +121,16 @@ function machineLines({ members }: StatusPage): string[] {
     ...(counts.length > 0 ? [`Processes: ${counts.join(', ')}`] : []),
     ...(machines.length === 1 ? [`Copies: one of each key, on ${machines[0]?.[0]} alone`] : []),
   ];
+}
+
+/** Returns lines on the autoscaler. A node of release 13e39e46 reports no `scale`. */
+export function scaleLines({ scale }: Partial<Pick<StatusPage, 'scale'>>): string[] {
+  if (scale?.range === undefined) return [];
+  const { nodes, wanted, range, why = 'no decision is known yet', problem } = scale;
+  const target = wanted === nodes ? `stays at ${nodes}` : `goes from ${nodes} to ${wanted}`;
+  const line = `Autoscaling within ${range.min} to ${range.max} nodes ${target}: ${why}`;
+  if (problem === undefined) return [line];
+  return [line, styled('yellow', `  machines do not start or stop: ${problem}`, process.stdout)];
 }
 
 /** Returns lines on the slot migration, and on the dead nodes that block it. */

@@ -3,7 +3,7 @@
 
 import type { MergeCounters } from '../merge/merger.ts';
 import type { FastPathCounters } from '../protocol/fast-path-counters.ts';
-import type { LogCounters } from '../replication/leader/log-counters.ts';
+import type { LogCounters, RunningTransaction } from '../replication/leader/log-counters.ts';
 import type { Admission } from '../replication/load/admission.ts';
 import type { HedgeCounters } from '../replication/quorum/hedger.ts';
 import type { ReadCounters } from '../replication/quorum/quorum-reader.ts';
@@ -28,6 +28,9 @@ export interface NodeMetrics {
   readonly hedges: HedgeCounters;
   readonly log: LogCounters;
   readonly groupsLed: number;
+  readonly largeTransactions: readonly RunningTransaction[];
+  /** Number of slots of the first keyspace of which this node has a replica. */
+  readonly slotsHeld: number;
   readonly admission: Pick<Admission, 'inFlight' | 'limit' | 'refused'>;
   readonly objects: ObjectCounters;
   readonly merges: MergeCounters;

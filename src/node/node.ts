@@ -567,7 +567,7 @@ export class Node implements Store {
   }
 
   metrics(): NodeMetrics {
-    const { present } = this.#map;
+    const { present, self, topology } = this.#map;
     const { admission, dead, engine, hints, rebuild, replica } = this.#context;
     return {
       gets: this.#gets.counts,
@@ -579,6 +579,8 @@ export class Node implements Store {
       fastPath: this.plain.counters,
       log: this.#coordinator.log.counters,
       groupsLed: this.#coordinator.log.groupsLed,
+      largeTransactions: this.#coordinator.log.listLargeTransactions(),
+      slotsHeld: topology.heldBy(topology.keyspaces[0] as Keyspace, self).size,
       admission,
       objects: replica.counters,
       merges: this.#merger.counters,
@@ -594,7 +596,7 @@ export class Node implements Store {
       peers: this.#peers.counters,
       engine: engine.stats(),
       members: present.length,
-      copiesMissing: copiesMissing(this.#map.topology),
+      copiesMissing: copiesMissing(topology),
       memberDowns: this.#map.gossip.detector.downs,
       gossipExchangesLost: this.#map.gossip.exchangesLost,
       health: new Map(

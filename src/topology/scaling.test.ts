@@ -277,8 +277,35 @@ test('nothing is decided during a migration, outage, rebuild or missing load dat
     [withSecond({ isRebuilding: true }), 'n2 is being rebuilt'],
     [withSecond({ busyPercent: undefined }), 'n2 has not reported its load yet'],
   ] as const) {
-    deepEqual(decide(changed), { wanted: 3, why, isCalm: false, memory: { changedMs: 0 } });
+    deepEqual(decide(changed), {
+      wanted: 3,
+      why: `it waits while ${why}`,
+      isCalm: false,
+      memory: { changedMs: 0 },
+    });
   }
+});
+
+test('a decision without a change says why', () => {
+  const reasonOf = (options: Parameters<typeof decisionIn>[0]) => {
+    return decisionIn(options).why.replace(/^event loops are busy \d+ % of the time, /, '');
+  };
+  const busy = { load: { busyPercent: 95 }, forMs: 10 * MINUTE };
+  const idle = { load: { busyPercent: 1 }, forMs: 10 * MINUTE };
+  equal(reasonOf({ ...busy, nodes: 4, load: { busyPercent: 60 } }), 'which calls for no change');
+  equal(reasonOf({ ...busy, nodes: 12 }), 'but the maximum of 12 nodes is reached');
+  equal(reasonOf({ ...busy, nodes: 4, wanted: 8 }), 'and only 4 of 8 nodes have joined');
+  equal(reasonOf({ ...idle, nodes: 5, wanted: 4 }), 'and a node has yet to leave');
+  equal(
+    reasonOf({ ...idle, nodes: 4, rules: { min: 4 } }),
+    'but the minimum of 4 nodes is reached',
+  );
+  equal(reasonOf({ ...idle, nodes: 3 }), 'but the replicas need 3 nodes');
+  match(reasonOf({ ...busy, nodes: 4, forMs: MINUTE }), /grows if that lasts [6-9]\d s more$/);
+  match(reasonOf({ ...idle, nodes: 6 }), /^and the cluster shrinks if that lasts 2\d min more$/);
+  const members = membersWith(4, busy.load);
+  const cluster = { nowMs: MINUTE, members, wanted: 4, needed: 3, isMoving: false };
+  match(decideScale({ changedMs: 0 }, cluster, RULES).why, /, but it waits 4 min more after /);
 });
 
 test('a controller has a five-minute cooldown after takeover and after each change', () => {

@@ -102,8 +102,8 @@ export interface ScaledCluster {
 export interface ScaleDecision {
   readonly wanted: number;
   /**
-   * An explanation for operators, even when nothing changes: `event loops are busy 61 % of the
-   * time`.
+   * An explanation for operators, also of why nothing changes: `event loops are busy 91 % of the
+   * time, but the maximum of 12 nodes is reached`.
    */
   readonly why: string;
   /**
@@ -216,8 +216,7 @@ export function decideScale(
   rules: ScaleRules,
 ): ScaleDecision {
   const { nowMs, wanted } = cluster;
-  const minNodes = Math.max(rules.min, cluster.needed);
-  const maxNodes = Math.max(rules.max, minNodes);
+  const { minNodes, maxNodes } = limitsOf(cluster, rules);
   const changedMs = memory?.changedMs ?? nowMs;
   const allowed = Math.min(maxNodes, Math.max(minNodes, wanted));
   const isCooledDown = nowMs - changedMs >= COOLDOWN_FACTOR * rules.upAfterMs;
@@ -230,7 +229,10 @@ export function decideScale(
     const why = `the cluster size is limited to between ${minNodes} and ${maxNodes} nodes`;
     return { wanted: allowed, why, isCalm, memory: { changedMs: nowMs, ...unchecked } };
   }
-  if (!isCalm) return { wanted, why: obstacle, isCalm, memory: { changedMs, ...unchecked } };
+  if (!isCalm) {
+    const why = `it waits while ${obstacle}`;
+    return { wanted, why, isCalm, memory: { changedMs, ...unchecked } };
+  }
   const known = memory?.trend;
   const isFresh = known !== undefined && nowMs - known.atMs < PAUSE_MS;
   const trend = updateTrend(isFresh ? known : undefined, cluster, rules);
@@ -258,8 +260,46 @@ export function decideScale(
   }
   const stepAdvice = step?.hasFailed ? adviseOnStep(step, trend, count) : undefined;
   const advice = bottleneck === undefined ? stepAdvice : adviseOnHotspot(bottleneck);
-  const why = advice === undefined ? load : `${load}, but ${advice.problem}`;
-  return { wanted, why, isCalm, advice, memory: { changedMs, trend, step } };
+  const state = { changedMs, trend, step };
+  const reason = advice ? 'but more nodes would not help' : explainInaction(state, cluster, rules);
+  return { wanted, why: `${load}, ${reason}`, isCalm, advice, memory: state };
+}
+
+function limitsOf({ needed }: ScaledCluster, { min, max }: ScaleRules) {
+  const minNodes = Math.max(min, needed);
+  return { minNodes, maxNodes: Math.max(max, minNodes) };
+}
+
+/** Says why a calm cluster keeps its wanted count, in a clause that follows describeLoad(). */
+function explainInaction(
+  { changedMs, step, trend }: ScaleState & { readonly trend: Trend },
+  cluster: ScaledCluster,
+  rules: ScaleRules,
+): string {
+  const { nowMs, wanted } = cluster;
+  const { minNodes, maxNodes } = limitsOf(cluster, rules);
+  const count = countMachines(cluster.members);
+  if (count < wanted) return `and only ${count} of ${wanted} nodes have joined`;
+  if (count > wanted) return 'and a node has yet to leave';
+  const isHigh = trend.highSinceMs !== undefined;
+  const sinceMs = trend.highSinceMs ?? trend.lowSinceMs;
+  const cooldownMs = changedMs + COOLDOWN_FACTOR * rules.upAfterMs - nowMs;
+  const cooldown = `but it waits ${formatWait(cooldownMs)} more after its start or its last change`;
+  if (wanted > maxNodes) return cooldown;
+  if (sinceMs === undefined) return 'which calls for no change';
+  if (isHigh && wanted >= maxNodes) return `but the maximum of ${maxNodes} nodes is reached`;
+  if (!isHigh && wanted <= rules.min) return `but the minimum of ${rules.min} nodes is reached`;
+  if (!isHigh && wanted <= minNodes) return `but the replicas need ${minNodes} nodes`;
+  const leftMs = sinceMs + (isHigh ? rules.upAfterMs : rules.downAfterMs) - nowMs;
+  if (cooldownMs > Math.max(0, leftMs)) return cooldown;
+  const action = isHigh ? 'grows' : 'shrinks';
+  if (leftMs > 0) return `and the cluster ${action} if that lasts ${formatWait(leftMs)} more`;
+  return step ? 'but it still checks its last step' : 'but more nodes would not help';
+}
+
+function formatWait(ms: number): string {
+  const seconds = Math.ceil(ms / 1_000);
+  return seconds < 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;
 }
 
 /**

@@ -183,19 +183,16 @@ test('kvorum dev: three nodes, one store', async (t) => {
     const [title, columns, ...lines] = table.stdout.trimEnd().split('\n');
     const rows = lines.slice(0, 3);
     match(title ?? '', /^Cluster [0-9a-f]{12}, epoch \d+, as n1 sees it$/);
-    match(
-      columns ?? '',
-      /^Node +State +Address +Release +Keys +Data on disk +Busy +Share of slots$/,
-    );
+    match(columns ?? '', /^Node +State +Address +Release +Keys +Data on disk +Busy +Slots held$/);
     equal(lines[3], 'Healthy: 3 of 3 nodes up');
-    match(lines[4] ?? '', /^Data: \d+ keys?, each counted on one node; [\d.]+ [KM]?B with all/);
+    match(lines[4] ?? '', /^Data: \d+ keys?, each counted once; [\d.]+ [KM]?B with all/);
     match(
       lines[5] ?? '',
       /^Disk of n1: [\d.]+ [KMGTP]?B of [\d.]+ [MGTP]B free, (checked|not yet)/,
     );
     for (const [i, row] of rows.entries()) {
       const node = `n${i + 1} +up[a-z, ]* +127.0.0.1:${dev.port + i} +\\d+\\.\\d+\\.\\d+`;
-      match(row, new RegExp(`^${node} +\\d+ +[\\d.]+ [KM]?B +(–|\\d+%) +33\\.\\d%$`));
+      match(row, new RegExp(`^${node} +\\d+ +[\\d.]+ [KM]?B +(–|\\d+%) +100\\.0%$`));
     }
     const page = JSON.parse((await runKvorum(['status', '--json', ...http])).stdout);
     equal(page.isServing, true);

@@ -29,6 +29,11 @@ test('the console', requires('chromium'), async (t) => {
     await browser.waitForText('n3 started');
     const keys = `document.querySelector('.tile b').textContent`;
     await until('the keys are counted', async () => (await browser.evaluate(keys)) === '4');
+    const cells = browser.page.locator('tr:has(.node-link) td:nth-child(5)');
+    await until(
+      'each node has all keys',
+      async () => `${await cells.allTextContents()}` === '4,4,4',
+    );
     const loaded = await browser.evaluate<string[]>(
       `performance.getEntriesByType('resource').map(({ name }) => name)`,
     );

@@ -64,6 +64,12 @@ export function* readCommands(bytes: Buffer): Generator<readonly Buffer[], void>
   while (r.left > 0) yield readCommand(r);
 }
 
+/** Returns the name of the first command, without reading its arguments. Throws BAD_BYTES. */
+export function readFirstName(bytes: Buffer): string {
+  const r = new ByteReader(bytes);
+  return r.varint() === 0 ? '' : r.bytes().toString('latin1').toUpperCase();
+}
+
 /** Returns the words of the next command. Throws BAD_BYTES. */
 export function readCommand(r: ByteReader): readonly Buffer[] {
   const args: Buffer[] = [];

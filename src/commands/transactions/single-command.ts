@@ -21,10 +21,10 @@ import type {
 } from '../call.ts';
 import type { Command } from '../command.ts';
 import { ReplySize } from '../replies/reply-size.ts';
-import { readCommand, sizeOfCommand, writeCommand } from './command-list.ts';
+import { readCommand, readFirstName, sizeOfCommand, writeCommand } from './command-list.ts';
 import { Journal, type JournalOptions } from './journal.ts';
 import { commandOf, declineLargePipeline } from './run-commands.ts';
-import { encodeResult } from './transaction-codec.ts';
+import { decodeTransaction, encodeResult } from './transaction-codec.ts';
 
 const KIND = 2;
 const HEAD_BYTES = 6;
@@ -48,6 +48,14 @@ export function encodeSingleCommand({ args, caller, environment }: Call): Buffer
 
 export function isSingleCommand(transaction: Buffer): boolean {
   return transaction[0] === KIND;
+}
+
+/** Returns the name of the command that a transaction of any kind runs. Throws BAD_BYTES. */
+export function nameTransaction(transaction: Buffer): string {
+  if (isSingleCommand(transaction)) return readFirstName(transaction.subarray(HEAD_BYTES));
+  const message = decodeTransaction(transaction);
+  if (message.kind === 'commit' || message.flags.isMulti) return 'EXEC';
+  return readFirstName(message.commands);
 }
 
 /** Runs the single commands that reach this node as the leader. */

@@ -3,6 +3,7 @@
 import type { Member, StatusResponse } from '../../api/status.ts';
 import type { Cluster } from '../shell/contexts.ts';
 import { formatCount, formatDuration, formatList } from '../text/formatting.ts';
+import { countMachines, listProcesses, machineOf } from './machines.ts';
 
 export interface Advice {
   readonly level: 'bad' | 'warning' | 'info';
@@ -36,16 +37,8 @@ export function collectAdvice(status: StatusResponse): readonly Advice[] {
     });
   }
   for (const member of members.filter(isDown)) {
-    const { silentMs } = member.health;
-    const since =
-      silentMs === undefined ? '' : ` and has not responded for ${formatDuration(silentMs)}`;
-    const what = `${member.name} is down${since}`;
-    // The process n1~2 is replaced with its machine n1.
-    const [machine] = member.name.split('~');
-    const remedy =
-      'Restart it, and it will catch up on missed writes. If its machine is permanently lost, ' +
-      `start another node with --join and --replace ${machine}, or declare it lost.`;
-    advice.push({ level: refused.length > 0 ? 'bad' : 'warning', what, remedy });
+    const outage = describeOutage(member, status);
+    if (outage) advice.push({ level: refused.length > 0 ? 'bad' : 'warning', ...outage });
   }
   for (const { name, health } of members.filter((each) => each.isAlive)) {
     const { freePercent, isRebuilding } = health.load;
@@ -76,9 +69,12 @@ export function collectAdvice(status: StatusResponse): readonly Advice[] {
     const level = kind === 'copies' || kind === 'scaling' ? 'info' : 'warning';
     return { level, what, remedy: colon < 0 ? '' : message.slice(colon + 2) };
   });
-  if (members.length === 1 && !status.warnings.some(({ kind }) => kind === 'copies-given-up')) {
+  if (
+    countMachines(members) === 1 &&
+    !status.warnings.some(({ kind }) => kind === 'copies-given-up')
+  ) {
     const remedy = 'Take backups, or add two more nodes, each on its own host.';
-    advice.push({ level: 'info', what: 'Each key has only one replica, on this node', remedy });
+    advice.push({ level: 'info', what: 'Each key has only one replica, on this machine', remedy });
   }
   if (moves !== undefined) {
     const done = moves.slotsTotal - moves.slotsLeft;
@@ -94,6 +90,24 @@ export function collectAdvice(status: StatusResponse): readonly Advice[] {
   return [...advice, ...warningAdvice].sort(
     (a, b) => LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level),
   );
+}
+
+/** Returns undefined for a process that the advice on its machine covers. */
+function describeOutage({ name, health }: Member, { members, warnings }: StatusResponse) {
+  const machine = machineOf(name);
+  const { silentMs } = health;
+  const since =
+    silentMs === undefined ? '' : ` and has not responded for ${formatDuration(silentMs)}`;
+  const what = `${name} is down${since}`;
+  if (listProcesses(members, name).every(isDown)) {
+    const remedy =
+      'Restart it, and it will catch up on missed writes. If its machine is permanently lost, ' +
+      `start another node with --join and --replace ${machine}, or declare it lost.`;
+    return name === machine ? { what, remedy } : undefined;
+  }
+  if (warnings.some((each) => each.kind === 'missing-process' && each.name === machine))
+    return undefined;
+  return { what, remedy: `The machine ${machine} restarts this process. Its log has the cause.` };
 }
 
 const LEVELS = ['bad', 'warning', 'info'];

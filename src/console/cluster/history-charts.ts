@@ -97,7 +97,9 @@ export function trafficCharts(history: HistoryResponse | undefined, node?: strin
 const NODE_CHARTS = {
   requests: ['Requests per second by node', ({ reads, writes }) => reads + writes, formatCount],
   cpu: ['CPU, in percent of one core', ({ cpuPercent }) => cpuPercent, formatPercent],
-  keys: ['Keys', ({ keys }) => keys, formatCount],
+  diskReads: ['Reads from disk per second', ({ diskReads }) => diskReads, formatCount],
+  cacheHits: ['Hit rate of the block cache', (point) => point.cacheHitPercent, formatPercent],
+  keys: ['Keys on each node', ({ storedKeys }) => storedKeys, formatCount],
   data: ['Data on disk', ({ dataBytes }) => dataBytes, formatSize],
   memory: ['Memory', ({ memoryBytes }) => memoryBytes, formatSize],
   clients: ['Client connections', ({ clients }) => clients, formatCount],
@@ -129,15 +131,19 @@ export function nodeCharts(
       lines,
       format,
       formatAxis: format === formatCount ? formatCompact : format,
+      axisMax: key === 'cacheHits' ? 100 : undefined,
     });
   });
 }
 
-/** Renders the headline figures of the given nodes. `recent` are the points of the last minutes. */
+/**
+ * Renders the headline figures of the given nodes, with the points of the last minutes. A cluster
+ * counts each key once, and a node counts all its replicas.
+ */
 export function headlineTiles(
   reports: readonly NodeReport[],
   { points }: Series,
-  dataNote: string,
+  scope: 'cluster' | 'node',
 ): Child {
   const latest = points.at(-1);
   const total = (figure: (report: NodeReport) => number, format: (value: number) => string) => {
@@ -159,18 +165,26 @@ export function headlineTiles(
       ? `${Math.round((100 * latest.reads) / rate(latest))}% reads`
       : 'No requests';
   const cpu = latest && `CPU ${formatPercent(latest.cpuPercent)} of a core`;
+  const stored = reports[0]?.storedKeys;
   return div(
     { class: 'tiles' },
-    tile(
-      'Keys',
-      total(({ keys }) => keys, large),
-      `${expiring} with an expiry`,
-      ({ keys }) => keys,
-    ),
+    scope === 'cluster'
+      ? tile(
+          'Keys',
+          total(({ keys }) => keys, large),
+          `${expiring} with an expiry`,
+          ({ keys }) => keys,
+        )
+      : tile(
+          'Keys',
+          stored === undefined ? '–' : large(stored),
+          'All its replicas',
+          (point) => point.storedKeys,
+        ),
     tile(
       'Data on disk',
       total(({ dataBytes }) => dataBytes, formatSize),
-      dataNote,
+      scope === 'cluster' ? 'All replicas and logs' : 'Its replicas and log',
       ({ dataBytes }) => dataBytes,
     ),
     tile('Requests / s', latest ? large(rate(latest)) : '–', mix, rate),

@@ -17,6 +17,10 @@ import { confirm, dialog, openDialog, openForm } from '../ui/dialog.ts';
 import { useLoaded } from '../ui/hooks.ts';
 import { type Child, input, p } from '../ui/tags.ts';
 import { isDown } from './advice.ts';
+import { countMachines, listProcesses, machineOf } from './machines.ts';
+
+/** On a machine with several processes, the first process adds this to the shared Redis port. */
+const PORT_STEP = 10;
 
 interface Change {
   readonly name: string;
@@ -140,12 +144,15 @@ export function migrationCard({ moves }: StatusResponse, isAdmin: boolean): Chil
   );
 }
 
+/** Returns the command for one more machine, which is like the first live machine. */
 export function joinCommand({ members }: StatusResponse): string {
-  const alive = members.filter(({ isAlive }) => isAlive).map((each) => each.clientAddress);
-  const [, port = '7001'] = /:(\d+)$/.exec(alive[0] ?? '') ?? [];
+  const alive = members.filter(({ isAlive, name }) => isAlive && name === machineOf(name));
+  const { length } = listProcesses(members, alive[0]?.name ?? '');
+  const [, port = '7001'] = /:(\d+)$/.exec(alive[0]?.clientAddress ?? '') ?? [];
   const taken = members.map(({ name }) => name);
-  let number = members.length + 1;
+  let number = countMachines(members) + 1;
   while (taken.includes(`n${number}`)) number += 1;
-  const node = `--node-id n${number} --listen HOST:${port}`;
-  return `npx kvorum start ${node} --join ${alive.slice(0, 2).join(',')}`;
+  const listen = length > 1 ? `${Number(port) - PORT_STEP} --processes ${length}` : port;
+  const seeds = alive.slice(0, 2).map(({ clientAddress }) => clientAddress);
+  return `npx kvorum start --node-id n${number} --listen HOST:${listen} --join ${seeds.join(',')}`;
 }

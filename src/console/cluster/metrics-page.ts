@@ -18,7 +18,16 @@ export function MetricsPage(): Child {
     ['', 'All nodes'] as const,
     ...cluster.members.map(({ name }) => [name, name] as const),
   ];
-  const charts = ['requests', 'cpu', 'keys', 'data', 'memory', 'clients'] as const;
+  const charts = [
+    'requests',
+    'cpu',
+    'diskReads',
+    'cacheHits',
+    'keys',
+    'data',
+    'memory',
+    'clients',
+  ] as const;
   return page(
     {
       title: 'Metrics',

@@ -16,6 +16,7 @@ import {
 } from '../ui/components.ts';
 import { type Column, table } from '../ui/table.ts';
 import { a, type Child, code, div, section, use } from '../ui/tags.ts';
+import { autoscalingCard, largeCommandsCard } from './activity-cards.ts';
 import { RecentEvents } from './events-page.ts';
 import {
   headlineTiles,
@@ -24,6 +25,7 @@ import {
   trafficCharts,
   useHistory,
 } from './history-charts.ts';
+import { formatClusterSize, listProcesses, machineOf } from './machines.ts';
 import { joinCommand, memberActions, migrationCard } from './membership.ts';
 import { nodeLink, reportOf, statePill } from './node-marks.ts';
 
@@ -37,12 +39,16 @@ export function NodesPage({ route: [name] }: { readonly route: readonly string[]
   return page(
     {
       title: 'Nodes',
-      note: 'Each key is counted on one of its replicas. Data on disk includes all replicas.',
+      note: `${formatClusterSize(cluster.members)} · Keys and sizes include all replicas on a node`,
       actions: rangeButtons,
     },
     migrationCard(cluster.status, isAdmin),
     section({ class: 'card' }, nodeTable(cluster, recent)),
-    div({ class: 'grid' }, nodeCharts(cluster, history, ['requests', 'cpu'])),
+    autoscalingCard(cluster.status),
+    div(
+      { class: 'grid' },
+      nodeCharts(cluster, history, ['requests', 'cpu', 'diskReads', 'cacheHits']),
+    ),
     isAdmin &&
       card(
         { title: 'Add a node', note: joining },
@@ -79,7 +85,7 @@ export function nodeTable(cluster: Cluster, recent: HistoryResponse | undefined)
     { title: 'State', cell: ({ member }) => statePill(member) },
     { title: 'Address', from: 'wide', cell: ({ member }) => code(member.clientAddress) },
     { title: 'Release', from: 'wide', cell: ({ report }) => report?.release ?? '–' },
-    figure('Keys', ({ keys }) => keys, formatCount),
+    figure('Keys', ({ storedKeys }) => storedKeys, formatCount),
     figure('On disk', ({ dataBytes }) => dataBytes, formatSize),
     figure(
       'Requests / s',
@@ -109,6 +115,10 @@ function NodePage({ name, history, recent, rangeButtons }: NodePageProps): Child
     return empty('nodes', `${name} is not a member`, a({ href: '#/nodes' }, 'All nodes'));
   const report = reportOf(cluster, name);
   const { missing } = cluster.nodes.find((each) => each.name === name) ?? {};
+  const processes = listProcesses(cluster.members, name);
+  const machine = processes.find((each) => each.name === machineOf(name)) ?? member;
+  const shared = processes.length > 1 && `Changes apply to all processes of ${machine.name}.`;
+  const links = processes.map((each) => nodeLink(cluster, each.name));
   const about =
     report &&
     `Kvorum ${report.release} on Node.js ${report.runtime} · ` +
@@ -120,18 +130,19 @@ function NodePage({ name, history, recent, rangeButtons }: NodePageProps): Child
       actions: report && rangeButtons,
     },
     missing && notice('info', `${name} reports no figures: ${ABSENCE_TEXTS[missing]}.`),
-    report && headlineTiles([report], seriesOf(recent, name), 'Its replicas and log'),
+    largeCommandsCard(cluster, name),
+    report && headlineTiles([report], seriesOf(recent, name), 'node'),
     report &&
       div(
         { class: 'grid' },
         trafficCharts(history, name),
-        nodeCharts(cluster, history, ['cpu', 'memory'], name),
+        nodeCharts(cluster, history, ['cpu', 'memory', 'diskReads', 'cacheHits'], name),
       ),
     div(
       { class: 'grid' },
       card(
-        { title: 'Membership', actions: isAdmin && memberActions(member) },
-        memberFacts(member, report),
+        { title: 'Membership', note: shared, actions: isAdmin && memberActions(machine) },
+        memberFacts(member, report, processes.length > 1 && links),
       ),
       report && card('Storage', storageFacts(report)),
     ),
@@ -139,12 +150,14 @@ function NodePage({ name, history, recent, rangeButtons }: NodePageProps): Child
   );
 }
 
-function memberFacts(member: Member, report: NodeReport | undefined): Child {
+function memberFacts(member: Member, report: NodeReport | undefined, processes: Child): Child {
   return facts([
+    ['Processes of its machine', processes],
     ['Redis address', code(member.clientAddress)],
     ['HTTP address', code(member.httpAddress)],
     ['Location', `${member.dataCenter} · rack ${member.rack} · host ${member.host}`],
     ['Share', String(member.capacity)],
+    ['Slots with a replica here', report?.slotsHeld?.toLocaleString('en')],
     ['Slots as first replica', formatCount(member.slots)],
     ['Replica groups led', report && formatCount(report.groupsLed)],
   ]);
@@ -156,12 +169,19 @@ function storageFacts({
   logBytes,
   disk,
   keyspaces,
+  cache,
 }: NodeReport): Child {
   const free = disk && `${formatSize(disk.freeBytes)} of ${formatSize(disk.totalBytes)} free`;
   return facts([
     ['Tables', formatSize(tableBytes)],
     ['Large values', formatSize(valueFileBytes)],
     ['Commit log', formatSize(logBytes)],
+    ['Block cache', cache && formatSize(cache.bytes)],
+    [
+      'Cache hits, last minute',
+      cache && (cache.hitPercent === undefined ? 'No lookups' : formatPercent(cache.hitPercent)),
+    ],
+    ['Reads from disk, last minute', cache && `${formatCount(cache.diskReads ?? 0)} / s`],
     ['Keyspaces with data', formatCount(keyspaces.length)],
     [
       'Whole file system',

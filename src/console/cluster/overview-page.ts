@@ -2,13 +2,15 @@
 // fast it is, and what happened lately.
 
 import { type Cluster, useCluster } from '../shell/contexts.ts';
-import { formatAmount, formatDuration, formatList } from '../text/formatting.ts';
+import { formatDuration, formatList } from '../text/formatting.ts';
 import { card, page, renderMissing } from '../ui/components.ts';
 import { icon } from '../ui/icons.ts';
 import { a, b, type Child, div, h2, li, p, section, span, ul, use } from '../ui/tags.ts';
+import { autoscalingCard, largeCommandsCard } from './activity-cards.ts';
 import { collectAdvice, isDown, VERDICTS, verdictOf } from './advice.ts';
 import { RecentEvents } from './events-page.ts';
 import { headlineTiles, seriesOf, trafficCharts, useHistory } from './history-charts.ts';
+import { formatClusterSize } from './machines.ts';
 import { nodeTable } from './nodes-page.ts';
 
 export function OverviewPage(): Child {
@@ -19,7 +21,7 @@ export function OverviewPage(): Child {
   const uptimeMs = Math.max(0, ...reports.map((report) => report.uptimeMs));
   const about = [
     `Cluster ${cluster.name}`,
-    formatAmount(cluster.members.length, 'node'),
+    formatClusterSize(cluster.members),
     ...(reports.length === 0
       ? []
       : [`Kvorum ${formatList(releases)}`, `up ${formatDuration(uptimeMs, 2)}`]),
@@ -30,7 +32,9 @@ export function OverviewPage(): Child {
     { title: 'Overview', note: about.join(' · '), actions: rangeButtons },
     !cluster.isStale && renderVerdict(cluster),
     renderMissing({ missing }),
-    headlineTiles(reports, seriesOf(recent), 'All replicas and logs'),
+    largeCommandsCard(cluster),
+    headlineTiles(reports, seriesOf(recent), 'cluster'),
+    autoscalingCard(cluster.status),
     div({ class: 'grid' }, trafficCharts(history)),
     div(
       { class: 'grid uneven' },

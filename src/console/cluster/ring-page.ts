@@ -171,7 +171,7 @@ function shareTable(cluster: Cluster, sectors: readonly number[]): Child {
   return table(rows, [
     { title: 'Node', cell: ({ member }) => nodeLink(cluster, member.name) },
     { title: 'State', cell: ({ member }) => statePill(member) },
-    { title: 'Slots', kind: 'number', cell: ({ slots }) => formatCount(slots) },
+    { title: 'Slots as first replica', kind: 'number', cell: ({ slots }) => formatCount(slots) },
     {
       title: 'Load on its slots',
       kind: 'text',

@@ -1,8 +1,10 @@
 // The slow logs of all nodes in one table.
 
+import { useContext } from 'preact/hooks';
 import type { SlowCommandsResponse } from '../../api/reports.ts';
 import { runCommand } from '../api/redis.ts';
-import { useUser } from '../shell/contexts.ts';
+import { largeCommandsCard } from '../cluster/activity-cards.ts';
+import { ClusterContext, useUser } from '../shell/contexts.ts';
 import { joinWords } from '../text/command-words.ts';
 import { formatMillis } from '../text/formatting.ts';
 import { bytesOfBase64 } from '../text/value-text.ts';
@@ -26,6 +28,7 @@ const POLL_MS = 5_000;
 
 export function SlowLogPage(): Child {
   const { may } = useUser();
+  const cluster = useContext(ClusterContext);
   const loaded = useReport<SlowCommandsResponse>('/v1/slow-commands', POLL_MS);
   const thresholdMs = loaded.data?.slowerThanMs;
   const note =
@@ -61,6 +64,7 @@ export function SlowLogPage(): Child {
     });
   return page(
     { title: 'Slow log', note, actions: may('config|set') && action('Change threshold…', change) },
+    cluster && largeCommandsCard(cluster),
     whenLoaded(loaded, (log) => [
       renderMissing(log),
       section(

@@ -21,6 +21,8 @@ interface ChartProps {
   readonly lines: readonly Line[];
   readonly format: (value: number) => string;
   readonly formatAxis?: (value: number) => string;
+  /** The end of the vertical axis. By default it follows the values. */
+  readonly axisMax?: number | undefined;
 }
 
 const HEIGHT = 200;
@@ -87,7 +89,7 @@ export function Chart(props: ChartProps): Child {
 
 function plotOptions(
   element: HTMLElement,
-  { lines, format, formatAxis = format }: ChartProps,
+  { lines, format, formatAxis = format, axisMax }: ChartProps,
   onHover: (index: number | undefined) => void,
 ): UPlot.Options {
   const resolve = (color: string) => {
@@ -125,7 +127,7 @@ function plotOptions(
         values: (_, splits) => splits.map((value) => (value === 0 ? '0' : formatAxis(value))),
       },
     ],
-    scales: { y: { range: (_, _min, max) => [0, Math.max((max ?? 0) * 1.15, 1)] } },
+    scales: { y: { range: (_, _min, max) => [0, axisMax ?? Math.max((max ?? 0) * 1.15, 1)] } },
     series: [{}, ...series],
   };
 }

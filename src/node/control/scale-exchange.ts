@@ -2,7 +2,7 @@
 // where the requests go. The other nodes learn what it has concluded, so that each can show it in
 // `kvorum status`, and so that the next controller still checks the last step.
 //
-//   ask-server   u8 41 │ JSON ScaleNotice, or null   → JSON ScaleResponse
+//   ask-server   u8 41 │ JSON ScaleRequest   → JSON ScaleResponse
 
 import type { Clock } from '../../host/host.ts';
 import type { KeyspaceTraffic, SlotTraffic } from '../../replication/load/slot-traffic.ts';
@@ -16,6 +16,20 @@ const NOTICE_MS = 10_000;
 interface ScaleNotice {
   readonly advice?: ScaleAdvice | undefined;
   readonly step?: GrowthStep | undefined;
+}
+
+/** What the controller shows to operators. */
+export interface ScaleSummary {
+  /** The reason for the target number of nodes, or for leaving it unchanged. */
+  readonly why?: string | undefined;
+  /** Why machines could not be started or stopped. */
+  readonly problem?: string | undefined;
+}
+
+interface ScaleRequest {
+  /** Absent if the controller has no current notice. */
+  readonly notice?: ScaleNotice | undefined;
+  readonly summary: ScaleSummary;
 }
 
 interface ScaleResponse {
@@ -33,12 +47,15 @@ export class ScaleExchange {
   readonly #dependencies: ScaleExchangeDependencies;
   #notice: ScaleNotice = {};
   #noticeEndMs = 0;
+  #summary: ScaleSummary = {};
+  #summaryEndMs = 0;
 
   constructor(dependencies: ScaleExchangeDependencies) {
     this.#dependencies = dependencies;
     dependencies.servers.setKindHandler(SCALE_REQUEST, (request) => {
-      const notice: ScaleNotice | null = JSON.parse(request.toString('utf8', 1));
-      if (notice !== null) this.setNotice(notice);
+      const { notice, summary }: ScaleRequest = JSON.parse(request.toString('utf8', 1));
+      if (notice !== undefined) this.setNotice(notice);
+      if (summary.why !== undefined) this.setSummary(summary);
       const response: ScaleResponse = {
         traffic: dependencies.traffic.takeReport(),
         step: this.step,
@@ -50,6 +67,16 @@ export class ScaleExchange {
   /** The current advice of the controller, which may be this node. */
   get advice(): ScaleAdvice | undefined {
     return this.#isCurrent ? this.#notice.advice : undefined;
+  }
+
+  /** Empty if no controller has reported lately. */
+  get summary(): ScaleSummary {
+    return this.#dependencies.clock.monotonicMs() < this.#summaryEndMs ? this.#summary : {};
+  }
+
+  setSummary(summary: ScaleSummary): void {
+    this.#summary = summary;
+    this.#summaryEndMs = this.#dependencies.clock.monotonicMs() + NOTICE_MS;
   }
 
   /** The last step of growth, until a controller has found that it has helped. */
@@ -72,7 +99,10 @@ export class ScaleExchange {
    */
   async run(): Promise<KeyspaceTraffic[]> {
     const { servers, traffic } = this.#dependencies;
-    const json = Buffer.from(JSON.stringify(this.#isCurrent ? this.#notice : null));
+    const notice = this.#isCurrent ? this.#notice : undefined;
+    const json = Buffer.from(
+      JSON.stringify({ notice, summary: this.summary } satisfies ScaleRequest),
+    );
     const request = Buffer.concat([Buffer.of(SCALE_REQUEST), json]);
     const own = traffic.takeReport();
     const replies = (await servers.broadcast(request, { capability: 'scale-notices' })) ?? [];

@@ -25,7 +25,7 @@ import type { Controller } from './controller.ts';
 import { refuseCopyLoss } from './copy-guard.ts';
 import { findHotspot } from './hotspot.ts';
 import { machineTarget, type ScalingOptions } from './machines.ts';
-import type { ScaleExchange } from './scale-exchange.ts';
+import type { ScaleExchange, ScaleSummary } from './scale-exchange.ts';
 
 const TICK_MS = 1_000;
 
@@ -44,13 +44,11 @@ export interface NodeRange {
 }
 
 /** The current and the target number of nodes. */
-export interface ScaleReport {
+export interface ScaleReport extends ScaleSummary {
   readonly nodes: number;
   readonly wanted: number;
-  /** The reason for the target number of nodes. Only the node that chose the target knows it. */
-  readonly why: string | undefined;
-  /** Why machines could not be started or stopped. */
-  readonly problem: string | undefined;
+  /** Absent without autoscaling. */
+  readonly range?: NodeRange;
 }
 
 export class Scaler {
@@ -58,7 +56,6 @@ export class Scaler {
   range: NodeRange | undefined;
   readonly #dependencies: ScalerDependencies;
   #memory: ScaleState | undefined;
-  #why: string | undefined;
   /** The epoch in which removing the next member was found to be impossible. */
   #blockedInEpoch: number | undefined;
   #timer: Timer | undefined;
@@ -79,8 +76,9 @@ export class Scaler {
   }
 
   get report(): ScaleReport {
-    const problem = this.#dependencies.options.machines?.problem;
-    return { ...scaleOf(this.#dependencies.map), why: this.#why, problem };
+    const { exchange, map, options } = this.#dependencies;
+    const { min, max } = this.range ?? options.rules;
+    return { ...scaleOf(map), ...exchange.summary, range: { min, max } };
   }
 
   /** Says why more nodes do not help, as the controller has reported it. */
@@ -96,7 +94,6 @@ export class Scaler {
       if (controller.isController) await this.#decide();
       else {
         this.#memory = undefined;
-        this.#why = undefined;
         options.machines?.reconcile(undefined, () => Promise.resolve(false));
       }
     } catch (error) {
@@ -139,7 +136,7 @@ export class Scaler {
       },
       { ...options.rules, ...this.range },
     );
-    this.#why = decision.why;
+    exchange.setSummary({ why: decision.why, problem: options.machines?.problem });
     if (decision.wanted !== topology.wanted) {
       const change = { from: topology.wanted, to: decision.wanted };
       const outcome = await controller.change((latest) => withWantedNodeCount(latest, change));
@@ -193,7 +190,7 @@ export class Scaler {
 /** Returns the scale report of a cluster without autoscaling. */
 export function scaleOf(map: ClusterMap): ScaleReport {
   const nodes = listStayingMachines(map).length;
-  return { nodes, wanted: map.topology.wanted ?? nodes, why: undefined, problem: undefined };
+  return { nodes, wanted: map.topology.wanted ?? nodes };
 }
 
 /** Returns the first process of each machine that is not leaving. */

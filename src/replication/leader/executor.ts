@@ -46,6 +46,7 @@ import type { Group, Leadership } from './group.ts';
 import type { LockSet } from './key-locks.ts';
 import { LargeTransactions } from './large-transactions.ts';
 import { LeaderLog } from './leader-log.ts';
+import type { RunningTransaction } from './log-counters.ts';
 import { ClientQueue, Proposal, waitOf } from './proposal.ts';
 import type { Attempt } from './remembered-replies.ts';
 import { hasCopies, isMetByMajority, requiredCopiesOf } from './required-copies.ts';
@@ -108,6 +109,7 @@ export class Executor implements Leadership, RoundMember {
   readonly #pages: LeaderPages;
   readonly #ids: CollectionIds = { last: 0 };
   readonly #large = new LargeTransactions({
+    monotonicMs: () => this.#dependencies.context.clock.monotonicMs(),
     runApart: (proposal, locks) => this.#runApart(proposal, locks),
     resume: (proposals, keys) => this.#resume(proposals, keys),
   });
@@ -156,6 +158,10 @@ export class Executor implements Leadership, RoundMember {
 
   get isLeading(): boolean {
     return this.#group.leadership === this;
+  }
+
+  listLargeTransactions(): RunningTransaction[] {
+    return this.#large.listRunning();
   }
 
   get expectsEntry(): boolean {

@@ -13,6 +13,7 @@ import type { Raft, View } from '../../raft/state.ts';
 import { isElectable, isTrusted } from '../../raft/trust.ts';
 import { markedEntriesOf } from '../../raft/visibility.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import type { RunningTransaction } from './log-counters.ts';
 import type { StoredLog } from './log-store.ts';
 
 /** A member refuses pre-votes for this long after it has heard from a live leader. */
@@ -25,6 +26,7 @@ export interface Leadership extends Pick<View, 'retainedAfter' | 'expectsEntry'>
   readonly isEntryDelayed: boolean;
   /** Whether this node is busy, and has appended an entry since the last tick. */
   readonly isAppending: boolean;
+  listLargeTransactions(): RunningTransaction[];
   /** More entries are committed or visible, or a member has confirmed more entries. */
   onProgress(): void;
   /** This node has applied more entries. */

@@ -15,6 +15,7 @@
 // - No later proposal of the same client queue is executed before a proposal that is held here.
 
 import { KeyLocks, type LockSet } from './key-locks.ts';
+import type { RunningTransaction } from './log-counters.ts';
 import type { Proposal } from './proposal.ts';
 
 /** Each large transaction may take the memory of a command (datatypes/command-memory.ts). */
@@ -24,6 +25,7 @@ const RUNNING_MAX = 4;
 export type Obstacle = 'large' | 'locked';
 
 interface LargeTransactionsDependencies {
+  readonly monotonicMs: () => number;
   /** Runs a proposal in a batch of its own. Resolves with the proposals that must run again. */
   readonly runApart: (proposal: Proposal, locks: LockSet) => Promise<readonly Proposal[]>;
   /** Serves the blocked commands of the keys, and then the proposals, before all others. */
@@ -37,10 +39,20 @@ export class LargeTransactions {
   #parked: Proposal[] = [];
   /** The keys whose blocked commands have met a lock. */
   readonly #unservedKeys = new Set<string>();
+  /** Maps the running transactions to the monotonic times of their starts. */
+  readonly #running = new Map<Proposal, number>();
   #isClosed = false;
 
   constructor(dependencies: LargeTransactionsDependencies) {
     this.#dependencies = dependencies;
+  }
+
+  listRunning(): RunningTransaction[] {
+    const nowMs = this.#dependencies.monotonicMs();
+    const waiting = this.#parked.filter(({ isDone }) => !isDone).length;
+    return Array.from(this.#running, ([{ command, options }, sinceMs]) => {
+      return { keyspace: options.keyspace, command, runningMs: nowMs - sinceMs, waiting };
+    });
   }
 
   /** Takes over a proposal that a batch has undone. */
@@ -74,7 +86,9 @@ export class LargeTransactions {
 
   async #run(proposal: Proposal): Promise<void> {
     const locks = this.locks.open();
+    this.#running.set(proposal, this.#dependencies.monotonicMs());
     const unexecuted = await this.#dependencies.runApart(proposal, locks);
+    this.#running.delete(proposal);
     if (this.#isClosed) return;
     const hasLost = !this.locks.isOpen(locks);
     this.locks.release(locks);

@@ -1,4 +1,16 @@
-// What the replicated log counts for the metrics of its node.
+// What the replicated log counts and lists for the metrics of its node.
+
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { Command } from '../../protocol/log-commands.ts';
+
+/** A large transaction that has not ended, for operators. */
+export interface RunningTransaction {
+  readonly keyspace: KeyspaceNumber;
+  readonly command: Command;
+  readonly runningMs: number;
+  /** Number of proposals that wait for the large transactions of its replica group. */
+  readonly waiting: number;
+}
 
 export interface LogCounters {
   /** Number of elections that this node has won. */

@@ -59,6 +59,7 @@ import { Group } from './group.ts';
 import { Groups } from './groups.ts';
 import { HandOver } from './hand-over.ts';
 import { Leaders } from './leaders.ts';
+import type { RunningTransaction } from './log-counters.ts';
 import { createLogCounters } from './log-counters.ts';
 import type { Proposal, ProposalOptions, ProposalResult } from './proposal.ts';
 import { Recovery } from './recovery.ts';
@@ -223,6 +224,12 @@ export class ReplicatedLog {
 
   get groupsLed(): number {
     return [...this.#groups.all].filter(({ leadership }) => leadership !== undefined).length;
+  }
+
+  listLargeTransactions(): RunningTransaction[] {
+    return [...this.#groups.all].flatMap(
+      (group) => group.leadership?.listLargeTransactions() ?? [],
+    );
   }
 
   /** Whether enough members seem alive to log the write. */

@@ -106,6 +106,8 @@ export async function countKeys(
 export interface LocalKeyCounts {
   readonly number: KeyspaceNumber;
   readonly keys: number;
+  /** Number of keys of which this node has a replica, in any slot. */
+  readonly storedKeys: number;
   readonly expiring: ExpiryStats;
 }
 
@@ -128,7 +130,8 @@ function ownFigures(context: ReplicationContext, keyspace: Keyspace): LocalKeyCo
   if (engine.digests(number) === undefined) return undefined;
   const slots = view.slotsWhere((slot) => view.leader(keyspace, slot) === view.self);
   const keys = countLocalKeys(context, number, slots);
-  return { number, keys, expiring: expiring.expiringIn(number) };
+  const storedKeys = countLocalKeys(context, number, view.heldBy(keyspace, view.self));
+  return { number, keys, storedKeys, expiring: expiring.expiringIn(number) };
 }
 
 /** Maps each node to the slots of which it is the first live primary. */

@@ -9,11 +9,11 @@ import {
   PartitionBody,
   PlanBody,
   PlanResponse,
-  ScaleResponse,
   StopResponse,
   TopologyResponse,
 } from '../../api/members.ts';
 import { boolean, exactObject, optional, text } from '../../api/schema.ts';
+import { ScaleResponse } from '../../api/status.ts';
 import { asAddress, asClusterId, asClusterUuid, asNodeId } from '../../base/ids.ts';
 import type { ChangeOutcome, JoiningNode } from '../../node/store.ts';
 import type { RunningNode } from './node-view.ts';

@@ -13,7 +13,6 @@ import type {
   JoinBody,
   PlanBody,
   PlanResponse,
-  ScaleResponse,
   StopResponse,
   TopologyResponse,
 } from '../../api/members.ts';
@@ -26,7 +25,6 @@ import type {
   JoiningNode,
   MovePreview,
   ProposedChange,
-  ScaleReport,
   StopAdvice,
   TopologyReport,
 } from '../../node/store.ts';
@@ -56,7 +54,6 @@ type Undescribed<Actual, Described> = Actual extends string | number | boolean |
 undefined as unknown as
   | Undescribed<StatusPage, StatusResponse>
   | Undescribed<TopologyReport, Json<typeof TopologyResponse>>
-  | Undescribed<ScaleReport, Json<typeof ScaleResponse>>
   | Undescribed<StopAdvice, Json<typeof StopResponse>>
   | Undescribed<MovePreview, PlanResponse>
   | Undescribed<ProposedChange, Json<typeof PlanBody>>

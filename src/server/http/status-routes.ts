@@ -90,5 +90,6 @@ function statusPage(node: RunningNode, view: NodeView) {
     slotsRefilling: slotsRebuilding,
     moves,
     partitions,
+    scale: node.scale,
   };
 }

@@ -319,7 +319,8 @@ export class TestStore implements Store, ClusterInfo {
         expiresAt ? [expiresAt - this.nowMs] : [],
       );
       const meanLeftMs = leftMs.reduce((sum, ms) => sum + ms, 0) / Math.max(1, leftMs.length);
-      return { number, keys: liveValues.length, expiring: { keys: leftMs.length, meanLeftMs } };
+      const keys = liveValues.length;
+      return { number, keys, storedKeys: keys, expiring: { keys: leftMs.length, meanLeftMs } };
     });
     return { keyspaces, expired: 0 };
   }

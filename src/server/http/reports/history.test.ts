@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { RANGES, type Range, SAMPLE_MS, SampleStore } from './history.ts';
-import { pointsOf, type Sample } from './samples.ts';
+import { coarsen, pointsOf, type Sample, summarizeLookups } from './samples.ts';
 
 const DAY_MS = 86_400_000;
 
@@ -46,4 +46,18 @@ test('the quantiles of the cluster weigh every request equally, not every node',
   ok(Number(cluster?.readP99Ms) <= 0.125);
   equal(cluster?.writeP99Ms, undefined);
   ok(Number(pointsOf([slow])[0]?.readP50Ms) > 64);
+});
+
+test('cache lookups add up, and a node of release 13e39e46 adds no false figures', () => {
+  const earlier = sampleAt(SAMPLE_MS);
+  const cold = sampleAt(SAMPLE_MS, { cache: { hits: 0, misses: 100 }, storedKeys: 15 });
+  const warm = sampleAt(2 * SAMPLE_MS, { cache: { hits: 300, misses: 0 } });
+  const figuresOf = (...samples: Sample[]) => {
+    return pointsOf(samples).map((p) => [p.diskReads, p.cacheHitPercent, p.storedKeys]);
+  };
+  deepEqual(figuresOf(earlier), [[undefined, undefined, undefined]]);
+  deepEqual(figuresOf(cold), [[10, 0, 15]]);
+  deepEqual(figuresOf(earlier, cold), [[10, 0, undefined]]);
+  deepEqual(figuresOf(...coarsen([cold, warm], 3 * SAMPLE_MS)), [[5, 75, undefined]]);
+  deepEqual(summarizeLookups([cold, warm]), { diskReads: 5, hitPercent: 75 });
 });

@@ -8,7 +8,14 @@ import { CALLS_PER_TIMED, type CallCounts } from '../../resp/session/counters.ts
 import type { HotKey } from '../../resp/session/hot-keys.ts';
 import type { NodeView } from '../node-view.ts';
 import { dataBytesOf, type KeyCounter } from './node-report.ts';
-import { addCounts, coarsen, type Sample, sum } from './samples.ts';
+import {
+  addCounts,
+  type CacheLookups,
+  coarsen,
+  type Sample,
+  sum,
+  summarizeLookups,
+} from './samples.ts';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
@@ -67,6 +74,7 @@ export class SampleStore {
 
 /** A snapshot of the cumulative counters. */
 type Totals = Pick<Sample, 'reads' | 'writes' | 'failed' | 'cpuMs' | 'commands'> & {
+  readonly cache: CacheLookups;
   readonly monotonicMs: number;
 };
 
@@ -88,7 +96,8 @@ export class History {
     this.#view = view;
     this.#keys = keys;
     const monotonicMs = performance.now();
-    this.#last = { reads: [], writes: [], failed: 0, cpuMs: cpuMs(), commands: {}, monotonicMs };
+    const counts = { reads: [], writes: [], failed: 0, cache: { hits: 0, misses: 0 } };
+    this.#last = { ...counts, cpuMs: cpuMs(), commands: {}, monotonicMs };
   }
 
   /** Samples at multiples of SAMPLE_MS of cluster time, so that the samples of all nodes align. */
@@ -126,6 +135,11 @@ export class History {
     });
   }
 
+  /** Returns the reads from disk and the hit rate of the block cache in the last minute. */
+  cacheLookups(): ReturnType<typeof summarizeLookups> {
+    return summarizeLookups(this.samples.recent.slice(-LOAD_SAMPLES));
+  }
+
   #perSecond(sampledCalls: number): number {
     return (1_000 * sampledCalls * CALLS_PER_TIMED) / sum(this.#load.map(({ spanMs }) => spanMs));
   }
@@ -137,6 +151,7 @@ export class History {
     const [before, now] = [this.#last, totalsOf(metrics, info.counters.byCommand)];
     const spanMs = Math.max(1, Math.round(now.monotonicMs - before.monotonicMs));
     this.#last = now;
+    const counts = this.#keys.estimate(metrics);
     this.samples.add({
       atMs,
       spanMs,
@@ -145,7 +160,12 @@ export class History {
       failed: now.failed - before.failed,
       cpuMs: now.cpuMs - before.cpuMs,
       commands: subtractCalls(now.commands, before.commands),
-      keys: sum(this.#keys.estimate(metrics).map(({ keys }) => keys)),
+      cache: {
+        hits: now.cache.hits - before.cache.hits,
+        misses: now.cache.misses - before.cache.misses,
+      },
+      keys: sum(counts.map(({ keys }) => keys)),
+      storedKeys: sum(counts.map(({ storedKeys = 0 }) => storedKeys)),
       dataBytes: dataBytesOf(metrics),
       memoryBytes: process.memoryUsage.rss(),
       clients: info.connectionCount(),
@@ -174,7 +194,7 @@ function cpuMs(): number {
 }
 
 function totalsOf(
-  { gets, writes, getLatency, writeLatency }: NodeMetrics,
+  { engine, gets, writes, getLatency, writeLatency }: NodeMetrics,
   byCommand: ReadonlyMap<string, CallCounts>,
 ): Totals {
   const commands = Array.from(byCommand, ([name, { calls, failed, rejected }]) => {
@@ -187,6 +207,7 @@ function totalsOf(
       gets['no-answer'] + gets.error + writes['not-applied'] + writes.indeterminate + writes.error,
     cpuMs: cpuMs(),
     commands: Object.fromEntries(commands),
+    cache: { hits: engine.blockCacheHits, misses: engine.blockCacheMisses },
     monotonicMs: performance.now(),
   };
 }

@@ -1,11 +1,12 @@
 // What a node reports about itself for GET /v1/nodes: its release, its size and the state of its
 // replicas.
 
-import type { NodeReport } from '../../../api/reports.ts';
+import type { LargeCommand, NodeReport } from '../../../api/reports.ts';
 import { KVORUM_VERSION } from '../../../base/versions.ts';
+import { nameTransaction } from '../../../commands/transactions/single-command.ts';
 import type { NodeMetrics } from '../../../node/metrics.ts';
 import type { NodeView } from '../node-view.ts';
-import { sum } from './samples.ts';
+import { sum, type summarizeLookups } from './samples.ts';
 
 /** The history may spend this share of the time on counting keys. */
 const COUNTING_SHARE_MAX = 1 / 200;
@@ -32,9 +33,8 @@ export class KeyCounter {
     const mayExpire = this.#counts.some(({ expiring }) => expiring > 0);
     if (state === this.#state && !mayExpire) return this.#counts;
     const before = cpuUsage();
-    const names = new Map(store.keyspaces.map(({ number, name }) => [number, name]));
-    this.#counts = store.keyFigures().keyspaces.map(({ number, keys, expiring }) => {
-      return { name: names.get(number) ?? String(number), keys, expiring: expiring.keys };
+    this.#counts = store.keyFigures().keyspaces.map(({ number, keys, storedKeys, expiring }) => {
+      return { name: nameKeyspace(this.#view, number), keys, storedKeys, expiring: expiring.keys };
     });
     this.#state = state;
     const { user, system } = cpuUsage(before);
@@ -52,7 +52,30 @@ export function dataBytesOf({ engine }: NodeMetrics): number {
   return engine.tableBytes + engine.valueFileBytes + engine.logBytes;
 }
 
-export function reportNode(view: NodeView, metrics: NodeMetrics, keys: KeyCounter): NodeReport {
+function nameKeyspace({ store }: Pick<NodeView, 'store'>, number: number): string {
+  return store.keyspaces.find((each) => each.number === number)?.name ?? String(number);
+}
+
+/** Names no keys, because the report needs only the right to INFO. */
+function listLargeCommands(view: NodeView, { largeTransactions }: NodeMetrics): LargeCommand[] {
+  return largeTransactions.flatMap(({ command, keyspace, runningMs, waiting }) => {
+    if (command.kind !== 'transaction') return [];
+    const name = nameTransaction(command.transaction);
+    const place = { keyspace: nameKeyspace(view, keyspace), slot: command.slot };
+    return [{ name, ...place, runningMs: Math.round(runningMs), waiting }];
+  });
+}
+
+interface ReportSources {
+  readonly keys: KeyCounter;
+  readonly lookups: ReturnType<typeof summarizeLookups>;
+}
+
+export function reportNode(
+  view: NodeView,
+  metrics: NodeMetrics,
+  { keys, lookups }: ReportSources,
+): NodeReport {
   const { info } = view.resp;
   const { engine } = metrics;
   const keyspaces = keys.count(metrics);
@@ -65,6 +88,8 @@ export function reportNode(view: NodeView, metrics: NodeMetrics, keys: KeyCounte
     clusterName: view.clusterName,
     uptimeMs: Math.round(info.clock.monotonicMs() - info.startedAtMs),
     keys: sum(keyspaces.map((each) => each.keys)),
+    storedKeys: sum(keyspaces.map(({ storedKeys = 0 }) => storedKeys)),
+    slotsHeld: metrics.slotsHeld,
     keyspaces,
     dataBytes: dataBytesOf(metrics),
     tableBytes: engine.tableBytes,
@@ -79,5 +104,7 @@ export function reportNode(view: NodeView, metrics: NodeMetrics, keys: KeyCounte
     slotsRebuilding: metrics.slotsRebuilding,
     scrubbedAsOfMs: engine.scrub.checkedAsOfMs,
     damagedFiles: engine.damaged.length,
+    cache: { bytes: engine.blockCacheBytes, ...lookups },
+    largeCommands: listLargeCommands(view, metrics),
   };
 }

@@ -34,7 +34,7 @@ function defineTopics(view: NodeView, history: History, keys: KeyCounter) {
   return {
     node() {
       const metrics = view.running()?.metrics();
-      return metrics && reportNode(view, metrics, keys);
+      return metrics && reportNode(view, metrics, { keys, lookups: history.cacheLookups() });
     },
     history({ range, endMs }: { readonly range: Range; readonly endMs: number }) {
       const samples = history.samples.select(range, endMs);

@@ -17,10 +17,18 @@ export interface Sample {
   /** Processor time of all threads. */
   readonly cpuMs: number;
   readonly commands: CommandCalls;
+  /** Lookups in the block cache. A node of release 13e39e46 reports none of the optional fields. */
+  readonly cache?: CacheLookups | undefined;
   readonly keys: number;
+  readonly storedKeys?: number;
   readonly dataBytes: number;
   readonly memoryBytes: number;
   readonly clients: number;
+}
+
+export interface CacheLookups {
+  readonly hits: number;
+  readonly misses: number;
 }
 
 export function sum(numbers: readonly number[]): number {
@@ -45,6 +53,30 @@ export function addCalls(all: readonly CommandCalls[]): CommandCalls {
   return Object.fromEntries(sums);
 }
 
+function addLookups(samples: readonly Sample[]): CacheLookups | undefined {
+  const known = samples.flatMap(({ cache }) => cache ?? []);
+  if (known.length === 0) return undefined;
+  return {
+    hits: sum(known.map(({ hits }) => hits)),
+    misses: sum(known.map(({ misses }) => misses)),
+  };
+}
+
+/** Returns the reads from disk per second and the hit rate, over the samples of one node. */
+export function summarizeLookups(samples: readonly Sample[]) {
+  const cache = addLookups(samples);
+  const spanMs = sum(samples.map((sample) => sample.spanMs));
+  return {
+    diskReads: cache && round((1_000 * cache.misses) / spanMs),
+    hitPercent: hitPercentOf(cache),
+  };
+}
+
+function hitPercentOf(cache: CacheLookups | undefined): number | undefined {
+  if (cache === undefined || cache.hits + cache.misses === 0) return undefined;
+  return round((100 * cache.hits) / (cache.hits + cache.misses));
+}
+
 /** Combines the samples of one node into intervals that end at multiples of `everyMs`. */
 export function coarsen(samples: readonly Sample[], everyMs: number): Sample[] {
   const groups = Map.groupBy(samples, ({ atMs }) => Math.ceil(atMs / everyMs) * everyMs);
@@ -57,6 +89,7 @@ export function coarsen(samples: readonly Sample[], everyMs: number): Sample[] {
     failed: sum(group.map(({ failed }) => failed)),
     cpuMs: sum(group.map(({ cpuMs }) => cpuMs)),
     commands: addCalls(group.map(({ commands }) => commands)),
+    cache: addLookups(group),
   }));
 }
 
@@ -70,6 +103,8 @@ export function pointsOf(samples: readonly Sample[]): HistoryPoint[] {
     };
     const reads = addCounts(group.map((sample) => sample.reads));
     const writes = addCounts(group.map((sample) => sample.writes));
+    const lookups = addLookups(group);
+    const hasStoredKeys = group.every(({ storedKeys }) => storedKeys !== undefined);
     return {
       atMs,
       reads: rate((sample) => sum(sample.reads)),
@@ -80,7 +115,10 @@ export function pointsOf(samples: readonly Sample[]): HistoryPoint[] {
       writeP50Ms: quantileOf(writes, 0.5),
       writeP99Ms: quantileOf(writes, 0.99),
       cpuPercent: rate(({ cpuMs }) => cpuMs / 10),
+      diskReads: lookups && rate(({ cache }) => cache?.misses ?? 0),
+      cacheHitPercent: hitPercentOf(lookups),
       keys: total(({ keys }) => keys),
+      storedKeys: hasStoredKeys ? total(({ storedKeys = 0 }) => storedKeys) : undefined,
       dataBytes: total(({ dataBytes }) => dataBytes),
       memoryBytes: total(({ memoryBytes }) => memoryBytes),
       clients: total(({ clients }) => clients),

@@ -1,0 +1,46 @@
+// Cards on what the cluster is doing at the moment: its large commands, and its autoscaler. Each is
+// left out if it has nothing to show.
+
+import type { StatusResponse } from '../../api/status.ts';
+import type { Cluster } from '../shell/contexts.ts';
+import { capitalize, formatAmount, formatDuration } from '../text/formatting.ts';
+import { card, notice } from '../ui/components.ts';
+import { numberColumn, table } from '../ui/table.ts';
+import { b, type Child, code, p } from '../ui/tags.ts';
+import { nodeLink } from './node-marks.ts';
+
+/** Lists the running large commands of all nodes, or only of `only`. */
+export function largeCommandsCard(cluster: Cluster, only?: string): Child {
+  const rows = cluster.nodes
+    .filter(({ name }) => only === undefined || name === only)
+    .flatMap(
+      ({ name, report }) => report?.largeCommands?.map((each) => ({ ...each, node: name })) ?? [],
+    );
+  if (rows.length === 0) return null;
+  return card(
+    {
+      title: 'Large commands running',
+      note: 'A large command locks its keys. Commands on other keys go on.',
+    },
+    table(rows, [
+      { title: 'Command', cell: ({ name }) => code(name) },
+      { title: 'Node', cell: ({ node }) => nodeLink(cluster, node) },
+      { title: 'Keyspace', from: 'medium', cell: ({ keyspace }) => keyspace },
+      { ...numberColumn('Slot', ({ slot }) => slot, String), from: 'medium' },
+      numberColumn('Running for', ({ runningMs }) => runningMs, formatDuration),
+      numberColumn('Waiting commands', ({ waiting }) => waiting),
+    ]),
+  );
+}
+
+export function autoscalingCard({ scale }: StatusResponse): Child {
+  if (scale?.range === undefined) return null;
+  const { nodes, wanted, range, why = 'no decision is known yet', problem } = scale;
+  const count = formatAmount(wanted, 'node');
+  const target = wanted === nodes ? `Stays at ${count}.` : `Goes from ${nodes} to ${count}.`;
+  return card(
+    { title: 'Autoscaling', note: `Within ${range.min} to ${range.max} nodes` },
+    p(b(target), ` ${capitalize(why)}.`),
+    problem && notice('warning', `Machines do not start or stop: ${problem}`),
+  );
+}
