@@ -1,4 +1,4 @@
-// `kvorum config check FILE` runs all startup checks that open no port or data directory, and
+// `kvorum config check [FILE]` runs all startup checks that open no port or data directory, and
 // prints the resulting settings. Without --node-id it checks every member in the file.
 
 import type { Command } from 'commander';
@@ -61,11 +61,11 @@ export function defineConfig(command: Command): void {
   const check = command
     .command('check')
     .description('validate a configuration file and show the resulting settings')
-    .argument('<file>', 'a configuration file (TOML)');
+    .argument('[file]', 'a configuration file (TOML); by default KVORUM_CONFIG, or none');
   addSettingFlags(check)
     .option('--json', 'print JSON')
     .addHelpText('after', HELP)
-    .action(async (file: string, flags: Readonly<Record<string, unknown>>) => {
+    .action(async (file: string | undefined, flags: Readonly<Record<string, unknown>>) => {
       const configuration = await readConfiguration({ ...flags, config: file }, process.env);
       const configs = nodeConfigs(configuration);
       const processes = configs.flatMap(listProcesses) as [NodeConfig, ...NodeConfig[]];
@@ -77,7 +77,8 @@ export function defineConfig(command: Command): void {
       const merges = await checkMergeFunctionsAlone(mergesOf(configs[0].topology));
       await checkFiles(processes);
       if (flags.json) return printJson({ file, clusterId, nodes, keyspaces, settings, merges });
-      const verdict = [...merges.map(formatCheckResult), `${file}: the configuration is valid`];
+      const valid = `${file === undefined ? 'The' : `${file}: the`} configuration is valid`;
+      const verdict = [...merges.map(formatCheckResult), valid];
       const tables = [
         textTable(NODE_COLUMNS, nodes),
         keyspaceTable(keyspaces),

@@ -49,6 +49,9 @@ test('config check, keyspace check and start agree on a file', async (t) => {
   deepEqual([nodes.length, nodes[0].name, nodes[0].listen], [1, 'n2', redis]);
   equal(settings.find(({ name }: { name: string }) => name === 'memory').from, 'sound.toml:1');
 
+  const withoutFile = await runKvorum(['config', 'check', '--memory', '32mb'], { cwd });
+  match(withoutFile.stdout, /^memory +32 MB +--memory\n\nThe configuration is valid\n$/m);
+
   for (const [file, exitCode] of [
     ['bad.toml', 2],
     ['unlawful.toml', 1],
