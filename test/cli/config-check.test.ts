@@ -50,7 +50,7 @@ test('config check, keyspace check and start agree on a file', async (t) => {
   equal(settings.find(({ name }: { name: string }) => name === 'memory').from, 'sound.toml:1');
 
   const withoutFile = await runKvorum(['config', 'check', '--memory', '32mb'], { cwd });
-  match(withoutFile.stdout, /^memory +32 MB +--memory\n\nThe configuration is valid\n$/m);
+  match(withoutFile.stdout, /^memory +32mb +--memory\n\nThe configuration is valid\n$/m);
 
   for (const [file, exitCode] of [
     ['bad.toml', 2],
