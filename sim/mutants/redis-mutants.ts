@@ -81,8 +81,8 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a flush in a transaction lists the keys only once',
     file: 'src/server/resp/routing/transaction-listings.ts',
-    text: 'await deleteAll(found);',
-    becomes: 'await deleteAll(found); return OK;',
+    text: 'await deleteKeys(call, found, locked);',
+    becomes: 'await deleteKeys(call, found, locked); return OK;',
   },
   {
     name: 'the commands behind a declined script overtake it',

@@ -107,3 +107,30 @@ test('a flush aborts while other clients keep creating keys', async () => {
   const keys = await allKeys();
   ok(keys.includes('kept') && !keys.includes('added'));
 });
+
+/** Runs a transaction that begins with a flush, and runs `other` after its last listing. */
+async function flushBefore(t: TestContext, other: () => Promise<unknown>, ...lines: string[]) {
+  await s.send(first, 'FLUSHDB');
+  let running: Promise<unknown> | undefined;
+  delayListings(t, () => (running ??= other()));
+  return await s.world.settle(transact(first, 'FLUSHDB', ...lines));
+}
+
+for (const [name, ...lines] of [
+  ['a script', "EVAL return(redis.call('GET','new')) 1 declared"],
+  ['SORT', 'RPUSH list ew', 'SORT list BY nosort GET n*'],
+  ['a script between two flushes', "EVAL return(redis.call('GET','new')) 1 declared", 'FLUSHDB'],
+] as const) {
+  test(`after a flush, ${name} does not see a key that another client has created`, async (t) => {
+    const reply = await flushBefore(t, () => second.send('INCR', 'new'), ...lines);
+    match(`${(reply as ReplyError).text ?? reply}`, /^EXECABORT .*FLUSHDB cannot be atomic/);
+    deepEqual(await allKeys(), ['new']);
+  });
+}
+
+test('a flush removes the writes of a client that has missed a later undeclared key', async (t) => {
+  const other = () => transact(second, 'EXISTS undeclared', 'INCR missed');
+  const script = "EVAL return(redis.call('INCR','undeclared')) 1 declared";
+  deepEqual(await flushBefore(t, other, script), ['OK', 1]);
+  deepEqual(await allKeys(), ['undeclared']);
+});

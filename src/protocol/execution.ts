@@ -166,6 +166,8 @@ export interface Execution {
   readonly heads: HeadCache;
   /** The runner may set this to learn of the fields that get() expires. */
   onFieldExpiry?: FieldExpiryListener | undefined;
+  /** The runner may set this to learn of each use of a key. The key is valid during the call. */
+  onKey?: ((key: Buffer) => void) | undefined;
   /** Reads a key, and first expires the due fields of a hash. Throws the error of refusalOf(). */
   get(key: Buffer): Exclude<GetOutcome, NoResponse>;
   /** Whether the key existed before the writes that are not logged yet. Throws like get(). */

@@ -14,6 +14,7 @@ import {
   timeToLiveMs,
 } from '../effects.ts';
 import { type EventName, type EventSink, isEventEnabled } from '../keyspace-events.ts';
+import type { Reply } from '../replies/reply.ts';
 
 /** Entries are tuples, so that they are encoded like replies. */
 export type JournalEntry =
@@ -71,6 +72,8 @@ export class Journal implements Effects, EventSink, JournalContent {
   queuedCommands: Buffer | undefined;
   scriptKeys: Buffer[] | undefined;
   hasFlushed = false;
+  /** Set by a flush, and called after the last command. An error reply aborts the transaction. */
+  finishFlush: (() => Promise<Reply>) | undefined;
   #monitoredBytes = 0;
 
   /** `beforeRead` is given if the transaction runs on the client's own node. */

@@ -168,7 +168,11 @@ function runMulti(scope: TransactionScope, commands: Buffer) {
       },
     );
   });
-  return thenOrNow(ran, (): Reply => replies);
+  const flushed = thenOrNow(ran, () => (keys.isIncomplete ? null : journal.finishFlush?.()));
+  return thenOrNow(flushed, (reply = null): Reply => {
+    if (hasErrorCode(reply)) throw new TransactionAborted(reply);
+    return replies;
+  });
 }
 
 /**

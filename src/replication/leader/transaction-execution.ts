@@ -47,6 +47,7 @@ export class TransactionExecution implements Execution {
   readonly laterCommandCount: number;
   hasRefusedSlot = false;
   onFieldExpiry: FieldExpiryListener | undefined;
+  onKey: Execution['onKey'];
   readonly #setting: TransactionSetting;
   readonly #writeSet: WriteSet;
   readonly #home: Slot;
@@ -153,6 +154,7 @@ export class TransactionExecution implements Execution {
     const refusal = this.refusalOf(slot);
     if (refusal !== undefined) throw refusal;
     this.#setting.enter(this.#writeSet, slot);
+    this.onKey?.(key);
     return slot;
   }
 

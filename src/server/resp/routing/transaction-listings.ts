@@ -5,7 +5,8 @@
 // A flush deletes the keys one by one in the write set, so it commits or aborts with the other
 // commands. It runs on the leader beside the batches, where each key that it uses is locked until
 // the commit. It lists the keys again until no new key appears: whatever other clients have logged
-// by then precedes the transaction, and whatever they log later uses none of its keys.
+// by then precedes the transaction, and whatever they log later uses none of its keys. A
+// script or SORT may lock further keys after the flush, so the listing is then repeated at the end.
 
 import type { ErrorCode } from '../../../base/errors.ts';
 import { fanOut } from '../../../base/fan-out.ts';
@@ -94,43 +95,71 @@ export async function flushInTransaction(
   call: TransactionCall,
   keyspaces: readonly KeyspaceNumber[],
 ): Promise<Reply> {
-  const { keyspace, server, transaction } = call;
+  const { keyspace, transaction } = call;
   const { journal, keys: view } = transaction;
   const refusal = view.refusalOf(slotOf(FLUSH_LOCK));
   if (refusal !== undefined) return notAtomic(call, refusal.code, refusal.message);
+  const earlier = (await journal.finishFlush?.()) ?? OK;
+  if (earlier !== OK) return earlier;
   const execution = view.onLeader();
-  const slices = new TimeSlices(server.clock);
   await execution.load([FLUSH_LOCK]);
   for (const other of keyspaces.filter((number) => number !== keyspace)) {
     const found = await listStoredKeys(call, other, 0);
     if ('refused' in found) return found.refused;
     if (found.size > 0) return notAtomic(call, 'BAD_OPTION', `database ${other} has keys too`);
   }
-  const deleted = new Set<string>();
-  const deleteAll = async (keys: ReadonlyMap<string, Buffer>) => {
-    await slices.forEach(inBatches([keys.values()], PAGE_KEYS), (some) => execution.load(some));
-    await slices.forEach(keys, ([name, key]) => {
-      execution.write({ keyspace, key, change: { kind: 'delete' } });
-      deleted.add(name);
-    });
+  const locked = new Set<string>();
+  await deleteKeys(call, changedKeysOf(call), locked);
+  const reply = await deleteOtherKeys(call, locked);
+  if (reply !== OK) return reply;
+  journal.hasFlushed = true;
+  const undeclared: Buffer[] = [];
+  execution.onKey = (key) => {
+    if (locked.size < locked.add(nameOf(key)).size) undeclared.push(Buffer.from(key));
   };
-  await deleteAll(changedKeysOf(call));
+  journal.finishFlush = async () => {
+    execution.onKey = undefined;
+    if (undeclared.some((key) => execution.hadKey(key))) return keysAreCreated(call);
+    return undeclared.length === 0 ? OK : await deleteOtherKeys(call, locked);
+  };
+  return OK;
+}
+
+/** Deletes the keys of the store that are not in `locked`, until a listing finds none. */
+async function deleteOtherKeys(call: TransactionCall, locked: Set<string>): Promise<Reply> {
+  const execution = call.transaction.keys.onLeader();
   for (let listings = 0; listings < LISTINGS_MAX; listings++) {
     // A command that read a key before its lock precedes the flush, which must list its writes.
     await execution.awaitRunningCommands();
-    const found = await listStoredKeys(call, keyspace, FLUSHED_KEYS_MAX);
+    const found = await listStoredKeys(call, call.keyspace, FLUSHED_KEYS_MAX);
     if ('refused' in found) return found.refused;
     if (found.size > FLUSHED_KEYS_MAX) {
       const why = `the database has more than ${FLUSHED_KEYS_MAX} keys`;
       return notAtomic(call, 'VALUE_TOO_LARGE', why);
     }
-    for (const name of deleted) found.delete(name);
-    if (found.size === 0) {
-      journal.hasFlushed = true;
-      return OK;
-    }
-    await deleteAll(found);
+    for (const name of locked) found.delete(name);
+    if (found.size === 0) return OK;
+    await deleteKeys(call, found, locked);
   }
+  return keysAreCreated(call);
+}
+
+/** Deletes keys, and adds their names to `locked`. */
+async function deleteKeys(
+  { keyspace, server, transaction }: TransactionCall,
+  keys: ReadonlyMap<string, Buffer>,
+  locked: Set<string>,
+): Promise<void> {
+  const execution = transaction.keys.onLeader();
+  const slices = new TimeSlices(server.clock);
+  await slices.forEach(inBatches([keys.values()], PAGE_KEYS), (some) => execution.load(some));
+  await slices.forEach(keys, ([name, key]) => {
+    execution.write({ keyspace, key, change: { kind: 'delete' } });
+    locked.add(name);
+  });
+}
+
+function keysAreCreated(call: ClientCall): Reply {
   return notAtomic(call, 'OVERLOADED', 'other clients keep creating keys');
 }
 
