@@ -53,7 +53,9 @@ test('every command sees a field end on time, before the background work does', 
     [['GET', 'h'], null, ['hexpired h', 'del h']],
     [['EVAL', "return redis.call('TYPE', KEYS[1])", 1, 'h'], 'none', ['hexpired h', 'del h']],
     [['HSET', 'h', 'f0', 'new'], 1, ['hexpired h', 'del h', 'hset h']],
-    [['INCR', 'h'], 1, []],
+    [['INCR', 'h'], 1, ['hexpired h', 'del h']],
+    [['DEL', 'h'], 0, ['hexpired h', 'del h']],
+    [['EVAL', "return redis.call('DEL', KEYS[1])", 1, 'h'], 0, ['hexpired h', 'del h']],
     [['HGETALL', 'mixed'], ['stays', '1'], ['hexpired mixed']],
     [['HINCRBY', 'mixed', 'f0', 1], 1, ['hexpired mixed', 'hincrby mixed']],
   ];
@@ -70,6 +72,27 @@ test('every command sees a field end on time, before the background work does', 
     deepEqual(await world.settle(client.send(...words)), reply, words.join(' '));
     await world.runFor(300);
     deepEqual(takeEvents(), events, words.join(' '));
+  }
+});
+
+test('an expiry that a write or WATCH finds has its events, before those of the write', async () => {
+  const scenario = await PageScenario.begin(3, { server: { notifyKeyspaceEvents: 'Egh$' } });
+  const { cluster, world } = scenario;
+  const takeEvents = await listen(scenario);
+  for (const client of cluster.names.map((name) => cluster.connect(name))) {
+    const runAfterExpiry = async (...commands: Word[][]) => {
+      await world.runFor(35);
+      takeEvents();
+      await world.settle(client.sendTogether(commands));
+      await world.runFor(300);
+      return takeEvents();
+    };
+    await world.settle(client.sendTogether([setFields('h', 30, 'f'), ['WATCH', 'h']]));
+    deepEqual(await runAfterExpiry(['MULTI'], ['GET', 'h'], ['EXEC']), ['hexpired h', 'del h']);
+    await world.settle(client.send(...setFields('h', 30, 'f')));
+    deepEqual(await runAfterExpiry(['INCR', 'h']), ['hexpired h', 'del h', 'incrby h']);
+    await world.settle(client.send('DEL', 'h'));
+    await world.runFor(300);
   }
 });
 

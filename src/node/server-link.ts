@@ -46,7 +46,7 @@ type KindHandler = (call: Buffer) => MaybePromise<Buffer>;
 export class ServerLink {
   /** Called for each key that this node evicts. */
   onEvicted: ExpiryListener | undefined;
-  /** Called for each hash whose fields this node has had expired. */
+  /** Called for each hash whose fields this node has expired as the leader. */
   onFieldExpiry: FieldExpiryListener | undefined;
   #node: NodeDependencies | undefined;
   #onKeyExpired: ExpiryListener | undefined;

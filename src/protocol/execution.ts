@@ -164,7 +164,7 @@ export interface Execution {
   readonly laterCommandCount: number;
   /** Shared by all runs of a batch. */
   readonly heads: HeadCache;
-  /** The runner may set this to learn of the fields that get() expires. */
+  /** The runner may set this to report expired fields itself. Otherwise the leader does. */
   onFieldExpiry?: FieldExpiryListener | undefined;
   /** The runner may set this to learn of each use of a key. The key is valid during the call. */
   onKey?: ((key: Buffer) => void) | undefined;

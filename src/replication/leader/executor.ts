@@ -78,6 +78,8 @@ const UNREADABLE = {
 
 /** A batch whose results wait for the log. */
 interface LoggedBatch {
+  /** The expiries that have not been reported yet. */
+  readonly fieldExpiries: WriteSet['fieldExpiries'];
   readonly batch: Batch;
   /** The last position that the batch may have seen. */
   readonly position: number;
@@ -576,7 +578,8 @@ export class Executor implements Leadership, RoundMember {
       proposal.hasWritten = hasWritten;
       if (result.kind === 'executed' && result.isDeclined) proposal.queue.decline(proposal);
     }
-    this.#logged.push({ batch, position: lastOf(group.log), hasEntry, marker, waiting: executed });
+    const [position, { fieldExpiries }] = [lastOf(group.log), writeSet];
+    this.#logged.push({ batch, position, hasEntry, marker, waiting: executed, fieldExpiries });
   }
 
   /** Replies, begins the next batch, or completes the retirement, as far as the log allows. */
@@ -597,11 +600,12 @@ export class Executor implements Leadership, RoundMember {
 
   /** Delivers the results that are due. Returns whether nothing is left to do for the batch. */
   #reply(logged: LoggedBatch): boolean {
-    const { view } = this.#dependencies.context;
+    const { fieldExpirer, view } = this.#dependencies.context;
     const { raft } = this.#group;
     const { copies, visible } = this.#leaderLog;
     const { hasEntry, position, batch } = logged;
     if (raft.leader === undefined || visible < position) return false;
+    for (const [at, expiry] of logged.fieldExpiries.splice(0)) fieldExpirer.report(at, expiry);
     if (logged.waiting.length > 0) this.#pacer.noteReply();
     const isCopied = !hasEntry || copies.isCopied(position);
     const members = membersWith(raft.leader, position);

@@ -46,7 +46,6 @@ export class TransactionExecution implements Execution {
   readonly nowMs: number;
   readonly laterCommandCount: number;
   hasRefusedSlot = false;
-  onFieldExpiry: FieldExpiryListener | undefined;
   onKey: Execution['onKey'];
   readonly #setting: TransactionSetting;
   readonly #writeSet: WriteSet;
@@ -75,12 +74,13 @@ export class TransactionExecution implements Execution {
     return this.#setting.reads.heads;
   }
 
+  set onFieldExpiry(listener: FieldExpiryListener | undefined) {
+    this.#writeSet.onFieldExpiry = listener;
+  }
+
   get(key: Buffer) {
     const slot = this.#enter(key);
-    const expiry = expireFields(this.#writeSet, { slot, key }, 'transaction');
-    if (expiry !== 'unchanged') {
-      this.onFieldExpiry?.({ keyspace: this.keyspace.number, slot, key }, expiry);
-    }
+    expireFields(this.#writeSet, { slot, key }, 'transaction');
     return this.#writeSet.get(slot, key);
   }
 

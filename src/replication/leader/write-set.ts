@@ -24,7 +24,7 @@ import { type CollectionId, hasOnlyExpiredFields, sizeOfValue } from '../../data
 import type { Steps } from '../../datatypes/steps.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
-import { TRANSACTION_BYTES_MAX } from '../../protocol/execution.ts';
+import { type FieldExpiry, type FieldExpiryListener, TRANSACTION_BYTES_MAX } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { ANCHOR, type PageAt, pageKey } from '../../protocol/page-keys.ts';
 import type {
@@ -132,6 +132,11 @@ export class WriteSet implements Author {
   failure: KvorumError | undefined;
   /** Why the current command must run again later, in spite of its failure. */
   obstacle: Obstacle | 'slow' | undefined;
+  /** Takes the field expiries of the current command, if that command reports them itself. */
+  onFieldExpiry: FieldExpiryListener | undefined;
+  /** The other field expiries, which the leader reports at the commit. */
+  readonly fieldExpiries: Parameters<FieldExpiryListener>[] = [];
+  #expiriesBefore = 0;
   readonly #options: WriteSetOptions;
   /** An object that has seen a later position cannot be written in this term. */
   readonly #readableMax: number;
@@ -199,6 +204,15 @@ export class WriteSet implements Author {
     this.failure = undefined;
     this.obstacle = undefined;
     this.#hasCreatedCollection = false;
+    this.onFieldExpiry = undefined;
+    this.#expiriesBefore = this.fieldExpiries.length;
+  }
+
+  /** Records that the current command has written the expiry of fields. */
+  noteFieldExpiry(slot: Slot, key: Buffer, expiry: FieldExpiry): void {
+    const { at } = this.#read(slot, key);
+    if (this.onFieldExpiry !== undefined) this.onFieldExpiry(at, expiry);
+    else this.fieldExpiries.push([at, expiry]);
   }
 
   /** Throws unless the write set belongs to a large transaction. See Execution.runApart(). */
@@ -219,6 +233,7 @@ export class WriteSet implements Author {
 
   /** Undoes the writes of the current command after the first `count`. */
   undoTo(count: number): void {
+    if (count === 0) this.fieldExpiries.length = this.#expiriesBefore;
     this.#checkpoint += 1;
     for (const { name, before } of this.#undo.splice(count).reverse()) this.#put(name, before);
   }
@@ -559,8 +574,10 @@ export class WriteSet implements Author {
   #settled(read: KeyRead): StoredObject {
     const object = this.#current(read);
     const hash = expiringHeadOf(object, this.nowMs)?.sibling;
-    if (this.isFlushed(read.at.slot, object) || (hash && hasOnlyExpiredFields(hash, this.nowMs))) {
+    const isFlushed = this.isFlushed(read.at.slot, object);
+    if (isFlushed || (hash && hasOnlyExpiredFields(hash, this.nowMs))) {
       this.replace(read.at.slot, read.at.key, undefined, 'derived');
+      if (!isFlushed) this.noteFieldExpiry(read.at.slot, read.at.key, 'deleted');
       return this.#current(read);
     }
     const latest = this.#options.keyspace.isLinearizable ? latestOf(object) : undefined;

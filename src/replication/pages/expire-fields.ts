@@ -32,6 +32,7 @@ export function expireFields(
   if (!isDue || writeSet.isFlushed(slot, object)) return 'unchanged';
   if (hasOnlyExpiredFields(head.sibling, nowMs)) {
     writeSet.replace(slot, key, undefined, 'derived');
+    writeSet.noteFieldExpiry(slot, key, 'deleted');
     return 'deleted';
   }
   const decoded = decodeValue(head.sibling.value);
@@ -43,5 +44,6 @@ export function expireFields(
   const saved = collection.savePages();
   const value = encodeValue({ id: pages.id, head: saved });
   writeSet.shrink(slot, key, { ...head.sibling, value });
+  if (hasExpired) writeSet.noteFieldExpiry(slot, key, 'expired');
   return hasExpired ? 'expired' : 'freed';
 }

@@ -1,6 +1,6 @@
 // Finds the hashes whose fields are due, and has the leader expire and free those fields
-// (expire-fields.ts). The first live primary of a slot does this, and reports it for keyspace
-// events. The other replicas keep the same schedule, so that they can take over at once.
+// (expire-fields.ts). The first live primary of a slot does this. The other replicas keep the same
+// schedule, so that they can take over at once.
 //
 // Each write of a head with expiring fields puts its key and its next time into the index of its
 // slot. The index is bounded, and empty after a start. So the engine stores a mark for each slot
@@ -84,6 +84,11 @@ export class FieldExpirer {
   close(): void {
     this.#leader = undefined;
     this.#timer?.cancel();
+  }
+
+  /** Reports, for keyspace events, an expiry that this node has committed as the leader. */
+  report(at: KeyAt, expiry: FieldExpiry): void {
+    this.#leader?.onExpiry(at, expiry);
   }
 
   /** Returns the mark that must be written together with an object, if any. */
@@ -197,9 +202,7 @@ export class FieldExpirer {
     if (leader === undefined || !isResponsible) return false;
     const command = { kind: 'pages', slot, task: { kind: 'expire', key } } as const;
     const [result] = await leader.submit(keyspace, command);
-    const expiry = FIELD_EXPIRIES[result as number] as FieldExpiry;
-    leader.onExpiry(at, expiry);
-    return expiry !== 'unchanged';
+    return FIELD_EXPIRIES[result as number] !== 'unchanged';
   }
 
   async #scanAll(slots: readonly MarkedSlot[]): Promise<void> {
