@@ -71,3 +71,15 @@ test('a node that is cut off names no master, and is silent unless Sentinel is u
   await s.world.runFor(10_000);
   equal(await masterOf(s, 'n1'), first);
 });
+
+test('only the ready check of ioredis on a listed replica gets no role from INFO', async () => {
+  const s = await RedisScenario.begin();
+  const rolesOf = async (node: string, library: string) => {
+    const client = await s.connect(node, `CLIENT SETINFO LIB-NAME ${library}`);
+    const texts = [await s.send(client, 'INFO'), await s.send(client, 'INFO')];
+    return texts.map((text) => /^role:(\w+)/m.exec(`${text}`)?.[1]);
+  };
+  deepEqual(await rolesOf('n2', 'ioredis'), [undefined, 'master']);
+  deepEqual(await rolesOf('n1', 'ioredis'), ['master', 'master']);
+  deepEqual(await rolesOf('n2', 'redis-py'), ['master', 'master']);
+});

@@ -90,12 +90,7 @@ async function connectIoredis(ports: readonly number[], closers: (() => unknown)
     maxRetriesPerRequest: null,
   };
   const master = new Redis({ ...options, sentinels: addressesOf(ports.slice(0, 1)) });
-  const replica = new Redis({
-    ...options,
-    sentinels: addressesOf(ports),
-    role: 'slave',
-    enableReadyCheck: false,
-  });
+  const replica = new Redis({ ...options, sentinels: addressesOf(ports), role: 'slave' });
   for (const redis of [master, replica]) {
     // Each attempt to reach the dead master is reported as an error.
     redis.on('error', () => undefined);
@@ -112,6 +107,7 @@ async function connectNodeRedis(ports: readonly number[], closers: (() => unknow
   const sentinel = createSentinel({
     name: NAME,
     sentinelRootNodes: addressesOf(ports),
+    replicaPoolSize: 1,
     nodeClientOptions: { password: PASSWORD },
     sentinelClientOptions: { password: PASSWORD },
   });

@@ -4,6 +4,7 @@ import { arch, platform, totalmem } from 'node:os';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { KVORUM_VERSION, REDIS_VERSION } from '../../../base/versions.ts';
 import type { ClusterStatus, KeyStatistics } from '../../../node/store.ts';
+import { findMaster } from '../notify/sentinel.ts';
 import { type ClientCall, serverCommands } from '../session/client-call.ts';
 import type { CallCounts } from '../session/counters.ts';
 import { totalCalls } from '../session/rate-meter.ts';
@@ -31,7 +32,12 @@ export const SERVER_COMMANDS = serverCommands('server', [
     since: '1.0.0',
     run(call) {
       const names = call.args.slice(1).map((word) => word.toString('latin1').toLowerCase());
-      const buildReply = () => ({ kind: 'verbatim', text: infoText(call, names) }) as const;
+      const omitsRole = names.length === 0 && isReadyCheckOfReplica(call);
+      call.session.hasSentInfo = true;
+      const buildReply = () => {
+        const text = infoText(call, names);
+        return { kind: 'verbatim', text: omitsRole ? text.replace(ROLE_LINE, '') : text } as const;
+      };
       return thenOrNow(call.store.limits.refresh(), buildReply);
     },
   },
@@ -62,6 +68,19 @@ export const SERVER_COMMANDS = serverCommands('server', [
     }),
   },
 ]);
+
+const ROLE_LINE = /^role:.*\r\n/m;
+
+/**
+ * ioredis disconnects if its first INFO has another role than it has asked Sentinel for, and accepts
+ * an INFO without a role. A node that SENTINEL lists as a replica serves both roles, and cannot know
+ * which role the client wants.
+ */
+function isReadyCheckOfReplica({ session, store }: ClientCall): boolean {
+  if (session.hasSentInfo || !session.libraryName.startsWith('ioredis')) return false;
+  const status = store.cluster.status();
+  return findMaster(status)?.id !== status.self;
+}
 
 /**
  * Returns the text of INFO: the sections and field names of Redis, plus our own section `# Kvorum`.

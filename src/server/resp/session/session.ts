@@ -74,6 +74,7 @@ export interface Session extends Listener, TransactionState {
   lastReceipt: WriteReceipt | undefined;
   /** Whether any write of this connection was acknowledged before its sync, for WAITAOF. */
   hasUnsyncedWrite: boolean;
+  hasSentInfo: boolean;
   lastCommand: string;
   lastActiveMs: number;
   commandCount: number;
@@ -155,6 +156,7 @@ export function newSession(
     notices: undefined,
     lastReceipt: undefined,
     hasUnsyncedWrite: false,
+    hasSentInfo: false,
     lastCommand: '',
     lastActiveMs: from.connectedAtMs,
     commandCount: 0,
