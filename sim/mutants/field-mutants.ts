@@ -47,9 +47,9 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'an earlier release joins an upgraded cluster',
-    file: 'src/node/control/member-changes.ts',
-    text: 'if (this.isUpgraded) {',
-    becomes: 'if (this.isUpgraded) return;\nif (false) {',
+    file: 'src/node/transport/remote-peers.ts',
+    text: "if (capabilities.has('redis-8-commands')) return undefined;",
+    becomes: 'if (true) return undefined;',
   },
   {
     name: 'a write without a majority finds a hash whose last field has expired',

@@ -205,13 +205,13 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a newer command runs although a member is not upgraded',
     file: 'src/node/control/member-changes.ts',
-    text: "return this.#peers.allSupport('redis-8-commands')",
-    becomes: 'return true',
+    text: "this.#peers.allSupport('redis-8-commands')",
+    becomes: 'true',
   },
   {
     name: 'a join makes the cluster count as not upgraded',
     file: 'src/node/control/member-changes.ts',
-    text: ' ?? this.#map.topology.isUpgraded',
+    text: 'this.#map.topology.isUpgraded ?? ',
     becomes: '',
   },
   {

@@ -3,10 +3,8 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { ByteReader } from '../../src/base/bytes.ts';
 import { decodeValue } from '../../src/datatypes/envelope.ts';
-import { CAPABILITIES } from '../../src/protocol/capabilities.ts';
-import { readHeader } from '../../src/protocol/wire.ts';
+import { MemberChanges } from '../../src/node/control/member-changes.ts';
 import type { Word } from './redis-client.ts';
 import { PageScenario } from './test-page-scenario.ts';
 
@@ -200,7 +198,7 @@ test('an expired field stays away when the clocks step back', async () => {
   deepEqual(await scenario.send('n3', 'HKEYS', 'h'), ['new0', 'late0']);
 });
 
-test('DUMP and RESTORE keep expiries, and need all nodes to be upgraded for that', async () => {
+test('DUMP and RESTORE keep expiries, and need all nodes to be upgraded for that', async (t) => {
   const scenario = await PageScenario.begin();
   await scenario.sendAll('n1', [
     ...[['HSET', 'h', 'stays', 1], setFields('h', 900_000, 'late'), setFields('h', 500, 'early')],
@@ -216,12 +214,7 @@ test('DUMP and RESTORE keep expiries, and need all nodes to be upgraded for that
   );
   equal(await scenario.send('n2', 'OBJECT', 'ENCODING', 'copy'), 'listpackex');
 
-  const bit = CAPABILITIES['redis-8-commands'];
-  scenario.world.network.onFrame = (from, _to, frame) => {
-    const { bits } = readHeader(new ByteReader(frame)).capabilities;
-    if (from === 'n3') frame[frame.indexOf(bits) + (bit >> 3)]! &= ~(1 << (bit & 7));
-  };
-  await scenario.world.runFor(2_000);
+  t.mock.getter(MemberChanges.prototype, 'isUpgraded', () => false);
   const restore = ['RESTORE', 'other', 0, dump];
   for (const words of [setFields('other', 900, 'f'), ['HEXPIRE', 'h', 9, 'FIELDS', 1, 'stays']]) {
     match(await scenario.errorOf('n1', ...words), /NOT_UPGRADED/);

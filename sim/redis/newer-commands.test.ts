@@ -1,11 +1,12 @@
 // The commands of Redis 8 on three nodes: what depends on time, or on the releases of the members.
 // test/differential/newer-commands.long.test.ts compares their replies with real servers.
 
-import { deepEqual, doesNotMatch, equal, match, notEqual, ok, rejects } from 'node:assert/strict';
+import { deepEqual, doesNotMatch, equal, match, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { RemotePeers } from '../../src/node/transport/remote-peers.ts';
 import { member } from '../cluster/cluster.ts';
+import { hideCapability } from '../cluster/hidden-capability.ts';
 import type { Value } from './redis-client.ts';
 import { QueueScenario } from './test-queue-scenario.ts';
 
@@ -113,23 +114,33 @@ test('a new member that has sent no frame does not stop the newer commands', asy
   deepEqual(await grown.run('n2', 'INCREX joins'), [1, 1]);
 });
 
-test('a node of an earlier release joins only beside a member of that release', async (t) => {
-  const mixed = await QueueScenario.start();
-  const { members, topology } = mixed.cluster.node('n1') as Node;
-  const joining = { ...member('n4'), keyspaces: topology.copies };
-  const join = () => mixed.world.settle(members.join(joining, { isEarlierRelease: true }));
-  await mixed.world.runFor(2_000);
-  await rejects(join(), { code: 'BAD_OPTION', message: /n4 runs an earlier release/ });
+test('an upgraded cluster takes a node of the previous release for down until it is upgraded', async () => {
+  const upgraded = await QueueScenario.start();
+  const { cluster, world } = upgraded;
+  const old = new Set<string>();
+  hideCapability(world, 'redis-8-commands', old);
+  const expectAlive = async (count: number) => {
+    await world.runFor(10_000);
+    for (const name of ['n1', 'n2']) {
+      equal(cluster.node(name)?.metrics().membersAlive, count);
+      deepEqual(await upgraded.run(name, 'DELEX absent'), 0);
+    }
+  };
+  await expectAlive(3);
+  // A member returns to the previous release, and another member then forgets all but its disk.
+  old.add('n3');
+  await upgraded.restart('n3');
+  await upgraded.restart('n2');
+  await expectAlive(2);
+  ok(JSON.stringify(world.logLines()).includes('restart the sender with this release'));
+  old.clear();
+  await expectAlive(3);
 
-  let support: boolean | undefined;
-  const { supports } = RemotePeers.prototype;
-  t.mock.method(RemotePeers.prototype, 'supports', function (this: RemotePeers, ...args: Asked) {
-    return args[0] === 2 && args[1] === 'redis-8-commands' ? support : supports.apply(this, args);
-  });
-  await rejects(join(), { code: 'NO_ANSWER' });
-  equal(members.isKnown('n4'), false);
-  support = false;
-  equal((await join()).kind, 'decided');
+  old.add('n4');
+  await world.settle(cluster.join('n4', 'n1'));
+  await expectAlive(3);
+  old.clear();
+  await expectAlive(4);
 });
 
 test('a machine adds a process only when all members are known to be upgraded', async (t) => {

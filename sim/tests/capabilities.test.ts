@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { CapabilitySet, OWN_CAPABILITIES } from '../../src/protocol/capabilities.ts';
 import { SimCluster } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
+import { hideCapability } from '../cluster/hidden-capability.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const PREVIOUS = CapabilitySet.of([]);
@@ -12,6 +13,8 @@ const PREVIOUS = CapabilitySet.of([]);
 test('a peer gets the frame header of its release, and no reply if that is too old', async () => {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, 3);
+  // A node may return to the previous release until the last node is upgraded.
+  hideCapability(world, 'redis-8-commands', new Set(['n2']));
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   await world.runFor(1_000);
   cluster.crash('n3');

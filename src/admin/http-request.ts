@@ -165,9 +165,6 @@ export async function openResponse(call: NodeRequest): Promise<IncomingMessage> 
   throw parseErrorResponse(originOf(call.url), status, body);
 }
 
-/** A join request without a User-Agent counts as one of release 13e39e46 (member-routes.ts). */
-const HEADERS = { 'user-agent': 'kvorum' };
-
 async function sendRequest(call: NodeRequest): Promise<IncomingMessage> {
   const { method, timeoutMs, body } = call;
   const login = call.login ?? parseLogin(call.url) ?? loginFrom(process.env);
@@ -175,7 +172,7 @@ async function sendRequest(call: NodeRequest): Promise<IncomingMessage> {
   const { send, url, ...connection } = await chooseTransport(call, login);
   return new Promise((resolve, reject) => {
     let answer: IncomingMessage | undefined;
-    const options = { method, timeout: timeoutMs, auth, headers: HEADERS, ...connection };
+    const options = { method, timeout: timeoutMs, auth, ...connection };
     const sent = send(url, options, (response) => {
       answer = response;
       resolve(response);

@@ -159,7 +159,8 @@ export interface AgreedTopology {
   readonly libraries?: readonly string[] | undefined;
   /**
    * Set if all members were upgraded when the members changed. It speaks for the members from which
-   * a node has had no frame yet, so that a join does not interrupt the commands that need that.
+   * a node has had no frame yet, so that a join does not interrupt the commands that need that, and
+   * so that a new member of an earlier release is refused.
    */
   readonly isUpgraded?: true | undefined;
   /** The choices that the homes follow. A keyspace without a choice is partitioned. */

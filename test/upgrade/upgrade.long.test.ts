@@ -3,7 +3,7 @@
 // also killed and lose their disks during the upgrade, so that hinted handoff, anti-entropy and the
 // recovery of the log run in both directions between the releases.
 
-import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
@@ -101,9 +101,15 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     }
   });
   await t.test('no acknowledged write, transfer or job is lost', () => clients.finish());
-  await t.test('a node of the previous release cannot join', async () => {
+  await t.test('a node of the previous release that joins is refused', async () => {
     // The fixture starts a further node with the program that the cluster began with.
-    await rejects(cluster.join(), /n4 runs an earlier release/);
+    // The node may never become ready.
+    cluster.join().catch((error) => t.diagnostic(String(error)));
+    const [first] = cluster.nodes as [RunningNode];
+    await until('n1 refuses n4', () => first.log.includes('the sender runs release 13e39e46'));
+    const connection = await cluster.connect(0);
+    deepEqual(await connection.send(...EXPIRE_FIELD), [1]);
+    await connection.close();
   });
 });
 

@@ -107,11 +107,6 @@ export interface Confirmation {
   readonly isConfirmed?: boolean;
 }
 
-interface JoinOptions {
-  /** Whether the joining node runs release 13e39e46, which cannot read the later formats. */
-  readonly isEarlierRelease?: boolean;
-}
-
 interface MemberChangesDependencies {
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
@@ -141,7 +136,7 @@ export class MemberChanges {
 
   /** Whether all members have the commands and stored formats of this release. */
   get isUpgraded(): boolean {
-    return this.#peers.allSupport('redis-8-commands') ?? this.#map.topology.isUpgraded ?? false;
+    return this.#map.topology.isUpgraded ?? this.#peers.allSupport('redis-8-commands') ?? false;
   }
 
   report(): TopologyReport {
@@ -188,7 +183,7 @@ export class MemberChanges {
    * declared lost if no node can reach it. Rejects with BAD_OPTION, CONFIRMATION_REQUIRED,
    * FOREIGN_DIRECTORY, NO_ANSWER, PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
    */
-  async join(request: JoiningNode, { isEarlierRelease }: JoinOptions = {}): Promise<ChangeOutcome> {
+  async join(request: JoiningNode): Promise<ChangeOutcome> {
     const { clusterId, clusterUuid, keyspaces, replace, ...newcomer } = request;
     const { members, topology } = this.#map;
     if (clusterId !== undefined && clusterId !== topology.clusterId) {
@@ -208,7 +203,6 @@ export class MemberChanges {
     const id = clusterId === undefined ? (known?.id ?? newcomer.id) : newcomer.id;
     const member = { ...newcomer, id };
     const isMember = known !== undefined && isPresent(known);
-    if (isEarlierRelease) this.#checkEarlierRelease(newcomer.name, isMember);
     if (!isMember && !isFirstProcess(newcomer)) this.#requireUpgradedMembers(newcomer.name);
     if (isMember) {
       if (isSame(known, withKnownPlacement(topology, member))) return this.#unchanged();
@@ -217,19 +211,12 @@ export class MemberChanges {
       }
     }
     const replacedIndex = replace === undefined ? index : this.#indexOfMachine(replace);
-    const change = (step: (latest: AgreedTopology) => AgreedTopology) => {
-      return this.#change((latest) => {
-        // The upgrade may have been finished while this request has waited.
-        if (isEarlierRelease) this.#checkEarlierRelease(newcomer.name, isMember);
-        return step(latest);
-      });
-    };
     if (isMember || replacedIndex === index || !this.#map.isPresent(replacedIndex)) {
-      return await change((latest) => withJoinedMember(latest, member));
+      return await this.#change((latest) => withJoinedMember(latest, member));
     }
     const to = (await this.#isMachineSilent(replacedIndex)) ? 'lost' : 'leaving';
     const left = { id: (members[replacedIndex] as ClusterMember).id, to } as const;
-    return await change((latest) => {
+    return await this.#change((latest) => {
       const old = latest.members.find((each) => each.id === left.id);
       return old !== undefined && isPresent(old)
         ? withReplacedMember(latest, member, left)
@@ -476,20 +463,6 @@ export class MemberChanges {
     const needed = isFirst ? voters.length : Math.floor(voters.length / 2) + 1;
     const names = voters.map(({ member }) => this.#nameOf(member));
     return { kind: 'no-majority', voters: names, needed };
-  }
-
-  /**
-   * Rejects a node of release 13e39e46 if the cluster may store formats that it cannot read. A new
-   * member is admitted only beside a member that is known to run that release.
-   */
-  #checkEarlierRelease(name: string, isMember: boolean): void {
-    if (this.isUpgraded) {
-      const why = `${name} runs an earlier release, which cannot read the data of this cluster`;
-      throw new KvorumError('BAD_OPTION', why, `Upgrade ${name}.`);
-    }
-    if (isMember || this.#peers.allSupport('redis-8-commands') === false) return;
-    const why = `${name} runs an earlier release, and a member has not reported its own release`;
-    throw new KvorumError('NO_ANSWER', why, `Upgrade ${name}, or start all members.`);
   }
 
   /**

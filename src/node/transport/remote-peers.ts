@@ -81,6 +81,9 @@ const LOST = 'the sender was declared lost';
 const OLD_RELEASE =
   'the sender runs a release before 13e39e46, which is too old to share a cluster with this ' +
   'node: stop all nodes and start them with this release, or upgrade all nodes to 13e39e46 first';
+const PREVIOUS_RELEASE =
+  'the sender runs release 13e39e46, which cannot read the data of this upgraded cluster: ' +
+  'restart the sender with this release';
 
 export interface RemotePeersDependencies {
   readonly map: ClusterMap;
@@ -421,14 +424,26 @@ export class RemotePeers implements Peers, Receiver {
     // A frame from this node itself was meant for a node that previously had this address.
     if (isSameCluster && member === map.self) return undefined;
     const isLost = member !== undefined && map.isLost(member);
-    const isOld = !capabilities.isSupportedRelease;
+    const obstacle = this.#obstacleOf(capabilities);
+    const isOld = obstacle !== undefined;
     if (isSameCluster && member !== undefined && !isLost && !isOld) return member;
     this.counters.framesRefused += 1;
     if (isSameCluster && isLost) map.recordLostMemberContact(member);
     if (isSameCluster && !isLost && !isOld && epoch > map.epoch) return 'unknown';
-    const why = isLost ? LOST : isOld ? OLD_RELEASE : isSameCluster ? NO_MEMBER : OTHER_CLUSTER;
+    const why = isLost ? LOST : (obstacle ?? (isSameCluster ? NO_MEMBER : OTHER_CLUSTER));
     log.warn('frame of a stranger refused', { ...this.#nameOf(from), sender, why });
     return undefined;
+  }
+
+  /**
+   * Returns why a node with these capabilities cannot take part. In an upgraded cluster, it would
+   * hold and lead keys whose formats it cannot read, and make the others count as not upgraded.
+   */
+  #obstacleOf(capabilities: CapabilitySet): string | undefined {
+    if (!capabilities.isSupportedRelease) return OLD_RELEASE;
+    if (capabilities.has('redis-8-commands')) return undefined;
+    const { topology } = this.#dependencies.map;
+    return topology.isUpgraded || this.allSupport('redis-8-commands') ? PREVIOUS_RELEASE : undefined;
   }
 
   /** Identifies the sender in the log. */

@@ -73,14 +73,10 @@ export const MEMBER_ROUTES = [
     returns: ['The node is a member. The request is idempotent.', JoinResponse],
     problems: FAILURES,
     isVerbatim: true,
-    async run({ view, node, body, query, request }) {
+    async run({ view, node, body, query }) {
       if (view.stage() === 'suspended') throw notReady('suspended');
       const uuid = query.clusterUuid === undefined ? undefined : asClusterUuid(query.clusterUuid);
-      const joining = { ...parseJoinRequest(body), clusterUuid: uuid };
-      // Release 13e39e46 sends neither header, unlike later releases and other HTTP clients.
-      const { 'user-agent': agent, 'content-type': type } = request.headers;
-      const isEarlierRelease = agent === undefined && type === undefined;
-      const outcome = await node.members.join(joining, { isEarlierRelease });
+      const outcome = await node.members.join({ ...parseJoinRequest(body), clusterUuid: uuid });
       const topology = JSON.parse(requireDecided(outcome).toString());
       return { clusterUuid: node.cluster.status().clusterUuid, epoch: topology.epoch, topology };
     },
