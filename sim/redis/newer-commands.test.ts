@@ -137,7 +137,9 @@ test('an upgraded cluster takes a node of the previous release for down until it
   await expectAlive(3);
 
   old.add('n4');
-  await world.settle(cluster.join('n4', 'n1'));
+  const { members, topology } = cluster.node('n1') as Node;
+  await world.settle(members.join({ ...member('n4'), keyspaces: topology.copies }));
+  ok(await world.settle(cluster.join('n4')), 'the new member starts');
   await expectAlive(3);
   old.clear();
   await expectAlive(4);
