@@ -74,6 +74,16 @@ test('a waiting XREADGROUP claims an entry when it is released, or has become id
   deepEqual(await s.repliesOf([plain]), [null]);
 });
 
+test('XREADGROUP does not wait while its search for idle entries is unfinished', async () => {
+  const add = "for id = 1, 10200 do redis.call('XADD', KEYS[1], id, 'f', 'v') end";
+  await s.send('n1', 'EVAL', add, '1', 'long');
+  await s.pipeline('n1', 'XGROUP CREATE long g 0', 'XREADGROUP GROUP g ann STREAMS long >');
+  await s.run('n1', 'XTRIM long MAXLEN 1');
+  const claim = () => s.run('n1', 'XREADGROUP GROUP g bob BLOCK 0 CLAIM 0 STREAMS long >');
+  equal(await claim(), null);
+  match(show(await claim()), /10200-0/);
+});
+
 test('a stream forgets the messages of its producers after their duration', async () => {
   const add = (producer: string) => s.run('n2', `XADD events IDMP ${producer} m * f v`);
   const first = await add('p');

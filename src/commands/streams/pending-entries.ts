@@ -3,15 +3,15 @@
 
 import { INT64_MAX } from '../../base/integer64.ts';
 import { checkHeld } from '../../datatypes/command-memory.ts';
-import { STEP_ELEMENTS, type Steps, sortInSteps, sumOverBatches } from '../../datatypes/steps.ts';
+import { STEP_ELEMENTS, type Steps, sumOverBatches } from '../../datatypes/steps.ts';
 import {
-  ALL_IDS,
   type Consumer,
   type ConsumerGroup,
   findGroup,
   type PendingEntry,
   withDelivery,
 } from '../../datatypes/streams/consumer-groups.ts';
+import type { IdlePosition } from '../../datatypes/streams/idle-index.ts';
 import {
   formatId,
   MAX_ID,
@@ -54,6 +54,8 @@ const COUNT_MAX = INT64_MAX / 16n;
 const CLAIMED_MAX = 10_000;
 /** A search for idle entries reads at least this many pending entries at a time. */
 const SEARCH_STEP = 128;
+/** One XREADGROUP adds about this many entries to an idle index, and removes as many deleted ones. */
+const INDEX_CHANGES_MAX = 10_000;
 
 function acknowledge(call: Call, keys: CollectionKeys): Reply {
   const [, key, name, ...words] = call.args as [Buffer, Buffer, Buffer, ...Buffer[]];
@@ -120,37 +122,45 @@ function isIdle(entry: PendingEntry, keys: CollectionKeys, idleMsMin: number): b
   return entry.owner === undefined || idleMsOf(entry, keys) >= idleMsMin;
 }
 
-/**
- * Returns the pending entries that XREADGROUP claims: released entries in the order of their
- * release, and then the longest idle. Deleted entries are left out. Unless enough entries are
- * released, it examines all pending entries, since an index by time would slow down every delivery.
- */
+/** Returns the pending entries that XREADGROUP claims, in their order (idle-index.ts). */
 export function* findClaimable(
   group: ConsumerGroup,
-  keys: CollectionKeys,
+  { nowMs }: Pick<CollectionKeys, 'nowMs'>,
   { count, idleMsMin }: { readonly count: number; readonly idleMsMin: number },
 ): Steps<PendingEntry[]> {
-  const { stream, releasedCount } = group;
-  const released: PendingEntry[] = [];
-  for (let from = 0; from < releasedCount && released.length < count; from += SEARCH_STEP) {
-    const entries = group.released(from, SEARCH_STEP);
-    stream.prefetch(entries.map(({ id }) => id));
-    released.push(...entries.filter(({ id }) => stream.has(id)));
+  const { idleIndex, stream } = group;
+  for (let added = 0; added < INDEX_CHANGES_MAX; added += SEARCH_STEP) {
+    if (group.extendIdleIndex(SEARCH_STEP)) break;
     yield;
   }
-  const left = count - released.length;
-  if (left <= 0) return released.slice(0, count);
-  const longestIdle = function* (entries: readonly PendingEntry[]): Steps<PendingEntry[]> {
-    return (yield* sortInSteps(entries, (a, b) => a.deliveredMs - b.deliveredMs)).slice(0, left);
-  };
-  let idle: PendingEntry[] = [];
-  let examined = 0;
-  for (const entry of searchPending(group, ALL_IDS)) {
-    if (++examined % STEP_ELEMENTS === 0) yield;
-    if (entry.owner === undefined || !isIdle(entry, keys, idleMsMin)) continue;
-    if (stream.has(entry.id) && idle.push(entry) > 2 * left) idle = yield* longestIdle(idle);
+  const found: PendingEntry[] = [];
+  for (let removed = 0; found.length < count && removed < INDEX_CHANGES_MAX; ) {
+    const wanted = Math.min(SEARCH_STEP, count - found.length + removed);
+    const idle = idleIndex.slice(found.length, wanted).filter(claimableAt(nowMs, idleMsMin));
+    const ids = idle.map(({ id }) => id);
+    stream.prefetch(ids);
+    group.prefetchPending(ids);
+    for (const position of idle) {
+      if (stream.has(position.id)) found.push(group.findPending(position.id) as PendingEntry);
+      else {
+        // A deleted entry stays pending, but is never claimed, so no later call need skip it.
+        idleIndex.delete(position);
+        removed += 1;
+      }
+    }
+    if (idle.length < wanted) break;
+    yield;
   }
-  return [...released, ...(yield* longestIdle(idle))];
+  return found.slice(0, count);
+}
+
+/** Whether a search that has found nothing has stopped at its limit, and so must be repeated. */
+export function isSearchUnfinished({ idleIndex }: ConsumerGroup, nowMs: number, idleMsMin: number) {
+  return idleIndex.lastId !== MAX_ID || idleIndex.slice(0, 1).some(claimableAt(nowMs, idleMsMin));
+}
+
+function claimableAt(nowMs: number, idleMsMin: number): (position: IdlePosition) => boolean {
+  return ({ isReleased, order }) => isReleased || Math.max(0, nowMs - order) >= idleMsMin;
 }
 
 /** Maps each mode of XNACK to what it makes of the number of deliveries. */

@@ -15,6 +15,7 @@ import { INT64_MAX } from '../../base/integer64.ts';
 import { UPGRADED_TREE } from '../head.ts';
 import { type Entry, NO_BYTES } from '../tree/node.ts';
 import type { Tree } from '../tree/tree.ts';
+import { IdleIndex, type IdlePosition } from './idle-index.ts';
 import { idOfKey, keyOfId, MAX_ID, MIN_ID, type StreamId } from './stream-id.ts';
 import {
   type IdRange,
@@ -92,6 +93,7 @@ type Fits = (entry: StreamEntry) => boolean;
 export class ConsumerGroup {
   readonly stream: Stream;
   readonly name: Buffer;
+  readonly idleIndex: IdleIndex;
   readonly #number: Buffer;
   readonly #consumers: Tree;
   readonly #pending: Tree;
@@ -108,6 +110,7 @@ export class ConsumerGroup {
     this.#consumers = stream.collection.tree(CONSUMERS);
     this.#pending = stream.collection.tree(PENDING);
     this.#owned = stream.collection.tree(OWNED);
+    this.idleIndex = new IdleIndex(stream.collection, this.#number);
   }
 
   get position(): GroupPosition {
@@ -134,6 +137,7 @@ export class ConsumerGroup {
     removeAll(this.#owned, this.#number);
     removeAll(this.#consumers, this.#number);
     removeAll(this.#pending, this.#number);
+    this.idleIndex.destroy();
     this.stream.collection.tree(GROUPS).delete(this.name);
   }
 
@@ -174,7 +178,7 @@ export class ConsumerGroup {
       return keyOfId(idOfKey(key), this.#number);
     });
     for (const key of keys) this.#pending.prefetchKey(key);
-    for (const key of keys) this.#pending.delete(key);
+    for (const key of keys) this.#reindex(idOfKey(key), this.#pending.delete(key), undefined);
     removeAll(this.#owned, number);
     this.#consumers.delete(this.#consumerKey(name));
     return keys.length;
@@ -220,13 +224,17 @@ export class ConsumerGroup {
     return countAll(this.#owned, this.#number);
   }
 
-  /** Returns a part of the released entries, in the order of their release. */
-  released(from: number, count: number): PendingEntry[] {
-    const [start, end] = spanOf(this.#owned, this.#number);
-    const entries = this.#owned.slice(start + from, Math.min(end, start + from + count));
-    const ids = entries.map(({ value }) => idOfKey(value));
-    this.prefetchPending(ids);
-    return ids.map((id) => this.findPending(id) as PendingEntry);
+  /** Adds up to `count` further pending entries to the idle index. Returns whether it is complete. */
+  extendIdleIndex(count: number): boolean {
+    const { lastId } = this.idleIndex;
+    if (lastId === MAX_ID) return true;
+    const start = this.#pending.rank(keyOfId(lastId + 1n, this.#number));
+    const [, end] = spanOf(this.#pending, this.#number);
+    const entries = this.#pending.slice(start, Math.min(end, start + count));
+    const positions = entries.map(({ key, value }) => this.#idlePositionOf(idOfKey(key), value));
+    const isComplete = start + count >= end;
+    this.idleIndex.extend(positions, isComplete ? MAX_ID : (positions.at(-1) as IdlePosition).id);
+    return isComplete;
   }
 
   /** Makes an entry pending, or changes its owner and its delivery. */
@@ -243,6 +251,7 @@ export class ConsumerGroup {
     w.raw(owner.number);
     w.raw(owner.name);
     const replaced = this.#pending.set(keyOfId(id, this.#number), w.view());
+    this.#reindex(id, replaced, w.view());
     const previous = replaced && decodePending(id, replaced).owner;
     if (consumer !== undefined && previous?.number.equals(consumer.number)) return;
     if (previous !== undefined) this.#owned.delete(this.#ownedKey(id, previous));
@@ -253,6 +262,7 @@ export class ConsumerGroup {
   acknowledge(id: StreamId): boolean {
     const removed = this.#pending.delete(keyOfId(id, this.#number));
     if (removed === undefined) return false;
+    this.#reindex(id, removed, undefined);
     this.#owned.delete(this.#ownedKey(id, decodePending(id, removed).owner));
     return true;
   }
@@ -293,6 +303,20 @@ export class ConsumerGroup {
       delivered.push(entry ?? id);
     }
     return delivered;
+  }
+
+  /** Updates the idle index after the value of a pending entry has changed. */
+  #reindex(id: StreamId, before: Buffer | undefined, after: Buffer | undefined): void {
+    if (id > this.idleIndex.lastId) return;
+    if (before !== undefined) this.idleIndex.delete(this.#idlePositionOf(id, before));
+    if (after !== undefined) this.idleIndex.add(this.#idlePositionOf(id, after));
+  }
+
+  #idlePositionOf(id: StreamId, value: Buffer): IdlePosition {
+    const { deliveredMs, owner } = decodePending(id, value);
+    const isReleased = owner.number.equals(this.#number);
+    const order = isReleased ? owner.name.readUIntBE(0, NUMBER_BYTES) : deliveredMs;
+    return { id, isReleased, order };
   }
 
   #decodePending(id: StreamId, value: Buffer): PendingEntry {
