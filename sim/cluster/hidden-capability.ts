@@ -6,7 +6,11 @@ import { readHeader } from '../../src/protocol/wire.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 
 /** Applies to the nodes that are in `names` when they send a frame. */
-export function hideCapability(world: SimWorld, capability: Capability, names: ReadonlySet<string>) {
+export function hideCapability(
+  world: SimWorld,
+  capability: Capability,
+  names: ReadonlySet<string>,
+) {
   const bit = CAPABILITIES[capability];
   world.network.onFrame = (from, _to, frame) => {
     if (!names.has(from)) return;

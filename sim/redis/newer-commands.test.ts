@@ -21,7 +21,12 @@ const NEWER_CALLS = [
   ...['DELIFEQ k v', 'DIGEST k', 'INCREX k', 'BITOP ONE k a b', 'BITOP DIFF1 k a b'],
   ...['ZUNION 1 z AGGREGATE COUNT', 'ZINTERSTORE k 1 z AGGREGATE COUNT', 'XCFGSET k'],
   ...['GEOSEARCH z BYPOLYGON 3 0 0 1 1 0 1', 'XADD k NOMKSTREAM MAXLEN ~ 5 LIMIT 9 ACKED * f v'],
-  ...['XADD k IDMPAUTO p * f v', 'XTRIM k MINID 5 DELREF', 'XDELEX k IDS 1 1'],
+  ...[
+    'XIDMPRECORD k p m 1',
+    'XADD k IDMPAUTO p * f v',
+    'XTRIM k MINID 5 DELREF',
+    'XDELEX k IDS 1 1',
+  ],
   ...['XACKDEL k g IDS 1 1', 'XNACK k g FAIL IDS 1 1', 'XREADGROUP GROUP g c CLAIM 1 STREAMS k >'],
 ];
 /** These calls have the words of newer options in other places. */
@@ -97,6 +102,17 @@ test('a stream forgets the messages of its producers after their duration', asyn
   await world.runFor(1_000);
   notEqual(await add('p'), second);
   match(String(await s.run('n3', 'XINFO STREAM events')), /pids-tracked,1,iids-tracked,1,/);
+});
+
+test('the messages of producers survive DUMP and RESTORE', async () => {
+  const add = (key: string) => s.run('n2', `XADD ${key} IDMPAUTO p * f v`);
+  const id = await add('original');
+  await s.run('n1', 'XTRIM original MAXLEN 0');
+  const copy = "return redis.call('RESTORE', KEYS[2], 0, redis.call('DUMP', KEYS[1]))";
+  equal(await s.send('n2', 'EVAL', copy, '2', 'original', 'copy'), 'OK');
+  equal(await add('copy'), id);
+  equal(await s.run('n3', `XIDMPRECORD copy q m ${id}`), 'OK');
+  equal(await s.run('n3', 'XADD copy IDMP q m * f v'), id);
 });
 
 test('a released entry survives DUMP and RESTORE as an entry that can be claimed', async () => {

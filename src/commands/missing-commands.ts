@@ -43,7 +43,6 @@ const GROUPS: readonly (readonly [hint: string, ...names: string[]])[] = [
     subcommands('sentinel', 'simulate-failure'),
   ],
   ['to copy data between stores, see docs/guides/migration.md', 'migrate client|import-source'],
-  ['Redis uses this command only in its append-only file', 'xidmprecord'],
   ['stop a node with SIGTERM; see docs/operating/install.md', 'shutdown'],
   ['SCAN on any node covers the whole cluster', 'clusterscan'],
   ['see SLOWLOG and docs/reference/metrics.md', 'commandlog hotkeys cluster|slot-stats'],

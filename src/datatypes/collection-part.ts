@@ -1,9 +1,11 @@
 // A collection as a sequence of parts, which is how DUMP, RESTORE, import and export move one of
 // any size with little memory. A stream has its entries first, then its state, and then each group
-// followed by its consumers and its pending entries.
+// followed by its consumers and its pending entries. If it has idempotent producers, their state
+// and their messages come last.
 
 import { hasExpired } from '../base/expiry.ts';
 import { FIELD_EXPIRY_MAX } from './expiring-fields.ts';
+import type { Message, ProducerState } from './streams/producers.ts';
 import type { StreamId } from './streams/stream-id.ts';
 
 export type CollectionPart =
@@ -48,7 +50,9 @@ export type StreamPart =
       readonly id: StreamId;
       readonly deliveredAt: number;
       readonly deliveries: number;
-    };
+    }
+  | ({ readonly kind: 'producers' } & ProducerState)
+  | ({ readonly kind: 'message'; readonly id: StreamId } & Message);
 
 export type PartOf<Kind extends CollectionPart['kind']> = Extract<CollectionPart, { kind: Kind }>;
 
@@ -62,6 +66,10 @@ export function fieldPart(field: Buffer, value: Buffer, expiresAt?: number): Par
 /** Returns the expiry of a part, which only a field can have. */
 export function expiryOf(part: CollectionPart): number | undefined {
   return part.kind === 'field' ? part.expiresAt : undefined;
+}
+
+export function isProducerPart(part: CollectionPart): part is PartOf<'producers' | 'message'> {
+  return part.kind === 'producers' || part.kind === 'message';
 }
 
 export function isLivePart(part: CollectionPart, nowMs: number): boolean {
@@ -87,7 +95,10 @@ export function stringsOf(part: CollectionPart): readonly Buffer[] {
     case 'entry':
       return part.fields;
     case 'state':
+    case 'producers':
       return [];
+    case 'message':
+      return [part.producer, part.name];
     case 'group':
       return [part.group];
     case 'consumer':

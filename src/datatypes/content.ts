@@ -17,6 +17,7 @@ import { List } from './lists.ts';
 import { MemberSet } from './sets.ts';
 import { SortedSet } from './sorted-sets/sorted-sets.ts';
 import { type ConsumerGroup, createGroup, findGroup, groupsOf } from './streams/consumer-groups.ts';
+import { hasProducers, isPossibleState, Producers } from './streams/producers.ts';
 import { MAX_ID, MIN_ID, type StreamId } from './streams/stream-id.ts';
 import { Stream } from './streams/streams.ts';
 import { NO_BYTES } from './tree/node.ts';
@@ -79,6 +80,10 @@ function* partsOfStream(collection: Collection, count: number): Generator<Stream
       yield { kind: 'pending', group, consumer: owner?.name ?? NO_BYTES, id, ...delivery };
     }
   }
+  if (!hasProducers(stream)) return;
+  const producers = new Producers(stream, 0);
+  yield { kind: 'producers', ...producers.state };
+  for (const record of producers.records()) yield { kind: 'message', ...record };
 }
 
 /** Yields all items of a function that returns some items from an id on. */
@@ -94,6 +99,7 @@ function* byId<Item extends { readonly id: StreamId }>(readFrom: (first: StreamI
 class StreamOrder {
   #topId = MIN_ID;
   #hasState = false;
+  #hasProducers = false;
   readonly #groups = new Set<string>();
 
   /** Returns what is wrong with the next part, if anything. */
@@ -108,6 +114,15 @@ class StreamOrder {
     if (part.kind === 'state') {
       this.#hasState = true;
       return part.lastId < this.#topId ? 'the last id of a stream is below its entries' : undefined;
+    }
+    if (part.kind === 'producers') {
+      const isPossible = this.#hasState && !this.#hasProducers && isPossibleState(part);
+      this.#hasProducers = true;
+      return isPossible ? undefined : 'the state of the producers of a stream is impossible';
+    }
+    if (part.kind === 'message') {
+      if (!this.#hasProducers) return 'a message comes before the state of the producers';
+      return part.producer.length > 0 && part.name.length > 0 ? undefined : 'a message has no name';
     }
     const name = part.group.toString('latin1');
     if (part.kind !== 'group')
@@ -190,7 +205,9 @@ function addToStream(stream: Stream, part: StreamPart): void {
   else if (part.kind === 'state') {
     const { lastId, maxDeletedId, entriesAdded } = part;
     stream.setCounters({ lastId, maxDeletedId, entriesAdded });
-  } else if (part.kind === 'group') {
+  } else if (part.kind === 'producers') new Producers(stream, 0).restoreState(part);
+  else if (part.kind === 'message') new Producers(stream, 0).restore(part, part.id);
+  else if (part.kind === 'group') {
     const entriesRead = part.entriesRead < 0n ? undefined : part.entriesRead;
     createGroup(stream, part.group, { lastId: part.lastId, entriesRead });
   } else {

@@ -3,7 +3,7 @@
 //   u8 type │ value (rdb-types.ts) │ u16 version, little-endian │ CRC-64 of all before
 
 import { hasCode } from '../base/errors.ts';
-import type { CollectionPart } from '../datatypes/collection-part.ts';
+import { type CollectionPart, isProducerPart } from '../datatypes/collection-part.ts';
 import type { CollectionType } from '../datatypes/head.ts';
 import { STEP_ELEMENTS, type Steps } from '../datatypes/steps.ts';
 import { ByteInput, type Reading } from './byte-input.ts';
@@ -19,6 +19,8 @@ const LIBRARY = 245;
 const VERSION = 10;
 /** The version of Redis 7.4, the first with expiring fields. */
 const FIELD_EXPIRY_VERSION = 12;
+/** The version of Redis 8.6, the first with idempotent producers. */
+const PRODUCERS_VERSION = 13;
 /**
  * Redis uses versions up to 79 and Valkey from 80. Strings are encoded the same way in every
  * version, and a new encoding would be rejected by its tag, so future versions are accepted too.
@@ -51,9 +53,14 @@ export function* dumpOfCollection(
     flush();
     yield;
   }
-  pieces.push(Buffer.of(firstExpiryOf(parts) === undefined ? VERSION : FIELD_EXPIRY_VERSION, 0));
+  pieces.push(Buffer.of(versionFor(parts), 0));
   flush();
   return Buffer.concat([...done, checksum.bytes()]);
+}
+
+function versionFor(parts: readonly CollectionPart[]): number {
+  if (parts.some(isProducerPart)) return PRODUCERS_VERSION;
+  return firstExpiryOf(parts) === undefined ? VERSION : FIELD_EXPIRY_VERSION;
 }
 
 /** Serializes libraries for FUNCTION DUMP and RESTORE: (u8 245 │ string)*, version and checksum. */

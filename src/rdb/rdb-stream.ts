@@ -2,14 +2,21 @@
 // 5.0, 7.0, 7.2, 8.6 and 8.8; the brackets name the first generation that has a field.
 //
 //   stream    count │ { id │ node }* │ length │ last id │ [2] first id, last deleted id, entries
-//             added │ count │ group* │ [4] idempotent producers
+//             added │ count │ group* │ [4] producers
 //   node      a listpack: live │ deleted │ count │ field names │ 0 │ entry*
 //   entry     flags │ id minus the node's id │ values, or count and fields │ number of these items
 //   group     name │ last id │ [2] entries read │ count │ { id │ time │ deliveries }* │
 //             count │ { consumer │ seen │ [3] active │ count │ id* }* │ [5] count │ released id*
+//   producers duration │ size │ count │ { producer │ count │ { message │ id }* }* │ added │ duplicates
 
 import { badBytes } from '../base/bytes.ts';
-import { type CollectionPart, type PartOf, partBytes } from '../datatypes/collection-part.ts';
+import {
+  type CollectionPart,
+  isProducerPart,
+  type PartOf,
+  partBytes,
+} from '../datatypes/collection-part.ts';
+import { isFirstState } from '../datatypes/streams/producers.ts';
 import {
   ID_BYTES,
   idOfKey,
@@ -21,7 +28,7 @@ import {
 } from '../datatypes/streams/stream-id.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
 import { decodeListpack, encodeListpack, itemBytes, type PackedItem } from './packed-lists.ts';
-import { encodeLength, encodeString, readLength, readLength64, skipString } from './rdb-string.ts';
+import { encodeLength, encodeString, readLength, readLength64 } from './rdb-string.ts';
 import type { ValueInput } from './value-input.ts';
 
 export type StreamGeneration = 1 | 2 | 3 | 4 | 5;
@@ -55,7 +62,7 @@ export function* readStream(input: ValueInput, generation: StreamGeneration): Re
   for (let groups = yield* readLength(bytes); groups > 0; groups--) {
     yield* readGroup(input, generation);
   }
-  if (generation >= 4) yield* skipIdempotentProducers(bytes);
+  if (generation >= 4) yield* readProducers(input);
 }
 
 function* decodeNode(nodeId: StreamId, node: Buffer): Generator<PartOf<'entry'>, void> {
@@ -124,17 +131,22 @@ function* readGroup(input: ValueInput, generation: StreamGeneration): Reading<vo
   if (unowned.size > 0) throw badBytes('a pending entry of a stream has no consumer');
 }
 
-/** Skips 2 settings │ count │ { producer │ count │ { message │ id }* }* │ 2 counters. */
-function* skipIdempotentProducers(bytes: ByteInput): Reading<void> {
-  yield* readId(bytes);
+/** The counters follow the messages, but their part must come first. */
+function* readProducers(input: ValueInput): Reading<void> {
+  const { bytes } = input;
+  const [durationSeconds, size] = [yield* readLength(bytes), yield* readLength(bytes)];
+  const messages: PartOf<'message'>[] = [];
   for (let producers = yield* readLength(bytes); producers > 0; producers--) {
-    yield* skipString(bytes);
-    for (let messages = yield* readLength(bytes); messages > 0; messages--) {
-      yield* skipString(bytes);
-      yield* readId(bytes);
+    const producer = yield* input.string();
+    for (let left = yield* readLength(bytes); left > 0; left--) {
+      const name = yield* input.string();
+      messages.push({ kind: 'message', producer, name, id: yield* readId(bytes) });
     }
   }
-  yield* readId(bytes);
+  const [added, duplicates] = [yield* readLength(bytes), yield* readLength(bytes)];
+  const state = { durationSeconds, size, added, duplicates };
+  if (messages.length > 0 || !isFirstState(state)) input.emit({ kind: 'producers', ...state });
+  for (const message of messages) input.emit(message);
 }
 
 /** Reads an id that is stored as two lengths. */
@@ -161,7 +173,14 @@ function encodeTime(ms: number): Buffer {
   return bytes;
 }
 
-/** Encodes a stream in generation 2, which Redis 7.0 and all later servers read. */
+/**
+ * Returns the generation in which a stream is written. Redis 7.0 and all later servers read
+ * generation 2, so only a stream with idempotent producers gets generation 4.
+ */
+export function writtenGenerationOf(parts: readonly CollectionPart[]): 2 | 4 {
+  return parts.some(isProducerPart) ? 4 : 2;
+}
+
 export function* encodeStream(parts: readonly CollectionPart[]): Generator<Buffer, void> {
   const entries = parts.filter((part) => part.kind === 'entry');
   const nodes = splitIntoNodes(entries);
@@ -179,7 +198,23 @@ export function* encodeStream(parts: readonly CollectionPart[]): Generator<Buffe
     ({ group }) => group.toString('latin1'),
   );
   yield encodeLength(groups.size);
-  for (const group of groups.values()) yield* encodeGroup(group);
+  const generation = writtenGenerationOf(parts);
+  for (const group of groups.values()) yield* encodeGroup(group, generation);
+  if (generation === 4) yield* encodeProducers(parts);
+}
+
+function* encodeProducers(parts: readonly CollectionPart[]): Generator<Buffer, void> {
+  const state = parts.find((part) => part.kind === 'producers') as PartOf<'producers'>;
+  const producers = Map.groupBy(
+    parts.filter((part) => part.kind === 'message'),
+    ({ producer }) => producer.toString('latin1'),
+  );
+  yield* [state.durationSeconds, state.size, producers.size].map(encodeLength);
+  for (const [producer, messages] of producers) {
+    yield* [...encodeString(Buffer.from(producer, 'latin1')), encodeLength(messages.length)];
+    for (const { name, id } of messages) yield* [...encodeString(name), ...encodeIdAsLengths(id)];
+  }
+  yield* [state.added, state.duplicates].map(encodeLength);
 }
 
 function splitIntoNodes(entries: readonly PartOf<'entry'>[]): PartOf<'entry'>[][] {
@@ -216,7 +251,10 @@ function encodeNode(entries: readonly PartOf<'entry'>[]): Buffer {
   return encodeListpack([BigInt(entries.length), 0n, BigInt(names.length), ...names, 0n, ...items]);
 }
 
-function* encodeGroup(parts: readonly CollectionPart[]): Generator<Buffer, void> {
+function* encodeGroup(
+  parts: readonly CollectionPart[],
+  generation: StreamGeneration,
+): Generator<Buffer, void> {
   const { group, lastId, entriesRead } = parts[0] as PartOf<'group'>;
   yield* [...encodeString(group), ...encodeIdAsLengths(lastId)];
   yield encodeLength(BigInt.asUintN(64, entriesRead));
@@ -230,7 +268,9 @@ function* encodeGroup(parts: readonly CollectionPart[]): Generator<Buffer, void>
   yield encodeLength(consumers.length);
   for (const { consumer, seenAt } of consumers) {
     const own = owned.get(consumer.toString('latin1')) ?? [];
-    yield* [...encodeString(consumer), encodeTime(seenAt), encodeLength(own.length)];
+    yield* [...encodeString(consumer), encodeTime(seenAt)];
+    if (generation >= 3) yield encodeTime(seenAt);
+    yield encodeLength(own.length);
     for (const { id } of own) yield keyOfId(id);
   }
 }

@@ -16,7 +16,12 @@ import {
   itemBytes,
   type PackedItem,
 } from './packed-lists.ts';
-import { encodeStream, readStream, type StreamGeneration } from './rdb-stream.ts';
+import {
+  encodeStream,
+  readStream,
+  type StreamGeneration,
+  writtenGenerationOf,
+} from './rdb-stream.ts';
 import { encodeLength, encodeString, readLength, skipString } from './rdb-string.ts';
 import type { ValueInput } from './value-input.ts';
 
@@ -225,6 +230,7 @@ function* skipArray(input: ByteInput): Reading<void> {
 /** The types in which collections are written. They need no packed lists, except for streams. */
 const WRITTEN_TYPES = { list: 1, set: 2, hash: 4, zset: 5, stream: 19 } as const;
 const HASH_WITH_EXPIRIES = 24;
+const STREAM_WITH_PRODUCERS = 26;
 
 /** Encodes a collection with its type byte. */
 export function* encodeCollection(
@@ -232,7 +238,9 @@ export function* encodeCollection(
   parts: readonly CollectionPart[],
 ): Generator<Buffer, void> {
   const firstMs = firstExpiryOf(parts);
-  yield Buffer.of(firstMs === undefined ? WRITTEN_TYPES[type] : HASH_WITH_EXPIRIES);
+  if (firstMs !== undefined) yield Buffer.of(HASH_WITH_EXPIRIES);
+  else
+    yield Buffer.of(writtenGenerationOf(parts) === 4 ? STREAM_WITH_PRODUCERS : WRITTEN_TYPES[type]);
   if (firstMs !== undefined) {
     const time = Buffer.allocUnsafe(WORD_BYTES);
     time.writeBigInt64LE(BigInt(firstMs));

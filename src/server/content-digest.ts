@@ -1,8 +1,9 @@
 // A digest of the content of a collection, whatever its encoding and the order of its parts. Only
-// a list is ordered. The times in a stream's groups are left out, because a copy may not keep them.
+// a list is ordered. The times in a stream's groups and its producers are left out, because a copy
+// may not keep them.
 
 import { hash } from 'node:crypto';
-import { type CollectionPart, stringsOf } from '../datatypes/collection-part.ts';
+import { type CollectionPart, isProducerPart, stringsOf } from '../datatypes/collection-part.ts';
 import type { ValueType } from '../datatypes/envelope.ts';
 
 const DIGEST_BITS = 160;
@@ -19,6 +20,7 @@ export class ContentDigest {
 
   addAll(parts: Iterable<CollectionPart>): this {
     for (const part of parts) {
+      if (isProducerPart(part)) continue;
       const strings = stringsOf(part);
       const index = this.#type === 'list' ? this.#count++ : 0;
       const facts = [

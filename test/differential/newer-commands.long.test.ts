@@ -202,6 +202,10 @@ const PRODUCERS: Family = {
       c.mostly(['IDMP-MAXSIZE', 'idmp-duration'], ['SIZE']),
       c.mostly(['2', '3', '100'], ['0', '10001', '86401', 'x']),
     ];
+    // Redis would also keep several messages of a producer for one entry, so no name varies here.
+    const recorded = [c.mostly(['r'], ['']), c.mostly(['m'], [''])];
+    const id = c.pick(['9999999999999-0', '99999999999999-0', 'x']);
+    if (c.oneIn(12)) return ['XIDMPRECORD', c.mostly([key], ['none']), recorded, id];
     if (c.oneIn(12)) return ['XCFGSET', c.mostly([key], ['none']), c.repeat(0, 2, setting)];
     return c.oneIn(4) ? ['XINFO', 'STREAM', key] : add;
   },

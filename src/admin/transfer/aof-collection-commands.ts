@@ -46,7 +46,8 @@ const NEWER_COMMANDS = new Map<string, Handler>([
   ...each('ardel ardelrange', marking('array', true)),
   ['vadd', marking(MODULE_VALUE)],
   ['vrem', marking(MODULE_VALUE, true)],
-  ...each('arseek vsetattr xcfgset xidmprecord', () => undefined),
+  ...each('arseek vsetattr', () => undefined),
+  ['xidmprecord', ({ words }, keys) => recordMessage(words.slice(1), keys)],
   ['xadd', addEntry],
 ]);
 
@@ -66,15 +67,31 @@ export function findCollectionHandler({ name, words }: LoggedCommand): Handler |
 function addEntry(command: LoggedCommand, keys: ReplayedKeys): void {
   const words = [command.key];
   let at = 2;
+  let message: Buffer[] | undefined;
   // The options end at the id, which the server has logged in full.
   while (at < command.words.length && !/^\d+-\d+$/.test(command.keyword(at))) {
     const operands = IGNORED_OPTIONS.get(command.keyword(at));
     if (operands === undefined) words.push(command.bytes(at));
+    if (command.keyword(at) === 'idmp') message = [command.bytes(at + 1), command.bytes(at + 2)];
     at += 1 + (operands ?? 0);
   }
   const all = [...words, ...command.words.slice(at)];
   if (all.length < 4) throw command.malformed();
   replayAs(['XADD', ...all], keys);
+  if (message !== undefined) recordMessage([command.key, ...message, command.bytes(at)], keys);
+}
+
+/**
+ * Replays an XIDMPRECORD. It may fail because of a record that the server has dropped without
+ * logging that, which is no reason to give up the stream.
+ */
+function recordMessage(args: readonly Buffer[], keys: ReplayedKeys): void {
+  const words = [Buffer.from('XIDMPRECORD'), ...args];
+  const found = COMMANDS.find(words);
+  if (found.kind !== 'command' || words.length !== found.command.arity) return;
+  const stream = keys.get(args[0] as Buffer);
+  if (stream === undefined || 'misfit' in stream) return;
+  runDetached(found.command, words, detachedKeys(keys, Date.now()));
 }
 
 function replayAs([name, ...rest]: readonly [string, ...Buffer[]], keys: ReplayedKeys): void {

@@ -15,6 +15,7 @@ import {
 } from '../../datatypes/collection-part.ts';
 import type { CollectionType } from '../../datatypes/head.ts';
 import { finish } from '../../datatypes/steps.ts';
+import { isFirstState } from '../../datatypes/streams/producers.ts';
 import { formatId, MAX_ID, parseId, type StreamId } from '../../datatypes/streams/stream-id.ts';
 import { collectionTypeOfDump, parseDumpedCollection } from '../../rdb/dump.ts';
 import { parseScore } from '../../rdb/rdb-types.ts';
@@ -171,6 +172,14 @@ export class CollectionReader {
     yield [{ kind: 'state', lastId, maxDeletedId, entriesAdded }];
     const groups = (await this.#send('XINFO', 'GROUPS', this.#key)) as RespValue[];
     for (const group of groups) yield* this.#groupPages(fieldsOf(group));
+    if (!state.has('idmp-duration')) return;
+    // No command lists the messages of the producers.
+    const numberOf = (name: string) => Number(state.get(name));
+    const producers = {
+      ...{ durationSeconds: numberOf('idmp-duration'), size: numberOf('idmp-maxsize') },
+      ...{ added: numberOf('iids-added'), duplicates: numberOf('iids-duplicates') },
+    };
+    if (!isFirstState(producers)) yield [{ kind: 'producers', ...producers }];
   }
 
   async *#groupPages(info: ReadonlyMap<RespValue, RespValue>): Pages {

@@ -255,6 +255,10 @@ function commandsOf(key: string, part: CollectionPart): Words[] {
       const delivery = ['TIME', part.deliveredAt, 'RETRYCOUNT', part.deliveries, 'FORCE', 'JUSTID'];
       return [['XCLAIM', key, part.group, part.consumer, 0, formatId(part.id), ...delivery]];
     }
+    case 'producers':
+      return [['XCFGSET', key, 'IDMP-DURATION', part.durationSeconds, 'IDMP-MAXSIZE', part.size]];
+    case 'message':
+      return [['XIDMPRECORD', key, part.producer, part.name, formatId(part.id)]];
     default:
       return [];
   }

@@ -51,6 +51,8 @@ const PARTS: readonly (readonly [CollectionPiece['type'], ...CollectionPiece['pa
     { kind: 'group', group: A, lastId: 0n, entriesRead: -1n },
     { kind: 'consumer', group: A, consumer: BINARY, seenAt: 2e12 },
     { kind: 'pending', group: A, consumer: BINARY, id: 1n, deliveredAt: 2e12, deliveries: 3 },
+    { kind: 'producers', durationSeconds: 9, size: 8, added: 7, duplicates: 6 },
+    { kind: 'message', producer: A, name: BINARY, id: 1n },
   ],
 ];
 const PIECES = PARTS.map(([type, ...parts], at): CollectionPiece => {

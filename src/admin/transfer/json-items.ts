@@ -33,6 +33,8 @@ const STREAM_FIELDS: Readonly<Record<StreamPart['kind'], Readonly<Record<string,
     deliveredAt: 'number',
     deliveries: 'number',
   },
+  producers: { durationSeconds: 'number', size: 'number', added: 'number', duplicates: 'number' },
+  message: { producer: 'bytes', name: 'bytes', id: 'id' },
 };
 
 export function formatItem(part: CollectionPart, formatBytes: (bytes: Buffer) => unknown): unknown {

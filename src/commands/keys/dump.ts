@@ -6,6 +6,7 @@ import {
   type CollectionPart,
   expiryOf,
   isLivePart,
+  isProducerPart,
   partBytes,
 } from '../../datatypes/collection-part.ts';
 import { CollectionBuilder, consistencyCheck, partsOf } from '../../datatypes/content.ts';
@@ -64,6 +65,8 @@ export function* restoreCollection(
     bytes += partBytes(part);
     if (bytes > valueBytesMax) throw badBytes('the collection is too large');
     if (!isConsistent(part)) throw badBytes('the collection is inconsistent');
+    // Release 13e39e46 restores such a stream without its producers, and cannot read them.
+    if (isProducerPart(part) && !environment.node.isUpgraded) return;
     if (isLivePart(part, keys.nowMs)) parts.push(part);
   });
   if (bytes > valueBytesMax || fault === 'long element') return tooLarge(valueBytesMax);

@@ -8,7 +8,11 @@ import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { Collection } from '../../datatypes/collection.ts';
 import { DEFAULT_ENCODING_LIMITS as LIMITS } from '../../datatypes/encoding-limits.ts';
 import { finish } from '../../datatypes/steps.ts';
-import { type ConsumerGroup, createGroup, findGroup } from '../../datatypes/streams/consumer-groups.ts';
+import {
+  type ConsumerGroup,
+  createGroup,
+  findGroup,
+} from '../../datatypes/streams/consumer-groups.ts';
 import { Stream } from '../../datatypes/streams/streams.ts';
 import { findClaimable } from './pending-entries.ts';
 

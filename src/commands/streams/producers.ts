@@ -1,8 +1,9 @@
-// Idempotent producers: the options IDMP and IDMPAUTO of XADD, and XCFGSET, which sets how long a
-// stream remembers their messages. datatypes/streams/producers.ts has the semantics.
+// Idempotent producers: the options IDMP and IDMPAUTO of XADD; XCFGSET, which sets how long a stream
+// remembers their messages; and XIDMPRECORD, with which an import restores a message.
+// datatypes/streams/producers.ts has the semantics.
 
 import { ByteWriter } from '../../base/bytes.ts';
-import { type Message, Producers } from '../../datatypes/streams/producers.ts';
+import { type Message, Producers, SETTINGS_MAX } from '../../datatypes/streams/producers.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { fail, failSyntax, optionOf, parseInteger } from '../arguments.ts';
 import type { Call } from '../call.ts';
@@ -10,7 +11,7 @@ import { commandGroup } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { OK, type Reply } from '../replies/reply.ts';
 import { sha1Of } from '../scripts/script-cache.ts';
-import { updateStream } from './stream-arguments.ts';
+import { parseStrictId, updateStream } from './stream-arguments.ts';
 
 /** A producer, and the name of its message unless the content identifies the message. */
 export interface Producer {
@@ -20,8 +21,11 @@ export interface Producer {
 
 /** The options of XCFGSET, with the limits that Redis has for them. */
 const SETTINGS = new Map([
-  ['idmp-duration', { field: 'durationSeconds', max: 86_400, unit: 'seconds' }],
-  ['idmp-maxsize', { field: 'size', max: 10_000, unit: 'entries' }],
+  [
+    'idmp-duration',
+    { field: 'durationSeconds', max: SETTINGS_MAX.durationSeconds, unit: 'seconds' },
+  ],
+  ['idmp-maxsize', { field: 'size', max: SETTINGS_MAX.size, unit: 'entries' }],
 ]);
 
 export function parseProducer(producer: Buffer, name: Buffer | undefined): Producer {
@@ -62,6 +66,22 @@ function configure(call: Call, keys: CollectionKeys): Reply {
   return OK;
 }
 
+/** Unlike in Redis, the entry may have been deleted, because its record outlasts it. */
+function recordMessage(call: Call, keys: CollectionKeys): Reply {
+  const [, key, producer, name, word] = call.args as [Buffer, Buffer, Buffer, Buffer, Buffer];
+  const id = parseStrictId(word);
+  if (producer.length === 0) fail('producer ID must be non-empty');
+  if (name.length === 0) fail('idempotent ID must be non-empty');
+  const stream = updateStream(call, keys, key) ?? fail('no such key');
+  if (id > stream.counters.lastId) fail('No such message in stream');
+  const producers = new Producers(stream, keys.nowMs);
+  const earlierId = producers.find({ producer, name });
+  if (earlierId === undefined) producers.record({ producer, name }, id);
+  else if (earlierId !== id)
+    fail('IID already exists for this producer with a different stream ID');
+  return OK;
+}
+
 export const PRODUCER_COMMANDS = commandGroup('stream', [
   {
     name: 'xcfgset',
@@ -74,5 +94,17 @@ export const PRODUCER_COMMANDS = commandGroup('stream', [
     since: '8.6.0',
     needsUpgrade: true,
     run: onLeader(configure),
+  },
+  {
+    name: 'xidmprecord',
+    arity: 5,
+    flags: 'write denyoom fast',
+    keys: oneKey('RW update'),
+    categories: '@write @stream @fast',
+    syntax: 'key producer message id',
+    summary: 'Makes a stream remember an entry as the message of an idempotent producer.',
+    since: '8.6.2',
+    needsUpgrade: true,
+    run: onLeader(recordMessage),
   },
 ]);

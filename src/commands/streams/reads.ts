@@ -176,7 +176,8 @@ function* readGroup(call: Call, keys: CollectionKeys): Steps<Reply> {
   const waited = sources.map(({ key }) => ({ key, need: `${kind} ${name.toString('latin1')}` }));
   if (idleMsMin === undefined) return block(call, keys, { keys: waited, timeoutMs });
   // The runs of a waiter are undone, so only the client's next call can continue the search.
-  if (sources.some(({ group }) => isSearchUnfinished(group, keys.nowMs, idleMsMin))) return NULL_ARRAY;
+  if (sources.some(({ group }) => isSearchUnfinished(group, keys.nowMs, idleMsMin)))
+    return NULL_ARRAY;
   const { min, max } = CLAIM_INTERVAL_MS;
   const intervalMs = Math.min(Math.max(Math.ceil(idleMsMin / 10), min), max);
   return block(call, keys, { keys: waited, timeoutMs, intervalMs });

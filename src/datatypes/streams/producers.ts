@@ -26,6 +26,7 @@ import type { Stream } from './streams.ts';
 const [STATE, PRODUCERS, BY_MESSAGE, BY_PRODUCER, BY_ID] = [0, 1, 2, 3, 4];
 /** Each new record removes up to this many expired records, so these cannot pile up. */
 const EXPIRED_PER_ADD = 8;
+const RECORDS_PER_READ = 256;
 
 export interface ProducerSettings {
   readonly durationSeconds: number;
@@ -33,14 +34,30 @@ export interface ProducerSettings {
   readonly size: number;
 }
 
-interface State extends ProducerSettings {
+export interface ProducerState extends ProducerSettings {
   /** How many messages were ever added, and how many were recognized as repetitions. */
   readonly added: number;
   readonly duplicates: number;
 }
 
 /** The settings are the defaults of Redis. */
-const FIRST_STATE: State = { durationSeconds: 100, size: 100, added: 0, duplicates: 0 };
+const FIRST_STATE: ProducerState = { durationSeconds: 100, size: 100, added: 0, duplicates: 0 };
+
+/** The highest settings that Redis allows. */
+export const SETTINGS_MAX: ProducerSettings = { durationSeconds: 86_400, size: 10_000 };
+
+/** Whether this is the state of a stream that has never had a producer. */
+export function isFirstState(state: ProducerState): boolean {
+  return Object.entries(FIRST_STATE).every(([name, value]) => Reflect.get(state, name) === value);
+}
+
+export function isPossibleState({ durationSeconds, size, added, duplicates }: ProducerState) {
+  const isCount = (count: number) => Number.isSafeInteger(count) && count >= 0;
+  const hasDuration = durationSeconds >= 1 && durationSeconds <= SETTINGS_MAX.durationSeconds;
+  return (
+    hasDuration && size >= 1 && size <= SETTINGS_MAX.size && [added, duplicates].every(isCount)
+  );
+}
 
 export interface Message {
   readonly producer: Buffer;
@@ -56,7 +73,7 @@ export function hasProducers({ collection }: Stream): boolean {
 export class Producers {
   readonly #tree: Tree;
   readonly #nowMs: number;
-  #state: State;
+  #state: ProducerState;
 
   constructor({ collection }: Stream, nowMs: number) {
     this.#tree = collection.tree(UPGRADED_TREE);
@@ -65,7 +82,7 @@ export class Producers {
     this.#state = value === undefined ? FIRST_STATE : decodeState(value);
   }
 
-  get state(): State {
+  get state(): ProducerState {
     return this.#state;
   }
 
@@ -87,13 +104,38 @@ export class Producers {
 
   /** Returns the id of a message that was added before, and counts the repetition. */
   recognize({ producer, name }: Message): StreamId | undefined {
-    const id = this.#idOf({ producer, name });
-    if (id === undefined || id < this.#oldestId) return undefined;
-    this.#update({ duplicates: this.#state.duplicates + 1 });
+    const id = this.find({ producer, name });
+    if (id !== undefined) this.#update({ duplicates: this.#state.duplicates + 1 });
     return id;
   }
 
+  /** Returns the id of a message that was added before. */
+  find(message: Message): StreamId | undefined {
+    const id = this.#idOf(message);
+    return id !== undefined && id >= this.#oldestId ? id : undefined;
+  }
+
+  /** Yields all records, which may have expired, by producer and then by id. */
+  *records(): Generator<Message & { readonly id: StreamId }, void> {
+    const end = this.#tree.rank(Buffer.of(BY_ID));
+    for (let at = this.#tree.rank(Buffer.of(BY_PRODUCER)); at < end; at += RECORDS_PER_READ) {
+      for (const { key, value } of this.#tree.slice(at, Math.min(end, at + RECORDS_PER_READ))) {
+        yield { producer: new ByteReader(key, 1).bytes(), name: value, id: idOfKey(key) };
+      }
+    }
+  }
+
+  restoreState({ durationSeconds, size, added, duplicates }: ProducerState): void {
+    this.#update({ durationSeconds, size, added, duplicates });
+  }
+
   record(message: Message, id: StreamId): void {
+    this.restore(message, id);
+    this.#update({ added: this.#state.added + 1 });
+  }
+
+  /** Like record(), for a message that the state has counted already. */
+  restore(message: Message, id: StreamId): void {
     const { producer, name } = message;
     const tree = this.#tree;
     this.#removeExpired();
@@ -107,7 +149,6 @@ export class Producers {
     tree.set(messageKey(message), keyOfId(id));
     tree.set(keyOfId(id, prefixOf(BY_PRODUCER, producer)), name);
     tree.set(idKey(id, producer), NO_BYTES);
-    this.#update({ added: this.#state.added + 1 });
   }
 
   /** The records of lower ids have expired. */
@@ -143,7 +184,7 @@ export class Producers {
     if (start === end) this.#tree.delete(prefixOf(PRODUCERS, producer));
   }
 
-  #update(changes: Partial<State>): void {
+  #update(changes: Partial<ProducerState>): void {
     this.#state = { ...this.#state, ...changes };
     const { durationSeconds, size, added, duplicates } = this.#state;
     const w = new ByteWriter(24);
@@ -152,7 +193,7 @@ export class Producers {
   }
 }
 
-function decodeState(value: Buffer): State {
+function decodeState(value: Buffer): ProducerState {
   const r = new ByteReader(value);
   const [durationSeconds, size] = [r.varint(), r.varint()];
   return { durationSeconds, size, added: r.varint(), duplicates: r.varint() };

@@ -443,7 +443,9 @@ export class RemotePeers implements Peers, Receiver {
     if (!capabilities.isSupportedRelease) return OLD_RELEASE;
     if (capabilities.has('redis-8-commands')) return undefined;
     const { topology } = this.#dependencies.map;
-    return topology.isUpgraded || this.allSupport('redis-8-commands') ? PREVIOUS_RELEASE : undefined;
+    return topology.isUpgraded || this.allSupport('redis-8-commands')
+      ? PREVIOUS_RELEASE
+      : undefined;
   }
 
   /** Identifies the sender in the log. */

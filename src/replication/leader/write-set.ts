@@ -24,7 +24,11 @@ import { type CollectionId, hasOnlyExpiredFields, sizeOfValue } from '../../data
 import type { Steps } from '../../datatypes/steps.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
-import { type FieldExpiry, type FieldExpiryListener, TRANSACTION_BYTES_MAX } from '../../protocol/execution.ts';
+import {
+  type FieldExpiry,
+  type FieldExpiryListener,
+  TRANSACTION_BYTES_MAX,
+} from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { ANCHOR, type PageAt, pageKey } from '../../protocol/page-keys.ts';
 import type {

@@ -2,7 +2,11 @@
 // so that a test can compare the two. It shares no code with the readers of the import.
 
 import type { RespConnection } from '../../../src/client/resp-connection.ts';
-import type { CollectionPart } from '../../../src/datatypes/collection-part.ts';
+import {
+  type CollectionPart,
+  isProducerPart,
+  type PartOf,
+} from '../../../src/datatypes/collection-part.ts';
 import { formatId } from '../../../src/datatypes/streams/stream-id.ts';
 
 type Connection = Pick<RespConnection, 'send'>;
@@ -20,7 +24,7 @@ function expiryWords(ms = -1): number[] {
 }
 
 export function describeParts(type: string, parts: Iterable<CollectionPart>): string {
-  const wordsOf = (part: CollectionPart): unknown[] => {
+  const wordsOf = (part: Exclude<CollectionPart, PartOf<'producers' | 'message'>>): unknown[] => {
     if (part.kind === 'element') return [part.value];
     if (part.kind === 'field') return [part.field, part.value, ...expiryWords(part.expiresAt)];
     if (part.kind === 'member') return [part.member, part.score];
@@ -30,7 +34,11 @@ export function describeParts(type: string, parts: Iterable<CollectionPart>): st
     if (part.kind === 'consumer') return ['consumer', part.group, part.consumer];
     return ['pending', part.group, formatId(part.id), part.consumer, part.deliveries];
   };
-  return describe(type, [...parts].map(wordsOf));
+  // No command lists the messages of producers, so producer-transfer.test.ts covers these parts.
+  return describe(
+    type,
+    [...parts].flatMap((part) => (isProducerPart(part) ? [] : [wordsOf(part)])),
+  );
 }
 
 /** The connection must use RESP2. */
