@@ -61,8 +61,8 @@ const EXECUTION: readonly Mutant[] = [
   {
     name: 'a read does not wait for the write that it shows',
     file: EXECUTOR,
-    text: 'this.#logged.push({ batch, position: lastOf(group.log),',
-    becomes: 'this.#logged.push({ batch, position: hasEntry ? lastOf(group.log) : 0,',
+    text: 'this.#logged.push({ batch, position,',
+    becomes: 'this.#logged.push({ batch, position: hasEntry ? position : 0,',
   },
   {
     name: 'a logged write is ordered by the present time',

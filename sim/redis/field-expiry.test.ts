@@ -73,7 +73,7 @@ test('every command sees a field end on time, before the background work does', 
   }
 });
 
-test('an expiry that a write or WATCH finds has its events, before those of the write', async () => {
+test('an expiry that a write or WATCH finds has its events before those of the write', async () => {
   const scenario = await PageScenario.begin(3, { server: { notifyKeyspaceEvents: 'Egh$' } });
   const { cluster, world } = scenario;
   const takeEvents = await listen(scenario);

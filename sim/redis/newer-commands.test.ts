@@ -1,7 +1,7 @@
 // The commands of Redis 8 on three nodes: what depends on time, or on the releases of the members.
 // test/differential/newer-commands.long.test.ts compares their replies with real servers.
 
-import { deepEqual, doesNotMatch, equal, match, notEqual, ok } from 'node:assert/strict';
+import { deepEqual, doesNotMatch, equal, match, notEqual, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { RemotePeers } from '../../src/node/transport/remote-peers.ts';
@@ -140,7 +140,7 @@ test('a new member that has sent no frame does not stop the newer commands', asy
   deepEqual(await grown.run('n2', 'INCREX joins'), [1, 1]);
 });
 
-test('an upgraded cluster takes a node of the previous release for down until it is upgraded', async () => {
+test('an upgraded cluster takes a node of the previous release for down', async () => {
   const upgraded = await QueueScenario.start();
   const { cluster, world } = upgraded;
   const old = new Set<string>();

@@ -7,7 +7,8 @@
 //   entry     flags │ id minus the node's id │ values, or count and fields │ number of these items
 //   group     name │ last id │ [2] entries read │ count │ { id │ time │ deliveries }* │
 //             count │ { consumer │ seen │ [3] active │ count │ id* }* │ [5] count │ released id*
-//   producers duration │ size │ count │ { producer │ count │ { message │ id }* }* │ added │ duplicates
+//   producers duration │ size │ count │ { producer │ count │ { message │ id }* }* │
+//             added │ duplicates
 
 import { badBytes } from '../base/bytes.ts';
 import {

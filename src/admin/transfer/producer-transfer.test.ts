@@ -1,4 +1,4 @@
-// Moves a stream with idempotent producers out of a Redis server and back, on each path of an import.
+// Tests that each path of an import keeps the idempotent producers of a stream.
 
 import assert from 'node:assert/strict';
 import { it } from 'node:test';

@@ -54,7 +54,7 @@ const COUNT_MAX = INT64_MAX / 16n;
 const CLAIMED_MAX = 10_000;
 /** A search for idle entries reads at least this many pending entries at a time. */
 const SEARCH_STEP = 128;
-/** One XREADGROUP adds about this many entries to an idle index, and removes as many deleted ones. */
+/** One XREADGROUP adds about this many entries to an idle index, and may remove as many. */
 const INDEX_CHANGES_MAX = 10_000;
 
 function acknowledge(call: Call, keys: CollectionKeys): Reply {

@@ -1,5 +1,5 @@
-// Idempotent producers: the options IDMP and IDMPAUTO of XADD; XCFGSET, which sets how long a stream
-// remembers their messages; and XIDMPRECORD, with which an import restores a message.
+// Idempotent producers: the options IDMP and IDMPAUTO of XADD; XCFGSET, which sets how long a
+// stream remembers their messages; and XIDMPRECORD, with which an import restores a message.
 // datatypes/streams/producers.ts has the semantics.
 
 import { ByteWriter } from '../../base/bytes.ts';

@@ -224,7 +224,7 @@ export class ConsumerGroup {
     return countAll(this.#owned, this.#number);
   }
 
-  /** Adds up to `count` further pending entries to the idle index. Returns whether it is complete. */
+  /** Adds up to `count` pending entries to the idle index. Returns whether it is complete. */
   extendIdleIndex(count: number): boolean {
     const { lastId } = this.idleIndex;
     if (lastId === MAX_ID) return true;

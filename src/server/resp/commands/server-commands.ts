@@ -72,9 +72,9 @@ export const SERVER_COMMANDS = serverCommands('server', [
 const ROLE_LINE = /^role:.*\r\n/m;
 
 /**
- * ioredis disconnects if its first INFO has another role than it has asked Sentinel for, and accepts
- * an INFO without a role. A node that SENTINEL lists as a replica serves both roles, and cannot know
- * which role the client wants.
+ * ioredis disconnects if its first INFO has another role than it has asked Sentinel for, and
+ * accepts an INFO without a role. A node that SENTINEL lists as a replica serves both roles, and
+ * cannot know which role the client wants.
  */
 function isReadyCheckOfReplica({ session, store }: ClientCall): boolean {
   if (session.hasSentInfo || !session.libraryName.startsWith('ioredis')) return false;
