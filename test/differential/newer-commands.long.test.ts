@@ -183,6 +183,8 @@ const PRODUCERS: Family = {
     // After an id in the future, no new id depends on the clock.
     ['XADD', 's', '9999999999999-0', 'f', 'v'],
     ['XCFGSET', 's', 'IDMP-MAXSIZE', '3'],
+    // Redis rejects XIDMPRECORD for a deleted entry, so this stream is never trimmed.
+    ['XADD', 'kept', '9999999999999-0', 'f', 'v'],
   ],
   generate(c) {
     const key = c.mostly(['s'], ['text']);
@@ -205,7 +207,7 @@ const PRODUCERS: Family = {
     // Redis would also keep several messages of a producer for one entry, so no name varies here.
     const recorded = [c.mostly(['r'], ['']), c.mostly(['m'], [''])];
     const id = c.pick(['9999999999999-0', '99999999999999-0', 'x']);
-    if (c.oneIn(12)) return ['XIDMPRECORD', c.mostly([key], ['none']), recorded, id];
+    if (c.oneIn(12)) return ['XIDMPRECORD', c.mostly(['kept'], ['none', 'text']), recorded, id];
     if (c.oneIn(12)) return ['XCFGSET', c.mostly([key], ['none']), c.repeat(0, 2, setting)];
     return c.oneIn(4) ? ['XINFO', 'STREAM', key] : add;
   },
