@@ -36,7 +36,7 @@ const queries = [...(await read('deploy/grafana-dashboard.json')).matchAll(/"exp
  * the code.
  */
 const labels = new Map(
-  [...(await read('docs/reference/metrics.md')).matchAll(/^\| `(kvorum_\w+)(.*?)`/gm)].map(
+  [...(await read('docs/reference/metrics.md')).matchAll(/`(kvorum_\w+)(.*?)`/g)].map(
     ([, name, label = '']) => [name, [...label.matchAll(/\w+/g)].map(String)],
   ),
 );

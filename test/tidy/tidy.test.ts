@@ -87,9 +87,9 @@ test('the error codes match the headings of docs/reference/errors.md', () => {
 test('docs/reference/metrics.md lists exactly the existing metrics', () => {
   const histograms = HISTOGRAM_ROWS.map(([name]) => `${name} histogram`);
   const shown = [...METRIC_ROWS.map(({ name, type }) => `${name} ${type}`), ...histograms];
-  const lines = read('docs/reference/metrics.md').matchAll(/^\| `(kvorum_\w+)/gm);
+  const names = read('docs/reference/metrics.md').matchAll(/`(kvorum_\w+)/g);
   // The page states that the type of a metric follows from its name.
-  const described = [...lines].map(([, name = '']) => {
+  const described = [...names].map(([, name = '']) => {
     if (name.endsWith('_duration_seconds')) return `${name} histogram`;
     return `${name} ${name.endsWith('_total') ? 'counter' : 'gauge'}`;
   });
