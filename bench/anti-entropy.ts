@@ -1,7 +1,7 @@
 // Measures the cost for two replicas with 10⁶ keys to find and repair K differing keys, compared
 // with sending a list of all keys and versions.
 //
-//   npm run bench -- anti-entropy [--keys 1000000] [--write]
+//   npm run bench -- anti-entropy [--keys 1000000]
 //
 // Two storage engines run on the local disk, each with a replica and one side of the comparison.
 // Their messages are encoded, decoded and counted as on the wire, but do not cross a socket. CPU
@@ -35,7 +35,6 @@ import { slotOf } from '../src/ring/slot.ts';
 import { openEngine, STORAGE_JOBS } from '../src/storage/open-engine.ts';
 import { SlotDigests } from '../src/storage/slot-summary.ts';
 import { FRAME_BYTES, Side, Traffic } from '../test/support/replication/test-sides.ts';
-import { FiguresPage } from './figures-page.ts';
 
 type Print = (line: string) => void;
 
@@ -70,10 +69,8 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
     args: [...args],
     options: {
       keys: { type: 'string', default: '1000000' },
-      write: { type: 'boolean', default: false },
     },
   });
-  const page = new FiguresPage();
   const keys = Number(values.keys);
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-bench-'));
   const sides = [await openSide(directory, 0), await openSide(directory, 1)] as const;
@@ -82,10 +79,6 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   try {
     const lines = await measure(sides[0].side, sides[1].side, keys);
     for (const line of lines) print(line);
-    if (!values.write) return;
-    const title = 'Anti-entropy: finding and repairing differences';
-    const command = `bench -- anti-entropy --keys ${keys}`;
-    page.write({ name: 'anti-entropy', title, command, lines });
   } finally {
     clearInterval(keepAlive);
     await Promise.all(sides.map((each) => each.close()));

@@ -1,83 +1,47 @@
-// Writes results into docs/reference/benchmarks.md. With --write, a benchmark replaces its own
-// section, or appends it if the page has none. A section lies between two comments:
+// Writes results into docs/reference/benchmarks.md. Each part of the standard run has a section
+// between two comments; the text around the sections is written by hand.
 //
-//   <!-- begin commands -->
-//   ## The title, then the command, the date, the machine and the tables
+//   <!-- begin jobs -->
+//   The conditions and the tables
 //   <!-- end -->
+//
+// The page is the only record of the figures. The headline table of README.md and its chart are
+// derived from the page after each change, so that they agree with it after a repeated part too.
 
 import { readFileSync, writeFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
-import { parseArgs } from 'node:util';
-import { describeMachine } from './machine.ts';
+import { formatHeadlines, readHeadlines } from './headlines.ts';
+import { describeMachine, describeProgram } from './machine.ts';
+import { findSection, withSection } from './page-section.ts';
+import { drawRatioChart } from './ratio-chart.ts';
 
-const PAGE = fileURLToPath(new URL('../docs/reference/benchmarks.md', import.meta.url));
-const END = '<!-- end -->';
+const PAGE = new URL('../docs/reference/benchmarks.md', import.meta.url);
+const README = new URL('../README.md', import.meta.url);
+const CHART = new URL('../docs/benchmarks.svg', import.meta.url);
+const CHART_IMAGE = '![The ratios of the table below, as bars](docs/benchmarks.svg)';
 
-export interface Section {
-  /** Identifies the section, so that a later run of the same benchmark replaces it. */
-  readonly name: string;
-  readonly title: string;
-  /** The arguments of `npm run` that reproduce the results. */
-  readonly command: string;
-  readonly lines: readonly string[];
-  /** Markdown that precedes the result lines of the section. */
-  readonly preface?: string;
-  /** Whether `lines` are Markdown; by default they are preformatted text. */
-  readonly isMarkdown?: boolean;
+/** States the conditions of a new run, and removes the figures of the previous run. */
+export function resetPage(partNames: readonly string[]): void {
+  let page = withSection(readFileSync(PAGE, 'utf8'), 'conditions', describeRun());
+  for (const name of partNames) page = withSection(page, name, 'Not measured.');
+  save(page);
 }
 
-export class FiguresPage {
-  write(section: Section): void {
-    const page = readFileSync(PAGE, 'utf8');
-    writeFileSync(PAGE, withSection(page, section.name, this.format(section)));
-  }
-
-  format({ title, command, lines, preface, isMarkdown }: Section): string {
-    return [
-      `## ${title}`,
-      '',
-      `\`npm run ${command}\`, ${new Date().toISOString().slice(0, 10)}: ${describeMachine()}.`,
-      '',
-      ...(preface === undefined ? [] : [preface, '']),
-      ...(isMarkdown ? lines : ['```', ...lines.map((line) => line.trimEnd()), '```']),
-    ].join('\n');
-  }
+export function writePart(name: string, lines: readonly string[]): void {
+  const page = readFileSync(PAGE, 'utf8');
+  const isSameProgram = findSection(page, 'conditions').includes(`${describeProgram()},`);
+  const conditions = isSameProgram ? [] : [`From a separate run. ${describeRun()}`, ''];
+  save(withSection(page, name, [...conditions, ...lines].join('\n')));
 }
 
-interface TimedBenchmark extends Pick<Section, 'name' | 'title'> {
-  readonly help: string;
-  readonly seconds: string;
-  measure(seconds: number): Promise<readonly string[]>;
+function describeRun(): string {
+  return `${new Date().toISOString().slice(0, 10)}: ${describeMachine()}.`;
 }
 
-/** Runs a benchmark whose only options are `--seconds` and `--write`. */
-export async function runTimed(
-  { help, measure, name, seconds, title }: TimedBenchmark,
-  print: (line: string) => void,
-  args: readonly string[] = [],
-): Promise<void> {
-  const { values } = parseArgs({
-    args: [...args],
-    options: {
-      seconds: { type: 'string', default: seconds },
-      write: { type: 'boolean', default: false },
-      help: { type: 'boolean', default: false },
-    },
-  });
-  if (values.help) return print(help);
-  const lines = await measure(Number(values.seconds));
-  for (const line of lines) print(line);
-  if (!values.write) return;
-  const command = `bench -- ${name} --seconds ${values.seconds}`;
-  new FiguresPage().write({ name, title, command, lines });
-}
-
-/** Returns `page` with the named section replaced, or appended if it is missing. */
-export function withSection(page: string, name: string, text: string): string {
-  const start = `<!-- begin ${name} -->`;
-  const section = `${start}\n${text}\n${END}`;
-  const from = page.indexOf(start);
-  if (from < 0) return `${page.trimEnd()}\n\n${section}\n`;
-  const to = page.indexOf(END, from) + END.length;
-  return page.slice(0, from) + section + page.slice(to);
+function save(page: string): void {
+  writeFileSync(PAGE, page);
+  const headlines = readHeadlines(page);
+  writeFileSync(CHART, drawRatioChart(headlines));
+  const readme = readFileSync(README, 'utf8');
+  const section = `${CHART_IMAGE}\n\n${formatHeadlines(headlines)}`;
+  writeFileSync(README, withSection(readme, 'headline', section));
 }

@@ -2,8 +2,7 @@
 // 20 % of all messages. Runs the pure code of src/membership on virtual time, so the figures are
 // exact and the same on every machine.
 //
-//   npm run bench -- gossip the preset lan npm run bench -- gossip --preset wan --to 100
-//   npm run bench -- gossip --write updates docs/reference/benchmarks.md and gossip.svg
+//   npm run bench -- gossip [--preset wan] [--to 100]
 //
 //   rounds      intervals until all nodes have received a new heartbeat: median of ten heartbeats
 //   half, all   seconds after a node stops until half of the others, or all of them, mark it as
@@ -11,24 +10,18 @@
 //   false       live nodes that are marked as down, per observing node and hour
 //   sent        bytes of messages that a node sends per second
 
-import { writeFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { GOSSIP_PRESETS, type GossipPreset } from '../src/membership/gossip-preset.ts';
 import { createSeededRng } from '../src/ring/quota.ts';
 import { GossipNet } from '../test/support/replication/test-gossip-net.ts';
-import { growthPlot, type Panel } from './engine/growth-plot.ts';
-import { FiguresPage } from './figures-page.ts';
 import { median } from './median.ts';
 
 const HELP = `npm run bench -- gossip
   --preset lan       or loopback, wan
-  --to 1000          the maximum number of nodes
-  --write            writes the results into docs/reference/benchmarks.md and gossip.svg`;
+  --to 1000          the maximum number of nodes`;
 
 const SIZES = [10, 30, 100, 300, 1_000];
 const LOSS_RATES = [0, 0.05, 0.2];
-const PLOT = fileURLToPath(new URL('../docs/reference/gossip.svg', import.meta.url));
 
 /** Node-seconds in which false positives are counted: 1.4 node-hours. */
 const QUIET_NODE_SECONDS = 5_000;
@@ -44,11 +37,11 @@ interface Figures {
 }
 
 const COLUMNS = [
-  { title: 'rounds', panel: 'Rounds to reach all nodes', digits: 1 },
-  { title: 'half, s', panel: 'Detected by half after, s', digits: 2 },
-  { title: 'all, s', panel: 'Detected by all after, s', digits: 2 },
-  { title: 'false', panel: 'False positives per node-hour', digits: 2 },
-  { title: 'sent, B/s', panel: 'Sent by a node, B/s', digits: 0 },
+  { title: 'rounds', digits: 1 },
+  { title: 'half, s', digits: 2 },
+  { title: 'all, s', digits: 2 },
+  { title: 'false', digits: 2 },
+  { title: 'sent, B/s', digits: 0 },
 ];
 
 export async function run(print: (line: string) => void, args: readonly string[] = []) {
@@ -57,36 +50,16 @@ export async function run(print: (line: string) => void, args: readonly string[]
     options: {
       preset: { type: 'string', default: 'lan' },
       to: { type: 'string', default: String(SIZES.at(-1)) },
-      write: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false },
     },
   });
   const preset = Object.entries(GOSSIP_PRESETS).find(([name]) => name === values.preset)?.[1];
   if (values.help || preset === undefined) return print(HELP);
-  const page = new FiguresPage();
-  const lines = [
-    row(
-      'nodes',
-      'lost',
-      COLUMNS.map(({ title }) => title),
-    ),
-  ];
-  const all: Figures[] = [];
-  print(lines[0] as string);
+  const titles = COLUMNS.map(({ title }) => title);
+  print(row('nodes', 'lost', titles));
   for (const nodes of SIZES.filter((size) => size <= Number(values.to))) {
-    for (const lossRate of LOSS_RATES) {
-      const figures = measure(preset, nodes, lossRate);
-      all.push(figures);
-      lines.push(formatRow(figures));
-      print(lines.at(-1) as string);
-    }
+    for (const lossRate of LOSS_RATES) print(formatRow(measure(preset, nodes, lossRate)));
   }
-  if (!values.write) return;
-  const title = `Gossip, preset ${values.preset}`;
-  writeFileSync(PLOT, growthPlot(title, createPanels(all)));
-  const preface = '![Gossip traffic and detection time by cluster size](gossip.svg)';
-  const command = `bench -- gossip --preset ${values.preset} --to ${values.to}`;
-  page.write({ name: `gossip ${values.preset}`, title, command, lines, preface });
 }
 
 function measure(preset: GossipPreset, nodes: number, lossRate: number): Figures {
@@ -159,18 +132,6 @@ function countDowns(net: GossipNet): number {
 
 function countBytes(net: GossipNet): number {
   return net.bytes.reduce((sum, bytes) => sum + bytes, 0);
-}
-
-function createPanels(all: readonly Figures[]): Panel[] {
-  return COLUMNS.map(({ panel }, index) => {
-    const lines = LOSS_RATES.map((rate) => {
-      const points = all
-        .filter(({ lossRate }) => lossRate === rate)
-        .map(({ nodes, values }) => ({ x: nodes, y: values[index] as number }));
-      return { name: `${100 * rate} % lost`, points };
-    });
-    return { title: panel, lines };
-  });
 }
 
 function formatRow({ nodes, lossRate, values }: Figures): string {

@@ -1,24 +1,20 @@
 // Measures the CPU time of three nodes without clients, as a percentage of one core. The figure
 // does not depend on the number of keys.
 //
-//   npm run bench -- idle [--seconds 60] [--write]
+//   npm run bench -- idle [--seconds 60]
 
+import { parseArgs } from 'node:util';
 import { showProgress } from '../scripts/progress.js';
 import { startCluster } from '../test/support/cluster-fixture.ts';
-import { runTimed } from './figures-page.ts';
 import { processorMs } from './load/processor-time.ts';
-
-const HELP = `npm run bench -- idle
-  --seconds 60       the duration of the measurement
-  --write            writes the results into docs/reference/benchmarks.md`;
 
 /** In its first two minutes, Node.js still compiles startup code and collects its garbage. */
 const SETTLING_MS = 120_000;
 
-export function run(print: (line: string) => void, args?: readonly string[]): Promise<void> {
-  const measure = async (seconds: number) => formatLines(await idlePercents(seconds));
-  const title = 'Three nodes without clients';
-  return runTimed({ name: 'idle', title, help: HELP, seconds: '60', measure }, print, args);
+export async function run(print: (line: string) => void, args: readonly string[]): Promise<void> {
+  const options = { seconds: { type: 'string', default: '60' } } as const;
+  const seconds = Number(parseArgs({ args: [...args], options }).values.seconds);
+  for (const line of formatLines(await idlePercents(seconds))) print(line);
 }
 
 /** Returns the CPU usage of each node. */

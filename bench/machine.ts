@@ -27,17 +27,23 @@ export function describeMachine(): string {
   ].join(', ');
 }
 
-function describeProgram(): string {
+/** Names the version and the commit, and says if the sources differ from that commit. */
+export function describeProgram(): string {
   const program = process.env.KVORUM_BENCH_PROGRAM;
   if (program !== undefined) return `from ${program}`;
   const manifest = readFileSync(new URL('../package.json', import.meta.url), 'utf8');
   const { version } = JSON.parse(manifest) as { version: string };
   try {
-    const args = ['rev-parse', '--short', 'HEAD'];
-    const cwd = import.meta.dirname;
-    const commit = execFileSync('git', args, { cwd, stdio: ['ignore', 'pipe', 'ignore'] });
-    return `${version} (${commit.toString().trim()})`;
+    const changes = runGit('status', '--porcelain', '--', '../src') === '' ? '' : ' with changes';
+    return `${version} (${runGit('rev-parse', '--short', 'HEAD')}${changes})`;
   } catch {
     return version;
   }
+}
+
+function runGit(...args: readonly string[]): string {
+  const cwd = import.meta.dirname;
+  return execFileSync('git', args, { cwd, stdio: ['ignore', 'pipe', 'ignore'] })
+    .toString()
+    .trim();
 }

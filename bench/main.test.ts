@@ -15,13 +15,13 @@ function run(...args: readonly string[]) {
 test('each benchmark lists its options', () => {
   const { status, stdout, stderr } = run('ring', 'versions', 'slow', 'soak', '--help');
   equal(status, 0, stderr);
-  match(stdout, /^npm run bench -- ring\n[\s\S]*^npm run bench -- versions \[--write\]\n/m);
+  match(stdout, /^npm run bench -- ring\n[\s\S]*^npm run bench -- versions\n/m);
   match(stdout, /^npm run bench -- slow\n {2}--rate/m);
   match(stdout, /^ {2}--minutes 30 /m);
 });
 
 test('unknown options, invalid values and a missing rival are explained', () => {
-  const { status, stderr } = run('slow', 'ring', 'commands', 'soak', '--minutes', 'ten');
+  const { status, stderr } = run('slow', 'ring', 'in-memory', 'soak', '--minutes', 'ten');
   equal(status, 2);
   match(stderr, /^Unknown option '--minutes'.*\nnpm run bench -- slow --help lists/);
   match(stderr, /npm run bench -- ring --help lists/);

@@ -1,8 +1,8 @@
 // npm run bench: measures Kvorum and comparable systems in the same run on the same machine.
 //
 //   npm run bench -- --help                    lists the benchmarks
-//   npm run bench                              runs the standard set
-//   npm run bench -- commands --only set16     runs one benchmark; its --help lists its options
+//   npm run bench                              runs all parts of the standard run
+//   npm run bench -- in-memory --only set16    runs one benchmark; its --help lists its options
 //
 // Absolute figures depend on the machine and its load, so ratios within a run are more reliable.
 
@@ -17,20 +17,16 @@ import { aging } from './cluster/aging.ts';
 import { applications } from './cluster/applications.ts';
 import { type ClusterBenchmark, runClusterBenchmark } from './cluster/benchmark-run.ts';
 import { collections } from './cluster/collections.ts';
-import { commands } from './cluster/commands.ts';
 import { expiry } from './cluster/expiry.ts';
-import { jobs } from './cluster/jobs.ts';
-import { largeData } from './cluster/large-data.ts';
+import { keyCount } from './cluster/key-count.ts';
 import { nodeDown } from './cluster/node-down.ts';
 import { soak } from './cluster/soak.ts';
-import { targets } from './cluster/targets.ts';
 import { run as engine } from './engine/engine.ts';
 import { run as growth } from './engine/growth.ts';
-import { run as etcd } from './etcd.ts';
-import { run as failover } from './failover.ts';
 import { run as filters } from './filters.ts';
 import { run as gossip } from './gossip.ts';
 import { run as idle } from './idle.ts';
+import { describeMachine } from './machine.ts';
 import { args } from './measured-program.ts';
 import { run as outage } from './outage.ts';
 import { run as overload } from './overload.ts';
@@ -40,6 +36,7 @@ import { run as restart } from './restart.ts';
 import { run as ring } from './ring.ts';
 import { run as scale } from './scale.ts';
 import { run as slow } from './slow.ts';
+import { PARTS, runAllParts, runPart } from './standard-run.ts';
 import { UsageError } from './usage-error.ts';
 import { run as versions } from './versions.ts';
 
@@ -50,25 +47,27 @@ interface Benchmark {
   readonly usage?: string;
 }
 
-/** These benchmarks run when none is named. */
-const STANDARD: Readonly<Record<string, Benchmark>> = {
-  applications: onCluster(applications, 'YCSB, a session store and a cache, compared with Valkey'),
-  commands: onCluster(commands, 'single commands on 3 and 6 nodes, compared with Valkey'),
-  aging: onCluster(aging, 'SET on a new cluster, a used cluster, and with more keys'),
-  'node-down': onCluster(nodeDown, 'SET and GET with one of six nodes down'),
-  expiry: onCluster(expiry, 'disk usage after values have expired, with one node down'),
-  'large-data': onCluster(largeData, 'more data than memory, compared with Kvrocks'),
-};
+const STANDARD: Readonly<Record<string, Benchmark>> = Object.fromEntries(
+  PARTS.map((part): [string, Benchmark] => [
+    part.name,
+    { summary: part.summary, run: (print, options) => runPart(part, print, options) },
+  ]),
+);
+
+const ON_CLUSTER = [keyCount, applications, collections, aging, nodeDown, expiry, soak];
 
 const OTHERS: Readonly<Record<string, Benchmark>> = {
-  collections: onCluster(collections, 'lists, hashes and sorted sets, compared with Valkey'),
-  targets: onCluster(targets, 'commands that need a leader, compared with redis-server'),
-  jobs: onCluster(jobs, 'BullMQ, compared with Valkey'),
-  soak: onCluster(soak, 'the session store for 30 minutes at half its peak rate'),
-  etcd: { run: etcd, summary: 'a linearizable keyspace compared with etcd' },
-  failover: { run: failover, summary: 'the stall of INCR when its leader is killed', usage: '' },
-  profile: { run: profile, summary: 'the CPU time of a request by subsystem' },
-  idle: { run: idle, summary: 'the CPU time of three nodes without clients' },
+  ...Object.fromEntries(ON_CLUSTER.map((each) => [each.name, onCluster(each)])),
+  profile: {
+    run: profile,
+    summary: 'the CPU time of a request by subsystem',
+    usage: '[--seconds 5]',
+  },
+  idle: {
+    run: idle,
+    summary: 'the CPU time of three nodes without clients',
+    usage: '[--seconds 60]',
+  },
   overload: { run: overload, summary: 'goodput and latency beyond the peak rate' },
   slow: { run: slow, summary: 'client latency while one node is slow' },
   outage: { run: outage, summary: 'client latency while a node is killed and returns' },
@@ -78,11 +77,11 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
   engine: { run: engine, summary: 'the storage engine compared with LevelDB, LMDB and RocksDB' },
   growth: { run: growth, summary: 'the cost of storage operations by number of keys' },
   filters: { run: filters, summary: 'membership filters for tables', usage: '' },
-  versions: { run: versions, summary: 'the cost of versions and contexts', usage: '[--write]' },
+  versions: { run: versions, summary: 'the cost of versions and contexts', usage: '' },
   'anti-entropy': {
     run: antiEntropy,
     summary: 'the cost of comparing and repairing replicas',
-    usage: '[--keys 1000000] [--write]',
+    usage: '[--keys 1000000]',
   },
   gossip: { run: gossip, summary: 'failure detection time by cluster size' },
   ring: { run: ring, summary: 'the balance of planned rings', usage: '' },
@@ -102,7 +101,8 @@ if (unknown !== undefined) {
   console.log(help());
 } else {
   cleanUpOnExit();
-  for (const name of names.length > 0 ? names : Object.keys(STANDARD)) {
+  if (names.length === 0) await runAllParts(options);
+  for (const name of names) {
     await runBenchmark(name, BENCHMARKS.get(name) as Benchmark);
     console.log();
   }
@@ -117,8 +117,14 @@ function cleanUpOnExit(): void {
   process.once('SIGINT', () => process.exit(130)).once('SIGTERM', () => process.exit(143));
 }
 
-function onCluster(benchmark: ClusterBenchmark, summary: string): Benchmark {
-  return { summary, run: (print, options) => runClusterBenchmark(benchmark, print, options) };
+function onCluster(benchmark: ClusterBenchmark): Benchmark {
+  return {
+    summary: benchmark.summary,
+    async run(print, options) {
+      if (!options.includes('--help')) print(describeMachine());
+      await runClusterBenchmark(benchmark, print, options);
+    },
+  };
 }
 
 /** Reports a failure and returns, so that the remaining benchmarks still run. */
@@ -154,7 +160,8 @@ function help(): string {
   return [
     'npm run bench -- [NAME …] [options]; NAME --help lists the options of a benchmark',
     '--program FILE measures the nodes of another build, such as dist/program/kvorum.js',
-    '\nThe standard set, which runs when no benchmark is named:',
+    '\nThe parts of the standard run, which takes about 15 minutes and runs if no name is given.',
+    '--write puts their results into docs/reference/benchmarks.md, README.md and its chart.',
     ...list(STANDARD),
     '\nOther benchmarks:',
     ...list(OTHERS),

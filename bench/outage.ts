@@ -16,14 +16,12 @@ import {
 } from '../test/support/cluster-fixture.ts';
 import { metricsOf } from '../test/support/node-metrics.ts';
 import { until } from '../test/support/until.ts';
-import { FiguresPage } from './figures-page.ts';
 import { fillKeys, type LoadResult, runLoad } from './load/background-load.ts';
 import { describeMachine } from './machine.ts';
 
 const HELP = `npm run bench -- outage
   --rate 1500        requests per second, half of them reads
-  --outage 60        the duration of the outage in seconds
-  --write            writes the results into docs/reference/benchmarks.md`;
+  --outage 60        the duration of the outage in seconds`;
 
 type Print = (line: string) => void;
 
@@ -39,27 +37,16 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
     options: {
       rate: { type: 'string', default: '1500' },
       outage: { type: 'string', default: '60' },
-      write: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false },
     },
   });
   if (values.help) return print(HELP);
-  const page = new FiguresPage();
   const [rate, outage] = [Number(values.rate), Number(values.outage)];
   print(describeMachine());
-  const lines: string[] = [];
-  const report = (line: string) => {
-    lines.push(line);
-    print(line);
-  };
-  report(`${rate} requests per second, half of them reads; N=3 R=2 W=2, synced`);
+  print(`${rate} requests per second, half of them reads; N=3 R=2 W=2, synced`);
   for (const nodes of [3, 5]) {
-    await withCluster(nodes, (cluster) => new Outage(cluster, rate, report).run(outage));
+    await withCluster(nodes, (cluster) => new Outage(cluster, rate, print).run(outage));
   }
-  if (!values.write) return;
-  const title = 'A node is killed under load and restarted later';
-  const command = `bench -- outage --rate ${rate} --outage ${outage}`;
-  page.write({ name: 'outage', title, command, lines });
 }
 
 async function withCluster(nodes: number, body: (cluster: RunningCluster) => Promise<void>) {

@@ -22,7 +22,6 @@ import {
   startCluster,
 } from '../test/support/cluster-fixture.ts';
 import { metricsOf } from '../test/support/node-metrics.ts';
-import { FiguresPage } from './figures-page.ts';
 import { fillKeys, type LoadResult, runLoad } from './load/background-load.ts';
 import type { LoadFigures } from './load/load-figures.ts';
 import { describeMachine } from './machine.ts';
@@ -31,8 +30,7 @@ const HELP = `npm run bench -- overload
   --seconds 8        the duration of each phase
   --deadline 500     milliseconds after which a reply counts as late
   --connections 24   the number of connections to each node
-  --peak 0           the peak goodput per second; 0 measures it first
-  --write            writes the results into docs/reference/benchmarks.md`;
+  --peak 0           the peak goodput per second; 0 measures it first`;
 
 const FIRST_RATE = 4_000;
 const STEP = 1.2;
@@ -57,20 +55,13 @@ export async function run(print: (line: string) => void, args: readonly string[]
       deadline: { type: 'string', default: '500' },
       connections: { type: 'string', default: '24' },
       peak: { type: 'string', default: '0' },
-      write: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false },
     },
   });
   if (values.help) return print(HELP);
-  const page = new FiguresPage();
   print(describeMachine());
-  const lines: string[] = [];
-  const report = (line: string) => {
-    print(line);
-    lines.push(line);
-  };
   const sites = pinToCores(3);
-  report(
+  print(
     sites === undefined
       ? 'the generator shares the cores of the nodes'
       : 'the generator has its own core',
@@ -79,7 +70,7 @@ export async function run(print: (line: string) => void, args: readonly string[]
   const cluster = await startCluster({ nodes: 3, runtimeFlags, ...(sites && { sites }) });
   try {
     await fillKeys(cluster.nodes[0]?.port as number);
-    const bench = new OverloadBenchmark(cluster, report, {
+    const bench = new OverloadBenchmark(cluster, print, {
       connections: Number(values.connections),
       deadlineMs: Number(values.deadline),
     });
@@ -87,10 +78,6 @@ export async function run(print: (line: string) => void, args: readonly string[]
   } finally {
     await cluster.stop();
   }
-  if (!values.write) return;
-  const title = 'Three nodes under overload';
-  const command = `bench -- overload --seconds ${values.seconds} --deadline ${values.deadline}`;
-  page.write({ name: 'overload', title, command, lines });
 }
 
 interface OverloadOptions {

@@ -1,7 +1,7 @@
 // Measures the CPU time of a request by subsystem. A three-node cluster and a single node are
 // profiled under load, and the samples of their main threads are summed by subsystem.
 //
-//   npm run bench -- profile [--seconds 5] [--write]
+//   npm run bench -- profile [--seconds 5]
 //
 // The profiler samples a thread a thousand times per second, even while the thread waits for a
 // core. That happens mostly in system calls, so the share of the sockets is slightly overstated.
@@ -10,17 +10,12 @@ import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { parseArgs } from 'node:util';
 import { showProgress } from '../scripts/progress.js';
 import { startCluster } from '../test/support/cluster-fixture.ts';
-import { uniformReads, uniformWrites } from './cluster/commands.ts';
-import { runTimed } from './figures-page.ts';
 import { runClosedLoop } from './load/closed-loop.ts';
 import { threadMs } from './load/processor-time.ts';
-import { Records } from './workloads/records.ts';
-
-const HELP = `npm run bench -- profile
-  --seconds 5        the duration of each load
-  --write            writes the results into docs/reference/benchmarks.md`;
+import { Records, uniformReads, uniformWrites } from './workloads/records.ts';
 
 const CONNECTIONS = 50;
 const KEYS = 20_000;
@@ -72,18 +67,14 @@ interface Profile {
 /** Microseconds per request, by subsystem. */
 type Shares = Map<string, number>;
 
-export function run(print: (line: string) => void, args?: readonly string[]): Promise<void> {
-  const measure = async (seconds: number) => {
-    const tables: string[][] = [];
-    for (const [nodes, title] of CLUSTERS) {
-      const columns: Shares[] = [];
-      for (const load of LOADS) columns.push(await profileLoad(load, nodes, seconds));
-      tables.push([title, ...formatTable(columns)]);
-    }
-    return tables.flatMap((table, index) => (index === 0 ? table : ['', ...table]));
-  };
-  const title = 'CPU time of a request by subsystem';
-  return runTimed({ name: 'profile', title, help: HELP, seconds: '5', measure }, print, args);
+export async function run(print: (line: string) => void, args: readonly string[]): Promise<void> {
+  const options = { seconds: { type: 'string', default: '5' } } as const;
+  const seconds = Number(parseArgs({ args: [...args], options }).values.seconds);
+  for (const [nodes, title] of CLUSTERS) {
+    const columns: Shares[] = [];
+    for (const load of LOADS) columns.push(await profileLoad(load, nodes, seconds));
+    for (const line of [title, ...formatTable(columns), '']) print(line);
+  }
 }
 
 async function profileLoad(

@@ -18,20 +18,16 @@ import {
   startCluster,
 } from '../test/support/cluster-fixture.ts';
 import { metricsOf } from '../test/support/node-metrics.ts';
-import { FiguresPage } from './figures-page.ts';
 import { fillKeys, runLoad } from './load/background-load.ts';
 import { describeMachine } from './machine.ts';
 
 const HELP = `npm run bench -- rebuild
   --keys 1000000     the number of keys in the three-node cluster
   --bytes 100        the size of a value
-  --rate 1000        requests per second, half of them reads
-  --write            writes the results into docs/reference/benchmarks.md`;
+  --rate 1000        requests per second, half of them reads`;
 
 type Print = (line: string) => void;
 
-const KEYS = '1000000';
-const BYTES = '100';
 const INTERVAL_SECONDS = 5;
 const STEADY_INTERVALS = 4;
 const POLL_MS = 200;
@@ -41,36 +37,21 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   const { values } = parseArgs({
     args: [...args],
     options: {
-      keys: { type: 'string', default: KEYS },
-      bytes: { type: 'string', default: BYTES },
+      keys: { type: 'string', default: '1000000' },
+      bytes: { type: 'string', default: '100' },
       rate: { type: 'string', default: '1000' },
-      write: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false },
     },
   });
   if (values.help) return print(HELP);
-  const page = new FiguresPage();
   const [keys, bytes, rate] = [values.keys, values.bytes, values.rate].map(Number) as Numbers;
   print(describeMachine());
-  const lines: string[] = [];
-  const report = (line: string) => {
-    lines.push(line);
-    print(line);
-  };
   const cluster = await startCluster({ nodes: 3 });
   try {
-    await new Rebuild(cluster, { keys, bytes, rate }, report).run();
+    await new Rebuild(cluster, { keys, bytes, rate }, print).run();
   } finally {
     await cluster.stop();
   }
-  if (!values.write) return;
-  const isDefault = values.keys === KEYS && values.bytes === BYTES;
-  const size = values.bytes === BYTES ? '' : ` of ${count(bytes)} bytes`;
-  const label = isDefault ? '' : `, ${count(keys)} keys${size}`;
-  const title = `A node joins, and a node loses its disk${label}`;
-  const command = `bench -- rebuild --keys ${keys} --bytes ${bytes} --rate ${rate}`;
-  const name = isDefault ? 'rebuild' : `rebuild ${keys}${size && ` ${bytes}`}`;
-  page.write({ name, title, command, lines });
 }
 
 type Numbers = [number, number, number];

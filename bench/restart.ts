@@ -3,7 +3,6 @@
 //
 //   npm run bench -- restart                              a log of 1 GB, then tables of 10 GB
 //   npm run bench -- restart --log 0 --tables 1gb         tables only
-//   npm run bench -- restart --write                      updates docs/reference/benchmarks.md
 //
 // Both are started as processes and sent PING until they reply PONG instead of LOADING. Both find
 // their files in the page cache. A node has a log of that size only if its memtable is as large,
@@ -19,7 +18,6 @@ import { BulkLoad } from '../test/support/bulk-load.ts';
 import { type RunningNode, startCluster } from '../test/support/cluster-fixture.ts';
 import { metricsOf } from '../test/support/node-metrics.ts';
 import { measureDisk } from './disk-usage.ts';
-import { FiguresPage } from './figures-page.ts';
 import { median } from './median.ts';
 import { findValkey, INSTALL_VALKEY, type RivalProgram, RivalServer } from './rival-server.ts';
 
@@ -28,8 +26,7 @@ type Print = (line: string) => void;
 const HELP = `npm run bench -- restart
   --log 1gb          size of the commit log; 0: none
   --tables 10gb      size of the tables; 0: none
-  --rounds 3         the number of restarts of each server
-  --write            writes the results into docs/reference/benchmarks.md`;
+  --rounds 3         the number of restarts of each server`;
 
 /** The log bytes of a key in addition to its value, measured with 100-byte values. */
 const LOG_OVERHEAD_BYTES = 45;
@@ -69,12 +66,10 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
       log: { type: 'string', default: '1gb' },
       tables: { type: 'string', default: '10gb' },
       rounds: { type: 'string', default: '3' },
-      write: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false },
     },
   });
   if (values.help) return print(HELP);
-  const page = new FiguresPage();
   const rounds = Number(values.rounds);
   const logBytes = parseSize('--log', values.log);
   const tableBytes = parseSize('--tables', values.tables);
@@ -88,12 +83,6 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   }
   if (tableBytes > 0) lines.push(...formatRows([await kvorumWithTables(tableBytes, rounds)]));
   for (const line of lines) print(line);
-  if (!values.write) return;
-  const sizes = `--log ${values.log} --tables ${values.tables}`;
-  const command = `bench -- restart ${sizes} --rounds ${rounds}`;
-  const parts = [...(logBytes > 0 ? ['a log'] : []), ...(tableBytes > 0 ? ['tables'] : [])];
-  const title = `From kill -9 to the first reply, with ${parts.join(' and ')}`;
-  page.write({ name: `restart ${parts.join(' ').replace('a ', '')}`, title, command, lines });
 }
 
 function parseSize(option: string, value: string): number {

@@ -18,14 +18,12 @@ import {
   type RunningNode,
   startCluster,
 } from '../test/support/cluster-fixture.ts';
-import { FiguresPage } from './figures-page.ts';
 import { fillKeys, runLoad } from './load/background-load.ts';
 import { describeMachine } from './machine.ts';
 
 const HELP = `npm run bench -- scale
   --keys 1000000     the number of keys, with 100-byte values
-  --after 120        seconds for which the load must be high (scale-up-after)
-  --write            writes the results into docs/reference/benchmarks.md`;
+  --after 120        seconds for which the load must be high (scale-up-after)`;
 
 type Print = (line: string) => void;
 
@@ -48,20 +46,13 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
     options: {
       keys: { type: 'string', default: '1000000' },
       after: { type: 'string', default: '120' },
-      write: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false },
     },
   });
   if (values.help) return print(HELP);
-  const page = new FiguresPage();
   const [keys, after] = [Number(values.keys), Number(values.after)];
   print(describeMachine());
-  const lines: string[] = [];
-  const report = (label: string, figure: string) => {
-    const line = label.padEnd(56) + figure.padStart(36);
-    lines.push(line);
-    print(line);
-  };
+  const report = (label: string, figure: string) => print(label.padEnd(56) + figure.padStart(36));
   const flags = ['--scale', `${NODES}..${2 * NODES}`, '--scale-requests', String(NODE_CAPACITY)];
   const cluster = await startCluster({
     nodes: NODES,
@@ -72,10 +63,6 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   } finally {
     await cluster.stop();
   }
-  if (!values.write) return;
-  const title = 'Autoscaling after the traffic doubles';
-  const command = `bench -- scale --keys ${keys} --after ${after}`;
-  page.write({ name: 'scale', title, command, lines });
 }
 
 class Doubling {

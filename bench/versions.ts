@@ -1,14 +1,13 @@
 // Measures the cost of versioning: the bytes of a stored object in addition to its values, and the
 // time of a write with a context compared with a blind write.
 //
-//   npm run bench -- versions [--write]
+//   npm run bench -- versions
 //
 // A context has one entry for each node that ever coordinated a write of the key, regardless of the
 // number of clients. Sizes come from the real encoding. Rates are measured on a real node (N=1,
 // synced) with REQUESTS_IN_FLIGHT commands in flight on one connection; for the pure code, only CPU
 // time is measured.
 
-import { parseArgs } from 'node:util';
 import type { KeyspaceNumber } from '../src/base/ids.ts';
 import { decodeContext, encodeContext } from '../src/causality/context.ts';
 import { actorOf } from '../src/causality/dot.ts';
@@ -19,7 +18,6 @@ import { EMPTY_VECTOR } from '../src/causality/version-vector.ts';
 import { parseWritten } from '../src/client/kv-reply.ts';
 import type { RespConnection } from '../src/client/resp-connection.ts';
 import { startCluster } from '../test/support/cluster-fixture.ts';
-import { FiguresPage } from './figures-page.ts';
 import { median } from './median.ts';
 
 const KEYSPACE = 1 as KeyspaceNumber;
@@ -33,18 +31,9 @@ const WRITES_PER_ROUND = 20_000;
 const REQUESTS_IN_FLIGHT = 64;
 const PURE_WRITES = 200_000;
 
-export async function run(
-  print: (line: string) => void,
-  args: readonly string[] = [],
-): Promise<void> {
-  const options = { write: { type: 'boolean', default: false } } as const;
-  const { values } = parseArgs({ args: [...args], options });
-  const page = new FiguresPage();
+export async function run(print: (line: string) => void): Promise<void> {
   const lines = [...bytesLines(), '', ...pureLines(), '', ...(await writeLines())];
   for (const line of lines) print(line);
-  if (!values.write) return;
-  const title = 'What versions cost';
-  page.write({ name: 'versions', title, command: 'bench -- versions', lines });
 }
 
 /** Returns the object after one write by each node, made sequentially or concurrently. */

@@ -13,6 +13,7 @@ import type { BenchmarkRun, ClusterBenchmark } from './benchmark-run.ts';
 import { comparisonTable } from './comparison-table.ts';
 import { code, fixed, megabytes, table } from './markdown.ts';
 import type { Measurement } from './measurement.ts';
+import { LOAD_DEFAULTS } from './options.ts';
 import type { System } from './systems.ts';
 
 /** The cache is last because it evicts the records of the other workloads. */
@@ -26,21 +27,18 @@ interface LoadedSystem {
 
 export const applications: ClusterBenchmark = {
   name: 'applications',
-  title: 'YCSB, a session store and a cache',
+  summary: 'YCSB, a session store and a cache, compared with Valkey',
   defaults: {
     only: WORKLOADS.join(','),
     systems: '3,6,valkey',
     keys: '200000',
     'value-bytes': '1000',
+    ...LOAD_DEFAULTS,
     memory: '64mb',
     maxmemory: 'half',
     'ttl-seconds': '10',
     'age-seconds': '8',
-    connections: '50',
-    'connect-to': 'all',
     pipeline: '1',
-    rounds: '3',
-    seconds: '2',
     valkey: 'auto',
   },
   measure,
@@ -69,10 +67,9 @@ async function measure(run: BenchmarkRun): Promise<string[]> {
         name === 'sessions'
           ? new SessionWorkload({ ttlMs, valueBytes, random }).next
           : ycsbWorkload(name, records, random);
-      return { system, workload };
+      return run.createTrial(system, workload, pipeline);
     });
-    for (const trial of trials) await run.warmUp(label, trial, pipeline);
-    results.set(label, await run.compare(label, trials, pipeline));
+    results.set(label, await run.compare(label, trials));
   }
   const disks = await Promise.all(loaded.map(({ system }) => system.diskUsage()));
   const cache = names.includes('cache') ? await measureCache(run, loaded, limitBytes) : undefined;
@@ -90,7 +87,7 @@ async function measure(run: BenchmarkRun): Promise<string[]> {
       `(${megabytes(dataBytes)} MB), \`--memory ${options.text('memory')}\`, aged for ` +
       `${options.text('age-seconds')} s. Sessions live for ${options.text('ttl-seconds')} s; the ` +
       `cache has a \`maxmemory\` of ${megabytes(limitBytes)} MB.`,
-    `Pipeline depth ${pipeline}; ${run.loadConditions}`,
+    `Pipeline depth ${pipeline}; ${run.loadConditions}.`,
     '',
     ...comparisonTable(results),
     '',
@@ -113,11 +110,12 @@ async function measureCache(
     // Run the same number of operations on every system, so that the hit rates are comparable.
     const { next } = new CacheWorkload(records, seededRandom('cache warm-up'));
     const workload = take(records.initialCount / 2, next);
-    await run.prepare('cache, evicting down to the limit', { system, workload }, { pipeline: 16 });
+    await run.prepare('cache, evicting down to the limit', run.createTrial(system, workload, 16));
     caches.set(system, new CacheWorkload(records, seededRandom('cache')));
   }
-  const trials = [...caches].map(([system, { next }]) => ({ system, workload: next }));
-  const measurements = await run.compare('cache', trials, run.options.integer('pipeline'));
+  const pipeline = run.options.integer('pipeline');
+  const trials = [...caches].map(([system, { next }]) => run.createTrial(system, next, pipeline));
+  const measurements = await run.compare('cache', trials);
   const cells = new Map<System, string[]>();
   for (const [system, { hitRate }] of caches) {
     const keys = Number(await system.send(['DBSIZE']));

@@ -2,8 +2,8 @@
 // rounds, reports failed operations and wrong replies, and stops the systems.
 
 import { showProgress } from '../../scripts/progress.js';
-import { FiguresPage } from '../figures-page.ts';
-import { type ClosedLoopOptions, runClosedLoop } from '../load/closed-loop.ts';
+import type { ClusterOptions } from '../../test/support/cluster-fixture.ts';
+import { runClosedLoop } from '../load/closed-loop.ts';
 import type { LoadFigures } from '../load/load-figures.ts';
 import type { Workload } from '../load/request.ts';
 import { MixedCommands } from '../workloads/mixed-commands.ts';
@@ -11,40 +11,39 @@ import { Records } from '../workloads/records.ts';
 import { seededRandom } from '../workloads/seeded-random.ts';
 import { VALUE_BYTES_MAX, VALUE_BYTES_MIN } from '../workloads/values.ts';
 import { code, fixed } from './markdown.ts';
-import { Measurement } from './measurement.ts';
+import { Measurement, type Trial } from './measurement.ts';
 import { type Defaults, Options } from './options.ts';
 import { KvorumSystem, type System, systemStarters } from './systems.ts';
-import { warmUp } from './warm-up.ts';
 
 export interface ClusterBenchmark {
   readonly name: string;
-  readonly title: string;
+  readonly summary: string;
   readonly defaults: Defaults;
   /** Returns the conditions and results as lines of Markdown. */
   measure(run: BenchmarkRun): Promise<string[]>;
 }
 
-export interface Trial {
-  readonly system: System;
-  readonly workload: Workload;
-  /** Runs each measured round of compare() under the conditions of the trial. */
-  readonly runRound?: (round: () => Promise<void>) => Promise<void>;
-}
+/** A system without a JIT compiler only has to fill its caches, which takes less time. */
+const RIVAL_WARM_UP_SHARE = 0.2;
+/** The code of a load is compiled when the JIT compilers use less of the servers' CPU time. */
+const COMPILER_SHARE_MAX = 0.1;
+/** V8 collects garbage on the same threads, so their share may never fall below the limit. */
+const LEAD_IN_ROUNDS_MAX = 2;
 
-/** The duration of the unmeasured load before the first round, as a share of a round. */
-const WARM_UP_SHARE = 0.5;
-
+/** Returns the results as lines of Markdown, or undefined if it has only printed the options. */
 export async function runClusterBenchmark(
   benchmark: ClusterBenchmark,
   print: (line: string) => void,
   args: readonly string[],
-): Promise<void> {
-  const { name, title } = benchmark;
+): Promise<string[] | undefined> {
+  const { name } = benchmark;
   const options = new Options(benchmark.defaults, args);
-  if (options.isHelp) return print([`npm run bench -- ${name}`, ...options.helpLines].join('\n'));
+  if (options.isHelp) {
+    print([`npm run bench -- ${name}`, ...options.helpLines].join('\n'));
+    return undefined;
+  }
   for (const option of options.unused) console.error(`${name} does not use --${option}`);
   options.validate();
-  const page = new FiguresPage();
   const run = new BenchmarkRun(options);
   const endProgress = showProgress(name, () => run.activity);
   let lines: string[];
@@ -55,13 +54,12 @@ export async function runClusterBenchmark(
     endProgress('finished');
   }
   if (run.problems.length > 0) lines.push('', ...run.problems);
-  const command = [`bench -- ${name}`, ...options.reproducingArgs].join(' ');
-  const section = { name, title, command, lines, isMarkdown: true };
-  print(page.format(section));
-  if (options.isWrite) page.write(section);
-  if (!run.hasWrongReplies) return;
-  console.error(`${name}: a server returned wrong replies`);
-  process.exitCode = 1;
+  print([`## ${name}`, '', ...lines].join('\n'));
+  if (run.hasWrongReplies) {
+    console.error(`${name}: a server returned wrong replies`);
+    process.exitCode = 1;
+  }
+  return lines;
 }
 
 export class BenchmarkRun {
@@ -72,6 +70,7 @@ export class BenchmarkRun {
   readonly problems: string[] = [];
   hasWrongReplies = false;
   readonly #systems: System[] = [];
+  readonly #warmSystems = new Set<System>();
 
   constructor(options: Options) {
     this.options = options;
@@ -81,29 +80,42 @@ export class BenchmarkRun {
     return this.options.integer('value-bytes', VALUE_BYTES_MIN, VALUE_BYTES_MAX);
   }
 
-  /** A sentence that states the concurrency and the duration of the measurements. */
+  get roundConditions(): string {
+    return `${this.options.text('rounds')} rounds of ${this.options.text('seconds')} s`;
+  }
+
+  /** A phrase that states the concurrency and the duration of the measurements. */
   get loadConditions(): string {
-    const { options } = this;
-    const nodes = options.text('connect-to') === 'all' ? 'spread over all nodes' : 'to one node';
-    const rounds = `${options.text('rounds')} × ${options.text('seconds')} s`;
-    return `${options.text('connections')} connections ${nodes}; rounds: ${rounds}.`;
+    const { options, roundConditions: rounds } = this;
+    if (options.declares('node-connections')) {
+      return `${options.text('node-connections')} connections each, ${rounds}`;
+    }
+    const target = options.text('connect-to') === 'all' ? '' : ' to one node';
+    return `${options.text('connections')} connections${target}, ${rounds}`;
+  }
+
+  /** A phrase that describes the records of loadRecords(). */
+  get dataConditions(): string {
+    const keys = `${fixed(this.options.integer('keys'))} keys of ${fixed(this.valueBytes)} bytes`;
+    const memory = this.options.text('memory');
+    return memory === 'default' ? keys : `${keys}, \`--memory ${memory}\``;
   }
 
   /** Starts the systems that --systems names. */
-  async startSystems({
-    valkeyReplicas,
-  }: {
-    valkeyReplicas?: number;
-  } = {}): Promise<readonly System[]> {
-    const starters = systemStarters(this.options, valkeyReplicas);
-    for (const start of starters) this.#systems.push(await start());
-    return this.#systems;
+  async startSystems(): Promise<System[]> {
+    const systems: System[] = [];
+    for (const start of systemStarters(this.options)) systems.push(this.adopt(await start()));
+    return systems;
   }
 
-  /** Starts a Kvorum cluster with the number of nodes that --nodes names. */
-  async startKvorum(nodesMin = 1): Promise<KvorumSystem> {
-    const nodes = this.options.integer('nodes', nodesMin, 99);
-    const system = await KvorumSystem.start(nodes, this.options);
+  /** Starts a Kvorum cluster. Its size is --nodes by default. */
+  async startKvorum(setup: Partial<ClusterOptions> = {}): Promise<KvorumSystem> {
+    const nodes = setup.nodes ?? this.options.integer('nodes', 1, 99);
+    return this.adopt(await KvorumSystem.start({ ...setup, nodes }, this.options));
+  }
+
+  /** Makes a system stop with the benchmark. */
+  adopt<Started extends System>(system: Started): Started {
     this.#systems.push(system);
     return system;
   }
@@ -124,53 +136,57 @@ export class BenchmarkRun {
   /** Runs the aging workload for --age-seconds, and returns the number of its operations. */
   async age(system: System): Promise<number> {
     const { aging } = new MixedCommands(seededRandom('aging'));
-    const load = { pipeline: 4, seconds: this.options.positive('age-seconds') };
-    return (await this.prepare('aging', { system, workload: aging }, load)).done;
+    const trial = this.createTrial(system, aging, 4);
+    return (await this.prepare('aging', trial, this.options.positive('age-seconds'))).done;
   }
 
-  /** Runs a load that is verified but not measured. */
-  async prepare(
-    label: string,
-    { system, workload }: Trial,
-    load: Omit<ClosedLoopOptions, 'connections'>,
-  ): Promise<LoadFigures> {
-    this.activity = `${system.name}: ${label}`;
-    const connections = this.options.integer('connections', 1, 10_000);
-    const { figures } = await runClosedLoop(system, workload, { ...load, connections });
+  /** Returns a closed loop with the number of connections that the options name. */
+  createTrial(system: System, workload: Workload, pipeline: number): Trial {
+    const connections = this.options.declares('node-connections')
+      ? this.options.integer('node-connections', 1, 1_000) * system.ports.length
+      : this.options.integer('connections', 1, 10_000);
+    const runLoad = (seconds: number) => {
+      return runClosedLoop(system, workload, { connections, pipeline, seconds });
+    };
+    return { system, runLoad };
+  }
+
+  /** Runs a load that is verified but not measured, by default until it is complete. */
+  async prepare(label: string, trial: Trial, seconds = Infinity): Promise<LoadFigures> {
+    this.activity = `${trial.system.name}: ${label}`;
+    const { figures } = await trial.runLoad(seconds);
     this.#recordWrongReplies(this.activity, figures);
     return figures;
   }
 
   /**
-   * Runs unmeasured rounds until the rate is steady. Each node compiles the
-   * same code, so a larger cluster on the same cores takes longer to reach its steady rate.
+   * Warms each system up once, with its trials in equal shares. Every node compiles the same code,
+   * so a larger cluster on the same cores needs more time.
    */
-  async warmUp(label: string, trial: Trial, pipeline: number): Promise<void> {
-    const load = { pipeline, seconds: this.options.positive('seconds') };
-    const runRound = async () => (await this.prepare(`${label}, warm-up`, trial, load)).done;
-    await warmUp(trial.system, runRound);
+  async warmUp(trials: readonly Trial[]): Promise<void> {
+    for (const [system, own] of Map.groupBy(trials, (trial) => trial.system)) {
+      if (this.#warmSystems.has(system)) continue;
+      this.#warmSystems.add(system);
+      const share = system.hasJit ? Math.max(1, system.servers.length / 3) : RIVAL_WARM_UP_SHARE;
+      const seconds = (share * this.options.positive('warm-seconds')) / own.length;
+      for (const trial of own) await this.prepare('warm-up', trial, seconds);
+    }
   }
 
   /**
    * Measures the trials in alternating rounds, so that all trials run under similar machine
    * conditions.
    */
-  async compare(label: string, trials: readonly Trial[], pipeline: number): Promise<Measurement[]> {
+  async compare(label: string, trials: readonly Trial[]): Promise<Measurement[]> {
     const rounds = this.options.integer('rounds');
     const seconds = this.options.positive('seconds');
-    const load = { connections: this.options.integer('connections', 1, 10_000), pipeline, seconds };
-    for (const trial of trials) {
-      await this.prepare(`${label}, warm-up`, trial, {
-        pipeline,
-        seconds: seconds * WARM_UP_SHARE,
-      });
-    }
+    await this.warmUp(trials);
+    for (const trial of trials) await this.#leadIn(label, trial, seconds);
     const measurements = trials.map(({ system }) => new Measurement(system));
     for (let round = 1; round <= rounds; round++) {
-      for (const [index, { system, workload, runRound }] of trials.entries()) {
+      for (const [index, { system, runLoad }] of trials.entries()) {
         this.activity = `${system.name}: ${label}, round ${round} of ${rounds}`;
-        const addRound = () => (measurements[index] as Measurement).addRound(workload, load);
-        await (runRound === undefined ? addRound() : runRound(addRound));
+        await measurements[index]?.addRound(() => runLoad(seconds));
       }
     }
     for (const { system, figures } of measurements) {
@@ -179,8 +195,19 @@ export class BenchmarkRun {
     return measurements;
   }
 
-  async measure(label: string, trial: Trial, pipeline: number): Promise<Measurement> {
-    return (await this.compare(label, [trial], pipeline))[0] as Measurement;
+  async measure(label: string, trial: Trial): Promise<Measurement> {
+    return (await this.compare(label, [trial]))[0] as Measurement;
+  }
+
+  /** Runs unmeasured rounds of at most a second, because a new load makes V8 compile again. */
+  async #leadIn(label: string, trial: Trial, seconds: number): Promise<void> {
+    const { system } = trial;
+    for (let round = 0; round < LEAD_IN_ROUNDS_MAX; round++) {
+      const [cpuMs, compilerMs] = [system.cpuMs(), system.compilerMs()];
+      await this.prepare(`${label}, lead-in`, trial, Math.min(1, seconds));
+      const share = (system.compilerMs() - compilerMs) / (system.cpuMs() - cpuMs);
+      if (!(share >= COMPILER_SHARE_MAX)) return;
+    }
   }
 
   recordProblems(label: string, figures: LoadFigures): void {

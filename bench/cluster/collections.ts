@@ -7,6 +7,7 @@ import type { ClusterBenchmark } from './benchmark-run.ts';
 import { comparisonTable } from './comparison-table.ts';
 import { fixed } from './markdown.ts';
 import type { Measurement } from './measurement.ts';
+import { LOAD_DEFAULTS } from './options.ts';
 
 interface Load {
   readonly label: string;
@@ -25,18 +26,14 @@ const NAMES = Object.keys(LOADS) as (keyof typeof LOADS)[];
 
 export const collections: ClusterBenchmark = {
   name: 'collections',
-  title: 'Lists, hashes and sorted sets',
+  summary: 'large lists, hashes and sorted sets, compared with Valkey',
   defaults: {
     only: NAMES.join(','),
     systems: '3,valkey',
     elements: '1000,100000,1000000',
     'value-bytes': '100',
-    memory: 'default',
-    connections: '50',
-    'connect-to': 'all',
+    ...LOAD_DEFAULTS,
     pipeline: '1',
-    rounds: '3',
-    seconds: '1.5',
     valkey: 'auto',
   },
   async measure(run) {
@@ -56,19 +53,16 @@ export const collections: ClusterBenchmark = {
       for (const [index, { label: name, type, workload }] of loads.entries()) {
         const label = `${name}, ${fixed(size)}`;
         for (const { system, all } of loads[index - 1]?.type === type ? [] : filled) {
-          await run.prepare(
-            `${label}, filling`,
-            { system, workload: all.fill(type) },
-            { pipeline: 1 },
-          );
+          await run.prepare(`${label}, filling`, run.createTrial(system, all.fill(type), 1));
         }
-        const trials = filled.map(({ system, all }) => ({ system, workload: workload(all) }));
-        for (const trial of trials) await run.warmUp(label, trial, pipeline);
-        results.set(label, await run.compare(label, trials, pipeline));
+        const trials = filled.map(({ system, all }) =>
+          run.createTrial(system, workload(all), pipeline),
+        );
+        results.set(label, await run.compare(label, trials));
       }
     }
     const what = 'Commands on uniformly chosen elements of one collection of the stated size';
     const conditions = `${what}; ${fixed(valueBytes)}-byte values, P=${pipeline}`;
-    return [`${conditions}; ${run.loadConditions}`, '', ...comparisonTable(results)];
+    return [`${conditions}; ${run.loadConditions}.`, '', ...comparisonTable(results)];
   },
 };

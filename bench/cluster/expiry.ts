@@ -11,7 +11,7 @@ const INTERVALS = 3;
 
 export const expiry: ClusterBenchmark = {
   name: 'expiry',
-  title: 'Disk space after expiry',
+  summary: 'disk usage after values have expired, with one node down',
   defaults: {
     nodes: '3',
     data: '400mb',
@@ -26,7 +26,7 @@ export const expiry: ClusterBenchmark = {
     const count = Math.ceil(options.bytes('data') / valueBytes);
     const ttlSeconds = options.integer('ttl-seconds');
     const intervalSeconds = options.positive('wait-seconds') / INTERVALS;
-    const system = await run.startKvorum(3);
+    const system = await run.startKvorum({ nodes: options.integer('nodes', 3, 99) });
     await system.killNode();
     run.activity = `writing ${fixed(count)} values`;
     const write = (id: number) => {

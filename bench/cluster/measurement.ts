@@ -1,9 +1,8 @@
 // The result of one workload on one system over several rounds, and its columns in a table.
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type ClosedLoopOptions, runClosedLoop } from '../load/closed-loop.ts';
+import type { ClosedLoopResult } from '../load/closed-loop.ts';
 import { LoadFigures } from '../load/load-figures.ts';
-import type { Workload } from '../load/request.ts';
 import { median } from '../median.ts';
 import { fixed } from './markdown.ts';
 import type { System } from './systems.ts';
@@ -15,6 +14,13 @@ const IDLE_CORES = 0.25;
 const IDLE_POLL_MS = 100;
 /** The maximum wait for background work after a round, as a share of the round's duration. */
 const SETTLE_SHARE_MAX = 0.25;
+
+/** A load on one system. */
+export interface Trial {
+  readonly system: System;
+  /** Runs the load for this long, or until its workload is complete. */
+  runLoad(seconds: number): Promise<ClosedLoopResult>;
+}
 
 export class Measurement {
   readonly system: System;
@@ -33,16 +39,25 @@ export class Measurement {
     return median(this.#rates);
   }
 
+  /** Half the range of the rounds, as a share of the rate. */
+  get spread(): number {
+    return (Math.max(...this.#rates) - Math.min(...this.#rates)) / 2 / this.rate;
+  }
+
+  /** The CPU time of all servers for one operation. */
+  get serverUs(): number {
+    return (1_000 * this.#serverMs) / this.figures.done;
+  }
+
   /** The table cells of this measurement, one for each of COLUMNS. */
   get cells(): string[] {
     const { figures } = this;
-    const halfRange = (Math.max(...this.#rates) - Math.min(...this.#rates)) / 2;
     return [
       fixed(this.rate),
-      this.#rates.length > 1 && this.rate > 0 ? `${fixed((100 * halfRange) / this.rate)} %` : '–',
+      this.#rates.length > 1 && this.rate > 0 ? `${fixed(100 * this.spread)} %` : '–',
       fixed(figures.quantileMs(0.5), 1),
       fixed(figures.quantileMs(0.99), 1),
-      fixed((1_000 * this.#serverMs) / figures.done, 1),
+      fixed(this.serverUs, 1),
       fixed((1_000 * this.#clientMs) / figures.done, 1),
       fixed(figures.failed + figures.wrong),
     ];
@@ -52,11 +67,11 @@ export class Measurement {
    * Runs one round, and then briefly lets background work finish. That work counts as this system's
    * CPU time, and would otherwise slow the system that is measured next.
    */
-  async addRound(workload: Workload, options: ClosedLoopOptions): Promise<void> {
+  async addRound(runLoad: () => Promise<ClosedLoopResult>): Promise<void> {
     const { system } = this;
     const serverBeforeMs = system.cpuMs();
     const clientBefore = process.cpuUsage();
-    const { figures, seconds } = await runClosedLoop(system, workload, options);
+    const { figures, seconds } = await runLoad();
     const client = process.cpuUsage(clientBefore);
     await waitUntilIdle(system, 1_000 * seconds * SETTLE_SHARE_MAX);
     this.#clientMs += (client.user + client.system) / 1_000;

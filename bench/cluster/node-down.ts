@@ -1,29 +1,29 @@
 // Measures the SET and GET rates of one cluster before and after one of its nodes is killed.
 
+import { uniformReads, uniformWrites } from '../workloads/records.ts';
 import type { ClusterBenchmark } from './benchmark-run.ts';
-import { PLAIN_DEFAULTS, plainConditions, uniformReads, uniformWrites } from './commands.ts';
 import { fixed, table } from './markdown.ts';
 import { COLUMNS } from './measurement.ts';
+import { LOAD_DEFAULTS } from './options.ts';
 
 export const nodeDown: ClusterBenchmark = {
   name: 'node-down',
-  title: 'One node down',
-  defaults: { nodes: '6', ...PLAIN_DEFAULTS, pipeline: '16' },
+  summary: 'SET and GET with one of six nodes down',
+  defaults: { nodes: '6', keys: '100000', 'value-bytes': '100', ...LOAD_DEFAULTS, pipeline: '16' },
   async measure(run) {
     const pipeline = run.options.integer('pipeline');
-    const system = await run.startKvorum(3);
+    const system = await run.startKvorum({ nodes: run.options.integer('nodes', 3, 99) });
     const records = await run.loadRecords(system);
     const trials = [
-      { label: '`SET`', system, workload: uniformWrites(records) },
-      { label: '`GET`', system, workload: uniformReads(records) },
+      { label: '`SET`', ...run.createTrial(system, uniformWrites(records), pipeline) },
+      { label: '`GET`', ...run.createTrial(system, uniformReads(records), pipeline) },
     ];
-    // Warm up first; otherwise only the healthy measurement would pay for JIT compilation.
-    for (const trial of trials) await run.warmUp(trial.label, trial, pipeline);
+    await run.warmUp(trials);
     const rows = [['cluster', 'command', ...COLUMNS, '÷ all up']];
     const healthyRates = new Map<string, number>();
     const addRows = async (state: string) => {
       for (const { label, ...trial } of trials) {
-        const { cells, rate } = await run.measure(`${label}, ${state}`, trial, pipeline);
+        const { cells, rate } = await run.measure(`${label}, ${state}`, trial);
         const healthyRate = healthyRates.get(label) ?? rate;
         healthyRates.set(label, healthyRate);
         rows.push([state, label, ...cells, fixed(rate / healthyRate, 2)]);
@@ -35,7 +35,7 @@ export const nodeDown: ClusterBenchmark = {
     return [
       `${system.name}; pipeline depth ${pipeline}. One node is killed with SIGKILL, and the ` +
         'measurement starts when the others have marked it as down.',
-      plainConditions(run),
+      `${run.dataConditions}; ${run.loadConditions}.`,
       '',
       ...table(rows, 2),
     ];

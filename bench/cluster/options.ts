@@ -9,19 +9,22 @@ const DESCRIPTIONS = {
   only: 'the workloads to run',
   systems: 'Kvorum clusters by their number of nodes, and valkey or kvrocks',
   nodes: 'the number of nodes',
+  processes: 'the number of processes that is compared with one process',
   keys: 'the number of keys',
-  'more-keys': 'the number of keys that are added before the last measurement',
+  'more-keys': 'the number of keys in the second measurement',
   elements: 'the sizes of the collections',
-  jobs: 'the number of jobs in one measurement',
+  jobs: 'the number of jobs that are added before the queue is drained',
   'value-bytes': 'the size of a value',
   memory: 'the --memory of each node, or "default"',
   maxmemory: 'the size limit of the cache; "half" is half the size of the values',
   data: 'the total size of the values',
   connections: 'the number of client connections',
+  'node-connections': 'the number of client connections to each node or process',
   'connect-to': 'the nodes that clients connect to: all or one',
   pipeline: 'the number of requests that a connection sends at once',
   rounds: 'the number of measurements of each system and workload',
   seconds: 'the duration of one measurement',
+  'warm-seconds': 'the duration of the unmeasured load on a new cluster of three nodes',
   'age-seconds': 'the duration of the deletes, expiries, counters, transactions and scripts',
   'wait-seconds': 'the time between the event and the measurement',
   'ttl-seconds': 'the time to live of a value',
@@ -33,9 +36,18 @@ const DESCRIPTIONS = {
 export type OptionName = keyof typeof DESCRIPTIONS;
 export type Defaults = Readonly<Partial<Record<OptionName, string>>>;
 
+/** The defaults of all benchmarks that measure a closed loop on a Kvorum cluster. */
+export const LOAD_DEFAULTS = {
+  memory: 'default',
+  connections: '50',
+  'connect-to': 'all',
+  'warm-seconds': '15',
+  rounds: '3',
+  seconds: '1.5',
+};
+
 export class Options {
   readonly isHelp: boolean;
-  readonly isWrite: boolean;
   readonly #defaults: Defaults;
   readonly #given: Defaults;
 
@@ -45,25 +57,19 @@ export class Options {
       args: [...args],
       options: {
         ...Object.fromEntries(strings),
-        write: { type: 'boolean', default: false },
         help: { type: 'boolean', default: false },
       },
     });
-    const { help, write, ...given } = values;
+    const { help, ...given } = values;
     this.isHelp = help;
-    this.isWrite = write;
     this.#defaults = defaults;
     this.#given = given;
   }
 
   get helpLines(): string[] {
-    const lines = Object.entries(this.#defaults).map(([name, value]) => {
+    return Object.entries(this.#defaults).map(([name, value]) => {
       return `  ${`--${name} ${value}`.padEnd(24)}  ${DESCRIPTIONS[name as OptionName]}`;
     });
-    return [
-      ...lines,
-      `  ${'--write'.padEnd(24)}  writes the results into docs/reference/benchmarks.md`,
-    ];
   }
 
   /** The given options that the benchmark does not use. */
@@ -71,18 +77,11 @@ export class Options {
     return Object.keys(this.#given).filter((name) => !(name in this.#defaults));
   }
 
-  /** The given options that affect the results, without paths of this machine. */
-  get reproducingArgs(): string[] {
-    return Object.entries(this.#given)
-      .filter(([name]) => name in this.#defaults && name !== 'valkey')
-      .map(([name, value]) => `--${name} ${value}`);
-  }
-
   /** Checks the options that are first needed long after the servers have started. */
   validate(): void {
     const declared = (...names: OptionName[]) => names.filter((name) => name in this.#defaults);
     for (const name of declared('keys', 'connections', 'pipeline', 'rounds')) this.integer(name);
-    for (const name of declared('seconds', 'age-seconds')) this.positive(name);
+    for (const name of declared('seconds', 'warm-seconds', 'age-seconds')) this.positive(name);
   }
 
   declares(name: OptionName): boolean {

@@ -1,8 +1,7 @@
-// Controls whether the tables of a system are in the page cache of the operating system, and
-// measures what its servers read from the device. Other files of the machine are not affected.
+// Controls whether the tables of a system are in the page cache of the operating system. Other
+// files of the machine are not affected.
 
 import { execFile } from 'node:child_process';
-import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { UsageError } from '../usage-error.ts';
@@ -42,7 +41,7 @@ export function warmPageCache(system: System): Promise<void> {
 }
 
 /** Runs `load` while the tables of a system are dropped from the page cache again and again. */
-export async function withColdPageCache(system: System, load: () => Promise<void>): Promise<void> {
+export async function withColdPageCache<T>(system: System, load: () => Promise<T>): Promise<T> {
   let isLoading = true;
   const dropRepeatedly = async () => {
     for (await sleep(DROP_INTERVAL_MS); isLoading; await sleep(DROP_INTERVAL_MS)) {
@@ -53,17 +52,8 @@ export async function withColdPageCache(system: System, load: () => Promise<void
   const loaded = load().finally(() => {
     isLoading = false;
   });
-  await Promise.all([loaded, dropRepeatedly()]);
-}
-
-/** Returns the bytes that the servers have read from devices, or NaN without /proc. */
-export function readDeviceBytes({ servers }: System): number {
-  try {
-    const texts = servers.map(({ pid }) => readFileSync(`/proc/${pid}/io`, 'latin1'));
-    return texts.reduce((sum, text) => sum + Number(/^read_bytes: (\d+)/m.exec(text)?.[1]), 0);
-  } catch {
-    return Number.NaN;
-  }
+  const [result] = await Promise.all([loaded, dropRepeatedly()]);
+  return result;
 }
 
 async function runDdOnTables({ servers }: System, operands: readonly string[]): Promise<void> {

@@ -7,6 +7,7 @@ import { seededRandom } from '../workloads/seeded-random.ts';
 import { SessionWorkload } from '../workloads/sessions.ts';
 import type { BenchmarkRun, ClusterBenchmark } from './benchmark-run.ts';
 import { fixed, megabytes, table } from './markdown.ts';
+import { LOAD_DEFAULTS } from './options.ts';
 import type { System } from './systems.ts';
 
 /** The run is reported in this many periods: five minutes each by default. */
@@ -24,18 +25,16 @@ interface Sample {
 
 export const soak: ClusterBenchmark = {
   name: 'soak',
-  title: 'The session store over time',
+  summary: 'the session store for 30 minutes at half its peak rate',
   defaults: {
     nodes: '3',
     minutes: '30',
     rate: 'half',
     'value-bytes': '1000',
     'ttl-seconds': '60',
+    ...LOAD_DEFAULTS,
     memory: '64mb',
-    connections: '50',
-    'connect-to': 'all',
     pipeline: '1',
-    rounds: '3',
     seconds: '5',
   },
   measure,
@@ -52,9 +51,8 @@ async function measure(run: BenchmarkRun): Promise<string[]> {
   const system = await run.startKvorum();
   const sessions = new SessionWorkload({ ttlMs, valueBytes, random: seededRandom('sessions') });
   if (perSecond === undefined) {
-    const trial = { system, workload: sessions.next };
-    await run.warmUp('peak rate', trial, pipeline);
-    const { rate } = await run.measure('peak rate', trial, pipeline);
+    const trial = run.createTrial(system, sessions.next, pipeline);
+    const { rate } = await run.measure('peak rate', trial);
     perSecond = Math.ceil(rate / 2);
     origin = `, half the closed-loop rate of ${fixed(rate)} at pipeline depth ${pipeline}`;
   }

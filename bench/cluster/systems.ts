@@ -5,8 +5,8 @@ import type { RespValue } from '../../src/client/reply-parser.ts';
 import { RespConnection } from '../../src/client/resp-connection.ts';
 import {
   addressOf,
+  type ClusterOptions,
   type RunningCluster,
-  type RunningNode,
   startCluster,
 } from '../../test/support/cluster-fixture.ts';
 import { processMemory } from '../../test/support/process-memory.ts';
@@ -24,11 +24,13 @@ import {
 import { UsageError } from '../usage-error.ts';
 import type { Options } from './options.ts';
 
-interface Server {
+export interface Server {
   readonly pid: number | undefined;
   readonly directory: string;
 }
 
+/** The name of a cluster states its size only if it has another size. */
+const USUAL_NODES = 3;
 const RIVAL_REPLICAS = 2;
 const TIMEOUT_MS = 60_000;
 
@@ -38,6 +40,9 @@ export abstract class System implements Endpoint {
   abstract readonly waitsForReplica: boolean;
   /** The running server processes. */
   abstract readonly servers: readonly Server[];
+
+  /** Whether a JIT compiler makes the servers faster during their first seconds. */
+  readonly hasJit: boolean = false;
 
   abstract stop(): Promise<void>;
 
@@ -83,16 +88,18 @@ export abstract class System implements Endpoint {
 export class KvorumSystem extends System {
   readonly name: string;
   readonly waitsForReplica = false;
+  override readonly hasJit = true;
   readonly #cluster: RunningCluster;
   readonly #connectsToAll: boolean;
   #liveCount: number;
 
-  static async start(nodes: number, options: Options): Promise<KvorumSystem> {
+  static async start(setup: ClusterOptions, options: Options): Promise<KvorumSystem> {
+    const { nodes } = setup;
     const connectTo = options.text('connect-to');
     if (!['all', 'one'].includes(connectTo)) throw options.invalid('connect-to', 'all or one');
     const memory = options.text('memory');
     const flags = memory === 'default' ? [] : ['--memory', memory];
-    const cluster = await startCluster({ nodes, flags });
+    const cluster = await startCluster({ ...setup, flags });
     try {
       await Promise.all(cluster.nodes.map((node) => node.sees(nodes)));
     } catch (error) {
@@ -107,7 +114,8 @@ export class KvorumSystem extends System {
     this.#cluster = cluster;
     this.#connectsToAll = connectsToAll;
     this.#liveCount = cluster.nodes.length;
-    this.name = `Kvorum, ${this.#liveCount} ${this.#liveCount === 1 ? 'node' : 'nodes'}`;
+    const count = this.#liveCount;
+    this.name = count === USUAL_NODES ? 'Kvorum' : `Kvorum, ${count} node${count === 1 ? '' : 's'}`;
   }
 
   get servers(): RunningCluster['nodes'] {
@@ -139,30 +147,21 @@ export class KvorumSystem extends System {
   }
 }
 
-/** Returns the first node that leads a group. */
-export async function findLeader(nodes: readonly RunningNode[]): Promise<RunningNode | undefined> {
-  for (const node of nodes) {
-    const metrics = await (await fetch(`${node.httpUrl}/metrics`)).text();
-    if (/^kvorum_groups_led\S* [1-9]/m.test(metrics)) return node;
-  }
-  return undefined;
-}
-
 export class RivalSystem extends System {
   readonly name: string;
   readonly waitsForReplica = true;
   /** The server processes, with the primary first. */
   readonly servers: RivalServer[] = [];
 
-  static async start(program: RivalProgram, replicas = RIVAL_REPLICAS): Promise<RivalSystem> {
+  static async start(program: RivalProgram): Promise<RivalSystem> {
     const system = new RivalSystem(program.name);
     try {
       await system.#add(program, []);
-      for (let count = 0; count < replicas; count++) {
+      for (let count = 0; count < RIVAL_REPLICAS; count++) {
         await system.#add(program, ['--replicaof', `127.0.0.1 ${system.ports[0]}`]);
       }
-      const ready = await system.send(['SET', 'ready', 1], ['WAIT', replicas, TIMEOUT_MS]);
-      if (ready !== replicas)
+      const ready = await system.send(['SET', 'ready', 1], ['WAIT', RIVAL_REPLICAS, TIMEOUT_MS]);
+      if (ready !== RIVAL_REPLICAS)
         throw new Error(`only ${ready} replicas of ${program.name} are in sync`);
     } catch (error) {
       await system.stop();
@@ -192,20 +191,17 @@ export class RivalSystem extends System {
 }
 
 /** Validates --systems, and returns a function for each system that starts it. */
-export function systemStarters(
-  options: Options,
-  valkeyReplicas?: number,
-): (() => Promise<System>)[] {
+export function systemStarters(options: Options): (() => Promise<System>)[] {
   return [...new Set(options.text('systems').toLowerCase().split(','))].map((name) => {
-    if (/^[1-9]\d?$/.test(name)) return () => KvorumSystem.start(Number(name), options);
+    if (/^[1-9]\d?$/.test(name)) return () => KvorumSystem.start({ nodes: Number(name) }, options);
     if (name === 'kvrocks') return kvrocksStarter(options);
     if (name !== 'valkey' || !options.declares('valkey')) {
       throw options.invalid('systems', `a list such as ${options.defaultOf('systems')}`);
     }
     const path = options.text('valkey');
     const program = findValkey(path === 'auto' ? undefined : path);
-    if (program !== undefined) return () => RivalSystem.start(program, valkeyReplicas);
-    const alternatives = 'Or pass --valkey PATH, or measure only Kvorum with --systems 3,6.';
+    if (program !== undefined) return () => RivalSystem.start(program);
+    const alternatives = 'Or pass --valkey PATH, or measure only Kvorum with --systems 3.';
     throw new UsageError(`Valkey 9 was not found. ${INSTALL_VALKEY} ${alternatives}`);
   });
 }

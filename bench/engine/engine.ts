@@ -2,7 +2,7 @@
 // them.
 //
 //   npm run bench -- engine                     1,000,000 × (16 B + 100 B), three rounds
-//   npm run bench -- engine --keys 10000000 --rounds 1 --write
+//   npm run bench -- engine --keys 10000000 --rounds 1
 //   npm run bench -- engine --only kvorum,lmdb --phases reads,mixed --rounds 5
 //
 // Rounds are interleaved: each runs every engine once, in its own process. Figures are medians,
@@ -12,7 +12,6 @@
 import { mkdirSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { parseArgs } from 'node:util';
-import { FiguresPage } from '../figures-page.ts';
 import { installedRivals, loadRival } from '../rivals/installed-rivals.ts';
 import { Figures } from './figures.ts';
 import { LARGE_KEYS } from './large-values.ts';
@@ -28,8 +27,7 @@ const HELP = `npm run bench -- engine
   --only a,b         engines: kvorum, classic-level, lmdb, rocksdb-native
   --phases a,b       phases: ${PHASES.join(', ')}
   --seconds 120      the time limit of each phase except the fills
-  --under DIR        the directory for the data; by default the temporary directory
-  --write            writes the results into docs/reference/benchmarks.md`;
+  --under DIR        the directory for the data; by default the temporary directory`;
 
 /**
  * The disk space to reserve per byte of data. LMDB needs the most, because its pages are half
@@ -47,12 +45,10 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
       phases: { type: 'string', default: PHASES.join(',') },
       seconds: { type: 'string', default: '120' },
       under: { type: 'string', default: tmpdir() },
-      write: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false },
     },
   });
   if (values.help) return print(HELP);
-  const page = new FiguresPage();
   const keys = Number(values.keys);
   const rounds = Number(values.rounds);
   const phases = parsePhases(values.phases);
@@ -70,14 +66,6 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   }
   const lines = [...reportLines(figures, keys), ...remarks(engines)];
   for (const line of lines) print(line);
-  if (!values.write) return;
-  const title = `The engine beside its rivals, ${keys.toLocaleString('en')} keys`;
-  page.write({
-    name: `engine ${keys}`,
-    title,
-    command: `bench -- engine --keys ${keys} --rounds ${rounds}`,
-    lines,
-  });
 }
 
 function parsePhases(text: string): Phase[] {

@@ -1,21 +1,14 @@
-// Measures how the cost of an operation grows with the number of keys, and reports a table and a
-// chart.
+// Measures how the cost of an operation grows with the number of keys.
 //
-//   npm run bench -- growth from 100,000 to 10,000,000 keys npm run bench -- growth --to 1000000
-//   --only kvorum,classic-level
-//   npm run bench -- growth --write updates docs/reference/benchmarks.md and growth.svg
+//   npm run bench -- growth [--to 1000000] [--only kvorum,classic-level]
 //
 // Memtables always have their usual size, so the smallest number of keys fits into memory alone.
 // "Cached" means that the cache can hold all data, "uncached" that it can hold a quarter.
 
-import { writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { FiguresPage } from '../figures-page.ts';
 import { checkSpace, selectEngines } from './engine.ts';
 import { Figures } from './figures.ts';
-import { growthPlot, type Panel } from './growth-plot.ts';
 import type { Measured } from './meter.ts';
 import { line } from './report.ts';
 import { ENTRY_BYTES } from './workload.ts';
@@ -25,12 +18,10 @@ type Print = (line: string) => void;
 const HELP = `npm run bench -- growth
   --to 10000000      the maximum number of keys
   --only kvorum      a comma-separated list of engines
-  --under DIR        the directory for the data; by default the temporary directory
-  --write            writes the results into docs/reference/benchmarks.md and growth.svg`;
+  --under DIR        the directory for the data; by default the temporary directory`;
 
 const SIZES = [100_000, 300_000, 1_000_000, 3_000_000, 10_000_000] as const;
 const SECONDS_MAX = 60;
-const PLOT = fileURLToPath(new URL('../../docs/reference/growth.svg', import.meta.url));
 
 interface Cost {
   readonly title: string;
@@ -65,12 +56,10 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
       to: { type: 'string', default: String(SIZES.at(-1)) },
       only: { type: 'string', default: 'kvorum' },
       under: { type: 'string', default: tmpdir() },
-      write: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false },
     },
   });
   if (values.help) return print(HELP);
-  const page = new FiguresPage();
   const to = Number(values.to);
   const sizes = SIZES.filter((size) => size <= to);
   checkSpace(values.under, to);
@@ -88,12 +77,6 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
     }),
   ];
   for (const each of lines) print(each);
-  if (!values.write) return;
-  const title = 'How cost grows with the number of keys';
-  writeFileSync(PLOT, growthPlot(title, createPanels(rows)));
-  const command = `bench -- growth --to ${to} --only ${values.only}`;
-  const preface = '![Cost of an operation over the number of keys](growth.svg)';
-  page.write({ name: 'growth', title, command, lines, preface });
 }
 
 async function measure(engine: string, keys: number, under: string): Promise<Row> {
@@ -103,20 +86,6 @@ async function measure(engine: string, keys: number, under: string): Promise<Row
   await figures.measure(engine, { keys, seed: 1, phases, title, secondsMax: SECONDS_MAX, under });
   const costs = COSTS.map(({ phase, select }) => figures.median(engine, phase, select));
   return { engine, keys, costs };
-}
-
-function createPanels(rows: readonly Row[]): Panel[] {
-  const engines = [...new Set(rows.map(({ engine }) => engine))];
-  return COSTS.map(({ title }, index) => {
-    const lines = engines.map((name) => {
-      const engineRows = rows.filter(({ engine }) => engine === name);
-      return {
-        name,
-        points: engineRows.map(({ keys, costs }) => ({ x: keys, y: costs[index] as number })),
-      };
-    });
-    return { title, lines };
-  });
 }
 
 function formatCost(cost: number, { digits }: Cost): string {

@@ -51,11 +51,6 @@ export class MixedCommands {
     return { text: command('INCR', key), isWrite: true, verify: this.#trackIncrement(key) };
   };
 
-  readonly incrementOneKey = (): Request => {
-    const key = 'counter:hot';
-    return { text: command('INCR', key), isWrite: true, verify: this.#trackIncrement(key) };
-  };
-
   /** Writes a value and increments a counter of the same slot. */
   readonly transaction = (): Request => {
     const id = uniform(COUNTERS, this.#random);

@@ -4,7 +4,9 @@
 
 import { runClosedLoop } from '../load/closed-loop.ts';
 import type { Endpoint } from '../load/load-connection.ts';
-import { command, expectOk, type Request, wrongReply } from '../load/request.ts';
+import { command, expectOk, type Request, type Workload, wrongReply } from '../load/request.ts';
+import { uniform } from './distributions.ts';
+import { seededRandom } from './seeded-random.ts';
 import { makeValue, parseVersion } from './values.ts';
 
 export class Records {
@@ -99,6 +101,16 @@ export class Records {
       },
     };
   }
+}
+
+export function uniformWrites(records: Records, count = records.count): Workload {
+  const random = seededRandom('writes');
+  return () => records.write(uniform(count, random));
+}
+
+export function uniformReads(records: Records, count = records.count): Workload {
+  const random = seededRandom('reads');
+  return () => records.read(uniform(count, random));
 }
 
 function inTransaction(writes: readonly Request[]): Request {

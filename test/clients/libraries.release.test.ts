@@ -12,7 +12,7 @@ import { basename, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { withSection } from '../../bench/figures-page.ts';
+import { withSection } from '../../bench/page-section.ts';
 import { type RunningCluster, startCluster } from '../support/cluster-fixture.ts';
 import { installLibraries, PROGRAMS } from '../support/install-libraries.ts';
 import { requires } from '../support/tools.ts';

@@ -5,7 +5,6 @@
 //
 //   npm run load -- --keys 5000000                  the full test; exit code 1 if anything is wrong
 //   npm run load -- --keys 200000 --memory 12mb     a small one
-//   npm run load -- --write writes the results into docs/reference/benchmarks.md
 //
 // The nodes get little memory (`--memory`, and the settings for small nodes in
 // docs/operating/install.md), and the peak of each process is compared with a limit well below its
@@ -19,7 +18,6 @@ import { randomInt } from 'node:crypto';
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { FiguresPage } from '../../bench/figures-page.ts';
 import { showProgress } from '../../scripts/progress.js';
 import { openNodeDisk } from '../../src/host/node-disk.ts';
 import { silentLog } from '../../src/host/node-log.ts';
@@ -205,8 +203,6 @@ const MALLOC_TRIM_ENV = { MALLOC_TRIM_THRESHOLD_: '131072' };
 
 const silent: Progress = () => () => undefined;
 
-const TITLE = 'More data than memory, and a kill in the middle of a compaction';
-
 async function main(): Promise<void> {
   const { values } = parseArgs({
     options: {
@@ -216,10 +212,8 @@ async function main(): Promise<void> {
       heap: { type: 'string', default: '96' },
       young: { type: 'string', default: '4' },
       cap: { type: 'string', default: '300' },
-      write: { type: 'boolean', default: false },
     },
   });
-  const page = new FiguresPage();
   const cluster = await startCluster({
     nodes: 3,
     flags: ['--memory', values.memory],
@@ -235,8 +229,6 @@ async function main(): Promise<void> {
     const failures = listFailures(figures, keys, Number(values.cap) * 1e6);
     const lines = [...formatResults(figures, options), ...failures.map((each) => `WRONG: ${each}`)];
     process.stdout.write(`${lines.join('\n')}\n`);
-    const command = `load -- --keys ${keys} --memory ${values.memory} --heap ${values.heap}`;
-    if (values.write) page.write({ name: 'load', title: TITLE, command, lines });
     process.exitCode = failures.length === 0 ? 0 : 1;
   } finally {
     await cluster.stop();

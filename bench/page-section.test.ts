@@ -1,6 +1,6 @@
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import { withSection } from './figures-page.ts';
+import { withSection } from './page-section.ts';
 
 const PAGE = '# Figures\n\nWords.\n';
 

@@ -1,54 +1,59 @@
 // Runs three members of etcd for a benchmark, and calls them over gRPC (Protocol Buffers over
-// HTTP/2), as etcd's own clients do. The few messages needed are encoded by hand. Debian provides
-// etcd in the package etcd-server.
+// HTTP/2), as etcd's own clients do. The few messages needed are encoded by hand.
 
-import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { type ClientHttp2Session, connect, constants } from 'node:http2';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
-import { PEER_OFFSET } from '../src/config/member-list.ts';
-import { freePorts } from '../test/support/free-ports.ts';
-
-/** The operations that both etcd and Kvorum offer. The methods reject if the request fails. */
-export interface KeyClient {
-  set(key: string, value: string): Promise<unknown>;
-  get(key: string): Promise<string | undefined>;
-  increment(key: string): Promise<unknown>;
-}
+import { PEER_OFFSET } from '../../src/config/member-list.ts';
+import { freePorts } from '../../test/support/free-ports.ts';
+import { isAvailable, toolPath } from '../../test/support/tools.ts';
+import { UsageError } from '../usage-error.ts';
+import { type Server, System } from './systems.ts';
 
 const MEMBERS = 3;
 const READY_MS_MAX = 60_000;
 const POLL_MS = 200;
 
-export class EtcdCluster {
+export class EtcdSystem extends System {
+  readonly name: string;
+  readonly waitsForReplica = false;
   readonly ports: readonly number[];
   readonly #directory: string;
   readonly #members: ChildProcess[] = [];
 
   /** Resolves when the cluster accepts writes. */
-  static async start(): Promise<EtcdCluster> {
+  static async start(): Promise<EtcdSystem> {
+    if (!isAvailable('etcd')) {
+      throw new UsageError(
+        'etcd was not found. Install it (`bash .ci/install`, or the conda-forge package etcd) ' +
+          'and put etcd on PATH or its path into TEST_TOOL_ETCD.',
+      );
+    }
     const first = await freePorts(MEMBERS);
-    const cluster = new EtcdCluster(first, await mkdtemp(join(tmpdir(), 'etcd-bench-')));
+    const cluster = new EtcdSystem(first, await mkdtemp(join(tmpdir(), 'etcd-bench-')));
     try {
       cluster.#spawn();
       await cluster.#untilReady();
     } catch (error) {
-      await cluster.remove();
+      await cluster.stop();
       throw error;
     }
     return cluster;
   }
 
   private constructor(first: number, directory: string) {
+    super();
+    const { stdout } = spawnSync(toolPath('etcd'), ['--version'], { encoding: 'utf8' });
+    this.name = `etcd ${/Version: (\S+)/.exec(stdout)?.[1]}`;
     this.ports = Array.from({ length: MEMBERS }, (_, i) => first + i);
     this.#directory = directory;
   }
 
-  get pids(): number[] {
-    return this.#members.map(({ pid }) => pid as number);
+  get servers(): Server[] {
+    return this.#members.map(({ pid }) => ({ pid, directory: this.#directory }));
   }
 
   /** Returns a client of the leader, so that no request has to be forwarded. */
@@ -62,7 +67,7 @@ export class EtcdCluster {
   }
 
   /** Stops the members and deletes their data. */
-  async remove(): Promise<void> {
+  async stop(): Promise<void> {
     for (const member of this.#members) {
       if (member.exitCode !== null || member.signalCode !== null) continue;
       const closed = once(member, 'exit');
@@ -89,7 +94,7 @@ export class EtcdCluster {
         'log-level': 'error',
       };
       const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
-      const member = spawn('etcd', args, { stdio: ['ignore', 'ignore', 'inherit'] });
+      const member = spawn(toolPath('etcd'), args, { stdio: ['ignore', 'ignore', 'inherit'] });
       this.#members.push(member);
     }
     process.once('exit', () => {
@@ -114,21 +119,11 @@ export class EtcdCluster {
   }
 }
 
-/** Returns a text such as `etcd 3.4.23`, or undefined if etcd is not installed. */
-export async function etcdVersion(): Promise<string | undefined> {
-  try {
-    const { stdout } = await promisify(execFile)('etcd', ['--version']);
-    return `etcd ${/Version: (\S+)/.exec(stdout)?.[1] ?? ''}`.trim();
-  } catch {
-    return undefined;
-  }
-}
-
 /**
  * Uses one connection to one member, because etcd batches those requests better than requests
  * that are spread over all members.
  */
-export class EtcdClient implements KeyClient {
+export class EtcdClient {
   readonly #session: ClientHttp2Session;
 
   constructor(port: number) {

@@ -1,0 +1,105 @@
+// The short commands that are measured with all data in memory. Connections share the keys, so a
+// reply is verified by its type and range.
+
+import type { RespValue } from '../../src/client/reply-parser.ts';
+import type { Endpoint } from '../load/load-connection.ts';
+import { command, type Request, type Workload, wrongReply } from '../load/request.ts';
+import { writeAll } from './records.ts';
+
+export interface ShortCommand {
+  readonly label: string;
+  readonly pipeline: number;
+  /** Returns an operation. The keys of plain commands and counters end with `id`. */
+  create(id: string): Request;
+}
+
+export const VALUE = 'v'.repeat(100);
+const RATE_LIMITER =
+  "local n = redis.call('INCR', KEYS[1]) " +
+  "if n == 1 then redis.call('PEXPIRE', KEYS[1], 60000) end return n";
+
+type Check = (reply: RespValue) => boolean;
+
+const isOk: Check = (reply) => reply === 'OK';
+const isCount: Check = (reply) => typeof reply === 'number' && reply >= 1;
+const isFlag: Check = (reply) => reply === 0 || reply === 1;
+const isValue: Check = (reply) => String(reply) === VALUE;
+
+let deletedCount = 0;
+const anyOf = (count: number) => `${Math.floor(Math.random() * count)}`;
+
+function request(words: readonly string[], check: Check, next?: Request): Request {
+  const [name = ''] = words;
+  return {
+    text: command(...words),
+    isWrite: name !== 'GET',
+    verify(reply) {
+      if (!check(reply)) throw wrongReply(name, reply, 'a valid reply');
+      return next;
+    },
+  };
+}
+
+const set = (id: string) => request(['SET', `plain:${id}`, VALUE], isOk);
+const get = (id: string) => request(['GET', `plain:${id}`], isValue);
+const increment = (id: string) => request(['INCR', `count:${id}`], isCount);
+const limitRate = () => request(['EVAL', RATE_LIMITER, '1', `limit:${anyOf(1_000)}`], isCount);
+const setField = () => request(['HSET', `hash:${anyOf(100)}`, anyOf(100), VALUE], isFlag);
+
+function setExpiringField(): Request {
+  const field = ['FIELDS', '1', anyOf(100), VALUE];
+  return request(['HSETEX', `expiring:${anyOf(100)}`, 'EX', '3600', ...field], isCount);
+}
+
+function setScore(): Request {
+  return request(['ZADD', `ranks:${anyOf(100)}`, anyOf(1_000_000), anyOf(100)], isFlag);
+}
+
+function setThenDelete(): Request {
+  const key = `deleted:${deletedCount++}`;
+  return request(['SET', key, VALUE], isOk, request(['DEL', key], isCount));
+}
+
+function pushThenPop(): Request {
+  const key = `list:${anyOf(100)}`;
+  return request(['LPUSH', key, VALUE], isCount, request(['RPOP', key], isValue));
+}
+
+function transaction(id: string): Request {
+  const exec = request(['EXEC'], (reply) => Array.isArray(reply) && reply.length === 2);
+  const queued = command('INCR', `{${id}}count`) + command('SET', `{${id}}last`, VALUE);
+  return { ...exec, text: command('MULTI') + queued + exec.text, commandCount: 4 };
+}
+
+export const SHORT_COMMANDS = {
+  set16: { label: '`SET`, P=16', pipeline: 16, create: set },
+  get16: { label: '`GET`, P=16', pipeline: 16, create: get },
+  set: { label: '`SET`', pipeline: 1, create: set },
+  get: { label: '`GET`', pipeline: 1, create: get },
+  incr: { label: '`INCR`', pipeline: 1, create: increment },
+  hot: { label: '`INCR`, one key, P=16', pipeline: 16, create: () => increment('hot') },
+  del: { label: '`SET`, `DEL`', pipeline: 1, create: setThenDelete },
+  exec: { label: '`EXEC`', pipeline: 1, create: transaction },
+  script: { label: '`EVAL`', pipeline: 1, create: limitRate },
+  list: { label: '`LPUSH`, `RPOP`', pipeline: 1, create: pushThenPop },
+  zadd: { label: '`ZADD`', pipeline: 1, create: setScore },
+  hset: { label: '`HSET`', pipeline: 1, create: setField },
+  hsetex: { label: '`HSETEX`', pipeline: 1, create: setExpiringField },
+} satisfies Record<string, ShortCommand>;
+
+export type ShortCommandName = keyof typeof SHORT_COMMANDS;
+
+export function createKeyIds(count: number): string[] {
+  return Array.from({ length: count }, (_, id) => `${id}`);
+}
+
+/** Returns a workload that uses the ids in turn. */
+export function shortWorkload({ create }: ShortCommand, ids: readonly string[]): Workload {
+  let count = 0;
+  return () => create(ids[count++ % ids.length] as string);
+}
+
+/** Writes the keys that GET reads. */
+export function writePlainKeys(endpoint: Endpoint, ids: readonly string[]): Promise<void> {
+  return writeAll(endpoint, { count: ids.length, write: (index) => set(ids[index] as string) });
+}
