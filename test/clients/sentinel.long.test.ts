@@ -116,7 +116,9 @@ async function connectNodeRedis(ports: readonly number[], closers: (() => unknow
   await sentinel.connect();
   return async (value: string) => {
     await sentinel.set('node-redis', value);
-    return `${portIn(String(await sentinel.info('server')))} ${await sentinel.get('node-redis')}`;
+    // Read-only commands go to a replica unless they are marked otherwise.
+    const info = await sentinel.sendCommand(false, ['INFO', 'server']);
+    return `${portIn(String(info))} ${await sentinel.get('node-redis')}`;
   };
 }
 
