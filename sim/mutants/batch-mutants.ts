@@ -82,7 +82,7 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   {
     name: 'a read of a batch is repeated before the puts that it has seen are done',
     file: 'src/replication/batch/get-batch.ts',
-    text: '      await openPuts.whenFinal(this.#sequence, name);\n',
+    text: '      await openPuts.whenFinal(this.#sequence, span);\n',
     becomes: '',
     faultProfile: ['hasClockJumps', 'hasSlowNetwork', 'hasCrashes', 'hasPartitions'],
     load: MANY_PIPELINES,

@@ -330,3 +330,17 @@ test('commands on many cold pages do not block the event loop', async (t) => {
   );
   equal(blocking.mock.callCount(), 0);
 });
+
+test('a read that leaves its batch does not wait for the writes of other keys', async () => {
+  const cold = await ColdCluster.start(3);
+  const { cluster, world } = cold;
+  await cold.write('n1', ['read'], BLOCK_BYTES);
+  await cold.evict('n1', 1);
+  cold.disk('n1').setPace({ memoryShare: 0, readMs: NEVER_MS });
+  for (const name of ['n2', 'n3']) cold.disk(name).setPace({ syncMs: 1_000 });
+  const order: string[] = [];
+  cluster.connect('n1').request(['SET', 'written', 'x'], () => order.push('SET'));
+  cluster.connect('n1').request(['GET', 'read'], () => order.push('GET'));
+  await world.runUntil(() => order.length === 2);
+  deepEqual(order, ['GET', 'SET']);
+});

@@ -67,3 +67,32 @@ test('a node serves its clients while other nodes fill its slow commit log', asy
   for (const each of [client, loader]) each.close();
   await world.settle(cluster.closeAll(), 60_000);
 });
+
+test('reads neither fail nor wait while writes are stalled', async () => {
+  const world = new SimWorld(1);
+  const cluster = await RedisCluster.started(world, 3, OPTIONS);
+  const readers = cluster.names.map((name) => cluster.connect(name));
+  await world.settle(Promise.all(readers.map((reader) => reader.send('SET', 'read', 'value'))));
+  await world.runFor(1_000);
+  for (const name of cluster.names) world.node(name).directory.setPace({ syncMs: 150 });
+  const writers = Array.from({ length: 700 }, () => cluster.connect('n1'));
+  for (const [number, writer] of writers.entries()) {
+    for (let i = 0; i < 2; i++)
+      writer.request(['SET', `${number}:${i}`, 'x'.repeat(400)], () => {});
+  }
+  const node = cluster.node('n1') as Node;
+  const replies: string[] = [];
+  let [fullRounds, lateRounds] = [0, 0];
+  for (let round = 1; round <= 100; round++) {
+    fullRounds += Number(node.gate.isFull('write'));
+    for (const reader of readers) reader.request(['GET', 'read'], (got) => replies.push(`${got}`));
+    await world.runFor(20);
+    lateRounds += Number(replies.length < round * readers.length);
+  }
+  assert.ok(node.metrics().engine.writesRefused > 0, 'the memtables were full');
+  assert.ok(fullRounds >= 10, `writes held all permits in ${fullRounds} rounds`);
+  assert.deepEqual([lateRounds, ...new Set(replies)], [0, 'value']);
+  for (const name of cluster.names) world.node(name).directory.setPace({ syncMs: 1 });
+  for (const each of [...readers, ...writers]) each.close();
+  await world.settle(cluster.closeAll(), 60_000);
+});

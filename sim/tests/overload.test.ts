@@ -76,7 +76,7 @@ async function isRefused(world: SimWorld, request: Promise<unknown>): Promise<bo
   return outcome === 'refused';
 }
 
-test('overload rejects scans, then reads, then writes, and gossip continues', async () => {
+test('an overload of writes rejects scans and then writes, but reads and gossip continue', async () => {
   const { world, cluster, answerAfter: setResponseDelay, node } = await started();
   setResponseDelay(600);
   const client = new Client(node);
@@ -88,8 +88,8 @@ test('overload rejects scans, then reads, then writes, and gossip continues', as
   const steps: readonly (readonly [writes: number, refused: readonly boolean[]])[] = [
     [500, [false, false, false]],
     [200, [true, false, false]],
-    [200, [true, true, false]],
-    [200, [true, true, true]],
+    [200, [true, false, false]],
+    [200, [true, false, true]],
   ];
   for (const [writes, expected] of steps) {
     client.begin(writes);

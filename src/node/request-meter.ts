@@ -51,11 +51,11 @@ export class RequestMeter<Kind extends string> {
     try {
       const outcome = request();
       if (outcome instanceof Promise) return this.#measureAsync(outcome, bytes, startMs);
-      this.#admission.leave(bytes);
+      this.#admission.leave(this.#class, bytes);
       this.#add(kindOf(outcome), this.#clock.monotonicMs() - startMs);
       return outcome;
     } catch (error) {
-      this.#admission.leave(bytes);
+      this.#admission.leave(this.#class, bytes);
       this.#add('error', this.#clock.monotonicMs() - startMs);
       throw error;
     }
@@ -71,7 +71,7 @@ export class RequestMeter<Kind extends string> {
     if (count === 0) return;
     const nowMs = this.#clock.monotonicMs();
     const tookMs = nowMs - startMs;
-    this.#admission.leaveBatch(count, bytes, tookMs, nowMs);
+    this.#admission.leaveBatch(this.#class, count, bytes, tookMs, nowMs);
     if (kind === 'forwarded') return;
     this.counts[kind] += count;
     this.latency.add(tookMs, count);
@@ -96,7 +96,7 @@ export class RequestMeter<Kind extends string> {
 
   #recordCompletion(kind: Kind | 'error', bytes: number, startMs: number): void {
     const nowMs = this.#clock.monotonicMs();
-    this.#admission.recordCompletion(bytes, nowMs - startMs, nowMs);
+    this.#admission.recordCompletion(this.#class, bytes, nowMs - startMs, nowMs);
     this.#add(kind, nowMs - startMs);
   }
 

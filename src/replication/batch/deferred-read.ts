@@ -23,7 +23,6 @@ import { DISK_SLOW_MS } from '../quorum/hedger.ts';
 import type { PendingWrite } from '../quorum/replicated-write.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { foundOutcome, missingOutcome } from './batched-requests.ts';
-import { nameOf } from './pending-puts.ts';
 import { NO_RECEIPT } from './plain-forwarder.ts';
 
 /**
@@ -156,7 +155,7 @@ export class DeferredRead implements PreparedReplies, PendingWrite {
     try {
       // The client may have sent a put of the key before this read.
       if (openPuts.mayBeOpen(key)) {
-        await openPuts.whenFinal(context.engine.lastSequence(), nameOf(key));
+        await openPuts.whenFinal(context.engine.lastSequence(), key);
       }
       outcome = await coordinator.get({ keyspace: key.keyspace, key: key.bytes });
     } catch (error) {

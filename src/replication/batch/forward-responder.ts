@@ -62,8 +62,9 @@ export function coordinateMany(
   const bytes = countWrittenBytes(request);
   // The requests cannot be queued, so they are admitted together. Each request then acquires its
   // own permit.
-  admission.enter(bytes > 0 ? 'write' : 'read', bytes);
-  admission.leave(bytes);
+  const kind = bytes > 0 ? 'write' : 'read';
+  admission.enter(kind, bytes);
+  admission.leave(kind, bytes);
   return executeAll(local, request);
 }
 

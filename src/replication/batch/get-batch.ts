@@ -15,7 +15,7 @@ import { DISK_SLOW_MS, type PendingRead } from '../quorum/hedger.ts';
 import type { PendingWrite } from '../quorum/replicated-write.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { MergedRequests } from './merged-requests.ts';
-import { nameOf, type PendingPuts } from './pending-puts.ts';
+import type { PendingPuts } from './pending-puts.ts';
 import type { BatchMeter } from './put-batch.ts';
 
 export interface GetBatchDependencies {
@@ -262,18 +262,18 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     while (reader.next()) {
       if (!wanted.has(reader.index)) continue;
       unbatched.add(reader.index);
-      const { key } = reader;
-      this.#readAgain(reader.index, Buffer.from(key.view()), nameOf(key));
+      this.#readAgain(reader);
     }
   }
 
-  async #readAgain(index: number, key: Buffer, name: string): Promise<void> {
+  async #readAgain({ index, key: span }: ItemReader): Promise<void> {
+    const key = Buffer.from(span.view());
     const { coordinator, counters, meter, openPuts } = this.#dependencies;
     const replies = this.#responses[index] as PreparedReplies;
     const number = this.#numbers[index] as number;
     counters.unbatched.replies += 1;
     try {
-      await openPuts.whenFinal(this.#sequence, name);
+      await openPuts.whenFinal(this.#sequence, span);
       const outcome = await coordinator.get({ keyspace: this.#options.keyspace.number, key });
       meter.end(replies.isForwarded ? 'forwarded' : outcome.kind, 1, 0, this.#startMs);
       replies.correct(number, outcome);

@@ -142,11 +142,13 @@ export class PendingPuts {
   }
 
   /**
-   * Resolves when the puts with sequence numbers up to `sequence` have an outcome. A read that saw
-   * these puts could miss them if it were retried earlier.
+   * Resolves when the key's puts with sequence numbers up to `sequence` have an outcome. A read that
+   * saw these puts could miss them if it were retried earlier.
    */
-  async whenFinal(sequence: number, name: string): Promise<void> {
-    const seen = [...this.#batches].filter((batch) => batch.firstSequence <= sequence);
+  async whenFinal(sequence: number, key: KeySpan): Promise<void> {
+    const name = nameOf(key);
+    const last = Math.min(sequence, this.#lastSequences[key.slot] as number);
+    const seen = [...this.#batches].filter((batch) => batch.firstSequence <= last);
     await Promise.all(seen.map((batch) => batch.whenFinished()));
     await this.#resumed.get(name)?.catch(() => {});
   }

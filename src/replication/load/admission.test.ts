@@ -27,7 +27,7 @@ function isRejected(admission: Admission, kind: RequestClass, bytes = 0): boolea
     assert.ok(hasCode(error, 'OVERLOADED'), String(error));
     return true;
   }
-  admission.leave(bytes);
+  admission.leave(kind, bytes);
   return false;
 }
 
@@ -44,13 +44,14 @@ const FILLS: readonly (readonly [inFlight: number, refused: readonly RequestClas
 for (const [inFlight, refused] of FILLS) {
   test(`with ${inFlight} requests in flight, rejects: ${refused.join(', ') || 'none'}`, () => {
     const { admission: controller } = admission();
-    for (let i = 0; i < inFlight; i++) controller.enter('write', 0);
+    const kinds = Array.from({ length: inFlight }, (_, i) => (i < 512 ? 'read' : 'write'));
+    for (const kind of kinds) controller.enter(kind, 0);
     const all: readonly RequestClass[] = ['scan', 'comparison', 'read', 'write'];
     assert.deepEqual(
       all.filter((kind) => isRejected(controller, kind)),
       refused,
     );
-    for (let i = 0; i < inFlight; i++) controller.leave(0);
+    for (const kind of kinds) controller.leave(kind, 0);
     assert.equal(controller.inFlight, 0);
   });
 }
@@ -59,8 +60,8 @@ test('the bytes of values in flight are bounded', () => {
   const { admission: controller } = admission();
   for (let i = 0; i < 64; i++) controller.enter('write', MIB);
   assert.ok(isRejected(controller, 'write', 1));
-  assert.ok(!isRejected(controller, 'read'));
-  controller.leave(MIB);
+  assert.ok(!isRejected(controller, 'read') && !controller.isFull('read'));
+  controller.leave('write', MIB);
   assert.ok(!isRejected(controller, 'write', MIB));
 });
 
@@ -90,8 +91,9 @@ test('background work pauses for a second after a rejection', async () => {
 
 test('requests start to queue at half of the hard limit, reads before writes', () => {
   const { admission: controller } = admission();
+  for (let i = 0; i < 256; i++) controller.enter('read', 0);
   const steps = [
-    [409, [false, false]],
+    [153, [false, false]],
     [1, [true, false]],
     [101, [true, false]],
     [1, [true, true]],
@@ -110,17 +112,43 @@ test('requests start to queue at half of the hard limit, reads before writes', (
   assert.deepEqual([controller.refused.read, controller.refused.write], [3, 1]);
 });
 
+test('reads have half of the permits, however many writes are in flight', () => {
+  const { admission: controller } = admission();
+  for (let i = 0; i < 1_024; i++) controller.enter('write', 0);
+  let reads = 0;
+  for (; !controller.isFull('read'); reads++) controller.enter('read', 0);
+  assert.equal(reads, 256);
+  for (; !isRejected(controller, 'read'); reads++) controller.enter('read', 0);
+  assert.equal(reads, 512);
+});
+
+test('fast reads do not raise the limit while slow writes hold the permits', () => {
+  const { admission: controller } = admission();
+  const complete = (kind: RequestClass, tookMs: number, nowMs: number) => {
+    controller.enter(kind, 0);
+    controller.recordCompletion(kind, 0, tookMs, nowMs);
+  };
+  for (let nowMs = 0; nowMs < 1_000; nowMs++) complete('write', 2, nowMs);
+  for (let nowMs = 1_000; nowMs < 9_000; nowMs++) {
+    while (controller.inFlight > controller.limit) controller.leave('write', 0);
+    while (!controller.isFull('write')) controller.enter('write', 0);
+    complete('write', 500, nowMs);
+    for (let i = 0; i < 3; i++) complete('read', 1, nowMs);
+  }
+  assert.equal(controller.limit, IN_FLIGHT_MIN);
+});
+
 test('a waiting connection is notified once when a permit becomes free', () => {
   const { admission: controller } = admission();
   let calls = 0;
-  for (let i = 0; i < 600; i++) controller.enter('write', 0);
+  for (let i = 0; i < 600; i++) controller.enter(i < 256 ? 'read' : 'write', 0);
   controller.whenFree(() => assert.fail('a later callback should have replaced this callback'));
   controller.whenFree(() => {
     calls += 1;
   });
-  for (let i = 0; i < 88; i++) controller.leave(0);
+  for (let i = 0; i < 88; i++) controller.leave('write', 0);
   assert.equal(calls, 0);
-  for (let i = 0; i < 10; i++) controller.leave(0);
+  for (let i = 0; i < 10; i++) controller.leave('write', 0);
   assert.equal(calls, 1);
 });
 
@@ -210,10 +238,10 @@ test('reports when all requests that were in flight at a given time have finishe
   entered.enter('write', 0);
   await world.runFor(10);
   const end = (sinceMs: number) => [clock.monotonicMs() - sinceMs, clock.monotonicMs()] as const;
-  entered.recordCompletion(0, ...end(laterMs));
-  entered.leaveBatch(2, 0, ...end(startMs));
+  entered.recordCompletion('write', 0, ...end(laterMs));
+  entered.leaveBatch('read', 2, 0, ...end(startMs));
   assert.equal(entered.hasEarlier, true);
-  entered.recordCompletion(0, ...end(startMs));
+  entered.recordCompletion('write', 0, ...end(startMs));
   assert.equal(entered.hasEarlier, false);
   assert.equal(entered.inFlight, 0);
 });
@@ -245,7 +273,7 @@ test('batched requests take whole permits after a slow batch or a rejection', as
   const { clock } = world.node('n2').boot();
   const isFullAfter = async (pauseMs: number, tookMs: number) => {
     await world.runFor(pauseMs);
-    entered.leaveBatch(1, 0, tookMs, clock.monotonicMs());
+    entered.leaveBatch('read', 1, 0, tookMs, clock.monotonicMs());
     return entered.isFull('write');
   };
   for (let i = 0; i < 1_000; i++) entered.enterBatch('read', 0);

@@ -11,10 +11,13 @@
 // parsing it. Admitted requests therefore complete in time, and the rest fail fast.
 //
 // Scans may use 60 % of the 2 × limit permits, replica comparisons 70 % and reads 80 %. Writes may
-// use all permits, because a read is safe to retry. Internal requests that another node sends for a
-// client request that it has admitted are not rejected here, and gossip needs no permit. Local
-// background work (hints, comparisons, purging) pauses while requests are being rejected, but for
-// no more than a few seconds at a time, because an overload may never end.
+// use all permits, because a read is safe to retry. But writes that wait for the disk hold their
+// permits for long, so reads have a reserve that does not depend on other requests.
+//
+// Internal requests that another node sends for a client request that it has admitted are not
+// rejected here, and gossip needs no permit. Local background work (hints, comparisons, purging)
+// pauses while requests are being rejected, but for no more than a few seconds at a time, because
+// an overload may never end.
 //
 // A write can succeed through other replicas before the local commit log has synced it. It then
 // holds no permit, but still takes memory. So while that log is behind, only a small allowance of
@@ -42,6 +45,11 @@ const SHARES: Readonly<Record<RequestClass, number>> = {
   comparison: 0.7,
   scan: 0.6,
 };
+/**
+ * Reads are admitted until they hold this fraction of the permits themselves, even beyond the
+ * limit. If both reads and writes overload the node, each class therefore gets half.
+ */
+const READ_RESERVE = 0.5;
 /**
  * Fraction of a permit that a batched request holds, because it costs a fraction of the work and
  * memory of an unbatched request. The value is a power of two, so that sums are exact.
@@ -147,6 +155,9 @@ export class Admission implements Gate {
    * Number of batched requests, and the fraction of a permit that each holds beyond BATCHED_PERMIT.
    */
   #batched = 0;
+  /** The parts of #inFlight and #batched that belong to reads. */
+  #readsInFlight = 0;
+  #batchedReads = 0;
   #extraPermitFraction = 0;
   #slowBatchMs = Number.NEGATIVE_INFINITY;
   #bytes = 0;
@@ -205,8 +216,10 @@ export class Admission implements Gate {
   }
 
   isFull(kind: 'read' | 'write'): boolean {
-    if (this.#load >= this.#limit.value * SHARES[kind] || this.#bytes >= BYTES_MAX) return true;
-    return kind === 'write' && this.#isSyncBehind();
+    const limit = this.#limit.value;
+    const isShareUsed = this.#load >= limit * SHARES[kind];
+    if (kind === 'read') return isShareUsed && this.#readLoad >= limit * READ_RESERVE;
+    return isShareUsed || this.#bytes >= BYTES_MAX || this.#isSyncBehind();
   }
 
   /** While the result is true, each sync is treated like a permit that becomes free. */
@@ -237,6 +250,28 @@ export class Admission implements Gate {
 
   get #load(): number {
     return this.#inFlight + this.#batched * this.#extraPermitFraction;
+  }
+
+  get #readLoad(): number {
+    return this.#readsInFlight + this.#batchedReads * this.#extraPermitFraction;
+  }
+
+  #addPermits(kind: RequestClass, permits: number): void {
+    this.#inFlight += permits;
+    if (kind === 'read') this.#readsInFlight += permits;
+  }
+
+  #addBatched(kind: RequestClass, count: number): void {
+    this.#addPermits(kind, count * BATCHED_PERMIT);
+    this.#batched += count;
+    if (kind === 'read') this.#batchedReads += count;
+  }
+
+  /** Reads that pass a queue of writes are not measured, because they would hide that queue. */
+  #recordLatency(kind: RequestClass, tookMs: number, nowMs: number): void {
+    const load = this.#load;
+    if (kind === 'read' && this.#readLoad < load * READ_RESERVE) return;
+    this.#limit.recordLatency(tookMs, load, nowMs);
   }
 
   /**
@@ -270,17 +305,19 @@ export class Admission implements Gate {
    * value that the request carries. Throws OVERLOADED.
    */
   enter(kind: RequestClass, bytes: number): void {
-    const permits = HARD_LIMIT_FACTOR * this.#limit.steady * SHARES[kind];
+    const permits = HARD_LIMIT_FACTOR * this.#limit.steady;
+    const isReserved = kind === 'read' && this.#readsInFlight < permits * READ_RESERVE;
+    const isShareUsed = !isReserved && this.#inFlight >= permits * SHARES[kind];
     const isTooMuch = bytes > 0 && this.#bytes >= BYTES_MAX;
-    if (this.#inFlight >= permits || isTooMuch) throw this.#recordRejection(kind);
-    this.#inFlight += 1;
+    if (isShareUsed || isTooMuch) throw this.#recordRejection(kind);
+    this.#addPermits(kind, 1);
     this.#bytes += bytes;
     if (kind === 'write') this.#countUnsynced(bytes);
   }
 
-  /** Releases a permit. `bytes` must be the value that was passed to enter(). */
-  leave(bytes: number): void {
-    this.#inFlight -= 1;
+  /** Releases a permit. The arguments must be the arguments of enter(). */
+  leave(kind: RequestClass, bytes: number): void {
+    this.#addPermits(kind, -1);
     this.#bytes -= bytes;
     this.#notifyIfFree();
   }
@@ -306,30 +343,35 @@ export class Admission implements Gate {
    * Releases the permit of a request that waited for a disk or another node, and records its
    * latency.
    */
-  recordCompletion(bytes: number, tookMs: number, nowMs: number): void {
-    this.#limit.recordLatency(tookMs, this.#load, nowMs);
+  recordCompletion(kind: RequestClass, bytes: number, tookMs: number, nowMs: number): void {
+    this.#recordLatency(kind, tookMs, nowMs);
     this.#leaveEarlier(1, nowMs - tookMs);
-    this.leave(bytes);
+    this.leave(kind, bytes);
   }
 
   /** Admits a request to a batch. Call it only if isFull() is false. */
   enterBatch(kind: RequestClass, bytes: number): void {
-    this.#inFlight += BATCHED_PERMIT;
-    this.#batched += 1;
+    this.#addBatched(kind, 1);
     this.#bytes += bytes;
     if (kind === 'write') this.#countUnsynced(bytes);
   }
 
   /** Releases the permits of `count` batched requests that carried `bytes` in total. */
-  leaveBatch(count: number, bytes: number, tookMs: number, nowMs: number): void {
+  leaveBatch(
+    kind: RequestClass,
+    count: number,
+    bytes: number,
+    tookMs: number,
+    nowMs: number,
+  ): void {
     if (tookMs > SLOW_BATCH_MS) this.#slowBatchMs = nowMs;
     const isCooledDown = nowMs - Math.max(this.#slowBatchMs, this.#refusedMs) >= COOLDOWN_MS;
     this.#extraPermitFraction = isCooledDown ? 0 : 1 - BATCHED_PERMIT;
-    this.#limit.recordLatency(tookMs, this.#load, nowMs);
-    this.#batched -= count;
+    this.#recordLatency(kind, tookMs, nowMs);
+    this.#addBatched(kind, -count);
     this.#leaveEarlier(count * BATCHED_PERMIT, nowMs - tookMs);
-    this.#inFlight -= count * BATCHED_PERMIT - 1;
-    this.leave(bytes);
+    this.#bytes -= bytes;
+    this.#notifyIfFree();
   }
 
   /** Runs `work` while holding a permit. Throws OVERLOADED, or any error that `work` throws. */
@@ -339,13 +381,13 @@ export class Admission implements Gate {
     try {
       result = work();
     } finally {
-      if (!(result instanceof Promise)) this.leave(bytes);
+      if (!(result instanceof Promise)) this.leave(kind, bytes);
     }
     if (!(result instanceof Promise)) return result;
     const startMs = this.#clock.monotonicMs();
     return result.finally(() => {
       this.#leaveEarlier(1, startMs);
-      this.leave(bytes);
+      this.leave(kind, bytes);
     });
   }
 
