@@ -2,12 +2,17 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Node } from '../../src/node/node.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { ForwardedBatch } from '../../src/replication/batch/forwarded-batch.ts';
 import { PutBatch } from '../../src/replication/batch/put-batch.ts';
+import { GRACE_MS } from '../../src/replication/quorum/forwarder.ts';
 import { Replica } from '../../src/replication/replica/replica.ts';
 import { ValueFiles } from '../../src/storage/values/value-files.ts';
 import { PageScenario } from './test-page-scenario.ts';
 
 const KIB = 1024;
+const REQUEST_MS = 3_000;
 
 test('a SET of a large value is batched, and no replica reads the old value', async (t) => {
   const scenario = await PageScenario.begin(3, { storage: { memtableBytesMax: 256 * KIB } });
@@ -55,4 +60,53 @@ test('large values count toward the memory of a pipeline', async (t) => {
   for (const name of ['n2', 'n3']) world.node(name).directory.setPace({ syncMs: 1 });
   await world.settle(replies);
   equal(added.callCount(), 12);
+});
+
+/** Sends SETs of up to 1 MiB in a pipeline, checks the values, and returns how many were forwarded. */
+async function setLargeValues(scenario: PageScenario, beforeSending?: () => void) {
+  const { cluster, world } = scenario;
+  const valueAt = (at: number) => `${at % 10}`.repeat(at < 38 ? 40 * KIB : 1_024 * KIB);
+  const commands = Array.from({ length: 40 }, (_, at) => ['SET', `key:${at}`, valueAt(at)]);
+  // A node forwards in batches only when it has read the clocks of its peers.
+  for (const [, key] of commands) await scenario.send('n1', 'SET', key!, '');
+  const { batched, unbatched } = (cluster.node('n1') as Node).plain.counters;
+  const [before, unbatchedBefore] = [{ ...batched }, { ...unbatched }];
+  beforeSending?.();
+  deepEqual(await world.settle(cluster.connect('n1').sendTogether(commands)), Array(40).fill('OK'));
+  const forwarded = batched.forwarded - before.forwarded;
+  deepEqual([batched.local - before.local + forwarded, unbatched], [40, unbatchedBefore]);
+  for (const [, key, value] of commands) ok((await scenario.send('n2', 'GET', key!)) === value);
+  return forwarded;
+}
+
+test('forwarded SETs of large values share batches', async (t) => {
+  const scenario = await PageScenario.begin(6);
+  const sent = t.mock.method(ForwardedBatch.prototype, 'send').mock;
+  const forwarded = await setLargeValues(scenario, () => sent.resetCalls());
+  const batches = sent.calls.filter((call) => !(call.this as ForwardedBatch).options.isReadOnly);
+  ok(forwarded >= 15 && batches.length < forwarded, `${batches.length} for ${forwarded} writes`);
+  const budgetsMs = batches.map((call) => (call.this as ForwardedBatch).budgetMs);
+  ok(Math.min(...budgetsMs) > REQUEST_MS + GRACE_MS, 'large values extend the timeouts');
+});
+
+test('linearizable SETs of large values are batched', async () => {
+  const keyspaces = [{ ...DEFAULT_KEYSPACE, isLinearizable: true, isSloppy: false }];
+  await setLargeValues(await PageScenario.begin(3, { keyspaces }));
+});
+
+test('forwarded SETs of large values to one key stay in order', async () => {
+  const scenario = await PageScenario.begin(6);
+  for (const key of ['a', 'b', 'c', 'd']) {
+    const values = [600 * KIB, 10, 20 * KIB, 20, 30 * KIB].map((bytes) => '.'.repeat(bytes));
+    const commands = values.flatMap((value) => [
+      ['SET', key, value],
+      ...(value.length > 20 ? [['GET', key]] : []),
+    ]);
+    const replies = await scenario.world.settle(
+      scenario.cluster.connect('n1').sendTogether(commands),
+    );
+    const lengths = replies.map((reply) => String(reply).length);
+    deepEqual(lengths, [2, 600 * KIB, 2, 2, 20 * KIB, 2, 2, 30 * KIB]);
+  }
+  ok((scenario.cluster.node('n1') as Node).plain.counters.batched.forwarded > 0);
 });

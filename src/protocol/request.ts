@@ -203,7 +203,10 @@ export interface FastPathRequests {
    * caller must send a GetRequest. Throws NO_SUCH_KEYSPACE for an unknown keyspace.
    */
   get(keyspace: KeyspaceNumber, key: ByteSpan, replies: PreparedReplies): boolean;
-  /** Writes a value, with the same contract as get(). The bytes are copied before this returns. */
+  /**
+   * Writes a value, with the same contract as get(). The span may be reused when this returns, but
+   * the bytes of the value must never change, because a linearizable write does not copy them.
+   */
   put(
     keyspace: KeyspaceNumber,
     key: ByteSpan,
@@ -226,9 +229,9 @@ export interface FastPathRequests {
   prefetch?(keyspace: KeyspaceNumber, key: ByteSpan): void;
 }
 
-/** Maximum size of a key on the fast path, and of a value that it forwards or passes to the log. */
+/** Maximum size of a key on the fast path, and of a value that does not extend a batch's timeout. */
 export const SMALL_PART_BYTES_MAX = 16 * 1024;
-/** Maximum size of a value that a replica writes in a batch. A larger value would gain nothing. */
+/** Maximum size of a value that is written in a batch. A larger value would gain nothing. */
 export const BATCHED_VALUE_BYTES_MAX = 1024 * 1024;
 
 export class FastPathValue extends ByteSpan {

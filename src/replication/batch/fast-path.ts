@@ -18,12 +18,7 @@
 import type { ByteSpan } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { createFastPathCounters, type UnbatchedReason } from '../../protocol/fast-path-counters.ts';
-import {
-  type FastPathRequests,
-  type FastPathValue,
-  type PreparedReplies,
-  SMALL_PART_BYTES_MAX,
-} from '../../protocol/request.ts';
+import type { FastPathRequests, FastPathValue, PreparedReplies } from '../../protocol/request.ts';
 import { slotOfBytes } from '../../ring/slot.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
@@ -120,22 +115,15 @@ export class FastPath implements FastPathRequests {
     const { ttlMs } = rules.keyspace;
     if (ttlMs !== 0 && value.expiresAt === 0) value.expiresAt = this.#context.view.wallMs() + ttlMs;
     const key = this.#locate(keyspace, span);
-    // An individual request to another node has a timeout that grows with its value.
-    const mayLeave = value.length <= SMALL_PART_BYTES_MAX;
     if (rules.keyspace.isLinearizable) {
-      if (!mayLeave) return false;
-      const change = {
-        kind: 'put',
-        value: Buffer.from(value.view()),
-        expiresAt: value.expiresAt,
-      } as const;
+      const change = { kind: 'put', value: value.view(), expiresAt: value.expiresAt } as const;
       return this.#countLogged(this.logged.write(rules.keyspace, key, change, replies));
     }
     const set = this.#setForClient(rules, key, replies);
     if (set === undefined) {
-      if (!mayLeave) return false;
       const isForwarded = replies.mayForward && this.#forwarder.put(rules, key, value, replies);
-      return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
+      if (isForwarded) return this.#accept('forwarded');
+      return this.#decline(this.#forwarder.hasOpenWrite(key, replies) ? 'key' : 'replicas');
     }
     const result = this.#writes.put(set, key, value, replies);
     if (result === 'started') return this.#accept('local');

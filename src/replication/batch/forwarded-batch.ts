@@ -19,9 +19,11 @@ import {
   FastPathValue,
   type GetOutcome,
   type PreparedReplies,
+  SMALL_PART_BYTES_MAX,
   type WriteOutcome,
 } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
+import { transferMs } from '../load/admission.ts';
 import { GRACE_MS } from '../quorum/forwarder.ts';
 import type { PendingRead } from '../quorum/hedger.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
@@ -112,6 +114,9 @@ export class ForwardedBatch implements PeerCall, PendingRead {
     }
     this.request = this.#createRequest(sentMs);
     this.budgetMs = this.startMs + context.requestMs + GRACE_MS - nowMs;
+    for (const { bytes } of this.requests) {
+      if (bytes > SMALL_PART_BYTES_MAX) this.budgetMs += transferMs(bytes);
+    }
     if (isReadOnly) {
       const hedger = coordinator.forwardHedger;
       this.slowAfterMs = hedger.slowAfterMs(member);

@@ -55,7 +55,7 @@ export class LoggedRequests {
     return true;
   }
 
-  /** Implements FastPathRequests.put() and delete(). `change` must have its own memory. */
+  /** Implements FastPathRequests.put() and delete(). The log keeps the value of `change`. */
   write(keyspace: Keyspace, key: KeySpan, change: Change, replies: PreparedReplies): boolean {
     const { context, coordinator, meters } = this.#dependencies;
     if (!this.#mayServe(keyspace, key, replies)) return false;

@@ -19,7 +19,12 @@ import type { Actor } from '../../causality/dot.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { addGetItem, addPutItem } from '../../protocol/forwarded-items.ts';
-import type { FastPathValue, PreparedReplies, WriteReceipt } from '../../protocol/request.ts';
+import {
+  type FastPathValue,
+  type PreparedReplies,
+  SMALL_PART_BYTES_MAX,
+  type WriteReceipt,
+} from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { DirectBatch, DirectRead, type Forward } from './direct-reads.ts';
@@ -90,6 +95,8 @@ export class PlainForwarder {
     const { queues } = this.#stateOf(rules);
     const queueId = this.#queueIdOf(key, replies);
     const last = queues.get(queueId);
+    // Large values in a chain of successors would use up their timeouts while they wait.
+    if (value.length > SMALL_PART_BYTES_MAX && last?.hasRoom === false) return false;
     const batch =
       last === undefined ? this.#route(rules, key, true) : this.#follow(rules, key, last);
     if (batch === undefined) return false;
