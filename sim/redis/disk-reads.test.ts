@@ -7,6 +7,8 @@ import { test } from 'node:test';
 import { ByteSpan } from '../../src/base/bytes.ts';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { Node } from '../../src/node/node.ts';
+import { KeyLocks } from '../../src/replication/leader/key-locks.ts';
+import { Proposal } from '../../src/replication/leader/proposal.ts';
 import { SimDisk } from '../world/sim-disk.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { ReplyError, type Word } from './redis-client.ts';
@@ -301,6 +303,60 @@ for (const [kind, bytes] of [
   });
 }
 
+/** Returns a function that sends a command, and logs its reply in `order`. */
+function senderTo(cold: ColdCluster, order: string[]) {
+  return (...words: Word[]) => {
+    cold.cluster.connect('n1').request(words, (reply) => order.push(`${words[0]}: ${reply}`));
+  };
+}
+
+test('a blocked command keeps its place during a slow read, and delays nobody', async () => {
+  const cold = await ColdCluster.start(1);
+  const { world } = cold;
+  await cold.send('n1', [['RPUSH', 'target', valueFor('target', 1_500)]]);
+  await cold.write('n1', ['padding'], BLOCK_BYTES);
+  await cold.evict('n1', 0);
+  const order: string[] = [];
+  const send = senderTo(cold, order);
+  send('BLMOVE', 'queue', 'target', 'LEFT', 'LEFT', 0);
+  await world.runFor(10);
+  send('BLPOP', 'queue', 0);
+  await world.runFor(10);
+  const disk = cold.disk('n1');
+  const readsBefore = disk.readsOf('table');
+  disk.setPace({ readMs: 500 });
+  send('RPUSH', 'queue', 'first', 'second');
+  await world.runUntil(() => disk.readsOf('table') > readsBefore);
+  disk.setPace({ readMs: 0.1 });
+  await world.runFor(100);
+  send('INCR', 'count');
+  await world.runUntil(() => order.length === 4);
+  deepEqual(order, ['RPUSH: 2', 'INCR: 1', 'BLMOVE: first', 'BLPOP: queue,second']);
+});
+
+test('a deferred command waits for a slow read in a batch of its own', async (t) => {
+  const cold = await ColdCluster.start(1);
+  const { world } = cold;
+  await cold.write('n1', ['slow'], BLOCK_BYTES);
+  await cold.evict('n1', 0);
+  // The command is deferred as if its first run had met the locks of a large transaction.
+  t.mock.method(KeyLocks.prototype, 'isLocked').mock.mockImplementationOnce(() => true);
+  const defer = t.mock.method(Proposal.prototype, 'defer').mock;
+  const disk = cold.disk('n1');
+  const readsBefore = disk.readsOf('table');
+  const order: string[] = [];
+  const send = senderTo(cold, order);
+  disk.setPace({ readMs: 500 });
+  send('APPEND', 'slow', 'x');
+  await world.runUntil(() => disk.readsOf('table') > readsBefore);
+  disk.setPace({ readMs: 0.1 });
+  await world.runFor(100);
+  send('INCR', 'count');
+  await world.runUntil(() => order.length === 2);
+  deepEqual(order, ['INCR: 1', `APPEND: ${BLOCK_BYTES + 1}`]);
+  deepEqual([defer.callCount(), cold.logOf('n1').largeTransactions], [1, 1]);
+});
+
 test('a command ends although its reads are slow, and no cache keeps its value', async () => {
   const cold = await ColdCluster.start(1);
   await cold.write('n1', ['large'], LARGE_BYTES);
@@ -334,13 +390,15 @@ test('commands on many cold pages do not block the event loop', async (t) => {
 test('a read that leaves its batch does not wait for the writes of other keys', async () => {
   const cold = await ColdCluster.start(3);
   const { cluster, world } = cold;
-  await cold.write('n1', ['read'], BLOCK_BYTES);
+  await cold.write('n1', ['written'], BLOCK_BYTES);
   await cold.evict('n1', 1);
-  cold.disk('n1').setPace({ memoryShare: 0, readMs: NEVER_MS });
-  for (const name of ['n2', 'n3']) cold.disk(name).setPace({ syncMs: 1_000 });
+  world.network.partition(['n1'], ['n2']);
+  await cold.write('n2', ['missed'], 10);
+  cold.disk('n3').setPace({ memoryShare: 0, readMs: 1_000 });
   const order: string[] = [];
-  cluster.connect('n1').request(['SET', 'written', 'x'], () => order.push('SET'));
-  cluster.connect('n1').request(['GET', 'read'], () => order.push('GET'));
-  await world.runUntil(() => order.length === 2);
-  deepEqual(order, ['GET', 'SET']);
+  for (const command of ['SET written x', 'GET written', 'GET missed']) {
+    cluster.connect('n1').request(command.split(' '), () => order.push(command));
+  }
+  await world.runUntil(() => order.length === 3);
+  equal(order[0], 'GET missed');
 });

@@ -15,7 +15,7 @@ import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { EncodingLimits } from '../datatypes/encoding-limits.ts';
 import type { Clock, Random } from '../host/host.ts';
-import type { Execution } from '../protocol/execution.ts';
+import type { Execution, Rewind } from '../protocol/execution.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../protocol/request.ts';
 import type { SizeLimit } from '../protocol/size-limit.ts';
@@ -157,6 +157,8 @@ export interface TransactionKeys extends Keys {
   refusalOf(slot: Slot): KvorumError | undefined;
   /** Returns a function that undoes the writes made after this call. */
   checkpoint(): () => void;
+  /** Defined on the leader; see Execution.savepoint(). */
+  savepoint?(): Rewind | undefined;
   /**
    * Returns the leader's view of the keys, which collections need. Elsewhere it throws DECLINED.
    */

@@ -10,7 +10,7 @@ import { checkHeld } from './command-memory.ts';
 import { Dictionary } from './dictionary.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from './encoding-limits.ts';
 import type { RandomIndexes } from './random-indexes.ts';
-import { collectRanges, forEachRange, type Steps, sumOverBatches } from './steps.ts';
+import { collectRanges, forEachIndex, forEachRange, type Steps, sumOverBatches } from './steps.ts';
 import type { ScanStep } from './tree/hashed-tree.ts';
 import { type Entry, NO_BYTES } from './tree/node.ts';
 
@@ -148,12 +148,14 @@ export function* countCommonMembers(sets: Sets, limit: number): Steps<number> {
 
 export function* uniteSets(sets: Sets): Steps<Buffer[]> {
   const united = new Map<string, Buffer>();
-  for (const set of sets.filter((each) => each !== undefined)) {
-    yield* forEachRange(set.size, (start, end) => {
+  const existing = sets.filter((each) => each !== undefined);
+  yield* forEachIndex(existing.length, (index) => {
+    const set = existing[index]!;
+    return forEachRange(set.size, (start, end) => {
       for (const member of set.slice(start, end)) united.set(member.toString('latin1'), member);
       checkHeld(united.size);
     });
-  }
+  });
   return sortLeadingIntegers([...united.values()]);
 }
 

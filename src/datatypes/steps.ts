@@ -3,6 +3,7 @@
 // operation on few elements is a single step, and never yields.
 
 import { checkHeld } from './command-memory.ts';
+import { PAGE_NOT_LOADED } from './tree/pages.ts';
 
 export type Steps<Result> = Generator<void, Result, void>;
 
@@ -17,15 +18,40 @@ export function finish<Result>(steps: Steps<Result>): Result {
   }
 }
 
+/**
+ * Visits the indexes below `count`, until a visit returns `stop`. If a page is not in memory, the
+ * command will run again from its start. As many further indexes as have been visited are then
+ * tried too, only to load their pages, so that all runs together take linear time.
+ */
+export function* forEachIndex(
+  count: number,
+  visit: (index: number) => Steps<unknown>,
+): Steps<void> {
+  let end = count;
+  let isIncomplete = false;
+  for (let index = 0; index < end; index++) {
+    try {
+      if ((yield* visit(index)) === 'stop') break;
+    } catch (error) {
+      // After an interrupted edit, further errors mean nothing.
+      if (isIncomplete) continue;
+      if (error !== PAGE_NOT_LOADED) throw error;
+      isIncomplete = true;
+      end = Math.min(count, 2 * (index + 1));
+    }
+  }
+  if (isIncomplete) throw PAGE_NOT_LOADED;
+}
+
 /** Visits the indexes below `count` in consecutive ranges, until `visit` returns `stop`. */
-export function* forEachRange(
+export function forEachRange(
   count: number,
   visit: (start: number, end: number) => unknown,
 ): Steps<void> {
-  for (let start = 0; start < count; start += STEP_ELEMENTS) {
-    if (start > 0) yield;
-    if (visit(start, Math.min(count, start + STEP_ELEMENTS)) === 'stop') return;
-  }
+  return forEachIndex(Math.ceil(count / STEP_ELEMENTS), function* (step) {
+    if (step > 0) yield;
+    return visit(step * STEP_ELEMENTS, Math.min(count, (step + 1) * STEP_ELEMENTS));
+  });
 }
 
 /** Passes the items to `count` in batches, and returns the sum of its results. */

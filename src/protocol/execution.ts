@@ -149,6 +149,12 @@ export interface StoredPages extends Pages {
 }
 
 /**
+ * If a command has made the run incomplete, undoes its writes and returns a promise, after which
+ * the command must run again.
+ */
+export type Rewind = () => Promise<void> | undefined;
+
+/**
  * The keyspace as one run of a transaction sees it: with all earlier commands and its own writes.
  */
 export interface Execution {
@@ -204,6 +210,11 @@ export interface Execution {
   awaitRunningCommands(): Promise<void>;
   /** Returns a function that undoes the writes made after this call. Takes constant time. */
   checkpoint(): () => void;
+  /**
+   * Returns undefined unless the run should wait for the disk command by command, because it is too
+   * slow to repeat, as `isSlow` may state. Call it before a command, and its result after it.
+   */
+  savepoint?(isSlow: boolean): Rewind | undefined;
   /**
    * Undoes the transaction's writes, and marks it as one that the submitter will send again in
    * another form. Its result is delivered. The commands of its stream that were submitted before

@@ -1,14 +1,21 @@
 // SORT and SORT_RO. Text is compared byte by byte, as Redis does in the C locale.
 
 import { Collection } from '../../datatypes/collection.ts';
-import { checkHeldBytes } from '../../datatypes/command-memory.ts';
+import { checkHeld, checkHeldBytes } from '../../datatypes/command-memory.ts';
 import { DEFAULT_ENCODING_LIMITS } from '../../datatypes/encoding-limits.ts';
 import { Hash } from '../../datatypes/hashes.ts';
 import { List } from '../../datatypes/lists.ts';
 import { MemberSet } from '../../datatypes/sets.ts';
 import { parseScore } from '../../datatypes/sorted-sets/score-text.ts';
 import { memberOf, SortedSet } from '../../datatypes/sorted-sets/sorted-sets.ts';
-import { collectRanges, forEachRange, type Steps, sortInSteps } from '../../datatypes/steps.ts';
+import {
+  collectRanges,
+  forEachIndex,
+  forEachRange,
+  STEP_ELEMENTS,
+  type Steps,
+  sortInSteps,
+} from '../../datatypes/steps.ts';
 import { slotOf } from '../../ring/slot.ts';
 import {
   type CollectionKeys,
@@ -170,10 +177,13 @@ function* sort(call: Call, keys: CollectionKeys, options: SortOptions): Steps<Re
   return count;
 }
 
-function mapInSteps<Item>(count: number, itemAt: (index: number) => Item): Steps<Item[]> {
-  return collectRanges(count, (start, end) =>
-    Array.from({ length: end - start }, (_, at) => itemAt(start + at)),
-  );
+function* mapInSteps<Item>(count: number, itemAt: (index: number) => Item): Steps<Item[]> {
+  const items: Item[] = [];
+  yield* forEachIndex(count, function* (index) {
+    if (index > 0 && index % STEP_ELEMENTS === 0) yield;
+    checkHeld(items.push(itemAt(index)));
+  });
+  return items;
 }
 
 /** Returns the elements within the limit, in their order. */

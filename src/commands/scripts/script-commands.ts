@@ -26,7 +26,7 @@ import {
   replyOfThrown,
 } from '../replies/error-replies.ts';
 import { error, isError, type Reply } from '../replies/reply.ts';
-import { runJournaled } from '../transactions/run-commands.ts';
+import { runLoaded } from '../transactions/run-commands.ts';
 import { checkUpgraded } from '../upgrade-check.ts';
 import { ScriptAborted } from './script-host.ts';
 
@@ -144,7 +144,7 @@ export class ScriptCommands {
     if (rules.needsClientNode) declineUnlessMayWait(call);
     try {
       if (rules.isMessage) this.#countMessage(call.args);
-      const reply = this.#transaction.replySize.collect(runJournaled(call));
+      const reply = runLoaded(call);
       if (!(reply instanceof Promise)) return this.#checkSize(reply, rules);
       return reply
         .then((each) => this.#checkSize(each, rules))

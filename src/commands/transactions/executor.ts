@@ -285,6 +285,10 @@ class LeaderRun implements TransactionKeys {
   checkpoint(): () => void {
     return this.#execution.checkpoint();
   }
+
+  savepoint() {
+    return this.#execution.savepoint?.((this.#message as CommandsMessage).flags.mayWait);
+  }
 }
 
 /** Yields the items of all sources in arrays of up to `size` items. */

@@ -79,10 +79,45 @@ function runHandler(call: Call): MaybePromise<Reply> {
 }
 
 /**
+ * Runs a command of an EXEC or a script, and returns its complete reply. If it misses a key or page
+ * in a transaction that is too slow to repeat, it is undone and runs again when they are loaded.
+ */
+export function runLoaded(call: Call): MaybePromise<Reply> {
+  const transaction = call.transaction as Transaction;
+  const { journal, keys, replySize, seed } = transaction;
+  // The commands of a script are repeated one by one.
+  const rewind = keys.savepoint?.();
+  if (rewind === undefined || !usesKeys(call.command) || isScript(call.command)) {
+    return replySize.collect(runJournaled(call));
+  }
+  const rewindJournal = journal.savepoint();
+  const repeat = () => {
+    const loading = rewind();
+    if (loading === undefined) return undefined;
+    rewindJournal();
+    transaction.seed = seed;
+    return loading.then(() => runLoaded(call));
+  };
+  const onReply = (reply: Reply) => repeat() ?? reply;
+  const onThrown = (thrown: unknown) => repeat() ?? rethrow(thrown);
+  let reply: MaybePromise<Reply>;
+  try {
+    reply = replySize.collect(runJournaled(call));
+  } catch (thrown) {
+    return onThrown(thrown);
+  }
+  return reply instanceof Promise ? reply.then(onReply, onThrown) : onReply(reply);
+}
+
+function rethrow(thrown: unknown): never {
+  throw thrown;
+}
+
+/**
  * Runs a command of an EXEC or a script, and records it in the journal for INFO commandstats, the
  * slow log and MONITOR. Errors of the handler propagate unchanged.
  */
-export function runJournaled(call: Call): MaybePromise<Reply> {
+function runJournaled(call: Call): MaybePromise<Reply> {
   const { args, command, environment } = call;
   const { clock, random } = environment;
   const { journal } = call.transaction as Transaction;
@@ -158,7 +193,7 @@ function runMulti(scope: TransactionScope, commands: Buffer) {
     if (!usesKeys(command)) declineUnlessMayWait(queued);
     queued.isTracked &&= tracksReads(command);
     return thenOrNow(
-      runQueued(() => runJournaled(queued), replySize),
+      runQueued(() => runLoaded(queued), replySize),
       (reply) => {
         // The run will be repeated. It goes on, so that all commands load their pages together.
         if (keys.isIncomplete) return collect(null);

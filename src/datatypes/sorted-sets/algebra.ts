@@ -3,7 +3,7 @@
 
 import { checkHeld } from '../command-memory.ts';
 import { MemberSet } from '../sets.ts';
-import { collectRanges, forEachRange, type Steps, sortInSteps } from '../steps.ts';
+import { collectRanges, forEachIndex, forEachRange, type Steps, sortInSteps } from '../steps.ts';
 import { compareScored, memberOf, type Scored, type SortedSet } from './sorted-sets.ts';
 
 export interface Operand {
@@ -21,8 +21,10 @@ type Operands = readonly Operand[];
 
 export function* uniteScored(operands: Operands, aggregate: Aggregate): Steps<Scored[]> {
   const united = new Map<string, { member: Buffer; score: number }>();
-  for (const operand of smallestFirst(operands)) {
-    yield* forEachRange(sizeOf(operand), (start, end) => {
+  const sorted = smallestFirst(operands);
+  yield* forEachIndex(sorted.length, (index) => {
+    const operand = sorted[index]!;
+    return forEachRange(sizeOf(operand), (start, end) => {
       for (const element of weightedSlice(operand, { start, end }, aggregate)) {
         const name = element.member.toString('latin1');
         const known = united.get(name);
@@ -31,7 +33,7 @@ export function* uniteScored(operands: Operands, aggregate: Aggregate): Steps<Sc
       }
       checkHeld(united.size);
     });
-  }
+  });
   return yield* sortInSteps([...united.values()], compareScored);
 }
 

@@ -4,6 +4,15 @@
 // once. So storage can free, copy and verify any collection with pagesOfHead() and pagesOfPage(),
 // without knowing its type.
 
+import { KvorumError } from '../../base/errors.ts';
+
+/** Ends a command that runs again when the page is in memory, so no client sees this error. */
+export const PAGE_NOT_LOADED = new KvorumError(
+  'OVERLOADED',
+  'a page is on disk',
+  'Retry the request.',
+);
+
 /** Page numbers begin at 1, and a collection never uses a number again. */
 export type PageNumber = number;
 
@@ -12,7 +21,7 @@ export type PageNumber = number;
  * Collection.savePages() calls the methods that change pages.
  */
 export interface Pages {
-  /** May throw if the page is not in memory. The caller then abandons the open collection. */
+  /** May throw PAGE_NOT_LOADED. The caller then abandons the open collection. */
   read(page: PageNumber): Buffer;
   /** Starts to load a page that will be read, and returns whether it can be read already. */
   prefetch(page: PageNumber): boolean;

@@ -30,6 +30,7 @@ import {
   withEntries,
 } from './node.ts';
 import type { PageChanges } from './page-changes.ts';
+import { PAGE_NOT_LOADED } from './pages.ts';
 import { type Growth, splitNode } from './split.ts';
 
 /** What the head stores about a tree. */
@@ -46,6 +47,8 @@ export const EMPTY_ROOT: Root = { node: EMPTY_LEAF, count: 0, bytes: 0 };
 const REMOVED_IN_PLACE_MAX = 256;
 /** A scan that misses a page loads as many elements as it has read, and at least this many. */
 const READ_AHEAD_MIN = 64;
+/** Limits what a command loads in vain when it stops visiting neighbouring leaves. */
+const READ_AHEAD_BYTES_MAX = 8 * 1024 * 1024;
 const EMPTY_INNER = Buffer.from([INNER]);
 
 /** The cells that lead from the root to a node. */
@@ -55,6 +58,11 @@ type Keyed = Pick<Entry, 'key'>;
 export class Tree {
   readonly #pages: PageChanges;
   #root: Root;
+  /** The last leaf that a descent has reached, and its parent, which is 0 for the root. */
+  #lastLeaf = 0;
+  #lastParent = 0;
+  /** The number of elements in the leaves that have followed another leaf of the same parent. */
+  #nearbyCount = 0;
 
   constructor(pages: PageChanges, root: Root) {
     this.#pages = pages;
@@ -134,10 +142,7 @@ export class Tree {
   rank(key: Buffer): number {
     const path: Path = [];
     const found = this.#seekKey(key, path);
-    let rank = 0;
-    for (const { node, from } of path) {
-      for (const cell = new Cell(node); cell.to < from && cell.nextChild(); ) rank += cell.count;
-    }
+    let rank = countBefore(path);
     for (const cell = new Cell(found.node); cell.to < found.from && cell.next(); ) rank += 1;
     return rank;
   }
@@ -318,8 +323,7 @@ export class Tree {
     let { node } = this.#root;
     while (!isLeaf(node)) {
       const child = childForKey(node, key);
-      path.push(child);
-      node = this.#pages.read(child.page);
+      node = this.#descend(path, child);
     }
     const cell = new Cell(node);
     while (cell.next() && cell.compareKey(key) < 0);
@@ -337,8 +341,7 @@ export class Tree {
       const child = new Cell(node);
       while (child.nextChild() && rest >= child.count && !child.isLast) rest -= child.count;
       if (rest === 0 && child.count <= subtreeMax) return child;
-      path.push(child);
-      node = this.#pages.read(child.page);
+      node = this.#descend(path, child);
     }
     const cell = new Cell(node);
     while (cell.next() && rest > 0) rest -= 1;
@@ -346,6 +349,35 @@ export class Tree {
       throw badBytes('a page has fewer elements than its parent states');
     }
     return cell;
+  }
+
+  /** Adds a cell to the path, and returns its child. */
+  #descend(path: Path, cell: Cell): Buffer {
+    const parent = path.at(-1)?.page ?? 0;
+    path.push(cell);
+    try {
+      const node = this.#pages.read(cell.page);
+      if (!isLeaf(node) || cell.page === this.#lastLeaf) return node;
+      if (parent === this.#lastParent && this.#lastLeaf !== 0) this.#nearbyCount += cell.count;
+      this.#lastLeaf = cell.page;
+      this.#lastParent = parent;
+      return node;
+    } catch (error) {
+      if (error === PAGE_NOT_LOADED) this.#readAhead(path);
+      throw error;
+    }
+  }
+
+  /**
+   * A command that moves through neighbouring leaves starts again after each missing page. Loading
+   * as many elements as it has passed keeps the time of all its runs linear.
+   */
+  #readAhead(path: Path): void {
+    const countMax = (READ_AHEAD_BYTES_MAX * this.count) / this.#root.bytes;
+    const count = Math.min(this.#nearbyCount, countMax);
+    if (count === 0) return;
+    const start = countBefore(path);
+    this.prefetchRange(start - count, start + count + 1);
   }
 
   /** Seeks an element. If a page is not in memory, the whole range is loaded along with it. */
@@ -503,6 +535,15 @@ export class Tree {
     }
     return node;
   }
+}
+
+/** Returns the number of elements to the left of a path. */
+function countBefore(path: Path): number {
+  let count = 0;
+  for (const { node, from } of path) {
+    for (const cell = new Cell(node); cell.to < from && cell.nextChild(); ) count += cell.count;
+  }
+  return count;
 }
 
 /** How an edit has changed the number and the size of the elements. */

@@ -5,8 +5,9 @@
 //                                  └── the disk delivers nothing for a while ──► slow
 //
 // The batch goes on without a slow read. The commands that need it are refused, so their nodes send
-// them again, in order, until it has arrived. A batch that reads such a key again waits for it, so
-// that its command ends even if no cache has kept the copy.
+// them again, in order, until it has arrived. A blocked command keeps its place, and is served
+// then. A batch that reads such a key again waits for it, so that its command ends even if no cache
+// has kept the copy.
 
 import type { Clock } from '../../host/host.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
@@ -39,8 +40,16 @@ export class SlowReads {
   readonly #pending = new Map<string, number>();
   /** The reads that have arrived, for as long as their commands may be sent again. */
   readonly #arrived = new Set<string>();
+  /** The keys whose blocked commands wait for a read. */
+  readonly #unservedKeys = new Set<string>();
+  readonly #serve: (key: string) => void;
 
-  constructor({ clock, requestMs }: Pick<ReplicationContext, 'clock' | 'requestMs'>) {
+  /** `serve` requests a batch for the blocked commands of a key. */
+  constructor(
+    { clock, requestMs }: Pick<ReplicationContext, 'clock' | 'requestMs'>,
+    serve: (key: string) => void,
+  ) {
+    this.#serve = serve;
     this.#clock = clock;
     this.#requestMs = requestMs;
   }
@@ -66,6 +75,18 @@ export class SlowReads {
     this.#pending.delete(name);
     this.#arrived.add(name);
     this.#clock.after(this.#requestMs, () => this.#arrived.delete(name));
+    this.#serveAll();
+  }
+
+  /** Has the blocked commands of the keys served when the next read arrives. */
+  serveLater(keys: Iterable<string>): void {
+    for (const name of keys) this.#unservedKeys.add(name);
+    if (this.#pending.size === 0) this.#serveAll();
+  }
+
+  #serveAll(): void {
+    for (const name of this.#unservedKeys) this.#serve(name);
+    this.#unservedKeys.clear();
   }
 }
 
@@ -111,11 +132,6 @@ export class BatchLoads<Request extends CopyRequest> {
     return 'loading';
   }
 
-  /** Like read(), but waits for the device on the event loop unless the copy is large. */
-  readBlocking(request: Request): Copy | 'loading' {
-    return this.#get(request, true);
-  }
-
   /** Makes finish() wait for the promise, which must not reject. */
   waitFor(work: Promise<unknown>): void {
     this.#otherWorkCount += 1;
@@ -153,17 +169,17 @@ export class BatchLoads<Request extends CopyRequest> {
     const isLoading = this.#loads.add(key.of(request.at), () => {
       if (!this.#end(request)) return;
       const peeked = this.#peek(request);
-      this.#deliver(request, peeked === 'on-disk' ? this.#get(request, false) : peeked);
+      this.#deliver(request, peeked === 'on-disk' ? this.#get(request) : peeked);
       this.#startQueued();
     });
-    if (!isLoading) return this.#get(request, false);
+    if (!isLoading) return this.#get(request);
     this.#started.add(request);
     return 'loading';
   }
 
   /** Reads a copy that peeking does not find, because it is large or unreadable. */
-  #get(request: Request, isBlocking: boolean): Copy | 'loading' {
-    const reading = readCopy(this.#context, request.at, isBlocking);
+  #get(request: Request): Copy | 'loading' {
+    const reading = readCopy(this.#context, request.at);
     if (!(reading instanceof Promise)) return reading;
     this.#started.add(request);
     this.#loads.addWork(reading, (copy) => {

@@ -103,8 +103,6 @@ interface ReadSetting {
 }
 
 export class BatchReads {
-  /** Whether reads wait for the disk, because repeating the batch for each of them costs more. */
-  isBlocking = false;
   /** The highest position that any object or watermark claims to have seen. */
   highestPosition = 0;
   /** Whether the local copies of all keys count (raft/majority.ts). */
@@ -180,7 +178,7 @@ export class BatchReads {
     const overlay = this.#overlay();
     const read: LocalRead = { at, name, object: undefined, bytes: 0, merged: undefined, overlay };
     this.#keys.set(name, read);
-    const copy = this.isBlocking ? this.#loads.readBlocking(read) : this.#loads.read(read);
+    const copy = this.#loads.read(read);
     if (copy !== 'loading') this.#complete(read, copy);
     return read;
   }

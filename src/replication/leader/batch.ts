@@ -9,7 +9,7 @@
 //
 // A proposal that takes too long, or needs a locked key, is undone and leaves the batch
 // (large-transactions.ts). A large transaction then runs as the only proposal of another batch.
-// A proposal that needs a slow read of the disk is undone and refused (batch-loads.ts).
+// A proposal that needs a slow read of the disk is undone and runs later (batch-loads.ts).
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -64,12 +64,13 @@ const BATCH_READ_BYTES = 16 * 1024 * 1024;
  * further run leaves half of them to the next batch.
  */
 const RUNS_BEFORE_HALVING = 16;
+/** A transaction is set apart after this many runs alone in its batch. See also LARGE_MS. */
+const LARGE_RUNS = { first: RUNS_BEFORE_HALVING, deferred: 1 };
 /**
- * One command whose reads depend on each other would run once for each of them, in quadratic time,
- * because its handler cannot pause. After this many runs it is alone in its batch, and waits for
- * the device on the event loop instead. The runs of a large transaction cost more.
+ * The first runs of a large transaction load the paths of all its commands together. After this
+ * many runs, it repeats only the command that misses a page (Execution.savepoint).
  */
-const RUNS_BEFORE_BLOCKING = { inBatch: 32, apart: 1 };
+const RUNS_BEFORE_SAVEPOINTS = 6;
 /**
  * Transactions pause for the node's other work every few milliseconds. A batch goes on for this
  * long nevertheless, because each batch costs a check and a commit. All its commands see the same
@@ -184,8 +185,11 @@ export class Batch {
   #isConfirmed = false;
   /** Whether a transaction has been abandoned, and may still be using the write set. */
   #isInterrupted = false;
-  /** Whether the running proposal is refused if it needs a slow read. Otherwise the batch waits. */
-  #mayRefuse = false;
+  /** Whether a proposal is running that leaves if it needs a slow read. Otherwise the batch waits. */
+  #mayLeave = false;
+  /** The number of runs that have begun, and of those with a single proposal. */
+  #runs = 0;
+  #runsAlone = 0;
 
   constructor(
     dependencies: BatchDependencies,
@@ -213,6 +217,7 @@ export class Batch {
       partitioning: context.partitioning,
       reads: this.#reads,
       cleanSlots: setting.cleanSlots,
+      isOftenRepeated: () => setting.apart !== undefined && this.#runs > RUNS_BEFORE_SAVEPOINTS,
       mayUse: (slot) => this.#slots.has(slot) || this.#mayExecuteIn(slot),
       enter: (writeSet, slot) => this.#enter(writeSet, slot),
       awaitBatch: async () => await setting.apart?.awaitBatch(),
@@ -224,9 +229,9 @@ export class Batch {
     const { apart, checker, group, term } = this.#setting;
     const { reruns } = this.#dependencies.counters;
     const reads = this.#reads;
-    for (let runs = 1; ; runs++) {
-      if (runs > RUNS_BEFORE_HALVING) this.#halve();
-      reads.isBlocking ||= runs > RUNS_BEFORE_BLOCKING[apart === undefined ? 'inBatch' : 'apart'];
+    for (;;) {
+      if (++this.#runs > RUNS_BEFORE_HALVING) this.#halve();
+      if (this.proposals.length === 1) this.#runsAlone += 1;
       if (group.leadership?.term !== term) return 'unconfirmed';
       if (apart !== undefined && this.proposals.length === 0) return 'interrupted';
       const writeSet = this.#newWriteSet();
@@ -358,7 +363,7 @@ export class Batch {
   };
 
   readonly #isSlow = (name: string): boolean => {
-    return this.#mayRefuse && this.#setting.slowReads.isPending(name);
+    return this.#mayLeave && this.#setting.slowReads.isPending(name);
   };
 
   #newWriteSet(): WriteSet {
@@ -385,7 +390,7 @@ export class Batch {
       writeReceipt: { fallbacks: [], durability, epoch, nodes: this.appliedBy, settled, entries },
     });
     this.#slots = new Set();
-    this.#mayRefuse = false;
+    this.#mayLeave = false;
     for (const slot of this.#intents) {
       if (!this.#mayExecuteIn(slot)) continue;
       this.#slots.add(slot);
@@ -454,15 +459,14 @@ export class Batch {
         if (waiter === undefined) taken.push(proposal);
         if (wait !== undefined) continue;
         writeSet.beginCommand();
-        // A refusal would cost a waiter its place, and a deferred proposal its additional time.
-        this.#mayRefuse = waiter === undefined && proposal.deferral !== 'done' && !isApart;
+        this.#mayLeave = !isApart;
         const running = declined.has(proposal.queue)
           ? SKIPPED
           : this.#runProposal(writeSet, proposal);
         const note = (outcome: Result | undefined) => {
           // A blocked command is never set apart, and fails instead.
           const isPostponed =
-            waiter === undefined ? writeSet.obstacle : writeSet.obstacle === 'locked';
+            writeSet.obstacle && (waiter === undefined || writeSet.obstacle !== 'large');
           if (outcome === undefined || isPostponed) {
             if (this.#yieldsToEarlier(writeSet, proposal, executed)) {
               taken.pop();
@@ -505,26 +509,33 @@ export class Batch {
    * it has done so. The earlier proposals must run again, and would starve if they met those locks.
    */
   #yieldsToEarlier(writeSet: WriteSet, proposal: Proposal, earlier: readonly ExecutedProposal[]) {
-    const isLarge = this.#isInterrupted || writeSet.obstacle === 'large';
+    const isLarge = this.#obstacleOf(writeSet, proposal) === 'large';
     const mayStart = proposal.deferral !== 'allowed' && waitOf(proposal) === undefined;
     if (!isLarge || !mayStart || earlier.length === 0) return false;
     this.#isInterrupted = true;
     return true;
   }
 
+  #obstacleOf({ obstacle }: WriteSet, proposal: Proposal): Obstacle | 'slow' {
+    // A refusal would cost a deferred proposal its additional time, so it waits in its own batch.
+    const waitsApart = obstacle === 'slow' && proposal.deferral === 'done' && !waitOf(proposal);
+    return this.#isInterrupted || waitsApart ? 'large' : (obstacle as Obstacle | 'slow');
+  }
+
   /** Undoes a proposal that must run later. Returns whether it has left the batch's proposals. */
   #postpone(writeSet: WriteSet, proposal: Proposal): boolean {
-    const { apart, large } = this.#setting;
+    const { apart, large, slowReads } = this.#setting;
     const wait = waitOf(proposal);
-    const obstacle = this.#isInterrupted ? 'large' : (writeSet.obstacle as Obstacle | 'slow');
+    const obstacle = this.#obstacleOf(writeSet, proposal);
     writeSet.undoTo(0);
+    if (wait !== undefined) {
+      const keys = wait.keys.map(({ key }) => nameOfKey(key));
+      (obstacle === 'slow' ? slowReads : large).serveLater(keys);
+      return false;
+    }
     if (obstacle === 'slow') {
       proposal.refuse();
       return true;
-    }
-    if (wait !== undefined) {
-      large.serveLater(wait.keys.map(({ key }) => nameOfKey(key)));
-      return false;
     }
     // A large transaction has filled the batch with its reads.
     this.#isInterrupted ||= apart !== undefined || obstacle === 'large';
@@ -600,11 +611,13 @@ export class Batch {
     try {
       this.#enter(writeSet, command.slot);
       if (command.kind === 'get') return writeSet.get(command.slot, command.key);
-      if (command.kind === 'write') return writeSet.write(command.slot, command.request, false);
+      if (command.kind === 'write') return writeSet.write(command.slot, command.request, 'request');
       if (command.kind === 'pages') {
         const result = runPageTask(this.#dependencies.context, writeSet, command);
         return { kind: 'executed', result, receipt: undefined, isDeclined: false };
       }
+      const runsMax = proposal.deferral === 'done' ? LARGE_RUNS.deferred : LARGE_RUNS.first;
+      if (this.#runsAlone > runsMax && !waitOf(proposal)) writeSet.runApart();
       const running = this.#runTransaction(writeSet, proposal, command);
       return running instanceof Promise ? running.catch(fail) : running;
     } catch (error) {
@@ -615,11 +628,13 @@ export class Batch {
   /** Records that the write set uses a slot. If this throws, the next command looks again. */
   #enter(writeSet: WriteSet, slot: Slot): void {
     if (this.#slots.has(slot)) return;
-    const intent = this.#setting.cleanSlots.has(slot) ? undefined : findIntent(writeSet, slot);
-    this.#slots.add(slot);
+    const isClean = this.#setting.cleanSlots.has(slot);
+    const intent = isClean ? undefined : findIntent(writeSet, slot);
+    // A command that is repeated after a load must look for the intent again.
+    if (isClean || !writeSet.isIncomplete) this.#slots.add(slot);
     if (intent === undefined) return;
     this.#intents.add(slot);
-    writeSet.isIncomplete = true;
+    writeSet.discard();
   }
 
   #runTransaction(

@@ -8,7 +8,12 @@ import { liveSiblings } from '../../causality/siblings.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';
 import type { HeadCache } from '../../datatypes/head-cache.ts';
-import type { Execution, FieldExpiryListener, StoredPages } from '../../protocol/execution.ts';
+import type {
+  Execution,
+  FieldExpiryListener,
+  Rewind,
+  StoredPages,
+} from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Result } from '../../protocol/log-commands.ts';
 import type { WriteRequest } from '../../protocol/request.ts';
@@ -28,6 +33,8 @@ export interface TransactionSetting {
   readonly reads: BatchReads;
   /** See BatchSetting. */
   readonly cleanSlots: ReadonlySet<Slot>;
+  /** Whether this is a large transaction that has run too often to be repeated for a load. */
+  isOftenRepeated(): boolean;
   /** Whether the group executes the commands of the slot. */
   mayUse(slot: Slot): boolean;
   /** Records that the write set uses a slot. */
@@ -90,7 +97,11 @@ export class TransactionExecution implements Execution {
   }
 
   write(request: WriteRequest, isAlone = false) {
-    return this.#writeSet.write(this.#enter(request.key), request, !isAlone);
+    return this.#writeSet.write(
+      this.#enter(request.key),
+      request,
+      isAlone ? 'command' : 'transaction',
+    );
   }
 
   pagesOf(key: Buffer, id: CollectionId): StoredPages {
@@ -131,6 +142,19 @@ export class TransactionExecution implements Execution {
 
   checkpoint(): () => void {
     return this.#writeSet.checkpoint();
+  }
+
+  savepoint(isSlow: boolean): Rewind | undefined {
+    const writeSet = this.#writeSet;
+    if (!(isSlow || this.#setting.isOftenRepeated())) return undefined;
+    if (writeSet.isIncomplete || writeSet.failure !== undefined) return undefined;
+    const { hasRefusedSlot } = this;
+    const undo = writeSet.checkpoint();
+    return () => {
+      if (!writeSet.rewind(undo)) return undefined;
+      this.hasRefusedSlot = hasRefusedSlot;
+      return this.#setting.reads.load(commandLimits().heldBytesMax);
+    };
   }
 
   decline(): void {

@@ -22,6 +22,7 @@ import { descends, mergeVectors } from '../../causality/version-vector.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import { type CollectionId, hasOnlyExpiredFields, sizeOfValue } from '../../datatypes/envelope.ts';
 import type { Steps } from '../../datatypes/steps.ts';
+import { PAGE_NOT_LOADED } from '../../datatypes/tree/pages.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import {
@@ -80,9 +81,7 @@ const CONTEXT_ENTRY_BYTES_MAX = 17;
 const NEW_PAGE_BYTES_MAX = 256 * 1024 * 1024;
 const AHEAD_ENTRY_BYTES = 4 * 1024 * 1024;
 const NO_BYTES = Buffer.alloc(0);
-/** Ends a command in a write set that will be made again, so no client sees this error. */
-const PAGE_NOT_LOADED = new KvorumError('OVERLOADED', 'a page is on disk', 'Retry the request.');
-/** Ends a command that the leader runs again later, so no client sees this error either. */
+/** Ends a command that the leader runs again later, so no client sees this error. */
 const POSTPONED = new KvorumError('OVERLOADED', 'the command has to wait', 'Retry the request.');
 /** Number of objects that are renumbered in one step. */
 const STEP_OBJECTS = 1_024;
@@ -132,6 +131,8 @@ export class WriteSet implements Author {
   bytes = 0;
   /** Whether the write set rests on a key that is not known yet, and must be made again. */
   isIncomplete = false;
+  /** Whether the write set must be made again, whatever it loads. */
+  #isObsolete = false;
   /** Why the current command must fail as a whole, even if it goes on. */
   failure: KvorumError | undefined;
   /** Why the current command must run again later, in spite of its failure. */
@@ -248,6 +249,25 @@ export class WriteSet implements Author {
     return () => this.undoTo(length);
   }
 
+  /** Has the write set made again. */
+  discard(): void {
+    this.isIncomplete = true;
+    this.#isObsolete = true;
+  }
+
+  /**
+   * Makes an incomplete write set complete again, by undoing the writes since a checkpoint at which
+   * it was complete. Returns false, and does nothing, unless only loads were missing.
+   */
+  rewind(undo: () => void): boolean {
+    if (!this.isIncomplete || this.#isObsolete || this.obstacle !== undefined) return false;
+    if (this.#options.reads.highestPosition > this.#readableMax) return false;
+    undo();
+    this.isIncomplete = false;
+    this.failure = undefined;
+    return true;
+  }
+
   nextDot(): Dot {
     if (this.position >= lastPositionOf(termOf(this.#options.position))) {
       throw this.#fail('makes too many writes');
@@ -297,14 +317,16 @@ export class WriteSet implements Author {
 
   /**
    * Applies a write. The writes of a transaction depend on everything that it has read, so none of
-   * them is blind. Throws the errors of decide() and nextObject(), and has then changed nothing.
+   * them is blind. A `command` is the only write of its transaction. The value of a `request` is
+   * not copied. Throws the errors of decide() and nextObject(), and has then changed nothing.
    */
   write(
     slot: Slot,
     request: WriteRequest,
-    isInTransaction: boolean,
+    source: 'request' | 'command' | 'transaction',
   ): Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }> {
     const { coverage, keyspace, writeReceipt } = this.#options;
+    const isInTransaction = source === 'transaction';
     const read = this.#read(slot, request.key);
     const known = this.#settled(read);
     const isExact = coverage === 'all' || (isInTransaction && coverage === 'all-but-sloppy');
@@ -323,7 +345,7 @@ export class WriteSet implements Author {
     const effect = shown === known ? decision.effect : undefined;
     const isCollection = request.change.kind === 'put' ? request.change.isCollection : undefined;
     // A string may be a view of a buffer that its caller reuses.
-    const isReused = request.change.kind === 'put' && !isCollection;
+    const isReused = request.change.kind === 'put' && !isCollection && source !== 'request';
     const value = isReused ? Buffer.from(decision.value) : decision.value;
     if (isCollection) this.#checkCollectionsAllowed();
     const { expiresAt, isTombstone, kind } = decision;

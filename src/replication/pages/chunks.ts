@@ -107,7 +107,7 @@ export function loadChunk(
   const { expiresAt, isCollection } = value;
   const bytes = isCollection ? encodeEnvelope({ ...decodeEnvelope(value.value), id }) : value.value;
   const change = { kind: 'put', value: bytes, expiresAt, isCollection } as const;
-  writeSet.write(slot, { keyspace, key, change }, false);
+  writeSet.write(slot, { keyspace, key, change }, 'command');
   return true;
 }
 
