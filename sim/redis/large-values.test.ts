@@ -62,7 +62,7 @@ test('large values count toward the memory of a pipeline', async (t) => {
   equal(added.callCount(), 12);
 });
 
-/** Sends SETs of up to 1 MiB in a pipeline, checks the values, and returns how many were forwarded. */
+/** Pipelines SETs of up to 1 MiB, checks the values, and returns how many were forwarded. */
 async function setLargeValues(scenario: PageScenario, beforeSending?: () => void) {
   const { cluster, world } = scenario;
   const valueAt = (at: number) => `${at % 10}`.repeat(at < 38 ? 40 * KIB : 1_024 * KIB);
@@ -80,13 +80,13 @@ async function setLargeValues(scenario: PageScenario, beforeSending?: () => void
 }
 
 test('forwarded SETs of large values share batches', async (t) => {
-  const scenario = await PageScenario.begin(6);
+  const scenario = await PageScenario.begin(6, { requestMs: REQUEST_MS });
   const sent = t.mock.method(ForwardedBatch.prototype, 'send').mock;
   const forwarded = await setLargeValues(scenario, () => sent.resetCalls());
   const batches = sent.calls.filter((call) => !(call.this as ForwardedBatch).options.isReadOnly);
   ok(forwarded >= 15 && batches.length < forwarded, `${batches.length} for ${forwarded} writes`);
   const budgetsMs = batches.map((call) => (call.this as ForwardedBatch).budgetMs);
-  ok(Math.min(...budgetsMs) > REQUEST_MS + GRACE_MS, 'large values extend the timeouts');
+  ok(Math.min(...budgetsMs) > REQUEST_MS + GRACE_MS, `timeouts of ${budgetsMs} ms`);
 });
 
 test('linearizable SETs of large values are batched', async () => {

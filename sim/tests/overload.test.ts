@@ -76,7 +76,7 @@ async function isRefused(world: SimWorld, request: Promise<unknown>): Promise<bo
   return outcome === 'refused';
 }
 
-test('an overload of writes rejects scans and then writes, but reads and gossip continue', async () => {
+test('excess writes reject scans and then writes, but reads and gossip continue', async () => {
   const { world, cluster, answerAfter: setResponseDelay, node } = await started();
   setResponseDelay(600);
   const client = new Client(node);

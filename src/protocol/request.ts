@@ -229,7 +229,7 @@ export interface FastPathRequests {
   prefetch?(keyspace: KeyspaceNumber, key: ByteSpan): void;
 }
 
-/** Maximum size of a key on the fast path, and of a value that does not extend a batch's timeout. */
+/** Maximum size of a key on the fast path. A larger value extends the timeout of its batch. */
 export const SMALL_PART_BYTES_MAX = 16 * 1024;
 /** Maximum size of a value that is written in a batch. A larger value would gain nothing. */
 export const BATCHED_VALUE_BYTES_MAX = 1024 * 1024;

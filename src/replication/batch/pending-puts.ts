@@ -142,8 +142,8 @@ export class PendingPuts {
   }
 
   /**
-   * Resolves when the key's puts with sequence numbers up to `sequence` have an outcome. A read that
-   * saw these puts could miss them if it were retried earlier.
+   * Resolves when the key's puts with sequence numbers up to `sequence` have an outcome. A read
+   * that saw these puts could miss them if it were retried earlier.
    */
   async whenFinal(sequence: number, key: KeySpan): Promise<void> {
     const name = nameOf(key);

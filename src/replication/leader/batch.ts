@@ -185,7 +185,7 @@ export class Batch {
   #isConfirmed = false;
   /** Whether a transaction has been abandoned, and may still be using the write set. */
   #isInterrupted = false;
-  /** Whether a proposal is running that leaves if it needs a slow read. Otherwise the batch waits. */
+  /** Whether the running proposal leaves if it needs a slow read. Otherwise the batch waits. */
   #mayLeave = false;
   /** The number of runs that have begun, and of those with a single proposal. */
   #runs = 0;
