@@ -1,4 +1,4 @@
-// Mutants of the creation, alteration and drop of keyspaces.
+// Mutants of the creation, alteration, swap and drop of keyspaces.
 
 import type { Mutant } from './mutant.ts';
 
@@ -20,5 +20,23 @@ export const KEYSPACE_MUTANTS: readonly Mutant[] = [
     file: 'src/node/control/keyspace-eraser.ts',
     text: '!(await flush(number, isWanted)) || ',
     becomes: '',
+  },
+  {
+    name: 'databases are swapped while their commands run',
+    file: 'src/node/control/database-swapper.ts',
+    text: 'servers.databaseUsers?.isDrained() ?? true',
+    becomes: 'true',
+  },
+  {
+    name: 'databases are swapped without a member that does not respond',
+    file: 'src/node/control/database-swapper.ts',
+    text: 'response[0] === 1',
+    becomes: 'response[0] !== 0',
+  },
+  {
+    name: 'a leader that has missed a swap checks the rights to the other database',
+    file: 'src/commands/transactions/executor.ts',
+    text: 'database !== (message.database ?? keyspace)',
+    becomes: 'false',
   },
 ];

@@ -146,7 +146,7 @@ const MUTANTS: readonly Mutant[] = [
     oracle: /^not delivered:/,
     file: 'src/server/resp/notify/keyspace-events.ts',
     text:
-      "this.#servers.broadcast(encodeServerRequest({ kind: 'events', messages: " +
+      "this.#store.servers.broadcast(encodeServerRequest({ kind: 'events', messages: " +
       'this.#pending }));',
     becomes: '',
   },

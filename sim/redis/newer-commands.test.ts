@@ -28,6 +28,7 @@ const NEWER_CALLS = [
     'XDELEX k IDS 1 1',
   ],
   ...['XACKDEL k g IDS 1 1', 'XNACK k g FAIL IDS 1 1', 'XREADGROUP GROUP g c CLAIM 1 STREAMS k >'],
+  'SWAPDB 0 1',
 ];
 /** These calls have the words of newer options in other places. */
 const OLDER_CALLS = [

@@ -18,7 +18,7 @@ const BARRIERS = new Set([
   ...['function|load', 'function|delete', 'function|flush', 'function|restore'],
   ...['auth', 'hello', 'acl|setuser', 'acl|deluser', 'acl|load'],
   ...['client|tracking', 'client|caching'],
-  ...['select', 'reset', 'multi', 'unwatch'],
+  ...['select', 'swapdb', 'reset', 'multi', 'unwatch'],
   // A channel's messages must not overtake the reply that confirms the subscription.
   ...['subscribe', 'psubscribe', 'ssubscribe', 'unsubscribe', 'punsubscribe', 'sunsubscribe'],
 ]);

@@ -10,6 +10,7 @@ import {
 } from '../access/rights.ts';
 import { newUser, OPEN_USER, rulesOf } from '../access/user.ts';
 import { type CommandCatalog, parseUserRules } from '../access/user-rules.ts';
+import { databaseAt, databaseOf } from '../protocol/keyspace.ts';
 import type { Call, Permissions } from './call.ts';
 import { keysOf, usesKeys } from './command-keys.ts';
 import type { CommandSpec, KeySpec } from './command-spec.ts';
@@ -84,20 +85,21 @@ function eventKeyspaces(channels: readonly ChannelUse[]): number[] {
   );
 }
 
-function keyspaceUses({
-  args,
-  command,
-  environment,
-  keyspace: selected,
-}: Call): CommandUse['keyspaces'] {
+export function usesSelectedKeyspace(command: CommandSpec): boolean {
+  return usesKeys(command) || KEYSPACE_COMMANDS.has(command.name);
+}
+
+/** Returns the database numbers that a command uses. */
+function keyspaceUses({ args, command, environment, keyspace }: Call): CommandUse['keyspaces'] {
+  const selected = databaseAt(environment.node.keyspaces, keyspace);
   // An argument that names no keyspace is ignored here, because the command itself rejects it.
   const named = (words: readonly Buffer[]) => {
     return words.flatMap((word) => {
       const text = word.toString();
       const found = environment.node.keyspaces.find((each) => {
-        return /^[-+]?\d+$/.test(text) ? each.number === Number(text) : each.name === text;
+        return /^[-+]?\d+$/.test(text) ? databaseOf(each) === Number(text) : each.name === text;
       });
-      return found?.number ?? [];
+      return found === undefined ? [] : databaseOf(found);
     });
   };
   switch (command.name) {
@@ -111,7 +113,7 @@ function keyspaceUses({
     case 'copy':
       return [selected, ...named(args.slice(3).filter((_, at) => isDb(args[at + 2])))];
     default:
-      return usesKeys(command) || KEYSPACE_COMMANDS.has(command.name) ? [selected] : [];
+      return usesSelectedKeyspace(command) ? [selected] : [];
   }
 }
 

@@ -6,7 +6,7 @@ import { optionsOf } from '../config/keyspace-options.ts';
 import { clusterIdOf } from '../config/member-list.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import type { Disk, Log } from '../host/host.ts';
-import { isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
+import { databaseOf, isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
 import { readIdentity } from '../storage/open-engine.ts';
 import type { PlacedTopology, Topology } from '../topology/topology.ts';
 import { decodeTopology } from '../topology/topology-codec.ts';
@@ -37,7 +37,7 @@ export function warnOfOverriddenKeyspaces(topology: PlacedTopology, log: Log): v
   const builtIn = parseKeyspaces([], { path: '', at: () => '' }).map(describe);
   for (const own of topology.local) {
     if (isPlainDatabase(own) || builtIn.includes(describe(own))) continue;
-    const decided = topology.configured.find(({ number }) => number === own.number) as Keyspace;
+    const decided = topology.configured.find((each) => databaseOf(each) === own.number) as Keyspace;
     if (describe(decided) === describe(own)) continue;
     const change = isPlainDatabase(decided) ? 'dropped or replaced' : 'changed';
     const why = `a command has ${change} it; kvorum keyspace list shows what applies`;

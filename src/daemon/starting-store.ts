@@ -81,6 +81,7 @@ export class StartingStore implements Store {
 
   set node(node: Node) {
     this.#node = node;
+    this.servers.databaseUsers?.follow();
     if (this.#runner !== undefined) node.transactions.setRunner(this.#runner);
   }
 
@@ -106,6 +107,10 @@ export class StartingStore implements Store {
 
   async changeLibraries(change: ChangeLibraries) {
     return await this.#requireNode().changeLibraries(change);
+  }
+
+  async swapDatabases(databases: readonly number[]) {
+    await this.#requireNode().swapDatabases(databases);
   }
 
   get plain() {

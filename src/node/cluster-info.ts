@@ -100,7 +100,7 @@ export function contactOf(
 
 /** Returns the ring as clients see it: slot ranges, each with the node to contact. */
 function ownedRanges(map: ClusterMap, without?: MemberIndex): OwnedRange[] {
-  const keyspace = map.topology.keyspaces[0] as Keyspace;
+  const keyspace = map.topology.served[0] as Keyspace;
   const ranges: OwnedRange[] = [];
   let previous: MemberIndex | undefined;
   for (const { fromSlot, toSlot } of map.topology.spans) {

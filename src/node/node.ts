@@ -55,6 +55,7 @@ import { ClusterMap, notAMember } from './cluster-map.ts';
 import { clusterWarnings, copiesMissing } from './cluster-warnings.ts';
 import { ControlPlane } from './control/control-plane.ts';
 import type { Outcome } from './control/controller.ts';
+import { DatabaseSwapper } from './control/database-swapper.ts';
 import { FirstDecision } from './control/first-decision.ts';
 import { KeyspaceChanges } from './control/keyspace-changes.ts';
 import { KeyspaceEraser } from './control/keyspace-eraser.ts';
@@ -178,6 +179,7 @@ export class Node implements Store {
   readonly #follower: TopologyFollower;
   readonly #control: ControlPlane;
   readonly #keyspaceEraser: KeyspaceEraser;
+  readonly #swapper: DatabaseSwapper;
   readonly #onUsers: NodeOptions['onUsers'];
 
   /** Each component receives only fully constructed components. Nothing runs before open(). */
@@ -203,10 +205,9 @@ export class Node implements Store {
       change: (to) => this.changeTopology(to),
     });
     const traffic = new SlotTraffic();
-    const { partitioning } = this;
     const contacts = new FirstContacts(loaded, peers);
-    const services = { replica, peers, contacts, admission, partitioning, stalls, traffic };
-    const context: ReplicationContext = { ...loaded, ...services };
+    const services = { replica, peers, contacts, admission, stalls, traffic };
+    const context: ReplicationContext = { ...loaded, ...services, partitioning: this.partitioning };
     this.#context = context;
     this.#peers = peers;
     this.#gets = new RequestMeter(context, 'read', { ...NO_GETS });
@@ -271,6 +272,7 @@ export class Node implements Store {
     this.keyspaceChanges = this.#createKeyspaceChanges();
     this.firstDecision = new FirstDecision(context, map, this.#control.controller);
     this.#keyspaceEraser = this.#createKeyspaceEraser();
+    this.#swapper = this.#createSwapper();
     const servesReads = () => this.served().reads !== 'none';
     this.cluster = new LiveClusterInfo({ map, identity, servesReads });
     this.#sendRequest = requestWithin(PURGE_TIMEOUT_FACTOR * loaded.requestMs);
@@ -324,6 +326,13 @@ export class Node implements Store {
     });
   }
 
+  #createSwapper(): DatabaseSwapper {
+    return new DatabaseSwapper({
+      ...{ host: this.#host, map: this.#map, controller: this.#control.controller },
+      ...{ follower: this.#follower, servers: this.servers },
+    });
+  }
+
   #createKeyspaceEraser(): KeyspaceEraser {
     return new KeyspaceEraser({
       ...{ context: this.#context, map: this.#map, controller: this.#control.controller },
@@ -362,6 +371,7 @@ export class Node implements Store {
     this.#follower.start();
     this.#control.start();
     this.#keyspaceEraser.follow();
+    this.#swapper.follow();
     this.#delivery.start();
     this.repairScheduler.start();
     this.#corruptionRepairer.start();
@@ -379,6 +389,7 @@ export class Node implements Store {
     this.partitioning.close();
     this.firstDecision.close();
     this.#keyspaceEraser.close();
+    this.#swapper.close();
     await this.#control.close();
     this.#delivery.close();
     this.repairScheduler.close();
@@ -401,6 +412,8 @@ export class Node implements Store {
     for (const { number } of view.keyspaces) expiring.recount(number);
     this.limits.followTopology();
     this.#keyspaceEraser.follow();
+    this.#swapper.follow();
+    this.servers.databaseUsers?.follow();
     this.#control.followTopology();
     this.#onUsers?.(this.topology.users);
   }
@@ -460,6 +473,10 @@ export class Node implements Store {
 
   changeLibraries(change: ChangeLibraries): Promise<ChangeOutcome> {
     return this.members.changeLibraries(change);
+  }
+
+  swapDatabases(databases: readonly number[]): Promise<void> {
+    return this.#swapper.swap(databases);
   }
 
   get isUpgraded(): boolean {

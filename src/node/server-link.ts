@@ -17,6 +17,7 @@ import type {
   ExpiryNotifier,
 } from '../replication/replica/expiry-notifier.ts';
 import type { Replica } from '../replication/replica/replica.ts';
+import type { Closing } from '../topology/topology.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
 /** Response timeout: longer than any healthy node takes, but short for the waiting client. */
@@ -43,7 +44,16 @@ interface BroadcastOptions {
 
 type KindHandler = (call: Buffer) => MaybePromise<Buffer>;
 
+/** The clients of this node, as SWAPDB sees them. */
+interface DatabaseUsers {
+  /** Called whenever the keyspaces or the closing may have changed. */
+  follow(): void;
+  /** Whether no command runs in a closed keyspace. */
+  isDrained(): boolean;
+}
+
 export class ServerLink {
+  databaseUsers: DatabaseUsers | undefined;
   /** Called for each key that this node evicts. */
   onEvicted: ExpiryListener | undefined;
   /** Called for each hash whose fields this node has expired as the leader. */
@@ -79,6 +89,10 @@ export class ServerLink {
   watchChanges(onChange: Replica['onChange']): void {
     this.#onChange = onChange;
     if (this.#node !== undefined) this.#node.replica.onChange = onChange;
+  }
+
+  get closing(): Closing | undefined {
+    return this.#node?.map.topology.closing;
   }
 
   /** The node number of this node; 0 while it is starting. */

@@ -57,10 +57,15 @@ export {
   type WaitRequest,
 } from '../protocol/execution.ts';
 export {
+  asDatabase,
   consistentReadLevel,
+  DATABASES,
+  databaseAt,
+  databaseOf,
   findKeyspace,
   findKeyspaceByNumber,
   formatKeyspaceNames,
+  isCalled,
   isPlainDatabase,
   KEYSPACE_NUMBER_MAX,
   type Keyspace,
@@ -160,7 +165,7 @@ export {
 } from './status.ts';
 
 export interface Store {
-  /** The keyspaces that clients can use, ordered by number. Commands change them at run time. */
+  /** The keyspaces that clients can use, by database number. Commands change them at run time. */
   readonly keyspaces: readonly Keyspace[];
   /** Reports whether admission control currently allows get() and write() to be called. */
   readonly gate: Gate;
@@ -178,6 +183,8 @@ export interface Store {
   readonly libraries: readonly string[];
   /** Changes the function libraries on all nodes. Rejects with any error that `change` throws. */
   changeLibraries(change: ChangeLibraries): Promise<ChangeOutcome>;
+  /** Swaps the keys of two different databases on all nodes. Rejects like DatabaseSwapper.swap. */
+  swapDatabases(databases: readonly number[]): Promise<void>;
   /** Whether all members are known to have the commands and stored formats of this release. */
   readonly isUpgraded: boolean;
   /** `maxmemory` and the size limits of individual keyspaces. */

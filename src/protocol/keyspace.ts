@@ -48,7 +48,10 @@ export const KEYSPACE_NUMBER_MAX = 253;
 export const COPIES_MAX = 31;
 
 export interface Keyspace {
+  /** The number under which the keys are stored. Clients see databaseOf() instead. */
   readonly number: KeyspaceNumber;
+  /** The database number, if SWAPDB has made it differ from `number`. */
+  readonly database?: number | undefined;
   readonly name: string;
   /** Number of copies of each key, each on a distinct host; 1 … COPIES_MAX. */
   readonly n: number;
@@ -129,12 +132,42 @@ export const DEFAULT_LIMITS: ObjectLimits = {
 /** Number of Redis databases. Each is a keyspace, whether it is configured or not. */
 export const DATABASES = 16;
 
+type Numbered = Pick<Keyspace, 'number' | 'database'>;
+
+/** Returns the number by which clients, access rules and operators know the keyspace. */
+export function databaseOf({ number, database = number }: Numbered): number {
+  return database;
+}
+
+/** Returns the database number of the keyspace with this stored number. */
+export function databaseAt(keyspaces: readonly Keyspace[], number: number): number {
+  for (const keyspace of keyspaces) if (keyspace.number === number) return databaseOf(keyspace);
+  return number;
+}
+
+/** Returns the same database with the keys that are stored under `number`. */
+export function storedAs<Each extends Numbered>(keyspace: Each, number: number): Each {
+  const { database = keyspace.number, ...rest } = keyspace;
+  return { ...rest, number, ...(database !== number && { database }) } as Each;
+}
+
+/** Returns the keyspace as clients see it, with its database number as its only number. */
+export function asDatabase<Each extends Numbered>(keyspace: Each): Each {
+  return storedAs(keyspace, databaseOf(keyspace));
+}
+
 /**
  * Whether the keyspace is an unconfigured Redis database. Its name is then its number, which no
  * other keyspace can use as a name. Most such databases stay empty and must cost nothing.
  */
-export function isPlainDatabase({ number, name }: Pick<Keyspace, 'number' | 'name'>): boolean {
-  return name === String(number);
+export function isPlainDatabase(keyspace: Numbered & Pick<Keyspace, 'name'>): boolean {
+  return keyspace.name === String(databaseOf(keyspace));
+}
+
+/** Whether the keyspace is database 1 under the name that it has in every new cluster. */
+export function isBuiltInSiblings(keyspace: Keyspace): boolean {
+  const { name, number } = SIBLINGS_KEYSPACE;
+  return databaseOf(keyspace) === number && keyspace.name === name;
 }
 
 /**
@@ -142,10 +175,9 @@ export function isPlainDatabase({ number, name }: Pick<Keyspace, 'number' | 'nam
  * every cluster has. A keyspace that an operator has added is never evicted implicitly.
  */
 export function sharesSizeLimit(keyspace: Keyspace): boolean {
-  const { number, name, isLinearizable, sizeLimit } = keyspace;
+  const { isLinearizable, sizeLimit } = keyspace;
   if (isLinearizable || sizeLimit !== undefined || keyspace.isDropped) return false;
-  const isSiblings = number === SIBLINGS_KEYSPACE.number && name === SIBLINGS_KEYSPACE.name;
-  return number === 0 || isSiblings || isPlainDatabase(keyspace);
+  return databaseOf(keyspace) === 0 || isBuiltInSiblings(keyspace) || isPlainDatabase(keyspace);
 }
 
 export const PRESETS = {
@@ -221,15 +253,18 @@ export function consistentReadLevel({ isLinearizable }: Keyspace): 'quorum' | un
   return isLinearizable ? undefined : 'quorum';
 }
 
-/** Finds a keyspace by its name, or by its number in digits. Throws NO_SUCH_KEYSPACE. */
+/** Whether the text is the name of the keyspace, or its database number in digits. */
+export function isCalled(keyspace: Keyspace, nameOrNumber: string): boolean {
+  return keyspace.name === nameOrNumber || String(databaseOf(keyspace)) === nameOrNumber;
+}
+
+/** Finds a keyspace by its name, or by its database number. Throws NO_SUCH_KEYSPACE. */
 export function findKeyspace(keyspaces: readonly Keyspace[], nameOrNumber: string): Keyspace {
-  for (const keyspace of keyspaces) {
-    if (keyspace.name === nameOrNumber || String(keyspace.number) === nameOrNumber) return keyspace;
-  }
+  for (const keyspace of keyspaces) if (isCalled(keyspace, nameOrNumber)) return keyspace;
   throw noSuchKeyspace(keyspaces, nameOrNumber);
 }
 
-/** Finds a keyspace by its number. Throws NO_SUCH_KEYSPACE. */
+/** Finds a keyspace by its stored number. Throws NO_SUCH_KEYSPACE. */
 export function findKeyspaceByNumber(
   keyspaces: readonly Keyspace[],
   number: KeyspaceNumber,
@@ -239,8 +274,9 @@ export function findKeyspaceByNumber(
 }
 
 /** Throws NO_SUCH_KEYSPACE for a connection that has selected a keyspace before its drop. */
-export function refuseDropped({ isDropped, number }: Keyspace): void {
-  if (!isDropped) return;
+export function refuseDropped(keyspace: Keyspace): void {
+  if (!keyspace.isDropped) return;
+  const number = databaseOf(keyspace);
   const fix = 'Nothing was done. Select another keyspace; kvorum keyspace list shows them.';
   throw new KvorumError('NO_SUCH_KEYSPACE', `keyspace ${number} has been dropped`, fix);
 }
@@ -257,7 +293,7 @@ function noSuchKeyspace(keyspaces: readonly Keyspace[], nameOrNumber: string): K
  */
 export function formatKeyspaceNames(keyspaces: readonly Keyspace[]): string {
   const named = keyspaces.filter((each) => !isPlainDatabase(each));
-  const names = named.map(({ number, name }) => `${name} (${number})`).join(', ');
+  const names = named.map((each) => `${each.name} (${databaseOf(each)})`).join(', ');
   const hasPlain = named.length < keyspaces.length;
   return hasPlain ? `${names}, and the databases up to ${DATABASES - 1}` : names;
 }

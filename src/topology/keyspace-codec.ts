@@ -3,9 +3,15 @@
 
 import { badBytes } from '../base/bytes.ts';
 import { LEVEL_NAMES } from '../protocol/consistency-level.ts';
-import { COPIES_MAX, KEYSPACE_NUMBER_MAX, PARTITION_SETTINGS } from '../protocol/keyspace.ts';
+import {
+  COPIES_MAX,
+  DATABASES,
+  KEYSPACE_NUMBER_MAX,
+  PARTITION_SETTINGS,
+} from '../protocol/keyspace.ts';
 import { EVICTION_POLICIES } from '../protocol/size-limit.ts';
 import type { KeyspaceRecord, PinnedQuorums } from './keyspace-records.ts';
+import type { Closing } from './topology.ts';
 
 type Check = (value: unknown) => boolean;
 
@@ -28,6 +34,7 @@ const isRecord = shaped({
   keyspace: shaped({
     ...QUORUMS,
     number: integerIn(0, KEYSPACE_NUMBER_MAX),
+    database: optional(integerIn(0, DATABASES - 1)),
     name: isText,
     conflictRule: oneOf(['latest', 'siblings', 'merge']),
     merge: optional(shaped({ name: isText, module: optional(isText), limitMs: isCount })),
@@ -49,6 +56,19 @@ export function parseRecords(value: unknown): { definitions?: readonly KeyspaceR
   if (value === undefined) return {};
   if (Array.isArray(value) && value.every(isRecord)) return { definitions: value };
   throw badBytes('a keyspace definition of a topology is invalid');
+}
+
+const isClosing = shaped({
+  keyspaces: (value) => Array.isArray(value) && value.length === 2 && value.every(isCount),
+  id: isCount,
+  since: isCount,
+});
+
+/** Throws BAD_BYTES. */
+export function parseClosing(value: unknown): { closing?: Closing } {
+  if (value === undefined) return {};
+  if (isClosing(value)) return { closing: value as Closing };
+  throw badBytes('the closed keyspaces of a topology are invalid');
 }
 
 /** Throws BAD_BYTES. */

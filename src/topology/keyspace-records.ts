@@ -11,13 +11,13 @@
 //   finish    the old layout is gone, and its pins with it
 
 import type { KeyspaceNumber } from '../base/ids.ts';
-import { type Keyspace, type Quorums, quorumsOf } from '../protocol/keyspace.ts';
+import { databaseOf, type Keyspace, type Quorums, quorumsOf } from '../protocol/keyspace.ts';
 
 export interface KeyspaceRecord {
   readonly keyspace: Keyspace;
   /**
-   * The epoch in which the keyspace was created, dropped or given another consistency. Requests
-   * from an earlier epoch mean another keyspace, and are rejected.
+   * The epoch in which the keyspace was created, dropped, swapped or given another consistency.
+   * Requests from an earlier epoch mean another keyspace, and are rejected.
    */
   readonly since: number;
   /** The former name of a dropped keyspace, until all members have erased its data. */
@@ -61,8 +61,14 @@ function withLocalModule(keyspace: Keyspace, configured: readonly Keyspace[]): K
   return { ...keyspace, merge: { ...merge, module } };
 }
 
+/** Returns the keyspaces that clients can use, ordered by database number. */
+export function listDatabases(keyspaces: readonly Keyspace[]): Keyspace[] {
+  const usable = keyspaces.filter(({ isDropped }) => !isDropped);
+  return usable.sort((a, b) => databaseOf(a) - databaseOf(b));
+}
+
 export function asDropped(keyspace: Keyspace): Keyspace {
-  return { ...keyspace, name: String(keyspace.number), isDropped: true };
+  return { ...keyspace, name: String(databaseOf(keyspace)), isDropped: true };
 }
 
 export function applyPins(keyspace: Keyspace, pins: PinnedQuorums | undefined): Keyspace {

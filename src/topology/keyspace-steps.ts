@@ -11,14 +11,18 @@ import { majority } from '../protocol/consistency-level.ts';
 import {
   DATABASES,
   DEFAULT_KEYSPACE,
+  databaseAt,
+  databaseOf,
+  findKeyspace,
   findKeyspaceByNumber,
   haveSameQuorums,
+  isBuiltInSiblings,
   isPlainDatabase,
   KEYSPACE_NUMBER_MAX,
   type Keyspace,
   type Quorums,
   quorumsOf,
-  SIBLINGS_KEYSPACE,
+  storedAs,
 } from '../protocol/keyspace.ts';
 import {
   applyPins,
@@ -31,9 +35,10 @@ import { withNextEpoch } from './steps.ts';
 import type { AgreedTopology, PlacedTopology, Placement } from './topology.ts';
 
 /**
- * Returns the number for a new keyspace: `wanted`, or else the first number above the Redis
- * databases that was never used, or else the first free number. `hasData` tells whether a keyspace
- * that was removed from the configuration has left data under a number. Throws KEYSPACE_EXISTS.
+ * Returns the stored number for a new keyspace: that of the database `wanted`, or else the first
+ * number above the Redis databases that was never used, or else the first free number. `hasData`
+ * tells whether a keyspace that was removed from the configuration has left data under a number.
+ * Throws KEYSPACE_EXISTS.
  */
 export function chooseNumber(
   topology: PlacedTopology,
@@ -41,8 +46,10 @@ export function chooseNumber(
   hasData: (number: KeyspaceNumber) => boolean,
 ): KeyspaceNumber {
   if (wanted !== undefined) {
-    const why = whyTaken(topology, wanted);
-    if (why === undefined) return wanted as KeyspaceNumber;
+    const { number = wanted } =
+      topology.configured.find((each) => databaseOf(each) === wanted) ?? {};
+    const why = whyTaken(topology, number);
+    if (why === undefined) return number as KeyspaceNumber;
     throw new KvorumError('KEYSPACE_EXISTS', why, 'Choose another number, or leave it out.');
   }
   const length = KEYSPACE_NUMBER_MAX + 1 - DATABASES;
@@ -59,12 +66,13 @@ export function chooseNumber(
 
 function whyTaken({ configured, definitions }: PlacedTopology, number: number): string | undefined {
   const { erasing } = findRecord(definitions, number) ?? {};
+  const database = databaseAt(configured, number);
   if (erasing !== undefined) {
-    return `number ${number} is not free until all nodes are up and have erased "${erasing}"`;
+    return `number ${database} is not free until all nodes are up and have erased "${erasing}"`;
   }
   const known = configured.find((each) => each.number === number);
   if (known === undefined || isPlainDatabase(known)) return undefined;
-  return `number ${number} belongs to the keyspace "${known.name}"`;
+  return `number ${database} belongs to the keyspace "${known.name}"`;
 }
 
 /**
@@ -86,11 +94,10 @@ export function withKeyspace(topology: PlacedTopology, keyspace: Keyspace): Agre
 
 /** Returns the other keyspaces whose quorums change if `keyspace` gets this definition. */
 export function findFollowers(configured: readonly Keyspace[], keyspace: Keyspace): Keyspace[] {
-  const first = configured[0] as Keyspace;
+  const first = findKeyspace(configured, '0');
   if (keyspace.number !== first.number || haveSameQuorums(first, keyspace)) return [];
   return configured.filter((each) => {
-    const { number, name } = SIBLINGS_KEYSPACE;
-    const isBuiltIn = each.number === number && each.name === name && !each.isLinearizable;
+    const isBuiltIn = isBuiltInSiblings(each) && !each.isLinearizable;
     return isPlainDatabase(each) || (isBuiltIn && haveSameQuorums(each, first));
   });
 }
@@ -100,7 +107,7 @@ export function findFollowers(configured: readonly Keyspace[], keyspace: Keyspac
  * at once, so that it puts no constraint on the members.
  */
 export function withoutKeyspace(topology: PlacedTopology, known: Keyspace): AgreedTopology {
-  const keyspace = asDropped(databaseOf(topology, known.number));
+  const keyspace = asDropped(asPlainDatabase(topology, known));
   const record = { keyspace, since: topology.epoch + 1, erasing: known.name };
   return withRecord(withNextEpoch(topology), record, undefined);
 }
@@ -120,16 +127,17 @@ export function withErasedKeyspace(
   return withRecord({ ...withNextEpoch(topology), partitions }, record, known);
 }
 
-function databaseOf({ configured }: PlacedTopology, number: KeyspaceNumber): Keyspace {
-  const quorums = quorumsOf(configured[0] as Keyspace);
-  return { ...DEFAULT_KEYSPACE, ...quorums, number, name: String(number) };
+function asPlainDatabase({ configured }: PlacedTopology, known: Keyspace): Keyspace {
+  const quorums = quorumsOf(findKeyspace(configured, '0'));
+  const number = databaseOf(known) as KeyspaceNumber;
+  return storedAs({ ...DEFAULT_KEYSPACE, ...quorums, number, name: String(number) }, known.number);
 }
 
 /**
  * Stores a record. Each layout goes on serving the quorums that it has served for `known`, the
  * previous definition. Without `known`, there is no data that quorums would have to protect.
  */
-function withRecord(
+export function withRecord(
   topology: AgreedTopology,
   record: KeyspaceRecord,
   known: Keyspace | undefined,

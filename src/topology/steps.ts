@@ -592,8 +592,12 @@ function withMembership(member: ClusterMember, membership: Membership): ClusterM
 
 function next(topology: AgreedTopology, change: Partial<AgreedTopology>): AgreedTopology {
   const { clusterId, copies, epoch, members, placement, voters, wanted } = topology;
-  const { definitions, isUpgraded, libraries, partitions, users } = topology;
-  const optional = { ...(definitions && { definitions }), ...(isUpgraded && { isUpgraded }) };
+  const { closing, definitions, isUpgraded, libraries, partitions, users } = topology;
+  const optional = {
+    ...(closing && { closing }),
+    ...(definitions && { definitions }),
+    ...(isUpgraded && { isUpgraded }),
+  };
   const kept = { clusterId, copies, libraries, members, placement, users, voters, wanted };
   return { ...kept, partitions, ...optional, ...change, epoch: epoch + 1 };
 }

@@ -6,6 +6,7 @@
 //   homes, nextHomes   { keyspace number: home slot, … }
 //   partitions     [{ keyspace, partition, by, atMs }, …]
 //   definitions    [{ keyspace, since, erasing }, …]; see keyspace-codec.ts
+//   closing        { keyspaces, id, since }, during SWAPDB
 //   quorums, nextQuorums   { keyspace number: { n, copies, r, w }, … }
 //   users          [{ name, rules }, …]; a deleted user has no rules
 //   libraries      [text, …], one character per byte
@@ -16,7 +17,7 @@ import type { UserRecord } from '../access/user.ts';
 import { badBytes } from '../base/bytes.ts';
 import { asClusterId, asNodeId, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { uniformSpans } from '../base/slot-set.ts';
-import { parsePins, parseRecords } from './keyspace-codec.ts';
+import { parseClosing, parsePins, parseRecords } from './keyspace-codec.ts';
 import type { KeyspaceCopies } from './keyspace-copies.ts';
 import {
   type AgreedTopology,
@@ -35,12 +36,12 @@ const FORMAT = 1;
 
 export function encodeTopology(topology: AgreedTopology): Buffer {
   const { clusterId, copies, epoch, members, placement, voters, wanted } = topology;
-  const { definitions, isUpgraded, libraries, partitions, users } = topology;
+  const { closing, definitions, isUpgraded, libraries, partitions, users } = topology;
   const { owners, homes, moving, quorums } = placement;
   const text = JSON.stringify({
     ...{ format: FORMAT, clusterId, epoch, wanted, voters, members, copies },
     ...{ users, libraries, partitions, homes, nextHomes: moving?.homes },
-    ...{ definitions, isUpgraded, quorums, nextQuorums: moving?.quorums },
+    ...{ closing, definitions, isUpgraded, quorums, nextQuorums: moving?.quorums },
     owners: encodeRuns(owners),
     next: moving && encodeRuns(moving.owners),
     stages: moving && encodeRuns(moving.stages),
@@ -78,6 +79,7 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
     ...(partitions && { partitions }),
     ...(json.isUpgraded === true && { isUpgraded: true as const }),
     ...parseRecords(json.definitions),
+    ...parseClosing(json.closing),
   };
   return { clusterId, epoch, members, placement, voters, wanted, copies, ...definitions };
 

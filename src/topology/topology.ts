@@ -59,6 +59,7 @@ import {
   applyPins,
   applyRecords,
   type KeyspaceRecord,
+  listDatabases,
   type PinnedQuorums,
 } from './keyspace-records.ts';
 
@@ -170,6 +171,16 @@ export interface AgreedTopology {
    * such records.
    */
   readonly definitions?: readonly KeyspaceRecord[] | undefined;
+  readonly closing?: Closing | undefined;
+}
+
+/** Two keyspaces in which no command starts, because they are being swapped (database-swap.ts). */
+export interface Closing {
+  readonly keyspaces: readonly KeyspaceNumber[];
+  /** A random number by which the node that runs the swap recognizes its closing. */
+  readonly id: number;
+  /** The epoch in which the keyspaces were closed. */
+  readonly since: number;
 }
 
 export interface Voter {
@@ -204,11 +215,12 @@ export class PlacedTopology implements AgreedTopology {
   /** The keyspaces in this node's configuration. */
   readonly local: readonly Keyspace[];
   readonly definitions: readonly KeyspaceRecord[] | undefined;
+  readonly closing: Closing | undefined;
   /** All keyspaces as they are defined, by a record or else by the configuration. */
   readonly configured: readonly Keyspace[];
   /** All keyspaces with the N, R and W that the current layout serves. */
   readonly keyspaces: readonly Keyspace[];
-  /** The same without the dropped keyspaces. */
+  /** The same without the dropped keyspaces, ordered by database number. */
   readonly served: readonly Keyspace[];
   readonly placement: Placement;
   readonly voters: readonly Voter[];
@@ -253,6 +265,7 @@ export class PlacedTopology implements AgreedTopology {
     const keyspaces = isSame ? before.configured : applyRecords(local, definitions);
     this.local = local;
     this.definitions = definitions;
+    this.closing = topology.closing;
     this.clusterId = clusterId;
     this.epoch = epoch;
     this.configured = keyspaces;
@@ -279,7 +292,7 @@ export class PlacedTopology implements AgreedTopology {
     this.spans = moving ? uniformSpans(owners, moving.owners, moving.stages) : uniformSpans(owners);
     this.#downMembers = [...this.members.keys()].filter((member) => this.isUnreachable(member));
     this.keyspaces = this.#layout.keyspaces;
-    this.served = this.keyspaces.filter(({ isDropped }) => !isDropped);
+    this.served = listDatabases(this.keyspaces);
     this.voters =
       topology.voters ?? chooseVoters(this.members).map((member) => ({ member, birth: 0 }));
     const slotHolders = ownersIn(owners);

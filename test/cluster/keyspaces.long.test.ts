@@ -94,6 +94,24 @@ test('keyspaces and settings belong to the cluster', async (t) => {
     }
   });
 
+  await t.test('HTTP routes follow SWAPDB', async () => {
+    await send(n1, 'SET was zero', 'SELECT 1', 'SET was one', 'SELECT 5', 'SET was five');
+    equal(await send(n2, 'SWAPDB 0 1'), 'OK');
+    equal(await send(n3, 'SWAPDB 5 0'), 'OK');
+    for (const [name, number, value] of [
+      ['default', 0, 'five'],
+      ['1', 1, 'zero'],
+      ['5', 5, 'one'],
+    ] as const) {
+      const url = `${n1.httpUrl}/v1/keyspaces/${name}/keys/was`;
+      equal(await (await fetch(url)).text(), value);
+      equal((await request(n1, `GET /v1/keyspaces/${name}`)).number, number);
+    }
+    const headers = { authorization: 'Bearer any' };
+    const response = await fetch(`${n1.httpUrl}/redis/get/was`, { headers });
+    deepEqual(await response.json(), { result: 'five' });
+  });
+
   await t.test('all nodes restart with a file that disagrees', async () => {
     await appendFile(join(cluster.directory, 'kvorum.toml'), 'n = 2\n');
     await Promise.all([0, 1, 2].map((index) => cluster.kill(index)));
@@ -118,6 +136,8 @@ test('keyspaces and settings belong to the cluster', async (t) => {
       );
       deepEqual(is, was);
     }
+    equal(await send(empty, 'GET was'), 'five');
+    equal(await send(empty, 'SELECT 5', 'GET was'), 'one');
     equal(await send(empty, 'SELECT locks', 'GET job'), 'mine');
     match(await run(empty, 'keyspace drop locks --yes'), /Dropped keyspace locks with 1 key/);
   });

@@ -145,9 +145,7 @@ describe('the command table', requires('redis8', 'valkey9'), () => {
 it('each exception fails, with a hint if it is unknown, and ACL rules may name it', async () => {
   const client = new TestConnection(new TestStore());
   for (const name of EXCEPTIONS.filter((each) => !each.includes('…'))) {
-    const words = (name === 'swapdb' ? 'swapdb|0|1' : name)
-      .split('|')
-      .map((word) => Buffer.from(word));
+    const words = name.split('|').map((word) => Buffer.from(word));
     const rejection = findRejection(COMMAND_INDEX.find(words), words, true);
     if (rejection === undefined)
       assert.match(String(shown(await client.runWords(words))), /^-ERR/, name);

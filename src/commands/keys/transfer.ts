@@ -11,6 +11,7 @@
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { integer64 } from '../../base/integer64.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
+import { databaseOf } from '../../protocol/keyspace.ts';
 import type { LiveValue } from '../../protocol/request.ts';
 import { collectionTypeOfDump, dumpOf, parseDumpedValue } from '../../rdb/dump.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
@@ -264,7 +265,7 @@ function parseKeyspace(
 ): KeyspaceNumber | { refused: Reply } {
   const number = integer64(word);
   if (number === undefined) return { refused: NOT_AN_INTEGER };
-  const found = environment.node.keyspaces.find((each) => BigInt(each.number) === number);
+  const found = environment.node.keyspaces.find((each) => BigInt(databaseOf(each)) === number);
   return found?.number ?? { refused: error('ERR DB index is out of range') };
 }
 

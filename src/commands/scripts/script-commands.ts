@@ -87,7 +87,7 @@ function rulesOf(command: CommandSpec): Rules {
     addsData: flags.includes('denyoom'),
     // As in Redis 7.2, a blocking command is allowed, and does not wait.
     isForbidden: flags.includes('noscript') && !flags.includes('blocking'),
-    isUnsupported: (needsWholeStore(command) && !LISTINGS.has(name)) || name === 'swapdb',
+    isUnsupported: needsWholeStore(command) && !LISTINGS.has(name),
     needsClientNode: keys.first === 0 && !SAME_ON_ALL_NODES.has(name),
     isChange: flags.includes('write') || name === 'select',
   };

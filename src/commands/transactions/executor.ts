@@ -8,6 +8,7 @@ import type { Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Log } from '../../host/host.ts';
 import type { Execution, TransactionRunner } from '../../protocol/execution.ts';
+import { databaseAt } from '../../protocol/keyspace.ts';
 import type { GetRequest, WriteRequest } from '../../protocol/request.ts';
 import {
   type Call,
@@ -204,6 +205,10 @@ class LeaderRun implements TransactionKeys {
     const libraries = environment.scripts.libraries.checksumOf(environment.node.libraries);
     // One of the two nodes has not yet learned of a FUNCTION LOAD.
     if (message.libraries !== libraries && callsFunction(environment, commands)) throw DECLINED;
+    const keyspace = this.#execution.keyspace.number;
+    const database = databaseAt(environment.node.keyspaces, keyspace);
+    // This node has not yet learned of a SWAPDB, and would check the rights to another database.
+    if (database !== (message.database ?? keyspace)) throw DECLINED;
     const { eventClasses, monitoredAddress, slowerThanUs } = message.journal;
     const journal = new Journal({ eventClasses, monitoredAddress, slowerThanUs, isNoLoop });
     this.#execution.onFieldExpiry = (at, expiry) => publishFieldExpiry(journal, at, expiry);
@@ -211,7 +216,7 @@ class LeaderRun implements TransactionKeys {
     const blocking = flags.isWaiting ? 'waiting' : flags.mayBlock ? 'first' : undefined;
     const account = permissions.decode(message.rights);
     const scope: TransactionScope = {
-      keyspace: this.#execution.keyspace.number,
+      keyspace,
       keys: this,
       effects: journal,
       caller: { protocol: flags.isResp3 ? 3 : 2, account, isHttp, isNoTouch },

@@ -6,6 +6,7 @@ import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Execution } from '../../protocol/execution.ts';
+import { databaseAt } from '../../protocol/keyspace.ts';
 import {
   type Call,
   DECLINED,
@@ -123,7 +124,8 @@ function runJournaled(call: Call): MaybePromise<Reply> {
   const { journal } = call.transaction as Transaction;
   const { monitoredAddress, slowerThanUs } = journal.options;
   if (journal.wantsMonitorLines && !command.flags.includes('admin')) {
-    const from = `${call.keyspace} ${call.script === undefined ? monitoredAddress : 'lua'}`;
+    const database = databaseAt(environment.node.keyspaces, call.keyspace);
+    const from = `${database} ${call.script === undefined ? monitoredAddress : 'lua'}`;
     journal.addMonitorLine(monitorLine(args, from, clock.wallUs()));
   }
   if (command.keys.first !== 0 && random.u32() % CALLS_PER_SAMPLE === 0) {

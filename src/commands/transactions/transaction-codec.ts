@@ -6,7 +6,8 @@
 //
 //   kind 0, commands  u16 flags │ text rights │ u32 libraries │ text event classes
 //                     │ text monitored address │ varint slow log threshold + 1, or 0
-//                     │ varint seed │ u8 0, or u8 1 and bytes subscriptions
+//                     │ varint seed │ u8 parts │ bytes subscriptions, with bit 0 of parts
+//                     │ u8 database, with bit 1 of parts
 //                     │ commands (command-list.ts)
 //   kind 1, commit    for each version: u8 0 read │ u8 1 deleted │ u8 2, bytes value, varint expiry
 //   kind 2 is a single command, which has a shorter format (single-command.ts)
@@ -46,6 +47,8 @@ export interface CommandsMessage extends MessageHead {
   /** See Transaction. */
   readonly seed: number;
   readonly subscriptions: Buffer | undefined;
+  /** The database number that the client has selected, if it is not the stored number. */
+  readonly database?: number | undefined;
   readonly commands: Buffer;
 }
 
@@ -137,8 +140,9 @@ function writeCommands(w: ByteWriter, message: CommandsMessage): void {
   w.text(journal.monitoredAddress);
   w.varint(Math.min(Math.max(journal.slowerThanUs + 1, 0), Number.MAX_SAFE_INTEGER));
   w.varint(message.seed);
-  w.u8(message.subscriptions === undefined ? 0 : 1);
+  w.u8((message.subscriptions === undefined ? 0 : 1) | (message.database === undefined ? 0 : 2));
   if (message.subscriptions !== undefined) w.bytes(message.subscriptions);
+  if (message.database !== undefined) w.u8(message.database);
   w.raw(message.commands);
 }
 
@@ -171,9 +175,15 @@ export function decodeTransaction(bytes: Buffer): TransactionMessage {
     libraries: r.u32(),
     journal: { eventClasses: r.text(), monitoredAddress: r.text(), slowerThanUs: r.varint() - 1 },
     seed: r.varint(),
-    subscriptions: r.u8() === 0 ? undefined : r.bytes(),
+    ...readOptionalParts(r),
     commands: r.rest(),
   };
+}
+
+function readOptionalParts(r: ByteReader): Pick<CommandsMessage, 'subscriptions' | 'database'> {
+  const parts = r.u8();
+  const subscriptions = (parts & 1) === 0 ? undefined : r.bytes();
+  return (parts & 2) === 0 ? { subscriptions } : { subscriptions, database: r.u8() };
 }
 
 function readChange(r: ByteReader): CommittedChange | undefined {

@@ -113,7 +113,7 @@ export class HotNodeDetector {
    */
   #ownShares(): Pick<NodeLoadSample, 'ownRequests' | 'ownSlots'> {
     const { map, traffic } = this.#dependencies;
-    const keyspace = map.topology.keyspaces[0] as Keyspace;
+    const keyspace = map.topology.served[0] as Keyspace;
     // Giving up slots would not move any request of an unpartitioned keyspace.
     if (map.movesAsOne(keyspace.number)) return { ownRequests: 0, ownSlots: 0 };
     const own = map.slotsWhere((slot) => contactOf(map, keyspace, slot) === map.self);

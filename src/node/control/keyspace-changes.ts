@@ -5,14 +5,18 @@
 import { KvorumError } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT } from '../../base/ids.ts';
 import {
+  asDatabase,
+  databaseAt,
+  databaseOf,
   findKeyspace,
   haveSameQuorums,
   isPlainDatabase,
   type Keyspace,
   type Quorums,
   quorumsOf,
+  storedAs,
 } from '../../protocol/keyspace.ts';
-import { applyPins, findRecord } from '../../topology/keyspace-records.ts';
+import { applyPins, findRecord, listDatabases } from '../../topology/keyspace-records.ts';
 import {
   chooseNumber,
   findFollowers,
@@ -45,7 +49,7 @@ export interface QuorumChange {
 
 /** A dropped keyspace that not all members have erased. */
 export interface DroppedKeyspace {
-  readonly number: KeyspaceNumber;
+  readonly number: number;
   readonly name: string;
   readonly waitsFor: readonly string[];
 }
@@ -77,7 +81,7 @@ export interface KeyspaceChange {
 export interface NewKeyspace {
   readonly name: string;
   readonly number?: number | undefined;
-  /** Returns the definition, given its number and the definition of keyspace 0. */
+  /** Returns the definition, given its database number and the definition of database 0. */
   readonly define: (number: KeyspaceNumber, first: Keyspace) => Keyspace;
 }
 
@@ -100,7 +104,7 @@ export class KeyspaceChanges {
 
   /** The keyspaces that clients can use, as they are defined. */
   get definitions(): readonly Keyspace[] {
-    return this.#map.topology.configured.filter(({ isDropped }) => !isDropped);
+    return listDatabases(this.#map.topology.configured);
   }
 
   /** The names of the members that are down. */
@@ -114,7 +118,7 @@ export class KeyspaceChanges {
     return this.definitions.map((definition) => {
       const isRecorded = findRecord(topology.definitions, definition.number) !== undefined;
       return {
-        ...topology.keyspace(definition.number),
+        ...asDatabase(topology.keyspace(definition.number)),
         ...{ definition, change: this.#changeOf(definition) },
         definedBy: isRecorded ? 'cluster' : 'configuration',
       };
@@ -123,7 +127,7 @@ export class KeyspaceChanges {
 
   reportDropped(): DroppedKeyspace[] {
     return findErasing(this.#map).map(({ erasing, keyspace }) => {
-      return { number: keyspace.number, name: erasing as string, waitsFor: this.downMembers };
+      return { number: databaseOf(keyspace), name: erasing as string, waitsFor: this.downMembers };
     });
   }
 
@@ -148,17 +152,24 @@ export class KeyspaceChanges {
         const why = `the configuration of another node defines number ${number}`;
         throw new KvorumError('KEYSPACE_EXISTS', why, 'Choose another number, or leave it out.');
       }
-      return wanted.define(number, this.definitions[0] as Keyspace);
+      return this.#define(wanted, number);
     };
     const before = this.#findCreated(wanted);
     return { ...(await this.#apply(define, options)), before };
   }
 
+  #define({ define }: NewKeyspace, number: KeyspaceNumber): Keyspace {
+    const database = databaseAt(this.#map.topology.configured, number) as KeyspaceNumber;
+    return storedAs(define(database, this.definitions[0] as Keyspace), number);
+  }
+
   /** Returns the keyspace that an equal request has created. */
-  #findCreated({ name, number, define }: NewKeyspace): Keyspace | undefined {
+  #findCreated(wanted: NewKeyspace): Keyspace | undefined {
+    const { name, number } = wanted;
     const twin = this.definitions.find((each) => each.name === name);
-    if (twin === undefined || twin.number !== (number ?? twin.number)) return undefined;
-    const isEqual = isSame(twin, define(twin.number, this.definitions[0] as Keyspace));
+    if (twin === undefined || (number !== undefined && number !== databaseOf(twin)))
+      return undefined;
+    const isEqual = isSame(twin, this.#define(wanted, twin.number));
     return isEqual && this.#isDecided(twin) ? twin : undefined;
   }
 
@@ -180,12 +191,12 @@ export class KeyspaceChanges {
     return await this.#apply(() => {
       const current = findKeyspace(this.definitions, name);
       if (isPlainDatabase(current)) {
-        const why = `database ${current.number} has no definition of its own`;
-        const fix = `Give it one: kvorum keyspace create NAME --number ${current.number}`;
+        const why = `database ${current.name} has no definition of its own`;
+        const fix = `Give it one: kvorum keyspace create NAME --number ${current.name}`;
         throw new KvorumError('BAD_OPTION', why, fix);
       }
       this.#map.refuseOverruled(current.number);
-      const keyspace = change(current);
+      const keyspace = storedAs(change(asDatabase(current)), current.number);
       if (keyspace.name !== current.name) this.#refuseTakenName(keyspace.name);
       refuseTooFewHosts(this.#map.topology, current, keyspace);
       return keyspace;
@@ -195,7 +206,7 @@ export class KeyspaceChanges {
   /** Returns the keyspace that drop() would drop. Throws NO_SUCH_KEYSPACE or BAD_OPTION. */
   findDroppable(name: string): Keyspace {
     const keyspace = findKeyspace(this.definitions, name);
-    const { number } = keyspace;
+    const number = databaseOf(keyspace);
     if (number !== 0 && !isPlainDatabase(keyspace)) return keyspace;
     const why = `database ${number} exists in every cluster, so it cannot be dropped`;
     throw new KvorumError('BAD_OPTION', why, `To delete its keys: SELECT ${number}, then FLUSHDB.`);
@@ -255,7 +266,7 @@ export class KeyspaceChanges {
   #refuseTakenName(name: string): void {
     const twin = this.definitions.find((each) => each.name === name);
     if (twin === undefined) return;
-    const why = `there is a keyspace "${name}" already, with the number ${twin.number}`;
+    const why = `there is a keyspace "${name}" already, with the number ${databaseOf(twin)}`;
     const fix = `Choose another name, or change that keyspace: kvorum keyspace alter ${name}`;
     throw new KvorumError('KEYSPACE_EXISTS', why, fix);
   }

@@ -5,7 +5,7 @@
 //   everything else                            safe at once, because it applies to later requests
 
 import { KvorumError } from '../../base/errors.ts';
-import { isPlainDatabase, type Keyspace } from '../../protocol/keyspace.ts';
+import { databaseOf, isPlainDatabase, type Keyspace } from '../../protocol/keyspace.ts';
 import type { PlacedTopology } from '../../topology/topology.ts';
 
 /** Returns why a change is unsafe if the keyspace has keys, and what to do instead. */
@@ -65,7 +65,8 @@ export function describeRisks(
   after: Keyspace,
   { copiesBefore, followers, hasLeftovers, keys }: Circumstances,
 ): { readonly warnings: string[]; readonly copyLoss: string[] } {
-  const { n, name, number } = after;
+  const { n, name } = after;
+  const number = databaseOf(after);
   const isNew = before === undefined || isPlainDatabase(before);
   const named = followers.filter((each) => !isPlainDatabase(each)).map((each) => `${each.name}, `);
   const risks = {

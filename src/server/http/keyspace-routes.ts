@@ -6,6 +6,7 @@ import { ChangeResponse, DropResponse, ListResponse, ReportResponse } from '../.
 import { boolean, exactObject, optional, text } from '../../api/schema.ts';
 import { KvorumError } from '../../base/errors.ts';
 import {
+  asDatabase,
   findKeyspace,
   KEYSPACE_NUMBER_MAX,
   type KeyspaceChange,
@@ -109,11 +110,11 @@ const DROP_ROUTE = route('DELETE /v1/keyspaces/:keyspace', {
   returns: ['The keyspace is dropped, unless it was a dry run.', DropResponse],
   problems: { ...FAILURES, ...NO_KEYSPACE },
   async run({ view, node: { keyspaceChanges }, params, query }) {
-    const { name, number } = keyspaceChanges.findDroppable(params.keyspace);
+    const { name, number, database = number } = keyspaceChanges.findDroppable(params.keyspace);
     const keys = await view.store.countKeys(number).catch((error) => {
       if (!(error instanceof KvorumError)) throw error;
     });
-    const response = { name, number, waitsFor: keyspaceChanges.downMembers };
+    const response = { name, number: database, waitsFor: keyspaceChanges.downMembers };
     if (!query.dryRun && query.confirm !== name) {
       const what = keys === undefined ? 'all its keys' : `all its keys (${keys})`;
       const fix = `Nothing was changed. Confirm it with --yes (?confirm=${name} over HTTP).`;
@@ -131,7 +132,7 @@ function withOptions(format: KeyspaceFormat, { definition, ...report }: Keyspace
 function describeChange(view: NodeView, { before, keyspace, outcome, plan }: KeyspaceChange) {
   if (outcome !== undefined) requireDecided(outcome);
   const reports = outcome && view.running()?.keyspaceChanges.report();
-  const planned = { ...keyspace, definition: keyspace, definedBy: 'cluster' } as const;
+  const planned = { ...asDatabase(keyspace), definition: keyspace, definedBy: 'cluster' } as const;
   const report = reports?.find(({ name }) => name === keyspace.name) ?? planned;
   const [from, to] = [before ?? keyspace, keyspace].map((each): Options => {
     return { name: each.name, ...view.keyspaceFormat.optionsOf(each) };

@@ -13,7 +13,7 @@ import { DEFAULT_USER } from '../../access/user.ts';
 import { assert } from '../../base/assert.ts';
 import { printable, toByteString } from '../../base/byte-text.ts';
 import { joinAddress, splitAddress } from '../../base/ids.ts';
-import { findKeyspace, type Store } from '../../node/store.ts';
+import { databaseOf, findKeyspace, type Store } from '../../node/store.ts';
 import type { AccessControl, Account, Credentials } from '../access/access-control.ts';
 import type { Denied } from '../access/access-log.ts';
 import { clientLine } from '../resp/session/client-line.ts';
@@ -74,7 +74,7 @@ export function guardRoutes(
     if (right === undefined || right === 'info') return;
     const params = request.params as { readonly keyspace?: string; readonly key?: string };
     if (params.keyspace === undefined) return;
-    const { number } = findKeyspace(store.keyspaces, params.keyspace);
+    const number = databaseOf(findKeyspace(store.keyspaces, params.keyspace));
     if (!account.rights.maySelect(number)) {
       throw recordDenial(request, access, { account, reason: 'database', object: String(number) });
     }

@@ -158,12 +158,17 @@ export function route<Params, Query, Body, Response extends BodySchema>(
     const [description, body, headers] = each;
     response[code] = withoutUndefined({ description, headers, ...body });
   }
+  const usesKeyspace = url.includes('/:keyspace/');
   return (app, tag, shared) => {
     app.route({
       ...{ method, url, bodyLimit, errorHandler, config: { right, isLogged } },
       schema: { ...withoutUndefined(described), tags: [tag], response },
       ...(spec.isVerbatim && { serializerCompiler: () => JSON.stringify }),
-      handler: async (_, reply) => spec.run(new Call(reply.code(status), shared)),
+      async handler({ params }, reply) {
+        const run = () => spec.run(new Call(reply.code(status), shared));
+        if (!usesKeyspace) return run();
+        return shared.view.resp.info.databases.run((params as { keyspace: string }).keyspace, run);
+      },
     });
   };
 }

@@ -5,7 +5,7 @@ import type { Rights } from '../../access/rights.ts';
 import { exactObject, optional, text } from '../../api/schema.ts';
 import { CommandsResponse, SessionResponse } from '../../api/session.ts';
 import { printable } from '../../base/byte-text.ts';
-import { findKeyspace, type Keyspace } from '../../node/store.ts';
+import { asDatabase, findKeyspace, type Keyspace } from '../../node/store.ts';
 import type { Account } from '../access/access-control.ts';
 import { COMMANDS } from '../resp/command-table.ts';
 import { parseKey } from './keys/key-request.ts';
@@ -28,7 +28,7 @@ export const SESSION_ROUTE = route('GET /v1/session', {
   run({ request, view, query }) {
     const account = accountOf(request);
     const { rights } = account;
-    const { keyspaces } = view.store;
+    const keyspaces = view.store.keyspaces.map(asDatabase);
     const where =
       query.keyspace === undefined ? undefined : findKeyspace(keyspaces, query.keyspace);
     const key = query.key === undefined ? undefined : parseKey(query.key, 'base64url');

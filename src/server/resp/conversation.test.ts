@@ -109,7 +109,7 @@ describe('a rejected SELECT', () => {
 });
 
 it('INFO counts calls, rejected calls, and errors by their first word', async () => {
-  const lines = ['CONFIG GET', 'SET a', 'GET a b', 'SWAPDB 0 1', 'MULTI', 'EXEC', 'INFO all'];
+  const lines = ['CONFIG GET', 'SET a', 'GET a b', 'SWAPDB 0 x', 'MULTI', 'EXEC', 'INFO all'];
   const text = (await replies(kvorum.info.port, lines)).join('\n');
   assert.match(text, /cmdstat_set:calls=\d+,.*rejected_calls=[1-9]/);
   assert.match(text, /cmdstat_swapdb:calls=1,.*rejected_calls=0,failed_calls=1/);

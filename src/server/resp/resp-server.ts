@@ -48,6 +48,7 @@ import { BlockedClients } from './session/blocked-clients.ts';
 import { hasForbiddenSubscription } from './session/client-rights.ts';
 import { OwnSlots } from './session/cluster-client-detection.ts';
 import { freshCounters, type RespCounters } from './session/counters.ts';
+import { DatabaseGate } from './session/database-gate.ts';
 import { Diagnostics } from './session/diagnostics.ts';
 import { SAMPLE_MS } from './session/rate-meter.ts';
 import type { Redirect, RespServerInfo } from './session/server-state.ts';
@@ -143,6 +144,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly sentinel: Sentinel;
   readonly settings: SharedSettings;
   readonly blockedClients: BlockedClients;
+  readonly databases: DatabaseGate;
   readonly commands = COMMAND_INDEX;
   readonly node: Store;
   readonly isSingleSlot: boolean;
@@ -183,7 +185,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.isSingleSlot = this.redirect === 'moved';
     this.limits = { ...DEFAULT_RESP_LIMITS, ...options.limits };
     const { servers } = options.store;
-    this.events = new KeyspaceEvents(this.channels, servers, options.clock);
+    this.events = new KeyspaceEvents(this.channels, options.store, options.clock);
     this.events.classes = options.notifyKeyspaceEvents ?? '';
     servers.onEvicted = (keyspace, key) => {
       this.counters.evictedKeys += 1;
@@ -206,6 +208,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.sentinel = new Sentinel(options.store.cluster, this.channels, options.sentinelNames);
     this.ownSlots = new OwnSlots(options.store);
     this.blockedClients = new BlockedClients(servers, options.clock);
+    this.databases = new DatabaseGate(options.store, this);
     this.access.onChange = () => {
       this.blockedClients.cancelDenied();
       this.#disconnectForbiddenSubscribers();
@@ -326,6 +329,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.#noticesTimer?.cancel();
     this.#deadNodeTimer?.cancel();
     this.settings.close();
+    this.databases.release();
     // Other nodes see this node as alive until it has closed everything, so it keeps listening
     // meanwhile.
     if (Iterator.from(this.sessions()).some(({ notices }) => notices?.how === 'asks-others')) {

@@ -25,6 +25,7 @@ import { executorOf } from '../../../src/server/resp/routing/script-server-comma
 import { BlockedClients } from '../../../src/server/resp/session/blocked-clients.ts';
 import { OwnSlots } from '../../../src/server/resp/session/cluster-client-detection.ts';
 import { freshCounters } from '../../../src/server/resp/session/counters.ts';
+import { DatabaseGate } from '../../../src/server/resp/session/database-gate.ts';
 import { Diagnostics } from '../../../src/server/resp/session/diagnostics.ts';
 import { recordRejection } from '../../../src/server/resp/session/open-transaction.ts';
 import type { RespServerInfo } from '../../../src/server/resp/session/server-state.ts';
@@ -44,8 +45,9 @@ export function testServer(
   const store = new TestStore();
   const host = { clock: nodeClock(), random: nodeRandom() };
   const parts = {
-    events: new KeyspaceEvents(channels, store.servers, host.clock),
+    events: new KeyspaceEvents(channels, store, host.clock),
     tracking: new Tracking(store, host),
+    blockedClients: new BlockedClients(store.servers, host.clock),
     diagnostics: new Diagnostics(store),
     scripts: new Scripts(nodeClock(), silentLog),
   };
@@ -61,7 +63,7 @@ export function testServer(
     limits: DEFAULT_RESP_LIMITS,
     channels,
     counters: { ...freshCounters(), connectionsAccepted: 1 },
-    blockedClients: new BlockedClients(store.servers, host.clock),
+    databases: new DatabaseGate(store, { ...parts, ...host }),
     commands: COMMAND_INDEX,
     node: store,
     get isSingleSlot() {
@@ -97,6 +99,8 @@ export class TestConnection {
     this.server.clock = { ...nodeClock(), wallMs: () => store.wallMs() };
     this.server.ownSlots = new OwnSlots(store);
     this.server.node = store;
+    this.server.databases = new DatabaseGate(store, this.server);
+    this.server.databases.add(this.session, () => false);
     store.transactions.setRunner(executorOf(this.server, store, silentLog));
   }
 

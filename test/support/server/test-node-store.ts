@@ -108,6 +108,12 @@ export class NodeStore extends StartingStore {
     return this.#run((node) => node.changeLibraries(change));
   }
 
+  /** The simulated node has its own ServerLink, so it does not notify the server. */
+  override async swapDatabases(databases: readonly number[]) {
+    await this.#run((node) => node.swapDatabases(databases));
+    this.servers.databaseUsers?.follow();
+  }
+
   override listKeys(request: ListRequest) {
     return this.#run((node) => node.listKeys(request));
   }

@@ -276,6 +276,10 @@ export class TestStore implements Store, ClusterInfo {
     return pages;
   }
 
+  async swapDatabases(): Promise<void> {
+    throw new Error('SWAPDB needs a topology, so sim/redis/ tests it');
+  }
+
   async changeLibraries(change: ChangeLibraries): Promise<ChangeOutcome> {
     this.libraries = change(this.libraries);
     return { kind: 'decided', topology: Buffer.alloc(0) };

@@ -9,7 +9,7 @@ import { CountResponse, KeysResponse } from '../../../api/keys.ts';
 import { boolean, exactObject, optional, text } from '../../../api/schema.ts';
 import { parseClientGlob } from '../../../base/glob.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import type { KeyPosition } from '../../../node/store.ts';
+import { databaseOf, type KeyPosition } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { badRequest, readFailed } from '../problem.ts';
 import {
@@ -61,16 +61,16 @@ export const LIST_ROUTES = [
     query: ListQuery,
     returns: ['A page of keys.', KeysResponse],
     problems: NO_KEYSPACE,
-    async run({ view: { store }, keyspace: { number }, query, request, reply, shared }) {
+    async run({ view: { store }, keyspace, query, request, reply, shared }) {
       const { count = PAGE_KEYS, slot, match, cursor } = query;
       const glob = match === undefined ? undefined : parseClientGlob(Buffer.from(match));
       const start: KeyPosition = { slot: (slot ?? 0) as Slot, hash: 0 };
       const from = cursor === undefined ? start : parseCursor(cursor);
-      const page = await store.listKeys({ keyspace: number, from, count });
+      const page = await store.listKeys({ keyspace: keyspace.number, from, count });
       if (page.kind === 'no-answer') throw readFailed(page);
       const { rights } = accountOf(request);
       const isWanted = (key: Buffer) => {
-        if (query.permitted && !rights.mayAccess(number, key)) return false;
+        if (query.permitted && !rights.mayAccess(databaseOf(keyspace), key)) return false;
         return (slot === undefined || slotOf(key) === slot) && (glob?.matches(key) ?? true);
       };
       const isLastPage = page.next === undefined || (slot !== undefined && page.next.slot > slot);

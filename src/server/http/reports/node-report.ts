@@ -29,7 +29,8 @@ export class KeyCounter {
   count({ engine }: NodeMetrics): NodeReport['keyspaces'] {
     const { store } = this.#view;
     const owners = store.cluster.ownersTag();
-    const state = `${engine.logBytesWritten} ${owners} ${store.keyspaces.length}`;
+    const numbers = store.keyspaces.map(({ number }) => number);
+    const state = `${engine.logBytesWritten} ${owners} ${numbers}`;
     const mayExpire = this.#counts.some(({ expiring }) => expiring > 0);
     if (state === this.#state && !mayExpire) return this.#counts;
     const before = cpuUsage();

@@ -160,7 +160,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
       if (isOn === undefined || !(isPlain || isTyped)) return SYNTAX_ERROR;
       if (session.protocol === 2) return error('ERR notifications need RESP3: send HELLO 3 first');
       const how = type === 'none' ? 'reconnects' : 'asks-others';
-      session.notices = isOn ? { how, keyspace: session.keyspace } : undefined;
+      session.notices = isOn ? { how, database: session.database } : undefined;
       return OK;
     },
   }),

@@ -138,7 +138,7 @@ function parseTest(server: Server, { name, label, value }: FilterWords): Session
       if (number === undefined) return error(`ERR ${label} is not an integer or out of range`);
       if (number < 0n || number > KEYSPACE_NUMBER_MAX)
         return error(`ERR ${label} number should be between 0 and ${KEYSPACE_NUMBER_MAX}`);
-      return (session) => session.keyspace === Number(number);
+      return (session) => session.database === Number(number);
     }
     case 'maxage':
     case 'idle': {

@@ -13,7 +13,7 @@ import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { replyOf } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
-import type { Store } from '../../../node/store.ts';
+import { databaseOf, type Store } from '../../../node/store.ts';
 import { sumOf } from '../notify/server-requests.ts';
 import type { ClientCall } from '../session/client-call.ts';
 import { clientLine } from '../session/client-line.ts';
@@ -96,7 +96,7 @@ function selectClients(
 
 /** Returns the filters that leave out the connections in keyspaces which the caller may not use. */
 function confinementOf({ command, session, store }: ClientCall): Buffer[] {
-  return store.keyspaces.flatMap(({ number }) => {
+  return store.keyspaces.map(databaseOf).flatMap((number) => {
     const denial = session.account.rights.denial({ command: command.name, keyspaces: [number] });
     return denial === undefined ? [] : [NOT_DB, Buffer.from(String(number))];
   });

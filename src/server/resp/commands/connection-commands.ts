@@ -3,7 +3,7 @@
 
 import { DEFAULT_USER } from '../../../access/user.ts';
 import { printable } from '../../../base/byte-text.ts';
-import { type Address, type KeyspaceNumber, splitAddress } from '../../../base/ids.ts';
+import { type Address, splitAddress } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { REDIS_VERSION } from '../../../base/versions.ts';
 import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
@@ -15,7 +15,7 @@ import {
   type Reply,
   simple,
 } from '../../../commands/replies/reply.ts';
-import type { Keyspace } from '../../../node/store.ts';
+import { databaseOf, type Keyspace } from '../../../node/store.ts';
 import type { Account, Credentials } from '../../access/access-control.ts';
 import { isListening } from '../notify/channels.ts';
 import { type ClientCall, serverCommands } from '../session/client-call.ts';
@@ -25,7 +25,6 @@ import { findSelected } from '../session/selected-keyspace.ts';
 import { checkClientName, type Session } from '../session/session.ts';
 
 /** The keyspace of a new connection. */
-const DEFAULT_DATABASE = 0 as KeyspaceNumber;
 const PONG = simple('PONG');
 const WRONG_PASSWORD = error('WRONGPASS invalid username-password pair or user is disabled.');
 const NO_PASSWORD_SET = error(
@@ -161,7 +160,7 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
       session.account = server.access.initialAccount;
       session.protocol = 2;
       session.name = '';
-      session.keyspace = DEFAULT_DATABASE;
+      server.databases.select(session, 0);
       session.refusedKeyspace = undefined;
       forgetTransaction(session);
       // As in Redis, a preceding CLIENT REPLY SKIP also suppresses the reply to RESET.
@@ -191,7 +190,7 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
         return found.number === call.keyspace ? OK : OTHER_DATABASE;
       }
       session.refusedKeyspace = printable(args[1] as Buffer);
-      return 'refused' in found ? found.refused : selectKeyspace(session, found);
+      return 'refused' in found ? found.refused : selectKeyspace(call, found);
     },
   },
 ]);
@@ -296,8 +295,8 @@ function greeting(session: Session): Reply {
   ]);
 }
 
-function selectKeyspace(session: Session, { number }: Keyspace): Reply {
-  session.keyspace = number;
+function selectKeyspace({ server, session }: ClientCall, keyspace: Keyspace): Reply {
+  server.databases.select(session, databaseOf(keyspace));
   session.refusedKeyspace = undefined;
   return OK;
 }

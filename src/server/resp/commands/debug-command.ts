@@ -181,7 +181,7 @@ async function digestsOfValues(call: ClientCall, keys: readonly Buffer[]): Promi
 
 async function digestOfAll(call: ClientCall): Promise<Reply> {
   const all = new ContentDigest('hash');
-  for (const { number: keyspace } of call.store.keyspaces) {
+  for (const { number: keyspace, database = keyspace } of call.store.keyspaces) {
     const inKeyspace = { ...call, keyspace };
     for (let from: KeyPosition | undefined = { slot: 0 as Slot, hash: 0 }; from !== undefined; ) {
       const page = await call.store.listKeys({ keyspace, from, count: PAGE_KEYS });
@@ -189,7 +189,7 @@ async function digestOfAll(call: ClientCall): Promise<Reply> {
       for (const field of page.keys) {
         const digest = await digestOfValue(inKeyspace, field);
         if (isError(digest) || call.session.isClosed) return digest;
-        all.addAll([{ kind: 'field', field, value: Buffer.from(`${keyspace} ${digest}`) }]);
+        all.addAll([{ kind: 'field', field, value: Buffer.from(`${database} ${digest}`) }]);
       }
       from = page.next;
     }

@@ -12,6 +12,7 @@ import { integer64 } from '../../../base/integer64.ts';
 import { onlySlotOf } from '../../../commands/keys/pattern-slot.ts';
 import { readFailedReply, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
+import { databaseOf } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { serverCommands } from '../session/client-call.ts';
 import { COUNT_MAX, cursorOf, keySelector, positionOf } from './scan-commands.ts';
@@ -28,12 +29,12 @@ export const LISTING_COMMANDS = serverCommands('kvorum', [
     summary: 'Lists the keyspaces with their number, name and cluster-wide key count.',
     since: '0.2.0',
     async run({ session, store }) {
-      const allowed = store.keyspaces.filter(({ number }) => {
-        const use = { command: 'kv.keyspaces', keyspaces: [number] };
+      const allowed = store.keyspaces.filter((keyspace) => {
+        const use = { command: 'kv.keyspaces', keyspaces: [databaseOf(keyspace)] };
         return session.account.rights.denial(use) === undefined;
       });
-      const listed = allowed.map(async ({ number, name }): Promise<Reply> => {
-        return [number, Buffer.from(name), await store.countKeys(number)];
+      const listed = allowed.map(async (each): Promise<Reply> => {
+        return [databaseOf(each), Buffer.from(each.name), await store.countKeys(each.number)];
       });
       return await Promise.all(listed);
     },

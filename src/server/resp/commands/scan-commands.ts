@@ -29,7 +29,14 @@ import type { FailureCause } from '../../../commands/replies/write-failure.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import { typeOfValue } from '../../../datatypes/envelope.ts';
 import { COLLECTION_TYPES } from '../../../datatypes/head.ts';
-import type { KeyPage, KeyPosition, LiveValue, OwnedRange, Store } from '../../../node/store.ts';
+import {
+  DATABASES,
+  type KeyPage,
+  type KeyPosition,
+  type LiveValue,
+  type OwnedRange,
+  type Store,
+} from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import {
   countInTransaction,
@@ -40,10 +47,6 @@ import {
 import { type ClientCall, serverCommands } from '../session/client-call.ts';
 
 const PER_KEY = 'O(N) for N keys in the keyspace';
-const SWAPDB_REFUSED = error(
-  'ERR SWAPDB is not allowed in cluster mode (the nodes cannot all switch at one instant; ' +
-    'nothing was swapped)',
-);
 const NO_VALUES_REFUSED = error('ERR NOVALUES option can only be used in HSCAN');
 const FLUSH_TIPS = 'request_policy:all_shards response_policy:all_succeeded';
 const FLUSH_CATEGORIES = '@keyspace @write @slow @dangerous';
@@ -187,12 +190,26 @@ export const SCAN_COMMANDS = [
       flags: 'write fast',
       categories: '@keyspace @write @fast @dangerous',
       syntax: 'index1 index2',
-      summary: 'Always fails, because a keyspace cannot change its number.',
+      summary: 'Swaps the keys of two databases on all nodes.',
       since: '4.0.0',
-      run: () => SWAPDB_REFUSED,
+      needsUpgrade: true,
+      run: swapDatabases,
     },
   ]),
 ];
+
+async function swapDatabases({ args, server, session, store }: ClientCall): Promise<Reply> {
+  const databases = args.slice(1).map((word) => Number(integer64(word)));
+  const invalid = databases.findIndex((each) => each !== (each | 0));
+  if (invalid >= 0) return error(`ERR invalid ${invalid === 0 ? 'first' : 'second'} DB index`);
+  if (databases.some((each) => each < 0 || each >= DATABASES)) {
+    return error('ERR DB index is out of range');
+  }
+  if (databases[0] === databases[1]) return OK;
+  server.access.logAdminAction(session, `swap of databases ${databases.join(' and ')}`);
+  await store.swapDatabases(databases);
+  return OK;
+}
 
 interface ScanOptions {
   readonly count: number;
@@ -342,7 +359,7 @@ async function flush(call: ClientCall, all: readonly KeyspaceNumber[]): Promise<
   const { server, session, store } = call;
   server.access.logAdminAction(
     session,
-    `flush of ${all.length === 1 ? `keyspace ${all[0]}` : 'all keyspaces'}`,
+    `flush of ${all.length === 1 ? `keyspace ${session.database}` : 'all keyspaces'}`,
   );
   const counts = { deleted: 0, unknown: 0 };
   const areFlushed = await Promise.all(all.map((keyspace) => store.flush(keyspace)));

@@ -3,7 +3,7 @@
 import { arch, platform, totalmem } from 'node:os';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { KVORUM_VERSION, REDIS_VERSION } from '../../../base/versions.ts';
-import type { ClusterStatus, KeyStatistics } from '../../../node/store.ts';
+import { type ClusterStatus, databaseAt, type KeyStatistics } from '../../../node/store.ts';
 import { findMaster } from '../notify/sentinel.ts';
 import { type ClientCall, serverCommands } from '../session/client-call.ts';
 import type { CallCounts } from '../session/counters.ts';
@@ -307,11 +307,18 @@ function errorFields({ server: { counters } }: ClientCall): Fields {
  * counts of all nodes. No other node is contacted, because many clients send INFO whenever they
  * connect.
  */
-function keyspaceFields(_: ClientCall, __: ClusterStatus, { keyspaces }: KeyStatistics): Fields {
-  const used = keyspaces.filter(({ keys }) => keys > 0);
-  return used.map(({ number, keys, expiring }) => {
+function keyspaceFields(
+  { store }: ClientCall,
+  _: ClusterStatus,
+  { keyspaces }: KeyStatistics,
+): Fields {
+  const used = keyspaces
+    .filter(({ keys }) => keys > 0)
+    .map((each) => ({ ...each, database: databaseAt(store.keyspaces, each.number) }))
+    .sort((a, b) => a.database - b.database);
+  return used.map(({ database, keys, expiring }) => {
     const expires = Math.min(expiring.keys, keys);
-    return [`db${number}`, `keys=${keys},expires=${expires},avg_ttl=${expiring.meanLeftMs}`];
+    return [`db${database}`, `keys=${keys},expires=${expires},avg_ttl=${expiring.meanLeftMs}`];
   });
 }
 

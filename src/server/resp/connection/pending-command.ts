@@ -36,6 +36,7 @@ export interface Pending {
   streamReply: (() => Promise<void>) | undefined;
   /** Number of consecutive commands with this reply; more than 1 only for rejected commands. */
   count: number;
+  isStarted: boolean;
   isDone: boolean;
   isSilent: boolean;
   protocol: 2 | 3;
@@ -62,6 +63,7 @@ export function pendingOf(
     queuedSinceMs: 0,
     streamReply: undefined,
     count: 1,
+    isStarted: false,
     isDone: false,
     isSilent: false,
     protocol: 2,

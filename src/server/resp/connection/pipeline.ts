@@ -59,7 +59,7 @@ import { claimOf } from './command-claims.ts';
 import { type Claim, CommandOrder, type Effect, type ScheduledCommand } from './command-order.ts';
 import { orderingOf } from './command-ordering.ts';
 import { canJoin, type Pending, pendingOf, SENT } from './pending-command.ts';
-import { findRejection, LOADING } from './refusal.ts';
+import { admissionClassOf, findRejection, LOADING, mayWait } from './refusal.ts';
 
 /** Finds and runs commands: see command-table.ts and run-command.ts. */
 export interface CommandSet {
@@ -204,6 +204,7 @@ export class Pipeline {
     this.#dependencies = dependencies;
     this.#order = new CommandOrder(dependencies.hashSeed);
     this.#fastPath = dependencies.fastPath ?? NO_FAST_PATH;
+    dependencies.server.databases.add(dependencies.session, () => this.#usesClosedDatabase());
   }
 
   /** Number of commands whose replies are not written yet. */
@@ -340,6 +341,7 @@ export class Pipeline {
   close(): void {
     this.#isClosed = true;
     this.#dependencies.session.isClosed = true;
+    this.#dependencies.server.databases.remove(this.#dependencies.session);
     forgetTransaction(this.#dependencies.session);
     stopBlocking(this.#dependencies.session, 'disconnect');
     this.#sequence.close();
@@ -443,14 +445,24 @@ export class Pipeline {
   }
 
   /**
-   * Returns a promise if a command with a ticket must wait for the end of CLIENT PAUSE. It waits
-   * before its start, because it would otherwise be queued by a MULTI that follows it.
+   * Returns a promise if a command must wait for SWAPDB, or has a ticket and must wait for the end
+   * of CLIENT PAUSE. It waits before its start, because a MULTI that follows it would queue it.
    */
   #pauseBefore({ args, command, ticket }: Pending): Promise<void> | undefined {
-    if (ticket === undefined || command === undefined) return undefined;
+    if (command === undefined) return undefined;
     const { server, session, store } = this.#dependencies;
+    const swapEnd = server.databases.pauseOf(command, session);
+    if (swapEnd !== undefined || ticket === undefined) return swapEnd;
     return server.diagnostics.pauseOf(command, session, () => {
       return countsAsWrite(command, { args, server, session, store });
+    });
+  }
+
+  #usesClosedDatabase(): boolean {
+    const { server, session } = this.#dependencies;
+    if (this.#fastPath.firstOpenNumber() < this.#fastPath.nextNumber) return true;
+    return this.#pending.some(({ command, isDone, isStarted }) => {
+      return isStarted && !isDone && command && server.databases.affects(command, session);
     });
   }
 
@@ -497,6 +509,7 @@ export class Pipeline {
     const modeBefore = session.replyMode;
     if (modeBefore === 'skip-next') session.replyMode = 'skipping';
     if (pending.number > (this.#lastStarted?.number ?? 0)) this.#lastStarted = pending;
+    pending.isStarted = true;
     const result = this.#runCommand(pending);
     if (pending.reservedBytes > 0) this.#releaseMemory(pending, result);
     // CLIENT REPLY ON gets a reply even though replies were off before it.
@@ -780,14 +793,4 @@ export class Pipeline {
   #replyOfThrown(thrown: unknown, command: ServerCommand | undefined): Reply {
     return replyOfFailure(thrown, command, this.#dependencies.log);
   }
-}
-
-/** Whether a command waits while the node starts. Other nodes can serve commands without keys. */
-function mayWait(command: ServerCommand | undefined): boolean {
-  return command !== undefined && command.keys.first > 0;
-}
-
-function admissionClassOf({ keys, flags }: ServerCommand): 'read' | 'write' | undefined {
-  if (keys.first === 0 || flags.includes('pubsub')) return undefined;
-  return flags.includes('readonly') ? 'read' : 'write';
 }

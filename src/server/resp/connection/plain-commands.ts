@@ -290,7 +290,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     const { session, server, isReady } = this.#dependencies;
     if (session.transaction !== undefined || session.refusedKeyspace !== undefined) return 'other';
     if (session.replyMode !== 'on' || !isReady()) return 'other';
-    if (server.diagnostics.bypassesFastPath) return 'other';
+    if (server.diagnostics.bypassesFastPath || server.databases.isClosing) return 'other';
     // The parser must refuse a large argument before the login, instead of collecting it.
     const limits = session.account.user === undefined ? this.#loginLimits : this.#limits;
     const found = parser.findPlain(key, value, limits);

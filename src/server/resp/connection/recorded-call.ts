@@ -89,6 +89,6 @@ function showToMonitors({ args, command, server, session }: ClientCall): void {
   const { diagnostics, clock } = server;
   if (!diagnostics.hasMonitors || command.flags.includes('admin')) return;
   diagnostics.show(
-    monitorLine(args, `${session.keyspace} ${session.remoteAddress}`, clock.wallUs()),
+    monitorLine(args, `${session.database} ${session.remoteAddress}`, clock.wallUs()),
   );
 }

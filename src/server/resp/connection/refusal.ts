@@ -53,3 +53,13 @@ function unknownCommand(args: readonly Buffer[]): Reply {
 function echo(word: Buffer, bytesMax: number): string {
   return word.toString('latin1', 0, bytesMax);
 }
+
+/** Whether a command waits while the node starts. Other nodes can serve commands without keys. */
+export function mayWait(command: ServerCommand | undefined): boolean {
+  return command !== undefined && command.keys.first > 0;
+}
+
+export function admissionClassOf({ keys, flags }: ServerCommand): 'read' | 'write' | undefined {
+  if (keys.first === 0 || flags.includes('pubsub')) return undefined;
+  return flags.includes('readonly') ? 'read' : 'write';
+}

@@ -27,7 +27,13 @@ import { placeLocalCommand, recordScriptUse } from '../routing/local-commands.ts
 import { commonSlot } from '../routing/single-command.ts';
 import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 import { callsOf } from '../session/counters.ts';
-import { keyspaceOf, type OpenTransaction, recordRejection } from '../session/open-transaction.ts';
+import { DATABASE_CLOSED } from '../session/database-gate.ts';
+import {
+  forgetTransaction,
+  keyspaceOf,
+  type OpenTransaction,
+  recordRejection,
+} from '../session/open-transaction.ts';
 import { countsAsWrite } from '../session/paused-writes.ts';
 import { findSelected } from '../session/selected-keyspace.ts';
 import type { Session } from '../session/session.ts';
@@ -91,6 +97,10 @@ function replyWithoutRunning(call: ClientCall): Reply | undefined {
   if (denied !== undefined) {
     recordRejection(session);
     return denied;
+  }
+  if (call.server.databases.stops(command, session)) {
+    if (command.name === 'exec') forgetTransaction(session);
+    return replyOfRefusal(DATABASE_CLOSED);
   }
   const { transaction } = session;
   if (transaction !== undefined && !RUNS_IN_TRANSACTION.has(command.name)) {

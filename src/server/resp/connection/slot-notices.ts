@@ -174,8 +174,8 @@ export class SlotNotices {
    * state, so a connection with state gets no notice and is closed instead.
    */
   notifyToReconnect(session: Session): void {
-    const { keyspace, listening, notices, tracking, watched } = session;
-    if (notices?.how !== 'reconnects' || notices.keyspace !== keyspace) return;
+    const { database, listening, notices, tracking, watched } = session;
+    if (notices?.how !== 'reconnects' || notices.database !== database) return;
     if (listening !== undefined || tracking !== undefined || watched.size > 0) return;
     session.push(['MOVING', this.#nextNumber(), 0, null]);
   }

@@ -14,7 +14,7 @@ import {
   publishFieldExpiry,
 } from '../../../commands/keyspace-events.ts';
 import type { Clock } from '../../../host/host.ts';
-import type { ServerLink } from '../../../node/store.ts';
+import { databaseAt, type Store } from '../../../node/store.ts';
 import type { Channels } from './channels.ts';
 import { type ChannelMessage, encodeServerRequest } from './server-requests.ts';
 
@@ -25,18 +25,22 @@ const MESSAGE_BYTES = 64 * 1024;
 
 export class KeyspaceEvents implements EventSink {
   readonly #channels: Channels;
-  readonly #servers: ServerLink;
+  readonly #store: Pick<Store, 'keyspaces' | 'servers'>;
   readonly #tickEnd: TickEndQueue<void>;
   #classes = '';
   #isOn = false;
   #pending: ChannelMessage[] = [];
   #bytes = 0;
 
-  constructor(channels: Channels, servers: ServerLink, clock: Pick<Clock, 'atTickEnd'>) {
+  constructor(
+    channels: Channels,
+    store: Pick<Store, 'keyspaces' | 'servers'>,
+    clock: Pick<Clock, 'atTickEnd'>,
+  ) {
     this.#channels = channels;
-    this.#servers = servers;
+    this.#store = store;
     this.#tickEnd = new TickEndQueue(clock, () => this.#send());
-    servers.onFieldExpiry = (at, expiry) => publishFieldExpiry(this, at, expiry);
+    store.servers.onFieldExpiry = (at, expiry) => publishFieldExpiry(this, at, expiry);
   }
 
   get isOn(): boolean {
@@ -54,7 +58,7 @@ export class KeyspaceEvents implements EventSink {
     const publishExpired = (keyspace: KeyspaceNumber, key: Buffer) => {
       this.publish('expired', keyspace, key);
     };
-    this.#servers.setExpiryListener(this.wants('expired') ? publishExpired : undefined);
+    this.#store.servers.setExpiryListener(this.wants('expired') ? publishExpired : undefined);
   }
 
   wants(event: EventName): boolean {
@@ -66,11 +70,12 @@ export class KeyspaceEvents implements EventSink {
     // Copy the key, because it is a view of a receive buffer that is reused.
     const keyCopy = Buffer.from(key);
     const name = Buffer.from(event);
+    const database = databaseAt(this.#store.keyspaces, keyspace);
     if (this.#classes.includes('K')) {
-      this.#enqueue(Buffer.concat([Buffer.from(`__keyspace@${keyspace}__:`), keyCopy]), name);
+      this.#enqueue(Buffer.concat([Buffer.from(`__keyspace@${database}__:`), keyCopy]), name);
     }
     if (this.#classes.includes('E')) {
-      this.#enqueue(Buffer.from(`__keyevent@${keyspace}__:${event}`), keyCopy);
+      this.#enqueue(Buffer.from(`__keyevent@${database}__:${event}`), keyCopy);
     }
   }
 
@@ -84,7 +89,7 @@ export class KeyspaceEvents implements EventSink {
 
   #send(): void {
     if (this.#pending.length === 0) return;
-    this.#servers.broadcast(encodeServerRequest({ kind: 'events', messages: this.#pending }));
+    this.#store.servers.broadcast(encodeServerRequest({ kind: 'events', messages: this.#pending }));
     this.#pending = [];
     this.#bytes = 0;
   }

@@ -12,8 +12,9 @@
 //
 // The kinds 5 and 6 are in write-notifier.ts, 7 is in session/shared-settings.ts, 8 to 10 and 12
 // are in commands/client-requests.ts, 11 is in session/blocked-clients.ts, and 16 to 20 are in
-// script-requests.ts. Outside this server, 30 is in server/http/reports/reporter.ts, and 40, 41
-// and 45 are in keyspace-sizes.ts, scale-exchange.ts and empty-cluster.ts of node/control/.
+// script-requests.ts. Outside this server, 30 is in server/http/reports/reporter.ts, and 40 to 42
+// and 45 are in keyspace-sizes.ts, scale-exchange.ts, database-swapper.ts and empty-cluster.ts of
+// node/control/.
 
 import {
   ByteReader,

@@ -16,7 +16,7 @@
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import type { Clock, Host, Timer } from '../../../host/host.ts';
-import type { CopyChange, Store } from '../../../node/store.ts';
+import { type CopyChange, databaseAt, type Store } from '../../../node/store.ts';
 import { fitToHeap } from '../protocol/limits.ts';
 import type { Session, Tracker } from '../session/session.ts';
 import { BroadcastBatches } from './broadcast-batches.ts';
@@ -66,6 +66,7 @@ export class Tracking {
   #keysMax = KEYS_MAX;
   /** The expiry times of tracked keys. Invariant: contains only keys that are in `#readers`. */
   readonly #expiries: KeyExpiries;
+  readonly #store: Pick<Store, 'keyspaces'>;
   readonly #merger: ChangeMerger;
   readonly #batches: BroadcastBatches;
 
@@ -75,6 +76,7 @@ export class Tracking {
     host: Pick<Host, 'clock' | 'random'>,
     sessionOf: (id: number) => Session | undefined = () => undefined,
   ) {
+    this.#store = store;
     this.#sessionOf = sessionOf;
     this.#expiries = new KeyExpiries(host.clock, (name) =>
       this.#invalidateReaders(name, UNKNOWN_WRITE_ID),
@@ -88,11 +90,12 @@ export class Tracking {
         const name = nameOf(change.keyspace, change.key);
         const write = writeOf(change.actor, change.counter);
         this.#invalidateReaders(name, write);
-        if (this.#broadcast.values().every((each) => prefixOf(each, name) === undefined)) return;
+        if (this.#broadcast.values().every((each) => this.#prefixOf(each, name) === undefined))
+          return;
         const replicas = store.keyspaces.find(({ number }) => number === change.keyspace)?.n ?? 1;
         this.#merger.add({ name, write }, replicas, isExpiry(change));
       },
-      missed: () => this.#invalidateAll(),
+      missed: () => this.invalidateAll(),
     });
   }
 
@@ -221,7 +224,7 @@ export class Tracking {
 
   #broadcastChange(change: KeyChange): void {
     for (const session of this.#broadcast) {
-      const prefix = prefixOf(session, change.name);
+      const prefix = this.#prefixOf(session, change.name);
       if (prefix !== undefined) this.#batches.add(session, prefix, change);
     }
   }
@@ -277,7 +280,7 @@ export class Tracking {
   }
 
   /** Invalidates all keys of all clients, because changes may have been missed. */
-  #invalidateAll(): void {
+  invalidateAll(): void {
     this.#forgetAll();
     for (const session of this.#clients.values()) {
       const { tracking } = session;
@@ -287,6 +290,15 @@ export class Tracking {
       tracking.hasNothing = true;
       session.afterReplies(() => this.#send(session, tracking, null));
     }
+  }
+
+  /** Returns the prefix by which the session tracks a key, if its user may use the keyspace. */
+  #prefixOf({ tracking, account }: Session, name: string): string | undefined {
+    const prefix = tracking?.prefixes?.find((each) => name.startsWith(each, 1));
+    if (prefix === undefined) return undefined;
+    const keyspaces = [databaseAt(this.#store.keyspaces, name.charCodeAt(0))];
+    const denial = account.rights.denial({ command: 'client|tracking', keyspaces });
+    return denial === undefined ? prefix : undefined;
   }
 
   #send(session: Session, tracking: Tracker, keys: Reply): void {
@@ -376,15 +388,6 @@ class KeyExpiries {
       }
     }
   }
-}
-
-/** Returns the prefix by which the session tracks a key, if its user may use the keyspace. */
-function prefixOf({ tracking, account }: Session, name: string): string | undefined {
-  const prefix = tracking?.prefixes?.find((each) => name.startsWith(each, 1));
-  if (prefix === undefined) return undefined;
-  const keyspaces = [name.charCodeAt(0)];
-  const denial = account.rights.denial({ command: 'client|tracking', keyspaces });
-  return denial === undefined ? prefix : undefined;
 }
 
 function isKnown({ known }: Tracker, { name, write }: KeyChange): boolean {

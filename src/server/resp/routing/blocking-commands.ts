@@ -4,6 +4,7 @@ import { type BlockedReply, isBlocked, NULL_ARRAY } from '../../../commands/acce
 import { recheckPermission } from '../../../commands/permissions.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
 import type { RunningWait } from '../../../node/store.ts';
+import type { BlockedCommand } from '../session/blocked-clients.ts';
 import type { ClientCall } from '../session/client-call.ts';
 import type { Unblocking } from '../session/session.ts';
 import { runOnLeader, WAITED } from './run-atomically.ts';
@@ -14,9 +15,9 @@ const UNBLOCKED = error('UNBLOCKED client unblocked via CLIENT UNBLOCK');
 export async function runBlocking(call: ClientCall): Promise<Reply> {
   const { server, session } = call;
   let denial: Reply | undefined;
-  const blocked = {
+  const blocked: BlockedCommand = {
     cancelIfDenied() {
-      denial = recheckPermission(call);
+      denial = recheckPermission({ ...call, keyspace: session.keyspace });
       if (denial !== undefined) session.unblock?.('error');
       return denial !== undefined;
     },
@@ -25,14 +26,18 @@ export async function runBlocking(call: ClientCall): Promise<Reply> {
   try {
     const first = await runOnLeader(call, 'first');
     if (!isBlocked(first)) return first;
-    const reply = denial ?? (await awaitKeys(call, first));
+    const reply = denial ?? (await awaitKeys(call, first, blocked));
     return reply === UNBLOCKED ? (denial ?? reply) : reply;
   } finally {
     server.blockedClients.remove(blocked);
   }
 }
 
-async function awaitKeys(call: ClientCall, first: BlockedReply): Promise<Reply> {
+async function awaitKeys(
+  call: ClientCall,
+  first: BlockedReply,
+  blocked: BlockedCommand,
+): Promise<Reply> {
   const { server, session, store } = call;
   const [, blockedAtMs, timeoutMs, needs, args, intervalMs = Number.POSITIVE_INFINITY] = first;
   const keys = needs.map(([key, need]) => ({ key, need: need.toString() }));
@@ -45,19 +50,30 @@ async function awaitKeys(call: ClientCall, first: BlockedReply): Promise<Reply> 
       session.unblock = undefined;
       wait?.cancel();
     };
+    let isInterrupted = false;
+    blocked.interruptIfClosed = () => {
+      if (!server.databases.isClosed(session.keyspace)) return;
+      isInterrupted = true;
+      wait?.cancel();
+    };
     session.onBlocked?.();
     try {
       const waiting = { ...call, args: args.length > 0 ? args : call.args };
       const totalMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs;
       for (let leftMs = totalMs; leftMs > 0 && ending === undefined; ) {
         const limitMs = Math.min(leftMs, intervalMs);
-        const reply = await runOnLeader(waiting, (request) => {
-          wait = store.transactions.wait({ ...request, keys, blockedAtMs, timeoutMs: limitMs });
-          if (ending !== undefined) wait.cancel();
-          return wait.outcome;
-        });
-        if (reply !== WAITED) return reply;
-        leftMs = limitMs === leftMs ? 0 : sinceMs + totalMs - server.clock.monotonicMs();
+        isInterrupted = server.databases.isClosed(session.keyspace);
+        if (isInterrupted) await server.databases.suspend(session);
+        else {
+          const reply = await runOnLeader({ ...waiting, keyspace: session.keyspace }, (request) => {
+            wait = store.transactions.wait({ ...request, keys, blockedAtMs, timeoutMs: limitMs });
+            if (ending !== undefined || isInterrupted) wait.cancel();
+            return wait.outcome;
+          });
+          if (reply !== WAITED) return reply;
+        }
+        const isOver = limitMs === leftMs && !isInterrupted;
+        leftMs = isOver ? 0 : sinceMs + totalMs - server.clock.monotonicMs();
       }
     } finally {
       session.unblock = undefined;

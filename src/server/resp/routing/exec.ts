@@ -4,13 +4,14 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { NULL_ARRAY } from '../../../commands/access/blocking.ts';
 import { addsData, isScript, mayWrite } from '../../../commands/command-keys.ts';
 import { checkPermission } from '../../../commands/permissions.ts';
 import { abortedReply, replyOfRefusal } from '../../../commands/replies/error-replies.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
 import { ReplySize, ReplyTooLarge } from '../../../commands/replies/reply-size.ts';
 import { commandOf, runQueued } from '../../../commands/transactions/run-commands.ts';
-import { OUT_OF_MEMORY } from '../../../node/store.ts';
+import { databaseAt, OUT_OF_MEMORY } from '../../../node/store.ts';
 import type { Account } from '../../access/access-control.ts';
 import { runRecorded } from '../connection/recorded-call.ts';
 import type { ClientCall, ServerCommand } from '../session/client-call.ts';
@@ -39,6 +40,7 @@ export async function exec(
 ): Promise<Reply> {
   const { commands } = transaction;
   if (transaction.isBroken) return error(`${ABORTED} ${transaction.unsupportedError}`.trimEnd());
+  if (watched.some(({ isSwapped }) => isSwapped)) return NULL_ARRAY;
   const { session } = call;
   const keyspace = transaction.keyspace ?? session.keyspace;
   if (watched.some((each) => each.keyspace !== keyspace)) return OTHER_KEYSPACE;
@@ -90,8 +92,8 @@ async function runAdmitted(
 }
 
 function moveIntoAtomicPart(
-  { server, session }: ClientCall,
-  { commands, keyspace, localCommands }: OpenTransaction,
+  { server, session, store }: ClientCall,
+  { commands, keyspace = session.keyspace, localCommands }: OpenTransaction,
   atomic: ReadonlySet<QueuedCommand>,
 ): void {
   commands.fillPlaceholders((index) => {
@@ -99,7 +101,8 @@ function moveIntoAtomicPart(
     return atomic.has(queued) ? queued.args : [];
   });
   if (atomic.values().some(({ command }) => mayWrite(command))) {
-    server.access.logAdminAction(session, `flush of keyspace ${keyspace} in a transaction`);
+    const database = databaseAt(store.keyspaces, keyspace);
+    server.access.logAdminAction(session, `flush of keyspace ${database} in a transaction`);
   }
 }
 

@@ -329,6 +329,7 @@ class AtomicRun {
       journal,
       seed: this.#seed,
       subscriptions: this.#work.mayPublish ? server.channels.summary() : undefined,
+      database: this.#keyspace.database,
       commands: commands.bytes,
     };
   }

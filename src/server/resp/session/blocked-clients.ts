@@ -11,6 +11,8 @@ import type { Store } from '../../../node/store.ts';
 export interface BlockedCommand {
   /** Cancels the command if its user may not run it any more, and returns whether that is so. */
   cancelIfDenied(): boolean;
+  /** Ends the wait on the leader if the database is closed. The command waits again afterwards. */
+  interruptIfClosed?: () => void;
 }
 
 const HAS_REVOKED = 11;
@@ -36,6 +38,10 @@ export class BlockedClients {
   remove(command: BlockedCommand): void {
     this.#permitted.delete(command);
     this.#revoked.delete(command);
+  }
+
+  interruptAll(): void {
+    for (const command of this.#permitted) command.interruptIfClosed?.();
   }
 
   /** Cancels the commands that the current users may not run. */

@@ -20,7 +20,7 @@ export function clientLine(session: Session, nowMs: number): string {
     ['age', secondsSince(session.connectedAtMs, nowMs)],
     ['idle', secondsSince(session.lastActiveMs, nowMs)],
     ['flags', flagsOf(session)],
-    ['db', session.keyspace],
+    ['db', session.database],
     ['sub', session.listening?.channels.size ?? 0],
     ['psub', session.listening?.patterns.size ?? 0],
     ['ssub', session.listening?.shardChannels.size ?? 0],

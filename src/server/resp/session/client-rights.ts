@@ -35,7 +35,7 @@ export function hasForbiddenSubscription(session: Session): boolean {
 export function mayRunOnFastPath(session: Session, command: PlainName, span: ByteSpan): boolean {
   const writes = command !== 'get' && command !== 'kv.get';
   const keys = [{ key: span.view(), reads: !writes, writes }];
-  const use = { command, keys, keyspaces: [session.keyspace] };
+  const use = { command, keys, keyspaces: [session.database] };
   return session.account.rights.denial(use) === undefined;
 }
 

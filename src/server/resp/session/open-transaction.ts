@@ -14,7 +14,7 @@ export interface QueuedCommand {
   readonly command: CommandSpec;
   readonly args: readonly Buffer[];
   /** The keyspace that is selected at the command's position. */
-  readonly keyspace: KeyspaceNumber;
+  keyspace: KeyspaceNumber;
   /** Whether the command runs before the commit, because it must not see the later commands. */
   readonly isEarly: boolean;
 }
@@ -44,6 +44,8 @@ export interface WatchedKey {
   readonly context: VersionVector;
   /** The budget from which this key's watchedBytes() were reserved. */
   readonly memory: SharedBudget;
+  /** Whether SWAPDB has replaced the key's database since. */
+  readonly isSwapped?: boolean;
 }
 
 /** The part of a connection's state that belongs to MULTI and WATCH. */
@@ -148,6 +150,13 @@ export class OpenTransaction {
       return error(`ERR ${why}: send that command before MULTI`);
     }
     return undefined;
+  }
+
+  /** Replaces the keyspaces after SWAPDB, so that the commands run in the selected databases. */
+  renumber(replace: (keyspace: KeyspaceNumber) => KeyspaceNumber): void {
+    if (this.keyspace !== undefined) this.keyspace = replace(this.keyspace);
+    if (this.selectedKeyspace !== undefined) this.selectedKeyspace = replace(this.selectedKeyspace);
+    for (const queued of this.localCommands) queued.keyspace = replace(queued.keyspace);
   }
 
   /** Releases the memory. Call it when the transaction has finished or its connection is closed. */

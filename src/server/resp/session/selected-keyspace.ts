@@ -4,7 +4,12 @@ import { printable } from '../../../base/byte-text.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { replyOfThrown } from '../../../commands/replies/error-replies.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
-import { findKeyspace, formatKeyspaceNames, type Keyspace } from '../../../node/store.ts';
+import {
+  databaseOf,
+  findKeyspace,
+  formatKeyspaceNames,
+  type Keyspace,
+} from '../../../node/store.ts';
 import type { ClientCall } from './client-call.ts';
 
 const INT32_MAX = 2n ** 31n - 1n;
@@ -26,7 +31,7 @@ export function findSelected({ args, store }: ClientCall): Keyspace | { readonly
   if (number === undefined || number > INT32_MAX || number < -INT32_MAX - 1n) {
     return { refused: NOT_AN_INTEGER };
   }
-  const keyspace = store.keyspaces.find((each) => each.number === Number(number));
+  const keyspace = store.keyspaces.find((each) => databaseOf(each) === Number(number));
   if (keyspace !== undefined) return keyspace;
   const known = formatKeyspaceNames(store.keyspaces);
   return {

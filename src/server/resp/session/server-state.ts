@@ -12,6 +12,7 @@ import type { RespLimits, SharedBudget } from '../protocol/limits.ts';
 import type { BlockedClients } from './blocked-clients.ts';
 import type { OwnSlots } from './cluster-client-detection.ts';
 import type { RespCounters } from './counters.ts';
+import type { DatabaseGate } from './database-gate.ts';
 import type { Diagnostics } from './diagnostics.ts';
 import type { Session } from './session.ts';
 import type { SharedSettings } from './shared-settings.ts';
@@ -37,6 +38,7 @@ export interface RespServerInfo extends Environment {
   readonly settings: SharedSettings;
   readonly access: AccessControl;
   readonly blockedClients: BlockedClients;
+  readonly databases: DatabaseGate;
   /** The budget for the queued commands and watched keys of all connections. */
   readonly transactionMemory: SharedBudget;
   readonly permissions: PermissionCodec;

@@ -29,6 +29,8 @@ export interface Session extends Listener, TransactionState {
   name: string;
   libraryName: string;
   libraryVersion: string;
+  /** The selected database, and the keyspace that it stands for; see database-gate.ts. */
+  database: number;
   keyspace: KeyspaceNumber;
   /** The argument of the last SELECT if it was rejected. */
   refusedKeyspace: string | undefined;
@@ -117,10 +119,10 @@ export function stopBlocking(session: Session, how: Unblocking): void {
 export interface Notices {
   readonly how: 'asks-others' | 'reconnects';
   /**
-   * The keyspace selected when the client asked for notices, which it gets again after
+   * The database selected when the client asked for notices, which it gets again after
    * reconnecting.
    */
-  readonly keyspace: KeyspaceNumber;
+  readonly database: number;
 }
 
 export function newSession(
@@ -137,6 +139,7 @@ export function newSession(
     name: '',
     libraryName: '',
     libraryVersion: '',
+    database: 0,
     keyspace: 0 as KeyspaceNumber,
     refusedKeyspace: undefined,
     transaction: undefined,
