@@ -45,10 +45,10 @@ export async function runClosedLoop(
     doneBefore = figures.done;
   }, STALL_MS_MAX);
   let activeCount = count;
-  const sendBatch = (connection: LoadConnection) => {
+  const sendBatch = (connection: LoadConnection, untilMs = endMs) => {
     if (connection.isClosed) return fail('the server closed a connection');
     const nowMs = performance.now();
-    while (nowMs < endMs && connection.pendingCount < pipeline) {
+    while (nowMs < untilMs && connection.pendingCount < pipeline) {
       const request = workload();
       if (request === undefined) break;
       figures.due += 1;
@@ -60,7 +60,8 @@ export async function runClosedLoop(
   try {
     for (const connection of connections) {
       connection.onProgress = () => sendBatch(connection);
-      sendBatch(connection);
+      // The first batch is sent even if a busy machine has delayed it beyond the end.
+      sendBatch(connection, Number.POSITIVE_INFINITY);
     }
     await promise;
     return { figures, seconds: (performance.now() - startMs) / 1_000 };

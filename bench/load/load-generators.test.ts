@@ -42,6 +42,12 @@ test('only correct replies count as work', async (t) => {
   match(figures.lastWrongReply, /QUEUED/);
 });
 
+test('every connection sends a batch, however short the load is', async (t) => {
+  const endpoint = await serve(t, () => '+OK');
+  const { figures } = await runClosedLoop(endpoint, () => SET, { ...LOAD, seconds: 0 });
+  equal(figures.done, LOAD.connections * LOAD.pipeline);
+});
+
 test('WAIT follows each batch with a write, and writes count only if it succeeds', async (t) => {
   const waitReplies = [':1', ':0', ':2'];
   const { ports } = await serve(t, (words) => (words === 'WAIT,1,0' ? waitReplies.pop() : '+OK'));
