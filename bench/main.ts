@@ -22,13 +22,11 @@ import { keyCount } from './cluster/key-count.ts';
 import { nodeDown } from './cluster/node-down.ts';
 import { soak } from './cluster/soak.ts';
 import { run as engine } from './engine/engine.ts';
-import { run as growth } from './engine/growth.ts';
 import { run as filters } from './filters.ts';
 import { run as gossip } from './gossip.ts';
 import { run as idle } from './idle.ts';
 import { describeMachine } from './machine.ts';
 import { args } from './measured-program.ts';
-import { run as outage } from './outage.ts';
 import { run as overload } from './overload.ts';
 import { run as profile } from './profile.ts';
 import { run as rebuild } from './rebuild.ts';
@@ -70,12 +68,10 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
   },
   overload: { run: overload, summary: 'goodput and latency beyond the peak rate' },
   slow: { run: slow, summary: 'client latency while one node is slow' },
-  outage: { run: outage, summary: 'client latency while a node is killed and returns' },
   rebuild: { run: rebuild, summary: 'a node joins, or loses its disk, under load' },
   scale: { run: scale, summary: 'autoscaling after the traffic doubles' },
   restart: { run: restart, summary: 'the time from kill -9 to the first reply' },
   engine: { run: engine, summary: 'the storage engine compared with LevelDB, LMDB and RocksDB' },
-  growth: { run: growth, summary: 'the cost of storage operations by number of keys' },
   filters: { run: filters, summary: 'membership filters for tables', usage: '' },
   versions: { run: versions, summary: 'the cost of versions and contexts', usage: '' },
   'anti-entropy': {

@@ -78,13 +78,13 @@ function parsePhases(text: string): Phase[] {
 }
 
 /** Returns the engines named in `only`, or all engines that run on this machine. */
-export async function selectEngines(print: Print, only: string | undefined): Promise<string[]> {
+async function selectEngines(print: Print, only: string | undefined): Promise<string[]> {
   const requested = only?.split(',');
   return (await installedRivals(print)).filter((name) => requested?.includes(name) ?? true);
 }
 
 /** Throws if the disk has too little free space. */
-export function checkSpace(under: string, keys: number): void {
+function checkSpace(under: string, keys: number): void {
   mkdirSync(under, { recursive: true });
   const { bavail, bsize } = statfsSync(under);
   const needed = keys * ENTRY_BYTES * SPACE_FACTOR;

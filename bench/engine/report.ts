@@ -184,6 +184,6 @@ function thousands(value: number): string {
   return Number.isNaN(value) ? '–' : `${(value / 1000).toFixed(1)} k`;
 }
 
-export function line(title: string, cells: readonly string[]): string {
+function line(title: string, cells: readonly string[]): string {
   return `${title.padEnd(33)}${cells.map((cell) => cell.padStart(17)).join('')}`;
 }
