@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { ByteSpan } from '../../src/base/bytes.ts';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { Node } from '../../src/node/node.ts';
+import { Coordinator } from '../../src/replication/coordinator/coordinator.ts';
 import { KeyLocks } from '../../src/replication/leader/key-locks.ts';
 import { Proposal } from '../../src/replication/leader/proposal.ts';
 import { SimDisk } from '../world/sim-disk.ts';
@@ -387,7 +388,7 @@ test('commands on many cold pages do not block the event loop', async (t) => {
   equal(blocking.mock.callCount(), 0);
 });
 
-test('a read that leaves its batch does not wait for the writes of other keys', async () => {
+test('a read that leaves its batch does not wait for the writes of other keys', async (t) => {
   const cold = await ColdCluster.start(3);
   const { cluster, world } = cold;
   await cold.write('n1', ['written'], BLOCK_BYTES);
@@ -395,10 +396,14 @@ test('a read that leaves its batch does not wait for the writes of other keys', 
   world.network.partition(['n1'], ['n2']);
   await cold.write('n2', ['missed'], 10);
   cold.disk('n3').setPace({ memoryShare: 0, readMs: 1_000 });
-  const order: string[] = [];
-  for (const command of ['SET written x', 'GET written', 'GET missed']) {
-    cluster.connect('n1').request(command.split(' '), () => order.push(command));
-  }
-  await world.runUntil(() => order.length === 3);
-  equal(order[0], 'GET missed');
+  const get = t.mock.method(Coordinator.prototype, 'get').mock;
+  const commands = ['SET written x', 'GET written', 'GET missed'].map((each) => each.split(' '));
+  const replies = cluster.connect('n1').sendTogether(commands);
+  await world.runUntil(() => get.callCount() > 0);
+  deepEqual(
+    get.calls.map((call) => String(call.arguments[0].key)),
+    ['missed'],
+    'the read of the written key still waits for its put',
+  );
+  deepEqual(await world.settle(replies), ['OK', 'x', valueFor('missed', 10)]);
 });
