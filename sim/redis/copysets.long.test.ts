@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { countGroups } from '../../src/ring/copysets.ts';
+import { withNextEpoch } from '../../src/topology/steps.ts';
 import { type Cost, CostScenario } from './test-cost-scenario.ts';
 
 const nodeOf = ({ cluster }: CostScenario, name = 'n1') => cluster.node(name) as Node;
@@ -17,9 +18,62 @@ function groupsOf(s: CostScenario): number {
 test('an empty cluster has as many groups as nodes, also after a join', async () => {
   const s = await CostScenario.start(6, { decides: true });
   equal(groupsOf(s), 6);
+  const add = { name: 'n7', host: 'n7', rack: 'r1', dataCenter: 'dc1' };
+  const preview = await s.world.settle(nodeOf(s).members.preview({ add }));
   ok(await s.world.settle(s.cluster.join('n7')));
+  await s.world.runUntil(() => nodeOf(s).members.report().moves !== undefined);
+  equal(nodeOf(s).members.report().moves?.slotsTotal, preview.slots);
   await s.untilAtRest();
   equal(groupsOf(s), 7);
+});
+
+test('the first decision waits for the answer of a slow node', async () => {
+  const s = await CostScenario.start(6);
+  s.world.node('n6').pause();
+  for (const node of s.cluster.running().slice(0, 5)) node.firstDecision.start();
+  await s.world.runFor(1_500);
+  s.world.node('n6').resume();
+  await s.untilAtRest();
+  equal(groupsOf(s), 6);
+});
+
+test('a change that overtakes the first decision does not prevent copysets', async () => {
+  const s = await CostScenario.start(6);
+  const firstDecisions = s.cluster.running().map(({ firstDecision }) => firstDecision);
+  // Both changes wait for the paused node.
+  s.world.node('n6').pause();
+  for (const decision of firstDecisions.slice(0, 5)) decision.start();
+  const change = s.cluster.change(withNextEpoch);
+  await s.world.runFor(300);
+  s.world.node('n6').resume();
+  await s.world.settle(change);
+  await s.world.runUntil(() => !firstDecisions.some(({ isDue }) => isDue), 30_000);
+  await s.untilAtRest();
+  equal(groupsOf(s), 6);
+});
+
+test('a node awaits the first migration only while all members are up', async () => {
+  const s = await CostScenario.start(6);
+  const { firstDecision } = nodeOf(s);
+  for (const node of s.cluster.running()) node.firstDecision.start();
+  await s.world.runUntil(() => firstDecision.isMigrating);
+  s.cluster.crash('n6');
+  await s.world.runUntil(() => nodeOf(s).members.isAnyMissing);
+  ok(nodeOf(s).topology.placement.moving !== undefined && !firstDecision.isMigrating);
+  for (const key of s.oneOfEachGroup([...s.primaries.keys()])) {
+    equal(await s.send('n1', 'INCR', key), 1);
+  }
+  await s.world.settle(s.cluster.start('n6'));
+  await s.untilAtRest();
+  equal(groupsOf(s), 6);
+});
+
+test('a node that joins a single node does not await the migration of its keys', async () => {
+  const s = await CostScenario.start(1);
+  await s.send('n1', 'SET', 'key', 'value');
+  ok(await s.world.settle(s.cluster.join('n2')));
+  await s.world.runUntil(() => nodeOf(s, 'n2').topology.placement.moving !== undefined);
+  ok(s.cluster.running().every(({ firstDecision }) => !firstDecision.isMigrating));
 });
 
 test('a single key keeps the slots in place, even if the controller has no copy', async () => {
@@ -50,7 +104,7 @@ test('an operator moves a cluster to copysets while clients count', async () => 
   };
   await increment();
   const { members } = nodeOf(s);
-  ok(members.preview({ copysets: true }).slots > 0);
+  ok((await s.world.settle(members.preview({ copysets: true }))).slots > 0);
   equal((await s.world.settle(members.placeInCopysets())).kind, 'decided');
   await rejects(s.world.settle(members.placeInCopysets()), /slots are migrating already/);
   while (nodeOf(s).topology.placement.moving !== undefined) {
@@ -59,7 +113,7 @@ test('an operator moves a cluster to copysets while clients count', async () => 
   }
   await increment();
   equal(groupsOf(s), 6);
-  equal(members.preview({ copysets: true }).slots, 0);
+  equal((await s.world.settle(members.preview({ copysets: true }))).slots, 0);
 });
 
 test('a request of a cluster client costs no more on 48 nodes than on 12', async () => {

@@ -22,7 +22,8 @@ test('an application that spans slots keeps working while the cluster grows', as
   deepEqual(scenario.reports('n1'), [{ ...chosen, nodes: ['n1', 'n2', 'n3'] }]);
 
   const add = { name: 'n4', host: 'n4', rack: 'r1', dataCenter: 'dc1' };
-  deepEqual(cluster.node('n1')?.members.preview({ add }).partitions[0]?.nodes, ['n1', 'n2', 'n3']);
+  const preview = await scenario.world.settle(cluster.node('n1')!.members.preview({ add }));
+  deepEqual(preview.partitions[0]?.nodes, ['n1', 'n2', 'n3']);
   ok(await scenario.world.settle(cluster.join('n4')));
   let transfers = 1;
   while (!scenario.isAtRest()) {

@@ -38,7 +38,7 @@ test('one of three nodes leaves only if the loss of a copy is confirmed', async 
   const { node, settle, warningKinds, world } = await startCluster(3);
   const { members } = node('n1');
   const consequence = /^keys would keep 2 of 3 copies, .*no node could fail$/;
-  match(members.preview({ remove: 'n3' }).copyLoss.join(), consequence);
+  match((await settle(members.preview({ remove: 'n3' }))).copyLoss.join(), consequence);
   await rejects(settle(members.leave('n3', { isLost: false })), {
     ...UNCONFIRMED,
     message: consequence,

@@ -33,6 +33,9 @@ Nothing moves without --yes or --cancel. With --cancel, leaving nodes stay, and 
 have no slots yet leave. To undo a capacity change, first set the previous capacity.
 KVORUM_URL is the default for --url.`;
 
+const NO_COPYSETS =
+  'The slots are in copysets already, or the nodes are too few or too unequal for copysets.';
+
 interface PlanFlags extends HttpFlags {
   readonly add?: string;
   readonly replace?: string;
@@ -77,6 +80,7 @@ export function definePlan(command: Command): void {
       if (isApplied) await applyChange(flags, change);
       if (flags.json) return printJson(preview);
       printData(`${formatPreview(preview, isApplied)}\n`);
+      if (change.copysets && preview.slots === 0) printData(`${NO_COPYSETS}\n`);
       if (change.add === undefined) return;
       printData(`It joins with: ${await buildStartCommand(flags, old)}\n`);
     });

@@ -189,3 +189,36 @@ test('kvorum recover appoints new voters after a majority is wiped or dead', asy
   await until('n3 serves its local data', isKept, LONG_WAIT);
   match((await kvorum('status')).stdout, /\nDegraded: 1 of 1 nodes up/);
 });
+
+test('five nodes start in copysets, and return to them on request after a join', async (t) => {
+  const cluster = await startCluster({ nodes: 5, owner: t });
+  const { httpUrl } = cluster.nodes[0] as RunningNode;
+  const plan = (...args: string[]) => runKvorum(['plan', '--copysets', ...args, '--url', httpUrl]);
+  const post = () => fetch(`${httpUrl}/v1/copysets`, { method: 'POST' });
+  const isSettled = async () => {
+    const report = (await (await fetch(`${httpUrl}/v1/topology`)).json()) as TopologyReport;
+    return report.moves === undefined && report.members.every(({ slots }) => slots > 0);
+  };
+  const nothingToMove = /^no copies would move\nThe slots are in copysets already/;
+  await until('the empty slots have moved', isSettled, LONG_WAIT);
+  match((await plan()).stdout, nothingToMove);
+  equal((await post()).status, 202);
+  equal((await plan('--cancel')).code, 2);
+  equal((await plan('--remove', 'n5')).code, 2);
+
+  const redis = await cluster.connect(0);
+  t.after(() => redis.close());
+  await redis.send('SET', 'kept', 'yes');
+  await cluster.join();
+  await until('n6 has its slots', isSettled, LONG_WAIT);
+  match((await plan()).stdout, /^\d+ slots would move/);
+  // The migration cannot finish while a node is down.
+  await cluster.kill(5);
+  match((await plan('--yes')).stdout, /^\d+ slots move/);
+  equal((await post()).status, 400);
+  match((await plan()).stderr, /slots are migrating already/);
+  await cluster.restart(5);
+  await until('the slots are in copysets', isSettled, LONG_WAIT);
+  match((await plan()).stdout, nothingToMove);
+  equal(String(await redis.send('GET', 'kept')), 'yes');
+});

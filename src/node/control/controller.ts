@@ -303,9 +303,9 @@ export class Controller {
   }
 
   /** Plans copysets for an idle topology, if the cluster has no keys that would have to move. */
-  async planIfEmpty(topology: PlacedTopology): Promise<AgreedTopology | undefined> {
-    const isEmpty = await this.#dependencies.isEmpty();
-    return isEmpty ? withCopysets(topology, topology.configured) : undefined;
+  async planIfEmpty(topology: AgreedTopology): Promise<AgreedTopology | undefined> {
+    const { isEmpty, map } = this.#dependencies;
+    return (await isEmpty()) ? withCopysets(topology, map.topology.configured) : undefined;
   }
 
   /**

@@ -8,6 +8,8 @@ import type { ClusterMap } from '../cluster-map.ts';
 import type { ServerLink } from '../server-link.ts';
 
 const EMPTY_REQUEST = 45;
+/** A starting node may be slow, and without its response the cluster keeps its many groups. */
+const RESPONSE_TIMEOUT_MS = 5_000;
 
 interface EmptyClusterDependencies {
   readonly map: ClusterMap;
@@ -24,7 +26,8 @@ export function createEmptyClusterCheck(
   return async () => {
     if (hasKeys(dependencies)) return false;
     const request = Buffer.of(EMPTY_REQUEST);
-    const responses = (await servers.broadcast(request, { capability: 'gathering' })) ?? [];
+    const options = { capability: 'gathering', budgetMs: RESPONSE_TIMEOUT_MS } as const;
+    const responses = (await servers.broadcast(request, options)) ?? [];
     return responses.filter(([isEmpty]) => isEmpty === 1).length === servers.others.length;
   };
 }

@@ -34,12 +34,22 @@ export class FirstDecision {
   get isDue(): boolean {
     const map = this.#map;
     if (map.topology.definitions !== undefined || map.present.length === 1) return false;
-    return map.present.every((member) => map.isAlive(member));
+    return this.#areAllAlive;
   }
 
-  /** Whether the migration that the decision has begun seems to be still running. */
+  /**
+   * Whether the migration that the decision has begun seems to be running, and can finish. A
+   * migration before the decision belongs to a join, and may have many keys to copy.
+   */
   get isMigrating(): boolean {
-    return this.#wasUndecided && this.#map.topology.placement.moving !== undefined;
+    const { definitions, placement } = this.#map.topology;
+    const isJustDecided = this.#wasUndecided && definitions !== undefined;
+    return isJustDecided && placement.moving !== undefined && this.#areAllAlive;
+  }
+
+  get #areAllAlive(): boolean {
+    const map = this.#map;
+    return map.present.every((member) => map.isAlive(member));
   }
 
   start(): void {
@@ -59,8 +69,9 @@ export class FirstDecision {
         const { topology } = this.#map;
         const planned = await controller.planIfEmpty(topology);
         await controller.change((latest) => {
-          const next = (latest === topology ? planned : undefined) ?? withNextEpoch(latest);
-          return this.isDue ? { ...next, definitions: [] } : latest;
+          // After another change the plan is out of date, and the next check makes a new plan.
+          if (latest !== topology || !this.isDue) return latest;
+          return { ...(planned ?? withNextEpoch(latest)), definitions: [] };
         });
       }
     } catch (error) {

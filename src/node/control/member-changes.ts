@@ -18,6 +18,8 @@ import { findKeyspace } from '../../protocol/keyspace.ts';
 import { checkReplicationFactors, type KeyspaceCopies } from '../../topology/keyspace-copies.ts';
 import { refuseAgainstConfiguration, withChoice, withCopysets } from '../../topology/partitions.ts';
 import {
+  finalPlacement,
+  isBalanced,
   withCancelledMigration,
   withCapacity,
   withChangedMember,
@@ -380,9 +382,9 @@ export class MemberChanges {
   }
 
   /**
-   * Estimates what a change would migrate after the current migration. Throws the errors of join().
+   * Estimates what a change would migrate after the current migration. Rejects like join().
    */
-  preview(proposal: ProposedChange): MovePreview {
+  async preview(proposal: ProposedChange): Promise<MovePreview> {
     let next = withProposedChange(this.#map.topology, proposal);
     if (proposal.add !== undefined && proposal.remove !== undefined) {
       const index = this.#indexOf(proposal.remove);
@@ -393,20 +395,24 @@ export class MemberChanges {
     }
     if (proposal.gather !== undefined) next = this.#choose(proposal.gather, 'none')(next);
     if (proposal.spread !== undefined) next = this.#choose(proposal.spread, 'slots')(next);
-    return this.previewTopology(next, proposal);
+    if (proposal.copysets) {
+      return this.previewTopology(next, withCopysets(next, this.#map.topology.configured));
+    }
+    const idle = { ...next, placement: finalPlacement(next) };
+    const inCopysets = isBalanced(idle) ? undefined : await this.#controller.planIfEmpty(idle);
+    return this.previewTopology(next, inCopysets);
   }
 
-  /** Like preview(), for the topology that a change would produce. */
-  previewTopology(next: AgreedTopology, { copysets }: ProposedChange = {}): MovePreview {
+  /** Like preview(), for the topology that a change would produce, and its plan if it has any. */
+  previewTopology(next: AgreedTopology, plan?: AgreedTopology): MovePreview {
     const { present, topology } = this.#map;
     const down = new Set(present.filter((member) => !this.#map.isAlive(member)));
     const { configured } = topology;
-    const marked = withDownMembers(next, down);
-    const inCopysets = copysets ? withCopysets(marked, configured) : undefined;
+    const marked = withDownMembers(plan ?? next, down);
     const planned =
-      inCopysets === undefined
+      plan === undefined
         ? withNextPlan(marked, configured)
-        : new PlacedTopology({ ...inCopysets, keyspaces: configured });
+        : new PlacedTopology({ ...marked, keyspaces: configured });
     const { keyspaces } = planned.layouts.at(-1) as Layout;
     const known = copyWarnings(topology).map(({ message }) => message);
     const warnings = copyWarnings({ configured: planned.configured, keyspaces })
