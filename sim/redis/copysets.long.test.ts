@@ -55,11 +55,13 @@ test('a change that overtakes the first decision does not prevent copysets', asy
 test('a node awaits the first migration only while all members are up', async () => {
   const s = await CostScenario.start(6);
   const { firstDecision } = nodeOf(s);
+  ok(firstDecision.isInProgress);
   for (const node of s.cluster.running()) node.firstDecision.start();
-  await s.world.runUntil(() => firstDecision.isMigrating);
+  await s.world.runUntil(() => nodeOf(s).topology.placement.moving !== undefined);
+  ok(firstDecision.isInProgress);
   s.cluster.crash('n6');
   await s.world.runUntil(() => nodeOf(s).members.isAnyMissing);
-  ok(nodeOf(s).topology.placement.moving !== undefined && !firstDecision.isMigrating);
+  ok(nodeOf(s).topology.placement.moving !== undefined && !firstDecision.isInProgress);
   for (const key of s.oneOfEachGroup([...s.primaries.keys()])) {
     equal(await s.send('n1', 'INCR', key), 1);
   }
@@ -73,7 +75,7 @@ test('a node that joins a single node does not await the migration of its keys',
   await s.send('n1', 'SET', 'key', 'value');
   ok(await s.world.settle(s.cluster.join('n2')));
   await s.world.runUntil(() => nodeOf(s, 'n2').topology.placement.moving !== undefined);
-  ok(s.cluster.running().every(({ firstDecision }) => !firstDecision.isMigrating));
+  ok(s.cluster.running().every(({ firstDecision }) => !firstDecision.isInProgress));
 });
 
 test('a single key keeps the slots in place, even if the controller has no copy', async () => {

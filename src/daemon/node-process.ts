@@ -306,7 +306,7 @@ export class NodeProcess implements LinkedNode {
     if (node === undefined) return false;
     // The keyspaces may have changed while this node was down.
     if (node.isBehind && waitedMs < QUORUM_WAIT_MS) return false;
-    if (node.firstDecision.isMigrating && waitedMs < FIRST_MIGRATION_WAIT_MS) return false;
+    if (node.firstDecision.isInProgress && waitedMs < FIRST_MIGRATION_WAIT_MS) return false;
     const { membersAlive, members, slotsRebuilding } = node.metrics();
     // In a new cluster the slots are rebuilt as soon as the nodes have compared their empty copies.
     const isIdentified = node.cluster.status().clusterUuid !== undefined;

@@ -197,7 +197,8 @@ test('five nodes start in copysets, and return to them on request after a join',
   const post = () => fetch(`${httpUrl}/v1/copysets`, { method: 'POST' });
   const isSettled = async () => {
     const report = (await (await fetch(`${httpUrl}/v1/topology`)).json()) as TopologyReport;
-    return report.moves === undefined && report.members.every(({ slots }) => slots > 0);
+    const { epoch, members, moves } = report;
+    return epoch > FIRST_DECIDED_EPOCH && !moves && members.every(({ slots }) => slots > 0);
   };
   const nothingToMove = /^no copies would move\nThe slots are in copysets already/;
   await until('the empty slots have moved', isSettled, LONG_WAIT);

@@ -38,13 +38,13 @@ export class FirstDecision {
   }
 
   /**
-   * Whether the migration that the decision has begun seems to be running, and can finish. A
-   * migration before the decision belongs to a join, and may have many keys to copy.
+   * Whether the decision or its migration seems to be in progress, and can finish. Other work
+   * before the decision belongs to a join, and may have many keys to copy.
    */
-  get isMigrating(): boolean {
+  get isInProgress(): boolean {
     const { definitions, placement } = this.#map.topology;
-    const isJustDecided = this.#wasUndecided && definitions !== undefined;
-    return isJustDecided && placement.moving !== undefined && this.#areAllAlive;
+    if (definitions === undefined) return this.isDue && !this.#controller.hasWork;
+    return this.#wasUndecided && placement.moving !== undefined && this.#areAllAlive;
   }
 
   get #areAllAlive(): boolean {
