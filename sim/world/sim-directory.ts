@@ -38,8 +38,6 @@ export const ANY_FILE = '*';
 export const THE_DIRECTORY = '.';
 
 export class SimDirectory {
-  /** See Disk.blocking(). */
-  isBlocking = false;
   readonly #random: SimRandom;
   #durable = new Map<string, SimFile>();
   #live = new Map<string, SimFile>();
@@ -184,7 +182,7 @@ export class SimDirectory {
   }
 
   randomIsInMemory(): boolean {
-    return this.isBlocking || this.#random.chance(this.#pace.memoryShare);
+    return this.#random.chance(this.#pace.memoryShare);
   }
 
   get capacityBytes(): number {

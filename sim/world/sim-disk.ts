@@ -22,15 +22,6 @@ export class SimDisk implements Disk {
     this.#process = life;
   }
 
-  blocking<Result>(read: () => Result): Result {
-    this.#directory.isBlocking = true;
-    try {
-      return read();
-    } finally {
-      this.#directory.isBlocking = false;
-    }
-  }
-
   create(name: string): Promise<DiskFile> {
     return this.#perform(`creates ${name}`, () => {
       assertPlainName(name);

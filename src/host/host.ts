@@ -77,8 +77,6 @@ export interface Timer {
  * Every method may reject with DISK_FULL or IO_ERROR.
  */
 export interface Disk {
-  /** Calls `read`, during which DiskFile.readNow() waits for the device instead of declining. */
-  blocking<Result>(read: () => Result): Result;
   /** Creates an empty file; rejects with IO_ERROR if the file exists. */
   create(name: string): Promise<DiskFile>;
   /** Opens a file for reading and writing; rejects with IO_ERROR if it does not exist. */

@@ -79,7 +79,7 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
   readNow(into: Buffer, offset: number): number | undefined {
     noteTraffic(into.length);
     const { direct, pageCache, queue } = this.#reads;
-    if (pageCache !== undefined && !direct.isBlocking) {
+    if (pageCache !== undefined) {
       if (into.length > SYNC_READ_BYTES_MAX) return undefined;
       const length = Math.max(0, Math.min(into.length, this.#size - offset));
       // An attempt that fails starts a read from the device, so it needs room in the queue.
@@ -284,8 +284,6 @@ const SYNC_READ_BYTES_MAX = 64 * 1024;
  * If the data of a node does not fit into the page cache, nearly all reads use the thread pool.
  */
 export class DirectReads {
-  /** Suspends the policy; see Disk.blocking(). */
-  isBlocking = false;
   readonly #deviceReads: () => number;
   #deviceReadsSeen: number;
   #backoffUntilMs = Number.NEGATIVE_INFINITY;
@@ -300,7 +298,7 @@ export class DirectReads {
   }
 
   allows(nowMs: number, bytes: number): boolean {
-    return (this.isBlocking || nowMs >= this.#backoffUntilMs) && bytes <= SYNC_READ_BYTES_MAX;
+    return nowMs >= this.#backoffUntilMs && bytes <= SYNC_READ_BYTES_MAX;
   }
 
   /** Records the duration of a synchronous read. */

@@ -103,15 +103,6 @@ class NodeDisk implements Disk {
     this.#directory = directory;
   }
 
-  blocking<Result>(read: () => Result): Result {
-    this.#directReads.isBlocking = true;
-    try {
-      return read();
-    } finally {
-      this.#directReads.isBlocking = false;
-    }
-  }
-
   create(name: string): Promise<DiskFile> {
     return this.#openWith(name, 'wx+');
   }

@@ -284,10 +284,6 @@ class FaultyDisk implements Disk {
     this.#errno = errno;
   }
 
-  blocking<Result>(read: () => Result): Result {
-    return this.#disk.blocking(read);
-  }
-
   async create(name: string): Promise<DiskFile> {
     this.#count(name);
     return this.#faulty(await this.#disk.create(name));

@@ -48,7 +48,6 @@ function withBadSectors(disk: Disk, bad: ReadonlySet<string>, lost: ReadonlySet<
     close: () => file.close(),
   });
   return {
-    blocking: (read) => disk.blocking(read),
     create: async (name) => wrapped(await disk.create(name)),
     open: async (name) => wrapped(await disk.open(name)),
     list: () => disk.list(),

@@ -114,10 +114,6 @@ export interface Engine extends Reader {
    */
   peekPrefix(key: KeySpan, found: StoredSpan): PeekResult;
   /**
-   * Like get(), but blocks the event loop for reads of up to 64 KiB instead of waiting for them.
-   */
-  getBlocking(at: EngineKey): Stored | undefined | Promise<Stored | undefined>;
-  /**
    * Starts to load the table blocks that peek() needs for the key, but not a large value. Returns
    * false if there is nothing to wait for. Otherwise calls `onLoaded` once, never synchronously,
    * and also if a read fails. If peek() then still returns 'on-disk', the caller must use get().

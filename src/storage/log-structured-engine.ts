@@ -272,10 +272,6 @@ export class LogStructuredEngine implements Engine {
     return this.#view.get(at);
   }
 
-  getBlocking(at: EngineKey): Stored | undefined | Promise<Stored | undefined> {
-    return this.#host.disk.blocking(() => this.#view.get(at));
-  }
-
   peek(key: KeySpan, found: StoredSpan): PeekResult {
     return this.#view.peek(key, found);
   }

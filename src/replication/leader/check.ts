@@ -274,10 +274,9 @@ async function addNewer(
 export function readCopy(
   { engine }: Pick<ReplicationContext, 'engine'>,
   at: KeyAt,
-  isBlocking = false,
 ): MaybePromise<Stored | undefined | 'unreadable'> {
   try {
-    const stored = isBlocking ? engine.getBlocking(at) : engine.get(at);
+    const stored = engine.get(at);
     return stored instanceof Promise ? stored.catch(unreadable) : stored;
   } catch (error) {
     return unreadable(error);

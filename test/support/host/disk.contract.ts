@@ -71,8 +71,11 @@ const fileGuarantees: Record<string, (disk: Disk) => Promise<void>> = {
     const file = await disk.create('a.log');
     await file.append(Buffer.from('abcdef'));
     const memory = Buffer.from('........');
-    const read = () => file.readNow(memory.subarray(2, 7), 3);
-    equal(read() ?? disk.blocking(read), 3);
+    // A disk may decline any single immediate read.
+    let length: number | undefined;
+    for (let attempt = 0; attempt < 100; attempt++)
+      length ??= file.readNow(memory.subarray(2, 7), 3);
+    equal(length, 3);
     equal(memory.toString(), '..def...');
     await file.close();
   },
