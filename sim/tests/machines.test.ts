@@ -2,6 +2,7 @@
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Address } from '../../src/base/ids.ts';
 import { machineOf } from '../../src/base/process-names.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
@@ -9,11 +10,11 @@ import { SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const WAIT_MS = 120_000;
+const OPTIONS = { keyspaces: [DEFAULT_KEYSPACE], storage: {}, antiEntropyMs: 10_000 };
 
 async function startMachines(count: number, processes: readonly string[]) {
   const world = new SimWorld(1);
-  const options = { keyspaces: [DEFAULT_KEYSPACE], storage: {}, antiEntropyMs: 10_000 };
-  const cluster = new SimCluster(world, count, options);
+  const cluster = new SimCluster(world, count, OPTIONS);
   const settle = <Result>(promise: Promise<Result>) => world.settle(promise, WAIT_MS);
   const node = (name: string) => cluster.node(name) as Node;
   await settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
@@ -76,4 +77,26 @@ test('all nodes name the remedy if a machine runs without some of its processes'
   cluster.crash('n1');
   await world.runUntil(() => !cluster.wouldSendTo('n2', 'n1'));
   deepEqual(warningsOf('n2'), [], 'the whole machine is down');
+});
+
+// A machine with several processes advertises another Redis port than its member list has.
+test('a node that has lost its disk announces that it has its listed address again', async () => {
+  const world = new SimWorld(1);
+  const [httpAddress, peerAddress] = ['n1:8000' as Address, 'n1:9000' as Address];
+  const addresses = { n1: { clientAddress: 'n1:7010' as Address, httpAddress, peerAddress } };
+  const cluster = new SimCluster(world, 3, { ...OPTIONS, addresses });
+  const untilAnnounced = () => {
+    const isAnnounced = () => {
+      const known = cluster.node('n2')?.topology.members.find(({ name }) => name === 'n1');
+      return known?.clientAddress === addresses.n1.clientAddress;
+    };
+    return world.runUntil(isAnnounced, WAIT_MS);
+  };
+  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  await untilAnnounced();
+  cluster.crash('n1');
+  world.node('n1').wipeDisk();
+  addresses.n1 = { ...addresses.n1, clientAddress: 'n1:7000' as Address };
+  await world.settle(cluster.start('n1'));
+  await untilAnnounced();
 });

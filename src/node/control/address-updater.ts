@@ -35,21 +35,43 @@ export class AddressUpdater {
   #timer: Timer | undefined;
   #isClosed = false;
   #hasWarned = false;
+  /** Whether an announcement is scheduled or under way. */
+  #isAnnouncing = false;
+  /** Whether the node knows only the configured topology, as on an empty disk. */
+  #hasFirstTopology: boolean;
 
   constructor(dependencies: AddressUpdaterDependencies) {
     this.#dependencies = dependencies;
-    const { map, addresses } = dependencies;
-    if (!this.#areAddressesKnown) map.recordAddresses(map.self, addresses);
+    this.#hasFirstTopology = dependencies.map.epoch === 1;
+    this.#recordOwnAddresses();
   }
 
   start(): void {
-    if ((this.#areAddressesKnown && this.#isHostKnown) || this.#isClosed) return;
+    this.#timer?.cancel();
+    this.#isAnnouncing = !(this.#areAddressesKnown && this.#isHostKnown) && !this.#isClosed;
+    if (!this.#isAnnouncing) return;
     this.#timer = this.#dependencies.clock.about(RETRY_MS, () => this.#announce());
+  }
+
+  /**
+   * Compares the addresses again when a node with an empty disk learns the cluster's topology.
+   * Later topologies are not compared, or two processes with one name would take turns announcing.
+   */
+  follow(): void {
+    if (!this.#hasFirstTopology || this.#dependencies.map.epoch === 1) return;
+    this.#hasFirstTopology = false;
+    this.#recordOwnAddresses();
+    if (!this.#isAnnouncing) this.start();
   }
 
   close(): void {
     this.#isClosed = true;
     this.#timer?.cancel();
+  }
+
+  #recordOwnAddresses(): void {
+    const { addresses, map } = this.#dependencies;
+    if (!this.#areAddressesKnown) map.recordAddresses(map.self, addresses);
   }
 
   get #areAddressesKnown(): boolean {

@@ -115,6 +115,7 @@ export class ControlPlane {
    */
   followTopology(): void {
     this.#moves.follow();
+    this.#addressUpdater?.follow();
     this.controller.follow();
   }
 
