@@ -89,7 +89,9 @@ export function largeCommandLines(members: readonly MemberRow[]): string[] {
 }
 
 function formatCount(count: number | undefined): string {
-  return count === undefined ? UNKNOWN : Math.round(count).toLocaleString('en');
+  return count === undefined
+    ? UNKNOWN
+    : count.toLocaleString('en', { maximumFractionDigits: count < 10 ? 1 : 0 });
 }
 
 function formatPercent(percent: number | undefined): string {

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { Address, NodeId } from '../base/ids.ts';
 import { HEALTHY, type MemberStatus } from '../node/store.ts';
 import { largeCommandLines, memberTable, totalLines } from './member-table.ts';
-import { scaleLines, syncLines } from './status.ts';
+import { machineLines, scaleLines, syncLines } from './status.ts';
 
 const N1: MemberStatus = {
   ...{ id: 'd9fd8819' as NodeId, name: 'n1', state: 'in', isAlive: true, slots: 8192 },
@@ -81,6 +81,12 @@ test('the autoscaler has a line only if it is configured', () => {
     'Autoscaling within 3 to 9 nodes goes from 3 to 5: no decision is known yet',
     '  machines do not start or stop: exit 1',
   ]);
+});
+
+test('a machine with several processes says how many of them are up', () => {
+  const names = ['n2~2', 'n2', 'n1', 'n1~2', 'n3'];
+  const members = names.map((name) => ({ ...N1, name, isAlive: name !== 'n2~2' }));
+  deepEqual(machineLines({ members }), ['Processes: n1 runs 2, n2 runs 1 of 2']);
 });
 
 test('the sync line shows when the replicas were last in sync', () => {

@@ -111,11 +111,13 @@ function formatStatus(page: StatusPage): string {
 }
 
 /** Returns lines on the machines with several processes, and on a cluster of a single machine. */
-function machineLines({ members }: StatusPage): string[] {
-  const names = members.map(({ name }) => name).sort(compareNames);
-  const machines = [...Map.groupBy(names, machineOf)];
-  const counts = machines.flatMap(([machine, { length }]) => {
-    return length > 1 ? `${machine} runs ${length}` : [];
+export function machineLines({ members }: Pick<StatusPage, 'members'>): string[] {
+  const sorted = members.toSorted((a, b) => compareNames(a.name, b.name));
+  const machines = [...Map.groupBy(sorted, ({ name }) => machineOf(name))];
+  const counts = machines.flatMap(([machine, processes]) => {
+    const { length } = processes;
+    const up = processes.filter(({ isAlive }) => isAlive).length;
+    return length > 1 ? `${machine} runs ${up === length ? up : `${up} of ${length}`}` : [];
   });
   return [
     ...(counts.length > 0 ? [`Processes: ${counts.join(', ')}`] : []),

@@ -5,7 +5,9 @@ import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-
 import type { Slot } from '../../base/ids.ts';
 import { errorWithBytes, map, OK, type Reply, simple } from '../replies/reply.ts';
 import { CommandList, readCommands } from './command-list.ts';
+import { nameTransaction } from './single-command.ts';
 import {
+  type CommandsMessage,
   decodeResult,
   decodeTransaction,
   encodeResult,
@@ -43,6 +45,14 @@ const TRANSACTIONS: readonly TransactionMessage[] = [
     changes: [undefined, { kind: 'delete' }, { kind: 'put', value: KEY, expiresAt: 2 ** 53 - 1 }],
   },
 ];
+
+test('a transaction is named after its only command, or else EXEC', () => {
+  const [multi, commit] = TRANSACTIONS as [CommandsMessage, TransactionMessage];
+  const alone = { ...multi, flags: { ...multi.flags, isMulti: false } };
+  const single = Buffer.from('\x02\0\0\0\0\0\x02\x04hlen\x01k', 'latin1');
+  const transactions = [...[multi, commit, alone].map(encodeTransaction), single];
+  deepEqual(transactions.map(nameTransaction), ['EXEC', 'EXEC', 'SET', 'HLEN']);
+});
 
 const EVERY_REPLY: Reply = [
   ...[null, OK, KEY, 'tëxt', 0, -5, 2 ** 53 - 1, -(2n ** 63n), [[]], simple('QUEUED')],

@@ -7,6 +7,7 @@ import { capitalize, formatAmount, formatDuration } from '../text/formatting.ts'
 import { card, notice } from '../ui/components.ts';
 import { numberColumn, table } from '../ui/table.ts';
 import { b, type Child, code, p } from '../ui/tags.ts';
+import { countMachines } from './machines.ts';
 import { nodeLink } from './node-marks.ts';
 
 /** Lists the running large commands of all nodes, or only of `only`. */
@@ -33,13 +34,14 @@ export function largeCommandsCard(cluster: Cluster, only?: string): Child {
   );
 }
 
-export function autoscalingCard({ scale }: StatusResponse): Child {
+export function autoscalingCard({ members, scale }: StatusResponse): Child {
   if (scale?.range === undefined) return null;
   const { nodes, wanted, range, why = 'no decision is known yet', problem } = scale;
   const count = formatAmount(wanted, 'node');
   const target = wanted === nodes ? `Stays at ${count}.` : `Goes from ${nodes} to ${count}.`;
+  const unit = countMachines(members) < members.length ? '. A machine counts as one node.' : '';
   return card(
-    { title: 'Autoscaling', note: `Within ${range.min} to ${range.max} nodes` },
+    { title: 'Autoscaling', note: `Within ${range.min} to ${range.max} nodes${unit}` },
     p(b(target), ` ${capitalize(why)}.`),
     problem && notice('warning', `Machines do not start or stop: ${problem}`),
   );

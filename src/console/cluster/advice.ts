@@ -2,7 +2,7 @@
 
 import type { Member, StatusResponse } from '../../api/status.ts';
 import type { Cluster } from '../shell/contexts.ts';
-import { formatCount, formatDuration, formatList } from '../text/formatting.ts';
+import { capitalize, formatCount, formatDuration, formatList } from '../text/formatting.ts';
 import { countMachines, listProcesses, machineOf } from './machines.ts';
 
 export interface Advice {
@@ -67,7 +67,8 @@ export function collectAdvice(status: StatusResponse): readonly Advice[] {
     const colon = message.indexOf(': ');
     const what = colon < 0 ? message : message.slice(0, colon);
     const level = kind === 'copies' || kind === 'scaling' ? 'info' : 'warning';
-    return { level, what, remedy: colon < 0 ? '' : message.slice(colon + 2) };
+    const fix = colon < 0 ? '' : message.slice(colon + 2);
+    return { level, what, remedy: fix.replace(/^[a-z]+ /, capitalize) };
   });
   if (
     countMachines(members) === 1 &&
