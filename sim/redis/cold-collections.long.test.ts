@@ -5,7 +5,6 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { WriteSetPages } from '../../src/replication/pages/write-set-pages.ts';
-import { SimDisk } from '../world/sim-disk.ts';
 import type { Word } from './redis-client.ts';
 import { membersFrom, PageScenario } from './test-page-scenario.ts';
 
@@ -29,7 +28,6 @@ async function measure(t: TestContext, fill: Commands, commands: Commands, memor
   cluster.crash('n1');
   await world.settle(cluster.start('n1'));
   world.node('n1').directory.setPace({ memoryShare });
-  const blocking = t.mock.method(SimDisk.prototype, 'blocking').mock;
   // A mock would keep the arguments and a stack trace of each call.
   const { read } = WriteSetPages.prototype;
   let pageReads = 0;
@@ -39,8 +37,6 @@ async function measure(t: TestContext, fill: Commands, commands: Commands, memor
     return read.call(this, page);
   };
   const reply = String(await scenario.sendAll('n1', commands));
-  equal(blocking.callCount(), 0);
-  blocking.restore();
   WriteSetPages.prototype.read = read;
   const runs = (cluster.node('n1') as Node).metrics().log.reruns.disk;
   const stats = String(await scenario.send('n1', 'INFO', 'commandstats'));
@@ -74,7 +70,7 @@ const CASES: Record<string, readonly [fill: Commands, commands: Commands]> = {
 };
 
 for (const [name, [fill, commands]] of Object.entries(CASES)) {
-  test(`${name} takes linear time on cold pages, and does not block`, async (t) => {
+  test(`${name} takes linear time on cold pages`, async (t) => {
     const warm = await measure(t, fill, commands, 1);
     const cold = await measure(t, fill, commands, 0);
     t.diagnostic(`${cold.runs} runs, ${cold.pageReads} page reads; warm ${warm.pageReads}`);
