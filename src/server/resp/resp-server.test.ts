@@ -28,6 +28,7 @@ const NO_STORE = {
   transactions: { setRunner: () => undefined },
   gate: new TestGate(),
   servers: new ServerLink(),
+  keyspaces: [],
 } as unknown as Store;
 
 /** Handlers of HOLD wait here until the test releases them, in any order. */

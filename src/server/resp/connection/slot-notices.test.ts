@@ -2,7 +2,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
-import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import type { MemberStatus, OwnedRange } from '../../../node/store.ts';
 import { OwnSlots } from '../session/cluster-client-detection.ts';
@@ -132,7 +132,7 @@ test('a client is asked to reconnect unless its connection state would be lost',
   const notices = new SlotNotices(store);
   const plain = await listener(store, WAITING);
   const moved = await listener(store, WAITING);
-  moved.session.keyspace = 1 as KeyspaceNumber;
+  moved.session.database = 1;
   const watching = await listener(store, WAITING);
   await watching.connection.run('WATCH a');
   for (const { session } of [plain, moved, watching]) notices.notifyToReconnect(session);
