@@ -1,7 +1,7 @@
 // Commands with many dependent reads on collections that are on the device. They run again after a
 // miss instead of blocking the event loop, so these tests bound the work of all their runs.
 
-import { deepEqual, equal, ok } from 'node:assert/strict';
+import { deepEqual, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { WriteSetPages } from '../../src/replication/pages/write-set-pages.ts';
