@@ -44,10 +44,12 @@ const set = (id: string) => request(['SET', `plain:${id}`, VALUE], isOk);
 const get = (id: string) => request(['GET', `plain:${id}`], isValue);
 const increment = (id: string) => request(['INCR', `count:${id}`], isCount);
 const limitRate = () => request(['EVAL', RATE_LIMITER, '1', `limit:${anyOf(1_000)}`], isCount);
-const setField = () => request(['HSET', `hash:${anyOf(100)}`, anyOf(100), VALUE], isFlag);
+/** A field that gets its own value again changes no page, so each write has another value. */
+const newValue = () => anyOf(1e9).padStart(VALUE.length, 'x');
+const setField = () => request(['HSET', `hash:${anyOf(100)}`, anyOf(100), newValue()], isFlag);
 
 function setExpiringField(): Request {
-  const field = ['FIELDS', '1', anyOf(100), VALUE];
+  const field = ['FIELDS', '1', anyOf(100), newValue()];
   return request(['HSETEX', `expiring:${anyOf(100)}`, 'EX', '3600', ...field], isCount);
 }
 
