@@ -2,6 +2,7 @@
 
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import { TopologyFollower } from '../../src/node/control/topology-follower.ts';
 import { KeyspaceScenario } from './test-keyspace-scenario.ts';
 
 const NODES = ['n1', 'n2', 'n3'];
@@ -140,4 +141,30 @@ test('a request without a session delays the swap, and a later request waits for
   await scenario.until(() => databases.isClosing);
   const later = databases.run('default', storedNumber);
   deepEqual(await world.settle(Promise.all([earlier, swap, later])), [0, 'OK', 2]);
+});
+
+test('a replica that learns of the swap late discards no sibling', async (t) => {
+  const scenario = await KeyspaceScenario.start(3);
+  const { world } = scenario;
+  const late = scenario.node('n3');
+  const { adopt } = TopologyFollower.prototype;
+  let closedFollower: TopologyFollower | undefined;
+  function adoptUntilClosed(this: TopologyFollower, encoded: Buffer): void {
+    if (this === closedFollower) return;
+    adopt.call(this, encoded);
+    if (late.topology.closing !== undefined) closedFollower ??= this;
+  }
+  const holding = t.mock.method(TopologyFollower.prototype, 'adopt', adoptUntilClosed);
+  equal(await scenario.send('n1', 'SWAPDB', 0, 1), 'OK');
+  const puts = [];
+  for (const node of ['n1', 'n2']) {
+    const client = await scenario.connect(node, 'SELECT 1');
+    puts.push(() => client.send('KV.PUT', 'cart', node));
+  }
+  await world.settle(Promise.all(puts.map((put) => put())));
+  await world.runFor(100);
+  holding.mock.restore();
+  await scenario.until(() => late.topology.closing === undefined);
+  const reply = JSON.stringify(await scenario.sendIn('1', 'n3', 'KV.GET', 'cart', 'R', 3));
+  for (const value of [/"n1"/, /"n2"/]) match(reply, value);
 });
