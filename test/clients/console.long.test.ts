@@ -50,13 +50,12 @@ test('the console', requires('chromium'), async (t) => {
     const other = await cluster.connect(0, { timeoutMs: 120_000 });
     await redis.send('CONFIG', 'SET', 'lua-time-limit', '60000');
     const script = `for i = 1, 1e12 do redis.call('HSET', KEYS[1], i % 50, i) end`;
-    const running = other.send('EVAL', script, '1', 'secret').catch(String);
+    const running = other.send('EVAL', script, '1', 'secret');
     await browser.waitForText('Large commands running');
     match(await browser.text(), /EVAL\s+n\d\s+default\s+\d+\s+\d+ s/);
     ok(!(await (await fetch(`${n1.httpUrl}/v1/nodes`)).text()).includes('secret'));
-    for (const node of cluster.nodes)
-      await (await node.connect()).send('SCRIPT', 'KILL').catch(String);
-    match(String(await running), /killed/);
+    for (const node of cluster.nodes) await (await node.connect()).send('SCRIPT', 'KILL');
+    match(JSON.stringify(await running), /killed/);
   });
 
   await t.test('markup in keys and values is shown as text', async () => {
