@@ -156,7 +156,7 @@ export class ManyKeys {
     waiting: Promise<void>,
   ): Promise<void> {
     const slices = this.#slices;
-    let isBroken = false;
+    const errors: unknown[] = [];
     const work = async (first: MaybePromise<void>): Promise<void> => {
       try {
         await first;
@@ -165,17 +165,18 @@ export class ManyKeys {
           // worker continues.
           for (let tick = slices.next(); tick !== undefined; tick = slices.next()) await tick;
           const step = iterator.next();
-          if (step.done || isBroken) return;
+          if (step.done || errors.length > 0) return;
           await run(step.value);
         }
       } catch (thrown) {
-        isBroken = true;
-        throw thrown;
+        errors.push(thrown);
       }
     };
     const { args, environment } = this.#call;
     const length = Math.min(environment.limits.inFlightMax, args.length - 1);
     await Promise.all(Array.from({ length }, (_, at) => work(at === 0 ? waiting : undefined)));
+    // No item outlasts the command, which a transaction may undo and repeat.
+    if (errors.length > 0) throw errors[0];
   }
 
   /**
