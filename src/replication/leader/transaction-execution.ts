@@ -147,11 +147,11 @@ export class TransactionExecution implements Execution {
   savepoint(isSlow: boolean): Rewind | undefined {
     const writeSet = this.#writeSet;
     if (!(isSlow || this.#setting.isOftenRepeated())) return undefined;
+    writeSet.setSavepoint();
     if (writeSet.isIncomplete || writeSet.failure !== undefined) return undefined;
     const { hasRefusedSlot } = this;
-    const undo = writeSet.checkpoint();
     return () => {
-      if (!writeSet.rewind(undo)) return undefined;
+      if (!writeSet.rewind()) return undefined;
       this.hasRefusedSlot = hasRefusedSlot;
       return this.#setting.reads.load(commandLimits().heldBytesMax);
     };

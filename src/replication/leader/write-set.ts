@@ -123,6 +123,11 @@ export interface WriteSetOptions {
   readonly writeReceipt: WriteReceipt;
 }
 
+interface UndoRecord {
+  readonly name: string;
+  readonly before: Written | undefined;
+}
+
 export class WriteSet implements Author {
   readonly nowMs: number;
   /** The position of the last write. */
@@ -147,7 +152,9 @@ export class WriteSet implements Author {
   readonly #readableMax: number;
   readonly #writes = new Map<string, Written>();
   /** The writes of the current command, each with what it has replaced. */
-  #undo: { readonly name: string; readonly before: Written | undefined }[] = [];
+  #undo: UndoRecord[] = [];
+  /** The writes since the latest savepoint, and the length of `#undo` at that time. */
+  #savepoint: { readonly undo: UndoRecord[]; readonly undoLength: number } | undefined;
   /** Counts the checkpoints. A key needs only one undo record between two of them. */
   #checkpoint = 0;
   #bytesBefore = 0;
@@ -255,14 +262,21 @@ export class WriteSet implements Author {
     this.#isObsolete = true;
   }
 
+  /** Replaces the savepoint. Unlike checkpoints, earlier savepoints keep no versions in memory. */
+  setSavepoint(): void {
+    this.#savepoint = { undo: [], undoLength: this.#undo.length };
+  }
+
   /**
-   * Makes an incomplete write set complete again, by undoing the writes since a checkpoint at which
-   * it was complete. Returns false, and does nothing, unless only loads were missing.
+   * Makes an incomplete write set complete again, by undoing the writes since the savepoint, at
+   * which it was complete. Returns false, and does nothing, unless only loads were missing.
    */
-  rewind(undo: () => void): boolean {
+  rewind(): boolean {
     if (!this.isIncomplete || this.#isObsolete || this.obstacle !== undefined) return false;
     if (this.#options.reads.highestPosition > this.#readableMax) return false;
-    undo();
+    const { undo, undoLength } = this.#savepoint!;
+    for (const { name, before } of undo.splice(0).reverse()) this.#put(name, before);
+    this.#undo.length = undoLength;
     this.isIncomplete = false;
     this.failure = undefined;
     return true;
@@ -708,6 +722,7 @@ export class WriteSet implements Author {
     }
     written.checkpoint = this.#checkpoint;
     if (before?.checkpoint !== this.#checkpoint) this.#undo.push({ name, before });
+    this.#savepoint?.undo.push({ name, before });
     this.#put(name, written, before);
   }
 
