@@ -5,11 +5,14 @@ import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
 import { ByteSpan } from '../../src/base/bytes.ts';
-import type { KeyspaceNumber } from '../../src/base/ids.ts';
+import type { KeyspaceNumber, Slot } from '../../src/base/ids.ts';
+import { PAGE_NOT_LOADED } from '../../src/datatypes/tree/pages.ts';
 import type { Node } from '../../src/node/node.ts';
 import { Coordinator } from '../../src/replication/coordinator/coordinator.ts';
 import { KeyLocks } from '../../src/replication/leader/key-locks.ts';
 import { Proposal } from '../../src/replication/leader/proposal.ts';
+import { WriteSet } from '../../src/replication/leader/write-set.ts';
+import { DEFAULT_RESP_LIMITS } from '../../src/server/resp/protocol/limits.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { ReplyError, type Word } from './redis-client.ts';
 import { RedisCluster } from './redis-cluster.ts';
@@ -332,6 +335,62 @@ test('a blocked command keeps its place during a slow read, and delays nobody', 
   send('INCR', 'count');
   await world.runUntil(() => order.length === 4);
   deepEqual(order, ['RPUSH: 2', 'INCR: 1', 'BLMOVE: first', 'BLPOP: queue,second']);
+});
+
+test('no command takes the element of a blocked command that waits for a slow read', async () => {
+  const cold = await ColdCluster.start(1);
+  const { world } = cold;
+  await cold.send('n1', [['RPUSH', 'target', valueFor('target', 1_500)]]);
+  await cold.write('n1', ['padding'], BLOCK_BYTES);
+  await cold.evict('n1', 0);
+  const order: string[] = [];
+  const send = senderTo(cold, order);
+  send('BLMOVE', 'queue', 'target', 'LEFT', 'LEFT', 2);
+  await world.runFor(10);
+  const disk = cold.disk('n1');
+  const readsBefore = disk.readsOf('table');
+  disk.setPace({ readMs: 500 });
+  send('RPUSH', 'queue', 'first', 'second');
+  await world.runUntil(() => disk.readsOf('table') > readsBefore);
+  disk.setPace({ readMs: 0.1 });
+  await world.runFor(100);
+  send('BLPOP', 'queue', 2);
+  await world.runUntil(() => order.length === 3);
+  deepEqual(order, ['RPUSH: 2', 'BLMOVE: first', 'BLPOP: queue,second']);
+});
+
+/** Begins a script that becomes a large transaction, whose commands are repeated one by one. */
+const RUN_APART = `redis.call('LCS', KEYS[1], KEYS[1]) redis.call('LLEN', KEYS[1])`;
+
+test('a large transaction keeps no earlier versions of a key that it writes often', async (t) => {
+  const cold = await ColdCluster.start(1);
+  const renumber = t.mock.method(WriteSet.prototype, 'renumber').mock;
+  const script = `${RUN_APART} for i = 1, 100 do redis.call('APPEND', KEYS[1], 'x') end`;
+  await cold.send('n1', [['EVAL', script, 1, 'text']]);
+  deepEqual(await cold.send('n1', [['STRLEN', 'text']]), ['100']);
+  // Each name stands for a version that an undo would restore.
+  const names = renumber.calls.map((call) => (call.this as WriteSet).writtenNames);
+  deepEqual(names, [['text']]);
+});
+
+test('a repeated command on many keys counts each read once', async (t) => {
+  const cold = await ColdCluster.start(1);
+  await cold.write('n1', ['{k}a', '{k}miss', '{k}z'], BLOCK_BYTES);
+  await cold.evict('n1', 0);
+  // The read of one key misses a page, as the expiry of a field may, while the last key is loading.
+  const keys = [...Array(DEFAULT_RESP_LIMITS.inFlightMax - 1).fill('{k}a'), '{k}miss', '{k}z'];
+  const { get } = WriteSet.prototype;
+  let missCount = 0;
+  t.mock.method(WriteSet.prototype, 'get', function (this: WriteSet, slot: Slot, key: Buffer) {
+    const outcome = get.call(this, slot, key);
+    if (`${key}` !== '{k}miss' || this.isIncomplete || missCount++ > 0) return outcome;
+    this.isIncomplete = true;
+    throw PAGE_NOT_LOADED;
+  });
+  const script = `${RUN_APART} return redis.call('EXISTS', unpack(ARGV))`;
+  deepEqual(await cold.send('n1', [['EVAL', script, 1, '{k}', ...keys]]), [`${keys.length}`]);
+  const [stats] = await cold.send('n1', [['INFO', 'stats']]);
+  equal(Number(/keyspace_hits:(\d+)/.exec(stats as string)?.[1]), keys.length);
 });
 
 test('a deferred command waits for a slow read in a batch of its own', async (t) => {

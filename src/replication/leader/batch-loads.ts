@@ -6,8 +6,8 @@
 //
 // The batch goes on without a slow read. The commands that need it are refused, so their nodes send
 // them again, in order, until it has arrived. A blocked command keeps its place, and is served
-// then. A batch that reads such a key again waits for it, so that its command ends even if no cache
-// has kept the copy.
+// then, before any other command on its keys. A batch that reads such a key again waits for it, so
+// that its command ends even if no cache has kept the copy.
 
 import type { Clock } from '../../host/host.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
@@ -42,12 +42,12 @@ export class SlowReads {
   readonly #arrived = new Set<string>();
   /** The keys whose blocked commands wait for a read. */
   readonly #unservedKeys = new Set<string>();
-  readonly #serve: (key: string) => void;
+  readonly #serve: (keys: readonly string[]) => void;
 
-  /** `serve` requests a batch for the blocked commands of a key. */
+  /** `serve` has the blocked commands of the keys served before all other commands. */
   constructor(
     { clock, requestMs }: Pick<ReplicationContext, 'clock' | 'requestMs'>,
-    serve: (key: string) => void,
+    serve: (keys: readonly string[]) => void,
   ) {
     this.#serve = serve;
     this.#clock = clock;
@@ -59,8 +59,9 @@ export class SlowReads {
     return this.#pending.values().next().value ?? Number.POSITIVE_INFINITY;
   }
 
+  /** Whether a command must wait for the key's read, or behind a blocked command of the key. */
   isPending(name: string): boolean {
-    return this.#pending.size > 0 && this.#pending.has(name);
+    return this.#pending.size > 0 && (this.#pending.has(name) || this.#unservedKeys.has(name));
   }
 
   isKnown(name: string): boolean {
@@ -85,8 +86,9 @@ export class SlowReads {
   }
 
   #serveAll(): void {
-    for (const name of this.#unservedKeys) this.#serve(name);
+    const keys = [...this.#unservedKeys];
     this.#unservedKeys.clear();
+    if (keys.length > 0) this.#serve(keys);
   }
 }
 

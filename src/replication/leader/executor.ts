@@ -145,7 +145,7 @@ export class Executor implements Leadership, RoundMember {
     this.#pages = dependencies.pageCache.open();
     this.#checker = new Checker(dependencies, group, term);
     this.#pacer = new BatchPacer(context, group);
-    this.#slowReads = new SlowReads(context, (key) => this.#waiters.wakeKey(key));
+    this.#slowReads = new SlowReads(context, (keys) => this.#resume([], [keys]));
     this.#waiters = new Waiters({
       ...{ context, replies: dependencies.replies },
       wake: (proposal) => this.#wake(proposal),
