@@ -424,7 +424,7 @@ export class RemotePeers implements Peers, Receiver {
     // A frame from this node itself was meant for a node that previously had this address.
     if (isSameCluster && member === map.self) return undefined;
     const isLost = member !== undefined && map.isLost(member);
-    const obstacle = this.#obstacleOf(capabilities);
+    const obstacle = this.#obstacleOf(member, capabilities);
     const isOld = obstacle !== undefined;
     if (isSameCluster && member !== undefined && !isLost && !isOld) return member;
     this.counters.framesRefused += 1;
@@ -437,13 +437,15 @@ export class RemotePeers implements Peers, Receiver {
 
   /**
    * Returns why a node with these capabilities cannot take part. In an upgraded cluster, it would
-   * hold and lead keys whose formats it cannot read, and make the others count as not upgraded.
+   * hold and lead keys whose formats it cannot read, and make the others count as not upgraded. A
+   * member that has left holds no keys, and must be able to learn that it has left.
    */
-  #obstacleOf(capabilities: CapabilitySet): string | undefined {
+  #obstacleOf(member: MemberIndex | undefined, capabilities: CapabilitySet): string | undefined {
     if (!capabilities.isSupportedRelease) return OLD_RELEASE;
     if (capabilities.has('redis-8-commands')) return undefined;
-    const { topology } = this.#dependencies.map;
-    return topology.isUpgraded || this.allSupport('redis-8-commands')
+    const { map } = this.#dependencies;
+    if (member !== undefined && !map.isPresent(member)) return undefined;
+    return map.topology.isUpgraded || this.allSupport('redis-8-commands')
       ? PREVIOUS_RELEASE
       : undefined;
   }
