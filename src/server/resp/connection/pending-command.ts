@@ -37,6 +37,8 @@ export interface Pending {
   /** Number of consecutive commands with this reply; more than 1 only for rejected commands. */
   count: number;
   isStarted: boolean;
+  /** Whether the command has its reply. A streamed reply is not done until it is written. */
+  isSettled: boolean;
   isDone: boolean;
   isSilent: boolean;
   protocol: 2 | 3;
@@ -64,6 +66,7 @@ export function pendingOf(
     streamReply: undefined,
     count: 1,
     isStarted: false,
+    isSettled: false,
     isDone: false,
     isSilent: false,
     protocol: 2,
@@ -76,4 +79,8 @@ export function canJoin(previousReply: Pending, next: Pending): boolean {
   const { reply, isSilent, protocol } = next;
   if (!previousReply.isDone || previousReply.reply !== reply) return false;
   return previousReply.isSilent === isSilent && previousReply.protocol === protocol;
+}
+
+export function isRunning({ isSettled, isStarted }: Pending): boolean {
+  return isStarted && !isSettled;
 }

@@ -58,7 +58,7 @@ import { type Session, stopBlocking } from '../session/session.ts';
 import { claimOf } from './command-claims.ts';
 import { type Claim, CommandOrder, type Effect, type ScheduledCommand } from './command-order.ts';
 import { orderingOf } from './command-ordering.ts';
-import { canJoin, type Pending, pendingOf, SENT } from './pending-command.ts';
+import { canJoin, isRunning, type Pending, pendingOf, SENT } from './pending-command.ts';
 import { admissionClassOf, findRejection, LOADING, mayWait } from './refusal.ts';
 
 /** Finds and runs commands: see command-table.ts and run-command.ts. */
@@ -199,6 +199,8 @@ export class Pipeline {
   #starting: Promise<void> | undefined;
   /** Commands that may start but are deferred to the end of the tick, in order; see #startAll(). */
   #deferred: ScheduledCommand<Pending>[] | undefined;
+  /** The commands that still run after close(). SWAPDB must wait for them too. */
+  #abandoned: Set<Pending> | undefined;
 
   constructor(dependencies: PipelineDependencies) {
     this.#dependencies = dependencies;
@@ -341,7 +343,8 @@ export class Pipeline {
   close(): void {
     this.#isClosed = true;
     this.#dependencies.session.isClosed = true;
-    this.#dependencies.server.databases.remove(this.#dependencies.session);
+    this.#abandoned ??= new Set(this.#pending.filter(isRunning));
+    this.#leaveGateIfIdle();
     forgetTransaction(this.#dependencies.session);
     stopBlocking(this.#dependencies.session, 'disconnect');
     this.#sequence.close();
@@ -461,9 +464,14 @@ export class Pipeline {
   #usesClosedDatabase(): boolean {
     const { server, session } = this.#dependencies;
     if (this.#fastPath.firstOpenNumber() < this.#fastPath.nextNumber) return true;
-    return this.#pending.some(({ command, isDone, isStarted }) => {
+    return (this.#abandoned ?? this.#pending).values().some(({ command, isDone, isStarted }) => {
       return isStarted && !isDone && command && server.databases.affects(command, session);
     });
+  }
+
+  #leaveGateIfIdle(): void {
+    const { server, session } = this.#dependencies;
+    if (this.#abandoned?.size === 0) server.databases.remove(session);
   }
 
   #mustWaitForFastPath(claim: Claim): boolean {
@@ -521,7 +529,13 @@ export class Pipeline {
       pending.ticket?.end();
       pending.reply = result;
       pending.isDone = true;
+      this.#markSettled(pending);
     }
+  }
+
+  #markSettled(pending: Pending): void {
+    pending.isSettled = true;
+    if (this.#abandoned?.delete(pending)) this.#leaveGateIfIdle();
   }
 
   /** Releases the memory of a large command when it ends, even if its client has disconnected. */
@@ -598,6 +612,7 @@ export class Pipeline {
   }
 
   #settle(pending: Pending, reply: Reply): void {
+    this.#markSettled(pending);
     if (this.#isClosed) return;
     const scheduled = pending.scheduled as ScheduledCommand<Pending>;
     if (isStreamed(reply)) {
