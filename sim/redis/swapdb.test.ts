@@ -2,7 +2,10 @@
 
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import { parseKeyspaces } from '../../src/config/keyspace-list.ts';
 import { TopologyFollower } from '../../src/node/control/topology-follower.ts';
+import { KeyspaceFingerprints } from '../../src/node/keyspace-fingerprints.ts';
+import { applyRecords } from '../../src/topology/keyspace-records.ts';
 import { KeyspaceScenario } from './test-keyspace-scenario.ts';
 
 const NODES = ['n1', 'n2', 'n3'];
@@ -167,4 +170,38 @@ test('a replica that learns of the swap late discards no sibling', async (t) => 
   await scenario.until(() => late.topology.closing === undefined);
   const reply = JSON.stringify(await scenario.sendIn('1', 'n3', 'KV.GET', 'cart', 'R', 3));
   for (const value of [/"n1"/, /"n2"/]) match(reply, value);
+});
+
+test('a command delays the swap even if its connection has been killed', async (t) => {
+  const scenario = await KeyspaceScenario.start(3);
+  const { cluster, world } = scenario;
+  const node = scenario.node('n2');
+  const flush = node.flush.bind(node);
+  t.mock.method(node, 'flush', (...args: Parameters<typeof flush>) => {
+    return world.sleep(1_000).then(() => flush(...args));
+  });
+  const client = cluster.connect('n2');
+  const id = (await scenario.send(client, 'CLIENT', 'ID')) as number;
+  void client.send('FLUSHDB');
+  await world.runFor(100);
+  equal(await scenario.send('n2', 'CLIENT', 'KILL', 'ID', id), 1);
+  equal(await scenario.send('n1', 'SWAPDB', 0, 2), 'OK');
+  await scenario.sendIn('2', 'n1', 'SET', 'a', 'two');
+  await world.runFor(2_000);
+  equal(await scenario.sendIn('2', 'n1', 'GET', 'a'), 'two');
+});
+
+test('the number of databases and the checks of the configuration outlast swaps', async () => {
+  const scenario = await KeyspaceScenario.start(3);
+  equal(await scenario.send('n1', 'SWAPDB', 0, 2), 'OK');
+  deepEqual(await scenario.send('n1', 'CONFIG', 'GET', 'databases'), ['databases', '3']);
+  equal(await scenario.send('n1', 'SWAPDB', 0, 1), 'OK');
+  const { configured, definitions } = scenario.node().topology;
+  // A digest without any fingerprint is not compared.
+  equal(new KeyspaceFingerprints(configured, definitions).stamps.length, 1);
+  const edited = parseKeyspaces([{ number: 0, name: 'default', n: 2 }], { path: '', at: () => '' });
+  deepEqual(
+    applyRecords(edited, definitions).map(({ n }) => n),
+    Array(16).fill(3),
+  );
 });

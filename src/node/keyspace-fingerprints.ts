@@ -55,8 +55,8 @@ export class KeyspaceFingerprints {
     this.stamps.length = 0;
     for (const keyspace of keyspaces) {
       // Keyspace 0 is never omitted, because a digest without any fingerprint is not compared.
-      const isOmitted = keyspace.number !== 0 && this.#recorded.has(keyspace.number);
-      if (isOmitted || isPlainDatabase(keyspace)) continue;
+      const isOmitted = this.#recorded.has(keyspace.number) || isPlainDatabase(keyspace);
+      if (isOmitted && keyspace.number !== 0) continue;
       const [member, generation] = [FIRST_MARKER + keyspace.number, fingerprintOf(keyspace)];
       const version = keyspace.isLinearizable ? 1 : 0;
       this.stamps.push({ member, generation, version, hasLeft: false });

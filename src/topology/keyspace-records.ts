@@ -11,7 +11,13 @@
 //   finish    the old layout is gone, and its pins with it
 
 import type { KeyspaceNumber } from '../base/ids.ts';
-import { databaseOf, type Keyspace, type Quorums, quorumsOf } from '../protocol/keyspace.ts';
+import {
+  databaseOf,
+  isPlainDatabase,
+  type Keyspace,
+  type Quorums,
+  quorumsOf,
+} from '../protocol/keyspace.ts';
 
 export interface KeyspaceRecord {
   readonly keyspace: Keyspace;
@@ -37,7 +43,8 @@ export function findRecord(
 /**
  * Returns the keyspaces of a node, ordered by number: the recorded keyspaces, and those of its
  * configuration without a record. A configured keyspace whose name a record has taken is not
- * served, but keeps its data.
+ * served, but keeps its data. The unnamed databases have the quorums of database 0, so the
+ * configuration cannot change them once that has a record.
  */
 export function applyRecords(
   configured: readonly Keyspace[],
@@ -45,8 +52,10 @@ export function applyRecords(
 ): readonly Keyspace[] {
   if (records.length === 0) return configured;
   const recorded = records.map(({ keyspace }) => withLocalModule(keyspace, configured));
+  const first = recorded.find((each) => databaseOf(each) === 0);
   const others = configured.flatMap((keyspace) => {
     if (findRecord(records, keyspace.number) !== undefined) return [];
+    if (first && isPlainDatabase(keyspace)) return { ...keyspace, ...quorumsOf(first) };
     return recorded.some(({ name }) => name === keyspace.name) ? asDropped(keyspace) : keyspace;
   });
   return [...recorded, ...others].sort((a, b) => a.number - b.number);

@@ -6,6 +6,7 @@ import { appendFile, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import type { ClientsResponse } from '../../src/api/reports.ts';
 import { ReplyError } from '../../src/client/reply-parser.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { LONG_TIMEOUT } from '../support/load.ts';
@@ -110,6 +111,11 @@ test('keyspaces and settings belong to the cluster', async (t) => {
     const headers = { authorization: 'Bearer any' };
     const response = await fetch(`${n1.httpUrl}/redis/get/was`, { headers });
     deepEqual(await response.json(), { result: 'five' });
+    const redis = await n1.connect(LONG_TIMEOUT);
+    await redis.send('CLIENT', 'SETNAME', 'swapped');
+    const { clients } = (await (await fetch(`${n1.httpUrl}/v1/clients`)).json()) as ClientsResponse;
+    await redis.close();
+    equal(clients.find(({ clientName }) => clientName === 'swapped')?.keyspace, 0);
   });
 
   await t.test('all nodes restart with a file that disagrees', async () => {

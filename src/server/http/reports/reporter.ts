@@ -135,7 +135,7 @@ function describeClient(session: Session, nowMs: number) {
     clientName: shorten(session.name),
     user: printable(session.account.name),
     library: shorten(`${session.libraryName} ${session.libraryVersion}`.trim()),
-    keyspace: session.keyspace,
+    keyspace: session.database,
     ageMs: Math.round(nowMs - session.connectedAtMs),
     idleMs: Math.max(0, Math.round(nowMs - session.lastActiveMs)),
     lastCommand: session.lastCommand,

@@ -11,6 +11,7 @@ import { parseEventClasses } from '../../../commands/keyspace-events.ts';
 import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
 import {
+  databaseOf,
   EVICTION_POLICIES,
   parseRedisSize,
   SAMPLES_MAX,
@@ -103,7 +104,7 @@ function configParameters({
     ['appendonly', 'yes'],
     ['cluster-enabled', 'yes'],
     ['cluster-require-full-coverage', 'no'],
-    ['databases', String((store.keyspaces.at(-1)?.number ?? 0) + 1)],
+    ['databases', String(Math.max(...store.keyspaces.map(databaseOf)) + 1)],
     ['io-threads', '1'],
     ['maxclients', String(limits.connectionsMax)],
     ['maxmemory', String(sizeLimit.bytes)],

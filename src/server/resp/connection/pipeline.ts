@@ -56,8 +56,9 @@ import { countsAsWrite } from '../session/paused-writes.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import { type Session, stopBlocking } from '../session/session.ts';
 import { claimOf } from './command-claims.ts';
-import { type Claim, CommandOrder, type Effect, type ScheduledCommand } from './command-order.ts';
+import { type Claim, CommandOrder, type ScheduledCommand } from './command-order.ts';
 import { orderingOf } from './command-ordering.ts';
+import { type FastPathReplies, NO_FAST_PATH } from './fast-path-replies.ts';
 import { canJoin, isRunning, type Pending, pendingOf, SENT } from './pending-command.ts';
 import { admissionClassOf, findRejection, LOADING, mayWait } from './refusal.ts';
 
@@ -81,30 +82,6 @@ const READY_POLL_MS = 20;
 
 /** The destination of replies, which are written in command order. */
 export type ReplySink = Pick<RespWriter, 'protocol' | 'write' | 'arrayOf'>;
-
-/** The replies to the fast-path requests of the connection, numbered in order of arrival. */
-export interface FastPathReplies {
-  /** Number of replies that are not written yet. */
-  readonly count: number;
-  /** The number that the next request will get. */
-  readonly nextNumber: number;
-  /** Returns the number of the first reply that is not final, or `nextNumber` if all are final. */
-  firstOpenNumber(): number;
-  /** Whether a command with this effect on `key` must wait for an in-flight fast-path request. */
-  conflictsWith(key: Buffer, effect: Effect): boolean;
-  /**
-   * Writes the leading final replies numbered below `end`. Returns whether all of them are written.
-   */
-  releaseBefore(end: number): boolean;
-}
-
-const NO_FAST_PATH: FastPathReplies = {
-  count: 0,
-  nextNumber: 0,
-  firstOpenNumber: () => 0,
-  conflictsWith: () => false,
-  releaseBefore: () => true,
-};
 
 export interface PipelineDependencies {
   readonly fastPath?: FastPathReplies;

@@ -56,8 +56,8 @@ import {
 import type { RespServerInfo } from '../session/server-state.ts';
 import { recordWrite, type Session } from '../session/session.ts';
 import type { Effect } from './command-order.ts';
+import type { FastPathReplies } from './fast-path-replies.ts';
 import { beginFound, beginMissing, beginWritten, type ReceiptEncoder } from './kv-replies.ts';
-import type { FastPathReplies } from './pipeline.ts';
 
 export interface PlainCommandsDependencies {
   readonly session: Session;
