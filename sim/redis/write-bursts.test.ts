@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { RedisCluster } from './redis-cluster.ts';
+import { membersFrom, PageScenario } from './test-page-scenario.ts';
 
 const OPTIONS = { storage: { memtableBytesMax: 32_768, sealedMax: 2 }, antiEntropyMs: 3_600_000 };
 /** The size of each client's values. Only the first size takes the fast path. */
@@ -95,4 +96,13 @@ test('reads neither fail nor wait while writes are stalled', async () => {
   for (const name of cluster.names) world.node(name).directory.setPace({ syncMs: 1 });
   for (const each of [...readers, ...writers]) each.close();
   await world.settle(cluster.closeAll(), 60_000);
+});
+
+test('a log entry that is larger than all memtables is applied, also after a restart', async () => {
+  const scenario = await PageScenario.begin(1, OPTIONS);
+  const members = membersFrom(0, 1_000);
+  await scenario.add('n1', 'z', members);
+  await scenario.crash('n1');
+  await scenario.start('n1');
+  await scenario.expect('n1', 'z', members);
 });

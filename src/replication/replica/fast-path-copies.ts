@@ -223,6 +223,8 @@ export class FastPathCopies implements FoundCopy {
     const before = this.#plainCopyOf(key);
     if (before === null) return this.isOnDisk ? ON_DISK : 0;
     if (before !== undefined && !isReplacedBy(before, incoming)) return 0;
+    // A repeated merge must need no room, or an entry larger than the memtables would never apply.
+    if (before === this.copy && haveSameVersion(before, incoming)) return 0;
     replica.observeCopy(this.#context.view.keyspace(key.keyspace), incoming.time);
     return this.#store(key, before, incoming);
   }
@@ -322,4 +324,9 @@ function versionOf(copy: PlainObject | undefined): ObjectVersion {
   const { dotActor, dotCounter, time, expiresAt, isTombstone } = copy;
   const dot = { actor: dotActor as Actor, counter: dotCounter };
   return { context: EMPTY_VECTOR, siblings: [{ dot, time, expiresAt, isTombstone }] };
+}
+
+function haveSameVersion(a: PlainObject, b: PlainObject): boolean {
+  if (a.dotCounter !== b.dotCounter) return false;
+  return a.bytes.compare(b.bytes, b.from, b.versionEnd, a.from, a.versionEnd) === 0;
 }
