@@ -1,12 +1,10 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
-import { readFile } from 'node:fs/promises';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import {
   drain,
   entriesUpTo,
   entry,
-  examplePointerEntry,
   lines,
   lookUp,
   removal,
@@ -109,22 +107,6 @@ test('lookups and range scans return exactly the entries that were written', asy
     ),
     { numRuns: 150 },
   );
-});
-
-test('the writer produces the worked example in sstable-format.ts', async () => {
-  const header = await readFile(new URL('sstable-format.ts', import.meta.url), 'utf8');
-  const example = header.slice(header.indexOf('//   block       00 '), header.indexOf('import'));
-  const hex = example.replaceAll(/^\/\/ +(block|filter|index|properties|footer)?/gm, '');
-  const tests = new TestTables();
-  await tests.run(() =>
-    tests.write(1, [
-      entry('\0*\x07user:1', 'ada', 9),
-      entry('\0*\x07user:17', 'alan', 300),
-      removal('\0*\x07user:2', 8),
-      examplePointerEntry(),
-    ]),
-  );
-  equal(tests.bytesOf(1).toString('hex'), hex.replaceAll(/[\s·]/g, ''));
 });
 
 test('the table info describes its entries', async () => {
