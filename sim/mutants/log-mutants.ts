@@ -19,6 +19,12 @@ const RAFT: readonly Mutant[] = [
     text: 'const header = { term: v.varint(),',
     becomes: 'const header = { term: 0 * v.varint(),',
   },
+  {
+    name: 'a new disk is trusted once the members of an old topology have reported',
+    file: 'src/replication/leader/recovery.ts',
+    text: ' && !view.isBehind',
+    becomes: '',
+  },
 ];
 
 const EXECUTION: readonly Mutant[] = [

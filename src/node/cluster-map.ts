@@ -108,7 +108,7 @@ export class ClusterMap implements ClusterView {
   }
 
   get isChanging(): boolean {
-    return !this.isSettled || this.highestSeenEpoch > this.epoch;
+    return !this.isSettled || this.isBehind;
   }
 
   /** Switches routing to a new topology. Existing members keep their indexes in it. */
@@ -192,6 +192,10 @@ export class ClusterMap implements ClusterView {
 
   get isMigrating(): boolean {
     return this.topology.placement.moving !== undefined;
+  }
+
+  get isBehind(): boolean {
+    return this.highestSeenEpoch > this.epoch;
   }
 
   get keyspaces(): readonly Keyspace[] {

@@ -431,9 +431,9 @@ export class Node implements Store {
     this.#map.gossip.setPreset(GOSSIP_PRESETS[name]);
   }
 
-  /** Whether another node has reported a later topology, which this node is about to fetch. */
+  /** See ClusterView.isBehind. */
   get isBehind(): boolean {
-    return this.#map.highestSeenEpoch > this.#map.epoch;
+    return this.#map.isBehind;
   }
 
   /** The topology by which requests are routed. */

@@ -17,6 +17,8 @@ export interface ClusterView {
    * epochs.
    */
   readonly isSettled: boolean;
+  /** Whether another node has reported a later topology, which this node is about to fetch. */
+  readonly isBehind: boolean;
   /** Whether some nodes may be routing by an earlier or a later epoch. */
   readonly isChanging: boolean;
   /**

@@ -91,8 +91,9 @@ export class Recovery {
     const members = Array.from({ length: view.memberCount }, (_, member) => member);
     const unheard = this.unheardAmong(members).filter((member) => view.isPresent(member));
     for (const member of unheard) void this.#ask(member);
-    // A member that joins later can have nothing that this node has forgotten.
-    if (unheard.length === 0 && this.#adopt(() => true, [])) {
+    // A member that joins later can have nothing that this node has forgotten. But a node with a
+    // new disk starts with the first topology, which lacks the members that have joined since.
+    if (unheard.length === 0 && !view.isBehind && this.#adopt(() => true, [])) {
       logs.isRecovering = false;
       this.#save();
     } else this.#timer = clock.about(CHECK_MS, () => this.#check());
