@@ -50,7 +50,8 @@ export const inMemory: ClusterBenchmark = {
 export const nodes: ClusterBenchmark = {
   name: 'nodes',
   summary: 'six nodes compared with three',
-  defaults: { systems: '6,3', ...PER_NODE_DEFAULTS },
+  // Six nodes have more code paths than three, and each of them compiles on the same cores.
+  defaults: { systems: '6,3', ...PER_NODE_DEFAULTS, 'warm-seconds': '30' },
   measure: async (run) => ratioTable(run.loadConditions, await measureSystems(run)),
 };
 
