@@ -172,6 +172,7 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
       isMigrating: false,
       keyspaces: [DEFAULT_KEYSPACE],
       isSettled: true,
+      isBehind: false,
       isChanging: false,
     },
     isUnreachable: () => false,
