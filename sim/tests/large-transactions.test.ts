@@ -243,6 +243,58 @@ test('blocked clients are served by a large transaction, before later commands',
   deepEqual(replies, [['list', 'large'], 2, 'second']);
 });
 
+/** A transaction that locks the list and pops half a second after it has been set apart. */
+const LARGE_POP = [['MULTI'], ['LPOP', 'list'], ['GET', 'large pop'], ['EXEC']];
+const BATCH_FILLER = 'first'.padEnd(1024 * 1024);
+
+/** A batch on the leader n1 takes 200 ms to check. */
+async function beginWithSlowChecks(...blocking: string[]) {
+  const scenario = await PageScenario.begin(3, { runMsOf });
+  const { world, cluster } = scenario;
+  const waiting = cluster.connect('n1').send(...blocking);
+  await world.runFor(100);
+  for (const to of ['n2', 'n3']) world.network.setLink('n1', to, { delayMsMin: 200 });
+  const sendAt = async (ms: number, commands: string[][]) => {
+    await world.sleep(ms);
+    return (await cluster.connect('n1').sendTogether(commands)).at(-1);
+  };
+  /** Returns the last replies as text, beginning with that of the blocked client. */
+  const settle = async (...replies: Promise<unknown>[]) => {
+    const all = await world.settle(Promise.all([waiting, ...replies]));
+    return all.map((reply) => String(reply).trim());
+  };
+  return { ...scenario, sendAt, settle };
+}
+
+for (const [pusher, first, pushMs, popMs] of [
+  ['another large transaction', 'large', 0, 800],
+  ['a command that fills its batch', BATCH_FILLER, 300, 0],
+] as const) {
+  test(`a large transaction leaves a blocked client the element of ${pusher}`, async () => {
+    const { sendAt, settle } = await beginWithSlowChecks('BLPOP', 'list', '0');
+    const pushing = sendAt(pushMs, [['RPUSH', 'list', first, 'second']]);
+    const replies = await settle(pushing, sendAt(popMs, LARGE_POP));
+    deepEqual(replies, [`list,${first.trim()}`, '2', 'second,']);
+  });
+}
+
+test('a command leaves a blocked client the element of a push that fills its batch', async () => {
+  const { sendAt, settle } = await beginWithSlowChecks('BLPOP', 'list', '0');
+  // The other two commands queue up behind this batch.
+  const earlier = sendAt(0, [['INCR', 'n']]);
+  const pushing = sendAt(50, [['RPUSH', 'list', BATCH_FILLER, 'second']]);
+  const replies = await settle(earlier, pushing, sendAt(150, [['LPOP', 'list']]));
+  deepEqual(replies, ['list,first', '1', '2', 'second']);
+});
+
+test('a large transaction leaves its element to a blocked client that has met a lock', async () => {
+  const { sendAt, settle } = await beginWithSlowChecks('BLPOP', 'locked', 'list', '0');
+  const locking = sendAt(0, [['MULTI'], ['LLEN', 'locked'], ['GET', 'large lock'], ['EXEC']]);
+  const pushing = sendAt(700, [['RPUSH', 'list', 'first', 'second']]);
+  const replies = await settle(locking, pushing, sendAt(600, LARGE_POP));
+  deepEqual(replies, ['list,first', '0,', '2', 'second,']);
+});
+
 test('the increments of a large transaction add up with earlier and later ones', async () => {
   const scenario = await PageScenario.begin(3, { runMsOf });
   equal(await scenario.send('n1', 'INCR', 'n'), 1);

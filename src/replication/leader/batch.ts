@@ -84,6 +84,7 @@ const BATCH_MS = 20;
 const LARGE_MS = { first: 50, deferred: 5 };
 /** Maximum number of waiters that a batch serves. */
 const BATCH_WAITERS_MAX = 1_024;
+const NO_KEYS: ReadonlySet<string> = new Set();
 
 export interface BatchDependencies {
   readonly context: ReplicationContext;
@@ -161,7 +162,9 @@ export class Batch {
   proposals: readonly Proposal[];
   left: readonly Proposal[] = [];
   /** The written keys whose waiters the batch has left for the next batch. */
-  unservedKeys: Iterable<string> = [];
+  unservedKeys: ReadonlySet<string> = NO_KEYS;
+  /** Set if a large transaction has met a key whose waiters must run first. */
+  waitersServed: Promise<void> | undefined;
   /** Whether the batch has waited for keys on disk. */
   hasLoaded = false;
   /** How long the proposals have taken in their last run. */
@@ -182,6 +185,8 @@ export class Batch {
   /** The slots that the current write set has used, and the slots that have an intent. */
   #slots = new Set<Slot>();
   readonly #intents = new Set<Slot>();
+  /** The keys of the waiters that have met a lock or a slow read in the current run. */
+  #postponedKeys: Set<string> | undefined;
   #isConfirmed = false;
   /** Whether a transaction has been abandoned, and may still be using the write set. */
   #isInterrupted = false;
@@ -286,10 +291,25 @@ export class Batch {
   }
 
   /** Records that the batch's entry is in the log. */
-  noteLogged(): void {
+  noteLogged(writeSet: WriteSet): void {
+    if (this.#setting.waiters.size > 0) this.#noteUnservedKeys(writeSet);
     this.#entries.last = lastOf(this.#setting.group.log);
     for (const slot of this.#slots) this.#setting.cleanSlots.add(slot);
     if (this.#setting.apart !== undefined) this.#reads.release();
+  }
+
+  /** Tells the waiters which keys they must see before a large transaction locks them. */
+  #noteUnservedKeys({ writes }: WriteSet): void {
+    const { apart, waiters } = this.#setting;
+    const postponed = this.#postponedKeys ?? NO_KEYS;
+    for (const proposal of this.proposals) {
+      for (const { key } of waitOf(proposal)?.keys ?? []) {
+        const name = nameOfKey(key);
+        if (!postponed.has(name) && !this.unservedKeys.has(name)) waiters.noteServed(name);
+      }
+    }
+    for (const name of postponed) if (writes.has(name)) waiters.noteUnserved(name);
+    for (const name of apart ? writes.keys() : this.unservedKeys) waiters.noteUnserved(name);
   }
 
   /** Leaves the later half of the proposals to the next batch. */
@@ -356,9 +376,11 @@ export class Batch {
   }
 
   readonly #claim = (name: string): boolean => {
-    const { apart, large } = this.#setting;
+    const { apart, large, waiters } = this.#setting;
     if (this.#isInterrupted) return false;
     if (apart === undefined) return !large.locks.isLocked(name);
+    if (waiters.size > 0 && !apart.locks.has(name)) this.waitersServed ??= waiters.whenServed(name);
+    if (this.waitersServed !== undefined) return false;
     return this.proposals[0]?.isDone === false && large.locks.acquire(apart.locks, name);
   };
 
@@ -390,6 +412,7 @@ export class Batch {
       writeReceipt: { fallbacks: [], durability, epoch, nodes: this.appliedBy, settled, entries },
     });
     this.#slots = new Set();
+    this.#postponedKeys = undefined;
     this.#mayLeave = false;
     for (const slot of this.#intents) {
       if (!this.#mayExecuteIn(slot)) continue;
@@ -531,6 +554,7 @@ export class Batch {
     if (wait !== undefined) {
       const keys = wait.keys.map(({ key }) => nameOfKey(key));
       (obstacle === 'slow' ? slowReads : large).serveLater(keys);
+      for (const key of keys) (this.#postponedKeys ??= new Set()).add(key);
       return false;
     }
     if (obstacle === 'slow') {

@@ -44,7 +44,7 @@ import { Checker } from './check.ts';
 import { encodeReplies, highestOf, lookupOf } from './entry-replies.ts';
 import type { Group, Leadership } from './group.ts';
 import type { LockSet } from './key-locks.ts';
-import { LargeTransactions } from './large-transactions.ts';
+import { type ApartEnd, LargeTransactions } from './large-transactions.ts';
 import { LeaderLog } from './leader-log.ts';
 import type { RunningTransaction } from './log-counters.ts';
 import { ClientQueue, Proposal, waitOf } from './proposal.ts';
@@ -383,7 +383,11 @@ export class Executor implements Leadership, RoundMember {
     }
     const unexecuted = end === 'logged' ? batch.left : [...batch.proposals, ...batch.left];
     if (unexecuted.length > 0) this.#queue = [...unexecuted, ...this.#queue];
-    if (end === 'logged') for (const key of batch.unservedKeys) this.#waiters.wakeKey(key);
+    if (end === 'logged' && batch.unservedKeys.size > 0) {
+      // Waiters that have used up a batch without effect must not starve the other proposals.
+      if (this.#wasReadOnly) for (const key of batch.unservedKeys) this.#waiters.wakeKey(key);
+      else this.#resume([], [batch.unservedKeys]);
+    }
     this.#noteEnd(batch, end);
     if (this.isLeading) this.#proceed();
     else this.#refuseQueue();
@@ -423,8 +427,8 @@ export class Executor implements Leadership, RoundMember {
     }
   }
 
-  /** Runs a large transaction. Resolves with its proposal if that must run again. */
-  async #runApart(proposal: Proposal, locks: LockSet): Promise<readonly Proposal[]> {
+  /** Runs a large transaction. */
+  async #runApart(proposal: Proposal, locks: LockSet): Promise<ApartEnd> {
     const diskFull = this.#diskFullError();
     const batch: Batch = this.#newBatch(
       [proposal],
@@ -445,9 +449,9 @@ export class Executor implements Leadership, RoundMember {
     });
     this.#apart.delete(batch);
     // The proposal may have gone to another leader.
-    if (!this.isLeading) return [];
+    if (!this.isLeading) return { unexecuted: [] };
     this.#noteEnd(batch, end);
-    return end === 'logged' ? [] : batch.proposals;
+    return { unexecuted: end === 'logged' ? [] : batch.proposals, notBefore: batch.waitersServed };
   }
 
   /** See Apart.commit(). */
@@ -570,7 +574,7 @@ export class Executor implements Leadership, RoundMember {
         if (isPage(at)) this.#pages.set(name, writes.get(name) as Written);
       });
     }
-    batch.noteLogged();
+    batch.noteLogged(writeSet);
     counters.batches += 1;
     counters.commands += executed.length;
     for (const { hasWritten, proposal, result } of executed) {

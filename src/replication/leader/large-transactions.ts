@@ -12,6 +12,8 @@
 //
 // - No other entry writes a key between a large transaction's first use of it and its entry. So the
 //   transaction takes effect at its entry, as if it had run there.
+// - A large transaction locks no key whose blocked commands have yet to see its last write. It
+//   releases its locks instead, and begins again when they have run.
 // - No later proposal of the same client queue is executed before a proposal that is held here.
 
 import { KeyLocks, type LockSet } from './key-locks.ts';
@@ -24,10 +26,16 @@ const RUNNING_MAX = 4;
 /** Why a batch cannot execute a proposal. */
 export type Obstacle = 'large' | 'locked';
 
+export interface ApartEnd {
+  /** The proposals that must run again, and what they must wait for. */
+  readonly unexecuted: readonly Proposal[];
+  readonly notBefore?: Promise<void> | undefined;
+}
+
 interface LargeTransactionsDependencies {
   readonly monotonicMs: () => number;
-  /** Runs a proposal in a batch of its own. Resolves with the proposals that must run again. */
-  readonly runApart: (proposal: Proposal, locks: LockSet) => Promise<readonly Proposal[]>;
+  /** Runs a proposal in a batch of its own. */
+  readonly runApart: (proposal: Proposal, locks: LockSet) => Promise<ApartEnd>;
   /** Serves the blocked commands of the keys, and then the proposals, before all others. */
   readonly resume: (proposals: readonly Proposal[], keys: readonly Iterable<string>[]) => void;
 }
@@ -87,14 +95,18 @@ export class LargeTransactions {
   async #run(proposal: Proposal): Promise<void> {
     const locks = this.locks.open();
     this.#running.set(proposal, this.#dependencies.monotonicMs());
-    const unexecuted = await this.#dependencies.runApart(proposal, locks);
+    const { notBefore, unexecuted } = await this.#dependencies.runApart(proposal, locks);
     this.#running.delete(proposal);
     if (this.#isClosed) return;
     const hasLost = !this.locks.isOpen(locks);
     this.locks.release(locks);
-    this.#parked.push(...unexecuted);
+    if (notBefore === undefined) this.#parked.push(...unexecuted);
     // A transaction that has lost its locks waits for the winner.
     if (!hasLost || this.locks.holderCount === 0) this.#resume(locks);
+    if (notBefore === undefined) return;
+    await notBefore;
+    if (this.#isClosed) for (const each of unexecuted) each.refuse();
+    else this.#dependencies.resume(unexecuted, []);
   }
 
   #resume(released: Iterable<string>): void {

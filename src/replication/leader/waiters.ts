@@ -51,6 +51,8 @@ interface Line {
   isSorted: boolean;
   /** Maps each need to its number of waiters. */
   readonly needs: Map<string, number>;
+  /** Set from a write of the key until its waiters have run, if a later batch runs them. */
+  served: PromiseWithResolvers<void> | undefined;
 }
 
 export interface WaitersDependencies {
@@ -133,6 +135,23 @@ export class Waiters {
 
   has(key: string): boolean {
     return this.#lines.has(key);
+  }
+
+  /** Records that a batch has been logged without running the waiters of a key. */
+  noteUnserved(key: string): void {
+    const line = this.#lines.get(key);
+    if (line !== undefined) line.served ??= Promise.withResolvers();
+  }
+
+  noteServed(key: string): void {
+    const line = this.#lines.get(key);
+    line?.served?.resolve();
+    if (line !== undefined) line.served = undefined;
+  }
+
+  /** Returns a promise if the waiters of a key have yet to see its last write. */
+  whenServed(key: string): Promise<void> | undefined {
+    return this.#lines.get(key)?.served?.promise;
   }
 
   /** Requests a batch that serves a key. */
@@ -246,7 +265,7 @@ export class Waiters {
     const at = { keyspace, slot: slotOf(key), key };
     const { listeners } = this.#dependencies.context.replica;
     const line: Line = {
-      ...{ name, at, expiresAt: Number.POSITIVE_INFINITY },
+      ...{ name, at, expiresAt: Number.POSITIVE_INFINITY, served: undefined },
       ...{ waiters: new Set(), lastTicket: 0, isSorted: true, needs: new Map() },
       stopListening: listeners.add(at, () => this.#changed.add(line)),
     };
@@ -281,6 +300,7 @@ export class Waiters {
       if (count === 0) line.needs.delete(need);
       else line.needs.set(need, count);
       if (line.waiters.size > 0) continue;
+      this.noteServed(key);
       this.#lines.delete(key);
       this.#changed.delete(line);
       line.stopListening();
