@@ -143,7 +143,7 @@ export function* findClaimable(
     for (const position of idle) {
       if (stream.has(position.id)) found.push(group.findPending(position.id) as PendingEntry);
       else {
-        // A deleted entry stays pending, but is never claimed, so no later call need skip it.
+        // A deleted entry stays pending, but is not claimed, so no later call need skip it.
         idleIndex.delete(position);
         removed += 1;
       }
@@ -155,8 +155,9 @@ export function* findClaimable(
 }
 
 /** Whether a search that has found nothing has stopped at its limit, and so must be repeated. */
-export function isSearchUnfinished({ idleIndex }: ConsumerGroup, nowMs: number, idleMsMin: number) {
-  return idleIndex.lastId !== MAX_ID || idleIndex.slice(0, 1).some(claimableAt(nowMs, idleMsMin));
+export function isSearchUnfinished(group: ConsumerGroup, nowMs: number, idleMsMin: number) {
+  if (!group.isIdleIndexComplete) return true;
+  return group.idleIndex.slice(0, 1).some(claimableAt(nowMs, idleMsMin));
 }
 
 function claimableAt(nowMs: number, idleMsMin: number): (position: IdlePosition) => boolean {

@@ -27,3 +27,24 @@ test('XREADGROUP without COUNT reads a backlog of large entries in parts', async
   equal(await idsAfter('>'), parts[2]);
   deepEqual([await idsAfter('0'), await idsAfter('1-0'), await idsAfter('3-0')], parts);
 });
+
+test('XREADGROUP claims a pending id that is added again after XSETID', async () => {
+  const client = new TestConnection(new NodeStore());
+  const run = async (...lines: string[]) => {
+    for (const line of lines) await client.run(line);
+  };
+  const claim = async () => {
+    const reply = await client.run('XREADGROUP GROUP g b CLAIM 0 STREAMS s >');
+    const entries = Array.isArray(reply) ? (reply as [[Buffer, [string, Buffer[]][]]])[0][1] : [];
+    return entries.map(([id, [, value]]) => `${id} ${value}`).sort();
+  };
+  await run('XADD s 5 f old', 'XADD s 7 f old', 'XGROUP CREATE s g 0');
+  await run('XREADGROUP GROUP g a STREAMS s >', 'XTRIM s MAXLEN 0');
+  deepEqual(await claim(), []);
+  await run('XSETID s 1');
+  deepEqual(await claim(), []);
+  await run('XADD s 5 f new');
+  deepEqual(await claim(), ['5-0 new']);
+  await run('XADD s 7 f new');
+  deepEqual(await claim(), ['5-0 new', '7-0 new']);
+});

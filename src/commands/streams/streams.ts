@@ -2,6 +2,7 @@
 // their semantics.
 
 import type { Steps } from '../../datatypes/steps.ts';
+import { groupsOf } from '../../datatypes/streams/consumer-groups.ts';
 import { Producers } from '../../datatypes/streams/producers.ts';
 import {
   isReferencePolicy,
@@ -210,6 +211,7 @@ function setId(call: Call, keys: CollectionKeys): Reply {
     entriesAdded: entriesAdded ?? before.entriesAdded,
     maxDeletedId: maxDeletedId || before.maxDeletedId,
   });
+  if (lastId < before.lastId) for (const group of groupsOf(stream)) group.noteLowerLastId();
   keys.publish('xsetid', key);
   return OK;
 }

@@ -212,7 +212,7 @@ export class ConsumerGroup {
     if (first > last) return [];
     const [tree, prefix] = owner ? [this.#owned, owner.number] : [this.#pending, this.#number];
     const start = tree.rank(keyOfId(first, prefix));
-    const end = tree.rank(last === MAX_ID ? successorOf(prefix) : keyOfId(last + 1n, prefix));
+    const end = tree.rank(keyAfter(last, prefix));
     const entries = tree.slice(start, Math.min(end, start + count));
     if (!owner) return entries.map(({ key, value }) => this.#decodePending(idOfKey(key), value));
     const ids = entries.map(({ key }) => idOfKey(key));
@@ -224,17 +224,34 @@ export class ConsumerGroup {
     return countAll(this.#owned, this.#number);
   }
 
-  /** Adds up to `count` pending entries to the idle index. Returns whether it is complete. */
+  get isIdleIndexComplete(): boolean {
+    return this.idleIndex.lastId >= this.stream.counters.lastId;
+  }
+
+  /**
+   * Adds up to `count` pending entries to the idle index. Returns whether it is complete. An id
+   * above the stream's last id is left out until the stream reaches it again.
+   */
   extendIdleIndex(count: number): boolean {
+    if (this.isIdleIndexComplete) return true;
     const { lastId } = this.idleIndex;
-    if (lastId === MAX_ID) return true;
+    const topId = this.#hasPendingAboveStream() ? this.stream.counters.lastId : MAX_ID;
     const start = this.#pending.rank(keyOfId(lastId + 1n, this.#number));
-    const [, end] = spanOf(this.#pending, this.#number);
+    const end = this.#pending.rank(keyAfter(topId, this.#number));
     const entries = this.#pending.slice(start, Math.min(end, start + count));
     const positions = entries.map(({ key, value }) => this.#idlePositionOf(idOfKey(key), value));
     const isComplete = start + count >= end;
-    this.idleIndex.extend(positions, isComplete ? MAX_ID : (positions.at(-1) as IdlePosition).id);
+    this.idleIndex.extend(positions, isComplete ? topId : (positions.at(-1) as IdlePosition).id);
     return isComplete;
+  }
+
+  /** Must follow a decrease of the stream's last id, after which a removed entry may return. */
+  noteLowerLastId(): void {
+    if (this.idleIndex.lastId >= 0n && this.#hasPendingAboveStream()) this.idleIndex.destroy();
+  }
+
+  #hasPendingAboveStream(): boolean {
+    return (this.pendingBounds()?.[1] ?? MIN_ID) > this.stream.counters.lastId;
   }
 
   /** Makes an entry pending, or changes its owner and its delivery. */
@@ -343,6 +360,11 @@ function encodeNumber(number: number): Buffer {
 
 function successorOf(number: Buffer): Buffer {
   return encodeNumber(number.readUIntBE(0, NUMBER_BYTES) + 1);
+}
+
+/** Returns the lowest key above an id of a group or consumer. */
+function keyAfter(id: StreamId, number: Buffer): Buffer {
+  return id === MAX_ID ? successorOf(number) : keyOfId(id + 1n, number);
 }
 
 /** Returns the indexes of the keys that begin with a number. */
