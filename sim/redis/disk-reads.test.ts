@@ -373,25 +373,34 @@ test('a large transaction keeps no earlier versions of a key that it writes ofte
   deepEqual(names, [['text']]);
 });
 
-test('a repeated command on many keys counts each read once', async (t) => {
-  const cold = await ColdCluster.start(1);
-  await cold.write('n1', ['{k}a', '{k}miss', '{k}z'], BLOCK_BYTES);
-  await cold.evict('n1', 0);
-  // The read of one key misses a page, as the expiry of a field may, while the last key is loading.
-  const keys = [...Array(DEFAULT_RESP_LIMITS.inFlightMax - 1).fill('{k}a'), '{k}miss', '{k}z'];
-  const { get } = WriteSet.prototype;
-  let missCount = 0;
-  t.mock.method(WriteSet.prototype, 'get', function (this: WriteSet, slot: Slot, key: Buffer) {
-    const outcome = get.call(this, slot, key);
-    if (`${key}` !== '{k}miss' || this.isIncomplete || missCount++ > 0) return outcome;
-    this.isIncomplete = true;
-    throw PAGE_NOT_LOADED;
+for (const { name, keys, warmKeys } of [
+  {
+    name: 'EXISTS',
+    keys: [...Array(DEFAULT_RESP_LIMITS.inFlightMax - 1).fill('{k}a'), '{k}miss', '{k}z'],
+    warmKeys: [],
+  },
+  { name: 'LCS', keys: ['{k}z', '{k}miss'], warmKeys: ['{k}miss'] },
+]) {
+  test(`a repeated ${name} counts each read once`, async (t) => {
+    const cold = await ColdCluster.start(1);
+    await cold.write('n1', ['{k}a', '{k}miss', '{k}z'], BLOCK_BYTES);
+    await cold.evict('n1', 0);
+    await cold.write('n1', warmKeys, 1);
+    // The read of one key misses a page, as the expiry of a field may, while {k}z is loading.
+    const { get } = WriteSet.prototype;
+    let missCount = 0;
+    t.mock.method(WriteSet.prototype, 'get', function (this: WriteSet, slot: Slot, key: Buffer) {
+      const outcome = get.call(this, slot, key);
+      if (`${key}` !== '{k}miss' || this.isIncomplete || missCount++ > 0) return outcome;
+      this.isIncomplete = true;
+      throw PAGE_NOT_LOADED;
+    });
+    const script = `${RUN_APART} redis.call('${name}', unpack(ARGV)) return #ARGV`;
+    deepEqual(await cold.send('n1', [['EVAL', script, 1, '{k}', ...keys]]), [`${keys.length}`]);
+    const [stats] = await cold.send('n1', [['INFO', 'stats']]);
+    equal(Number(/keyspace_hits:(\d+)/.exec(stats as string)?.[1]), keys.length);
   });
-  const script = `${RUN_APART} return redis.call('EXISTS', unpack(ARGV))`;
-  deepEqual(await cold.send('n1', [['EVAL', script, 1, '{k}', ...keys]]), [`${keys.length}`]);
-  const [stats] = await cold.send('n1', [['INFO', 'stats']]);
-  equal(Number(/keyspace_hits:(\d+)/.exec(stats as string)?.[1]), keys.length);
-});
+}
 
 test('a deferred command waits for a slow read in a batch of its own', async (t) => {
   const cold = await ColdCluster.start(1);

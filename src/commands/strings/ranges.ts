@@ -87,7 +87,10 @@ async function compareValues(call: Call): Promise<Reply> {
   const { args } = call;
   declineUnlessMayWait(call);
   const keys = new KeyAccess(call);
-  const outcomes = await Promise.all(args.slice(1, 3).map((key) => keys.read(key)));
+  const reads = args.slice(1, 3).map(async (key) => keys.read(key));
+  // No read outlasts the command, which a transaction may undo and repeat.
+  await Promise.allSettled(reads);
+  const outcomes = await Promise.all(reads);
   if (outcomes.some(holdsCollection)) return NOT_STRINGS;
   const [a, b] = outcomes.map(stringOf) as [Buffer | Reply, Buffer | Reply];
   if (!Buffer.isBuffer(a)) return a;
