@@ -146,6 +146,25 @@ test('a request without a session delays the swap, and a later request waits for
   deepEqual(await world.settle(Promise.all([earlier, swap, later])), [0, 'OK', 2]);
 });
 
+test('DEBUG waits for a swap, like the commands that name their keys', async () => {
+  const scenario = await KeyspaceScenario.start(3);
+  const { cluster, world } = scenario;
+  const { databases } = cluster.server('n2')!.info;
+  const commands = [
+    ['DEBUG', 'DIGEST'],
+    ['DEBUG', 'DIGEST-VALUE', 'a'],
+    ['DEBUG', 'OBJECT', 'a'],
+  ];
+  const sendAll = () => Promise.all(commands.map((words) => cluster.connect('n2').send(...words)));
+  await scenario.sendIn('2', 'n1', 'SET', 'a', 'two');
+  void databases.run('default', () => world.sleep(1_000));
+  const swap = cluster.connect('n1').send('SWAPDB', 0, 2);
+  await scenario.until(() => databases.isClosing);
+  const [during] = await world.settle(Promise.all([sendAll(), swap]));
+  match(`${during[2]}`, /serializedlength:3 /);
+  deepEqual(during, await world.settle(sendAll()));
+});
+
 test('a replica that learns of the swap late discards no sibling', async (t) => {
   const scenario = await KeyspaceScenario.start(3);
   const { world } = scenario;

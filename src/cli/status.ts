@@ -238,8 +238,9 @@ function poisonAlarms({ state }: Engine): string[] {
 }
 
 function corruptionAlarm({ extent, file, ...range }: CorruptRange): string {
-  const from = `keyspace ${range.fromKeyspace} slot ${range.fromSlot}`;
-  const to = `keyspace ${range.toKeyspace} slot ${range.toSlot}`;
+  // SWAPDB does not change these numbers, so they may differ from the database numbers.
+  const from = `stored keyspace ${range.fromKeyspace} slot ${range.fromSlot}`;
+  const to = `stored keyspace ${range.toKeyspace} slot ${range.toSlot}`;
   const what = extent === 'whole' ? 'cannot be read' : 'is partly unreadable';
   return `damaged: ${file} ${what}; its keys lie between ${from} and ${to}`;
 }

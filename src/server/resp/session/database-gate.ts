@@ -17,7 +17,7 @@ import type { Session } from './session.ts';
 const HOLD_MS_MAX = 10_000;
 const POLL_MS = 10;
 /** These commands may use other databases than the selected database. */
-const ACROSS_DATABASES = new Set(['exec', 'move', 'copy', 'flushall', 'kv.keyspaces']);
+const ACROSS_DATABASES = new Set(['exec', 'move', 'copy', 'flushall', 'kv.keyspaces', 'debug']);
 
 export const DATABASE_CLOSED = new KvorumError(
   'NO_ANSWER',
