@@ -1,12 +1,12 @@
 // Writes of large values share batches, and replace the old values without reading them.
 
-import { deepEqual, equal, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { ForwardedBatch } from '../../src/replication/batch/forwarded-batch.ts';
 import { PutBatch } from '../../src/replication/batch/put-batch.ts';
-import { GRACE_MS } from '../../src/replication/quorum/forwarder.ts';
+import { Forwarder, GRACE_MS } from '../../src/replication/quorum/forwarder.ts';
 import { Replica } from '../../src/replication/replica/replica.ts';
 import { ValueFiles } from '../../src/storage/values/value-files.ts';
 import { PageScenario } from './test-page-scenario.ts';
@@ -87,6 +87,38 @@ test('forwarded SETs of large values share batches', async (t) => {
   ok(forwarded >= 15 && batches.length < forwarded, `${batches.length} for ${forwarded} writes`);
   const budgetsMs = batches.map((call) => (call.this as ForwardedBatch).budgetMs);
   ok(Math.min(...budgetsMs) > REQUEST_MS + GRACE_MS, `timeouts of ${budgetsMs} ms`);
+});
+
+/** Returns six nodes, and a key whose SETs n1 forwards in batches. */
+async function beginForwarding() {
+  const scenario = await PageScenario.begin(6, { requestMs: REQUEST_MS });
+  const { batched } = scenario.cluster.node('n1')!.plain.counters;
+  let count = 0;
+  while (batched.forwarded === 0) await scenario.send('n1', 'SET', ++count, '');
+  return { scenario, world: scenario.world, key: count };
+}
+
+test('a large SET whose batch is late is retried within its transfer time', async (t) => {
+  const { scenario, world, key } = await beginForwarding();
+  const { send } = ForwardedBatch.prototype;
+  const sent = t.mock.method(ForwardedBatch.prototype, 'send', function (this: ForwardedBatch) {
+    void world.sleep(REQUEST_MS + 100).then(() => send.call(this));
+  }).mock;
+  equal(await scenario.send('n1', 'SET', key, '.'.repeat(1_024 * KIB)), 'OK');
+  match(await scenario.errorOf('n1', 'SET', key, 'small'), /^NOREPLICAS/);
+  equal(sent.callCount(), 2);
+});
+
+test('a large SET is retried within its transfer time if the topology has changed', async (t) => {
+  const { scenario, world, key } = await beginForwarding();
+  const written = t.mock.method(Forwarder.prototype, 'write').mock;
+  written.mockImplementationOnce(async () => {
+    const changing = scenario.cluster.connect('n2').send('ACL', 'SETUSER', 'new');
+    await Promise.all([changing, world.sleep(REQUEST_MS + 100)]);
+    return { kind: 'not-applied', got: 0, needed: 2 };
+  });
+  equal(await scenario.send('n1', 'SET', key, '.'.repeat(1_100 * KIB)), 'OK');
+  equal(written.callCount(), 2);
 });
 
 test('linearizable SETs of large values are batched', async () => {

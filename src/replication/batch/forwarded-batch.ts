@@ -269,7 +269,7 @@ export class ForwardedBatch implements PeerCall, PendingRead {
     const { context, coordinator, counters } = this.#dependencies;
     const keyed = { keyspace: item.key.keyspace, key: Buffer.from(item.key.view()) };
     const change = request.isWrite ? decodeChange(item) : undefined;
-    const endMs = request.startMs + context.requestMs;
+    const endMs = request.startMs + context.requestMs + transferMs(request.bytes);
     request.state = 'alone';
     counters.unbatched.forwarding += 1;
     const run = async (): Promise<Outcome> => {

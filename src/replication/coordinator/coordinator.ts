@@ -245,10 +245,11 @@ export class Coordinator {
       this.#placement.belongsToLeader(request, located)
     ) {
       const forwarded = this.#forward(request, located, need);
-      const again = (untilMs: number) => {
-        return this.#writeDirectly(request, this.#placement.locate(request), untilMs);
+      const again = (deadlineMs: number) => {
+        return this.#writeDirectly(request, this.#placement.locate(request), deadlineMs);
       };
-      return this.#retryIfMoved(forwarded, again, endMs);
+      const untilMs = endMs ?? this.#placement.deadline() + extraMs(request);
+      return this.#retryIfMoved(forwarded, again, untilMs);
     }
     try {
       const outcome = this.#writer.write(request, located, need);
