@@ -55,7 +55,7 @@ interface DevFlags extends Omit<DevLayoutOptions, 'nodes'> {
 }
 
 interface RunningNode extends DevNode {
-  /** The node's process id; undefined if the node has not been started yet. */
+  /** The node's process id; undefined if the process could not be started. */
   readonly pid: number | undefined;
 }
 
@@ -120,13 +120,14 @@ export function defineDev(command: Command): void {
       eraseOthers(data, found.nodes);
       makeDirectories(data, first.nodes);
       const cluster = new DevCluster(layout, first, options);
-      const staying = all
-        .slice(0, count)
-        .map((node) => ({ ...node, pid: cluster.pidOf(node.name) }));
-      printOutput(flags, { event: 'nodes', nodes: staying }, () => textTable(COLUMNS, staying));
+      const staying = all.slice(0, count);
+      const onStarted = () => {
+        const running = staying.map((node) => ({ ...node, pid: cluster.pidOf(node.name) }));
+        printOutput(flags, { event: 'nodes', nodes: running }, () => textTable(COLUMNS, running));
+      };
       const ready = [formatHints(staying), styled(['green', 'bold'], 'ready', process.stdout)];
       const onReady = () => printOutput(flags, { event: 'ready' }, () => ready.join('\n'));
-      process.exitCode = await cluster.run(count, onReady);
+      process.exitCode = await cluster.run(count, { onStarted, onReady });
     });
 }
 
@@ -148,7 +149,7 @@ function memoryPerNode(count: number): string {
   return `${Math.floor(defaultMemoryFor(memoryAvailable() / count) / 1024)}kb`;
 }
 
-function formatHints([first]: readonly RunningNode[]): string {
+function formatHints([first]: readonly DevNode[]): string {
   const port = first?.clientAddress.split(':')[1];
   return `
 Console:  http://${first?.httpAddress}/

@@ -267,6 +267,7 @@ test('kvorum dev keeps the data when the number of nodes changes', async (t) => 
   equal((await runKvorum(['put', ...keyOn(alone, 0), '--', 'hello'])).stdout, 'OK\n');
   equal(await stopWithSignal(alone, 'SIGINT'), 0);
   const pair = await startDev(t, ['--nodes', '2'], alone);
+  match(pair.lines.join('\n'), /^n2 +\S+ +http:\S+ +\d+ /m, 'the table has the new process');
   equal((await runKvorum(['get', ...keyOn(pair, 1)])).stdout, 'hello\n');
   const { code, stdout } = await until('the new node has its replicas', async () => {
     const status = await statusOf(pair);

@@ -39,6 +39,12 @@ export interface DevOptions {
   readonly flags: Readonly<Record<string, string | undefined>>;
 }
 
+interface StartListener {
+  /** Called when every node has a process. Nodes that join start after the others are ready. */
+  onStarted(): void;
+  onReady(): void;
+}
+
 interface NodeProcess {
   readonly node: DevNode;
   readonly child: NodeChild;
@@ -67,12 +73,12 @@ export class DevCluster {
   }
 
   /**
-   * Calls `onReady` when at least `count` nodes are ready; surplus nodes leave afterwards. Resolves
-   * with the exit code when all nodes have exited.
+   * Runs `count` nodes; surplus nodes leave after `onReady`. Resolves with the exit code when all
+   * nodes have exited.
    */
-  async run(count: number, onReady: () => void): Promise<ExitCode> {
+  async run(count: number, listener: StartListener): Promise<ExitCode> {
     const unhook = this.#stopOnSignals();
-    this.#begin(count, onReady).catch((error) => {
+    this.#begin(count, listener).catch((error) => {
       if (this.#isStopping) return;
       printNote(`${styled(['red', 'bold'], 'error', process.stderr)} ${error.message}`);
       printNote(`  fix:  ${error.fix}`);
@@ -82,10 +88,13 @@ export class DevCluster {
     return this.#isStopping ? EXIT.ok : EXIT.failed;
   }
 
-  async #begin(count: number, onReady: () => void): Promise<void> {
-    await Promise.all([...this.#started.values()].map(({ child }) => child.ready));
+  async #begin(count: number, { onStarted, onReady }: StartListener): Promise<void> {
+    const initial = Promise.all([...this.#started.values()].map(({ child }) => child.ready));
     const missing = Math.max(0, count - this.#started.size);
-    await Promise.all(Array.from({ length: missing }, () => this.add()));
+    if (missing > 0) await initial;
+    const joining = Array.from({ length: missing }, () => this.add());
+    onStarted();
+    await Promise.all([initial, ...joining]);
     this.#isReady = true;
     if (this.#isStopping) return;
     onReady();
@@ -103,9 +112,12 @@ export class DevCluster {
       try {
         const { wanted } = await this.#request<ScaleReport>('GET', '/v1/scale');
         const names = [...this.#started.keys()].sort((a, b) => numberOfNode(a) - numberOfNode(b));
-        if (wanted > names.length)
-          printNote(`${await this.add()} has joined; the target is ${wanted} nodes`);
-        else if (wanted < names.length) await this.remove(names.at(-1) as string);
+        if (wanted > names.length) {
+          const name = await this.add();
+          printNote(
+            `${name} has joined as process ${this.pidOf(name)}; the target is ${wanted} nodes`,
+          );
+        } else if (wanted < names.length) await this.remove(names.at(-1) as string);
       } catch (error) {
         // The next iteration tries again. A missing node has already been reported.
         if (!(error instanceof KvorumError)) throw error;
