@@ -67,17 +67,20 @@ async function exportTo(
   assert(chosen.length > 0, 'a keyspace that can be selected is listed');
   const total = chosen.reduce((sum, each) => sum + each.keys, 0);
   const progress = new Progress('written');
+  const notes = new Set<string>();
   let keys = 0;
   try {
     for (const keyspace of chosen) {
-      await readKeyspace(keyspace, options, async (entries) => {
+      const found = await readKeyspace(keyspace, options, async (entries) => {
         keys += entries.filter((entry) => 'values' in entry || !entry.hasMore).length;
         await output.write(entries.map(formatEntryLine).join(''));
         progress.show({ keys, share: Math.min(1, keys / total) });
       });
+      for (const note of found) notes.add(note);
     }
   } finally {
     progress.end();
   }
+  for (const note of notes) printNote(note);
   return { keys, seconds: progress.seconds };
 }

@@ -6,7 +6,12 @@ import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
 import { isWrongType } from '../../client/failure.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
 import { COLLECTION_TYPES } from '../../datatypes/head.ts';
-import { CollectionReader, DumpBudget, KVORUM_DUMP_BYTES_MAX } from './collection-reader.ts';
+import {
+  CollectionReader,
+  DumpBudget,
+  KVORUM_DUMP_BYTES_MAX,
+  UNREAD_MESSAGES_NOTE,
+} from './collection-reader.ts';
 import type { CollectionPiece, Entry } from './entry.ts';
 
 const WORKERS_MAX = 4;
@@ -42,13 +47,14 @@ export async function listKeyspaces(options: ClusterOptions): Promise<ListedKeys
 
 /**
  * Passes all entries of the keyspace to `onEntries` in batches, awaiting each call. Keys that exist
- * throughout are delivered exactly once; other keys may be missed.
+ * throughout are delivered exactly once; other keys may be missed. Returns notes for the user.
  */
 export async function readKeyspace(
   { name, keys }: ListedKeyspace,
   clusterOptions: Omit<ClusterOptions, 'keyspace'>,
   onEntries: OnEntries,
-): Promise<void> {
+): Promise<ReadonlySet<string>> {
+  const notes = new Set<string>();
   const options = { ...clusterOptions, keyspace: name };
   const count = Math.min(WORKERS_MAX, 1 + Math.floor(keys / KEYS_PER_WORKER));
   const width = Math.ceil(SLOT_COUNT / count);
@@ -58,12 +64,13 @@ export async function readKeyspace(
       await cluster.open();
       const slots = [index * width, Math.min((index + 1) * width, SLOT_COUNT) - 1] as const;
       const budget = new DumpBudget(KVORUM_DUMP_BYTES_MAX);
-      await readSlots({ cluster, keyspace: name, budget, onEntries }, slots);
+      await readSlots({ cluster, keyspace: name, budget, notes, onEntries }, slots);
     } finally {
       await cluster.close();
     }
   });
   await Promise.all(workers);
+  return notes;
 }
 
 type OnEntries = (entries: readonly (Entry | CollectionPiece)[]) => Promise<void>;
@@ -72,6 +79,7 @@ interface Worker {
   readonly cluster: Cluster;
   readonly keyspace: string;
   readonly budget: DumpBudget;
+  readonly notes: Set<string>;
   readonly onEntries: OnEntries;
 }
 
@@ -108,7 +116,8 @@ async function readKey(worker: Worker, key: Buffer): Promise<Entry> {
 }
 
 /** Returns false if the key is no collection any more. */
-async function readCollection({ cluster, keyspace, budget, onEntries }: Worker, key: Buffer) {
+async function readCollection(worker: Worker, key: Buffer) {
+  const { cluster, keyspace, budget, notes, onEntries } = worker;
   const send = (...words: (string | number | Buffer)[]) => {
     return cluster.send({ key, words, isRead: true });
   };
@@ -123,7 +132,9 @@ async function readCollection({ cluster, keyspace, budget, onEntries }: Worker, 
     held = { ...about, parts, number: (held?.number ?? 0) + 1, hasMore: false };
   };
   try {
-    await new CollectionReader({ send, key, type, budget }).read(onParts);
+    const reader = new CollectionReader({ send, key, type, budget });
+    await reader.read(onParts);
+    if (reader.hasUnreadMessages) notes.add(UNREAD_MESSAGES_NOTE);
   } catch (error) {
     if (!isWrongType(error)) throw error;
     if (held === undefined) return false;

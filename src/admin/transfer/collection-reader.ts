@@ -35,6 +35,11 @@ const REFUSALS: readonly string[] = ['BAD_OPTION', 'NOT_PERMITTED', 'VALUE_TOO_L
 /** The errors of a server that lacks a command, and of a key's leader of release 13e39e46. */
 const MISSING_COMMAND = /(unknown|unsupported) command|the leader runs an earlier release/i;
 
+export const UNREAD_MESSAGES_NOTE =
+  'Some streams could not be read with DUMP, so their copies lack the messages that XADD … IDMP ' +
+  'remembers. If a producer repeats such a message, it is added twice. Let the producers finish ' +
+  'their retries before they use the copy.';
+
 /** Limits the total size of the collections that are being read. */
 export class DumpBudget {
   readonly bytesMax: number;
@@ -71,6 +76,8 @@ type Pages = AsyncGenerator<CollectionPart[], void>;
 export class CollectionReader {
   /** Whether the collection was read in several steps. */
   isPaged = false;
+  /** Whether a stream remembers messages of idempotent producers that could not be read. */
+  hasUnreadMessages = false;
   readonly #send: Send;
   readonly #key: Buffer;
   readonly #type: CollectionType;
@@ -175,6 +182,7 @@ export class CollectionReader {
     if (!state.has('idmp-duration')) return;
     // No command lists the messages of the producers.
     const numberOf = (name: string) => Number(state.get(name));
+    this.hasUnreadMessages = numberOf('iids-tracked') > 0;
     const producers = {
       ...{ durationSeconds: numberOf('idmp-duration'), size: numberOf('idmp-maxsize') },
       ...{ added: numberOf('iids-added'), duplicates: numberOf('iids-duplicates') },

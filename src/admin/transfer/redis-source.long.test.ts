@@ -91,6 +91,17 @@ for (const tool of ['redis7', 'redis8'] as const) {
   });
 }
 
+it('a note tells if the messages of producers cannot be read', requires('redis8'), async (t) => {
+  const source = await TestSource.start('redis8');
+  t.after(() => source.stop());
+  const pagedUrl = source.url.replace('//', '//u:p@');
+  const hasNote = async (url: string) => /IDMP/.test([...(await read(url)).content.notes].join());
+  await source.runAll(['ACL SETUSER u on >p ~* +@all -dump', 'XADD s * f v']);
+  assert.equal(await hasNote(pagedUrl), false);
+  await source.runAll(['XCFGSET s IDMP-DURATION 9000', 'XADD s IDMP p a * f v']);
+  assert.deepEqual([await hasNote(source.url), await hasNote(pagedUrl)], [false, true]);
+});
+
 it('a replica is read only while it is synchronized', requires('redis7'), async (t) => {
   const primary = await TestSource.start('redis7', '--repl-diskless-sync-delay', '0');
   const replica = await TestSource.start('redis7');

@@ -11,7 +11,7 @@ import type { TlsTrust } from '../../client/open-socket.ts';
 import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
 import { COLLECTION_TYPES, type CollectionType } from '../../datatypes/head.ts';
 import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
-import { CollectionReader, DumpBudget } from './collection-reader.ts';
+import { CollectionReader, DumpBudget, UNREAD_MESSAGES_NOTE } from './collection-reader.ts';
 import { clampExpiry, LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
 import { readLayout } from './source-cluster.ts';
 import type { SourceContent } from './source-content.ts';
@@ -246,6 +246,7 @@ class LiveReader {
     if (misfit instanceof Error) return this.#readString(shard, key);
     if (typeof misfit === 'string') return this.#addUnsupportedKey(shard, key, misfit);
     if (reader.isPaged) this.#content.notes.add(PAGED_NOTE);
+    if (reader.hasUnreadMessages) this.#content.notes.add(UNREAD_MESSAGES_NOTE);
     const time = this.#hasAbsoluteExpiry && (await this.#send(shard, 'PEXPIRETIME', key));
     const isAbsolute = typeof time === 'number' || typeof time === 'bigint';
     const ms = Number(isAbsolute ? time : await send('PTTL', key));
