@@ -40,12 +40,25 @@ export async function transact(
   return { kind: outcome.kind, seen };
 }
 
+/** Blocks a command on the keys. It reads them after each write, and always declines. */
+export function waitForever(node: Node, keyspace: KeyspaceNumber, names: readonly string[]): void {
+  const keys = names.map((name) => ({ key: Buffer.from(name), need: '' }));
+  const transaction = Buffer.from(JSON.stringify([...names.map((name) => [name]), null]));
+  const [slot, timeoutMs] = [slotOf(keys[0]!.key), Number.POSITIVE_INFINITY];
+  const request = { keyspace, slot, transaction, keys, timeoutMs };
+  node.transactions.wait({ ...request, blockedAtMs: 0, isReadOnly: true });
+}
+
 function runItems(
-  items: readonly Item[],
+  items: readonly (Item | null)[],
   run: { readonly host: Host | undefined; readonly execution: Execution; readonly seen: string[] },
 ): MaybePromise<Buffer> {
   const { host, execution, seen } = run;
   for (const [index, item] of items.entries()) {
+    if (item === null) {
+      execution.decline();
+      break;
+    }
     if (typeof item === 'number') {
       ok(host, 'a pause needs the host of the node');
       return sleep(host.clock, item).then(() => runItems(items.slice(index + 1), run));

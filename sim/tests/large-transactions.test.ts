@@ -7,7 +7,7 @@ import type { CommandStream } from '../../src/protocol/request.ts';
 import { DEFERRED_MS } from '../../src/replication/leader/proposal.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
 import { KEY, requestsIn, startLedGroup } from '../cluster/led-group.ts';
-import { type Item, transact } from '../cluster/test-transactions.ts';
+import { type Item, transact, waitForever } from '../cluster/test-transactions.ts';
 import { membersFrom, PageScenario } from '../redis/test-page-scenario.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 
@@ -294,6 +294,46 @@ test('a large transaction leaves its element to a blocked client that has met a 
   const replies = await settle(locking, pushing, sendAt(600, LARGE_POP));
   deepEqual(replies, ['list,first', '0,', '2', 'second,']);
 });
+
+const ROUNDS_MAX = 45;
+const STEADY_LOADS: readonly { name: string; large: Item[]; others: Item[][] }[] = [
+  {
+    name: 'writes of a key that it uses late',
+    large: [['other'], 500, ['k', 'large']],
+    others: [[['k', 'x']]],
+  },
+  {
+    name: 'writes that fill their batches',
+    large: [500, ['k', 'large']],
+    others: Array(4).fill([
+      ['k', 'x'],
+      ['filler', BATCH_FILLER],
+    ]),
+  },
+  {
+    name: 'large transactions on the other key',
+    large: [['k', 'large'], 500],
+    others: [...Array(3).fill([['other'], 500]), [['k', 'x']]],
+  },
+];
+
+for (const { name, large, others } of STEADY_LOADS) {
+  test(`a transaction behind a blocked command does not starve under ${name}`, async () => {
+    const { world, node, run } = await begin();
+    waitForever(node('n1'), keyspace, ['other', 'k']);
+    await world.runFor(100);
+    for (const to of ['n2', 'n3']) world.network.setLink('n1', to, { delayMsMin: 100 });
+    let [rounds, isDone] = [0, false];
+    const loops = others.map(async (items) => {
+      for (; !isDone && rounds < ROUNDS_MAX; rounds++) await run('n1', 'other', items);
+    });
+    await world.runFor(600);
+    const seen = await world.settle(run('n1', 'large', large));
+    isDone = true;
+    ok(Array.isArray(seen) && rounds < ROUNDS_MAX, `${seen} after ${rounds} other transactions`);
+    await world.settle(Promise.all(loops));
+  });
+}
 
 test('the increments of a large transaction add up with earlier and later ones', async () => {
   const scenario = await PageScenario.begin(3, { runMsOf });

@@ -234,6 +234,8 @@ export class Batch {
     const { apart, checker, group, term } = this.#setting;
     const { reruns } = this.#dependencies.counters;
     const reads = this.#reads;
+    const contestedKeys = (apart && this.proposals[0]?.contestedKeys) ?? NO_KEYS;
+    for (const name of contestedKeys) if (!this.#claim(name)) return 'interrupted';
     for (;;) {
       if (++this.#runs > RUNS_BEFORE_HALVING) this.#halve();
       if (this.proposals.length === 1) this.#runsAlone += 1;
@@ -379,9 +381,12 @@ export class Batch {
     const { apart, large, waiters } = this.#setting;
     if (this.#isInterrupted) return false;
     if (apart === undefined) return !large.locks.isLocked(name);
-    if (waiters.size > 0 && !apart.locks.has(name)) this.waitersServed ??= waiters.whenServed(name);
-    if (this.waitersServed !== undefined) return false;
-    return this.proposals[0]?.isDone === false && large.locks.acquire(apart.locks, name);
+    const [proposal] = this.proposals;
+    if (proposal === undefined || proposal.isDone || this.waitersServed !== undefined) return false;
+    if (waiters.size > 0 && !apart.locks.has(name)) this.waitersServed = waiters.whenServed(name);
+    if (this.waitersServed === undefined) return large.locks.acquire(apart.locks, name);
+    (proposal.contestedKeys ??= new Set()).add(name);
+    return false;
   };
 
   readonly #isSlow = (name: string): boolean => {
@@ -451,6 +456,8 @@ export class Batch {
     const hasWaiters = () => waiters.size > 0 && !isApart;
     const taken: Proposal[] = [];
     let next = 0;
+    // If a large transaction waits for the waiters, no later command may keep them unserved.
+    let isAwaited = false;
     const { clock } = this.#dependencies.context;
     const startMs = clock.monotonicMs();
     const end = () => {
@@ -471,11 +478,15 @@ export class Batch {
         if ((isFull && executed.length > 0) || wakeups.served.size >= BATCH_WAITERS_MAX)
           return end();
         const waiter = wakeups.next();
-        const proposal = waiter ?? proposals[next++];
-        if (proposal === undefined) return end();
+        const proposal = waiter ?? proposals[next];
+        if (proposal === undefined || (isAwaited && waitOf(proposal) === undefined)) return end();
+        if (waiter === undefined) next += 1;
         const wait = waiter === undefined ? waitOf(proposal) : undefined;
-        if (wait !== undefined) wakeups.signal(wait.keys.map(({ key }) => nameOfKey(key)));
-        else if (
+        if (wait !== undefined) {
+          const names = wait.keys.map(({ key }) => nameOfKey(key));
+          wakeups.signal(names);
+          isAwaited ||= names.some((name) => waiters.isAwaited(name));
+        } else if (
           !(waiter === undefined ? this.#admit(proposal) : this.#admitWaiter(proposal, wakeups))
         )
           continue;

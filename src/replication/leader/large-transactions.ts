@@ -13,7 +13,8 @@
 // - No other entry writes a key between a large transaction's first use of it and its entry. So the
 //   transaction takes effect at its entry, as if it had run there.
 // - A large transaction locks no key whose blocked commands have yet to see its last write. It
-//   releases its locks instead, and begins again when they have run.
+//   releases its locks instead, and begins again when they have run. It then locks that key first,
+//   so that further writes cannot starve it.
 // - No later proposal of the same client queue is executed before a proposal that is held here.
 
 import { KeyLocks, type LockSet } from './key-locks.ts';

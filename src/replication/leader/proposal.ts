@@ -77,6 +77,8 @@ export class Proposal {
   hasWritten = false;
   /** Whether this is a waiter whose client has stopped waiting. It does not leave again. */
   isCancelled = false;
+  /** The keys at which a large transaction has given way to waiters. It then locks them first. */
+  contestedKeys: Set<string> | undefined;
   deadlines: Deadlines | undefined;
   /** The proposal's link in the router's list of unfinished proposals. */
   link: Link<Proposal> | undefined;

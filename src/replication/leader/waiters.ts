@@ -52,7 +52,7 @@ interface Line {
   /** Maps each need to its number of waiters. */
   readonly needs: Map<string, number>;
   /** Set from a write of the key until its waiters have run, if a later batch runs them. */
-  served: PromiseWithResolvers<void> | undefined;
+  served: (PromiseWithResolvers<void> & { isAwaited?: true }) | undefined;
 }
 
 export interface WaitersDependencies {
@@ -151,7 +151,14 @@ export class Waiters {
 
   /** Returns a promise if the waiters of a key have yet to see its last write. */
   whenServed(key: string): Promise<void> | undefined {
-    return this.#lines.get(key)?.served?.promise;
+    const served = this.#lines.get(key)?.served;
+    if (served !== undefined) served.isAwaited = true;
+    return served?.promise;
+  }
+
+  /** Whether a promise of whenServed() is pending. */
+  isAwaited(key: string): boolean {
+    return this.#lines.get(key)?.served?.isAwaited === true;
   }
 
   /** Requests a batch that serves a key. */
