@@ -21,6 +21,12 @@ export const RACE_MUTANTS: readonly Mutant[] = [
     becomes: 'if ((sibling.origin !== undefined || !isPut(base)) && covers(',
   },
   {
+    name: 'a put loses to a write that is derived from a write that it missed',
+    file: SUCCESSOR,
+    text: 'compareOrigins(sibling.origin, put) > 0',
+    becomes: 'false',
+  },
+  {
     name: 'a key that was deleted and purged counts as unchanged',
     file: CHANGE,
     text: 'if (siblings.length === 0) return context.length === 0 || descends(context, known);',

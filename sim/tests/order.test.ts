@@ -53,8 +53,43 @@ for (const each of CASES) {
   });
 }
 
+for (const number of [LATEST, SIBLINGS] as const) {
+  const where = number === SIBLINGS ? ' in siblings' : '';
+  test(`a put replaces what is derived meanwhile from a write that it missed${where}`, async () => {
+    const { world, cluster, read, write } = await start({ aheadMs: 5_000, delayMs: 400, number });
+    // The derived write runs while the report of the missed write is on its way to n2.
+    world.network.setLink('n3', 'n2', { delayMsMin: 50 });
+    for (const step of ['count', 'expire'] as const) {
+      const key = Buffer.from(step);
+      await world.settle(write('n1', key, '1', 'put'));
+      const derive = world.sleep(10).then(() => write('n3', key, '', step));
+      await world.settle(Promise.all([write('n2', key, '100', 'put'), derive]));
+      assert.match(await read(key), /^10[07]$/, step);
+    }
+    await world.settle(cluster.closeAll());
+  });
+}
+
 /** Runs pairs of writes and returns the reads that did not reflect the second write. */
-async function findMisorderedPairs({ aheadMs, delayMs, steps, keyspaces, number = LATEST }: Case) {
+async function findMisorderedPairs(options: Case) {
+  const { steps } = options;
+  const { world, cluster, read, write } = await start(options);
+  const wrong: string[] = [];
+  for (let pair = 0; pair < PAIRS; pair++) {
+    const key = Buffer.from(`k${pair}`);
+    const before = steps[0] === 'count' ? '1' : 'before';
+    if (steps[0] !== 'put') await world.settle(write('n3', key, before, 'put'));
+    await world.settle(write('n1', key, 'first', steps[0]));
+    await world.settle(write('n2', key, '100', steps[1]));
+    const values = await read(key);
+    const right = { put: '100', delete: '', expire: 'first', count: '' }[steps[1]];
+    if (values !== right) wrong.push(`${key}: ${values}`);
+  }
+  await world.settle(cluster.closeAll());
+  return wrong;
+}
+
+async function start({ aheadMs, delayMs, keyspaces, number = LATEST }: Omit<Case, 'steps'>) {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, 3, { keyspaces });
   world.node('n1').quartz.setSkew(aheadMs);
@@ -72,23 +107,12 @@ async function findMisorderedPairs({ aheadMs, delayMs, steps, keyspaces, number 
           : step === 'count'
             ? ({ kind: 'edit', name: 'add', words: [Buffer.from('7')] } as const)
             : ({ kind: 'expire', expiresAt: NEVER } as const);
-    const outcome = await world.settle(
-      cluster.node(name)!.write({ keyspace: number, key, change }),
-    );
+    const outcome = await cluster.node(name)!.write({ keyspace: number, key, change });
     assert.equal(outcome.kind, 'ok');
   };
-  const wrong: string[] = [];
-  for (let pair = 0; pair < PAIRS; pair++) {
-    const key = Buffer.from(`k${pair}`);
-    const before = steps[0] === 'count' ? '1' : 'before';
-    if (steps[0] !== 'put') await write('n3', key, before, 'put');
-    await write('n1', key, 'first', steps[0]);
-    await write('n2', key, '100', steps[1]);
+  const read = async (key: Buffer) => {
     const got = await world.settle(cluster.node('n3')!.get({ keyspace: number, key }));
-    const values = got.kind === 'found' ? got.values.map(({ value }) => String(value)) : [];
-    const right = { put: '100', delete: '', expire: 'first', count: '' }[steps[1]];
-    if (values.join() !== right) wrong.push(`${key}: ${got.kind} ${values}`);
-  }
-  await world.settle(cluster.closeAll());
-  return wrong;
+    return got.kind === 'found' ? got.values.map(({ value }) => String(value)).join() : '';
+  };
+  return { world, cluster, read, write };
 }

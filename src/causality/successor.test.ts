@@ -183,6 +183,17 @@ test('a put is not repeated because of a write that derived from it or deleted i
   }
 });
 
+test('a put is repeated if a write is derived from a missed write after the report', () => {
+  const missed = run(EMPTY_OBJECT, { command: 'set', node: 3, atMs: 9 });
+  const put = run(EMPTY_OBJECT, { command: 'set', node: 2, atMs: 5 });
+  const mustRepeatAfter = (command: Command) => {
+    const { siblings } = merge(put, run(missed, { command, node: 1, atMs: 10 }));
+    return outlasts(siblings[0] as Sibling, missed.context, originOf(put.siblings[0] as Sibling));
+  };
+  const commands = ['set', 'append', 'incr', 'expire', 'getdel', 'del'] as const;
+  deepEqual(commands.filter(mustRepeatAfter), ['append', 'incr', 'expire', 'getdel']);
+});
+
 test('objects with origins take the fast path; corrupt input is rejected or harmless', () => {
   const base = run(EMPTY_OBJECT, { command: 'set', node: 1, atMs: 0 });
   const commands = ['append', 'incr', 'expire', 'del'] as const;

@@ -91,7 +91,7 @@ export function successorOf(
 }
 
 /**
- * Whether `sibling` contains any effect of the writes in `missed` that the blind write with the
+ * Whether `sibling` may contain an effect of the writes in `missed` that the blind write with the
  * origin `put` should have overwritten. Writes derived from that blind write are ordered after it
  * and may stay.
  */
@@ -99,6 +99,9 @@ export function outlasts(sibling: Sibling, missed: VersionVector, put: Origin): 
   const isPut = (origin: Origin | undefined) => origin && compareOrigins(origin, put) === 0;
   const base = baseOriginOf(sibling);
   if (!isPut(base) && !isPut(sibling.deleted) && covers(missed, sibling.dot)) return true;
+  // A write that was derived from a missed write after the report has a dot outside `missed`, but
+  // wins by its inherited origin. An origin has no dot, so any later origin may be a missed write.
+  if (sibling.origin !== undefined && compareOrigins(sibling.origin, put) > 0) return true;
   // Increments from other nodes remain in the counter's value if the put had not seen them.
   return (sibling.counter?.shares ?? []).some((share) => {
     const first = { actor: share.actor, counter: Math.max(share.from, share.seen + 1) };

@@ -175,9 +175,9 @@ export class CoordinatedWrites {
    * A put must replace every write that was acknowledged before it began, regardless of clocks. The
    * local copy may have been missing such a write, and that write may have a later timestamp than
    * the put. If 2W > N, at least one of the W replicas that stored the put knew of that write and
-   * reported it in `missed`. If any sibling in `missed` still exists, a second write replaces it
-   * (missed-writes.ts). The second write covers everything that was acknowledged before the put
-   * began, so a third write is never needed.
+   * reported it in `missed`. If such a write, or a write derived from it, still exists, a second
+   * write replaces it (missed-writes.ts). The second write covers everything that was acknowledged
+   * before the put began, so a third write is never needed.
    */
   async #repeatPut(
     request: WriteRequest,
