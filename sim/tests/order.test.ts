@@ -70,6 +70,23 @@ for (const number of [LATEST, SIBLINGS] as const) {
   });
 }
 
+for (const valueBytes of [10, 300_000]) {
+  test(`a put of ${valueBytes} bytes replaces a missed write whose coordinator crashed`, async () => {
+    const { world, cluster, read, write } = await start({ aheadMs: 5_000, delayMs: 60_000 });
+    world.network.setLink('n3', 'n2', { delayMsMin: 50 });
+    const key = Buffer.from('key');
+    const value = 'b'.repeat(valueBytes);
+    // The slot has a leader before the crash, so that the derived write waits for no election.
+    await world.settle(write('n3', key, '', 'count'));
+    await world.settle(write('n1', key, 'a'.repeat(valueBytes), 'put'));
+    cluster.crash('n1');
+    const derive = world.sleep(10).then(() => write('n3', key, '', 'expire'));
+    await world.settle(Promise.all([write('n2', key, value, 'put'), derive]));
+    assert.ok((await read(key)) === value, 'the acknowledged put was lost');
+    await world.settle(cluster.closeAll());
+  });
+}
+
 /** Runs pairs of writes and returns the reads that did not reflect the second write. */
 async function findMisorderedPairs(options: Case) {
   const { steps } = options;
