@@ -71,7 +71,7 @@ for (const number of [LATEST, SIBLINGS] as const) {
 }
 
 for (const valueBytes of [10, 300_000]) {
-  test(`a put of ${valueBytes} bytes replaces a missed write whose coordinator crashed`, async () => {
+  test(`a put of ${valueBytes} bytes replaces a missed write of a crashed node`, async () => {
     const { world, cluster, read, write } = await start({ aheadMs: 5_000, delayMs: 60_000 });
     world.network.setLink('n3', 'n2', { delayMsMin: 50 });
     const key = Buffer.from('key');
