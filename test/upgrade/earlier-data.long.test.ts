@@ -27,7 +27,7 @@ interface Contents {
   readonly keyspaces: Readonly<Record<string, Entries>>;
   /** The keys of the default keyspace that expire at EXPIRES_AT. */
   readonly expiring: readonly string[];
-  /** The keys of the default keyspace that COLLECTION_READS check. */
+  /** The keys of the default keyspace that hold collections. */
   readonly collections?: readonly string[];
 }
 
@@ -107,12 +107,24 @@ const CONTENTS_13E39E46: Contents = {
   ],
 };
 
+/** Release 0a0594dd opened the data of 13e39e46, and added to it. */
+const CONTENTS_0A0594DD: Contents = {
+  keyspaces: {
+    ...CONTENTS_13E39E46.keyspaces,
+    default: [...(CONTENTS_13E39E46.keyspaces.default as Entries), ['reset:count', '11']],
+  },
+  expiring: ['k:101'],
+  collections: [...(CONTENTS_13E39E46.collections ?? []), 'timed:small', 'timed:large', 'orders'],
+};
+
 const between = (first: number, last: number) => range(last + 1 - first).map((i) => first + i);
 /** Every tenth element of the large collections was removed. */
 const remaining = (first: number, last: number) => between(first, last).filter((i) => i % 10 !== 0);
 
-/** Reads of the collections of 13e39e46 with their flattened replies, in order or in any order. */
-const COLLECTION_READS: readonly (readonly [string, readonly unknown[], 'unordered'?])[] = [
+/** Commands with their flattened replies, in order or in any order. */
+type Reads = readonly (readonly [string, readonly unknown[], 'unordered'?])[];
+
+const READS_13E39E46: Reads = [
   ['HGETALL small:hash', ['name', 'Ann', 'city', 'Oslo', 'visits', 42]],
   ['HGETALL small:bytes', ['\x00\xff', '\xfe\r\n']],
   ['HKEYS large:hash', ['f1', ...remaining(3, 4_999).map((i) => `f${i}`)], 'unordered'],
@@ -147,6 +159,16 @@ const COLLECTION_READS: readonly (readonly [string, readonly unknown[], 'unorder
   ['FCALL depth 1 small:list', [3]],
 ];
 
+const READS_0A0594DD: Reads = [
+  ...READS_13E39E46,
+  ['HGETALL timed:small', ['timed', 'b', 'kept', 'a']],
+  ['HEXPIRETIME timed:small FIELDS 3 kept timed gone', [-1, EXPIRES_AT, -2]],
+  ['HVALS timed:large', range(2_000).map((i) => `v${i}`), 'unordered'],
+  ['HEXPIRETIME timed:large FIELDS 3 f0 f1001 f1998', [EXPIRES_AT, -1, EXPIRES_AT]],
+  ['XRANGE orders - +', ['4102444800000-1', 'n', 1]],
+  ['XPENDING orders packers', [1, '4102444800000-1', '4102444800000-1', 'ann', 1]],
+];
+
 test('the data of 6e9e787', async (t) => {
   await expectContents(await openRelease(t, '6e9e787'), CONTENTS_6E9E787);
 });
@@ -178,11 +200,7 @@ test('the data of 13e39e46, with collections and keyspaces that commands created
   const [first, second] = release.connections as [RespConnection, RespConnection];
   const expectAll = async () => {
     await expectContents(release, CONTENTS_13E39E46);
-    for (const [command, expected, order] of COLLECTION_READS) {
-      const replies = [[await first.send(...command.split(' '))].flat(4), expected];
-      const [got, wanted] = replies.map((reply) => reply.map((each) => String(text(each))));
-      deepEqual(order ? got?.sort() : got, order ? wanted?.sort() : wanted, command);
-    }
+    await expectReads(first, READS_13E39E46);
   };
   await t.test('every key is there', expectAll);
 
@@ -199,6 +217,29 @@ test('the data of 13e39e46, with collections and keyspaces that commands created
     await expectAll();
   });
 });
+
+test('the data of 0a0594dd, with expiring fields and a stream with a producer', async (t) => {
+  const release = await openRelease(t, '0a0594dd');
+  const expectAll = async () => {
+    await expectContents(release, CONTENTS_0A0594DD);
+    await expectReads(release.connections[0] as RespConnection, READS_0A0594DD);
+  };
+  await t.test('every key is there', expectAll);
+
+  await t.test('its backup restores every key into the emptied cluster', async () => {
+    await restoreIntoEmptied(release);
+    await expectAll();
+  });
+});
+
+async function expectReads(connection: RespConnection, reads: Reads): Promise<void> {
+  for (const [command, expected, order] of reads) {
+    const reply = [await connection.send(...command.split(' '))].flat(4);
+    const got = reply.map((each) => String(text(each)));
+    const wanted = expected.map(String);
+    deepEqual(order ? got.sort() : got, order ? wanted.sort() : wanted, command);
+  }
+}
 
 async function restoreIntoEmptied({ connections, directory, httpUrls }: OpenRelease) {
   equal(await connections[0]?.send('FLUSHALL'), 'OK');

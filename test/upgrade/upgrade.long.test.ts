@@ -8,7 +8,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Redis } from 'ioredis';
-import { ReplyError, type RespValue } from '../../src/client/reply-parser.ts';
+import type { RespValue } from '../../src/client/reply-parser.ts';
 import { BankClients } from '../support/bank-clients.ts';
 import {
   PROGRAM,
@@ -30,7 +30,7 @@ import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
 const PREREQUISITES = requires('the git history');
-const PREVIOUS_RELEASE = '13e39e46';
+const PREVIOUS_RELEASE = '0a0594dd';
 const ALL = [0, 1, 2];
 /** Number of writes in each phase of a step. */
 const WRITES = 500;
@@ -42,7 +42,20 @@ const PUSHES = 3;
 const JOBS = 50;
 /** Lists and streams in a default and in a linearizable keyspace. */
 const QUEUES = [0, 3].map((database) => ({ database, prefix: `{queue${database}}` }));
-const EXPIRE_FIELD = ['HEXPIRE', 'fields', 900, 'FIELDS', 1, 'f'] as const;
+/** Commands in which all nodes take part, or that depend on their capabilities, with the replies. */
+const CLUSTER_COMMANDS: readonly (readonly [command: string, reply: unknown])[] = [
+  ['SELECT 5', 'OK'],
+  ['HSET fields f value', 1],
+  ['HEXPIRE fields 900 FIELDS 1 f', [1]],
+  ['KEYS f*', ['fields']],
+  ['RANDOMKEY', 'fields'],
+  ['DEL fields', 1],
+  ['CONFIG SET slowlog-max-len 100', 'OK'],
+  ['CLIENT PAUSE 1 WRITE', 'OK'],
+  ['CLIENT UNPAUSE', 'OK'],
+  ['CLIENT KILL ID 1', 0],
+  ['PUBSUB NUMSUB unused', ['unused', 0]],
+];
 const LOCKS = '[[keyspaces]]\nnumber = 3\nname = "locks"\nconsistency = "linearizable"\n';
 /**
  * Maximum number of commands in flight: six writers with sixteen commands each, plus six
@@ -65,16 +78,6 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   await clients.start();
 
   await t.test('the first node is upgraded', () => upgrade(0));
-  await t.test('fields cannot expire while a node is not upgraded', async () => {
-    const connection = await cluster.connect(0);
-    equal(await connection.send('HSET', 'fields', 'f', 'value'), 1);
-    match(textOf(await connection.send(...EXPIRE_FIELD)), /NOT_UPGRADED/);
-    // An export relies on this error of an old leader.
-    const time = textOf(await connection.send('HPEXPIRETIME', 'fields', 'FIELDS', 1, 'f'));
-    t.diagnostic(time);
-    match(time, /^\[-1\]$|the leader runs an earlier release/);
-    await connection.close();
-  });
   if (isThorough) {
     await t.test('the upgraded node is killed, and old nodes keep its writes', () => {
       return clients.interruptNode(0, { signal: 'SIGKILL' });
@@ -93,24 +96,7 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     await upgrade(2);
     for (const node of ALL) ok((await batchesOf(cluster, node)) > 0, `n${node + 1}`);
   });
-  await t.test('fields can expire through every node', async () => {
-    for (const node of ALL) {
-      const connection = await cluster.connect(node);
-      deepEqual(await connection.send(...EXPIRE_FIELD), [1]);
-      await connection.close();
-    }
-  });
   await t.test('no acknowledged write, transfer or job is lost', () => clients.finish());
-  await t.test('a node of the previous release that joins is refused', async () => {
-    // The fixture starts a further node with the program that the cluster began with.
-    // The node may never become ready.
-    cluster.join().catch((error) => t.diagnostic(String(error)));
-    const [first] = cluster.nodes as [RunningNode];
-    await until('n1 refuses n4', () => first.log.includes('the sender runs release 13e39e46'));
-    const connection = await cluster.connect(0);
-    deepEqual(await connection.send(...EXPIRE_FIELD), [1]);
-    await connection.close();
-  });
 });
 
 interface Interruption {
@@ -216,6 +202,7 @@ class Clients {
     deepEqual([...load.complaints, ...this.#featureClients.takeFailures()], []);
     deepEqual([...load.wrongReads, ...this.#featureClients.mistakes], []);
     for (const node of ALL) {
+      await checkClusterCommands(this.#cluster, node);
       deepEqual(await findWrongReads(this.#cluster, node, this.#ledger), []);
       const metrics = await metricsOf(this.#cluster.nodes[node] as RunningNode);
       equal(metrics('kvorum_peer_frames_total{result="refused"}'), 0);
@@ -365,8 +352,28 @@ async function waitUntilSafeToStop({ nodes }: RunningCluster, node: number): Pro
   equal(code, 0, stderr);
 }
 
-function textOf(reply: RespValue): string {
-  return reply instanceof ReplyError ? reply.text : JSON.stringify(reply);
+async function checkClusterCommands(cluster: RunningCluster, node: number): Promise<void> {
+  const connection = await cluster.connect(node);
+  for (const [command, expected] of CLUSTER_COMMANDS) {
+    const reply = textOf(await connection.send(...command.split(' ')));
+    deepEqual({ node, command, reply }, { node, command, reply: expected });
+  }
+  await connection.send('SELECT', 0);
+  const keys: string[] = [];
+  let cursor = '0';
+  do {
+    const reply = await connection.send('SCAN', cursor, 'MATCH', '?', 'COUNT', 10_000);
+    const [next, page] = textOf(reply) as [string, string[]];
+    keys.push(...page);
+    cursor = next;
+  } while (cursor !== '0');
+  deepEqual(keys.sort(), COUNTERS);
+  await connection.close();
+}
+
+function textOf(reply: RespValue): unknown {
+  if (Array.isArray(reply)) return reply.map(textOf);
+  return Buffer.isBuffer(reply) ? reply.toString() : reply;
 }
 
 function useNewProgram(node: RunningNode): void {
