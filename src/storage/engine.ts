@@ -6,7 +6,7 @@
 // Methods return their result synchronously if it is in memory, and otherwise return a promise.
 
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
-import type { DiskSpace } from '../host/host.ts';
+import type { DiskSpace, Random } from '../host/host.ts';
 import type { Change, EngineKey, KeySpan, SpaceUse, Stored } from './engine-key.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 import type { ChangeView } from './memtable/change-view.ts';
@@ -71,6 +71,23 @@ export interface ScanLimits {
    * entries that such a file had replaced or removed become visible again.
    */
   readonly skipsCorrupt?: boolean;
+  /** Whether an entry may have only the prefix of a large value, as in Engine.peekPrefix(). */
+  readonly isPrefixEnough?: boolean;
+}
+
+export interface SampleRequest {
+  readonly keyspace: KeyspaceNumber;
+  readonly slot: Slot;
+  /** The keys between these two bounds are left out. The bounds must not be stored keys. */
+  readonly excluded: { readonly after: Buffer; readonly before: Buffer };
+  /** Number of runs of adjacent keys. Each run costs at most one read of a block. */
+  readonly runs: number;
+  readonly random: Random;
+}
+
+export interface SampledKey {
+  readonly key: Buffer;
+  readonly sequence: number;
 }
 
 export interface Entry extends EngineKey, Stored {}
@@ -158,6 +175,11 @@ export interface Engine extends Reader {
    * changes.
    */
   countOf(keyspace: KeyspaceNumber, slot: Slot): number;
+  /**
+   * Returns the keys of random entries of a slot. An entry is obsolete unless a lookup of its key
+   * finds the same sequence. Rejects like scan().
+   */
+  sample(request: SampleRequest): Promise<SampledKey[]>;
   /**
    * Returns, for each slot, the XOR of the digests of all its changes; a drop resets its slots to
    * 0. Returns undefined if the keyspace has no digests.

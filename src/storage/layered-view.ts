@@ -5,9 +5,18 @@
 
 import { intersection, keyAt, spanOf, spanOfSlots } from './compaction/key-region.ts';
 import type { DropMap } from './drop-map.ts';
-import type { PeekResult, Reader, ScanLimits, ScanPage, ScanRange } from './engine.ts';
+import type {
+  PeekResult,
+  Reader,
+  SampledKey,
+  SampleRequest,
+  ScanLimits,
+  ScanPage,
+  ScanRange,
+} from './engine.ts';
 import type { EngineKey, Stored } from './engine-key.ts';
 import { KeySpan } from './engine-key.ts';
+import { sampleKeys } from './key-sample.ts';
 import type { Memtable } from './memtable/memtable.ts';
 import {
   boundsOf,
@@ -135,6 +144,16 @@ export class LayeredView implements Reader {
         ? page.then((each) => largeValues.fill(each))
         : largeValues.fill(page);
     });
+  }
+
+  /** Samples the keys of a slot; see Engine.sample. */
+  async sample(request: SampleRequest): Promise<SampledKey[]> {
+    const range = { keyspace: request.keyspace, fromSlot: request.slot, toSlot: request.slot };
+    const tables = this.tables.all.flatMap((table) => {
+      const hasSlot = this.#firstVisible(table, range) !== undefined;
+      return hasSlot && !(table.content instanceof Error) ? [table.content] : [];
+    });
+    return await this.#runRead(() => sampleKeys(request, this.#memtables, tables));
   }
 
   #peekTables(

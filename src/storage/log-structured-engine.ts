@@ -22,6 +22,8 @@ import type {
   EngineStats,
   Identity,
   PeekResult,
+  SampledKey,
+  SampleRequest,
   ScanLimits,
   ScanPage,
   ScanRange,
@@ -287,6 +289,10 @@ export class LogStructuredEngine implements Engine {
 
   scan(range: ScanRange, limits: ScanLimits): ScanPage | Promise<ScanPage> {
     return this.#view.scan(range, limits);
+  }
+
+  sample(request: SampleRequest): Promise<SampledKey[]> {
+    return this.#view.sample(request);
   }
 
   countOf(keyspace: KeyspaceNumber, slot: Slot): number {

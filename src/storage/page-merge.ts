@@ -28,7 +28,7 @@ import {
   tableKeyOf,
 } from './table-entry.ts';
 import type { ValueFiles } from './values/value-files.ts';
-import { decodePointer, type ValuePointer } from './values/value-pointer.ts';
+import { decodePointer, prefixOfValue, type ValuePointer } from './values/value-pointer.ts';
 
 export interface PageRequest {
   readonly range: ScanRange;
@@ -151,7 +151,7 @@ export class PageMerge {
     for (let index = 0; index < this.#heads.length; index++) {
       const head = this.#heads[index];
       if (head === undefined) continue;
-      const other = this.#heads[best];
+      const other = best < 0 ? undefined : this.#heads[best];
       const order = other === undefined ? -1 : Buffer.compare(head.key, other.key);
       if (order < 0 || (order === 0 && head.sequence > (other as TableEntry).sequence)) {
         best = index;
@@ -168,7 +168,7 @@ export class PageMerge {
     let waiting: Promise<unknown>[] | undefined;
     for (let index = 0; index < this.#heads.length; index++) {
       const head = this.#heads[index];
-      if (head === undefined || !head.key.equals(key)) continue;
+      if (head === undefined || (head.key !== key && !head.key.equals(key))) continue;
       const moved = this.#advance(index);
       if (moved !== undefined) (waiting ??= []).push(moved);
     }
@@ -194,14 +194,17 @@ export class PageMerge {
    * Adds the entry to the page. Returns false if the page is full, in which case the entry belongs
    * to the next page.
    */
-  #add({ key, kind, value, sequence }: TableEntry): boolean {
-    const { entriesMax, bytesMax } = this.#limits;
-    const pointer = kind === POINTER ? decodePointer(value) : undefined;
+  #add({ key, kind, value: stored, sequence }: TableEntry): boolean {
+    const { entriesMax, bytesMax, isPrefixEnough } = this.#limits;
+    const prefix = kind === POINTER && isPrefixEnough ? prefixOfValue(stored) : undefined;
+    const pointer = kind === POINTER && prefix === undefined ? decodePointer(stored) : undefined;
+    const value = prefix ?? stored;
     const bytes = key.length - TABLE_KEY_PREFIX_BYTES + (pointer?.valueBytes ?? value.length);
     const isFull = this.#entries.length >= entriesMax || this.#bytes + bytes > bytesMax;
     if (isFull && this.#entries.length > 0) return false;
     if (pointer !== undefined) this.#largeValues.add(this.#entries.length, pointer);
-    this.#entries.push({ ...engineKeyOf(key), value, sequence });
+    const at = engineKeyOf(key);
+    this.#entries.push({ keyspace: at.keyspace, slot: at.slot, key: at.key, value, sequence });
     this.#bytes += bytes;
     return true;
   }

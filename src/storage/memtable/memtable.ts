@@ -17,7 +17,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
-import type { ScanLimits, ScanRange, StoredSpan } from '../engine.ts';
+import type { SampledKey, SampleRequest, ScanLimits, ScanRange, StoredSpan } from '../engine.ts';
 import type { EngineKey } from '../engine-key.ts';
 import { KeySpan } from '../engine-key.ts';
 import {
@@ -192,6 +192,21 @@ export class Memtable {
       }
     }
     return { entries, next: undefined };
+  }
+
+  /** Returns the addresses of the slot's keys before, and after, the excluded keys. */
+  addressesOf({ keyspace, slot, excluded }: SampleRequest): Int32Array[] {
+    const keys = this.#orders.keysOf(keyspace, slot);
+    return [
+      keys.subarray(0, this.#orders.indexAfter(keys, excluded.after)),
+      keys.subarray(this.#orders.indexAfter(keys, excluded.before)),
+    ];
+  }
+
+  /** Returns a copy of the key at an address of addressesOf(). */
+  sampledKeyAt(address: number): SampledKey {
+    const key = Buffer.from(this.#arena.keyAt(address));
+    return { key, sequence: this.#arena.sequenceAt(this.#arena.valueOf(address)) };
   }
 
   /** Makes this memtable read-only. */

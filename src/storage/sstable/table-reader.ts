@@ -194,6 +194,18 @@ export class Table {
     return new TableCursor(this.#blocks, { from, to }, options);
   }
 
+  /** Returns the number of the only block that may contain the key. */
+  findBlock(key: TableKey): number {
+    return this.#blocks.index.find(key);
+  }
+
+  /** Returns the entries of a block. Rejects with CORRUPTION or IO_ERROR. */
+  async readBlock(block: number): Promise<TableEntry[]> {
+    const read = this.#blocks.get(block);
+    const payload = read instanceof Promise ? await read : Buffer.from(read);
+    return this.#decoding(block, () => entriesOf(payload));
+  }
+
   /**
    * Reads and verifies the whole file, bypassing the cache. Rejects with CORRUPTION or IO_ERROR.
    * `onRead` is called with the length of each read, and may delay the next read to limit the rate.
@@ -372,7 +384,11 @@ export class TableCursor {
   #readAhead(): BlockRun | Promise<BlockRun> {
     const first = this.#block;
     let last = first;
-    while (last < this.#lastBlock && !this.#file.cache.has(last + 1)) last += 1;
+    const { cache, index } = this.#file;
+    const end = index.offset(first) + this.#readBytes;
+    while (last < this.#lastBlock && index.offset(last + 1) < end && !cache.has(last + 1)) {
+      last += 1;
+    }
     return this.#file.readRun(first, last, this.#readBytes);
   }
 

@@ -104,6 +104,14 @@ export function pointAtPrefix(found: StoredSpan): boolean {
   return true;
 }
 
+/** Returns the prefix of the value if the encoded pointer has one. Throws BAD_BYTES. */
+export function prefixOfValue(pointer: Buffer): Buffer | undefined {
+  const reader = new ByteReader(pointer);
+  readPointer(reader);
+  const { prefix } = readMetadata(reader);
+  return prefix?.length === 0 ? undefined : prefix;
+}
+
 /** A value of unknown expiry counts as expired, so that the next compaction examines it. */
 const UNKNOWN_EXPIRY = 1;
 
