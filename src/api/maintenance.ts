@@ -2,7 +2,19 @@
 // strings, with one character per byte.
 
 import Type from 'typebox';
+import { ReportResponse } from './keyspaces.ts';
 import { boolean, integer, type Json, optional, text } from './schema.ts';
+
+export const SnapshotResponse = Type.Object({
+  id: integer(),
+  takenAtMs: integer('The time of the snapshot, in Unix milliseconds.'),
+  renewEveryMs: integer('The interval at which the lease must be renewed.'),
+  keyspaces: Type.Array(ReportResponse),
+  withoutMajority: Type.Array(text(), {
+    description:
+      'Keyspaces whose last transactions may be missing, because too many nodes are down.',
+  }),
+});
 
 export const RestoreResponse = Type.Object({
   written: integer('Keys whose values were restored.'),
@@ -71,3 +83,4 @@ export type ExistingPolicy = Json<typeof ExistingPolicy>;
 export type DefinitionOutcome = Json<typeof DefinitionOutcome>;
 export type DefinitionOutcomes = Json<typeof DefinitionOutcomes>;
 export type RepairResponse = Json<typeof RepairResponse>;
+export type SnapshotResponse = Json<typeof SnapshotResponse>;

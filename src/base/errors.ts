@@ -49,6 +49,7 @@ export const ERROR_CODES = [
   'KEYSPACE_EXISTS',
   'OBJECT_STORAGE_FAILED',
   'NOT_UPGRADED',
+  'SNAPSHOT_LOST',
 ] as const;
 
 export type ErrorCode = (typeof ERROR_CODES)[number];

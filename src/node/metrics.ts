@@ -41,6 +41,8 @@ export interface NodeMetrics {
    * Number of slots, over all keyspaces, that are excluded from read quorums while being rebuilt.
    */
   readonly slotsRebuilding: number;
+  /** Number of snapshots that this node holds for backups and exports. */
+  readonly snapshots: number;
   /**
    * Number of slots, over all keyspaces, that were dropped because of corruption, to be rebuilt.
    */

@@ -41,6 +41,8 @@ import type { ReplicaContext } from '../replication/replica/replica-context.ts';
 import { Responder } from '../replication/responder.ts';
 import { explainKey } from '../replication/scan/explain.ts';
 import { countKeys, keyFigures, listKeys } from '../replication/scan/key-listing.ts';
+import { SnapshotMember } from '../replication/snapshot/snapshot-member.ts';
+import { Snapshots } from '../replication/snapshot/snapshots.ts';
 import { hasCopies } from '../replication/tombstone-gc/erase-copies.ts';
 import { FlushMember, flushKeyspace } from '../replication/tombstone-gc/flush-round.ts';
 import type { SendRequest } from '../replication/tombstone-gc/purge-round.ts';
@@ -154,6 +156,7 @@ export class Node implements Store {
   readonly plain: FastPath;
   readonly transactions: Transactions;
   readonly backup: Backup;
+  readonly snapshots: Snapshots;
   readonly limits: SizeLimits;
   readonly servers: ServerLink;
   /** The proposer through which the cluster decides its next topology. */
@@ -171,6 +174,7 @@ export class Node implements Store {
   readonly #corruptionRepairer: CorruptionRepairer;
   readonly #tombstoneCollector: TombstoneCollector;
   readonly #sweeper: Sweeper;
+  readonly #snapshotMember: SnapshotMember;
   readonly #sendRequest: SendRequest;
   readonly #gets: RequestMeter<GetOutcome['kind']>;
   readonly #writes: RequestMeter<WriteOutcome['kind']>;
@@ -215,13 +219,7 @@ export class Node implements Store {
     this.#merger = new Merger(host);
     this.#coordinator = new Coordinator(context, this.#merger);
     const replicatedLog = this.#coordinator.log;
-    this.transactions = {
-      setRunner: (runner) => replicatedLog.setRunner(runner),
-      submit: (request) => this.#submit(request),
-      propose: (request) => this.plain.logged.propose(request),
-      wait: (request) => replicatedLog.wait(request),
-      countCopies: (request) => replicatedLog.countCopies(request),
-    };
+    this.transactions = this.#createTransactions();
     const meters = { gets: this.#gets, puts: this.#writes };
     this.plain = new FastPath(context, this.#coordinator, meters);
     this.#delivery = new HintDelivery(context);
@@ -249,6 +247,9 @@ export class Node implements Store {
       ...{ map, clock, random, peers },
       ownBacklog: () => this.#loadSnapshot(),
     });
+    const flushes = new FlushMember(context);
+    const getPlacement = () => map.topology;
+    this.#snapshotMember = new SnapshotMember(context, { replicatedLog, flushes, getPlacement });
     this.#responder = new Responder(context, {
       reservations,
       servers: this.servers,
@@ -257,7 +258,8 @@ export class Node implements Store {
       log: replicatedLog,
       forwarded: this.plain.forwarded,
       ...{ comparison, rounds: this.#rounds },
-      flushes: new FlushMember(context),
+      flushes,
+      snapshots: this.#snapshotMember,
       topologies: this.#follower,
       voter,
     });
@@ -282,6 +284,7 @@ export class Node implements Store {
       runOnPages,
       isUpgraded: () => this.isUpgraded,
     });
+    this.snapshots = this.#createSnapshots(requestWithin);
     this.#tombstoneCollector = new TombstoneCollector(context, {
       sendRequest: this.#sendRequest,
       member: this.#rounds,
@@ -316,6 +319,28 @@ export class Node implements Store {
     const distrustCopies = async () => rebuild.distrust();
     await Promise.all([voter.replaceDiskId(), distrustCopies()]);
     this.#control.controller.reclaimVote();
+  }
+
+  #createTransactions(): Transactions {
+    const { log } = this.#coordinator;
+    return {
+      setRunner: (runner) => log.setRunner(runner),
+      submit: (request) => this.#submit(request),
+      propose: (request) => this.plain.logged.propose(request),
+      wait: (request) => log.wait(request),
+      countCopies: (request) => log.countCopies(request),
+    };
+  }
+
+  #createSnapshots(requestWithin: (budgetMs: number) => SendRequest): Snapshots {
+    return new Snapshots({
+      context: this.#context,
+      member: this.#snapshotMember,
+      merger: this.#merger,
+      requestWithin,
+      settleLog: (group) => this.#coordinator.log.settle(group),
+      listKeyspaces: () => this.keyspaces,
+    });
   }
 
   #createKeyspaceChanges(): KeyspaceChanges {
@@ -398,6 +423,7 @@ export class Node implements Store {
     this.#context.expiring.close();
     if (this.#map.members.length > 1) await this.#drainForwarded();
     await this.#peers.close();
+    this.#snapshotMember.close();
     this.#context.rollback.savePeers(this.#map.present);
     await Promise.all([this.#identity.close(), limitsClosed]);
     await this.#context.engine.close();
@@ -603,6 +629,7 @@ export class Node implements Store {
       merges: this.#merger.counters,
       antiEntropy: this.repairScheduler.counters,
       sync: this.repairScheduler.states,
+      snapshots: this.#snapshotMember.count,
       slotsRebuilding: rebuild.slotsWaiting,
       damagedSlotsDropped: this.#corruptionRepairer.counters.slotsDropped,
       rollbacks: this.#context.rollback.detected,

@@ -36,6 +36,7 @@ export { type Edit, evaluateEdit, validateEdit } from '../datatypes/strings/edit
 export type { EditReply } from '../datatypes/strings/edited.ts';
 export { formatLongDouble, parseLongDouble, sumOf } from '../datatypes/strings/long-double.ts';
 export { MEMBER_STATES } from '../membership/failure-detector.ts';
+export type { Chunk } from '../protocol/collection-chunks.ts';
 export {
   type ConsistencyLevel,
   LEVEL_NAMES,
@@ -122,13 +123,16 @@ export { isBefore, positionOfKey } from '../replication/replica/local-keys.ts';
 export type { CopyChange } from '../replication/replica/replica.ts';
 export { type ChunkPage, withCollections } from '../replication/scan/collection-parts.ts';
 export type { KeyStatistics } from '../replication/scan/key-listing.ts';
-export { countValues, readCopies } from '../replication/scan/part-contents.ts';
+export { countValues, readContents, readCopies } from '../replication/scan/part-contents.ts';
+export type { CopiesPage } from '../replication/scan/quorum-copies.ts';
 export {
   RESTORE_EXTENTS,
   type RestoreCounts,
   type RestoreExtent,
 } from '../replication/scan/restorer.ts';
 export { readPart, type SlotPart, writePart } from '../replication/scan/slot-part.ts';
+export { SNAPSHOT_RENEWAL_MS } from '../replication/snapshot/snapshot-member.ts';
+export type { Snapshots } from '../replication/snapshot/snapshots.ts';
 export { copiesOf, type KeyspaceCopies } from '../topology/keyspace-copies.ts';
 export type { Backup } from './backup.ts';
 export type { ProposedChange } from './control/change-preview.ts';

@@ -33,6 +33,8 @@ export const CAPABILITIES = {
   'scale-notices': 36,
   /** Receipts with the positions of their entries (replication/leader/copy-count.ts). */
   'entry-ranges': 37,
+  /** Snapshots of the cluster (snapshot-messages.ts). */
+  snapshots: 38,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

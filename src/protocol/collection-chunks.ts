@@ -15,6 +15,8 @@ import type { LiveValue } from './request.ts';
 
 /** Tokens are below this number, and all positions of the log are above it. */
 export const TOKEN_COUNT = 2 ** 50;
+/** A chunk takes no further page once it has this size. */
+export const CHUNK_BYTES = 512 * 1024;
 
 const FIRST = 1;
 const LAST = 2;

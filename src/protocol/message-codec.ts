@@ -68,6 +68,18 @@ import {
 } from './outcome-codec.ts';
 import type { SlotWatermark } from './purge-messages.ts';
 import type { Change, GetRequest, KeyPosition, PutExpiry, WriteRequest } from './request.ts';
+import {
+  LEASE_REQUEST,
+  LOGS_REPLY,
+  OBJECTS_REPLY,
+  PAUSE_REQUEST,
+  READ_REQUEST,
+  RESUME_REQUEST,
+  SCAN_REQUEST,
+  SURVEY_REPLY,
+  SURVEY_REQUEST,
+  TAKE_REQUEST,
+} from './snapshot-messages.ts';
 import { USAGE_REPLY, USAGE_REQUEST } from './usage-messages.ts';
 
 /** Maps each kind of message to its number and to the codec of its other fields. */
@@ -280,6 +292,13 @@ const REQUESTS: Formats<Request> = {
   'log-renew': [56, logRequest('log-renew')],
   'read-backlog': [57, NOTHING],
   'log-progress': [58, logRequest('log-progress')],
+  'snapshot-pause': [70, PAUSE_REQUEST],
+  'snapshot-take': [71, TAKE_REQUEST],
+  'snapshot-resume': [72, RESUME_REQUEST],
+  'snapshot-lease': [73, LEASE_REQUEST],
+  'snapshot-survey': [74, SURVEY_REQUEST],
+  'snapshot-scan': [75, SCAN_REQUEST],
+  'snapshot-read': [76, READ_REQUEST],
 };
 
 /** The numbers 10 and 26 to 29 are unused. */
@@ -354,6 +373,10 @@ const REPLIES: Formats<Reply> = {
   'log-renewed': [48, logReply('log-renewed')],
   backlog: [49, record({ hints: VARINT, isRebuilding: indexIn<boolean>([false, true], 'flag') })],
   'log-applied': [50, logReply('log-applied')],
+  'snapshot-logs': [70, LOGS_REPLY],
+  'snapshot-confirmed': [71, NOTHING],
+  'snapshot-surveyed': [72, SURVEY_REPLY],
+  'snapshot-objects': [73, OBJECTS_REPLY],
 };
 
 /** The numbers of the kinds that carry batches. */

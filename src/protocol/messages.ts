@@ -23,6 +23,7 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from './request.ts';
+import type { SnapshotReply, SnapshotRequest } from './snapshot-messages.ts';
 import type { UsageReply, UsageRequest } from './usage-messages.ts';
 
 export type Request =
@@ -97,6 +98,7 @@ export type Request =
   | BacklogRequest
   | UsageRequest
   | LogRequest
+  | SnapshotRequest
   /** Reads the receiver's monotonic clock (quorum/leader-clocks.ts). Reply: `clock`. */
   | { readonly kind: 'read-clock' };
 
@@ -344,6 +346,7 @@ export type Reply =
   | BacklogReply
   | UsageReply
   | LogReply
+  | SnapshotReply
   | { readonly kind: 'clock'; readonly ms: number }
   | Refused;
 

@@ -38,6 +38,7 @@ import { handleCopySlots } from './repair/slot-copier.ts';
 import type { ReplicationContext } from './replica/context.ts';
 import { countLocalKeys, listLocalKeys } from './replica/local-keys.ts';
 import type { MergeResult } from './replica/replica.ts';
+import type { SnapshotMember } from './snapshot/snapshot-member.ts';
 import type { FlushMember } from './tombstone-gc/flush-round.ts';
 import type { RoundMember } from './tombstone-gc/round-member.ts';
 
@@ -56,6 +57,7 @@ export interface Services {
   readonly comparison: Comparison;
   readonly rounds: RoundMember;
   readonly flushes: FlushMember;
+  readonly snapshots: SnapshotMember;
   readonly voter: ConsensusVoter;
   readonly topologies: Topologies;
   readonly reservations: { respond(request: ReservationRequest): Reply; backlog(): Reply };
@@ -107,7 +109,7 @@ export class Responder {
 
   /**
    * Makes a read wait for the entries that may be acknowledged but are not in the copies yet
-   * (key-marks.ts). Backups and rebuilds begin with the digests. Batches test each of their keys.
+   * (key-marks.ts). Restores and rebuilds begin with the digests. Batches test each of their keys.
    */
   #whenApplied(request: Request, senderNode: number): Promise<void> | undefined {
     const { replica, view } = this.#context;
@@ -231,6 +233,8 @@ export class Responder {
             count: countLocalKeys(this.#context, request.keyspace, SlotSet.ofBits(request.slots)),
           };
         });
+      default:
+        return this.#services.snapshots.respond(request);
     }
   }
 

@@ -37,6 +37,7 @@ const PURE: readonly string[] = [
   'src/replication/quorum/response-times.ts',
   'src/replication/quorum/read-quorum.ts',
   'src/replication/replica/change.ts',
+  'src/replication/snapshot/consistent-cut.ts',
   'src/replication/quorum/write-quorum.ts',
   'src/base/glob.ts',
   'src/storage/compaction/compaction-plan.ts',

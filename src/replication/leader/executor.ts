@@ -166,12 +166,27 @@ export class Executor implements Leadership, RoundMember {
     return this.#large.listRunning();
   }
 
+  /** Whether no batch runs, and a majority has applied all entries. */
+  get isQuiescent(): boolean {
+    const { leader, log, settled } = this.#group.raft;
+    // Entries are not settled while the other side of a migration is unreachable.
+    const reached = this.#leaderLog.copies.failedBytes > 0 ? leader?.applied : settled;
+    return this.#batch === undefined && reached === lastOf(log);
+  }
+
+  /** Whether a snapshot of the cluster is being taken, during which no batch begins. */
+  get #isPaused(): boolean {
+    return this.#dependencies.context.admission.writePause !== undefined;
+  }
+
   get expectsEntry(): boolean {
+    if (this.#isPaused) return false;
     if (this.#isIdle && !this.#pacer.isInSeries && !this.#waitsForRound) return false;
     return this.#retirement === undefined && mayExecute(this.#group.raft);
   }
 
   get isEntryDelayed(): boolean {
+    if (this.#isPaused) return false;
     return !this.#pacer.mayOverlap && !this.#isIdle && !this.#wasReadOnly;
   }
 
@@ -348,6 +363,7 @@ export class Executor implements Leadership, RoundMember {
   #mayBeginBatch(): boolean {
     if (this.#queue.length + this.#appending.length === 0) return false;
     if (this.#batch !== undefined) return false;
+    if (this.#isPaused) return false;
     const { raft } = this.#group;
     const { committed, log } = raft;
     if (!this.isLeading || this.#retirement !== undefined) return false;

@@ -25,7 +25,7 @@ import {
 } from '../../protocol/execution.ts';
 import { refuseDropped } from '../../protocol/keyspace.ts';
 import type { Barrier, Command } from '../../protocol/log-commands.ts';
-import type { LogRequest } from '../../protocol/log-messages.ts';
+import type { GroupId, LogRequest } from '../../protocol/log-messages.ts';
 import type { Reply } from '../../protocol/messages.ts';
 import { type PageCommand, sizeOfTask } from '../../protocol/page-commands.ts';
 import {
@@ -42,7 +42,9 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from '../../protocol/request.ts';
+import type { LogsReport } from '../../protocol/snapshot-messages.ts';
 import { lastOf } from '../../raft/log-state.ts';
+import { reportOf } from '../../raft/trust.ts';
 import { markedEntriesOf } from '../../raft/visibility.ts';
 import { extraMs, transferMs } from '../load/admission.ts';
 import { PageCache } from '../pages/page-cache.ts';
@@ -135,7 +137,7 @@ export class ReplicatedLog {
     const runner = () => this.#runner;
     const { counters } = this;
     const settle = (group: Group) => pass(group, SETTLE);
-    context.replica.marks.passBarrier = (id) => settle(groups.named(id));
+    context.replica.marks.passBarrier = (id) => this.settle(id);
     const pageCache = new PageCache(context);
     const leaders = new Leaders(
       {
@@ -210,6 +212,38 @@ export class ReplicatedLog {
   /** See HandOver.passBarriers(). */
   passBarriers(): Promise<boolean> {
     return this.#handOver.passBarriers();
+  }
+
+  /** Resolves with the position up to which the group has settled its log; undefined on failure. */
+  settle({ keyspace, members }: GroupId): Promise<number | undefined> {
+    return this.#pass(this.#groups.named({ keyspace, members }), SETTLE);
+  }
+
+  /** Whether all leaders of these keyspaces on this node are quiescent; see Executor. */
+  isQuiescent(keyspaces: readonly KeyspaceNumber[]): boolean {
+    const groups = [...this.#groups.all].filter(({ id }) => keyspaces.includes(id.keyspace));
+    return groups.every((group) => this.#leaders.executorOf(group)?.isQuiescent ?? true);
+  }
+
+  /** Lets the leaders on this node go on. Call it when the pause for a snapshot has ended. */
+  resumeLeaders(): void {
+    for (const group of [...this.#groups.all]) group.leadership?.onProgress();
+  }
+
+  /** Reports the logs of this node for a snapshot (snapshot/consistent-cut.ts). */
+  reportLogs(): LogsReport {
+    const { logs, view } = this.#context;
+    const used = [...logs.logs].filter(({ id, state }) => {
+      return reportOf(state).last > 0 && this.#groups.isKnown(id);
+    });
+    const members = Array.from({ length: view.memberCount }, (_, member) => member);
+    return {
+      logs: used.map(({ id }) => {
+        const { leader, log, settled } = this.#groups.named(id).raft;
+        return { ...id, last: reportOf(log).last, applied: leader?.applied ?? settled, settled };
+      }),
+      unheard: this.#recovery.unheardAmong(members.filter((member) => view.isPresent(member))),
+    };
   }
 
   /** Returns the position up to which this node has applied or skipped the log of the slot. */

@@ -27,11 +27,15 @@
 // A process that was paused (SIGSTOP, a suspended machine) finds stale requests on its sockets when
 // it resumes. Their senders may have given up, and other clients may have written since. The node's
 // servers therefore reject writes for a short time.
+//
+// While a snapshot of the cluster is being taken, writes wait as if no permit were free, but are
+// never rejected for it (snapshot/take-snapshot.ts).
 
+import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { type EditName, evaluateEdit } from '../../datatypes/strings/edit.ts';
-import type { Clock } from '../../host/host.ts';
+import { type Clock, sleep } from '../../host/host.ts';
 import type { WriteRequest } from '../../protocol/request.ts';
 import type { Engine } from '../../storage/engine.ts';
 import { LatencyQuantile } from './latency-quantile.ts';
@@ -74,6 +78,7 @@ const COOLDOWN_MS = 1_000;
 /** While rejections go on, background work alternates between these two periods. */
 const BACKGROUND_PAUSE_MS = 4_000;
 const BACKGROUND_RUN_MS = 1_000;
+const BUSY_POLL_MS = 200;
 
 /** A longer gap between two calls of recordTick() means that the process was paused. */
 const PAUSE_THRESHOLD_MS = 3_000;
@@ -97,6 +102,10 @@ export interface Gate {
   readonly afterStop: KvorumError | undefined;
   /** Whether flushes are behind. If so, a connection should run one write at a time. */
   readonly isBacklogged: boolean;
+  /** Defined while writes pause for a snapshot, and resolves when they resume. */
+  readonly writePause?: Promise<void> | undefined;
+  /** The monotonic time at which the last such pause ended. Earlier waiting is no overload. */
+  readonly resumedMs?: number;
   /**
    * Whether no permit is free for this request class. If so, requests that can wait should wait.
    */
@@ -146,6 +155,8 @@ type WatchedEngine = Pick<
 export class Admission implements Gate {
   /** Number of rejected requests per class. */
   readonly refused: Record<RequestClass, number> = { write: 0, read: 0, comparison: 0, scan: 0 };
+  resumedMs = Number.NEGATIVE_INFINITY;
+  #writePause: PromiseWithResolvers<void> | undefined;
   readonly #clock: Clock;
   readonly #engine: WatchedEngine | undefined;
   readonly #limit = new ConcurrencyLimit();
@@ -215,7 +226,27 @@ export class Admission implements Gate {
     return this.#limit.steady;
   }
 
+  get writePause(): Promise<void> | undefined {
+    return this.#writePause?.promise;
+  }
+
+  pauseWrites(): void {
+    assert(this.#writePause === undefined, 'pauses do not overlap');
+    this.#writePause = Promise.withResolvers();
+  }
+
+  resumeWrites(): void {
+    this.#writePause?.resolve();
+    this.#writePause = undefined;
+    this.resumedMs = this.#clock.monotonicMs();
+    this.#notifyIfFree();
+  }
+
   isFull(kind: 'read' | 'write'): boolean {
+    return (kind === 'write' && this.#writePause !== undefined) || this.#lacksPermit(kind);
+  }
+
+  #lacksPermit(kind: 'read' | 'write'): boolean {
     const limit = this.#limit.value;
     const isShareUsed = this.#load >= limit * SHARES[kind];
     if (kind === 'read') return isShareUsed && this.#readLoad >= limit * READ_RESERVE;
@@ -300,6 +331,10 @@ export class Admission implements Gate {
     return nowMs - this.#refusedMs < COOLDOWN_MS && phaseMs < BACKGROUND_PAUSE_MS;
   }
 
+  async waitUntilNotBusy(): Promise<void> {
+    while (this.isBusy) await sleep(this.#clock, BUSY_POLL_MS);
+  }
+
   /**
    * Acquires a permit, which leave() or recordCompletion() releases. `bytes` is the size of the
    * value that the request carries. Throws OVERLOADED.
@@ -330,7 +365,7 @@ export class Admission implements Gate {
   }
 
   refusal(kind: 'read' | 'write'): KvorumError | undefined {
-    if (this.isFull(kind)) return this.#recordRejection(kind);
+    if (this.#lacksPermit(kind)) return this.#recordRejection(kind);
     const late = kind === 'write' ? this.afterStop : undefined;
     return late && this.#recordRejection(kind, late);
   }

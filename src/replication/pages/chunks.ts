@@ -1,4 +1,5 @@
-// The leader's part of backing up and restoring a collection, chunk by chunk.
+// The leader's part of restoring a collection chunk by chunk, and of copying it for a backup that
+// has no snapshot (freezes.ts).
 
 import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -8,7 +9,12 @@ import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../datatypes/envelo
 import { pagesOfHead } from '../../datatypes/head.ts';
 import { pagesOfPage } from '../../datatypes/tree/node.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
-import { encodeCursor, TOKEN_COUNT, writeChunk } from '../../protocol/collection-chunks.ts';
+import {
+  CHUNK_BYTES,
+  encodeCursor,
+  TOKEN_COUNT,
+  writeChunk,
+} from '../../protocol/collection-chunks.ts';
 import type { Copy, Load } from '../../protocol/page-commands.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
 import type { WriteSet } from '../leader/write-set.ts';
@@ -16,8 +22,6 @@ import { bytesOfPage, decodeAnchor, encodeAnchor, idOf } from './anchor.ts';
 import type { Freeze } from './freezes.ts';
 import { PAGE_MISSING } from './write-set-pages.ts';
 
-/** A chunk takes no further page once it has this size. */
-const CHUNK_BYTES = 512 * 1024;
 /** Time for which a leader waits for the next chunk of a backup or restore. */
 const PATIENCE_MS = 120_000;
 /** A finished freeze lasts this long, because its batch may run again. */

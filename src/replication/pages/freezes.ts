@@ -4,6 +4,9 @@
 // afterwards.
 //
 // Freezes end with the term. The backup then begins that collection again.
+//
+// Only backups without a snapshot need freezes: a node or the command line is then of release
+// 0a0594dd or older.
 
 import type { Slot } from '../../base/ids.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';

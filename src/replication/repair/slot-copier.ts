@@ -15,7 +15,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BatchItems, ItemReader } from '../../protocol/batch-items.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
 import type { CopiesReply, CopyRequest } from '../../protocol/messages.ts';
-import { KeySpan, type ScanRange } from '../../storage/engine.ts';
+import { KeySpan, type Reader, type ScanRange } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FastPathCopies } from '../replica/fast-path-copies.ts';
 import { mayHavePages } from '../replica/local-pages.ts';
@@ -311,7 +311,8 @@ function splitIntoSpans(slots: SlotSet, slotsMax: number): SlotSpan[] {
 /** Handles a `copy-slots` request. Rejects with the errors of Engine.scan. */
 export async function handleCopySlots(
   { clock, engine, view }: ReplicationContext,
-  { keyspace, from, toSlot }: CopyRequest,
+  { keyspace, from, toSlot }: Omit<CopyRequest, 'kind'>,
+  reader: Reader = engine,
 ): Promise<CopiesReply> {
   const items = new BatchItems();
   const key = new KeySpan();
@@ -321,7 +322,7 @@ export async function handleCopySlots(
   let steppedMs = clock.monotonicMs();
   while (range !== undefined && items.length < RESPONSE_BYTES) {
     const limits = { entriesMax: SCAN_ENTRIES, bytesMax: RESPONSE_BYTES - items.length };
-    const page = await engine.scan(range, limits);
+    const page = await reader.scan(range, limits);
     for (const entry of page.entries) {
       const { length } = entry.value;
       const at = items.begin(key.of(entry), length);

@@ -83,6 +83,11 @@ export class PurgeWatermarks {
     return this.#objects[keyspace]?.[slot] ?? EMPTY_OBJECT;
   }
 
+  /** Returns objectAt() of each slot that has a watermark, unaffected by later changes. */
+  copyObjects(keyspace: KeyspaceNumber): readonly (StoredObject | undefined)[] {
+    return this.#objects[keyspace]?.slice() ?? [];
+  }
+
   watermarkOf(at: SlotAt): VersionVector {
     return this.objectAt(at).context;
   }

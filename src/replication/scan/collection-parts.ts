@@ -1,17 +1,17 @@
-// Completes the parts of a backup with the pages of their collections. A quorum read would mix
-// pages of different moments, so the leader of each collection supplies them in chunks
-// (pages/chunks.ts).
+// Completes the parts of a backup with the pages of their collections. These are read in chunks,
+// from a snapshot (snapshot/snapshot-chunks.ts) or else from the leader (pages/chunks.ts).
 
-import { ByteReader } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { fanOut } from '../../base/fan-out.ts';
-import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { NO_PAGES } from '../../datatypes/envelope.ts';
+import type { Random } from '../../host/host.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
-import { encodeCursor } from '../../protocol/collection-chunks.ts';
+import { type ChunkCursor, encodeCursor, TOKEN_COUNT } from '../../protocol/collection-chunks.ts';
 import { idOf } from '../pages/anchor.ts';
-import { readPart } from './slot-part.ts';
+import { readPart, writePart } from './slot-part.ts';
 
 export interface ChunkPage {
   /** A part with one chunk. It is empty if the collection must be begun again. */
@@ -72,4 +72,26 @@ function pagedHeadsIn(keyspace: KeyspaceNumber, parts: Buffer) {
     }
   }
   return heads;
+}
+
+/** Gives the cursor of a first chunk the random token that identifies the collection's chunks. */
+export function withToken(cursor: ChunkCursor, random: Random): ChunkCursor {
+  if (cursor.unread.length > 0) return cursor;
+  const bits = random.u32() * 2 ** 18 + (random.u32() >>> 14);
+  return { ...cursor, token: (bits % (TOKEN_COUNT - 1)) + 1 };
+}
+
+/** Wraps an encoded chunk in a part. */
+export function encodeChunkPart(slot: Slot, chunk: Buffer): Buffer {
+  const w = new ByteWriter(chunk.length + 32);
+  writePart(w, {
+    slot,
+    after: undefined,
+    isLast: false,
+    keys: 0,
+    digest: { high: 0, low: 0 },
+    items: chunk,
+    isChunk: true,
+  });
+  return w.view();
 }

@@ -1,11 +1,15 @@
-// Inspects the parts of a backup, for decisions that the CLI makes before it changes anything.
+// Inspects the parts of a backup, for exports, and for decisions that the CLI makes before it
+// changes anything.
 
 import { ByteReader } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
+import { NO_PAGES } from '../../datatypes/envelope.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
+import { type Chunk, type ChunkValue, readChunk } from '../../protocol/collection-chunks.ts';
 import { isPageSpan } from '../../protocol/page-keys.ts';
+import { idOf } from '../pages/anchor.ts';
 import { readPart } from './slot-part.ts';
 
 export interface SavedCopy {
@@ -29,4 +33,31 @@ export function* readCopies(keyspace: KeyspaceNumber, parts: Buffer): Generator<
 /** The number of siblings that are neither deleted nor expired. Throws BAD_BYTES. */
 export function countValues({ object }: SavedCopy, wallMs: number): number {
   return liveSiblings(decodeObject(object), wallMs).length;
+}
+
+/** A key that needs no pages, with its values, newest first. */
+export interface InlineKey {
+  readonly key: Buffer;
+  readonly values: readonly ChunkValue[];
+}
+
+/** Yields the chunks in the parts, and the other keys that had a value at `nowMs`. */
+export function* readContents(
+  keyspace: KeyspaceNumber,
+  parts: Buffer,
+  nowMs: number,
+): Generator<Chunk | InlineKey, void> {
+  for (const r = new ByteReader(parts); r.left > 0; ) {
+    const { isChunk, items } = readPart(r);
+    if (isChunk) {
+      yield readChunk(new ByteReader(items));
+      continue;
+    }
+    for (const item = new ItemReader(keyspace, items); item.next(); ) {
+      if (isPageSpan(item.key)) continue;
+      const values = liveSiblings(decodeObject(item.value.view()), nowMs);
+      const [newest] = values;
+      if (newest !== undefined && idOf(newest) === NO_PAGES) yield { key: item.key.view(), values };
+    }
+  }
 }

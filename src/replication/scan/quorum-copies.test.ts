@@ -12,6 +12,7 @@ import type { CopyPosition } from '../../protocol/messages.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import type { SendRequest } from '../tombstone-gc/purge-round.ts';
+import { createLiveSource } from './copy-source.ts';
 import { QuorumCopies } from './quorum-copies.ts';
 import { readPart } from './slot-part.ts';
 
@@ -53,7 +54,8 @@ test('a stale replica with megabytes of purged keys does not resurrect them', as
       void sender.context.peers.sendRequest([member], call as never);
     });
   };
-  const copies = new QuorumCopies(clean.context, sendRequest);
+  const { digestSeed, view } = clean.context;
+  const copies = new QuorumCopies(createLiveSource(view, sendRequest), digestSeed);
   const found: string[] = [];
   const ends: boolean[] = [];
   let from: CopyPosition | undefined;

@@ -1,6 +1,6 @@
 // Reads whole slots with the same result that quorum reads of all their keys would give. It is used
 // for backups, and to compare a backup with the contents of a cluster. The result contains every
-// write that was acknowledged before the read.
+// write that was acknowledged before the read, or before the snapshot that is its source.
 //
 //   digests of the slot from its live primaries → all equal: the copy of one of them
 //                                               → else: the copies of all, merged key by key
@@ -25,10 +25,9 @@ import { mergeCopies } from '../../protocol/keyspace.ts';
 import type { CopiesReply, CopyPosition } from '../../protocol/messages.ts';
 import { isPageSpan } from '../../protocol/page-keys.ts';
 import { KeySpan } from '../../storage/engine.ts';
-import type { ReplicationContext } from '../replica/context.ts';
-import type { SendRequest } from '../tombstone-gc/purge-round.ts';
+import { type CopySource, noResponseError } from './copy-source.ts';
 import { writePart } from './slot-part.ts';
-import { SlotSurvey, type SlotVerdict } from './slot-survey.ts';
+import type { SlotSurvey, SlotVerdict } from './slot-survey.ts';
 
 export interface CopiesPage {
   /** The backup parts, encoded by writePart(). */
@@ -66,14 +65,14 @@ const DIFFERING_DIGEST = 2n ** 64n - 1n;
 const NO_COPIES: Copies = { items: Buffer.alloc(0), next: undefined };
 
 export class QuorumCopies {
-  readonly #context: ReplicationContext;
-  readonly #sendRequest: SendRequest;
+  readonly #source: CopySource;
+  readonly #digestSeed: number;
   readonly #sum = new DigestSum();
   readonly #plain = new PlainObject();
 
-  constructor(context: ReplicationContext, sendRequest: SendRequest) {
-    this.#context = context;
-    this.#sendRequest = sendRequest;
+  constructor(source: CopySource, digestSeed: number) {
+    this.#source = source;
+    this.#digestSeed = digestSeed;
   }
 
   /**
@@ -81,7 +80,7 @@ export class QuorumCopies {
    * replicas differ or too few of them respond.
    */
   async digests(keyspace: KeyspaceNumber): Promise<Buffer> {
-    const survey = await this.#survey({ keyspace, ...ALL_SLOTS });
+    const survey = await this.#source.survey({ keyspace, ...ALL_SLOTS });
     const digests = Buffer.alloc(SLOT_COUNT * DIGEST_BYTES);
     for (let slot = ALL_SLOTS.fromSlot; slot < SLOT_COUNT; slot++) {
       const verdict = survey.verdictOn(slot);
@@ -110,19 +109,6 @@ export class QuorumCopies {
   }
 
   /**
-   * Returns a key's object as a quorum read would find it. Rejects with the same errors as page().
-   */
-  async object(at: KeyAt): Promise<StoredObject> {
-    const { keyspace, slot } = at;
-    const survey = await this.#survey({ keyspace, fromSlot: slot, toSlot: slot });
-    return await this.#merged(at, verdictOf(survey, slot).members);
-  }
-
-  #survey(slots: Parameters<typeof SlotSurvey.of>[2]): Promise<SlotSurvey> {
-    return SlotSurvey.of(this.#context.view, this.#sendRequest, slots);
-  }
-
-  /**
    * Adds slots until all are complete or the page is full. Returns the position at which to
    * continue if the page filled up first.
    */
@@ -132,18 +118,19 @@ export class QuorumCopies {
     slots: readonly Slot[],
     from: CopyPosition,
   ): Promise<CopyPosition | undefined> {
-    const { view } = this.#context;
-    const { epoch } = view;
-    const [fromSlot, toSlot] = [slots[0] as Slot, slots.at(-1) as Slot];
-    const survey = await this.#survey({ keyspace, fromSlot, toSlot });
+    const { placement } = this.#source;
+    const { epoch } = placement;
+    const fromSlot = slots[0] as Slot;
+    const toSlot = slots.at(-1) as Slot;
+    const survey = await this.#source.survey({ keyspace, fromSlot, toSlot });
     let index = 0;
     let start: CopyPosition | undefined = from;
     while (start !== undefined && w.length < PAGE_BYTES) {
       const end = lastWithSameSource(survey, slots, index);
-      const verdict = verdictOf(survey, start.slot);
+      const verdict = survey.requireVerdictOn(start.slot);
       const range = { ...verdict, keyspace, start, toSlot: slots[end] as Slot };
       const copies = await this.#read(range);
-      if (view.epoch !== epoch) throw migratingError();
+      if (placement.epoch !== epoch) throw migratingError();
       const stopped = this.#addParts(w, range, copies);
       if (stopped === undefined) index = end + 1;
       else index = slots.indexOf(stopped.slot);
@@ -172,16 +159,8 @@ export class QuorumCopies {
     throw failure;
   }
 
-  async #copyOf(
-    member: MemberIndex,
-    { keyspace, start, toSlot }: SourceRange,
-  ): Promise<CopiesReply> {
-    const request = { kind: 'copy-slots', keyspace, from: start, toSlot } as const;
-    const response = await this.#sendRequest(member, request);
-    if (response.kind === 'copies') return response;
-    if (response.kind === 'refused')
-      throw new KvorumError(response.code, response.why, response.fix);
-    throw noResponseError();
+  #copyOf(member: MemberIndex, { keyspace, start, toSlot }: SourceRange): Promise<CopiesReply> {
+    return this.#source.scan(member, { keyspace, from: start, toSlot });
   }
 
   /**
@@ -237,18 +216,9 @@ export class QuorumCopies {
    * with the versions that it has purged, so that a stale copy does not resurrect a deleted value.
    */
   async #merged(at: KeyAt, members: readonly MemberIndex[]): Promise<StoredObject> {
-    const request = { ...at, kind: 'read-object' } as const;
-    const responses = await Promise.all(
-      members.map((member) => this.#sendRequest(member, request)),
-    );
-    const keyspace = this.#context.view.keyspace(at.keyspace, at.slot);
-    let merged = EMPTY_OBJECT;
-    for (const response of responses) {
-      if (response.kind !== 'object') throw noResponseError();
-      if (response.object !== undefined)
-        merged = mergeCopies(keyspace, merged, decodeObject(response.object));
-    }
-    return merged;
+    const copies = await Promise.all(members.map((member) => this.#source.read(member, at)));
+    const keyspace = this.#source.placement.keyspace(at.keyspace, at.slot);
+    return copies.reduce((merged, copy) => mergeCopies(keyspace, merged, copy), EMPTY_OBJECT);
   }
 
   /**
@@ -268,7 +238,7 @@ export class QuorumCopies {
       const kept: Buffer[] = [];
       let keptFrom = from;
       for (; hasItem && reader.key.slot === slot; hasItem = reader.next()) {
-        this.#sum.begin(this.#context.digestSeed, keyspace, reader.key);
+        this.#sum.begin(this.#digestSeed, keyspace, reader.key);
         this.#sum.add(items, reader.value.from);
         high ^= this.#sum.high;
         low ^= this.#sum.low;
@@ -299,7 +269,7 @@ export class QuorumCopies {
   }
 
   #isLive({ value }: ItemReader): boolean {
-    const nowMs = this.#context.view.wallMs();
+    const nowMs = this.#source.wallMs();
     const plain = this.#plain;
     if (plain.read(value.bytes, value.from, value.length)) {
       return !plain.isTombstone && !hasExpired(plain.expiresAt, nowMs);
@@ -310,13 +280,6 @@ export class QuorumCopies {
 
 function startOf(slot: Slot | undefined): CopyPosition | undefined {
   return slot === undefined ? undefined : { slot, after: undefined };
-}
-
-/** Returns the survey's verdict on a slot. Throws NO_ANSWER. */
-function verdictOf(survey: SlotSurvey, slot: Slot): SlotVerdict {
-  const verdict = survey.verdictOn(slot);
-  if (verdict instanceof KvorumError) throw verdict;
-  return verdict;
 }
 
 /**
@@ -352,11 +315,6 @@ function commonEnd(replies: readonly CopiesReply[]): Buffer | undefined {
 function areSame(copies: readonly Buffer[], count: number): boolean {
   const [first, ...others] = copies as [Buffer, ...Buffer[]];
   return copies.length === count && others.every((each) => each.equals(first));
-}
-
-function noResponseError(): KvorumError {
-  const fix = 'Try again; "kvorum status" shows which nodes are down or slow.';
-  return new KvorumError('NO_ANSWER', 'a replica did not respond in time', fix);
 }
 
 function migratingError(): KvorumError {

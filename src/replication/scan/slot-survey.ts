@@ -1,9 +1,9 @@
 // Determines which replicas of a range of slots have every acknowledged write, and whether those
 // replicas are equal. All live primaries report their slot digests and the slots that they are
-// rebuilding. The survey uses anti-entropy requests.
+// rebuilding. A survey of the current data uses anti-entropy requests.
 
 import { assert } from '../../base/assert.ts';
-import { KvorumError } from '../../base/errors.ts';
+import { type ErrorCode, KvorumError } from '../../base/errors.ts';
 import { fanOut } from '../../base/fan-out.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
@@ -26,11 +26,24 @@ import {
 } from '../../protocol/quorum-requirement.ts';
 import type { SendRequest } from '../tombstone-gc/purge-round.ts';
 
+/** Where the slots are, in the current topology or in the topology of a snapshot. */
+export type Placement = Pick<ClusterView, 'epoch' | 'keyspace' | 'primaries'>;
+
 /** A member's report on its replicas. */
-interface MemberReport {
-  /** The slot digests: 8 bytes per surveyed slot. */
-  readonly digests: Buffer;
-  readonly rebuilding: ReadonlySet<Slot>;
+export interface MemberReport {
+  /** The slot digests: 8 bytes per surveyed slot. Undefined if all slots are empty. */
+  readonly digests: Buffer | undefined;
+  readonly rebuilding: SlotSet;
+}
+
+export interface SurveyInput {
+  readonly slots: SurveyedSlots;
+  readonly reports: ReadonlyMap<MemberIndex, MemberReport>;
+  readonly placement: Placement;
+  /** The code of the error for a slot that too few members have reported. */
+  readonly shortageCode: ErrorCode;
+  /** Returns how many intact copies a slot needs, even if its keyspace reads fewer. */
+  countNeeded?(primaries: readonly MemberIndex[]): number;
 }
 
 /** The copies of a slot that together have every acknowledged write. */
@@ -55,18 +68,17 @@ const SLOTS_PER_TREE_NODE = 64;
 
 export class SlotSurvey {
   readonly #view: ClusterView;
+  readonly #input: SurveyInput;
   readonly #slots: SurveyedSlots;
   readonly #reports: ReadonlyMap<MemberIndex, MemberReport>;
   readonly #isRebuilding: boolean;
   /** Maps a slot's list of primaries to the members whose copies count. */
   readonly #membersOf = new Map<readonly MemberIndex[], readonly MemberIndex[] | KvorumError>();
 
-  private constructor(
-    view: ClusterView,
-    slots: SurveyedSlots,
-    reports: ReadonlyMap<MemberIndex, MemberReport>,
-  ) {
+  constructor(view: ClusterView, input: SurveyInput) {
+    const { reports, slots } = input;
     this.#view = view;
+    this.#input = input;
     this.#slots = slots;
     this.#reports = reports;
     this.#isRebuilding = reports.values().some(({ rebuilding }) => rebuilding.size > 0);
@@ -89,15 +101,19 @@ export class SlotSurvey {
       const report = await queryMember(sendRequest, member, view.nodeNumber(member), slots);
       if (report !== undefined) reports.set(member, report);
     });
-    return new SlotSurvey(view, slots, reports);
+    return new SlotSurvey(view, { slots, reports, placement: view, shortageCode: 'NO_ANSWER' });
   }
 
-  /**
-   * Returns a NO_ANSWER error if an acknowledged write could be missing from all replicas that
-   * responded.
-   */
+  /** Like verdictOn(), but throws the error. */
+  requireVerdictOn(slot: Slot): SlotVerdict {
+    const verdict = this.verdictOn(slot);
+    if (verdict instanceof KvorumError) throw verdict;
+    return verdict;
+  }
+
+  /** Returns an error if all replicas that have responded could miss an acknowledged write. */
   verdictOn(slot: Slot): SlotVerdict | KvorumError {
-    const primaries = this.#view.primaries(this.#keyspaceOf(slot), slot);
+    const primaries = this.#input.placement.primaries(this.#keyspaceOf(slot), slot);
     // The result is cached because nearly all slots share a few lists of primaries, and usually no
     // slot is being rebuilt.
     const known = this.#isRebuilding ? undefined : this.#membersOf.get(primaries);
@@ -119,27 +135,26 @@ export class SlotSurvey {
     const keyspace = this.#keyspaceOf(slot);
     const responders = localFirst(view, primaries).filter((member) => this.#reports.has(member));
     const intact = responders.filter((member) => !this.#reports.get(member)?.rebuilding.has(slot));
-    const isEnough = requiredQuorum(view, keyspace).every((share) => {
-      return (
-        intact.filter((member) => countsTowardShare(share, view, member)).length >= share.needed
-      );
-    });
+    const needed = this.#input.countNeeded?.(primaries) ?? 0;
+    const isEnough = intact.length >= needed && hasRequiredQuorum(view, keyspace, intact);
     // Replicas that are being rebuilt count under the same conditions as in
     // quorum/quorum-reader.ts.
     const mayCountAll =
       responders.length === primaries.length ||
       mayCountRebuilding(responders.length - intact.length, keyspace);
-    if (!isEnough && !mayCountAll) return tooFewReplicasError(keyspace, slot, intact.length);
+    if (!isEnough && !mayCountAll) {
+      return tooFewReplicasError(this.#input.shortageCode, { keyspace, slot, got: intact.length });
+    }
     return selfFirst(isEnough ? intact : responders, view.self);
   }
 
   #keyspaceOf(slot: Slot): Keyspace {
-    return this.#view.keyspace(this.#slots.keyspace, slot);
+    return this.#input.placement.keyspace(this.#slots.keyspace, slot);
   }
 
   #digestOf(member: MemberIndex, slot: Slot): bigint {
     const { digests } = this.#reports.get(member) as MemberReport;
-    return digests.readBigUInt64BE((slot - this.#slots.fromSlot) * DIGEST_BYTES);
+    return digests?.readBigUInt64BE((slot - this.#slots.fromSlot) * DIGEST_BYTES) ?? 0n;
   }
 }
 
@@ -174,7 +189,18 @@ async function queryMember(
       eight.copy(digests, (at + i) * DIGEST_BYTES, i * DIGEST_BYTES, (i + 1) * DIGEST_BYTES);
     }
   }
-  return { digests, rebuilding: new Set(watermarks.rebuilding) };
+  return { digests, rebuilding: SlotSet.of(watermarks.rebuilding) };
+}
+
+/** Whether these primaries of a slot together have every acknowledged write. */
+export function hasRequiredQuorum(
+  view: ClusterView,
+  keyspace: Keyspace,
+  members: readonly MemberIndex[],
+): boolean {
+  return requiredQuorum(view, keyspace).every((share) => {
+    return members.filter((each) => countsTowardShare(share, view, each)).length >= share.needed;
+  });
 }
 
 /**
@@ -196,8 +222,18 @@ function selfFirst(members: readonly MemberIndex[], self: MemberIndex): readonly
   return [self, ...members.filter((member) => member !== self)];
 }
 
-function tooFewReplicasError({ name, n }: Keyspace, slot: Slot, got: number): KvorumError {
+interface Shortage {
+  readonly keyspace: Keyspace;
+  readonly slot: Slot;
+  readonly got: number;
+}
+
+export function tooFewReplicasError(
+  code: ErrorCode,
+  { keyspace, slot, got }: Shortage,
+): KvorumError {
+  const { name, n } = keyspace;
   const message = `too few replicas responded: ${got} of ${n} for slot ${slot} in "${name}"`;
   const fix = 'Try again; "kvorum status" shows which nodes are down or slow.';
-  return new KvorumError('NO_ANSWER', message, fix);
+  return new KvorumError(code, message, fix);
 }

@@ -45,6 +45,8 @@ const TOKEN_COUNT = 2 ** 32 - 1;
 const FENCE_ROUNDS_MAX = 4;
 /** A repeated flush has little left to remove, so it is rarely late again. */
 const ATTEMPTS_MAX = 3;
+/** A flush has failed if its third step has not arrived after this many request timeouts. */
+const OVERDUE_FACTOR = 6;
 
 interface LedTerms {
   /** See ReplicatedLog.lastTermLed(). */
@@ -59,15 +61,30 @@ interface Writers {
 interface StartedFlush {
   readonly token: number;
   readonly record: SlotRecord;
+  /** The monotonic time after which the third step is not expected any more. */
+  readonly overdueMs: number;
 }
 
 export class FlushMember {
   readonly #context: ReplicationContext;
   /** The latest flush of each keyspace, until its third step. */
   readonly #startedFlushes = new Map<KeyspaceNumber, StartedFlush>();
+  /** By keyspace, the monotonic time at which the last third step ended. */
+  readonly #endedMs = new Map<KeyspaceNumber, number>();
+  /** The flushes that are in their third step. */
+  readonly #runningFlushes = new Set<StartedFlush>();
 
   constructor(context: ReplicationContext) {
     this.#context = context;
+  }
+
+  /** Whether some members may have flushed the keyspace since `sinceMs`, and others not yet. */
+  wasActiveSince(keyspace: KeyspaceNumber, sinceMs: number): boolean {
+    const isRunning = this.#runningFlushes
+      .values()
+      .some(({ record }) => record.keyspace === keyspace);
+    const overdueMs = this.#startedFlushes.get(keyspace)?.overdueMs ?? Number.NEGATIVE_INFINITY;
+    return isRunning || Math.max(overdueMs, this.#endedMs.get(keyspace) ?? overdueMs) >= sinceMs;
   }
 
   /**
@@ -75,12 +92,16 @@ export class FlushMember {
    * its disk cannot record that.
    */
   async begin({ keyspace, token }: BeginFlushRequest): Promise<Reply> {
-    const { actor, random, replica } = this.#context;
+    const { actor, clock, random, replica, requestMs } = this.#context;
     if (actor.isStale) await actor.renewed();
     let begun = this.#startedFlushes.get(keyspace);
     if (token === 0) {
       if (begun !== undefined) replica.endRecord(begun.record);
-      begun = { token: 1 + (random.u32() % TOKEN_COUNT), record: replica.beginRecord(keyspace) };
+      begun = {
+        token: 1 + (random.u32() % TOKEN_COUNT),
+        record: replica.beginRecord(keyspace),
+        overdueMs: clock.monotonicMs() + OVERDUE_FACTOR * requestMs,
+      };
       this.#startedFlushes.set(keyspace, begun);
     }
     if (begun === undefined || (token !== 0 && token !== begun.token)) return refused(NOT_BEGUN);
@@ -96,6 +117,7 @@ export class FlushMember {
     const begun = this.#startedFlushes.get(keyspace);
     if (begun?.token !== token) return refused(NOT_BEGUN);
     this.#startedFlushes.delete(keyspace);
+    this.#runningFlushes.add(begun);
     try {
       await watermarks.raiseKeyspace(keyspace, watermark, replica.time);
       const touched = replica.slotsWritten(begun.record);
@@ -106,6 +128,8 @@ export class FlushMember {
       if (hasLed || begun.record.hasDerivedWrite) return refused(OVERTAKEN);
       return { kind: 'flushed' };
     } finally {
+      this.#runningFlushes.delete(begun);
+      this.#endedMs.set(keyspace, this.#context.clock.monotonicMs());
       replica.endRecord(begun.record);
     }
   }

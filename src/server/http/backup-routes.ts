@@ -1,14 +1,20 @@
-// Routes behind `kvorum backup` and `kvorum restore`. A backup requests the digests of all slots,
-// then the changed slots, page by page. A page is read from a quorum and belongs to no session, so
-// any node can serve the next page. A restore sends the pages back. docs/internals/disk-format.md
-// describes the page format.
+// Routes that read the current contents of slots, and restore the pages of a backup. A page is read
+// from a quorum and belongs to no session, so any node can serve the next page. Backups use the
+// reading routes only if they cannot use snapshot-routes.ts, because of an earlier release.
+// docs/internals/disk-format.md describes the page format.
 
+import type { FastifyReply } from 'fastify';
 import Type from 'typebox';
 import { RestoreResponse } from '../../api/maintenance.ts';
 import { exactObject, optional, text } from '../../api/schema.ts';
 import { hasCode } from '../../base/errors.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import { type CopyPosition, RESTORE_EXTENTS } from '../../node/store.ts';
+import {
+  type ChunkPage,
+  type CopiesPage,
+  type CopyPosition,
+  RESTORE_EXTENTS,
+} from '../../node/store.ts';
 import { badRequest } from './problem.ts';
 import { BYTES, KeyspaceParams, NO_KEYSPACE, route } from './route.ts';
 
@@ -18,9 +24,15 @@ import { BYTES, KeyspaceParams, NO_KEYSPACE, route } from './route.ts';
 const BODY_BYTES_MAX = 64 * 1024 * 1024;
 
 const TIME_HEADER = { 'X-Kvorum-Time': text('The `time` for a restore that starts now.') };
-const NEXT_HEADER = {
+export const NEXT_HEADER = {
   'X-Kvorum-Next': text('`from` of the next page; absent on the last page.'),
 };
+
+export const PAGE_QUERY = {
+  slots: text('Ascending: `0-99,105`.'),
+  from: optional(text('X-Kvorum-Next of the previous page.')),
+};
+export const CHUNK_QUERY = { from: text('A cursor in base64url, such as X-Kvorum-Next.') };
 
 export const BACKUP_ROUTES = [
   route('GET /v1/keyspaces/:keyspace/digests', {
@@ -41,17 +53,11 @@ export const BACKUP_ROUTES = [
     summary: 'Get all keys of the given slots with their siblings, one page at a time',
     isLogged: true,
     params: KeyspaceParams,
-    query: exactObject({
-      slots: text('Ascending: `0-99,105`.'),
-      from: optional(text('X-Kvorum-Next of the previous page.')),
-    }),
+    query: exactObject(PAGE_QUERY),
     returns: ['A page.', BYTES, NEXT_HEADER],
     problems: NO_KEYSPACE,
     async run({ node, keyspace: { number: keyspace }, query, reply }) {
-      const from = query.from === undefined ? undefined : parsePosition(query.from);
-      const page = await node.backup.copies({ keyspace, slots: parseSlots(query.slots), from });
-      if (page.next !== undefined) reply.header('x-kvorum-next', formatPosition(page.next));
-      return reply.type('application/octet-stream').send(page.parts);
+      return sendPage(reply, await node.backup.copies({ keyspace, ...parsePageQuery(query) }));
     },
   }),
   route('GET /v1/keyspaces/:keyspace/chunks', {
@@ -60,18 +66,11 @@ export const BACKUP_ROUTES = [
     description: 'An empty body means that the collection must be read again from its beginning.',
     isLogged: true,
     params: KeyspaceParams,
-    query: exactObject({ from: text('A cursor in base64url, such as X-Kvorum-Next.') }),
+    query: exactObject(CHUNK_QUERY),
     returns: ['A chunk.', BYTES, NEXT_HEADER],
     problems: NO_KEYSPACE,
-    async run({ node, keyspace, query, reply }) {
-      const cursor = Buffer.from(query.from, 'base64url');
-      const { next, parts } = await node.backup.chunk(keyspace.number, cursor).catch((error) => {
-        if (!hasCode(error, 'BAD_BYTES')) throw error;
-        throw badRequest(`"${query.from}" is not a valid cursor`, 'Send X-Kvorum-Next unchanged.');
-      });
-      if (next !== undefined) reply.header('x-kvorum-next', next.toString('base64url'));
-      return reply.type('application/octet-stream').send(parts);
-    },
+    run: ({ node, keyspace, query, reply }) =>
+      sendChunk(reply, query.from, (cursor) => node.backup.chunk(keyspace.number, cursor)),
   }),
   route('POST /v1/keyspaces/:keyspace/copies', {
     id: 'restoreCopies',
@@ -94,6 +93,30 @@ export const BACKUP_ROUTES = [
       node.backup.restore({ keyspace: keyspace.number, ...query, parts: bytes }),
   }),
 ];
+
+/** Throws BAD_REQUEST. */
+export function parsePageQuery({ slots, from }: { slots: string; from?: string | undefined }) {
+  return { slots: parseSlots(slots), from: from === undefined ? undefined : parsePosition(from) };
+}
+
+export function sendPage(reply: FastifyReply, { next, parts }: CopiesPage): FastifyReply {
+  if (next !== undefined) reply.header('x-kvorum-next', formatPosition(next));
+  return reply.type('application/octet-stream').send(parts);
+}
+
+/** Sends the chunk at a cursor in base64url. Rejects with BAD_REQUEST, and like `readChunk`. */
+export async function sendChunk(
+  reply: FastifyReply,
+  from: string,
+  readChunk: (cursor: Buffer) => Promise<ChunkPage>,
+): Promise<FastifyReply> {
+  const { next, parts } = await readChunk(Buffer.from(from, 'base64url')).catch((error) => {
+    if (!hasCode(error, 'BAD_BYTES')) throw error;
+    throw badRequest(`"${from}" is not a valid cursor`, 'Send X-Kvorum-Next unchanged.');
+  });
+  if (next !== undefined) reply.header('x-kvorum-next', next.toString('base64url'));
+  return reply.type('application/octet-stream').send(parts);
+}
 
 /** Parses `0-99,105`. Throws BAD_REQUEST. */
 function parseSlots(text: string): Slot[] {

@@ -46,6 +46,7 @@ import { HIDDEN_AND_OPEN, type Route, type RouteDependencies } from './route.ts'
 import { guardRoutes, READ_METHODS } from './route-rights.ts';
 import { COMMANDS_ROUTE, SESSION_ROUTE } from './session-routes.ts';
 import { SETTING_ROUTES } from './setting-routes.ts';
+import { SNAPSHOT_ROUTES } from './snapshot-routes.ts';
 import { metricsRoute, PROBE_ROUTES, STATUS_ROUTE } from './status-routes.ts';
 
 const HEADERS_TIMEOUT_MS = 5_000;
@@ -106,6 +107,9 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
     if (hostError !== undefined) throw hostError;
     const stopError = READ_METHODS.includes(request.method) ? undefined : view.store.gate.afterStop;
     if (stopError !== undefined) throw stopError;
+    // Requests of all methods wait for a snapshot, because a GET may carry a Redis command.
+    const { writePause } = view.store.gate;
+    if (writePause !== undefined) await writePause;
   });
   guardOrigins(app, view);
   guardRoutes(app, access, view.store);
@@ -150,7 +154,7 @@ async function addRoutes(
   add('members', MEMBER_ROUTES, acceptJson);
   add('keyspaces', keyspaceRoutes(view.keyspaceFormat), acceptJson);
   add('repair', REPAIR_ROUTES);
-  add('backup', [...BACKUP_ROUTES, ...DEFINITION_ROUTES]);
+  add('backup', [...SNAPSHOT_ROUTES, ...BACKUP_ROUTES, ...DEFINITION_ROUTES]);
   add('keys', [...KEY_ROUTES, ...LIST_ROUTES], (scope) => {
     scope.addHook('onRequest', async ({ headers }) => {
       if (view.stage() === 'starting') throw notReady('starting');

@@ -125,7 +125,7 @@ const DROP_ROUTE = route('DELETE /v1/keyspaces/:keyspace', {
   },
 });
 
-function withOptions(format: KeyspaceFormat, { definition, ...report }: KeyspaceReport) {
+export function withOptions(format: KeyspaceFormat, { definition, ...report }: KeyspaceReport) {
   return { ...report, options: format.optionsOf(definition) };
 }
 

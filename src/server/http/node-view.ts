@@ -11,6 +11,7 @@ import type {
   RepairScheduler,
   ScaleReport,
   ServedRequests,
+  Snapshots,
   Store,
 } from '../../node/store.ts';
 import type { RespServer } from '../resp/resp-server.ts';
@@ -73,6 +74,7 @@ export interface RunningNode {
   readonly scale: ScaleReport;
   readonly members: MemberChanges;
   readonly keyspaceChanges: KeyspaceChanges;
+  readonly snapshots: Snapshots;
   readonly backup: Pick<Backup, 'survey' | 'copies' | 'chunk' | 'restore'>;
   readonly repairScheduler: Pick<RepairScheduler, 'beginRepair' | 'findRepair' | 'syncedSlots'>;
 }

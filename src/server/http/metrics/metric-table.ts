@@ -167,6 +167,7 @@ const NODE_ROWS = defineMetrics((_, node) => node, {
     'Slots shared with the node that differed at the last comparison.',
     (node) => mapValues(node.sync, ({ slotsDiffering }) => slotsDiffering),
   ],
+  kvorum_snapshots: ['Snapshots that this node holds for backups and exports.', 'snapshots'],
   kvorum_refilling_slots: [
     'Keyspace slots that are excluded from reads until they are rebuilt after a disk loss.',
     'slotsRebuilding',

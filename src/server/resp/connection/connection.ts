@@ -223,8 +223,11 @@ export class Connection implements Waiter {
    */
   isOverdue(nowMs: number): boolean {
     const { waitMsMax, silentWaitMsMax } = this.#dependencies.server.limits;
-    const isSilent = this.#inbox.newestMs - this.#receivedMs < waitMsMax;
-    return nowMs - this.#receivedMs >= (isSilent ? silentWaitMsMax : waitMsMax);
+    const { writePause, resumedMs = this.#receivedMs } = this.#dependencies.store.gate;
+    if (writePause !== undefined) return false;
+    const sinceMs = Math.max(this.#receivedMs, resumedMs);
+    const isSilent = this.#inbox.newestMs - sinceMs < waitMsMax;
+    return nowMs - sinceMs >= (isSilent ? silentWaitMsMax : waitMsMax);
   }
 
   /**

@@ -1,0 +1,218 @@
+// Takes a snapshot of the whole cluster. Any node can coordinate that, in three rounds:
+//
+//   1. pause    Each member admits no further write of a client, and its leaders begin no batch.
+//               It reports its logs when a majority has applied the logs that it leads.
+//   2. take     Each member takes a snapshot of its storage engine, without waiting for its disk.
+//   3. resume   Each member reports its logs again, and goes on.
+//
+// The two reports prove that the logged writes are a consistent cut (consistent-cut.ts). Plain
+// writes keep their order too: a write in the snapshot began before its node paused, so every write
+// that had been acknowledged by then is older than all local snapshots.
+//
+// An attempt is repeated if an election, a flush, a new topology or a failure disturbs it.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import { sleep } from '../../host/host.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { LogsReport, SnapshotId, SnapshotRequest } from '../../protocol/snapshot-messages.ts';
+import { nameOfGroup } from '../leader/log-store.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { expectReply } from '../scan/copy-source.ts';
+import { hasRequiredQuorum, tooFewReplicasError } from '../scan/slot-survey.ts';
+import type { SendRequest } from '../tombstone-gc/purge-round.ts';
+import { type CutEvidence, judgeCut, type SnapshotGroup } from './consistent-cut.ts';
+import { disturbedError } from './snapshot-member.ts';
+
+/** The time limit of the first pause, besides its round trips. It doubles with each attempt. */
+const FIRST_PAUSE_LIMIT_MS = 200;
+/** A pause lasts for two rounds, and the leaders need up to three round trips to become idle. */
+const PAUSE_ROUND_TRIPS = 5;
+/** After a failed attempt, writes run for at least this multiple of the time that they paused. */
+const BACKOFF_FACTOR = 4;
+/** Upper bound of the random part of the backoff, which separates concurrent snapshots. */
+const JITTER_MS = 100;
+/** No attempt begins after this many request timeouts. */
+const TIMEOUT_FACTOR = 2;
+
+export interface TakeDependencies {
+  readonly context: ReplicationContext;
+  readonly requestWithin: (budgetMs: number) => SendRequest;
+  /** See ReplicatedLog.settle(). */
+  readonly settleLog: (group: SnapshotGroup) => Promise<unknown>;
+  /** Returns the wanted keyspaces in the current topology. */
+  readonly selectKeyspaces: () => readonly Keyspace[];
+}
+
+export interface TakenSnapshot {
+  readonly id: SnapshotId;
+  readonly wallMs: number;
+  readonly keyspaces: readonly Keyspace[];
+  /** The keyspaces that can be read, but whose last logged writes no majority has confirmed. */
+  readonly withoutMajority: readonly Keyspace[];
+}
+
+/** The members that respond, and the time that the slowest of them has taken. */
+interface Participants {
+  readonly members: readonly MemberIndex[];
+  readonly roundTripMs: number;
+}
+
+interface Attempt {
+  readonly members: readonly MemberIndex[];
+  readonly keyspaces: readonly Keyspace[];
+  readonly groups: readonly SnapshotGroup[];
+  readonly limitMs: number;
+}
+
+/**
+ * Resolves while this node still has the topology of the snapshot. Rejects with NOT_UPGRADED,
+ * NOT_ENOUGH_REPLICAS, OVERLOADED or NO_ANSWER.
+ */
+export async function takeSnapshot(dependencies: TakeDependencies): Promise<TakenSnapshot> {
+  const { clock, log, random, requestMs, view } = dependencies.context;
+  const endMs = clock.monotonicMs() + TIMEOUT_FACTOR * requestMs;
+  for (let failures = 0; ; failures++) {
+    const { members, roundTripMs } = await findParticipants(dependencies);
+    const keyspaces = dependencies.selectKeyspaces();
+    const groups = keyspaces.flatMap(({ number }) => listGroups(view, number, members));
+    const wantedMs = FIRST_PAUSE_LIMIT_MS * 2 ** failures + PAUSE_ROUND_TRIPS * roundTripMs;
+    // The commands that wait at a leader must not run out of time.
+    const limitMs = Math.ceil(Math.min(wantedMs, requestMs / 2));
+    const startMs = clock.monotonicMs();
+    try {
+      const taken = await runAttempt(dependencies, { members, keyspaces, groups, limitMs });
+      const pausedMs = Math.round(clock.monotonicMs() - startMs);
+      log.info('snapshot taken', { id: taken.id, nodes: members.length, pausedMs, failures });
+      return taken;
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+      const pausedMs = Math.min(limitMs, clock.monotonicMs() - startMs);
+      await sleep(clock, BACKOFF_FACTOR * pausedMs + (random.u32() % JITTER_MS));
+      if (error.code === 'OVERLOADED' || clock.monotonicMs() >= endMs) throw error;
+    }
+  }
+}
+
+export function listLiveMembers(view: ClusterView): MemberIndex[] {
+  const all = Array.from({ length: view.memberCount }, (_, member) => member);
+  return all.filter((member) => view.isPresent(member) && view.isAlive(member));
+}
+
+/** Probes the members first, so that no client waits for a member that hangs. */
+async function findParticipants(dependencies: TakeDependencies): Promise<Participants> {
+  const { clock, peers, requestMs, view } = dependencies.context;
+  const send = dependencies.requestWithin(requestMs);
+  const startMs = clock.monotonicMs();
+  const members: MemberIndex[] = [];
+  let roundTripMs = 0;
+  const probes = listLiveMembers(view).map(async (member) => {
+    if ((await send(member, { kind: 'read-clock' })).kind !== 'clock') return;
+    members.push(member);
+    roundTripMs = clock.monotonicMs() - startMs;
+  });
+  await Promise.all(probes);
+  if (members.some((member) => peers.supports(member, 'snapshots') !== true)) {
+    const why = 'a node of the cluster runs a release without snapshots';
+    throw new KvorumError('NOT_UPGRADED', why, 'Finish the upgrade.');
+  }
+  return { members, roundTripMs };
+}
+
+/**
+ * Returns the groups whose logs may write to the keyspace. Throws NOT_ENOUGH_REPLICAS if the
+ * participants are too few to read a slot.
+ */
+function listGroups(
+  view: ClusterView,
+  number: KeyspaceNumber,
+  participants: readonly MemberIndex[],
+): SnapshotGroup[] {
+  const groups = new Map<string, SnapshotGroup>();
+  const add = (primaries: readonly MemberIndex[], hasHandedOver: boolean) => {
+    const group = { keyspace: number, members: primaries.toSorted((a, b) => a - b), hasHandedOver };
+    const name = nameOfGroup(group);
+    if (hasHandedOver || !groups.has(name)) groups.set(name, group);
+  };
+  const seen = new Set<readonly MemberIndex[]>();
+  // The predicate is called for at least one slot of each pair of groups.
+  view.slotsWhere((slot) => {
+    const keyspace = view.keyspace(number, slot);
+    const former = view.ledSince(keyspace, slot) > 0 ? view.otherSide(keyspace, slot) : undefined;
+    if (former?.primaries.some((member) => view.isPresent(member))) add(former.primaries, true);
+    const primaries = view.primaries(keyspace, slot);
+    if (seen.has(primaries)) return false;
+    seen.add(primaries);
+    const responders = primaries.filter((member) => participants.includes(member));
+    if (responders.length < primaries.length && !hasRequiredQuorum(view, keyspace, responders)) {
+      throw tooFewReplicasError('NOT_ENOUGH_REPLICAS', { keyspace, slot, got: responders.length });
+    }
+    add(primaries, false);
+    return false;
+  });
+  return [...groups.values()];
+}
+
+async function runAttempt(
+  dependencies: TakeDependencies,
+  { members, keyspaces, groups, limitMs }: Attempt,
+): Promise<TakenSnapshot> {
+  const { random, view } = dependencies.context;
+  const { epoch } = view;
+  const id = random.u32() * 2 ** 20 + (random.u32() >>> 12);
+  const send = dependencies.requestWithin(limitMs);
+  const collectLogs = async (request: SnapshotRequest) => {
+    const reports = members.map(async (member): Promise<[MemberIndex, LogsReport]> => {
+      return [member, expectReply(await send(member, request), 'snapshot-logs')];
+    });
+    return new Map(await Promise.all(reports));
+  };
+  try {
+    const before = await collectLogs({
+      kind: 'snapshot-pause',
+      id,
+      epoch,
+      limitMs,
+      keyspaces: keyspaces.map(({ number }) => number),
+    });
+    // A local snapshot costs a flush of the memtable, so a hopeless attempt ends here.
+    requireCut(dependencies, groups, { before, after: before });
+    const wallMs = Math.floor(view.wallMs());
+    const taking = members.map(async (member) => {
+      const response = await send(member, { kind: 'snapshot-take', id, members, wallMs });
+      expectReply(response, 'snapshot-confirmed');
+    });
+    await Promise.all(taking);
+    const after = await collectLogs({ kind: 'snapshot-resume', id });
+    if (view.epoch !== epoch) throw disturbedError('the topology was changing');
+    const undecided = requireCut(dependencies, groups, { before, after });
+    const withoutMajority = keyspaces.filter(({ number }) => undecided.has(number));
+    return { id, wallMs, keyspaces, withoutMajority };
+  } catch (error) {
+    for (const member of members) {
+      void send(member, { kind: 'snapshot-lease', id, action: 'release' });
+    }
+    throw error;
+  }
+}
+
+/** Returns the keyspaces that have a group without a majority. Throws if a cut is unproven. */
+function requireCut(
+  { context: { view }, settleLog }: TakeDependencies,
+  groups: readonly SnapshotGroup[],
+  evidence: CutEvidence,
+): Set<KeyspaceNumber> {
+  const undecided = new Set<KeyspaceNumber>();
+  for (const group of groups) {
+    const verdict = judgeCut(group, evidence, view);
+    if (verdict === 'no-majority') undecided.add(group.keyspace);
+    if (verdict !== 'unproven') continue;
+    // If the group has lost its leader, this elects another leader for the next attempt.
+    void settleLog(group);
+    const { name } = view.keyspace(group.keyspace);
+    throw disturbedError(`no majority confirmed the last writes of "${name}" in time`);
+  }
+  return undecided;
+}
