@@ -2,6 +2,8 @@
 // own, and keeps freed buffers of up to 32 MiB in them, which adds about 35 MB to a busy node. The
 // allocator reads its settings only when a process starts.
 
+import { listInheritedDescriptors } from './descriptors.js';
+
 /** Settings of the user take precedence. Other C libraries ignore these variables. */
 export const ALLOCATOR_SETTINGS = {
   MALLOC_ARENA_MAX: '1',
@@ -18,12 +20,13 @@ export function passAllocatorSettings() {
 
 /**
  * Replaces this process with the same command under the settings. The process ID and the standard
- * streams stay, but an IPC channel would be closed, so such a process is left to its parent.
+ * streams stay, but an IPC channel would be closed, so such a process is left to its parent. A
+ * process with other inherited descriptors goes without the settings, because it may read them.
  */
 export function applyAllocatorSettings() {
   const mayReplace = process.platform === 'linux' && process.channel === undefined;
   if (!passAllocatorSettings() || !mayReplace || process.execve === undefined) return;
-  if (process.permission?.has('child') === false) return;
+  if (process.permission?.has('child') === false || listInheritedDescriptors().length > 0) return;
   const { argv, execArgv, execPath } = process;
   process.execve(execPath, [execPath, ...execArgv, ...argv.slice(1)], process.env);
 }

@@ -6,6 +6,7 @@
 import { existsSync } from 'node:fs';
 import * as nodeModule from 'node:module';
 import { fileURLToPath, pathToFileURL } from 'node:url';
+import { listInheritedDescriptors } from '../bin/descriptors.js';
 import { mayRunHere, runtime } from './checkout.js';
 import { ensureSetUp } from './setup.js';
 
@@ -22,6 +23,7 @@ export async function runProgram(file, args) {
     process.stderr.write(`There is no ${file}\n`);
     process.exit(2);
   }
+  const inherited = listInheritedDescriptors();
   await ensureSetUp({ withTools: false });
   if (mayRunHere()) {
     // Without the cache, every start strips the types of all files again, which takes longer than
@@ -33,5 +35,8 @@ export async function runProgram(file, args) {
   }
   const { endAs, runChild } = await import('./child.js');
   const program = [`--conditions=${SOURCE_CONDITION}`, STAND_IN, String(process.pid), file];
-  endAs(await runChild(runtime(), [...program, ...args]));
+  const stdio = Array.from({ length: Math.max(2, ...inherited) + 1 }, (_, fd) => {
+    return fd <= 2 || inherited.includes(fd) ? fd : 'ignore';
+  });
+  endAs(await runChild(runtime(), [...program, ...args], { stdio }));
 }

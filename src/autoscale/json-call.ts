@@ -1,10 +1,10 @@
 // Sends one JSON request over HTTP for a machine provider. The token and certificates are read for
 // each request, because they are rotated while the node runs.
 
-import { readFile } from 'node:fs/promises';
 import { request as httpRequest, type RequestOptions } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { messageOf } from '../base/errors.ts';
+import { loadInputFile } from '../host/input-files.ts';
 import { scalingFailed } from './machine-driver.ts';
 
 const CALL_MS_MAX = 10_000;
@@ -87,7 +87,7 @@ function sendRequest(url: URL, options: RequestOptions, body: unknown): Promise<
 async function readOptionalFile(path: string | undefined): Promise<string | undefined> {
   if (path === undefined) return undefined;
   try {
-    return await readFile(path, 'utf8');
+    return (await loadInputFile(path)).toString();
   } catch (error) {
     const fix = 'Check the path in scale-token-file or scale-ca-file.';
     throw scalingFailed(`cannot read ${path}: ${messageOf(error)}`, fix, error);

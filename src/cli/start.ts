@@ -7,7 +7,15 @@ import { badOption } from '../base/errors.ts';
 import { type NodeConfig, readNodeConfig } from '../config/node-config.ts';
 import { addSettingFlags } from '../config/node-setting.ts';
 import { type ProcessPlace, processConfig } from '../config/process-config.ts';
+import { preloadSecretFiles } from '../config/secret-files.ts';
+import { captureFile, listUserFiles } from '../config/user-sources.ts';
 import { finishRemovals, listStoredProcesses } from '../daemon/processes/process-directories.ts';
+import {
+  INHERIT_FILES_FLAG,
+  inheritInputFiles,
+  keepInputFiles,
+  passInputFiles,
+} from '../host/input-files.ts';
 import { nodeClock } from '../host/node-clock.ts';
 import { announce, openProcessLog, type RunOptions, untilStopped } from './server-process.ts';
 
@@ -65,16 +73,23 @@ export function defineStart(command: Command): void {
     .option('--stop-with-parent', 'stop when the parent process exits (requires IPC)')
     .option('--json', 'print the ready line as JSON')
     .addOption(new Option('--supervised <place>').hideHelp())
+    .addOption(new Option(INHERIT_FILES_FLAG).hideHelp())
     .addHelpText('after', HELP)
     .action(start);
 }
 
 async function start(flags: Record<string, unknown>): Promise<void> {
+  if (flags.inheritFiles === true) await inheritInputFiles();
   const config = await readNodeConfig(flags, process.env);
   const options = { asJson: flags.json === true, stopsWithParent: flags.stopWithParent === true };
   const place = flags.supervised === undefined ? undefined : parsePlace(String(flags.supervised));
+  if (place === undefined) preloadSecretFiles(config);
   const stored = place === undefined ? await listStoredProcesses(config.dataDirectory) : [];
   if (place === undefined && (config.processes > 1 || stored.length > 0)) {
+    // A restarted process must agree with the others, whatever has happened to the files since.
+    const configPath = (flags.config as string | undefined) ?? process.env.KVORUM_CONFIG;
+    if (configPath !== undefined) keepInputFiles([captureFile(configPath)]);
+    keepInputFiles(listUserFiles(config.users).map(captureFile));
     process.exitCode = await runMachine(config, stored, options);
     return;
   }
@@ -108,10 +123,19 @@ async function runMachine(
 /** Runs the command of this process again, so that the child reads the same configuration. */
 function spawnProcess(place: ProcessPlace): ChildProcess {
   const [, program = '', command = '', ...flags] = process.argv;
-  const words = [program, command, '--supervised', JSON.stringify(place), ...flags];
-  return spawn(process.execPath, [...process.execArgv, ...words], {
-    stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+  const words = [
+    program,
+    command,
+    '--supervised',
+    JSON.stringify(place),
+    INHERIT_FILES_FLAG,
+    ...flags,
+  ];
+  const child = spawn(process.execPath, [...process.execArgv, ...words], {
+    stdio: ['pipe', 'ignore', 'inherit', 'ipc'],
   });
+  passInputFiles(child);
+  return child;
 }
 
 /** Parses the flag with which spawnProcess() starts each process. Throws BAD_OPTION. */

@@ -19,16 +19,18 @@ import {
 export interface ScalingConfig extends Pick<ScalingOptions, 'rules'> {
   /** The machine provider; undefined if an external autoscaler polls the wanted node count. */
   readonly provider: MachineProvider | undefined;
+  /** The paths of the configured token and certificate authority. */
+  readonly credentialFiles: readonly string[];
 }
 
 /** Maximum node count. A higher number is probably a typo, which would start machines. */
 const NODES_MAX = 1_000;
 const RATE_FIX = 'Give the requests per second at which a node is overloaded, such as 20000.';
 const PROVIDERS = ['scale-command', 'scale-webhook', 'scale-statefulset'] as const;
+const CREDENTIALS = ['scale-token-file', 'scale-ca-file'] as const;
 const DEPENDENT_SETTINGS: readonly SettingName[] = [
   ...PROVIDERS,
-  'scale-token-file',
-  'scale-ca-file',
+  ...CREDENTIALS,
   'scale-up-after',
   'scale-down-after',
   'scale-requests',
@@ -55,7 +57,8 @@ export function parseScalingConfig(
       ifSet(settings, 'scale-down-after', parseDuration) ?? DEFAULT_SCALE_DELAYS.downAfterMs,
     requestsMax: ifSet(settings, 'scale-requests', (rate) => parsePositiveNumber(rate, RATE_FIX)),
   };
-  return { rules, provider: createProvider(settings, environment) };
+  const credentialFiles = CREDENTIALS.flatMap((name) => settings.get(name)?.value ?? []);
+  return { rules, provider: createProvider(settings, environment), credentialFiles };
 }
 
 /** Throws BAD_OPTION. */

@@ -3,10 +3,9 @@
 // encoding cannot be known: "Müller" and "Möller" could become the same name.
 
 import { isUtf8 } from 'node:buffer';
-import { readFileSync } from 'node:fs';
-import { resolve } from 'node:path';
 import { badOption } from '../base/errors.ts';
 import { type Utf16Form, utf16Form } from '../base/utf16.ts';
+import { readInputFile } from '../host/input-files.ts';
 
 const BYTE_ORDER_MARK = '\uFEFF';
 const SHOWN_MAX = 80;
@@ -16,7 +15,7 @@ const SHOWN_MAX = 80;
  * absolute path.
  */
 export function readTextFile(path: string): string {
-  return decodeText(readFileSync(resolve(path)), path);
+  return decodeText(readInputFile(path), path);
 }
 
 /**

@@ -1,12 +1,17 @@
 // Reads the users in a node's settings: the password of the user `default`, and the users of an ACL
 // file. access/user-precedence.ts defines their precedence relative to ACL SETUSER.
 
-import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { DEFAULT_USER, OPEN_USER, type User, type UserRecord } from '../access/user.ts';
 import { applyAclRules, parseUserRules } from '../access/user-rules.ts';
 import { toByteString } from '../base/byte-text.ts';
 import { badOption, messageOf } from '../base/errors.ts';
+import {
+  captureInputFile,
+  contentsOf,
+  type InputFile,
+  readInputFile,
+} from '../host/input-files.ts';
 import { hashPasswordRules, type Passwords } from '../server/access/passwords.ts';
 import { CATALOG } from '../server/resp/command-table.ts';
 import { parseAclFile } from './acl-file.ts';
@@ -18,6 +23,8 @@ export interface UserSources {
   readonly passwordFile: string | undefined;
   /** The value of KVORUM_PASSWORD. */
   readonly password: string | undefined;
+  /** The contents of the two files, if the caller has read them. */
+  readonly files?: readonly InputFile[];
 }
 
 interface UserSettings {
@@ -36,14 +43,18 @@ export function userSources({ settings, password }: UserSettings): UserSources {
   return { aclFile: settings.get('acl-file')?.value, passwordFile: passwordFile?.value, password };
 }
 
+export function listUserFiles({ aclFile, passwordFile }: UserSources): string[] {
+  return [aclFile, passwordFile].filter((path) => path !== undefined);
+}
+
 /** Returns the configured plaintext password, or undefined if there is none. Throws BAD_OPTION. */
-export function readPassword({ password, passwordFile }: UserSources): string | undefined {
-  return passwordFile === undefined ? password : readPasswordFile(passwordFile);
+export function readPassword({ files, password, passwordFile }: UserSources): string | undefined {
+  return passwordFile === undefined ? password : readPasswordFile(passwordFile, files);
 }
 
 /** Returns the only non-blank line of a password file. Throws BAD_OPTION. */
-export function readPasswordFile(path: string): string {
-  const text = decodeText(readBytes(path), path);
+export function readPasswordFile(path: string, files?: readonly InputFile[]): string {
+  const text = decodeText(readBytes(path, files), path);
   const lines = text.split('\n').filter((line) => !/^[ \t]*$/.test(line));
   const [password] = lines;
   if (password !== undefined && lines.length === 1) return password;
@@ -67,8 +78,9 @@ export async function readConfiguredUsers(
       ?.flatMap(({ rules = '' }) => parseUserRules(name, rules).secrets);
     return hashPasswordRules(words, [...new Set([...own, ...(secrets ?? [])])], passwords);
   };
-  const { aclFile } = sources;
-  const users = aclFile === undefined ? [] : await parseAclFile(readBytes(aclFile), aclFile, hash);
+  const { aclFile, files } = sources;
+  const users =
+    aclFile === undefined ? [] : await parseAclFile(readBytes(aclFile, files), aclFile, hash);
   const password = readPassword(sources);
   if (password === undefined) return users;
   const before = users.find(({ name }) => name === DEFAULT_USER) ?? OPEN_USER;
@@ -77,9 +89,19 @@ export async function readConfiguredUsers(
   return [...users.filter((user) => user !== before), applyAclRules(before, rules, CATALOG)];
 }
 
-function readBytes(path: string): Buffer {
+/** Reads the current contents of a file. Throws BAD_OPTION. */
+export function captureFile(path: string): InputFile {
+  return readOrExplain(path, captureInputFile);
+}
+
+function readBytes(path: string, files: readonly InputFile[] = []): Buffer {
+  const file = files.find((each) => each.path === resolve(path));
+  return file === undefined ? readOrExplain(path, readInputFile) : contentsOf(file);
+}
+
+function readOrExplain<Contents>(path: string, read: (path: string) => Contents): Contents {
   try {
-    return readFileSync(resolve(path));
+    return read(path);
   } catch (error) {
     throw badOption(
       `cannot read ${path}: ${messageOf(error)}`,

@@ -6,19 +6,20 @@ import { DEFAULT_USER, type UserRecord } from '../access/user.ts';
 import { printable } from '../base/byte-text.ts';
 import { KvorumError, messageOf } from '../base/errors.ts';
 import { type NodeConfig, refuseOpenClients } from '../config/node-config.ts';
-import { readSavedUsers, saveUsers } from '../config/saved-users.ts';
+import { readSavedUsers } from '../config/saved-users.ts';
 import { readConfiguredUsers } from '../config/user-sources.ts';
 import type { Clock, Log } from '../host/host.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
 import type { Node } from '../node/node.ts';
 import { AccessControl } from '../server/access/access-control.ts';
 import { Passwords } from '../server/access/passwords.ts';
-import { settingsAtStart, type UserSettingsSource } from '../server/access/user-settings.ts';
+import { settingsAtStart } from '../server/access/user-settings.ts';
 import { CATALOG } from '../server/resp/command-table.ts';
 import { readIdentity } from '../storage/open-engine.ts';
 import { decodeTopology } from '../topology/topology-codec.ts';
+import { UserFiles, type UserFilesParts } from './user-files.ts';
 
-interface Dependencies {
+interface Dependencies extends Pick<UserFilesParts, 'link' | 'servers'> {
   readonly clock: Clock;
   readonly log: Log;
   /** Returns the node, or undefined while it is still opening. */
@@ -58,15 +59,24 @@ export async function createAccessControl(
 ): Promise<AccessControl> {
   const passwords = new Passwords();
   const { clock, log, running } = parts;
-  const source: UserSettingsSource = {
-    hasFiles: (config.users.aclFile ?? config.users.passwordFile) !== undefined,
-    read: (known) => readConfiguredUsers(config.users, passwords, known),
-    refuseOpenAccess: () => refuseOpenClients(config, true),
-    save: (users) => saveUsers(config.dataDirectory, users),
-  };
-  const settings = settingsAtStart(await source.read([...(saved ?? []), ...decided]), saved);
+  const created = Promise.withResolvers<AccessControl>();
+  const source = new UserFiles(config, {
+    ...parts,
+    passwords,
+    async adopt(users) {
+      const access = await created.promise;
+      // A node that is still opening saves its settings in applyUserSettings().
+      if (access.adopt(users) && running() !== undefined) await access.publishSettings();
+    },
+  });
+  const users = await readConfiguredUsers(config.users, passwords, [...(saved ?? []), ...decided]);
   const access = new AccessControl({
-    ...{ catalog: CATALOG, passwords, clock, log, settings, source },
+    catalog: CATALOG,
+    passwords,
+    clock,
+    log,
+    settings: settingsAtStart(users, saved),
+    source,
     async changeUsers(change) {
       const node = running();
       if (node !== undefined) return await node.members.changeUsers(change);
@@ -74,6 +84,7 @@ export async function createAccessControl(
     },
   });
   access.follow(decided);
+  created.resolve(access);
   return access;
 }
 

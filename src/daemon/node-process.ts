@@ -164,6 +164,8 @@ export class NodeProcess implements LinkedNode {
     const access = await openAccessControl(this.#config, {
       clock: this.#host.clock,
       log: this.#log,
+      link: this.#link,
+      servers: this.#store.servers,
       running: () => this.#store.node,
     });
     await this.#startServers(access);

@@ -4,10 +4,9 @@
 // checks for each common mistake and reports it with a fix.
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
-import { readFile } from 'node:fs/promises';
-import { resolve } from 'node:path';
 import { createSecureContext } from 'node:tls';
 import { KvorumError, messageOf } from '../base/errors.ts';
+import { loadInputFile } from './input-files.ts';
 
 /**
  * The path of a TLS file. `from` is the name of its setting for error messages, such as
@@ -119,8 +118,7 @@ const PEM_FIX = 'Provide a PEM file: a text file with a line "-----BEGIN …----
 
 export async function readTlsFile(file: TlsPath): Promise<Buffer> {
   try {
-    // Resolve the path first, so that errors show the absolute path.
-    return await readFile(resolve(file.path));
+    return await loadInputFile(file.path);
   } catch (error) {
     const fix = 'Check the path, and that the user of this process may read the file.';
     throw tlsFileError(file, `cannot be read: ${messageOf(error)}`, fix, error);

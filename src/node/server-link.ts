@@ -36,6 +36,12 @@ export interface MemberResponse {
   readonly response: Buffer | 'down' | 'no-response';
 }
 
+interface Peer {
+  readonly number: number;
+  readonly name: string;
+  readonly isAlive: boolean;
+}
+
 interface BroadcastOptions {
   /** Restricts the request to the nodes that are known to have this capability. */
   readonly capability?: Capability;
@@ -108,6 +114,24 @@ export class ServerLink {
     return members.map((member) => map.nodeNumber(member));
   }
 
+  /** The name of this node; empty while it is starting. */
+  get name(): string {
+    const map = this.#node?.map;
+    return map?.nameOf(map.self) ?? '';
+  }
+
+  /** The other members, whether reachable or not. */
+  get peers(): readonly Peer[] {
+    const map = this.#node?.map;
+    if (map === undefined) return [];
+    const members = map.present.filter((member) => member !== map.self);
+    return members.map((member) => ({
+      number: map.nodeNumber(member),
+      name: map.nameOf(member),
+      isAlive: map.isAlive(member),
+    }));
+  }
+
   /** The node numbers of the other live members. */
   get reachable(): readonly number[] {
     const map = this.#node?.map;
@@ -122,6 +146,7 @@ export class ServerLink {
     number: number,
     call: Buffer,
     onResponse: (response: Buffer | undefined) => void = () => undefined,
+    budgetMs = RESPONSE_TIMEOUT_MS,
   ): void {
     const { map, peers } = this.#node ?? {};
     const member = map?.memberNumbered(number);
@@ -131,10 +156,18 @@ export class ServerLink {
     }
     peers.sendRequest([member], {
       request: { kind: 'ask-server', call },
-      budgetMs: RESPONSE_TIMEOUT_MS,
+      budgetMs,
       onResponse: (_, response) => {
         onResponse(response.kind === 'server-says' ? response.response : undefined);
       },
+    });
+  }
+
+  /** Like requestFromNode(), but resolves with a copy of the response. */
+  request(number: number, call: Buffer, budgetMs?: number): Promise<Buffer | undefined> {
+    return new Promise((resolve) => {
+      const onResponse = (response?: Buffer) => resolve(response && Buffer.from(response));
+      this.requestFromNode(number, call, onResponse, budgetMs);
     });
   }
 
@@ -154,18 +187,9 @@ export class ServerLink {
 
   /** Sends a request to the other members. Resolves with each response, or why there is none. */
   async requestFromMembers(call: Buffer): Promise<MemberResponse[]> {
-    if (this.#node === undefined) return [];
-    const { map } = this.#node;
-    const others = map.present.filter((member) => member !== map.self);
-    const responses = others.map((member) => {
-      return new Promise<MemberResponse>((resolve) => {
-        const name = map.nameOf(member);
-        const settle = (response: MemberResponse['response']) => resolve({ name, response });
-        if (!map.isAlive(member)) return settle('down');
-        this.requestFromNode(map.nodeNumber(member), call, (response) => {
-          settle(response === undefined ? 'no-response' : Buffer.from(response));
-        });
-      });
+    const responses = this.peers.map(async ({ isAlive, name, number }): Promise<MemberResponse> => {
+      if (!isAlive) return { name, response: 'down' };
+      return { name, response: (await this.request(number, call)) ?? 'no-response' };
     });
     return Promise.all(responses);
   }

@@ -10,7 +10,7 @@ import { until } from './until.ts';
 const SETTLED_MS_MAX = 300_000;
 
 /** Returns the process ids of all runs of a process, from the supervisor's log. */
-export function pidsOf(machine: RunningNode, name: string): number[] {
+export function pidsOf(machine: Pick<RunningNode, 'log'>, name: string): number[] {
   const lines = machine.log.split('\n').filter((line) => line.endsWith('"process started"}'));
   return lines.flatMap((line) => {
     const { pid, process } = JSON.parse(line);

@@ -11,6 +11,7 @@ import type { ClusterId } from '../../base/ids.ts';
 import { DEV_CLUSTER_NAME } from '../../config/member-list.ts';
 import { readNodeConfig } from '../../config/node-config.ts';
 import { addSettingFlags } from '../../config/node-setting.ts';
+import { preloadSecretFiles } from '../../config/secret-files.ts';
 import { onStopSignals } from '../../host/stop-signals.ts';
 import type { ScaleReport, TopologyReport } from '../../node/store.ts';
 import { EXIT, type ExitCode } from '../exit-code.ts';
@@ -32,6 +33,9 @@ const MEMBERSHIP_CHANGE_TIMEOUT_MS = 15_000;
 const POLL_MS = 500;
 /** Interval between polls for the wanted number of nodes. */
 const SCALE_POLL_MS = 1_000;
+
+/** Matches the variables that would protect the nodes of `kvorum start`. */
+const ACCESS_VARIABLE = /^KVORUM_(PASSWORD|ACL_FILE|CLUSTER_SECRET_FILE|TLS|CONFIG)/;
 
 export interface DevOptions {
   readonly isVerbose: boolean;
@@ -77,6 +81,7 @@ export class DevCluster {
    * nodes have exited.
    */
   async run(count: number, listener: StartListener): Promise<ExitCode> {
+    warnOfIgnoredVariables();
     const unhook = this.#stopOnSignals();
     this.#begin(count, listener).catch((error) => {
       if (this.#isStopping) return;
@@ -244,7 +249,9 @@ export async function checkSettings(found: FoundNodes, options: DevOptions): Pro
   const words = startFlags(node, membershipFlags(found, node), options);
   const command = addSettingFlags(new Command().option('--config <file>'));
   const flags = command.parse(words, { from: 'user' }).opts();
-  return (await readNodeConfig(flags, {})).topology.clusterId;
+  const config = await readNodeConfig(flags, {});
+  preloadSecretFiles(config);
+  return config.topology.clusterId;
 }
 
 /**
@@ -261,6 +268,15 @@ function startFlags(
       value === undefined ? [] : [`--${flag}`, value],
     ),
   ];
+}
+
+/** The variables may be meant for the clients of another cluster, so they are no error. */
+function warnOfIgnoredVariables(): void {
+  const names = Object.keys(process.env).filter((name) => ACCESS_VARIABLE.test(name));
+  if (names.length === 0) return;
+  const warning = styled(['yellow', 'bold'], 'warning', process.stderr);
+  printNote(`${warning} the nodes of kvorum dev ignore ${names.join(', ')}`);
+  printNote('  fix:  to protect them, put the settings into the file of --config.');
 }
 
 function membershipFlags({ nodes, haveTopology }: FoundNodes, node: DevNode): string[] {

@@ -4,6 +4,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { withoutSettings } from '../../autoscale/command-provider.ts';
+import { INHERIT_FILES_FLAG, passInputFiles } from '../../host/input-files.ts';
 
 /** Number of output lines kept to show why a node exited. */
 const LAST_LINES = 15;
@@ -38,12 +39,13 @@ export class NodeChild {
   constructor({ name, flags, onLine }: NodeChildOptions) {
     this.name = name;
     this.flags = flags;
-    const program = [...process.execArgv, process.argv[1] as string, 'start'];
+    const program = [...process.execArgv, process.argv[1] as string, 'start', INHERIT_FILES_FLAG];
     const child = spawn(process.execPath, [...program, ...flags, '--stop-with-parent', '--json'], {
       detached: true,
       env: withoutSettings(process.env),
-      stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
+      stdio: ['pipe', 'pipe', 'pipe', 'ipc'],
     });
+    passInputFiles(child);
     this.#process = child;
     this.ready = new Promise((resolve) => child.stdout?.once('data', () => resolve()));
     this.ended = new Promise((resolve) => {

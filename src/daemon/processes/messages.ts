@@ -1,7 +1,9 @@
 // The messages between the supervisor of a machine and its processes, over their IPC channels. The
 // supervisor also relays calls from one process to another, which therefore need no login.
 
+import type { UserRecord } from '../../access/user.ts';
 import type { ErrorCode } from '../../base/errors.ts';
+import type { InputFile } from '../../host/input-files.ts';
 import type { JoiningNode } from '../../node/store.ts';
 
 /** Interval between two status messages of a process. */
@@ -16,7 +18,20 @@ export interface ProcessStatus {
   readonly hasLeft: boolean;
 }
 
+/**
+ * The number of the supervisor. It answers a call with the numbers of the running processes, and
+ * then relays the call to each of them, including the caller.
+ */
+export const SUPERVISOR = 0;
+
+/** The files that ACL LOAD has read, and their users, whose password hashes all processes take. */
+export interface UserLoad {
+  readonly files: readonly InputFile[];
+  readonly records: readonly UserRecord[];
+}
+
 export type Call =
+  | ({ readonly topic: 'load-users' } & UserLoad)
   | { readonly topic: 'join'; readonly node: JoiningNode }
   /** Asks whether the cluster counts this process as a member. */
   | { readonly topic: 'membership'; readonly name: string }

@@ -68,6 +68,10 @@ export class SupervisedProcess {
     this.#end = resolve;
   }
 
+  get isRunning(): boolean {
+    return this.#child !== undefined;
+  }
+
   /** Whether the process would handle a connection now. */
   get isListening(): boolean {
     const isResponsive = this.#child !== undefined && this.#missedIntervals < SILENT_INTERVALS;

@@ -14,6 +14,7 @@ import { KvorumError, messageOf } from '../../base/errors.ts';
 import { machineOf } from '../../base/process-names.ts';
 import type { ProcessPlace } from '../../config/process-config.ts';
 import type { Log } from '../../host/host.ts';
+import { keepInputFiles } from '../../host/input-files.ts';
 import type { Node } from '../../node/node.ts';
 import type { JoiningNode } from '../../node/store.ts';
 import type { MachineView, Stage } from '../../server/http/node-view.ts';
@@ -24,8 +25,10 @@ import {
   type MachineStatus,
   type ResultMessage,
   STATUS_INTERVAL_MS,
+  SUPERVISOR,
   type ToProcess,
   type ToSupervisor,
+  type UserLoad,
 } from './messages.ts';
 
 /** A scrape leaves out a process that takes longer. Scrapers wait for ten seconds by default. */
@@ -46,6 +49,9 @@ export interface JoinResult {
   readonly clusterUuid: string | undefined;
 }
 
+/** Applies the user files that this process keeps. */
+type UserLoader = (known: UserLoad['records']) => Promise<void>;
+
 export class SupervisorLink implements MachineView {
   readonly place: ProcessPlace;
   readonly #name: string;
@@ -55,6 +61,8 @@ export class SupervisorLink implements MachineView {
   #running: LinkedNode | undefined;
   /** Only the first process receives it. */
   #machine: MachineStatus | undefined;
+  /** Undefined until the process reads its users for the first time. */
+  #loadUsers: UserLoader | undefined;
   #isRetiring = false;
   #hasLeft = false;
 
@@ -89,6 +97,18 @@ export class SupervisorLink implements MachineView {
 
   attach(running: LinkedNode): void {
     this.#running = running;
+  }
+
+  setUserLoader(load: UserLoader): void {
+    this.#loadUsers = load;
+  }
+
+  /**
+   * Resolves when no process of the machine has older users. Rejects with NO_ANSWER; the silent
+   * process then still applies the users when it resumes or restarts.
+   */
+  async loadUsersEverywhere(load: UserLoad, timeoutMs: number): Promise<void> {
+    await this.#call(SUPERVISOR, { topic: 'load-users', ...load }, timeoutMs);
   }
 
   reportStatus(): void {
@@ -173,9 +193,7 @@ export class SupervisorLink implements MachineView {
   async #answer({ call, from, id, to }: CallMessage): Promise<void> {
     const reply = { kind: 'result', from: to, to: from, id } as const;
     try {
-      const running = this.#running;
-      if (running === undefined) throw startingError(this.#name);
-      this.#send({ ...reply, result: await this.#perform(running, call) });
+      this.#send({ ...reply, result: await this.#perform(call) });
     } catch (error) {
       // As with an HTTP request, an unexpected error fails only the call.
       const { code, message, fix } =
@@ -186,7 +204,13 @@ export class SupervisorLink implements MachineView {
     }
   }
 
-  #perform(running: LinkedNode, call: Call): Promise<unknown> {
+  #perform(call: Call): Promise<unknown> | undefined {
+    if (call.topic === 'load-users') {
+      keepInputFiles(call.files);
+      return this.#loadUsers?.(call.records);
+    }
+    const running = this.#running;
+    if (running === undefined) throw startingError(this.#name);
     switch (call.topic) {
       case 'join':
         return this.#admit(running, call.node);
@@ -217,13 +241,17 @@ export class SupervisorLink implements MachineView {
   #call<Result>(to: number, call: Call, timeoutMs: number): Promise<Result> {
     const id = randomUUID();
     const { promise, resolve, reject } = Promise.withResolvers<Result>();
+    let awaited = [to];
     const timer = setTimeout(() => {
-      const why = `process ${to} of this machine did not answer within ${timeoutMs} ms`;
+      const silent = awaited[0] === SUPERVISOR ? 'the supervisor' : `process ${awaited.join(', ')}`;
+      const why = `${silent} of this machine did not answer within ${timeoutMs} ms`;
       reject(new KvorumError('NO_ANSWER', why, 'Read its log.'));
     }, timeoutMs);
-    this.#calls.set(id, ({ error, result }) => {
-      if (error === undefined) resolve(result as Result);
-      else reject(new KvorumError(error.code, error.message, error.fix));
+    this.#calls.set(id, ({ error, from, result }) => {
+      awaited =
+        from === SUPERVISOR ? (result as number[]) : awaited.filter((each) => each !== from);
+      if (error !== undefined) reject(new KvorumError(error.code, error.message, error.fix));
+      else if (awaited.length === 0) resolve(result as Result);
     });
     this.#send({ kind: 'call', from: this.place.number, to, id, call });
     return promise.finally(() => {

@@ -24,9 +24,15 @@ import {
   processConfigs,
 } from '../../config/process-config.ts';
 import type { Clock, Log } from '../../host/host.ts';
+import { keepInputFiles } from '../../host/input-files.ts';
 import { listenError } from '../../server/listen-error.ts';
 import { SOCKET_OPTIONS } from '../../server/resp/connection/tcp-listener.ts';
-import type { CallMessage, ProcessStatus, ResultMessage } from './messages.ts';
+import {
+  type CallMessage,
+  type ProcessStatus,
+  type ResultMessage,
+  SUPERVISOR,
+} from './messages.ts';
 import { removeProcessDirectory } from './process-directories.ts';
 import { type ProcessExit, SupervisedProcess } from './supervised-process.ts';
 
@@ -123,12 +129,23 @@ export class Supervisor {
   }
 
   #handleMessage(message: ProcessStatus | CallMessage | ResultMessage): void {
-    if (message.kind !== 'status') this.#processes.get(message.to)?.send(message);
+    if (message.kind === 'call' && message.to === SUPERVISOR) this.#relayToAll(message);
+    else if (message.kind !== 'status') this.#processes.get(message.to)?.send(message);
     else if (!this.#isStopping) {
       if (this.#processes.get(1)?.hasServed) this.#firstHasServed.resolve();
       this.#publishStatus();
       this.#handOverConnections();
     }
+  }
+
+  #relayToAll(message: CallMessage): void {
+    const { call, from, id } = message;
+    // A process that is not running inherits the files when it starts.
+    if (call.topic === 'load-users') keepInputFiles(call.files);
+    const running = [...this.#processes].filter(([, { isRunning }]) => isRunning);
+    const result = running.map(([number]) => number);
+    this.#processes.get(from)?.send({ kind: 'result', from: SUPERVISOR, to: from, id, result });
+    for (const [to, process] of running) process.send({ ...message, to });
   }
 
   #publishStatus(): void {

@@ -7,6 +7,7 @@
 // access/user-precedence.ts defines which source takes precedence. A session holds an account,
 // which is updated in place, so new permissions apply to open connections, as in Redis.
 
+import { isDeepStrictEqual } from 'node:util';
 import { Rights } from '../../access/rights.ts';
 import { DEFAULT_USER, newUser, rulesOf, type User, type UserRecord } from '../../access/user.ts';
 import { effectiveUsers, overwriteRecords, toRecord } from '../../access/user-precedence.ts';
@@ -145,21 +146,37 @@ export class AccessControl {
 
   /**
    * Reloads the settings and makes them the latest change to the users that they define (ACL LOAD).
-   * Rejects with BAD_OPTION, in which case nothing has changed.
+   * Rejects with BAD_OPTION, in which case nothing has changed, or like distribute().
    */
   async reload(): Promise<ChangeOutcome> {
-    const { source, catalog } = this.#dependencies;
-    const users = await source.read([...this.#settings.users.map(toRecord), ...this.#decided]);
-    const settings = reloadedSettings(users, this.#settings);
-    const user = usersOf(settings, this.#decided).get(DEFAULT_USER);
-    if (user?.isOn && user.isOpen && new Rights(user, catalog).mayAll) source.refuseOpenAccess();
-    this.#settings = settings;
-    this.follow(this.#decided);
+    const known = [...this.#settings.users.map(toRecord), ...this.#decided];
+    const { users, distribute } = await this.#dependencies.source.load(known);
+    this.#replaceSettings(reloadedSettings(users, this.#settings));
     try {
       return await this.#changeUsers((records) => records);
     } finally {
       this.#publishLater();
+      await distribute();
+      await this.awaitEnforcement();
     }
+  }
+
+  /**
+   * Applies the settings of an ACL LOAD on another node, which updates the records of the cluster.
+   * Returns whether they differ; then publishSettings() must save them. Throws BAD_OPTION.
+   */
+  adopt(users: readonly User[]): boolean {
+    if (isDeepStrictEqual(users.map(toRecord), this.#settings.users.map(toRecord))) return false;
+    this.#replaceSettings({ users, saved: undefined, changes: [] });
+    return true;
+  }
+
+  #replaceSettings(settings: UserSettings): void {
+    const { source, catalog } = this.#dependencies;
+    const user = usersOf(settings, this.#decided).get(DEFAULT_USER);
+    if (user?.isOn && user.isOpen && new Rights(user, catalog).mayAll) source.refuseOpenAccess();
+    this.#settings = settings;
+    this.follow(this.#decided);
   }
 
   /**

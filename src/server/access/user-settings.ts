@@ -4,14 +4,20 @@
 import type { User, UserRecord } from '../../access/user.ts';
 import { changedSettings, toRecord } from '../../access/user-precedence.ts';
 
+export interface LoadedUsers {
+  readonly users: readonly User[];
+  /** Makes the other nodes apply the users. Rejects unless all processes of this machine do. */
+  distribute(): Promise<void>;
+}
+
 export interface UserSettingsSource {
   /** Whether the node has an ACL file or a password file that it can reload. */
   readonly hasFiles: boolean;
   /**
-   * Reads the settings. A password that matches a hash of the same user in `known` keeps that hash,
+   * Reads the files. A password that matches a hash of the same user in `known` keeps that hash,
    * so an unchanged user has the same rules as before. Rejects with BAD_OPTION.
    */
-  read(known: readonly UserRecord[]): Promise<readonly User[]>;
+  load(known: readonly UserRecord[]): Promise<LoadedUsers>;
   /** Throws BAD_OPTION if this node must not accept clients without a password. */
   refuseOpenAccess(): void;
   /** Stores the users for the comparison at the next start. */

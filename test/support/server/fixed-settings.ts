@@ -10,7 +10,7 @@ import {
 export function fixedSettings(users: readonly User[]) {
   const source: UserSettingsSource = {
     hasFiles: false,
-    read: async () => users,
+    load: async () => ({ users, distribute: async () => undefined }),
     refuseOpenAccess: () => undefined,
     save: async () => undefined,
   };

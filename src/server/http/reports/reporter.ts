@@ -1,12 +1,9 @@
 // Gathers reports from all members over the connections between the nodes, so that a browser or
-// the command line needs to reach only one node. The node that serves the HTTP request checks the
-// user's rights; its peers trust it, as they do for every other request.
-//
-//   request    u8 30 │ JSON [topic, argument]
-//   response   JSON, or nothing if the node is starting or does not know the topic
+// the command line needs to reach only one node.
 
 import type { Absence, BackupRecord } from '../../../api/reports.ts';
 import { printable } from '../../../base/byte-text.ts';
+import { PeerCalls } from '../../peer-calls.ts';
 import type { Session } from '../../resp/session/session.ts';
 import type { NodeView } from '../node-view.ts';
 import { notReady } from '../problem.ts';
@@ -15,7 +12,6 @@ import { KeyCounter, reportNode } from './node-report.ts';
 import { addCalls } from './samples.ts';
 
 const REPORT_REQUEST = 30;
-const NOTHING = Buffer.alloc(0);
 /** Maximum number of connections and of slow commands that one node reports. */
 const CLIENTS_MAX = 500;
 const SLOW_COMMANDS_MAX = 128;
@@ -76,14 +72,14 @@ type ReportOf<Topic extends keyof Topics> = NonNullable<ReturnType<Topics[Topic]
 export class Reporter {
   readonly history: History;
   readonly #view: NodeView;
-  readonly #topics: Topics;
+  readonly #calls: PeerCalls<Topics>;
 
   constructor(view: NodeView) {
     const keys = new KeyCounter(view);
     this.history = new History(view, keys);
     this.#view = view;
-    this.#topics = defineTopics(view, this.history, keys);
-    view.store.servers.setKindHandler(REPORT_REQUEST, (request) => this.#respond(request));
+    const topics = defineTopics(view, this.history, keys);
+    this.#calls = new PeerCalls(view.store.servers, REPORT_REQUEST, topics);
   }
 
   /**
@@ -96,30 +92,17 @@ export class Reporter {
   ): Promise<Gathered<ReportOf<Topic>>> {
     if (this.#view.running() === undefined) throw notReady(this.#view.stage());
     const { name, store } = this.#view;
-    const json = Buffer.from(JSON.stringify([topic, ...argument]));
-    const request = Buffer.concat([Buffer.of(REPORT_REQUEST), json]);
-    const pending = store.servers.requestFromMembers(request);
-    const responses = [{ name, response: this.#respond(request) }, ...(await pending)];
+    const call = { topic, argument: argument[0] };
+    const pending = this.#calls.callEach(store.servers.peers, call);
+    const own = { peer: { name, isAlive: true }, result: this.#calls.callLocally(call) };
     const reports: Gathered<ReportOf<Topic>>['reports'][number][] = [];
     const missing: Gathered<unknown>['missing'][number][] = [];
-    for (const { name, response } of responses) {
-      if (typeof response === 'string') missing.push({ name, why: response });
-      else if (response.length === 0) missing.push({ name, why: 'no-response' });
-      else reports.push({ name, report: JSON.parse(response.toString()) });
+    for (const { peer, result } of [own, ...(await pending)]) {
+      if (result !== undefined)
+        reports.push({ name: peer.name, report: result as ReportOf<Topic> });
+      else missing.push({ name: peer.name, why: peer.isAlive ? 'no-response' : 'down' });
     }
     return { reports, missing };
-  }
-
-  #respond(request: Buffer): Buffer {
-    try {
-      const [topic, argument]: [keyof Topics, never] = JSON.parse(request.toString('utf8', 1));
-      const report = Object.hasOwn(this.#topics, topic) ? this.#topics[topic](argument) : undefined;
-      return report === undefined ? NOTHING : Buffer.from(JSON.stringify(report));
-    } catch (error) {
-      // A later release may send an argument that this release does not know.
-      if (error instanceof SyntaxError || error instanceof TypeError) return NOTHING;
-      throw error;
-    }
   }
 }
 

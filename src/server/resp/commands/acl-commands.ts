@@ -259,7 +259,7 @@ function fileRows(): ServerRow[] {
     admin({
       name: 'load',
       arity: 2,
-      summary: 'Reloads the ACL file and the password file of this node.',
+      summary: 'Reloads the ACL file and the password file on the nodes that have the same users.',
       since: '6.0.0',
       async run({ server: { access }, session }) {
         if (!access.hasFiles) return NO_FILE;

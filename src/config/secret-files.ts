@@ -1,0 +1,17 @@
+// Reads the secrets of a configuration that must not wait until a node needs them.
+
+import { isInputStream } from '../host/input-files.ts';
+import type { NodeConfig } from './node-config.ts';
+import { captureFile, listUserFiles } from './user-sources.ts';
+
+/**
+ * Reads the streams, which a child process could not read, and checks the credentials of the
+ * autoscaler, which may first be needed days after the start. Throws BAD_OPTION.
+ */
+export function preloadSecretFiles({ scaling, security, users }: NodeConfig): void {
+  const { secret, tls } = security;
+  const securityFiles = [secret, tls?.cert, tls?.key, tls?.ca, tls?.clientCa];
+  const paths = [...listUserFiles(users), ...securityFiles.flatMap((file) => file?.path ?? [])];
+  for (const path of paths.filter(isInputStream)) captureFile(path);
+  for (const path of scaling?.credentialFiles ?? []) captureFile(path);
+}
