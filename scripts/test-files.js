@@ -7,6 +7,8 @@ import { ROOT } from './checkout.js';
 const FOLDERS = ['src', 'sim', 'bench', 'test'];
 /** Test files that import this module run more cases in the release suite. */
 const REPEATS = '/test-repeats.ts';
+/** Test files that import one of these modules take the shape of their cluster from the runner. */
+const SHAPED = /\/(shaped-cluster|shared-cluster|test-comparison|test-server-pair)\.ts';$/m;
 /** Tests in these folders use real machine resources, so each file gets its own process. */
 const ISOLATED = /^(test(?!\/differential)|bench|src\/(host|cli|client|merge))\//;
 /** Top-level hooks and await, mocks and the allocation guard affect all files of a process. */
@@ -36,16 +38,22 @@ export function testFiles({ words, suites }) {
     .filter((file) => file.endsWith('.test.ts'))
     .sort();
   if (words.length > 0) return tests.filter((file) => words.some((word) => file.includes(word)));
-  const isRepeated = (file) => suites.includes('release') && read(file).includes(REPEATS);
-  return tests.filter((file) => suites.includes(suiteOf(file)) || isRepeated(file));
+  return tests.filter((file) => suites.some((suite) => isRunBy(suite, file)));
+}
+
+function isRunBy(suite, file) {
+  if (suite === 'shapes') return kindOf(file) === 'shaped' && suiteOf(file) !== 'release';
+  if (suite === suiteOf(file)) return true;
+  return suite === 'release' && (read(file).includes(REPEATS) || kindOf(file) === 'shaped');
 }
 
 /**
- * Returns 'simulated' if a slow processor cannot make the file fail, 'real nodes' if the file
- * starts nodes, and 'real time' otherwise.
+ * Returns 'simulated' if a slow processor cannot make the file fail, 'shaped' if the file runs on
+ * each chosen shape of cluster, 'real nodes' if it starts other nodes, and 'real time' otherwise.
  */
 export function kindOf(file) {
   if (SIMULATED.test(file)) return REAL_TIME.test(read(file)) ? 'real time' : 'simulated';
+  if (file.startsWith('test/') && SHAPED.test(read(file))) return 'shaped';
   return /^test\/(?!differential)/.test(file) ? 'real nodes' : 'real time';
 }
 

@@ -28,9 +28,10 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
 
 /**
  * Returns the counts of passed, failed and skipped tests, the output, and the result and times of
- * each file. With `inBackground`, the job runs at a lower priority.
+ * each file. With `inBackground`, the job runs at a lower priority. With `shape`, the files share a
+ * cluster of that shape, and are reported together.
  */
-export function runJob(files, { inBackground = false } = {}) {
+export function runJob(files, { inBackground = false, shape } = {}) {
   return inTemporaryDirectory(async (directory) => {
     const reportFile = join(directory, 'report');
     writeFileSync(reportFile, '');
@@ -43,14 +44,19 @@ export function runJob(files, { inBackground = false } = {}) {
     ];
     const isLong = kindOf(files[0]) === 'simulated' || process.env.KVORUM_FUZZ !== undefined;
     const timeout = isLong || files[0].endsWith('.release.test.ts') ? LONG_JOB_MS_MAX : JOB_MS_MAX;
-    const run = await runProcess(args, { directory, inBackground, timeout });
+    const run = await runProcess(args, { directory, inBackground, timeout, shape });
     const { counts, cpuMs, byFile } = JSON.parse(readFileSync(reportFile, 'utf8') || '{}');
     const { passed = 0, failed = 0, cancelled = 0, skipped = 0, todo = 0 } = counts ?? {};
     // A process that exits before writing its report has not run all of its tests, regardless of
     // its exit code.
     const isOk = run.code === 0 && counts !== undefined;
-    const whole = { name: files.join(' '), isOk, ms: run.ms, cpuMs };
-    const isSplit = files.length > 1 && (isOk || failed > 0);
+    const whole = {
+      name: shape ? `TEST_SHAPE=${shape}` : files.join(' '),
+      isOk,
+      ms: run.ms,
+      cpuMs,
+    };
+    const isSplit = !shape && files.length > 1 && (isOk || failed > 0);
     const ending = isOk ? '' : `✖ ${whole.name}: ended with ${run.ending} after ${run.ms} ms\n`;
     return {
       passed,
@@ -81,7 +87,7 @@ function splitTimes(byFile, cpuMs) {
   });
 }
 
-async function runProcess(args, { directory, inBackground, timeout }) {
+async function runProcess(args, { directory, inBackground, timeout, shape }) {
   // Output goes to a file, because a process leaked by a test would keep a pipe open.
   const outputFile = join(directory, 'output');
   const descriptor = openSync(outputFile, 'a');
@@ -90,7 +96,7 @@ async function runProcess(args, { directory, inBackground, timeout }) {
     cwd: ROOT,
     // Use the compile cache, because stripping the types of imports takes longer than most test
     // files.
-    env: { ...process.env, NODE_COMPILE_CACHE: CACHE },
+    env: { ...process.env, NODE_COMPILE_CACHE: CACHE, TEST_SHAPE: shape },
     stdio: ['ignore', descriptor, descriptor],
     timeout,
     killSignal: 'SIGKILL',

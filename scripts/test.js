@@ -4,6 +4,7 @@
 //   npm run test:long            *.long.test.ts
 //   npm test -- --quick --long   both in one schedule, as in CI
 //   npm run test:release         *.release.test.ts, and the randomized tests with more seeds
+//   npm test -- --shapes         the differential and client tests on all shapes of cluster
 //   npm test -- src/ring tidy    the files of any suite with one of these words in their path
 //
 // Tests that use real time have real deadlines, so they run in the foreground, and those that start
@@ -24,6 +25,7 @@ import { ROOT } from './checkout.js';
 import { ensureSetUp } from './setup.js';
 import { groupIntoJobs, kindOf, testFiles } from './test-files.js';
 import { runCheck, runJob } from './test-job.js';
+import { chooseShapes } from './test-shapes.js';
 
 const TSC = 'node_modules/typescript/bin/tsc';
 const CHECKS = [
@@ -31,7 +33,7 @@ const CHECKS = [
   ['types of the console', [TSC, '--noEmit', '-p', 'tsconfig.console.json']],
   ['lint and format', ['node_modules/@biomejs/biome/bin/biome', 'check', '.']],
 ];
-const SUITE_FLAG = /^--(quick|long|release)$/;
+const SUITE_FLAG = /^--(quick|long|release|shapes)$/;
 const TIMES_FILE = '.kvorum/test-times.tsv';
 const SLOWEST_SHOWN = 10;
 const FAILURE_LINES_SHOWN = 40;
@@ -43,20 +45,27 @@ const suites = named.length > 0 ? named : ['quick'];
 const words = args.filter((arg) => !SUITE_FLAG.test(arg));
 // See test/support/inputs/test-repeats.ts.
 if (suites.includes('release')) process.env.KVORUM_FUZZ ??= '3';
+const takesAllShapes = suites.includes('release') || suites.includes('shapes');
+const shapes = chooseShapes(process.env.TEST_SHAPE || (takesAllShapes ? 'all' : undefined));
 await ensureSetUp({ withTools: true });
 const files = testFiles({ words, suites });
 const [simulated, realTime, realNodes] = ['simulated', 'real time', 'real nodes'].map((kind) => {
   return files.filter((file) => kindOf(file) === kind);
 });
+const shaped = files.filter((file) => kindOf(file) === 'shaped');
+if (shaped.length > 0) console.log(`── the shapes of this run: TEST_SHAPE=${shapes.join()}`);
 const results = [];
-let isForegroundBusy = realTime.length + realNodes.length > 0;
+let isForegroundBusy = realTime.length + realNodes.length + shaped.length > 0;
 
 await Promise.all([runForeground(), runBackground()]);
 finish();
 
 async function runForeground() {
   await runInParallel(groupIntoJobs(realTime).map((job) => () => runJob(job)));
-  if (realNodes.length > 0) await buildProgram();
+  if (realNodes.length + shaped.length > 0) await buildProgram();
+  if (shaped.length > 0) {
+    for (const shape of shapes) record(await runJob(shaped, { shape }));
+  }
   for (const file of realNodes) record(await runJob([file]));
   isForegroundBusy = false;
   if (files.length > 1) console.log(`── the foreground is done after ${elapsed()} s`);
