@@ -75,6 +75,16 @@ export function groupIntoJobs(files) {
   return [...longest.map((file) => [file]), ...jobs];
 }
 
+/** Groups the files of one shape into jobs. Release files start their own clusters. */
+export function groupShapedIntoJobs(files) {
+  const jobs = new Map();
+  for (const file of files) {
+    const cluster = suiteOf(file) === 'release' ? file : 'shared';
+    jobs.set(cluster, [...(jobs.get(cluster) ?? []), file]);
+  }
+  return [...jobs.values()];
+}
+
 function mayShareProcess(file) {
   if (ISOLATED.test(file) || PROCESS_WIDE.test(read(file))) return false;
   return suiteOf(file) === 'quick' || (suiteOf(file) === 'long' && kindOf(file) === 'simulated');

@@ -51,7 +51,7 @@ export function runJob(files, { inBackground = false, shape } = {}) {
     // its exit code.
     const isOk = run.code === 0 && counts !== undefined;
     const whole = {
-      name: shape ? `TEST_SHAPE=${shape}` : files.join(' '),
+      name: nameJob(files, shape),
       isOk,
       ms: run.ms,
       cpuMs,
@@ -66,6 +66,11 @@ export function runJob(files, { inBackground = false, shape } = {}) {
       times: isSplit ? splitTimes(byFile, cpuMs) : [whole],
     };
   });
+}
+
+function nameJob(files, shape) {
+  if (shape === undefined) return files.join(' ');
+  return `TEST_SHAPE=${shape}, ${files.length === 1 ? files[0] : `${files.length} files`}`;
 }
 
 /** Runs a script, and returns a result like that of a job with one test. */

@@ -23,7 +23,7 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { ROOT } from './checkout.js';
 import { ensureSetUp } from './setup.js';
-import { groupIntoJobs, kindOf, testFiles } from './test-files.js';
+import { groupIntoJobs, groupShapedIntoJobs, kindOf, testFiles } from './test-files.js';
 import { runCheck, runJob } from './test-job.js';
 import { chooseShapes } from './test-shapes.js';
 
@@ -63,8 +63,8 @@ finish();
 async function runForeground() {
   await runInParallel(groupIntoJobs(realTime).map((job) => () => runJob(job)));
   if (realNodes.length + shaped.length > 0) await buildProgram();
-  if (shaped.length > 0) {
-    for (const shape of shapes) record(await runJob(shaped, { shape }));
+  for (const job of groupShapedIntoJobs(shaped)) {
+    for (const shape of shapes) record(await runJob(job, { shape }));
   }
   for (const file of realNodes) record(await runJob([file]));
   isForegroundBusy = false;
