@@ -148,7 +148,7 @@ async function measureRepair(local: Side, remote: Side, listed: number): Promise
   const bytes = [
     traffic.bytes,
     traffic.bytesOf('compare-digests'),
-    traffic.bytesOf('compare-buckets', 'compare-keys'),
+    traffic.bytesOf('compare-range-buckets', 'compare-ranges'),
     traffic.bytesOf('store-copy', 'read-object'),
   ];
   return [

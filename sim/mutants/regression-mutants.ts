@@ -39,8 +39,8 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a damaged slot never heals if other replicas have newer versions of its keys',
-    file: CORRUPTION_REPAIR,
-    text: 'return (await pushReadableEntries(this.#context, at, copies)) ? before : undefined;',
+    file: 'src/replication/repair/restorable-slot.ts',
+    text: 'return await pushSlot(context, at, members);',
     becomes: 'return undefined;',
   },
   {
@@ -51,7 +51,7 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a flush drops later writes if another flush begins while it waits for the disk',
-    file: 'src/replication/replica/dead-slots.ts',
+    file: 'src/replication/replica/written-slots.ts',
     text: 'for (const record of this.#records) if',
     becomes: 'for (const record of [...this.#records].slice(0, 1)) if',
   },

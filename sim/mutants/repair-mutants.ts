@@ -194,7 +194,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   {
     name: 'a flush leaves keys that were written before it dropped the slots',
     file: 'src/replication/tombstone-gc/flush-round.ts',
-    text: 'for (const slot of touched) await this.#flushKeys(keyspace, slot);',
+    text: 'for (const slot of touched) await this.#flushSlot(begun.record, slot);',
     becomes: '',
     faultProfile: [],
     load: { flushChance: 0.1 },

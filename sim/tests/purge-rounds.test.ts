@@ -154,7 +154,7 @@ test('a constantly written slot is purged and compared without a scan', async ()
   await scenario.world.settle(Promise.all(writers));
   ok(scenario.count('digest-keys') > 0, 'writes were in flight');
   deepEqual(scenario.counters('keysRead'), [10, 10, 10]);
-  equal(scenario.count('compare-keys', 'compare-buckets', 'list-slots'), 0);
+  equal(scenario.count('compare-ranges', 'compare-range-buckets', 'list-slots'), 0);
 });
 
 test('a watermark does not cover a write that a primary is missing', async () => {
@@ -166,7 +166,7 @@ test('a watermark does not cover a write that a primary is missing', async () =>
   scenario.intercept = () => undefined;
   await scenario.untilPurged();
   deepEqual(await scenario.values('{k}kept'), ['v']);
-  ok(scenario.count('compare-keys') > 0, 'the round has repaired the slot');
+  ok(scenario.count('compare-ranges') > 0, 'the round has repaired the slot');
 });
 
 test('a key that changes during a round is exchanged before the watermark covers it', async () => {
@@ -185,7 +185,7 @@ test('a key that changes during a round is exchanged before the watermark covers
   for (const key of ['{k}kept', '{k}dead']) await scenario.write('n1', [key], put('first'));
   await scenario.write('n1', ['{k}dead'], DELETE);
   await scenario.untilPurged();
-  deepEqual([isDropping, scenario.count('compare-keys')], [false, 0]);
+  deepEqual([isDropping, scenario.count('compare-ranges')], [false, 0]);
   deepEqual(await scenario.values('{k}kept'), ['first', 'second']);
 });
 
@@ -214,7 +214,7 @@ test('a write in flight at the end of a round does not make the next round scan'
   await scenario.write('n1', ['{k}carrier', '{k}second'], DELETE);
   await scenario.untilPurged();
   ok(scenario.count('digest-keys') > 0, 'the copies differed');
-  equal(scenario.count('compare-keys'), 0);
+  equal(scenario.count('compare-ranges'), 0);
 });
 
 test('sweeps find dead keys that overflowed the index or were lost in a restart', async () => {

@@ -35,6 +35,8 @@ export const CAPABILITIES = {
   'entry-ranges': 37,
   /** Snapshots of the cluster (snapshot-messages.ts). */
   snapshots: 38,
+  /** The comparison of a slot in ranges of keys (range-messages.ts). */
+  'key-ranges': 46,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

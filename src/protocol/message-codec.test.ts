@@ -137,6 +137,28 @@ const REQUESTS: Request[] = [
     from: 7,
     nodes: [{ node: 0, digests: Buffer.alloc(256, 0x5a) }],
   },
+  {
+    kind: 'compare-range-buckets',
+    keyspace,
+    slot,
+    after: undefined,
+    last: Buffer.from('z'),
+    digests: Buffer.alloc(256, 0x5a),
+  },
+  {
+    kind: 'compare-ranges',
+    keyspace,
+    salt: 3,
+    ranges: [
+      {
+        slot,
+        after: Buffer.alloc(0),
+        last: undefined,
+        buckets: 2 ** 31,
+        fingerprints: Buffer.from('abcdef'),
+      },
+    ],
+  },
   { kind: 'compare-buckets', keyspace, slot, buckets: Buffer.alloc(256, 0x5a) },
   {
     kind: 'compare-keys',
@@ -249,6 +271,13 @@ const REPLIES: Reply[] = [
   { kind: 'flushed' },
   { kind: 'count', count: 123_456_789_012 },
   { kind: 'digests', nodes: [{ node: 289, digests: Buffer.alloc(64, 0x5a) }] },
+  {
+    kind: 'ranges',
+    ranges: [
+      { stoppedAt: Buffer.from('k'), digest: { high: -1, low: 2 }, unmatched: [0, 5], keys: [] },
+    ],
+    isRebuilding: true,
+  },
   { kind: 'buckets', differing: 0x8000_0001 },
   {
     kind: 'keys',

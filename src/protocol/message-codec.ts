@@ -164,12 +164,13 @@ const ASCENDING = converted(list(VARINT), {
   },
 });
 
-const COMPARED_PART = record<ComparedPart>({
-  toHash: U32,
+const FINGERPRINT_MATCH = {
   digest: record({ high: INT32, low: INT32 }),
   unmatched: ASCENDING,
   keys: list(record({ key: BYTES, version: VERSION })),
-});
+};
+const COMPARED_PART = record<ComparedPart>({ toHash: U32, ...FINGERPRINT_MATCH });
+const KEY_RANGE = { slot: SLOT, after: optional(BYTES), last: optional(BYTES) };
 
 // Replies that may come from a slot that is being rebuilt.
 
@@ -299,6 +300,18 @@ const REQUESTS: Formats<Request> = {
   'snapshot-survey': [74, SURVEY_REQUEST],
   'snapshot-scan': [75, SCAN_REQUEST],
   'snapshot-read': [76, READ_REQUEST],
+  'compare-range-buckets': [
+    90,
+    record({ keyspace: KEYSPACE, ...KEY_RANGE, digests: raw(BUCKETS_BYTES) }),
+  ],
+  'compare-ranges': [
+    91,
+    record({
+      keyspace: KEYSPACE,
+      salt: U32,
+      ranges: list(record({ ...KEY_RANGE, buckets: U32, fingerprints: FINGERPRINTS })),
+    }),
+  ],
 };
 
 /** The numbers 10 and 26 to 29 are unused. */
@@ -377,6 +390,13 @@ const REPLIES: Formats<Reply> = {
   'snapshot-confirmed': [71, NOTHING],
   'snapshot-surveyed': [72, SURVEY_REPLY],
   'snapshot-objects': [73, OBJECTS_REPLY],
+  ranges: [
+    91,
+    record({
+      ranges: list(record({ stoppedAt: optional(BYTES), ...FINGERPRINT_MATCH })),
+      isRebuilding: indexIn<boolean>([false, true], 'flag'),
+    }),
+  ],
 };
 
 /** The numbers of the kinds that carry batches. */

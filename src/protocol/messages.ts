@@ -8,12 +8,17 @@ import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { Dot } from '../causality/dot.ts';
 import type { ObjectVersion } from '../causality/siblings.ts';
 import type { VersionVector } from '../causality/version-vector.ts';
-import type { Digest } from '../storage/engine-key.ts';
 import type { KeyAt } from './addressing.ts';
 import type { ConsensusReply, ConsensusRequest } from './consensus-messages.ts';
 import type { NodeDigests } from './hash-tree.ts';
 import type { LogReply, LogRequest } from './log-messages.ts';
 import type { PurgeReply, PurgeRequest, SlotWatermark } from './purge-messages.ts';
+import type {
+  FingerprintMatch,
+  RangeBucketsRequest,
+  RangesReply,
+  RangesRequest,
+} from './range-messages.ts';
 import type {
   GetOutcome,
   GetRequest,
@@ -38,9 +43,13 @@ export type Request =
    * Compares hash tree nodes over the slots that both sender and receiver own. Reply: `digests`.
    */
   | CompareRequest
-  /** Compares the bucket digests of one slot. Reply: `buckets`. */
+  /** Compares the bucket digests of a range of keys. Reply: `buckets`. */
+  | RangeBucketsRequest
+  /** Compares the key fingerprints of some ranges of keys. Reply: `ranges`. */
+  | RangesRequest
+  /** From nodes without `key-ranges`: compares the buckets of a slot. Reply: `buckets`. */
   | BucketsRequest
-  /** Compares the key fingerprints of some slots, or of parts of them. Reply: `keys`. */
+  /** From nodes without `key-ranges`: compares some ranges of hashes. Reply: `keys`. */
   | KeysRequest
   /** Merges several objects into the receiver's copies. Reply: `stored-many`, once durable. */
   | StoreManyRequest
@@ -225,15 +234,9 @@ export interface KeysReply {
   readonly parts: readonly ComparedPart[];
 }
 
-export interface ComparedPart {
+export interface ComparedPart extends FingerprintMatch {
   /** The last hash that this result covers. The sender requests the rest of the range again. */
   readonly toHash: number;
-  /** The digests of all keys that the receiver has up to `toHash`, combined with XOR. */
-  readonly digest: Digest;
-  /** Indexes of the fingerprints that match no key of the receiver. */
-  readonly unmatched: readonly number[];
-  /** Keys of the receiver that match no fingerprint. */
-  readonly keys: readonly KeyVersion[];
 }
 
 export interface BeginFlushRequest {
@@ -333,6 +336,7 @@ export type Reply =
   /** One bit for each bucket that differs. */
   | { readonly kind: 'buckets'; readonly differing: number }
   | KeysReply
+  | RangesReply
   | PurgeReply
   | { readonly kind: 'raised' }
   | FlushPosition

@@ -213,19 +213,28 @@ test('the digest comparison matches docs/internals/wire-protocol.md', () => {
 });
 
 test('the fingerprint request and reply match docs/internals/wire-protocol.md', () => {
-  const toHash = 2 ** 32 - 1;
   const fingerprints = Buffer.from('a1b2c3', 'hex');
-  const requestPart = { slot: 7 as Slot, fromHash: 0, toHash, fingerprints };
+  const requestPart = {
+    slot: 7 as Slot,
+    after: undefined,
+    last: undefined,
+    buckets: 2 ** 32 - 1,
+    fingerprints,
+  };
   const { keyspace } = AT;
-  const request = { kind: 'compare-keys', keyspace, salt: 3, parts: [requestPart] } as const;
-  const replyPart = { toHash, digest: { high: 0, low: 0 }, unmatched: [0], keys: [] };
+  const request = { kind: 'compare-ranges', keyspace, salt: 3, ranges: [requestPart] } as const;
+  const replyPart = { stoppedAt: undefined, digest: { high: 0, low: 0 }, unmatched: [0], keys: [] };
   equal(
     bytesOf({ kind: 'request', requestId: 258, request }),
-    '01 00000102 0e 00 00000003 01 0007 00000000 ffffffff 01 a1b2c3'.replaceAll(' ', ''),
+    '01 00000102 5b 00 00000003 01 0007 00 00 ffffffff 01 a1b2c3'.replaceAll(' ', ''),
   );
   equal(
-    bytesOf({ kind: 'reply', requestId: 258, reply: { kind: 'keys', parts: [replyPart] } }),
-    '02 00000102 0e 01 ffffffff 0000000000000000 01 00 00'.replaceAll(' ', ''),
+    bytesOf({
+      kind: 'reply',
+      requestId: 258,
+      reply: { kind: 'ranges', ranges: [replyPart], isRebuilding: false },
+    }),
+    '02 00000102 5b 01 00 0000000000000000 01 00 00 00'.replaceAll(' ', ''),
   );
 });
 

@@ -159,8 +159,9 @@ export class Responder {
         return coordinateMany(this.#services.forwarded, admission, request);
       case 'compare-digests':
         return admission.run('comparison', 0, () => comparison.digestsFor(request));
+      case 'compare-range-buckets':
+      case 'compare-ranges':
       case 'compare-buckets':
-        return admission.run('comparison', 0, () => comparison.bucketsFor(request));
       case 'compare-keys':
         return admission.run('comparison', 0, () => comparison.keysFor(request));
       case 'read-version':

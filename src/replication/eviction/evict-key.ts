@@ -16,7 +16,7 @@ import { ReplicatedWrite } from '../quorum/replicated-write.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { LocallyAppliedWrite } from '../replica/replica.ts';
 import { KeyMetadata } from './key-lists.ts';
-import { describeObject } from './slot-ledger.ts';
+import { describeObject } from './key-sizes.ts';
 import { type Candidate, isEvictable } from './victims.ts';
 
 const OUTDATED = Promise.resolve({ kind: 'condition-failed', previous: undefined } as const);

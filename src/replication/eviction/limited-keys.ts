@@ -318,7 +318,13 @@ export class LimitedKeys {
     const ledgers = [...this.#ledgers.values()];
     const positions = SLOT_COUNT * ledgers.length;
     const nowMs = view.wallMs();
-    let [work, before, after, hasUnknown] = [0, 0, 0, false];
+    let work = 0;
+    let hasUnknown = false;
+    let expiredBytes = 0;
+    let liveBytes = 0;
+    const countLive = ({ bytes }: KeyMetadata) => {
+      liveBytes += bytes;
+    };
     this.#measureDueMs = clock.monotonicMs() + MEASURE_INTERVAL_MS;
     for (let step = 0; step < positions && work < STEP_WORK; step++) {
       const position = this.#measureHand % positions;
@@ -328,12 +334,14 @@ export class LimitedKeys {
       if (!ledger.isDue(slot, nowMs)) continue;
       const isUnknown = ledger.isUnknown(slot);
       hasUnknown ||= isUnknown;
-      if (!isUnknown) before += ledger.bytesOf(slot);
-      const measured = ledger.measure(slot);
+      // A large slot that keeps growing always has an unknown segment beside its expired keys.
+      const showsExpiry = !isUnknown || ledger.largeSlots.has(slot);
+      const expiredBefore = ledger.expiredBytes;
+      const measured = ledger.measure(slot, showsExpiry ? countLive : undefined);
       work += measured instanceof Promise ? await measured : measured;
-      if (!isUnknown) after += ledger.bytesOf(slot);
+      if (showsExpiry) expiredBytes += ledger.expiredBytes - expiredBefore;
     }
-    const hasExpired = before - after > before * EXPIRED_SHARE_MIN;
+    const hasExpired = expiredBytes > (expiredBytes + liveBytes) * EXPIRED_SHARE_MIN;
     if (work < STEP_WORK || !(hasExpired || hasUnknown)) return false;
     this.#measureDueMs = 0;
     return hasExpired ? 'expired' : 'unknown';

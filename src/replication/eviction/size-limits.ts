@@ -31,9 +31,10 @@ import type { SizeListener } from '../replica/copy-writer.ts';
 import { AccessTable, hashKey, type KeyBytes, withWrite } from './access-table.ts';
 import { KeyEvictor } from './evict-key.ts';
 import { KeyMetadata, type ListBudget } from './key-lists.ts';
+import { describeObject, describePlain } from './key-sizes.ts';
 import type { LimitSettings } from './limit-settings.ts';
 import { LimitedKeys, type LimitedKeysDependencies } from './limited-keys.ts';
-import { describeObject, describePlain, LEDGER_BYTES } from './slot-ledger.ts';
+import { LEDGER_BYTES } from './slot-ledger.ts';
 import { UsageExchange } from './usage-exchange.ts';
 
 export interface LimitStatus extends SizeLimit {

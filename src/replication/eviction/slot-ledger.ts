@@ -5,69 +5,39 @@
 // - Keys predate the node's start, or whole slots are dropped or copied. The number of keys that
 //   the ledger expects then differs from the engine's count.
 //
+// A large slot is never read at once, but in segments (large-slot.ts).
+//
 // Invariant: apart from expired keys, a slot that is waiting to be measured is never counted as
 // larger than it is. A restart or a flush therefore never causes an eviction.
 
 import { KvorumError } from '../../base/errors.ts';
 import { hasExpired } from '../../base/expiry.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import { millisOf } from '../../causality/hybrid-clock.ts';
-import { decodeObject } from '../../causality/object-format.ts';
-import { PlainObject } from '../../causality/plain-object.ts';
-import type { StoredObject } from '../../causality/stored-object.ts';
-import { sizeOfValue } from '../../datatypes/envelope.ts';
 import { sleep } from '../../host/host.ts';
-import { KEY_OVERHEAD_BYTES } from '../../protocol/size-limit.ts';
 import type { ScanRange } from '../../storage/engine.ts';
 import type { BaseContext } from '../replica/base-context.ts';
 import { scanClientKeys } from '../replica/client-keys.ts';
 import { hashKey } from './access-table.ts';
 import { KeyLists, KeyMetadata, type ListBudget } from './key-lists.ts';
-
-/** Receives each live key of a slot. The key's metadata is valid only during the call. */
-export type KeyVisitor = (facts: KeyMetadata) => void;
+import { describeStored, type KeyVisitor, SCAN_WORK, workOf } from './key-sizes.ts';
+import { LargeSlot } from './large-slot.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024, skipsCorrupt: true };
+/** A slot with more keys, or whose scan has more pages, is counted in segments. */
+const SMALL_SLOT_KEYS_MAX = 2_000;
+const SMALL_SLOT_PAGES_MAX = 4;
+/** Work of one call to measure() for a large slot, which takes a few milliseconds. */
+const LARGE_SLOT_WORK = 16_384;
 /**
  * A slot with more keys than this is not rescanned just because it was written to during its scan.
  */
 const RESCANNED_KEYS_MAX = 1_000;
-/**
- * Work is measured in units of one key read from a list. These constants give the cost of a scan in
- * that unit.
- */
-const SCAN_WORK = 64;
-const ENTRY_WORK = 4;
-const BYTES_PER_WORK = 1024;
 /** Delay before retrying a slot that could not be read. */
 const RETRY_MS = 10_000;
 
 /** Memory used by a ledger, excluding its lists. */
 export const LEDGER_BYTES = SLOT_COUNT * (4 * 8 + 4 + 1);
-
-/**
- * Fills in `facts` from a stored object. A key with siblings lives as long as any of its siblings.
- */
-export function describeObject(facts: KeyMetadata, { siblings }: StoredObject): void {
-  let [bytes, writtenMs, expiresAt] = [0, 0, 0];
-  for (const sibling of siblings) {
-    if (sibling.isTombstone) continue;
-    bytes += sizeOfValue(sibling) + (bytes === 0 ? facts.key.length + KEY_OVERHEAD_BYTES : 0);
-    writtenMs = Math.max(writtenMs, millisOf(sibling.time));
-    expiresAt = Math.max(expiresAt, sibling.expiresAt || NEVER);
-  }
-  facts.bytes = bytes;
-  facts.writtenMs = writtenMs;
-  facts.expiresAt = expiresAt === NEVER ? 0 : expiresAt;
-}
-
-export function describePlain(facts: KeyMetadata, copy: PlainObject | undefined): void {
-  const isLive = copy !== undefined && !copy.isTombstone;
-  facts.bytes = isLive ? facts.key.length + copy.valueLength + KEY_OVERHEAD_BYTES : 0;
-  facts.writtenMs = isLive ? millisOf(copy.time) : 0;
-  facts.expiresAt = isLive ? copy.expiresAt : 0;
-}
 
 /** The result of measuring a slot. */
 class Tally {
@@ -89,6 +59,8 @@ export class SlotLedger {
   readonly keyspace: KeyspaceNumber;
   /** Byte totals over the slots that this node leads. */
   readonly led = { bytes: 0, volatileBytes: 0 };
+  /** Total size of the counted keys that measurements have found expired. */
+  expiredBytes = 0;
   readonly #context: BaseContext;
   readonly #lists: KeyLists;
   readonly #bytes = new Float64Array(SLOT_COUNT);
@@ -111,7 +83,7 @@ export class SlotLedger {
   /** No counted key expires before this time. */
   #nextExpiry = NEVER;
   readonly #facts = new KeyMetadata();
-  readonly #plain = new PlainObject();
+  readonly #largeSlots = new Map<Slot, LargeSlot>();
   /** The slot that is being scanned, and whether it has changed since the scan began. */
   readonly #scanning = { slot: -1, hasChanged: false };
 
@@ -135,6 +107,10 @@ export class SlotLedger {
     return Math.max(0, this.#bytes[slot] as number);
   }
 
+  get largeSlots(): ReadonlyMap<Slot, LargeSlot> {
+    return this.#largeSlots;
+  }
+
   /** Whether the slot holds expired keys, or has had an unreported change. */
   isDue(slot: Slot, nowMs: number): boolean {
     const dueAt = this.#dueAt[slot] as number;
@@ -150,8 +126,16 @@ export class SlotLedger {
   recordWrite(slot: Slot, before: KeyMetadata, after: KeyMetadata): number {
     if (slot === this.#scanning.slot) this.#scanning.hasChanged = true;
     const isEmpty = this.#expectedKeys[slot] === 0 && !this.isUnknown(slot);
+    if (isEmpty) this.#endSegments(slot);
     if (isEmpty && this.isLed(slot) && slot !== this.#scanning.slot) this.#lists.begin(slot);
     (this.#expectedKeys[slot] as number) += Math.sign(after.bytes) - Math.sign(before.bytes);
+    const large = this.#largeSlots.get(slot);
+    if (large !== undefined) {
+      const bytesBefore = large.bytes;
+      large.recordWrite(before, after);
+      this.#copyCounts(slot, large);
+      return large.bytes - bytesBefore;
+    }
     const measuredAt = this.#measuredAt[slot] as number;
     const removed = hasExpired(before.expiresAt, measuredAt) ? 0 : before.bytes;
     const added = hasExpired(after.expiresAt, measuredAt) ? 0 : after.bytes;
@@ -167,6 +151,7 @@ export class SlotLedger {
       if (added === 0) after.bytes = 0;
       this.#lists.update(slot, after);
     }
+    this.#divideIfLarge(slot);
     return added - removed;
   }
 
@@ -181,6 +166,7 @@ export class SlotLedger {
       this.#isLed[slot] = isLed ? 1 : 0;
       this.#addToSums(slot, 1);
       this.#lists.drop(slot);
+      this.#divideIfLarge(slot);
     }
   }
 
@@ -197,6 +183,7 @@ export class SlotLedger {
       this.#expectedKeys[slot] = keys;
       this.#dueAt[slot] = keys === 0 ? NEVER : 0;
       this.#lists.drop(slot);
+      this.#endSegments(slot);
       hasFound = true;
     }
     return hasFound;
@@ -219,11 +206,73 @@ export class SlotLedger {
   }
 
   /**
-   * Recounts the slot and passes its live keys to `visit`. Returns the units of work used. Only one
-   * call may be in progress. Never rejects because of a disk failure.
+   * Recounts the slot, or some due segments of a large slot, and passes the live keys to `visit`.
+   * Returns the units of work used. Only one call of this method or of sampleSegment() may be in
+   * progress. Never rejects because of a disk failure.
    */
   measure(slot: Slot, visit?: KeyVisitor): number | Promise<number> {
+    if (this.#largeSlots.has(slot)) return this.#measureDueSegments(slot, visit);
     return this.#lists.has(slot) ? this.#readList(slot, visit) : this.#scan(slot, visit);
+  }
+
+  /** Like measure(), for a random segment of a large slot. Returns 0 if it has read nothing. */
+  sampleSegment(slot: Slot, isVolatileOnly: boolean, visit: KeyVisitor): Promise<number> {
+    const index = this.#largeSlots.get(slot)?.chooseSegment(isVolatileOnly);
+    return this.#measureSegment(slot, index, visit);
+  }
+
+  async #measureDueSegments(slot: Slot, visit: KeyVisitor | undefined): Promise<number> {
+    const nowMs = this.isLed(slot) ? this.#context.view.wallMs() : 0;
+    let total = 0;
+    while (total < LARGE_SLOT_WORK) {
+      const index = this.#largeSlots.get(slot)?.nextDue(nowMs);
+      const work = await this.#measureSegment(slot, index, visit);
+      if (work === 0) break;
+      total += work;
+    }
+    return total;
+  }
+
+  async #measureSegment(slot: Slot, index: number | undefined, visit: KeyVisitor | undefined) {
+    const large = this.#largeSlots.get(slot);
+    if (large === undefined || index === undefined) return 0;
+    try {
+      const { work, expiredBytes } = await large.measure(index, visit);
+      this.expiredBytes += expiredBytes;
+      if (this.#largeSlots.get(slot) === large) this.#copyCounts(slot, large);
+      return work;
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+      this.#dueAt[slot] = this.#context.view.wallMs() + RETRY_MS;
+      return 0;
+    }
+  }
+
+  /** The leader divides a slot as it grows, so that the segments exist when eviction begins. */
+  #divideIfLarge(slot: Slot): void {
+    if ((this.#expectedKeys[slot] as number) <= SMALL_SLOT_KEYS_MAX || !this.isLed(slot)) return;
+    if (slot !== this.#scanning.slot && !this.#largeSlots.has(slot)) this.#divide(slot);
+  }
+
+  #divide(slot: Slot): void {
+    const at = { keyspace: this.keyspace, slot };
+    const large = new LargeSlot(this.#context, at, {
+      bytes: this.bytesOf(slot),
+      volatileBytes: Math.max(0, this.#volatileBytes[slot] as number),
+      measuredAt: this.#measuredAt[slot] as number,
+    });
+    this.#largeSlots.set(slot, large);
+    this.#lists.drop(slot);
+    this.#copyCounts(slot, large);
+  }
+
+  #endSegments(slot: Slot): void {
+    if (this.#largeSlots.delete(slot)) this.#measuredAt[slot] = this.#context.view.wallMs();
+  }
+
+  #copyCounts(slot: Slot, { bytes, volatileBytes, dueAt }: LargeSlot): void {
+    this.#set(slot, bytes, volatileBytes);
+    this.#dueAt[slot] = dueAt;
   }
 
   #readList(slot: Slot, visit?: KeyVisitor): number {
@@ -249,12 +298,17 @@ export class SlotLedger {
     if (this.isLed(slot)) this.#lists.begin(slot);
     try {
       let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
-      while (range !== undefined) {
+      for (let pages = 0; range !== undefined; pages++) {
+        if (pages === SMALL_SLOT_PAGES_MAX) {
+          scanning.slot = -1;
+          this.#divide(slot);
+          return work;
+        }
         const found = scanClientKeys(engine, range, SCAN_PAGE_OPTIONS);
         const page = found instanceof Promise ? await found : found;
-        for (const { key, value } of page.entries) {
-          work += ENTRY_WORK + value.length / BYTES_PER_WORK;
-          this.#describe(key, value);
+        for (const entry of page.entries) {
+          work += workOf(entry);
+          describeStored(facts, entry);
           if (facts.bytes === 0 || hasExpired(facts.expiresAt, nowMs)) continue;
           facts.hash = hashKey(keyspace, facts.key);
           tally.add(facts);
@@ -283,13 +337,8 @@ export class SlotLedger {
     return sleep(this.#context.clock, 0);
   }
 
-  #describe(key: Buffer, object: Buffer): void {
-    this.#facts.key.pointAt(key);
-    if (this.#plain.read(object, 0, object.length)) describePlain(this.#facts, this.#plain);
-    else describeObject(this.#facts, decodeObject(object));
-  }
-
   #recordMeasurement(slot: Slot, { bytes, volatileBytes, nextExpiry }: Tally, nowMs: number): void {
+    this.expiredBytes += Math.max(0, this.bytesOf(slot) - bytes);
     this.#set(slot, bytes, volatileBytes);
     this.#dueAt[slot] = nextExpiry;
     this.#nextExpiry = Math.min(this.#nextExpiry, nextExpiry);

@@ -5,6 +5,7 @@
 // Each write of a head with expiring fields puts its key and its next time into the index of its
 // slot. The index is bounded, and empty after a start. So the engine stores a mark for each slot
 // with such a head, and a slot is scanned when a key that is missing from its index may be due.
+// Later scans read only the segments with such keys (replica/expiry-schedule.ts).
 //
 //   mark   key u8 16 │ u8 keyspace      value empty      in the purge keyspace
 //
@@ -22,12 +23,12 @@ import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { FieldExpiry, FieldExpiryListener } from '../../protocol/execution.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import { FIELD_EXPIRIES, type RunOnPages } from '../../protocol/page-commands.ts';
-import type { Entry, ScanRange } from '../../storage/engine.ts';
+import type { Entry } from '../../storage/engine.ts';
 import type { EngineKey, Put } from '../../storage/engine-key.ts';
 import type { BaseContext } from '../replica/base-context.ts';
-import { scanClientKeys } from '../replica/client-keys.ts';
 import { SlotIndex } from '../replica/dead-slots.ts';
 import type { IndexMemory } from '../replica/dying-keys.ts';
+import { ExpirySchedule } from '../replica/expiry-schedule.ts';
 import { expiringHeadOf, hasExpiringHead } from './expiring-head.ts';
 
 const MARK = 16;
@@ -38,13 +39,14 @@ const TICK_MS = 100;
 const RETRY_MS = 1_000;
 /** Number of hashes that are expired at once, and thus in one entry of the log. */
 const WORKERS_MAX = 64;
-const SCAN_STEP = { entriesMax: 500, bytesMax: 1024 * 1024 };
 /** A scan pauses for this multiple of the time that a step has taken. */
 const PAUSE_FACTOR = 4;
 const NO_BYTES = Buffer.alloc(0);
 
 interface MarkedSlot extends SlotAt {
-  index: SlotIndex;
+  readonly index: SlotIndex;
+  /** The times of the keys that are missing from the index, once the slot has been scanned. */
+  schedule?: ExpirySchedule;
   /** Counts the writes of heads, which shows whether a copy that was read may be outdated. */
   writes: number;
 }
@@ -105,7 +107,7 @@ export class FieldExpirer {
     slot.writes += 1;
     // A key without expiring fields leaves the index at the next check.
     const dueMs = this.#dueMsOf(after);
-    this.#add(slot.index, at.key, dueMs === NEVER ? 0 : dueMs);
+    this.#add(slot, at.key, dueMs === NEVER ? 0 : dueMs);
   }
 
   #mark({ keyspace, slot }: SlotAt): MarkedSlot {
@@ -122,11 +124,15 @@ export class FieldExpirer {
   }
 
   /** Keys that are due later leave half of the memory free, so that each scan makes progress. */
-  #add(index: SlotIndex, key: Buffer, dueMs: number): void {
+  #add(slot: MarkedSlot, key: Buffer, dueMs: number): void {
     const { engine, view } = this.#context;
     const bytesMax = engine.memory.indexBytesMax / (dueMs <= view.wallMs() ? 1 : 2);
     this.#key.pointAt(key);
-    if (index.keys.add(this.#key, dueMs, bytesMax)) return;
+    if (!slot.index.keys.add(this.#key, dueMs, bytesMax)) this.#leaveToScan(slot, key, dueMs);
+  }
+
+  #leaveToScan({ index, schedule }: MarkedSlot, key: Buffer, dueMs: number): void {
+    schedule?.note(key, dueMs);
     index.unindexedFromMs = Math.min(index.unindexedFromMs, dueMs);
   }
 
@@ -183,14 +189,14 @@ export class FieldExpirer {
       if (dueMs === NEVER) return;
       const nowMs = view.wallMs();
       // The entry replaces that of a write during the read, whose time may be earlier.
-      if (dueMs > nowMs) return this.#add(slot.index, key, slot.writes === writes ? dueMs : nowMs);
+      if (dueMs > nowMs) return this.#add(slot, key, slot.writes === writes ? dueMs : nowMs);
       // noteHead() lists the key again when the leader's write arrives.
       if (await this.#expire(at)) return;
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
       log.debug('fields not expired', { slot: slot.slot, why: error.message });
     }
-    this.#add(slot.index, key, view.wallMs() + RETRY_MS);
+    this.#add(slot, key, view.wallMs() + RETRY_MS);
   }
 
   /** Returns whether the leader has written the key. */
@@ -206,40 +212,39 @@ export class FieldExpirer {
   }
 
   async #scanAll(slots: readonly MarkedSlot[]): Promise<void> {
-    const { log, view } = this.#context;
+    const { clock, log, view } = this.#context;
     this.#isScanning = true;
     for (const slot of slots) {
-      const found = new SlotIndex(this.#memory);
-      slot.index.unindexedFromMs = NEVER;
-      // The scan finds these keys again. Later entries are newer than what it reads, and go last.
-      slot.index.keys.clear();
+      if (this.#leader === undefined) break;
+      const fromMs = clock.monotonicMs();
       try {
-        await this.#scan(slot, found);
+        await this.#scan(slot);
       } catch (error) {
         if (!(error instanceof KvorumError)) throw error;
         log.debug('fields not expired', { slot: slot.slot, why: error.message });
-        found.unindexedFromMs = view.wallMs() + RETRY_MS;
+        slot.index.unindexedFromMs = view.wallMs() + RETRY_MS;
       }
-      found.keys.append(slot.index.keys);
-      found.unindexedFromMs = Math.min(found.unindexedFromMs, slot.index.unindexedFromMs);
-      slot.index = found;
+      // A long scan has made pauses of its own.
+      await sleep(clock, Math.min(TICK_MS, PAUSE_FACTOR * (clock.monotonicMs() - fromMs)));
     }
     this.#isScanning = false;
   }
 
-  async #scan({ keyspace, slot }: SlotAt, found: SlotIndex): Promise<void> {
-    const { clock, engine } = this.#context;
-    let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
-    while (range !== undefined && this.#leader !== undefined) {
-      const fromMs = clock.monotonicMs();
-      const page = await scanClientKeys(engine, range, SCAN_STEP);
-      for (const { key, value } of page.entries) {
+  async #scan(slot: MarkedSlot): Promise<void> {
+    const nowMs = this.#context.view.wallMs();
+    const schedule = (slot.schedule ??= new ExpirySchedule(this.#context, slot, PAUSE_FACTOR));
+    let { writes } = slot;
+    await schedule.readDue(nowMs, (entries) => {
+      for (const { key, value } of entries) {
         const dueMs = this.#dueMsOf(decodeObject(value));
-        if (dueMs !== NEVER) this.#add(found, key, dueMs);
+        if (dueMs === NEVER) continue;
+        // An entry would replace that of a write during the read, whose time may be earlier.
+        if (dueMs > nowMs && slot.writes !== writes) this.#leaveToScan(slot, key, dueMs);
+        else this.#add(slot, key, dueMs);
       }
-      range = page.next;
-      await sleep(clock, PAUSE_FACTOR * (clock.monotonicMs() - fromMs));
-    }
+      writes = slot.writes;
+    });
+    slot.index.unindexedFromMs = schedule.nextMs;
   }
 }
 

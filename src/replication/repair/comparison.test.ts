@@ -143,7 +143,7 @@ test('in a slot with many keys, a single difference is found through its bucket'
   equal(result.differing, 1);
   deepEqual(pair.moved, { sent: 0, fetched: 1 });
   // Expected size: 3-byte fingerprints for one key in 32, plus 256 bytes of bucket digests.
-  ok(traffic.bytesOf('compare-buckets', 'compare-keys') < 256 + 200 + 4 * 50);
+  ok(traffic.bytesOf('compare-range-buckets', 'compare-ranges') < 256 + 200 + 4 * 50);
 });
 
 test('a large slot that is missing on one side is compared in several messages', async () => {

@@ -35,11 +35,13 @@ import type {
   KeysRequest,
   Reply,
 } from '../../protocol/messages.ts';
+import type { RangeBucketsRequest, RangesRequest } from '../../protocol/range-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { isLargeSlot } from '../replica/local-pages.ts';
 import { DigestSnapshots } from './digest-snapshots.ts';
 import { Handover } from './handover.ts';
-import { bucketDigests, respondToKeys } from './key-fingerprints.ts';
+import { respondToKeys } from './hash-ranges.ts';
+import { respondToRangeBuckets, respondToRanges } from './key-ranges.ts';
 import { PacedWindow } from './paced-window.ts';
 import { type ComparedSlots, SlotSharing, SyncTimes } from './shared-slots.ts';
 import {
@@ -179,18 +181,23 @@ export class Comparison {
     return { kind: 'digests', nodes: respondToDigests(shared, nodes) };
   }
 
-  /** Reports which buckets of a slot differ. Rejects if the local disk fails. */
-  async bucketsFor({ keyspace, slot, buckets }: BucketsRequest): Promise<Reply> {
-    const { engine, digestSeed } = this.#context;
-    const ours = await bucketDigests(engine, digestSeed, keyspace, slot);
-    let differing = 0;
-    for (const bucket of differingIndexes(ours, buckets)) differing |= 1 << bucket;
-    return { kind: 'buckets', differing: differing >>> 0 };
-  }
-
-  /** Lists the keys that differ in some hash ranges. Rejects if the local disk fails. */
-  keysFor(request: KeysRequest): Promise<Reply> {
-    return respondToKeys(this.#context, request);
+  /** Responds to a member that compares the keys of slots. Rejects if the local disk fails. */
+  keysFor(
+    request: RangeBucketsRequest | RangesRequest | BucketsRequest | KeysRequest,
+  ): Promise<Reply> {
+    switch (request.kind) {
+      case 'compare-range-buckets':
+        return respondToRangeBuckets(this.#context, request);
+      case 'compare-ranges':
+        return respondToRanges(this.#context, request);
+      case 'compare-buckets': {
+        const { keyspace, slot, buckets: digests } = request;
+        const range = { keyspace, slot, after: undefined, last: undefined };
+        return this.keysFor({ ...range, kind: 'compare-range-buckets', digests });
+      }
+      case 'compare-keys':
+        return respondToKeys(this.#context, request);
+    }
   }
 
   /**

@@ -3,7 +3,7 @@
 // unreadable part held, and because the digest of the slot still includes them.
 //
 // A slot is dropped only if no readable data is lost as a result. One of these conditions must
-// hold:
+// hold (restorable-slot.ts):
 //
 //   1. Another primary can list exactly what was ever written to this copy. Its digest proves
 //      this, because corruption does not change the digest that this node keeps in memory.
@@ -25,27 +25,19 @@
 // Anti-entropy then fetches the data. The node's metadata records (hints, watermarks) need no
 // replica, because they are rewritten from memory.
 
-import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { fanOut } from '../../base/fan-out.ts';
 import { ALL_SLOTS, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
-import { readVersion } from '../../causality/object-format.ts';
-import { EMPTY_OBJECT, isBehind, type ObjectVersion } from '../../causality/siblings.ts';
 import type { Timer } from '../../host/host.ts';
-import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
-import { callPeer } from '../../protocol/cluster-view.ts';
-import { digestOf } from '../../protocol/hash-tree.ts';
+import type { SlotAt } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
-import type { SlotsRequest } from '../../protocol/messages.ts';
-import type { KeyPosition } from '../../protocol/request.ts';
-import type { Engine } from '../../storage/engine.ts';
 import type { Digest } from '../../storage/engine-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { HINTS_KEYSPACE } from '../replica/hint-store.ts';
-import { readableIn } from '../replica/readable-entries.ts';
 import type { RoundMember } from '../tombstone-gc/round-member.ts';
+import { digestOfCopy, EMPTY_DIGEST, isSame, restorableDigest } from './restorable-slot.ts';
 
 /** Interval between checks for corruption. */
 const CHECK_INTERVAL_MS = 1_000;
@@ -55,8 +47,6 @@ const CHECK_INTERVAL_MS = 1_000;
 const CHECK_CONCURRENCY = 8;
 /** Number of slots dropped together, so that one record marks them all as rebuilding. */
 const DROP_BATCH_SLOTS = 256;
-/** Digest of a slot without data. */
-const EMPTY_DIGEST: Digest = { high: 0, low: 0 };
 const NO_FILES: ReadonlySet<string> = new Set();
 
 export class CorruptionRepairer {
@@ -145,7 +135,7 @@ export class CorruptionRepairer {
     for (let i = 0; i < all.length && !this.#isClosed; i += DROP_BATCH_SLOTS) {
       const some = all.slice(i, i + DROP_BATCH_SLOTS);
       const restorable = await fanOut(some, CHECK_CONCURRENCY, (slot) => {
-        return this.#restorableDigest({ keyspace: keyspace.number, slot });
+        return restorableDigest(this.#context, { keyspace: keyspace.number, slot });
       });
       if (restorable.every((digest) => digest === undefined)) continue;
       await this.#context.actor.renewed();
@@ -171,31 +161,6 @@ export class CorruptionRepairer {
       if (isSame(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY_DIGEST)) return true;
       return hints.isEmpty && !view.holders(keyspace, slot).includes(view.self);
     });
-  }
-
-  /**
-   * Returns the digest of the local copy if the other replicas can restore it, otherwise undefined.
-   */
-  async #restorableDigest(at: SlotAt): Promise<Digest | undefined> {
-    const { view } = this.#context;
-    const keyspace = view.keyspace(at.keyspace);
-    const holders = view.holders(keyspace, at.slot);
-    const others = holders.filter((member) => member !== view.self);
-    const readers = view.primaries(keyspace, at.slot).filter((member) => member !== view.self);
-    const isOwner = others.length < holders.length;
-    const before = this.#digestOf(at);
-    const copies: SlotCopy[] = [];
-    for (const member of others) {
-      if (!view.isAlive(member) || this.#isClosed) continue;
-      const copy = await fetchSlotCopy(this.#context, member, at);
-      if (copy === undefined) continue;
-      if (isOwner && isSame(copy.digest, this.#digestOf(at))) return copy.digest;
-      if (!copy.isRebuilding) copies.push(copy);
-    }
-    const needed = readers.length > 0 ? readers : others;
-    const haveAllListed = needed.every((each) => copies.some(({ member }) => member === each));
-    if (copies.length === 0 || !haveAllListed) return undefined;
-    return (await pushReadableEntries(this.#context, at, copies)) ? before : undefined;
   }
 
   /**
@@ -290,101 +255,6 @@ export function dropSlots(
   expiring.recount(keyspace);
 }
 
-/** The digest of everything written to this copy, whether it is still readable or not. */
-function digestOfCopy(engine: Engine, { keyspace, slot }: SlotAt): Digest {
-  const words = engine.digests(keyspace)?.words;
-  if (words === undefined) return EMPTY_DIGEST;
-  return { high: words[2 * slot] as number, low: words[2 * slot + 1] as number };
-}
-
 function nameOf({ number }: Keyspace, slot: Slot): string {
   return `${number} ${slot}`;
-}
-
-function isSame(one: Digest, other: Digest): boolean {
-  return one.high === other.high && one.low === other.low;
-}
-
-/**
- * The copy of a slot on another primary, as that node lists it. A node can list only what it can
- * read.
- */
-interface SlotCopy {
-  readonly member: MemberIndex;
-  /** XOR of the digests of all listed keys. */
-  readonly digest: Digest;
-  /** Maps each key, as a latin1 string, to its version. */
-  readonly versions: ReadonlyMap<string, ObjectVersion>;
-  /**
-   * Whether the node is rebuilding the slot, and so may be missing writes that it once
-   * acknowledged.
-   */
-  readonly isRebuilding: boolean;
-}
-
-const PAGE_KEYS = 1_000;
-
-/**
- * Fetches a member's listing of a slot. Returns undefined if the member did not list the whole
- * slot.
- */
-async function fetchSlotCopy(
-  { digestSeed, peers, requestMs }: ReplicationContext,
-  member: MemberIndex,
-  { keyspace, slot }: SlotAt,
-): Promise<SlotCopy | undefined> {
-  const versions = new Map<string, ObjectVersion>();
-  let [high, low, isRebuilding] = [0, 0, false];
-  let from: KeyPosition | undefined = { slot, hash: 0 };
-  while (from !== undefined) {
-    const request: SlotsRequest = { kind: 'list-slots', keyspace, ...pageFrom(from, slot) };
-    const response = await callPeer(peers, member, request, requestMs);
-    if (response.kind !== 'listing') return undefined;
-    for (const { key, version } of response.entries) {
-      const digest = digestOf(digestSeed, { keyspace, slot, key }, version.context);
-      high ^= digest.high;
-      low ^= digest.low;
-      versions.set(textOf(key), version);
-    }
-    isRebuilding ||= response.isRebuilding === true;
-    from = response.next;
-  }
-  return { member, digest: { high, low }, versions, isRebuilding };
-}
-
-/** The version of a key in the copy; undefined if the copy does not have the key. */
-function versionIn({ versions }: SlotCopy, key: Buffer): ObjectVersion | undefined {
-  return versions.get(textOf(key));
-}
-
-function pageFrom(from: KeyPosition, toSlot: Slot) {
-  return { from, toSlot, count: PAGE_KEYS };
-}
-
-function textOf(key: Buffer): string {
-  return key.toString('latin1');
-}
-
-/**
- * Sends each readable entry of a slot that none of `copies` contains to the owners of these copies.
- * Returns whether all owners have stored the entries.
- */
-async function pushReadableEntries(
-  { engine, peers, requestMs }: ReplicationContext,
-  at: SlotAt,
-  copies: readonly SlotCopy[],
-): Promise<boolean> {
-  for await (const { key, value } of readableIn(engine, at)) {
-    const version = readVersion(new ByteReader(value));
-    const isThere = copies.some((copy) => {
-      return !isBehind(versionIn(copy, key) ?? EMPTY_OBJECT, version);
-    });
-    if (isThere) continue;
-    const request = { ...at, kind: 'store-copy', key, object: value } as const;
-    for (const { member } of copies) {
-      const response = await callPeer(peers, member, request, requestMs);
-      if (response.kind !== 'stored') return false;
-    }
-  }
-  return true;
 }

@@ -8,32 +8,30 @@
 // and the response contains the XOR of all the responder's 64-bit digests, from which the requester
 // can detect whether it has found every difference.
 
-import { ByteReader } from '../../base/bytes.ts';
-import { crc32 } from '../../base/checksum.ts';
-import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import { readVersion } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, isBehind, type ObjectVersion } from '../../causality/siblings.ts';
-import type { SlotAt } from '../../protocol/addressing.ts';
 import {
+  BUCKET_COUNT,
   BUCKET_HASHES,
   BUCKETS_BYTES,
-  digestOf,
+  DIGEST_BYTES,
+  differingIndexes,
   FINGERPRINT_BYTES,
   hashWords,
 } from '../../protocol/hash-tree.ts';
-import type {
-  ComparedPart,
-  HashRange,
-  KeysReply,
-  KeysRequest,
-  KeyVersion,
-} from '../../protocol/messages.ts';
-import { hashOfPage, isPage } from '../../protocol/page-keys.ts';
-import type { Engine, ScanRange } from '../../storage/engine.ts';
+import type { KeyVersion } from '../../protocol/messages.ts';
+import type { FingerprintMatch } from '../../protocol/range-messages.ts';
 import type { Digest } from '../../storage/engine-key.ts';
-import type { ReplicationContext } from '../replica/context.ts';
-import { listLocalKeys } from '../replica/local-keys.ts';
-import { listLocalPages } from '../replica/local-pages.ts';
+
+/**
+ * Maximum number of keys in one message: 12 KiB of fingerprints, or a few hundred KiB of keys and
+ * versions.
+ */
+export const KEYS_MAX = 4_096;
+/**
+ * No more parts are added to a response once it has this many key bytes, so that the last part fits
+ * whatever its size.
+ */
+export const KEY_BYTES_MAX = 1024 * 1024;
 
 /** A key of one node, with its hash and the digest of its version. */
 export interface DigestedKey extends KeyVersion {
@@ -62,7 +60,7 @@ export function respondToFingerprints(
   fingerprints: Buffer,
   salt: number,
   ours: readonly DigestedKey[],
-): Omit<ComparedPart, 'toHash'> {
+): FingerprintMatch {
   const theirs = new Set<number>();
   for (let at = 0; at < fingerprints.length; at += FINGERPRINT_BYTES) {
     theirs.add(fingerprints.readUIntBE(at, FINGERPRINT_BYTES));
@@ -83,9 +81,9 @@ export function respondToFingerprints(
 }
 
 export interface FingerprintExchange {
-  /** All local keys in the hash range of the response, in the order in which they were sent. */
+  /** All local keys in the range of the response, in the order in which they were sent. */
   readonly ours: readonly DigestedKey[];
-  readonly response: Omit<ComparedPart, 'toHash'>;
+  readonly response: FingerprintMatch;
   readonly digestOf: (key: KeyVersion) => Digest;
   /** The version that represents a missing key on this node. It may already cover purged writes. */
   readonly absent: ObjectVersion;
@@ -136,7 +134,7 @@ function sumOf(keys: readonly DigestedKey[]): Digest {
   return keys.reduce((sum, { digest }) => xor(sum, digest), { high: 0, low: 0 });
 }
 
-function xor(a: Digest, b: Digest): Digest {
+export function xor(a: Digest, b: Digest): Digest {
   return { high: a.high ^ b.high, low: a.low ^ b.low };
 }
 
@@ -144,124 +142,34 @@ function nameOf({ key }: KeyVersion): string {
   return key.toString('latin1');
 }
 
-// Buckets: the level of the hash tree below the slots. The keys of a slot are divided into 32
-// buckets by the highest bits of the hash that also orders listings. Bucket digests are not stored.
-// They are computed by reading the slot, and only when it differs, so that only a few of its keys
-// have to be listed.
+// Buckets are the level of the hash tree between a range and its keys. The highest bits of a key's
+// hash select one of 32 buckets. Their digests are not stored, but computed when a slot differs, so
+// that only a few of its keys need fingerprints.
 
-const SCAN_PAGE_OPTIONS = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
+/** A set of buckets is a number with one bit for each bucket. */
+export const ALL_BUCKETS = 2 ** BUCKET_COUNT - 1;
 
-/** Returns one digest per bucket: 32 × u64. Rejects if Engine.scan rejects. */
-export async function bucketDigests(
-  engine: Engine,
-  seed: number,
-  keyspace: KeyspaceNumber,
-  slot: Slot,
-): Promise<Buffer> {
+function bucketOf({ hash }: DigestedKey): number {
+  return Math.floor(hash / BUCKET_HASHES);
+}
+
+/** Returns one digest per bucket: 32 × u64. */
+export function bucketDigestsOf(keys: readonly DigestedKey[]): Buffer {
   const bytes = Buffer.alloc(BUCKETS_BYTES);
-  let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
-  while (range !== undefined) {
-    const page = await engine.scan(range, SCAN_PAGE_OPTIONS);
-    for (const { key, value } of page.entries) {
-      const { context } = readVersion(new ByteReader(value));
-      const { high, low } = digestOf(seed, { keyspace, slot, key }, context);
-      const at =
-        Math.floor((isPage({ slot, key }) ? hashOfPage(key) : crc32(key)) / BUCKET_HASHES) * 8;
-      bytes.writeInt32BE(bytes.readInt32BE(at) ^ high, at);
-      bytes.writeInt32BE(bytes.readInt32BE(at + 4) ^ low, at + 4);
-    }
-    range = page.next;
+  for (const key of keys) {
+    const at = bucketOf(key) * DIGEST_BYTES;
+    bytes.writeInt32BE(bytes.readInt32BE(at) ^ key.digest.high, at);
+    bytes.writeInt32BE(bytes.readInt32BE(at + 4) ^ key.digest.low, at + 4);
   }
   return bytes;
 }
 
-// The local keys in a hash range, and the response to a key comparison request.
-
-export interface SlotKeys {
-  /** The keys of the hash range in listing order, which is by hash. */
-  readonly keys: readonly DigestedKey[];
-  /** The keys are complete up to this hash, inclusive. */
-  readonly toHash: number;
+export function differingBuckets(ours: Buffer, theirs: Buffer): number {
+  let buckets = 0;
+  for (const bucket of differingIndexes(ours, theirs)) buckets |= 1 << bucket;
+  return buckets >>> 0;
 }
 
-/**
- * Maximum number of keys in one message: 12 KiB of fingerprints, or a few hundred KiB of keys and
- * versions.
- */
-export const KEYS_MAX = 4_096;
-/**
- * No more parts are added to a response once it has this many key bytes, so that the last part fits
- * whatever its size.
- */
-const KEY_BYTES_MAX = 1024 * 1024;
-
-function byHash(a: { readonly hash: number }, b: { readonly hash: number }): number {
-  return a.hash - b.hash;
-}
-
-/** Reads at most KEYS_MAX keys of the range, and its pages. Rejects if Engine.scan does. */
-export async function readSlotKeys(
-  context: ReplicationContext,
-  { keyspace, slot }: SlotAt,
-  { fromHash, toHash }: HashRange,
-): Promise<SlotKeys> {
-  const from = { slot, hash: fromHash };
-  const requested = { keyspace, from, toSlot: slot, count: KEYS_MAX };
-  const { entries, next } = await listLocalKeys(context, { kind: 'list-slots', ...requested });
-  const listed = next === undefined ? toHash : Math.min(toHash, next.hash - 1);
-  const pages = await listLocalPages(
-    context.engine,
-    { keyspace, slot },
-    { fromHash, toHash: listed },
-  );
-  const end = pages.toHash;
-  const all = pages.entries.length === 0 ? entries : [...entries, ...pages.entries].sort(byHash);
-  const keys: DigestedKey[] = [];
-  for (const { hash, key, version } of all) {
-    if (hash > end) break;
-    const digest = digestOf(context.digestSeed, { keyspace, slot, key }, version.context);
-    keys.push({ hash, key, version, digest });
-  }
-  return { keys, toHash: end };
-}
-
-/**
- * Responds to at least the first part of the request, and to further parts while the response has
- * room. Rejects if Engine.scan fails for the first part.
- */
-export async function respondToKeys(
-  context: ReplicationContext,
-  { keyspace, salt, parts: requested }: KeysRequest,
-): Promise<KeysReply> {
-  const compared: ComparedPart[] = [];
-  let [count, bytes] = [0, 0];
-  for (const { slot, fingerprints, ...hashes } of requested) {
-    if (count >= KEYS_MAX || bytes >= KEY_BYTES_MAX) break;
-    const ours = await tryReadKeys(
-      readSlotKeys(context, { keyspace, slot }, hashes),
-      compared.length > 0,
-    );
-    if (ours === undefined) break;
-    const response = respondToFingerprints(fingerprints, salt, ours.keys);
-    compared.push({ toHash: ours.toHash, ...response });
-    count += response.keys.length;
-    for (const { key } of response.keys) bytes += key.length;
-  }
-  return { kind: 'keys', parts: compared };
-}
-
-/**
- * Returns undefined if the keys cannot be read and `mayFail` is set. The response then ends before
- * this part, and the requester sees the failure when this part comes first in its next request.
- */
-async function tryReadKeys(
-  keys: Promise<SlotKeys>,
-  mayFail: boolean,
-): Promise<SlotKeys | undefined> {
-  try {
-    return await keys;
-  } catch (error) {
-    if (!mayFail) throw error;
-    return undefined;
-  }
+export function keysInBuckets(keys: readonly DigestedKey[], buckets: number): DigestedKey[] {
+  return keys.filter((key) => ((buckets >>> bucketOf(key)) & 1) === 1);
 }

@@ -18,6 +18,7 @@ import type { CopiesReply, CopyRequest } from '../../protocol/messages.ts';
 import { KeySpan, type Reader, type ScanRange } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FastPathCopies } from '../replica/fast-path-copies.ts';
+import { countLocalKeys } from '../replica/local-keys.ts';
 import { mayHavePages } from '../replica/local-pages.ts';
 import { PacedWindow } from './paced-window.ts';
 
@@ -25,6 +26,11 @@ import { PacedWindow } from './paced-window.ts';
 const RESPONSE_BYTES = 1024 * 1024;
 /** Number of entries read from the engine at a time, which takes a fraction of a millisecond. */
 const SCAN_ENTRIES = 64;
+/**
+ * A response ends after this many pages that removed keys have cut short. Otherwise a request would
+ * pass over all purged keys of a large slot, and time out.
+ */
+const SHORT_PAGES_MAX = 8;
 /** The copier yields to the event loop after this many milliseconds. */
 const STEP_MS = 0.5;
 
@@ -141,30 +147,40 @@ export class SlotCopier {
     member: MemberIndex,
     slots: SlotSet,
   ): Promise<CopyTask[]> {
+    const count = await this.#countKeysOf(member, keyspace, slots);
+    if (count === 0) return [];
+    const keysEach = count / slots.size;
+    const slotsEach = Math.max(1, Math.floor(KEYS_PER_REQUEST / keysEach));
+    const isBehind = countLocalKeys(this.#context, keyspace, slots) < count / 2;
+    const tasks: CopyTask[] = [];
+    for (const span of splitIntoSpans(slots, slotsEach)) {
+      const task = { keyspace, member, ...span };
+      if (!(await this.#isFilled(task, keysEach, isBehind))) tasks.push(task);
+    }
+    return tasks;
+  }
+
+  /** Returns the number of the member's keys in the slots, or 0 if it does not respond. */
+  async #countKeysOf(member: MemberIndex, keyspace: KeyspaceNumber, slots: SlotSet) {
     const { peers, requestMs } = this.#context;
     const request = { kind: 'count-keys', keyspace, slots: slots.toBits() } as const;
     const response = await callPeer(peers, member, request, requestMs);
-    if (response.kind !== 'count' || response.count === 0) return [];
-    const keysEach = response.count / slots.size;
-    const slotsEach = Math.max(1, Math.floor(KEYS_PER_REQUEST / keysEach));
-    const tasks: CopyTask[] = [];
-    for (const span of splitIntoSpans(slots, slotsEach)) {
-      if (!(await this.#isFilled(keyspace, span, keysEach)))
-        tasks.push({ keyspace, member, ...span });
-    }
-    return tasks;
+    return response.kind === 'count' ? response.count : 0;
   }
 
   /**
    * Whether this node has half of the expected keys. Their number says nothing about collections:
    * the log brings the head of a busy collection at once, but only the pages that change.
    */
-  async #isFilled(keyspace: KeyspaceNumber, span: SlotSpan, keysEach: number): Promise<boolean> {
+  async #isFilled(task: CopyTask, keysEach: number, isBehind: boolean): Promise<boolean> {
     const { clock, engine } = this.#context;
-    const { fromSlot, toSlot } = span;
+    const { keyspace, member, fromSlot, toSlot } = task;
     let own = 0;
     for (let slot = fromSlot; slot <= toSlot; slot++) own += engine.countOf(keyspace, slot);
     if (own < (keysEach * (toSlot - fromSlot + 1)) / 2) return false;
+    // The keys that this node lacks may all have one hash tag, which the average does not show.
+    const slots = SlotSet.ALL.within(task);
+    if (isBehind && own < (await this.#countKeysOf(member, keyspace, slots)) / 2) return false;
     for (let slot = fromSlot; slot <= toSlot && !this.#isClosed; slot++) {
       if (engine.countOf(keyspace, slot) === 0) continue;
       if (await mayHavePages(engine, { keyspace, slot }).catch(() => true)) return false;
@@ -206,6 +222,8 @@ export class SlotCopier {
       const hasClients = view.hasClients();
       this.#window.adapt(kept === 'all' && isFast && !hasClients);
       const isRefused = response.kind === 'refused' && response.code === 'OVERLOADED';
+      // A new task would copy a large slot from its first key again.
+      const isInterrupted: boolean = response.kind === 'lost' && from.after !== undefined;
       if (response.kind === 'copies' && kept === 'all') {
         rejections = 0;
         from = response.next;
@@ -214,7 +232,7 @@ export class SlotCopier {
         const writtenMs = clock.monotonicMs() - receivedMs;
         const rest = hasClients ? PAUSE_FACTORS[this.#isUrgent(task) ? 'urgent' : 'usual'] : 0;
         this.#delay(rest * writtenMs, response.items.length);
-      } else if (isRefused || kept === 'later') {
+      } else if (isRefused || isInterrupted || kept === 'later') {
         rejections += 1;
         this.#delay(PAUSE_MS, 0);
       } else return;
@@ -320,7 +338,8 @@ export async function handleCopySlots(
   let range: ScanRange | undefined = { keyspace, fromSlot, toSlot, ...(after && { after }) };
   let last = 0;
   let steppedMs = clock.monotonicMs();
-  while (range !== undefined && items.length < RESPONSE_BYTES) {
+  let shortPages = 0;
+  while (range !== undefined && items.length < RESPONSE_BYTES && shortPages < SHORT_PAGES_MAX) {
     const limits = { entriesMax: SCAN_ENTRIES, bytesMax: RESPONSE_BYTES - items.length };
     const page = await reader.scan(range, limits);
     for (const entry of page.entries) {
@@ -330,6 +349,7 @@ export async function handleCopySlots(
       items.end(at, at + length);
       last = Math.max(last, entry.sequence);
     }
+    if (page.entries.length < SCAN_ENTRIES) shortPages += 1;
     range = page.next;
     if (clock.monotonicMs() - steppedMs < STEP_MS) continue;
     await new Promise<void>((resolve) => clock.atTickEnd(resolve));

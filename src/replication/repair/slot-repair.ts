@@ -1,46 +1,49 @@
 // Repairs slots between this node and another member. Keys that differ are found by comparing
-// fingerprints; then each side that is missing a write receives the object and merges it. In a slot
-// with many keys, only the hash buckets that differ are examined. Merging never discards a write,
+// fingerprints; then each side that is missing a write receives the object and merges it. In a
+// range of many keys, only the buckets that differ are examined. Merging never discards a write,
 // so both sides may repair at the same time, and clients may keep writing.
 //
-// The hash ranges to compare wait in a queue. One message carries as many ranges as fit, and any
-// range that the response does not cover returns to the queue.
+// The slots wait in a queue, each with the key up to which it has been compared. One message
+// carries the next range (key-ranges.ts) of as many slots as fit, and a slot with further keys
+// returns to the queue.
 
-import { fanOut } from '../../base/fan-out.ts';
 import type { Slot } from '../../base/ids.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { descends } from '../../causality/version-vector.ts';
+import { sleep } from '../../host/host.ts';
 import type { KeyAt, MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
-import { BUCKET_COUNT, BUCKET_HASHES, digestOf } from '../../protocol/hash-tree.ts';
+import { digestOf } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { ComparedPart, HashRange } from '../../protocol/messages.ts';
 import type { SlotKey } from '../../protocol/purge-messages.ts';
+import type { ComparedRange, KeyRange } from '../../protocol/range-messages.ts';
 import { isCorruption } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { mayHavePages } from '../replica/local-pages.ts';
 import {
-  bucketDigests,
+  ALL_BUCKETS,
+  bucketDigestsOf,
   type DigestedKey,
   findDifferences,
   fingerprintsOf,
   KEYS_MAX,
   type KeyDifference,
-  readSlotKeys,
+  keysInBuckets,
 } from './key-fingerprints.ts';
+import { compareRanges, isUpTo, REQUESTER_PAGES, readRange } from './key-ranges.ts';
 import { PacedWindow } from './paced-window.ts';
 
-/** A hash range of a slot that is still to be compared. */
-interface Part extends HashRange {
+/** The part of a slot that is still to be compared: all keys after `after`. */
+interface Part {
   readonly slot: Slot;
+  readonly after: Buffer | undefined;
+  /** Number of consecutive requests for this part that have failed. */
+  readonly failures: number;
 }
 
-/** A hash range whose fingerprints were sent, up to `toHash` (inclusive). */
-interface SentPart {
-  readonly part: Part;
-  /** The keys of this node up to `toHash`. */
+/** The first range of a part, with the keys of this node in the buckets that may differ. */
+interface SentRange extends Part, KeyRange {
+  readonly buckets: number;
   readonly keys: readonly DigestedKey[];
-  readonly toHash: number;
 }
 
 interface Task {
@@ -55,9 +58,6 @@ interface Task {
 /** Maximum number of slots compared in one message, if they have few keys. */
 export const SLOTS_PER_MESSAGE = 16;
 
-/** Number of slots whose buckets are compared concurrently. */
-const SLOT_CONCURRENCY = 4;
-
 /**
  * Up to this number of keys, sending all fingerprints is cheaper than first comparing buckets,
  * which costs another round trip.
@@ -65,18 +65,17 @@ const SLOT_CONCURRENCY = 4;
 const KEYS_WITHOUT_BUCKETS_MAX = 256;
 
 /**
- * If more buckets than this differ, the whole slot is compared, because each separate bucket
- * comparison reads the slot again.
+ * A request in the middle of a slot is retried, because the next comparison would begin at the
+ * first key again, and on a busy node might never reach the last key.
  */
-const SEPARATE_BUCKETS_MAX = 4;
+const RETRIES_MAX = 3;
+const RETRY_PAUSE_MS = 200;
 
 /**
  * Window for exchanging keys whose writes were in flight during a comparison. Slower links mean
  * more such keys, so the window must not shrink to a single key.
  */
 const IN_FLIGHT_WINDOW = { atStart: 256, min: 128, max: 256 };
-
-const ALL_HASHES: HashRange = { fromHash: 0, toHash: 2 ** 32 - 1 };
 
 export class SlotRepair {
   readonly #context: ReplicationContext;
@@ -105,9 +104,9 @@ export class SlotRepair {
     slots: readonly Slot[],
   ): Promise<ReadonlyMap<Slot, SlotRepairOutcome>> {
     const exchanged = new Map(slots.map((slot) => [slot, emptyOutcome()]));
-    const task: Task = { member, keyspace, exchanged, incomplete: new Set(), queue: [] };
-    await fanOut(slots, SLOT_CONCURRENCY, (slot) => this.#enqueue(task, slot));
-    while (task.queue.length > 0) await this.#compareNext(task);
+    const queue = slots.map((slot) => ({ slot, after: undefined, failures: 0 }));
+    const task: Task = { member, keyspace, exchanged, incomplete: new Set(), queue };
+    while (task.queue.length > 0 && !this.#window.isClosed) await this.#compareNext(task);
     await this.#window.drained();
     for (const slot of task.incomplete) exchanged.delete(slot);
     return this.#window.isClosed ? new Map() : exchanged;
@@ -140,106 +139,111 @@ export class SlotRepair {
     return this.#window.isClosed ? new Map() : exchanged;
   }
 
-  /** Queues the whole slot, or only its buckets that differ. */
-  async #enqueue({ member, keyspace, queue, incomplete }: Task, slot: Slot): Promise<void> {
-    const { engine, peers, requestMs, digestSeed } = this.#context;
-    const { number } = keyspace;
-    const isSmall = engine.countOf(number, slot) <= KEYS_WITHOUT_BUCKETS_MAX;
-    // The buckets of a large collection could not be read within the time of a request.
-    if (isSmall || (await unlessCorrupt(mayHavePages(engine, { keyspace: number, slot })))) {
-      queue.push({ slot, ...ALL_HASHES });
-      return;
-    }
-    const buckets = await unlessCorrupt(bucketDigests(engine, digestSeed, number, slot));
-    if (buckets === undefined) {
-      incomplete.add(slot);
-      return;
-    }
-    const request = { kind: 'compare-buckets', keyspace: number, slot, buckets } as const;
-    const response = await callPeer(peers, member, request, requestMs);
-    if (response.kind !== 'buckets') incomplete.add(slot);
-    else for (const range of bucketRanges(response.differing)) queue.push({ slot, ...range });
-  }
-
   /**
    * Sends one message for the first parts in the queue, and repairs the differences that the
    * response reveals.
    */
   async #compareNext(task: Task): Promise<void> {
-    const { peers, requestMs } = this.#context;
     const { member, keyspace, queue } = task;
     const requested = await this.#dequeue(task);
     if (requested.length === 0) return;
     this.#salt = (this.#salt + 1) >>> 0;
     const salt = this.#salt;
-    const parts = requested.map(({ part, keys, toHash }) => {
-      return {
-        slot: part.slot,
-        fromHash: part.fromHash,
-        toHash,
-        fingerprints: fingerprintsOf(keys, salt),
-      };
+    const ranges = requested.map(({ slot, after, last, buckets, keys }) => {
+      return { slot, after, last, buckets, fingerprints: fingerprintsOf(keys, salt) };
     });
-    const request = { kind: 'compare-keys', keyspace: keyspace.number, salt, parts } as const;
-    const response = await callPeer(peers, member, request, requestMs);
-    if (response.kind !== 'keys' || response.parts.length === 0) {
+    const request = { kind: 'compare-ranges', keyspace: keyspace.number, salt, ranges } as const;
+    const response = await compareRanges(this.#context, member, request);
+    if (response.kind !== 'ranges' || response.ranges.length === 0) {
+      queue.unshift(...requested);
       // A rejection applies only to the first part, because the peer did not examine the later
       // parts.
-      const open = [...requested.map(({ part }) => part), ...queue.splice(0)];
-      const dropped = response.kind === 'refused' ? open.splice(0, 1) : open.splice(0);
-      for (const { slot } of dropped) task.incomplete.add(slot);
-      queue.push(...open);
+      await this.#retryOrGiveUp(
+        task,
+        queue.splice(0, response.kind === 'refused' ? 1 : queue.length),
+      );
       return;
     }
-    queue.unshift(...requested.slice(response.parts.length).map(({ part }) => part));
-    for (const [i, compared] of response.parts.entries()) {
+    queue.unshift(...requested.slice(response.ranges.length));
+    for (const [i, compared] of response.ranges.entries()) {
       const sent = requested[i];
-      if (sent !== undefined) await this.#repairPart(task, sent, compared);
+      if (sent !== undefined) await this.#repairRange(task, sent, compared);
     }
   }
 
+  async #retryOrGiveUp({ incomplete, queue }: Task, failed: readonly Part[]): Promise<void> {
+    const waiting = queue.length;
+    for (const { slot, after, failures } of failed) {
+      if (after === undefined || failures === RETRIES_MAX) incomplete.add(slot);
+      else queue.push({ slot, after, failures: failures + 1 });
+    }
+    if (queue.length > waiting) await sleep(this.#context.clock, RETRY_PAUSE_MS);
+  }
+
   /**
-   * Removes as many parts from the queue as fit in one message, and reads their keys. The result is
-   * empty only if none of the parts can be read.
+   * Removes as many parts from the queue as fit in one message, and reads their first ranges. The
+   * result omits the ranges that are unreadable, or whose buckets are equal.
    */
-  async #dequeue({ keyspace, queue, incomplete }: Task): Promise<SentPart[]> {
-    const requested: SentPart[] = [];
-    let keys = 0;
-    while (requested.length < SLOTS_PER_MESSAGE && keys < KEYS_MAX) {
+  async #dequeue(task: Task): Promise<SentRange[]> {
+    const { keyspace, queue, incomplete } = task;
+    const requested: SentRange[] = [];
+    let keysRead = 0;
+    while (requested.length < SLOTS_PER_MESSAGE && keysRead < KEYS_MAX) {
       const part = queue.shift();
       if (part === undefined) break;
-      const at = { keyspace: keyspace.number, slot: part.slot };
-      const ours = await unlessCorrupt(readSlotKeys(this.#context, at, part));
-      if (ours === undefined) incomplete.add(part.slot);
-      else requested.push({ part, ...ours });
-      keys += ours?.keys.length ?? 0;
+      const { slot, after, failures } = part;
+      const rest = { keyspace: keyspace.number, slot, after, last: undefined };
+      const ours = await unlessCorrupt(readRange(this.#context, rest, REQUESTER_PAGES));
+      if (ours === undefined) {
+        incomplete.add(slot);
+        continue;
+      }
+      keysRead += ours.keys.length;
+      const range = { slot, after, last: ours.stoppedAt };
+      const buckets = await this.#compareBuckets(task, range, ours.keys);
+      if (buckets === 0) enqueueRest(task, slot, range.last);
+      else requested.push({ ...range, failures, buckets, keys: keysInBuckets(ours.keys, buckets) });
     }
     return requested;
   }
 
-  async #repairPart(
-    task: Task,
-    { part, keys, toHash }: SentPart,
-    compared: ComparedPart,
-  ): Promise<void> {
+  /** Returns the buckets of a range that may differ. */
+  async #compareBuckets(
+    { member, keyspace: { number: keyspace } }: Task,
+    range: KeyRange,
+    keys: readonly DigestedKey[],
+  ): Promise<number> {
+    const { peers, requestMs } = this.#context;
+    if (keys.length <= KEYS_WITHOUT_BUCKETS_MAX) return ALL_BUCKETS;
+    if (!peers.supports(member, 'key-ranges')) return ALL_BUCKETS;
+    const digests = bucketDigestsOf(keys);
+    const request = { ...range, kind: 'compare-range-buckets', keyspace, digests } as const;
+    const response = await callPeer(peers, member, request, requestMs);
+    return response.kind === 'buckets' ? response.differing : ALL_BUCKETS;
+  }
+
+  async #repairRange(task: Task, sent: SentRange, compared: ComparedRange): Promise<void> {
     const { digestSeed, replica } = this.#context;
     const { member, keyspace } = task;
-    const at: SlotAt = { keyspace: keyspace.number, slot: part.slot };
-    const end = Math.min(compared.toHash, toHash);
+    const at: SlotAt = { keyspace: keyspace.number, slot: sent.slot };
     const { found, isComplete } = findDifferences({
-      ours: keys.filter(({ hash }) => hash <= end),
+      ours: sent.keys.filter(({ key }) => isUpTo(key, compared.stoppedAt)),
       response: compared,
       digestOf: ({ key, version }) => digestOf(digestSeed, { ...at, key }, version.context),
       absent: replica.objectOf(at, undefined),
     });
-    if (!isComplete || end < part.fromHash) task.incomplete.add(part.slot);
+    if (!isComplete) task.incomplete.add(sent.slot);
     for (const difference of found) {
-      const slot = task.exchanged.get(part.slot) as SlotRepairOutcome;
+      const slot = task.exchanged.get(sent.slot) as SlotRepairOutcome;
       await this.#exchange.begin(member, keyspace, { ...difference, ...at }, slot);
     }
-    const isOpen = end >= part.fromHash && end < part.toHash;
-    if (isOpen) task.queue.push({ ...part, fromHash: end + 1 });
+    enqueueRest(task, sent.slot, compared.stoppedAt ?? sent.last);
   }
+}
+
+/** Queues the keys that follow a range, unless the range ends with its slot. */
+function enqueueRest({ queue }: Task, slot: Slot, last: Buffer | undefined): void {
+  if (last !== undefined) queue.push({ slot, after: last, failures: 0 });
 }
 
 /**
@@ -257,17 +261,6 @@ async function unlessCorrupt<T>(reading: Promise<T>): Promise<T | undefined> {
 
 function emptyOutcome(): SlotRepairOutcome {
   return { keys: 0, bytes: 0, hasAll: true, isInSync: true };
-}
-
-/** The hash ranges of the buckets that differ, or the whole slot if there are many of them. */
-function bucketRanges(differing: number): HashRange[] {
-  const buckets = Array.from({ length: BUCKET_COUNT }, (_, bucket) => bucket);
-  const indexes = buckets.filter((bucket) => ((differing >>> bucket) & 1) === 1);
-  if (indexes.length > SEPARATE_BUCKETS_MAX) return [ALL_HASHES];
-  return indexes.map((index) => {
-    const fromHash = index * BUCKET_HASHES;
-    return { fromHash, toHash: fromHash + BUCKET_HASHES - 1 };
-  });
 }
 
 export interface ExchangeCounters {

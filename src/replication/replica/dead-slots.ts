@@ -281,39 +281,3 @@ export class DeadSlots {
     return slot;
   }
 }
-
-/** The slots of a keyspace that were written to since a flush of it began. */
-export interface SlotRecord {
-  readonly keyspace: KeyspaceNumber;
-  readonly slots: Set<Slot>;
-  /** Whether this node has derived a value from an existing value, without the log. */
-  hasDerivedWrite: boolean;
-}
-
-/**
- * Records which slots of a keyspace are written to while the keyspace is being flushed. The flush
- * can drop the other slots without reading them. Each flush has its own record, because a second
- * flush may begin while the first still waits for the disk, and the two must keep different slots.
- */
-export class WrittenSlots {
-  readonly #records = new Set<SlotRecord>();
-
-  begin(keyspace: KeyspaceNumber): SlotRecord {
-    const record = { keyspace, slots: new Set<Slot>(), hasDerivedWrite: false };
-    this.#records.add(record);
-    return record;
-  }
-
-  note({ keyspace, slot }: SlotAt): void {
-    if (this.#records.size === 0) return;
-    for (const record of this.#records) if (record.keyspace === keyspace) record.slots.add(slot);
-  }
-
-  noteDerivedWrite(keyspace: KeyspaceNumber): void {
-    for (const record of this.#records) record.hasDerivedWrite ||= record.keyspace === keyspace;
-  }
-
-  end(record: SlotRecord): void {
-    this.#records.delete(record);
-  }
-}

@@ -5,13 +5,14 @@
 // The counts are kept in memory. All slots with the same primaries share a map from expiry time to
 // the number of keys that expire then. Times are rounded up by at most 1/512 of the TTL, which
 // keeps the maps small for any number of keys. Every write updates the maps. Keys written before
-// startup must be read from disk, so they are counted in the background, slot by slot, after the
+// startup must be read from disk, so they are counted in the background, page by page, after the
 // first query.
 //
 // A stub (causality/expired-values.ts) no longer has its expiry time, so a change to a stub
 // decrements a different past bucket than the key was added to. Only the sum over all past buckets
 // is meaningful.
 
+import { assert } from '../../base/assert.ts';
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
@@ -22,7 +23,7 @@ import type { ObjectVersion } from '../../causality/siblings.ts';
 import { STUB_EXPIRY } from '../../causality/stub.ts';
 import type { Timer } from '../../host/host.ts';
 import type { KeyAt, MemberIndex, SlotAt } from '../../protocol/addressing.ts';
-import type { KeySpan, ScanRange } from '../../storage/engine.ts';
+import { KeySpan } from '../../storage/engine.ts';
 import type { BaseContext } from './base-context.ts';
 import { scanClientKeys } from './client-keys.ts';
 import type { DeadSlots } from './dead-slots.ts';
@@ -49,6 +50,14 @@ interface ExpiryGroup {
   bucketsMax: number;
 }
 
+/** The progress of counting a slot. Its keys up to `after` and their changes are counted. */
+interface SlotCount {
+  readonly number: number;
+  after: Buffer | undefined;
+  /** The buckets of the keys written since the current page was requested, by latin1 name. */
+  concurrent: Map<string, number> | undefined;
+}
+
 const BUCKETS_PER_TTL = 512;
 const BUCKETS_MAX = 4 * BUCKETS_PER_TTL;
 /**
@@ -58,11 +67,6 @@ const BUCKETS_MAX = 4 * BUCKETS_PER_TTL;
 const STEP_MS = 5;
 const PAUSE_FACTOR = 5;
 const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024 };
-/**
- * Maximum attempts to count a slot without a concurrent write. The result of the last attempt is
- * always used.
- */
-const TRIES_MAX = 3;
 const NEVER = 0;
 
 export class ExpiringKeys {
@@ -77,8 +81,7 @@ export class ExpiringKeys {
    * The slots whose keys from before startup are not counted yet, as keyspace × SLOT_COUNT + slot.
    */
   readonly #uncounted: Set<number>;
-  /** The slot that is being counted, and whether it was written to since the count began. */
-  #counting = { slot: -1, isTouched: false };
+  #counting: SlotCount | undefined;
   #expired = 0;
   /** `#expired` includes the keys that expired up to this time. */
   #expiredUntilMs: number;
@@ -106,9 +109,7 @@ export class ExpiringKeys {
     const oldBucket = expiryBucketOf(before);
     const newBucket = expiryBucketOf(after);
     if (oldBucket === newBucket) return;
-    const number = numberOf(at);
-    if (number === this.#counting.slot) this.#counting.isTouched = true;
-    if (this.#uncounted.has(number)) return;
+    if (this.#uncounted.has(numberOf(at)) && this.#leaveToCount(at, newBucket)) return;
     const group = this.#groupOf(at);
     if (group === undefined) return;
     if (oldBucket !== NEVER) {
@@ -119,6 +120,16 @@ export class ExpiringKeys {
     }
     if (newBucket !== NEVER) add(group, newBucket, 1);
     if (group.byExpiry.size >= group.bucketsMax) this.#combinePast(group);
+  }
+
+  /** Leaves a change in an uncounted slot to the count. Returns false if the key is counted. */
+  #leaveToCount(at: KeyAt | KeySpan, bucket: number): boolean {
+    if (this.#counting?.number !== numberOf(at)) return true;
+    const { after, concurrent } = this.#counting;
+    const key = at instanceof KeySpan ? at.view() : at.key;
+    if (after !== undefined && key.compare(after) <= 0) return false;
+    concurrent?.set(key.toString('latin1'), bucket);
+    return true;
   }
 
   #combinePast(group: ExpiryGroup): void {
@@ -137,6 +148,9 @@ export class ExpiringKeys {
   /** Recounts the keyspace after some of its slots were dropped. */
   recount(keyspace: KeyspaceNumber): void {
     this.#groups[keyspace] = undefined;
+    const counting = this.#counting;
+    if (counting && Math.floor(counting.number / SLOT_COUNT) === keyspace)
+      this.#counting = undefined;
     for (const slot of this.#dead.all()) {
       if (slot.keyspace === keyspace) this.#uncounted.add(numberOf(slot));
     }
@@ -227,49 +241,51 @@ export class ExpiringKeys {
   async #countNext(): Promise<void> {
     const { clock } = this.#context;
     const fromMs = clock.monotonicMs();
+    const hasTime = () => !this.#isClosed && clock.monotonicMs() - fromMs <= STEP_MS;
     for (const number of this.#uncounted) {
       try {
-        await this.#countSlot(number);
+        while (this.#uncounted.has(number) && hasTime()) await this.#countPage(number);
       } catch (error) {
         // Unreadable keys are not counted now. They are counted when a repair rewrites them.
         if (!(error instanceof KvorumError)) throw error;
-        this.#uncounted.delete(number);
+        this.#endCount(number);
       }
-      if (clock.monotonicMs() - fromMs > STEP_MS) break;
+      if (!hasTime()) break;
     }
     this.#timer = undefined;
     this.#countLater((clock.monotonicMs() - fromMs) * PAUSE_FACTOR);
   }
 
-  async #countSlot(number: number): Promise<void> {
-    const at = {
-      keyspace: Math.floor(number / SLOT_COUNT) as KeyspaceNumber,
-      slot: (number % SLOT_COUNT) as Slot,
-    };
-    for (let tries = 1; tries <= TRIES_MAX && !this.#isClosed; tries++) {
-      const counting = { slot: number, isTouched: false };
-      this.#counting = counting;
-      const moments = await this.#readExpiryBuckets(at);
-      if (counting.isTouched && tries < TRIES_MAX) continue;
-      this.#uncounted.delete(number);
-      const group = moments.length === 0 ? undefined : this.#groupOf(at);
-      if (group !== undefined) for (const moment of moments) add(group, moment, 1);
-      return;
+  /** Counts the next page of the first uncounted slot. */
+  async #countPage(number: number): Promise<void> {
+    const keyspace = Math.floor(number / SLOT_COUNT) as KeyspaceNumber;
+    const slot = (number % SLOT_COUNT) as Slot;
+    const counting = (this.#counting ??= { number, after: undefined, concurrent: undefined });
+    assert(counting.number === number, 'slots are counted one at a time');
+    const concurrent = (counting.concurrent = new Map<string, number>());
+    const range = { keyspace, fromSlot: slot, toSlot: slot, after: counting.after };
+    const { entries, next } = await scanClientKeys(this.#context.engine, range, SCAN_PAGE_OPTIONS);
+    // A recount has begun meanwhile.
+    if (this.#counting !== counting) return;
+    const last = next?.after;
+    const moments = entries
+      .filter(({ key }) => concurrent.size === 0 || !concurrent.has(key.toString('latin1')))
+      .map(({ value }) => expiryBucketOf(readVersion(new ByteReader(value))));
+    for (const [name, moment] of concurrent) {
+      if (last === undefined || last.compare(Buffer.from(name, 'latin1')) >= 0)
+        moments.push(moment);
     }
+    const expiring = moments.filter((moment) => moment !== NEVER);
+    const group = expiring.length === 0 ? undefined : this.#groupOf({ keyspace, slot });
+    if (group !== undefined) for (const moment of expiring) add(group, moment, 1);
+    counting.after = last;
+    counting.concurrent = undefined;
+    if (next === undefined) this.#endCount(number);
   }
 
-  async #readExpiryBuckets({ keyspace, slot }: SlotAt): Promise<number[]> {
-    const moments: number[] = [];
-    let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
-    while (range !== undefined) {
-      const page = await scanClientKeys(this.#context.engine, range, SCAN_PAGE_OPTIONS);
-      for (const { value } of page.entries) {
-        const moment = expiryBucketOf(readVersion(new ByteReader(value)));
-        if (moment !== NEVER) moments.push(moment);
-      }
-      range = page.next;
-    }
-    return moments;
+  #endCount(number: number): void {
+    this.#uncounted.delete(number);
+    this.#counting = undefined;
   }
 }
 

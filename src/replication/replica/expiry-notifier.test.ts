@@ -49,7 +49,11 @@ class FakeNode {
     const slots = KEYS.map((key) => ({ keyspace, slot: slotOf(key) }) as DeadSlot);
     // The slots have no index, as after startup, so whole slots are scanned.
     const dead = { all: () => slots, at: () => undefined };
-    const context = testContext({ engine: { scan } as unknown as Engine, clock, view });
+    const context = testContext({
+      engine: { scan, countOf: () => 0 } as unknown as Engine,
+      clock,
+      view,
+    });
     this.ended = new ExpiryNotifier(context, dead as unknown as DeadSlots);
   }
 

@@ -1,7 +1,8 @@
 // Reports expired keys. The leader of a slot reports each key once, and only while there is a
 // listener. Nothing is written when a key expires, so expiry has to be polled. For each slot, this
 // file tracks when the next key expires, and then reads the keys that the slot's index lists for
-// that time (dead-slots.ts). If the index is incomplete, as after startup, it scans the whole slot.
+// that time (dead-slots.ts). If the index is incomplete, as after startup, it reads the
+// segments of the slot that are due (expiry-schedule.ts).
 //
 // Client-side caching needs the expiry of every local copy, so that no expiry is missed when the
 // leader changes. While client caches are listening, a node also reads the slots that it does not
@@ -17,13 +18,13 @@ import { type KeyspaceNumber, SLOT_COUNT } from '../../base/ids.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
 import { STUB_EXPIRY } from '../../causality/stub.ts';
-import type { Timer } from '../../host/host.ts';
+import { sleep, type Timer } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
-import { type Entry, KeySpan } from '../../storage/engine.ts';
+import { KeySpan } from '../../storage/engine.ts';
 import type { BaseContext } from './base-context.ts';
-import type { DeadSlots } from './dead-slots.ts';
+import type { DeadSlots, SlotIndex } from './dead-slots.ts';
+import { ExpirySchedule } from './expiry-schedule.ts';
 import { deadFrom } from './purge-watermarks.ts';
-import { readableIn } from './readable-entries.ts';
 
 export type ExpiryListener = (keyspace: KeyspaceNumber, key: Buffer) => void;
 export type CopyExpiryListener = (
@@ -31,8 +32,6 @@ export type CopyExpiryListener = (
   key: Buffer,
   expiredAtMs: number,
 ) => void;
-
-type StoredKey = Pick<Entry, 'key' | 'value'>;
 
 interface WatchedSlot extends SlotAt {
   /** A lower bound for the next expiry in the slot, in Unix milliseconds. */
@@ -46,6 +45,10 @@ interface WatchedSlot extends SlotAt {
    * reads.
    */
   reported: Set<string> | undefined;
+  /** The current scan has reported all keys up to `key` that expired up to `untilMs`. */
+  scanned?: { readonly key: Buffer; readonly untilMs: number };
+  /** Exists once the slot has been scanned. */
+  schedule?: ExpirySchedule;
 }
 
 /** Interval between expiry checks, the same as in Redis. */
@@ -55,6 +58,8 @@ const CHECK_INTERVAL_MS = 100;
  * priority.
  */
 const PAUSE_FACTOR = 4;
+/** Number of keys that are read before other work has its turn. */
+const STEP_KEYS = 500;
 /** Delay before a slot is read again after a read error. */
 const RETRY_MS = 10_000;
 
@@ -130,12 +135,12 @@ export class ExpiryNotifier {
     const nowMs = this.#context.view.wallMs();
     if (hasExpired(oldExpiryMs, nowMs)) {
       const slot = this.#slots.get(numberOf(at));
-      const key = at instanceof KeySpan ? at.view() : at.key;
-      if (slot !== undefined) this.#reportOnce(slot, key, oldExpiryMs);
+      if (slot !== undefined) this.#reportOnce(slot, keyOf(at), oldExpiryMs);
     }
     if (newExpiryMs > STUB_EXPIRY && newExpiryMs !== Number.POSITIVE_INFINITY) {
       // The key may already have expired by the time it is stored.
       this.#watch(at, newExpiryMs, Math.min(nowMs, newExpiryMs - 1));
+      this.#slots.get(numberOf(at))?.schedule?.note(keyOf(at), newExpiryMs);
     }
   }
 
@@ -148,6 +153,8 @@ export class ExpiryNotifier {
 
   #reportOnce(slot: WatchedSlot, key: Buffer, expiredAtMs: number): void {
     if (expiredAtMs <= slot.reportedUntilMs) return;
+    const { scanned } = slot;
+    if (scanned && expiredAtMs <= scanned.untilMs && key.compare(scanned.key) <= 0) return;
     const name = key.toString('latin1');
     if (slot.reported?.has(name)) return;
     slot.reported?.add(name);
@@ -188,11 +195,9 @@ export class ExpiryNotifier {
     slot.nextMs = Number.POSITIVE_INFINITY;
     slot.reported = new Set();
     try {
-      for await (const { key, value } of this.#candidates(slot, untilMs)) {
-        const endMs = deadFrom(readVersion(new ByteReader(value)));
-        if (endMs > untilMs) slot.nextMs = Math.min(slot.nextMs, endMs);
-        else this.#reportOnce(slot, key, endMs);
-      }
+      const index = this.#dead.at(slot)?.index;
+      if (index === undefined || index.unindexedFromMs <= untilMs) await this.#scan(slot, untilMs);
+      else await this.#readIndexed(slot, index, untilMs);
       slot.reportedUntilMs = untilMs;
     } catch (error) {
       // Either the disk is corrupt, which is reported elsewhere, or the node is shutting down.
@@ -200,28 +205,45 @@ export class ExpiryNotifier {
       slot.nextMs = Math.min(slot.nextMs, untilMs + RETRY_MS);
     }
     slot.reported = undefined;
+    slot.scanned = undefined;
     slot.dueMs = undefined;
     if (slot.nextMs === Number.POSITIVE_INFINITY) this.#slots.delete(numberOf(slot));
   }
 
-  /**
-   * Yields a superset of the keys that expired since the last check, and records the slot's next
-   * expiry time.
-   */
-  async *#candidates(slot: WatchedSlot, untilMs: number): AsyncGenerator<StoredKey, void> {
-    const { engine } = this.#context;
-    const index = this.#dead.at(slot)?.index;
-    if (index === undefined || index.unindexedFromMs <= untilMs) {
-      yield* readableIn(engine, slot);
-      return;
-    }
+  async #scan(slot: WatchedSlot, untilMs: number): Promise<void> {
+    const schedule = (slot.schedule ??= new ExpirySchedule(this.#context, slot));
+    await schedule.readDue(untilMs, (entries) => {
+      for (const { key, value } of entries) {
+        const endMs = deadFrom(readVersion(new ByteReader(value)));
+        if (endMs > untilMs) schedule.note(key, endMs);
+        else this.#reportOnce(slot, key, endMs);
+        // The position stands for the key, so that the set does not grow with the slot.
+        slot.scanned = { key, untilMs };
+        if (slot.reported?.size) slot.reported.delete(key.toString('latin1'));
+      }
+    });
+    slot.nextMs = Math.min(slot.nextMs, schedule.nextMs);
+  }
+
+  async #readIndexed(slot: WatchedSlot, index: SlotIndex, untilMs: number): Promise<void> {
+    const { clock, engine } = this.#context;
     const { keys, nextMs } = index.keys.between(slot.reportedUntilMs, untilMs);
     slot.nextMs = Math.min(slot.nextMs, nextMs, index.unindexedFromMs);
+    let count = 0;
     for (const key of keys) {
+      count += 1;
+      if (count % STEP_KEYS === 0) await sleep(clock, 0);
       const stored = await engine.get({ keyspace: slot.keyspace, slot: slot.slot, key });
-      if (stored !== undefined) yield { key, value: stored.value };
+      if (stored === undefined) continue;
+      const endMs = deadFrom(readVersion(new ByteReader(stored.value)));
+      if (endMs > untilMs) slot.nextMs = Math.min(slot.nextMs, endMs);
+      else this.#reportOnce(slot, key, endMs);
     }
   }
+}
+
+function keyOf(at: KeyAt | KeySpan): Buffer {
+  return at instanceof KeySpan ? at.view() : at.key;
 }
 
 function numberOf({ keyspace, slot }: SlotAt): number {

@@ -4,7 +4,7 @@
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import type { KeyAt } from '../../protocol/addressing.ts';
+import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 
 export class KeyLocks {
@@ -35,6 +35,13 @@ export class KeyLocks {
   lockedSlots(keyspace: KeyspaceNumber): Set<Slot> {
     const names = [...this.#queueTails.keys()].filter((name) => name.startsWith(`${keyspace}:`));
     return new Set(names.map((name) => Number(name.split(':', 2)[1]) as Slot));
+  }
+
+  /** Returns the keys of the slot that have unfinished operations. */
+  lockedKeys({ keyspace, slot }: SlotAt): Buffer[] {
+    const prefix = `${keyspace}:${slot}:`;
+    const names = [...this.#queueTails.keys()].filter((name) => name.startsWith(prefix));
+    return names.map((name) => Buffer.from(name.slice(prefix.length), 'latin1'));
   }
 
   #queue(at: KeyAt, operation: Promise<unknown>): void {

@@ -48,7 +48,6 @@ import {
   type PageListener,
   type SizeListener,
 } from './copy-writer.ts';
-import { type SlotRecord, WrittenSlots } from './dead-slots.ts';
 import type { Hint, HintStore, NeededHint } from './hint-store.ts';
 import { KeyListeners } from './key-listeners.ts';
 import { KeyLocks } from './key-locks.ts';
@@ -57,6 +56,7 @@ import { type Author, encodeChecked, mayOrder, nextObject, replacement } from '.
 import type { OwnActor } from './own-actor.ts';
 import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
 import type { ReplicaContext } from './replica-context.ts';
+import { type SlotRecord, WrittenSlots } from './written-slots.ts';
 
 /** A write that this node coordinated and applied to its local copy. */
 export interface LocallyAppliedWrite {
@@ -478,14 +478,21 @@ export class Replica {
     });
   }
 
-  /** Starts to record the slots of the keyspace that are written to, until endRecord(). */
-  beginRecord(keyspace: KeyspaceNumber): SlotRecord {
-    return this.#writtenSlots.begin(keyspace);
+  /** Starts to record the writes to the keyspace, or to one of its slots, until endRecord(). */
+  beginRecord(keyspace: KeyspaceNumber, onlySlot?: Slot): SlotRecord {
+    return this.#writtenSlots.begin(keyspace, onlySlot);
   }
 
   /** Returns the recorded slots plus the slots with a write in progress. */
   slotsWritten({ keyspace, slots }: SlotRecord): ReadonlySet<Slot> {
     return slots.union(this.lockedSlots(keyspace));
+  }
+
+  /** Like SlotRecord.keysIn(), after adding the keys with a write in progress to the record. */
+  keysWritten(record: SlotRecord, slot: Slot): Buffer[] | undefined {
+    const at = { keyspace: record.keyspace, slot };
+    for (const key of this.#keyLocks.lockedKeys(at)) record.note({ ...at, key });
+    return record.keysIn(slot);
   }
 
   endRecord(record: SlotRecord): void {

@@ -3,28 +3,31 @@
 // watermark can be raised without synchronizing first. All members must be alive and respond.
 // Otherwise the flush fails, and the keys are deleted one by one.
 //
-//   1. begin   every member starts to record the slots that are written to
+//   1. begin   every member starts to record the slots and keys that are written to
 //   2. again   every member reports its last dot; a member that receives a later write records its
 //              slot, because all members were recording before any member reported
 //      fence   if the keyspace has a log, every member ends all its terms so far
 //   3. flush   every member raises the watermarks of all slots and drops the slots, except the
-//              recorded slots, in which it keeps the later writes
+//              recorded slots, in which it keeps the later writes; of a large recorded slot, it
+//              drops all but the recorded keys
 //
 // A write that is concurrent with the flush takes effect entirely before or entirely after it. But
 // a member that has not finished step 3 can still derive a write from a value that the flush
 // removes, and the watermark would not cover that write. Such a member flushes too, but does not
 // confirm, and the flush is repeated. Suspending elections after the fence only makes this rare.
 //
-// Invariants: nothing is dropped under watermarks that are not durable. A slot is dropped only if
+// Invariants: nothing is dropped under watermarks that are not durable. A key is dropped only if
 // nothing was written to it since the flush began and no write is in progress: a writer that has
 // seen the old value (replica.ts) would put it back into the counts. A member confirms only if it
 // has neither led a term above the fence nor made a derived write of its own.
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import { encodeObject } from '../../causality/object-format.ts';
+import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { contextUpTo, lastPositionOf, positionIn, termOf } from '../../causality/position.ts';
+import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import { EMPTY_VECTOR, mergeVectors, type VersionVector } from '../../causality/version-vector.ts';
-import type { MemberIndex } from '../../protocol/addressing.ts';
+import { sleep } from '../../host/host.ts';
+import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import type {
   BeginFlushRequest,
   FlushPosition,
@@ -32,13 +35,18 @@ import type {
   Reply,
   Request,
 } from '../../protocol/messages.ts';
-import type { ScanRange } from '../../storage/engine.ts';
+import type { Put } from '../../storage/engine-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { SlotRecord } from '../replica/dead-slots.ts';
+import { putOf } from '../replica/copy-writer.ts';
 import { raisedWatermark } from '../replica/purge-watermarks.ts';
+import type { SlotRecord } from '../replica/written-slots.ts';
 import type { SendRequest } from './purge-round.ts';
 
 const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024 };
+/** The keys that survive the drop of a large slot are written again in one batch of this size. */
+const KEPT_BYTES_MAX = 8 * 1024 * 1024;
+/** Attempts to have all these keys in memory at the same moment. */
+const LOADS_MAX = 16;
 /** Number of possible tokens: 32 bits without 0, which begins a flush. */
 const TOKEN_COUNT = 2 ** 32 - 1;
 /** Two rounds are enough unless an election was in progress. */
@@ -122,7 +130,7 @@ export class FlushMember {
       await watermarks.raiseKeyspace(keyspace, watermark, replica.time);
       const touched = replica.slotsWritten(begun.record);
       const sequence = this.#dropAllBut(touched, keyspace);
-      for (const slot of touched) await this.#flushKeys(keyspace, slot);
+      for (const slot of touched) await this.#flushSlot(begun.record, slot);
       await engine.whenDurable(sequence);
       const hasLed = log.lastTermLed(keyspace) > termOf(positionIn(watermark));
       if (hasLed || begun.record.hasDerivedWrite) return refused(OVERTAKEN);
@@ -154,21 +162,72 @@ export class FlushMember {
     return sequence;
   }
 
-  /** Erases the keys of a slot one by one, so that later writes are preserved. */
-  async #flushKeys(number: KeyspaceNumber, slot: Slot): Promise<void> {
-    const { engine, replica, view } = this.#context;
-    const keyspace = view.keyspace(number);
-    const absent = encodeObject(replica.objectOf({ keyspace: number, slot }, undefined));
-    let range: ScanRange | undefined = { keyspace: number, fromSlot: slot, toSlot: slot };
-    while (range !== undefined) {
-      const page = await engine.scan(range, SCAN_PAGE_OPTIONS);
-      const erasing = page.entries.map(async ({ key }) => {
-        const at = { keyspace: number, slot, key };
-        await replica.whenKept(keyspace, await replica.merge(keyspace, at, absent));
-      });
-      await Promise.all(erasing);
-      range = page.next;
+  /** Removes the earlier writes from a slot that may have later writes. */
+  async #flushSlot(record: SlotRecord, slot: Slot): Promise<void> {
+    const { clock, engine } = this.#context;
+    const at = { keyspace: record.keyspace, slot };
+    const range = { keyspace: at.keyspace, fromSlot: slot, toSlot: slot };
+    let page = await engine.scan(range, SCAN_PAGE_OPTIONS);
+    const kept = page.next && (await this.#dropUnwrittenKeys(record, slot));
+    if (kept !== undefined) return await this.#flushKeys(at, kept);
+    for (;;) {
+      const keys = page.entries.map(({ key }) => key);
+      await this.#flushKeys(at, keys);
+      if (page.next === undefined) return;
+      await sleep(clock, 0);
+      page = await engine.scan(page.next, SCAN_PAGE_OPTIONS);
     }
+  }
+
+  /**
+   * Drops a slot, except for its recorded and locked keys, and returns these keys. Returns
+   * undefined and drops nothing if they are too many or too large.
+   */
+  async #dropUnwrittenKeys(record: SlotRecord, slot: Slot): Promise<Buffer[] | undefined> {
+    const { digestSeed, engine, expiring, replica } = this.#context;
+    const { keyspace } = record;
+    for (let attempt = 0; attempt < LOADS_MAX; attempt++) {
+      // No write may happen between this line and the replacement, so nothing there is awaited.
+      const keys = replica.keysWritten(record, slot);
+      if (keys === undefined) return undefined;
+      const loads: Promise<unknown>[] = [];
+      const puts: Put[] = [];
+      let bytes = 0;
+      for (const key of keys) {
+        const at = { keyspace, slot, key };
+        const stored = engine.get(at);
+        // If a key stays unreadable, the scan of the slot reports that.
+        if (stored instanceof Promise) loads.push(stored.catch(() => undefined));
+        if (stored instanceof Promise || stored === undefined) continue;
+        const encoded = stored.value;
+        bytes += key.length + encoded.length;
+        if (bytes > KEPT_BYTES_MAX) return undefined;
+        puts.push(
+          putOf(digestSeed, at, { before: EMPTY_OBJECT, after: decodeObject(encoded), encoded }),
+        );
+      }
+      if (loads.length > 0) {
+        await Promise.all(loads);
+        continue;
+      }
+      const { durable } = engine.replace({ keyspace, fromSlot: slot, toSlot: slot }, puts);
+      expiring.recount(keyspace);
+      replica.onChange?.(undefined);
+      await durable;
+      return keys;
+    }
+    return undefined;
+  }
+
+  /** Erases keys one by one, so that later writes are preserved. */
+  async #flushKeys(at: SlotAt, keys: readonly Buffer[]): Promise<void> {
+    const { replica, view } = this.#context;
+    const keyspace = view.keyspace(at.keyspace);
+    const absent = encodeObject(replica.objectOf(at, undefined));
+    const erasing = keys.map(async (key) => {
+      await replica.whenKept(keyspace, await replica.merge(keyspace, { ...at, key }, absent));
+    });
+    await Promise.all(erasing);
   }
 }
 

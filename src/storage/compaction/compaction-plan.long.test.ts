@@ -567,3 +567,16 @@ test('no compaction is planned for zero tables or a single table', () => {
   equal(planOf([]), undefined);
   equal(planOf(parseTables('5 aaaaaaaa')), undefined);
 });
+
+test('a run with many tables in one slot is merged with other runs, but not with itself', () => {
+  const [model] = parseTables('5 A') as [TableInfo];
+  const runOf = (level: number, length: number) => {
+    return Array.from({ length }, (_, index) => {
+      const key = Buffer.concat([keyAt(7), Buffer.of(index)]);
+      return { ...model, number: 1_000 * level + index, level, firstKey: key, lastKey: key };
+    });
+  };
+  const last = runOf(5, 200);
+  equal(planOf([...runOf(4, 6), ...last]), undefined);
+  equal(planOf([...[1, 2, 3, 4].flatMap((level) => runOf(level, 6)), ...last])?.kind, 'tier');
+});

@@ -179,7 +179,7 @@ function tierStep(stacks: TableStacks, { fanOut }: PlanOptions): Step | undefine
   for (const region of stacks.upperRegions) {
     for (const runs of groupSimilarRuns(stacks.columnOf(region), region, fanOut)) {
       const inputs = runs.flat();
-      const urgency = stacks.heightOf(inputs) / fanOut;
+      const urgency = stacks.heightOf(runs) / fanOut;
       const step: Step = { kind: 'tier', inputs, urgency, region };
       if (step.urgency >= 1 && isBetter(step, best)) best = step;
     }
@@ -438,11 +438,17 @@ export class TableStacks {
   }
 
   /**
-   * Returns the maximum number of these tables that overlap at any slot. Counting levels would be
-   * wrong, because levels have gaps.
+   * Returns the maximum number of these runs that overlap at any slot. Counting levels would be
+   * wrong, because levels have gaps. A large slot may have many tables of one run. They count once,
+   * or the run would be merged with itself forever.
    */
-  heightOf(tables: readonly TableInfo[]): number {
-    const spans = tables.map((table) => this.#spanOf(table));
+  heightOf(runs: readonly (readonly TableInfo[])[]): number {
+    const spans = runs.flatMap((run) => {
+      const own = run.map((table) => this.#spanOf(table));
+      return own
+        .map(({ from, to }, index) => ({ from: Math.max(from, own[index - 1]?.to ?? 0), to }))
+        .filter(({ from, to }) => from < to);
+    });
     const starts = spans.map(({ from }) => from).sort((a, b) => a - b);
     const ends = spans.map(({ to }) => to).sort((a, b) => a - b);
     let maximum = 0;

@@ -62,6 +62,8 @@ export class Side {
   readonly replica: Replica;
   /** Totals over all requests of this side. */
   traffic = new Traffic();
+  /** Whether the other side is taken for a node without optional capabilities. */
+  isPeerOld = false;
   #other: Side | undefined;
   #comparison: Comparison | undefined;
 
@@ -69,7 +71,7 @@ export class Side {
     const view = viewOf(self, clock);
     const sendRequest: RequestSender['sendRequest'] = (members, call) =>
       this.#sendRequest(members, call);
-    const peers = { sendRequest };
+    const peers = { sendRequest, supports: () => !this.isPeerOld };
     const base = testContext({ engine, clock, view, requestMs: REQUEST_MS, peers });
     const dead = new DeadSlots(base);
     const rebuild = new RebuildState(base);
@@ -126,8 +128,9 @@ export class Side {
     switch (request.kind) {
       case 'compare-digests':
         return comparison.digestsFor(request);
+      case 'compare-range-buckets':
+      case 'compare-ranges':
       case 'compare-buckets':
-        return comparison.bucketsFor(request);
       case 'compare-keys':
         return comparison.keysFor(request);
       case 'snapshot-digests':

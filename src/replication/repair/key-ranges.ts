@@ -1,0 +1,181 @@
+// Reads and compares a slot in ranges of keys. The engine stores the keys of a slot in byte order,
+// so a message costs a few pages of a scan however large the slot is. The requester ends a range
+// where its own pages end. A responder that has far more keys in the range stops earlier.
+//
+//   requester   ├───── range ─────┤├───── range ─────┤
+//   responder   ├─────────────────┤├────────┤ stoppedAt: the next range begins here
+
+import { ByteReader } from '../../base/bytes.ts';
+import { crc32 } from '../../base/checksum.ts';
+import { KvorumError } from '../../base/errors.ts';
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
+import { readVersion } from '../../causality/object-format.ts';
+import { sleep } from '../../host/host.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { ItemReader } from '../../protocol/batch-items.ts';
+import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
+import { digestOf } from '../../protocol/hash-tree.ts';
+import type { Reply } from '../../protocol/messages.ts';
+import { hashOfPage, isPage } from '../../protocol/page-keys.ts';
+import type {
+  ComparedRange,
+  KeyRange,
+  RangeBucketsRequest,
+  RangesReply,
+  RangesRequest,
+} from '../../protocol/range-messages.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import {
+  ALL_BUCKETS,
+  bucketDigestsOf,
+  type DigestedKey,
+  differingBuckets,
+  KEY_BYTES_MAX,
+  KEYS_MAX,
+  keysInBuckets,
+  respondToFingerprints,
+} from './key-fingerprints.ts';
+
+/** One page takes a millisecond or two, after which other work has its turn. */
+const SCAN_PAGE_OPTIONS = { entriesMax: 512, bytesMax: 512 * 1024 };
+/** Pages per range. The responder reads more, so that a few more keys do not make it stop. */
+export const REQUESTER_PAGES = 4;
+const RESPONDER_PAGES = 8;
+
+export interface RangeAt extends KeyRange {
+  readonly keyspace: KeyspaceNumber;
+}
+
+export interface RangeKeys {
+  readonly keys: readonly DigestedKey[];
+  /** The last key that `keys` covers, or undefined if they cover the whole range. */
+  readonly stoppedAt: Buffer | undefined;
+}
+
+/** Whether the key is not beyond the upper bound of a range. */
+export function isUpTo(key: Buffer, last: Buffer | undefined): boolean {
+  return last === undefined || key.compare(last) <= 0;
+}
+
+/** Reads the first local keys of a range, and pages of collections. Rejects if Engine.scan does. */
+export async function readRange(
+  { clock, digestSeed, engine }: ReplicationContext,
+  range: RangeAt,
+  pagesMax = RESPONDER_PAGES,
+): Promise<RangeKeys> {
+  const { keyspace, slot, last } = range;
+  const keys: DigestedKey[] = [];
+  let { after } = range;
+  for (let pages = 1; ; pages++) {
+    const rest = { keyspace, fromSlot: slot, toSlot: slot, after };
+    const { entries, next } = await engine.scan(rest, SCAN_PAGE_OPTIONS);
+    for (const entry of entries) {
+      if (isUpTo(entry.key, last)) keys.push(digestKey(digestSeed, range, entry));
+    }
+    after = ifBefore(next?.after, last);
+    if (after === undefined || pages === pagesMax) return { keys, stoppedAt: after };
+    await sleep(clock, 0);
+  }
+}
+
+/** Returns the key if the range that ends at `last` continues after it. */
+function ifBefore(key: Buffer | undefined, last: Buffer | undefined): Buffer | undefined {
+  return key !== undefined && (last === undefined || key.compare(last) < 0) ? key : undefined;
+}
+
+function digestKey(
+  seed: number,
+  { keyspace, slot }: RangeAt,
+  { key, value }: { readonly key: Buffer; readonly value: Buffer },
+): DigestedKey {
+  const version = readVersion(new ByteReader(value));
+  const digest = digestOf(seed, { keyspace, slot, key }, version.context);
+  const hash = isPage({ slot, key }) ? hashOfPage(key) : crc32(key);
+  return { hash, key, version, digest };
+}
+
+/** Reports which buckets of a range differ. Rejects if Engine.scan does. */
+export async function respondToRangeBuckets(
+  context: ReplicationContext,
+  request: RangeBucketsRequest,
+): Promise<Reply> {
+  const { keys, stoppedAt } = await readRange(context, request);
+  if (stoppedAt !== undefined) return { kind: 'buckets', differing: ALL_BUCKETS };
+  return { kind: 'buckets', differing: differingBuckets(bucketDigestsOf(keys), request.digests) };
+}
+
+/**
+ * Responds to the first range of the request, and to further ranges while the work is small.
+ * Rejects if Engine.scan fails for the first range.
+ */
+export async function respondToRanges(
+  context: ReplicationContext,
+  { keyspace, salt, ranges: requested }: RangesRequest,
+): Promise<RangesReply> {
+  const { rebuild, replica } = context;
+  const hasDroppedMarks = replica.marks.isAnyDropped(keyspace);
+  const ranges: ComparedRange[] = [];
+  let count = 0;
+  let bytes = 0;
+  for (const range of requested) {
+    const ours = await readRange(context, { ...range, keyspace }).catch((error) => {
+      // The requester sees the failure when this range comes first in its next request.
+      if (ranges.length === 0 || !(error instanceof KvorumError)) throw error;
+    });
+    if (ours === undefined) break;
+    const keys = keysInBuckets(ours.keys, range.buckets);
+    const match = respondToFingerprints(range.fingerprints, salt, keys);
+    ranges.push({ ...match, stoppedAt: ours.stoppedAt });
+    count += ours.keys.length;
+    for (const { key } of match.keys) bytes += key.length;
+    if (ours.stoppedAt !== undefined || count >= KEYS_MAX || bytes >= KEY_BYTES_MAX) break;
+  }
+  const isRebuilding = requested.some(({ slot }) => rebuild.isRebuilding({ keyspace, slot }));
+  return { kind: 'ranges', ranges, isRebuilding: isRebuilding || hasDroppedMarks };
+}
+
+/** Has the member compare the ranges with its keys. Never rejects. */
+export function compareRanges(
+  context: ReplicationContext,
+  member: MemberIndex,
+  request: RangesRequest,
+): Promise<PeerResponse> {
+  const { peers, requestMs } = context;
+  if (peers.supports(member, 'key-ranges')) return callPeer(peers, member, request, requestMs);
+  return compareCopiedRanges(context, member, request);
+}
+
+/** Computes the response of a member without the capability from a copy of its objects. */
+async function compareCopiedRanges(
+  { digestSeed, peers, requestMs }: ReplicationContext,
+  member: MemberIndex,
+  { keyspace, salt, ranges: requested }: RangesRequest,
+): Promise<PeerResponse> {
+  const ranges: ComparedRange[] = [];
+  for (const range of requested) {
+    const { slot, after, last } = range;
+    const request = { kind: 'copy-slots', keyspace, from: { slot, after }, toSlot: slot } as const;
+    const copies = await callPeer(peers, member, request, requestMs);
+    if (copies.kind !== 'copies') {
+      if (ranges.length === 0) return copies;
+      break;
+    }
+    const at = { keyspace, slot, after, last };
+    const theirs: DigestedKey[] = [];
+    const reader = new ItemReader(keyspace, copies.items);
+    while (reader.next() && isUpTo(reader.key.view(), last)) {
+      theirs.push(
+        digestKey(digestSeed, at, { key: reader.key.view(), value: reader.value.view() }),
+      );
+    }
+    const keys = keysInBuckets(theirs, range.buckets);
+    const match = respondToFingerprints(range.fingerprints, salt, keys);
+    ranges.push({ ...match, stoppedAt: ifBefore(copies.next?.after, last) });
+  }
+  const slots = SlotSet.of(requested.map(({ slot }) => slot)).toBits();
+  const request = { kind: 'read-watermarks', keyspace, slots } as const;
+  const state = await callPeer(peers, member, request, requestMs);
+  if (state.kind !== 'watermarks') return state;
+  return { kind: 'ranges', ranges, isRebuilding: state.rebuilding.length > 0 };
+}

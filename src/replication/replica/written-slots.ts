@@ -1,0 +1,75 @@
+// Records which slots and keys are written to during a flush, or while a corrupt slot is checked.
+// A flush can drop everything else without reading it. Each flush has its own record, because a
+// second flush may begin while the first still waits for the disk, and the two keep different keys.
+
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import { KeySpan } from '../../storage/engine.ts';
+
+/** Limits a record to about 50,000 short keys. Beyond that, it knows only the slots. */
+const RECORD_BYTES_MAX = 4 * 1024 * 1024;
+const ENTRY_BYTES = 64;
+
+export class SlotRecord {
+  readonly keyspace: KeyspaceNumber;
+  readonly slots = new Set<Slot>();
+  /** Whether this node has derived a value from an existing value, without the log. */
+  hasDerivedWrite = false;
+  readonly #onlySlot: Slot | undefined;
+  /** The written keys as latin1 strings, or undefined if they were too many. */
+  #keys: Map<Slot, Set<string>> | undefined = new Map();
+  #bytes = 0;
+
+  constructor(keyspace: KeyspaceNumber, onlySlot: Slot | undefined) {
+    this.keyspace = keyspace;
+    this.#onlySlot = onlySlot;
+  }
+
+  note(at: KeyAt | KeySpan): void {
+    const { keyspace, slot } = at;
+    if (keyspace !== this.keyspace || slot !== (this.#onlySlot ?? slot)) return;
+    this.slots.add(slot);
+    if (this.#keys === undefined) return;
+    const name = (at instanceof KeySpan ? at.view() : at.key).toString('latin1');
+    const names = this.#keys.get(slot) ?? new Set();
+    if (names.has(name)) return;
+    this.#keys.set(slot, names.add(name));
+    this.#bytes += ENTRY_BYTES + name.length;
+    if (this.#bytes > RECORD_BYTES_MAX) this.#keys = undefined;
+  }
+
+  /** Returns the written keys of a slot, or undefined if too many keys were written. */
+  keysIn(slot: Slot): Buffer[] | undefined {
+    if (this.#keys === undefined) return undefined;
+    return Array.from(this.#keys.get(slot) ?? [], (name) => Buffer.from(name, 'latin1'));
+  }
+
+  /** Begins the record of keys anew. */
+  forgetKeys(): void {
+    this.#keys = new Map();
+    this.#bytes = 0;
+  }
+}
+
+export class WrittenSlots {
+  readonly #records = new Set<SlotRecord>();
+
+  begin(keyspace: KeyspaceNumber, onlySlot?: Slot): SlotRecord {
+    const record = new SlotRecord(keyspace, onlySlot);
+    this.#records.add(record);
+    return record;
+  }
+
+  note(at: KeyAt | KeySpan): void {
+    if (this.#records.size === 0) return;
+    for (const record of this.#records) record.note(at);
+  }
+
+  noteDerivedWrite(keyspace: KeyspaceNumber): void {
+    for (const record of this.#records) record.hasDerivedWrite ||= record.keyspace === keyspace;
+  }
+
+  end(record: SlotRecord): void {
+    this.#records.delete(record);
+  }
+}
