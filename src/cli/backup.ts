@@ -29,9 +29,10 @@ Examples:
   backup 2: 1000212 keys, 139 MB; fetched 1.8 MB in 1.2 s; 3 users, 1 function libraries
   $ kvorum backup s3://backups/shop --keep 7 --s3-endpoint https://storage.example.com
 
-A backup contains every write that was acknowledged before it began, and the users, functions and
-keyspace definitions. Nodes may be down or restart as long as reads succeed. An interrupted backup
-cannot be restored, but the next backup reuses its files.
+A backup is a snapshot: the state of the cluster at one moment, with every write that was
+acknowledged before it began, and the users, functions and keyspace definitions. Nodes may be down
+or restart as long as reads succeed. An interrupted backup cannot be restored, but the next backup
+reuses its files.
 ${S3_HELP}
 KVORUM_HTTP_URL is the default for --url. More: docs/operating/backup.md`;
 
@@ -68,7 +69,8 @@ export function defineBackup(command: Command): void {
           keep,
           adoptsAll: flags.adopt,
         });
-        for (const warning of listWarnings(report)) printNote(`warning: ${warning}`);
+        for (const warning of [...report.warnings, ...listFileWarnings(report)])
+          printNote(`warning: ${warning}`);
         const tookMs = Math.round(performance.now() - startMs);
         printOutput(flags, withoutSecrets(report), () => formatReport(report, tookMs));
         const where = isLocal ? resolve(location) : store.location;
@@ -102,7 +104,7 @@ async function makeDirectoryPrivate(directory: string): Promise<void> {
   }
 }
 
-function listWarnings({ damage, spared }: BackupReport): string[] {
+function listFileWarnings({ damage, spared }: BackupReport): string[] {
   const warnings = damage.map((why) => {
     return `${why}. Its slots were fetched again; earlier backups that need the file are damaged.`;
   });

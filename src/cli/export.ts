@@ -2,11 +2,11 @@
 // their form.
 
 import type { Command } from 'commander';
+import { repeatIfSnapshotLost } from '../admin/backup/cluster-snapshot.ts';
+import { resolveRedisUrl } from '../admin/http-request.ts';
 import { formatKeyCount, formatSeconds, Progress } from '../admin/progress.ts';
-import { listKeyspaces, readKeyspace } from '../admin/transfer/cluster-reader.ts';
 import { ExportOutput } from '../admin/transfer/export-output.ts';
-import { formatEntryLine } from '../admin/transfer/json-entries.ts';
-import { assert } from '../base/assert.ts';
+import { type ExportReport, ExportRun } from '../admin/transfer/export-run.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
 import { exitBySignal } from './exit-code.ts';
 import { addKeyOptions, type KeyFlags, resolveDestination } from './key-command.ts';
@@ -18,6 +18,7 @@ Examples:
   $ kvorum export keys.jsonl.gz                  compressed
   $ kvorum export --keyspace siblings | jq .key
 
+An export is a snapshot: the keys as they were at one moment. That needs a user with @admin.
 Each line is a key, or a piece of a large collection: docs/guides/migration.md describes it.
 Without --keyspace all keyspaces are written. Next: kvorum import keys.jsonl
 An export has keys only. kvorum backup also keeps users, functions and keyspace definitions.
@@ -28,7 +29,7 @@ export function defineExport(command: Command): void {
     .argument('[file]', 'output file (default: standard output)')
     .addHelpText('after', HELP)
     .action(async (file: string | undefined, flags: KeyFlags) => {
-      const output = await ExportOutput.open(file);
+      let output = await ExportOutput.open(file);
       // For other commands a closed pipe is no failure, but here it leaves a partial copy.
       process.stdout.prependListener('error', (error: NodeJS.ErrnoException) => {
         if (error.code === 'EPIPE') exitBySignal('SIGPIPE');
@@ -39,11 +40,23 @@ export function defineExport(command: Command): void {
       };
       const ignoreSignals = onStopSignals({ onStop: discard, onSecond: exitBySignal });
       try {
-        const { keys, seconds } = await exportTo(output, flags);
+        const progress = new Progress('written');
+        const attempt = async (isRepeated: boolean) => {
+          if (isRepeated) {
+            await output.discard();
+            output = await ExportOutput.open(file);
+          }
+          return await exportTo(output, flags, progress);
+        };
+        const running = output.isRepeatable ? repeatIfSnapshotLost(attempt) : attempt(false);
+        const { keys, notes, snapshotAt } = await running;
+        const { seconds } = progress;
+        for (const note of notes) printNote(note);
         // An import rejects an empty file, because a failed copy leaves such a file.
         if (keys === 0) await output.write('\n');
         await output.complete();
-        if (flags.json && file !== undefined && file !== '-') printJson({ file, keys, seconds });
+        if (flags.json && file !== undefined && file !== '-')
+          printJson({ file, keys, seconds, snapshotAt });
         else printNote(`${formatKeyCount(keys)} in ${formatSeconds(seconds)}`);
       } catch (error) {
         await output.discard();
@@ -57,30 +70,11 @@ export function defineExport(command: Command): void {
 async function exportTo(
   output: ExportOutput,
   flags: KeyFlags,
-): Promise<{ readonly keys: number; readonly seconds: number }> {
-  const { addresses, keyspace: only, login, tls, timeoutMs } = await resolveDestination(flags);
-  const options = { nodes: addresses, login, timeoutMs, tls };
-  const all = await listKeyspaces({ ...options, keyspace: only ?? '0' });
-  const chosen = all.filter(({ number, name }) => {
-    return only === undefined || only === name || only === String(number);
-  });
-  assert(chosen.length > 0, 'a keyspace that can be selected is listed');
-  const total = chosen.reduce((sum, each) => sum + each.keys, 0);
-  const progress = new Progress('written');
-  const notes = new Set<string>();
-  let keys = 0;
-  try {
-    for (const keyspace of chosen) {
-      const found = await readKeyspace(keyspace, options, async (entries) => {
-        keys += entries.filter((entry) => 'values' in entry || !entry.hasMore).length;
-        await output.write(entries.map(formatEntryLine).join(''));
-        progress.show({ keys, share: Math.min(1, keys / total) });
-      });
-      for (const note of found) notes.add(note);
-    }
-  } finally {
-    progress.end();
-  }
-  for (const note of notes) printNote(note);
-  return { keys, seconds: progress.seconds };
+  progress: Progress,
+): Promise<ExportReport> {
+  const { addresses, keyspace, login, tls, timeoutMs } = await resolveDestination(flags);
+  const redis = { nodes: addresses, login, timeoutMs, tls };
+  // The path of the URL may name the keyspace.
+  const http = { ...flags, url: new URL('/', await resolveRedisUrl(flags)).href };
+  return await new ExportRun({ http, redis, keyspace, output, progress }).run();
 }

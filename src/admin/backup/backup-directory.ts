@@ -34,6 +34,8 @@ export interface Manifest {
   readonly release: string;
   /** Start time, in ISO 8601. Every write acknowledged before it is in the backup. */
   readonly begunAt: string;
+  /** The time of the snapshot. Absent if the slots were read one after the other. */
+  readonly snapshotAt?: string | undefined;
   readonly endedAt: string;
   readonly keyspaces: readonly SavedKeyspace[];
   /** The data files, in ascending order of their numbers. */

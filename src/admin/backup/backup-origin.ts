@@ -12,6 +12,7 @@ import { type Manifest, SavedSlots } from './backup-directory.ts';
 import type { BackupStore } from './backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
 import { readParts, type StoredPart } from './slot-file.ts';
+import { SlotReader } from './slot-reader.ts';
 
 /**
  * Number of slots per keyspace that are searched for an identical object, with one request each.
@@ -59,7 +60,7 @@ export async function isOwnBackup(
       if (keyspace.isLinearizable) continue;
       for (const part of await sampleSlots(saved, keyspace, cluster)) {
         const bytes = await readParts(store, [part]);
-        const { parts } = await cluster.copies(keyspace.name, String(part.slot));
+        const parts = await new SlotReader(cluster, keyspace).readFirstPage(part.slot);
         const current = new Set(namesOfCopies(keyspace, parts));
         if (namesOfCopies(keyspace, bytes).some((name) => current.has(name))) return true;
       }

@@ -1,11 +1,11 @@
-// Runs one backup: compares the digests of all slots with the backup directory and fetches the
-// slots that differ. Files finished by an interrupted backup are reused.
+// Runs one backup: takes a snapshot of the cluster, compares the digests of its slots with the
+// backup directory, and fetches the slots that differ. A slot with the same digest has the same
+// contents, so the files of earlier backups and of interrupted attempts are reused.
 
 import { hasCode, messageOf } from '../../base/errors.ts';
-import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import type { Slot } from '../../base/ids.ts';
 import { KVORUM_VERSION } from '../../base/versions.ts';
-import { withCollections } from '../../node/store.ts';
-import { formatRanges, type Progress } from '../progress.ts';
+import type { Progress } from '../progress.ts';
 import {
   type BackupDirectory,
   dataFileName,
@@ -19,8 +19,10 @@ import {
 } from './backup-directory.ts';
 import { isOwnBackup, refuseOtherCluster } from './backup-origin.ts';
 import type { BackupStore, StoreWriter } from './backup-store.ts';
-import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
+import type { ClusterCopies } from './cluster-copies.ts';
+import { ClusterSnapshot, lacksSnapshots, repeatIfSnapshotLost } from './cluster-snapshot.ts';
 import { checkFile, hashFile, type ManifestFile, SlotFileWriter } from './slot-file.ts';
+import { SlotReader } from './slot-reader.ts';
 
 /** Counts of the data fetched for a backup. */
 export interface FetchCounts {
@@ -37,6 +39,8 @@ export interface BackupReport extends Manifest {
   readonly spared: readonly number[];
   /** Corruption found in files of the previous backup, whose slots were fetched again. */
   readonly damage: readonly string[];
+  /** The reasons why the backup may not be a state that the cluster has had. */
+  readonly warnings: readonly string[];
 }
 
 export interface BackupRequest {
@@ -56,9 +60,9 @@ export interface BackupRequest {
  * interruption.
  */
 const FILE_BYTES = 64 * 1024 * 1024;
-const DIGEST_BYTES = 8;
-/** Maximum number of slots per request. Their list takes at most 12 KB in the request path. */
-const SLOTS_PER_REQUEST = 2_048;
+const NO_SNAPSHOT =
+  'this backup is not a snapshot, and may have parts of transactions, because a node runs an ' +
+  'earlier release. Make another backup after the upgrade.';
 
 /**
  * Creates a backup. Rejects with FOREIGN_DIRECTORY if the directory belongs to another cluster, and
@@ -80,11 +84,8 @@ export async function backUp(request: BackupRequest): Promise<BackupReport> {
     .map(({ name }) => numberOf(name))
     .reduce((a, b) => Math.max(a, b), 0);
   const fetcher = new SlotFetcher(request, saved, lastNumber);
-  const keyspaces = await cluster.keyspaces();
-  const fetched = await fetcher.run(keyspaces);
-  // Definitions are read after the keys, because a node that has reached a quorum also knows the
-  // latest users and libraries.
-  const definitions = { ...(await cluster.definitions()), keyspaces };
+  const { definitions, snapshot } = await repeatIfSnapshotLost(() => fetchState(cluster, fetcher));
+  const { keyspaces } = definitions;
   const manifest: Manifest = {
     format: 1,
     number: (last?.number ?? 0) + 1,
@@ -92,6 +93,7 @@ export async function backUp(request: BackupRequest): Promise<BackupReport> {
     clusterUuid: cluster.clusterUuid,
     release: KVORUM_VERSION,
     begunAt,
+    snapshotAt: snapshot && new Date(snapshot.takenAtMs).toISOString(),
     endedAt: new Date().toISOString(),
     keyspaces: keyspaces.flatMap((keyspace) => saved.summaryOf(keyspace)),
     files: [...files, ...fetcher.files].filter(({ name }) => saved.needs(name, keyspaces)),
@@ -100,7 +102,27 @@ export async function backUp(request: BackupRequest): Promise<BackupReport> {
   };
   await writeManifest(writer, manifest);
   const spared = await removeUnneeded(request);
-  return { ...manifest, fetched, spared, damage };
+  const warnings = snapshot?.warnings ?? [NO_SNAPSHOT];
+  return { ...manifest, fetched: fetcher.fetched, spared, damage, warnings };
+}
+
+/** Fetches the slots of a new snapshot, or during an upgrade their current contents. */
+async function fetchState(cluster: ClusterCopies, fetcher: SlotFetcher) {
+  const snapshot = await ClusterSnapshot.take(cluster).catch((error) => {
+    if (!lacksSnapshots(error)) throw error;
+    return undefined;
+  });
+  try {
+    const keyspaces = snapshot?.keyspaces ?? (await cluster.keyspaces());
+    // A node that has taken part in the snapshot knows the latest users and libraries.
+    const definitions = { ...(await cluster.definitions()), keyspaces };
+    await fetcher.run(
+      keyspaces.map((each) => snapshot?.open(each) ?? new SlotReader(cluster, each)),
+    );
+    return { definitions, snapshot };
+  } finally {
+    await snapshot?.release();
+  }
 }
 
 async function isOwn({ store, cluster, adoptsAll }: BackupRequest, manifest: Manifest) {
@@ -167,7 +189,7 @@ function isEmpty({ files, definitions }: Manifest): boolean {
 class SlotFetcher {
   /** The finished data files. */
   readonly files: ManifestFile[] = [];
-  readonly #fetched: FetchCounts = { slots: 0, keys: 0, bytes: 0 };
+  readonly fetched: FetchCounts = { slots: 0, keys: 0, bytes: 0 };
   readonly #request: BackupRequest;
   readonly #saved: SavedSlots;
   #lastNumber: number;
@@ -179,56 +201,38 @@ class SlotFetcher {
     this.#lastNumber = lastNumber;
   }
 
-  async run(keyspaces: readonly ClusterKeyspace[]): Promise<FetchCounts> {
-    const changed = new Map<ClusterKeyspace, readonly Slot[]>();
-    for (const keyspace of keyspaces) {
-      const { digests } = await this.#request.cluster.digests(keyspace.name);
-      changed.set(keyspace, this.#changedSlots(keyspace.number, digests));
+  /** Makes the saved slots equal to those of the readers. It may run again after a failure. */
+  async run(readers: readonly SlotReader[]): Promise<void> {
+    const changed = new Map<SlotReader, readonly Slot[]>();
+    for (const reader of readers) {
+      const savedDigestOf = (slot: Slot) => this.#saved.digestOf(reader.keyspace.number, slot);
+      changed.set(reader, await reader.listChangedSlots(savedDigestOf));
     }
-    const total = [...changed.values()].reduce((sum, slots) => sum + slots.length, 0);
+    const total = changed.values().reduce((sum, slots) => sum + slots.length, this.fetched.slots);
     try {
-      for (const [keyspace, slots] of changed) {
-        for (let at = 0; at < slots.length; at += SLOTS_PER_REQUEST) {
-          await this.#fetch(keyspace, slots.slice(at, at + SLOTS_PER_REQUEST), total);
-        }
-      }
+      for (const [reader, slots] of changed) await this.#fetch(reader, slots, total);
       await this.#endFile();
     } catch (error) {
       // Removes the unfinished file, which frees space if the disk is full.
       await this.#writer?.abandon();
+      this.#writer = undefined;
       throw error;
     } finally {
       this.#request.progress.end();
     }
-    return this.#fetched;
   }
 
-  #changedSlots(keyspace: KeyspaceNumber, digests: Buffer): Slot[] {
-    const slots = Array.from({ length: SLOT_COUNT }, (_, slot) => slot as Slot);
-    return slots.filter((slot) => {
-      const digest = digests.readBigUInt64BE(slot * DIGEST_BYTES);
-      return digest !== this.#saved.digestOf(keyspace, slot);
-    });
-  }
-
-  async #fetch({ name, number }: ClusterKeyspace, slots: readonly Slot[], total: number) {
-    const { cluster, progress } = this.#request;
-    const fetched = this.#fetched;
-    let from: string | undefined;
-    do {
-      const page = await cluster.copies(name, formatRanges(slots).join(','), from);
+  async #fetch(reader: SlotReader, slots: readonly Slot[], total: number): Promise<void> {
+    const { fetched } = this;
+    for await (const parts of reader.read(slots)) {
       const writer = await this.#nextWriter();
-      const fetchChunk = (cursor: Buffer) => cluster.chunk(name, cursor);
-      for await (const parts of withCollections(number, page.parts, fetchChunk)) {
-        for (const { isLast, keys } of await writer.add(number, parts)) {
-          fetched.keys += keys;
-          if (isLast) fetched.slots += 1;
-        }
-        fetched.bytes += parts.length;
-        progress.show({ ...fetched, share: fetched.slots / total });
+      for (const { isLast, keys } of await writer.add(reader.keyspace.number, parts)) {
+        fetched.keys += keys;
+        if (isLast) fetched.slots += 1;
       }
-      from = page.next;
-    } while (from !== undefined);
+      fetched.bytes += parts.length;
+      this.#request.progress.show({ ...fetched, share: fetched.slots / total });
+    }
   }
 
   /**

@@ -6,11 +6,11 @@ import { buffer, json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ChangeResponse } from '../../api/keyspaces.ts';
 import type { DefinitionOutcomes, Definitions, ExistingPolicy } from '../../api/maintenance.ts';
-import { type ErrorCode, KvorumError } from '../../base/errors.ts';
+import { type ErrorCode, hasCode, KvorumError } from '../../base/errors.ts';
 import { splitAddress } from '../../base/ids.ts';
 import type { KeyspaceOptions } from '../../config/keyspace-options.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
-import type { ChunkPage, Keyspace, RestoreCounts, RestoreExtent } from '../../node/store.ts';
+import type { Keyspace, RestoreCounts, RestoreExtent } from '../../node/store.ts';
 import type { StatusPage } from '../../server/http/status-routes.ts';
 import { otherClusterError, requireCluster } from '../cluster-check.ts';
 import {
@@ -40,15 +40,17 @@ export interface Digests {
   readonly time: string;
 }
 
-export interface Page {
-  readonly parts: Buffer;
-  readonly next: string | undefined;
+export interface ClusterRequest {
+  readonly method: Method;
+  readonly path: string;
+  readonly body?: unknown;
+  /** How long the request is retried before it fails. */
+  readonly retryMs?: number | undefined;
 }
 
 type KeyPage = { readonly keys: readonly unknown[]; readonly next: string | null };
 
-/** How long a request is retried before it fails. */
-const RETRY_TIMEOUT_MS = 60_000;
+const DEFAULT_RETRY_MS = 60_000;
 const PAUSE_MS = 500;
 const DEFINITIONS = '/v1/definitions';
 
@@ -118,29 +120,11 @@ export class ClusterCopies {
   }
 
   digests(keyspace: string): Promise<Digests> {
-    return this.#request('GET', `${keyspacePath(keyspace)}/digests`, async (response) => {
+    const path = `${keyspacePath(keyspace)}/digests`;
+    return this.request({ method: 'GET', path }, async (response) => {
       const time = String(response.headers['x-kvorum-time']);
       return { digests: await buffer(response), time };
     });
-  }
-
-  /**
-   * Fetches one page of stored objects. `slots` is a list like `0-99,105`; `from` is the previous
-   * page's `next`.
-   */
-  copies(keyspace: string, slots: string, from?: string): Promise<Page> {
-    return this.#request(
-      'GET',
-      `${keyspacePath(keyspace)}/copies${queryOf({ slots, from })}`,
-      readPage,
-    );
-  }
-
-  /** Fetches one chunk of a large collection. */
-  async chunk(keyspace: string, cursor: Buffer): Promise<ChunkPage> {
-    const path = `${keyspacePath(keyspace)}/chunks?from=${cursor.toString('base64url')}`;
-    const { parts, next } = await this.#request('GET', path, readPage);
-    return { parts, next: next === undefined ? undefined : Buffer.from(next, 'base64url') };
   }
 
   async isEmpty(keyspace: string): Promise<boolean> {
@@ -177,17 +161,21 @@ export class ClusterCopies {
   }
 
   #json<Body>(method: Method, path: string, body?: unknown): Promise<Body> {
-    return this.#request(method, path, json, body) as Promise<Body>;
+    return this.requestJson({ method, path, body });
+  }
+
+  requestJson<Body>(request: ClusterRequest): Promise<Body> {
+    return this.request(request, json) as Promise<Body>;
   }
 
   /** Sends a request to one node after another until it succeeds. */
-  async #request<T>(
-    method: Method,
-    path: string,
+  async request<T>(
+    { method, path, body, retryMs = DEFAULT_RETRY_MS }: ClusterRequest,
     read: (response: IncomingMessage) => Promise<T>,
-    body?: unknown,
   ): Promise<T> {
-    const endMs = performance.now() + RETRY_TIMEOUT_MS;
+    const endMs = performance.now() + retryMs;
+    // A node that has restarted has lost a snapshot, but the other nodes may still serve it.
+    let lossesLeft = this.#urls.length;
     for (;;) {
       const urlIndex = this.#urlIndex;
       const url = new URL(path, this.#urls[urlIndex]);
@@ -195,19 +183,19 @@ export class ClusterCopies {
         await this.#verify(urlIndex);
         return await read(await openResponse({ url, method, timeoutMs: this.#timeoutMs, body }));
       } catch (error) {
-        const isTransient =
-          !(error instanceof KvorumError) || TRANSIENT_ERRORS.includes(error.code);
-        if (!isTransient || performance.now() > endMs) throw error;
+        const isLost = hasCode(error, 'SNAPSHOT_LOST') && lossesLeft-- > 0;
+        if (!isLost && !isTransient(error)) throw error;
         // Advances only once if several concurrent requests failed, so that they all retry on the
         // same node.
         if (this.#urlIndex === urlIndex) this.#urlIndex = (urlIndex + 1) % this.#urls.length;
         this.#verifiedIndex = 0;
-        await sleep(PAUSE_MS);
+        if (performance.now() > endMs) throw error;
+        if (!isLost) await sleep(PAUSE_MS);
       }
     }
   }
 }
 
-async function readPage(response: IncomingMessage): Promise<Page> {
-  return { parts: await buffer(response), next: response.headers['x-kvorum-next']?.toString() };
+function isTransient(error: unknown): boolean {
+  return !(error instanceof KvorumError) || TRANSIENT_ERRORS.includes(error.code);
 }

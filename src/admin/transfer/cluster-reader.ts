@@ -1,5 +1,5 @@
-// Reads all entries of a cluster for an export. Each worker has its own slot range and client, so
-// that some workers list keys while others read values.
+// Reads all entries of a cluster key by key, for an export that has no snapshot. Each worker has
+// its own slot range and client, so that some workers list keys while others read values.
 
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { Cluster, type ClusterOptions } from '../../client/cluster.ts';

@@ -55,6 +55,11 @@ export class ExportOutput {
     this.#stream.on('error', () => undefined);
   }
 
+  /** Whether discard() undoes all that was written, so that the export can begin again. */
+  get isRepeatable(): boolean {
+    return this.#renaming !== undefined;
+  }
+
   /** Resolves when the stream has accepted the text. Rejects with IO_ERROR. */
   write(text: string): Promise<void> {
     return new Promise((resolve, reject) => {

@@ -208,7 +208,7 @@ export class StagingArea {
       return statement.get(...parameters) as Row | undefined;
     } catch (error) {
       const message = 'cannot write the temporary copy of the source';
-      const fix = 'Nothing was imported. Set TMPDIR to a directory with room for all its data.';
+      const fix = 'Nothing was changed. Set TMPDIR to a directory with room for all its data.';
       throw new KvorumError('IO_ERROR', message, fix, error);
     }
   }
