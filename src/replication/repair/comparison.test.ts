@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { Side, Traffic } from '../../../test/support/replication/test-sides.ts';
 import { OWNER } from '../../../test/support/storage/test-engine.ts';
+import { crc32 } from '../../base/checksum.ts';
 import { ALL_SLOTS, type Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { encodeObject } from '../../causality/object-format.ts';
@@ -230,4 +231,56 @@ test('a slot whose keys the peer has rejected is repaired by the next comparison
   engine.write = write;
   await pair.compare();
   deepEqual(await pair.contents(pair.two), await pair.contents(pair.one));
+});
+
+/** Returns a pair whose slot has `count` keys, of which each side misses or outdates a few. */
+async function pairWithLargeSlot(count: number): Promise<Pair> {
+  const pair = await Pair.open();
+  for (let n = 0; n < count; n++) {
+    if (n % 1_000 !== 1) await pair.put(pair.one, `{tag}-${n}`, n % 1_000 === 3 ? 2 : 1);
+    if (n % 1_000 !== 2) await pair.put(pair.two, `{tag}-${n}`);
+  }
+  return pair;
+}
+
+test('each side reads a large slot at most twice, even if some requests fail', async () => {
+  const count = 20_000;
+  const pair = await pairWithLargeSlot(count);
+  let entriesRead = 0;
+  for (const { engine } of [pair.one, pair.two]) {
+    const scan = engine.scan.bind(engine);
+    let scans = 0;
+    engine.scan = async (range, limits) => {
+      scans += 1;
+      if (engine === pair.two.engine && scans >= 30 && scans < 33) throw diskFull();
+      const page = await scan(range, limits);
+      entriesRead += page.entries.length;
+      return page;
+    };
+  }
+  await pair.compare();
+  deepEqual(pair.moved, { sent: 40, fetched: 20 });
+  ok(entriesRead < 4 * count, `${entriesRead} entries read`);
+});
+
+test('a slot is repaired with a peer that cannot compare ranges of keys', async () => {
+  const pair = await pairWithLargeSlot(5_000);
+  pair.one.isPeerOld = true;
+  const { traffic } = await pair.compare();
+  deepEqual(pair.moved, { sent: 10, fetched: 5 });
+  equal(traffic.bytesOf('compare-range-buckets', 'compare-ranges'), 0);
+  deepEqual(await pair.contents(pair.one), await pair.contents(pair.two));
+});
+
+test('a peer that compares ranges of hashes learns the buckets and keys that differ', async () => {
+  const pair = await Pair.open();
+  await pair.put(pair.one, 'key');
+  const key = Buffer.from('key');
+  const at = { keyspace: KEYSPACE.number, slot: slotOf(key) };
+  const { comparison } = pair.one;
+  const buckets = comparison.keysFor({ ...at, kind: 'compare-buckets', buckets: Buffer.alloc(256) });
+  deepEqual(await pair.world.settle(buckets), { kind: 'buckets', differing: 2 ** (crc32(key) >>> 27) });
+  const parts = [{ ...at, fromHash: 0, toHash: 2 ** 32 - 1, fingerprints: Buffer.alloc(0) }];
+  const reply = await pair.world.settle(comparison.keysFor({ ...at, kind: 'compare-keys', salt: 1, parts }));
+  deepEqual(reply.kind === 'keys' && reply.parts[0]?.keys.map((each) => each.key), [key]);
 });

@@ -14,7 +14,7 @@ import { slotOf } from '../../ring/slot.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import { listLocalKeys } from '../replica/local-keys.ts';
 import { isLargeSlot } from '../replica/local-pages.ts';
-import { SlotCopier } from './slot-copier.ts';
+import { handleCopySlots, SlotCopier } from './slot-copier.ts';
 
 const KEYSPACE = DEFAULT_KEYSPACE;
 
@@ -184,4 +184,22 @@ test('a write that the engine rejects while the copier yields is retried later',
   await setImmediate();
   await loss.world.settle(copying);
   deepEqual(await loss.contents(one), await loss.contents(two));
+});
+
+test('a large slot is copied although it has more keys here than the average slot', async () => {
+  const loss = await DiskLossScenario.open();
+  for (let n = 0; n < 4_000; n++) await loss.put(loss.two, `{tag}-${n}`);
+  for (let n = 0; n < 1_000; n++) await loss.put(loss.one, `{tag}-${n}`);
+  await loss.copy();
+  equal((await loss.contents(loss.one)).length, 4_000);
+});
+
+test('one request does not pass over all erased keys of a large slot', async () => {
+  const { two, world } = await DiskLossScenario.open();
+  const at = { keyspace: KEYSPACE.number, slot: 7 as Slot };
+  const removalOf = (n: number) => ({ ...at, kind: 'removal', key: Buffer.from(`${n}`), growth: 0 }) as const;
+  two.engine.write(Array.from({ length: 40_000 }, (_, n) => removalOf(n)));
+  const from = { slot: at.slot, after: undefined };
+  const copying = handleCopySlots(two.context, { ...at, kind: 'copy-slots', from, toSlot: at.slot });
+  ok((await world.settle(copying)).next !== undefined);
 });
