@@ -11,7 +11,8 @@
 #   docker compose -f deploy/compose.yaml up --build --wait n1
 #
 # For three machines, run `docker compose build` and one service on each, put their host names in
-# KVORUM_CLUSTER, and publish the ports 7001, 8001 and 9001.
+# KVORUM_CLUSTER, and publish the ports 7001, 8001 and 9001; for Sentinel clients also 10001 and
+# 11001. Inside this network, their sentinels are n3:10001, n2:10001 and n1:10001.
 
 name: kvorum
 

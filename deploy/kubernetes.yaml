@@ -42,6 +42,8 @@ spec:
     - { name: redis, port: 7001 }
     - { name: http, port: 8001 }
     - { name: peer, port: 9001 }
+    - { name: replica, port: 11001 }
+    - { name: sentinel, port: 10001 }
     - { name: metrics, port: 9101 }
 ---
 # Two of a key's three replicas must stay available.
@@ -132,6 +134,8 @@ spec:
             - { name: redis, containerPort: 7001 }
             - { name: http, containerPort: 8001 }
             - { name: peer, containerPort: 9001 }
+            - { name: replica, containerPort: 11001 }
+            - { name: sentinel, containerPort: 10001 }
             - { name: metrics, containerPort: 9101 }
           # KVORUM_MEMORY, 300 MB for the process, and room for connections and the page cache.
           resources:

@@ -32,7 +32,7 @@ export interface RedisClusterOptions extends Omit<ClusterOptions, 'onStart' | 'o
   /** The configuration of every Redis server. */
   readonly server?: Pick<
     RespServerOptions,
-    'limits' | 'redirect' | 'notifyKeyspaceEvents' | 'sentinelNames'
+    'limits' | 'redirect' | 'notifyKeyspaceEvents' | 'sentinel'
   >;
   /**
    * Returns how long a leader takes to run a transaction, half before and half after its commands.
@@ -48,6 +48,7 @@ interface RunningServer {
   readonly host: Host;
 }
 
+const REDIS_PORT = 7_000;
 const FIRST_CLIENT_PORT = 50_000;
 
 export class RedisCluster extends SimCluster {
@@ -87,12 +88,12 @@ export class RedisCluster extends SimCluster {
   }
 
   /** Opens a connection. If the node is down, the returned client is already closed. */
-  connect(name: string): RedisClient {
+  connect(name: string, port = REDIS_PORT): RedisClient {
     const connection = new RedisClient(this.world, name, (client) => {
       const running = this.#servers.get(name);
       if (running === undefined || !running.listener.isOpen) return undefined;
       const { clock } = running.host;
-      const ends = { node: name, clientPort: this.#nextPort++, client };
+      const ends = { node: name, port, clientPort: this.#nextPort++, client };
       const socket = new SimSocket({ world: this.world, random: this.#random, clock, ...ends });
       running.listener.add(socket);
       return socket;
@@ -123,7 +124,7 @@ export class RedisCluster extends SimCluster {
     });
     access.follow(node.topology.users ?? []);
     if (runMsOf !== undefined) slowDownRunner(node, host, runMsOf);
-    const listener = new SimListener(`${name}:7000` as Address, host);
+    const listener = new SimListener(`${name}:${REDIS_PORT}` as Address, host);
     const server = await startRespServer({
       ...{ address: listener.address, store: node, access, clock, random, log, ...options },
       listen: async (_, accept) => listener.open(accept),

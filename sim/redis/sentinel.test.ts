@@ -1,85 +1,199 @@
 // Tests the nodes in the role of Redis Sentinels. test/clients/sentinel.long.test.ts runs real
 // clients.
 
-import { deepEqual, equal, match } from 'node:assert/strict';
+import { deepEqual, doesNotMatch, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { RedisClient, ReplyError } from './redis-client.ts';
-import { RedisScenario } from './test-scenario.ts';
+import { badBytes } from '../../src/base/bytes.ts';
+import { COMMANDS } from '../../src/server/resp/command-table.ts';
+import { LEARNED_NAMES_MAX } from '../../src/server/resp/sentinel/sentinel.ts';
+import { SENTINEL_REPORT } from '../../src/server/resp/sentinel/sentinel-report.ts';
+import { type Fields, SentinelScenario, takeMessages } from './test-sentinel-scenario.ts';
 
-type Fields = Readonly<Record<string, string>>;
-
-/** Returns the host and port that a node names as the master, separated by a space. */
-async function masterOf(s: RedisScenario, node: string): Promise<string | undefined> {
-  const reply = await s.send(node, 'SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'any');
-  return (reply as string[] | null)?.join(' ');
+for (const nodes of [1, 3, 6]) {
+  test(`on ${nodes} nodes, each address has the role under which it is listed`, async () => {
+    const s = await SentinelScenario.start({ nodes });
+    const readRoles = async (address: string) => {
+      const info = await s.read(address, 'INFO');
+      const { mode, role = mode } = (await s.run(address, 'HELLO 3')) as Fields;
+      const inInfo = /^role:(\w+)/m.exec(info) ?? /^redis_mode:(\w+)/m.exec(info);
+      return [inInfo?.[1], role, await s.read(address, 'ROLE')];
+    };
+    const replicas = nodes === 1 ? ['n1'] : s.cluster.names.slice(1);
+    for (const name of s.cluster.names) {
+      const others = s.cluster.names.filter((other) => other !== name);
+      for (const sentinel of [`${name} 10000`, `${name} 7000`]) {
+        deepEqual(await s.list(sentinel, 'MASTERS'), ['n1 7000 master']);
+        deepEqual(
+          await s.list(sentinel, 'REPLICAS jobs'),
+          replicas.map((each) => `${each} 11000 slave`),
+        );
+        deepEqual(
+          await s.list(sentinel, 'SENTINELS jobs'),
+          others.map((each) => `${each} 10000 sentinel`),
+        );
+      }
+      deepEqual(await readRoles(`${name} 10000`), ['sentinel', 'sentinel', 'sentinel jobs']);
+      deepEqual(await readRoles(`${name} 11000`), [
+        'slave',
+        'replica',
+        'slave n1 7000 connected 0',
+      ]);
+    }
+    const listed = replicas.map((name) => `${name} 11000 0`).join(' ');
+    deepEqual(await readRoles('n1 7000'), ['master', 'master', `master 0 ${listed}`]);
+  });
 }
 
-/** Returns the channel and the text of each message since the previous call. */
-function takeMessages({ pushes }: RedisClient): string[] {
-  return pushes.splice(0).map((push) => push.slice(-2).join(' '));
-}
-
-test('all nodes name the same master, and announce its failure and its return', async () => {
-  const s = await RedisScenario.begin({ server: { sentinelNames: ['jobs'] } });
-  const first = await masterOf(s, 'n1');
-  equal(await masterOf(s, 'n2'), first);
-  const asked = await s.connect('n2', 'HELLO 3', 'PSUBSCRIBE *');
-  const unasked = await s.connect('n3', 'SUBSCRIBE +switch-master');
-  const describe = async (...words: string[]) => {
-    const all = [await s.send(asked, 'SENTINEL', ...words)].flat() as Fields[];
-    return all.map(({ ip, port, flags }) => `${ip} ${port} ${flags}`).sort();
-  };
-  deepEqual(await describe('MASTER', 'any'), [`${first} master`]);
-  const [listed] = (await s.send(asked, 'SENTINEL', 'MASTERS')) as Fields[];
-  deepEqual([listed?.name, listed?.['num-other-sentinels']], ['jobs', '2']);
+test('a failure of the master is announced, and the node returns as a replica', async () => {
+  const s = await SentinelScenario.start();
+  const listener = await s.open('n3 10000', 'PSUBSCRIBE *');
+  const onRedisPort = await s.open('n2 7000', 'SUBSCRIBE +switch-master');
+  const application = await s.open('n3 7000', 'PSUBSCRIBE *');
   await s.world.runFor(1_000);
-
   s.cluster.crash('n1');
   await s.world.runFor(10_000);
-  const second = await masterOf(s, 'n2');
-  equal(await masterOf(s, 'n3'), second);
-  const switched = `+switch-master jobs ${first} ${second}`;
-  deepEqual(takeMessages(asked), [`+sdown master jobs ${first}`, switched]);
-  deepEqual(takeMessages(unasked), [switched]);
-  match(
-    `${await describe('REPLICAS', 'any')}`,
-    RegExp(`^${first} s_down,slave.*,\\S+ \\d+ slave$`),
-  );
-  match(`${await describe('SENTINELS', 'any')}`, RegExp(`^${first} s_down,.*,\\S+ \\d+ sentinel$`));
-
+  deepEqual(takeMessages(listener), [
+    '+sdown master jobs n1 7000',
+    '+switch-master jobs n1 7000 n2 7000',
+    '+slave slave n1:11000 n1 11000 @ jobs n2 7000',
+    '+sdown slave n1:11000 n1 11000 @ jobs n2 7000',
+    '+sdown sentinel ID n1 10000 @ jobs n2 7000',
+  ]);
+  deepEqual(await s.list('n2 7000', 'REPLICAS jobs'), [
+    'n1 11000 s_down,slave,disconnected',
+    'n3 11000 slave',
+  ]);
   await s.world.settle(s.cluster.start('n1'));
-  await s.world.runFor(3_000);
-  const [back, ...others] = takeMessages(asked);
-  equal(back, `+switch-master jobs ${second} ${first}`);
-  match(`${others}`, RegExp(`^\\+slave slave \\S+ ${second} @ jobs ${first}$`));
+  await s.world.runFor(10_000);
+  deepEqual(takeMessages(listener), [
+    '-sdown slave n1:11000 n1 11000 @ jobs n2 7000',
+    '-sdown sentinel ID n1 10000 @ jobs n2 7000',
+  ]);
+  for (const name of s.cluster.names) equal(await s.findMaster(`${name} 10000`), 'n2 7000');
+  deepEqual(takeMessages(onRedisPort), ['+switch-master jobs n1 7000 n2 7000']);
+  deepEqual(takeMessages(application), []);
 });
 
-test('a node that is cut off names no master, and is silent unless Sentinel is used', async () => {
-  const s = await RedisScenario.begin();
-  const first = await masterOf(s, 'n1');
-  const inside = await s.connect('n1', 'HELLO 3', 'PSUBSCRIBE *');
-  const application = await s.connect('n3', 'PSUBSCRIBE *');
+for (const nodes of [3, 6]) {
+  test(`on ${nodes} nodes, no sentinel names a frozen master again when it resumes`, async () => {
+    const s = await SentinelScenario.start({ nodes });
+    equal(await s.findMaster('n3 10000'), 'n1 7000');
+    await s.world.runFor(5_000);
+    for (const [frozen, successor] of [
+      ['n1', 'n2 7000'],
+      ['n2', 'n1 7000'],
+    ] as const) {
+      s.world.node(frozen).pause();
+      await s.world.runFor(8_000);
+      s.world.node(frozen).resume();
+      for (let round = 0; round < 30; round++) {
+        for (const name of s.cluster.names) equal(await s.findMaster(`${name} 10000`), successor);
+        equal(await s.run(successor, 'SET key value'), 'OK');
+        await s.world.runFor(100);
+      }
+    }
+  });
+}
+
+test('two nodes that cannot reach each other do not take turns as the master', async () => {
+  const s = await SentinelScenario.start();
+  const listener = await s.open('n3 10000', 'SENTINEL MASTERS', 'SUBSCRIBE +switch-master');
+  s.world.network.partition(['n1'], ['n2']);
+  await s.world.runFor(30_000);
+  s.world.network.healAll();
+  await s.world.runFor(10_000);
+  deepEqual(takeMessages(listener), ['+switch-master jobs n1 7000 n2 7000']);
+  equal(await s.findMaster('n1 10000'), 'n2 7000');
+});
+
+test('a node without a quorum sends its clients to the next sentinel', async () => {
+  const s = await SentinelScenario.start();
+  const inside = await s.open('n1 10000', 'HELLO 3', 'SENTINEL MASTERS', 'SUBSCRIBE +sdown');
+  await s.world.runFor(1_000);
   s.world.network.isolate('n1');
   await s.world.runFor(10_000);
-  equal(await masterOf(s, 'n1'), undefined);
-  match(((await s.send('n1', 'SENTINEL', 'MASTER', 'any')) as ReplyError).text, /another sentinel/);
-  const [listed] = (await s.send(inside, 'SENTINEL', 'MASTERS')) as Fields[];
-  equal(listed?.flags, 's_down,o_down,master');
-  deepEqual(takeMessages(inside), [`+sdown master mymaster ${first}`]);
-  deepEqual(takeMessages(application), []);
+  for (const subcommand of ['get-master-addr-by-name', 'master', 'slaves']) {
+    match(await s.read(inside, `SENTINEL ${subcommand} jobs`), /^IDONTKNOW /);
+    match(await s.read('n1 7000', `SENTINEL ${subcommand} jobs`), /^IDONTKNOW /);
+  }
+  match(await s.findMaster('n1 10000'), /^LOST /);
+  deepEqual(await s.list('n1 7000', 'MASTERS'), ['n1 7000 s_down,o_down,master']);
+  equal((await s.list('n1 7000', 'SENTINELS jobs')).length, 2);
+  equal(takeMessages(inside).at(-1), '+sdown master jobs n1 7000');
   s.world.network.rejoin('n1');
   await s.world.runFor(10_000);
-  equal(await masterOf(s, 'n1'), first);
+  equal(await s.findMaster('n1 10000'), 'n2 7000');
 });
 
-test('only the ready check of ioredis on a listed replica gets no role from INFO', async () => {
-  const s = await RedisScenario.begin();
-  const rolesOf = async (node: string, library: string) => {
-    const client = await s.connect(node, `CLIENT SETINFO LIB-NAME ${library}`);
-    const texts = [await s.send(client, 'INFO'), await s.send(client, 'INFO')];
-    return texts.map((text) => /^role:(\w+)/m.exec(`${text}`)?.[1]);
-  };
-  deepEqual(await rolesOf('n2', 'ioredis'), [undefined, 'master']);
-  deepEqual(await rolesOf('n1', 'ioredis'), ['master', 'master']);
-  deepEqual(await rolesOf('n2', 'redis-py'), ['master', 'master']);
+test('every sentinel announces each name that any sentinel has resolved', async () => {
+  const s = await SentinelScenario.start();
+  const listener = await s.open('n3 10000', 'SUBSCRIBE +switch-master');
+  match(await s.findMaster('n1 10000', 'x'.repeat(257)), /^ERR No such master/);
+  const names = Array.from({ length: LEARNED_NAMES_MAX }, (_, index) => `name-${index}`);
+  for (const name of names) equal(await s.findMaster('n1 10000', name), 'n1 7000');
+  match(await s.findMaster('n1 10000', 'surplus'), /^ERR No such master.*--sentinel-names/);
+  equal(await s.findMaster('n1 10000'), 'n1 7000');
+  await s.world.runFor(1_000);
+  s.cluster.crash('n1');
+  await s.world.runFor(5_000);
+  const expected = ['jobs', ...names].map((name) => `+switch-master ${name} n1 7000 n2 7000`);
+  deepEqual(takeMessages(listener), expected);
+});
+
+test('a node of an earlier release is named by its Redis port, and is no replica', async () => {
+  const s = await SentinelScenario.start();
+  for (const name of ['n1', 'n2']) {
+    s.cluster.node(name)?.servers.setKindHandler(SENTINEL_REPORT, () => {
+      throw badBytes('an unknown kind of server request');
+    });
+  }
+  equal(await s.findMaster('n3 10000'), 'n1 7000');
+  deepEqual(await s.list('n3 7000', 'SENTINELS jobs'), ['n1 7000 sentinel', 'n2 7000 sentinel']);
+  deepEqual(await s.list('n3 7000', 'REPLICAS jobs'), ['n3 11000 slave']);
+});
+
+test('without sentinel-no-auth, every port requires a login', async () => {
+  const s = await SentinelScenario.start();
+  await s.open('n1 7000', 'ACL SETUSER default resetpass');
+  for (const address of ['n1 7000', 'n1 10000', 'n1 11000']) {
+    for (const command of ['SENTINEL MASTERS', 'HELLO 3', 'INFO', 'SUBSCRIBE +sdown']) {
+      match(await s.read(address, command), /^NOAUTH/);
+    }
+  }
+});
+
+test('sentinel-no-auth opens the discovery on the Sentinel port, and nothing else', async () => {
+  const s = await SentinelScenario.start({ isLoginOptional: true, limits: { loginMs: 1_000 } });
+  const operator = await s.open('n2 7000', 'SET key secret', 'ACL SETUSER default resetpass');
+  for (const address of ['n2 7000', 'n2 11000']) match(await s.findMaster(address), /^NOAUTH/);
+  const guest = await s.open('n2 10000', 'HELLO 3', 'SENTINEL MASTERS');
+  for (const command of ['GET key', 'SET key other', 'CLIENT LIST', 'CLIENT TRACKING ON']) {
+    match(await s.read(guest, command), /^ERR unknown (sub)?command/);
+  }
+  doesNotMatch(await s.read(guest, 'INFO all'), /db0|memory|cmdstat/);
+  const served: string[] = [];
+  for (const { name } of COMMANDS) {
+    if (!(await s.read('n2 10000', name)).startsWith('ERR unknown command')) served.push(name);
+  }
+  equal(
+    served.sort().join(' '),
+    'auth client hello info ping psubscribe punsubscribe quit role sentinel subscribe unsubscribe',
+  );
+  // The subscription outlasts both a change of the users and the time limit for logins.
+  await s.run(guest, 'SUBSCRIBE +switch-master');
+  equal(await s.run(operator, 'ACL SETUSER other on'), 'OK');
+  await s.world.runFor(5_000);
+  s.cluster.crash('n1');
+  await s.world.runFor(5_000);
+  deepEqual(takeMessages(guest), ['+switch-master jobs n1 7000 n2 7000']);
+});
+
+test('the Sentinel port leaves half of the connections to applications', async () => {
+  const s = await SentinelScenario.start({ nodes: 1, limits: { connectionsMax: 2 } });
+  const first = await s.open('n1 10000', 'PING');
+  match(await s.read('n1 10000', 'PING'), /max number of clients/);
+  await s.open('n1 7000', 'PING');
+  first.close();
+  await s.world.runFor(2_000);
+  ok(!(await s.open('n1 10000', 'PING')).isClosed);
 });

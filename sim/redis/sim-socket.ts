@@ -25,6 +25,7 @@ export interface SocketOptions {
   /** The clock of the node that accepts the connection. */
   readonly clock: Clock;
   readonly node: string;
+  readonly port: number;
   readonly clientPort: number;
   readonly client: ClientEnd;
 }
@@ -37,7 +38,7 @@ export class SimSocket extends Duplex {
   readonly remoteAddress = 'client';
   readonly remotePort: number;
   readonly localAddress: string;
-  readonly localPort = 7000;
+  readonly localPort: number;
   readonly #options: SocketOptions;
   /** Bytes in flight in each direction, oldest first. Null marks the end of the stream. */
   readonly #inbound: (Buffer | null)[] = [];
@@ -50,6 +51,7 @@ export class SimSocket extends Duplex {
     this.#options = options;
     this.remotePort = options.clientPort;
     this.localAddress = options.node;
+    this.localPort = options.port;
   }
 
   /** Sends bytes from the client to the server; null closes the client's side. */

@@ -65,6 +65,11 @@ import {
   rejectUnauthenticatedTls,
   withPeerKeyUsages,
 } from './security-config.ts';
+import {
+  configureSentinel,
+  parseSentinelSettings,
+  type SentinelConfig,
+} from './sentinel-config.ts';
 import { parseSizeLimit } from './size-limit-config.ts';
 import { type UserSources, userSources } from './user-sources.ts';
 
@@ -108,7 +113,7 @@ export interface NodeConfig {
   readonly redirect: Redirect;
   /** The enabled classes of keyspace events; see commands/keyspace-events.ts. */
   readonly notifyKeyspaceEvents: string;
-  readonly sentinelNames: readonly string[] | undefined;
+  readonly sentinel: SentinelConfig;
   readonly logLevel: LogLevel;
   /** Settings for TLS and peer authentication. */
   readonly security: SecurityOptions;
@@ -258,7 +263,7 @@ function sharedConfig(configuration: Configuration) {
     relieveAfterMs: () => ifSet(settings, 'relieve-after', parsePeriod),
     redirect: () => oneOf<Redirect>(settings, 'redirect', SETTING_CHOICES.redirect) ?? 'auto',
     notifyKeyspaceEvents: () => eventClasses(settings.get('notify-keyspace-events')),
-    sentinelNames: () => ifSet(settings, 'sentinel-names', parseMasterNames),
+    sentinel: () => parseSentinelSettings(settings),
     logLevel: () => oneOf<LogLevel>(settings, 'log-level', SETTING_CHOICES['log-level']) ?? 'info',
     gossip: () => oneOf<GossipName>(settings, 'gossip', SETTING_CHOICES.gossip) ?? 'lan',
     scaling: () => parseScalingConfig(settings),
@@ -311,7 +316,18 @@ function ownConfig(
     const clients = (aclFile ?? password ?? passwordFile ?? security.tls?.clientCa) !== undefined;
     rejectUnauthenticatedPorts(config, { clients, peers: authenticatesPeers(config.security) });
   }
-  return config;
+  const taken = listLocalAddresses(config);
+  return { ...config, sentinel: configureSentinel(shared.sentinel, member.clientAddress, taken) };
+}
+
+/** Returns the addresses of this node's servers, and of the other listed members on its host. */
+function listLocalAddresses(config: Omit<NodeConfig, 'sentinel'>): Address[] {
+  const { clientBind, httpBind, peerBind, metricsBind, member, topology } = config;
+  const { host } = splitAddress(member.clientAddress);
+  const listed = topology.members
+    .flatMap((each) => [each.clientAddress, each.httpAddress, each.peerAddress])
+    .filter((address) => splitAddress(address).host === host);
+  return [clientBind, httpBind, peerBind, ...(metricsBind ? [metricsBind] : []), ...listed];
 }
 
 /** Returns the addresses of the seed nodes to join. Throws BAD_OPTION. */
@@ -366,13 +382,6 @@ function eventClasses(setting: Setting | undefined): string {
   if (classes !== undefined && hasChannelClass) return classes;
   const fix = 'Use KEA for all events; docs/reference/redis.md lists the classes.';
   throw badOption(`${setting?.from} cannot be "${setting?.value}"`, fix);
-}
-
-/** A name has no spaces, because they separate the fields of Sentinel's messages. */
-function parseMasterNames({ value, from }: Setting): string[] {
-  const names = value.split(',').map((name) => name.trim());
-  if (names.every((name) => /^[!-~]+$/.test(name))) return [...new Set(names)];
-  throw badOption(`${from} cannot be "${value}"`, 'Separate the names with commas: cache,jobs.');
 }
 
 function memberTables(configuration: Configuration): MemberTables {

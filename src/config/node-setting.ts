@@ -58,6 +58,13 @@ const SETTING_TABLE = [
   ['redirect', '<rule>', 'how requests for keys of other nodes are handled (auto)'],
   ['notify-keyspace-events', '<classes>', 'keyspace events to publish, as in Redis: KEA'],
   ['sentinel-names', '<names>', 'master names for Sentinel clients, with commas (mymaster)'],
+  ['sentinel-port', '<port>', 'where Sentinel clients connect, or off (client port + 3000)'],
+  [
+    'replica-port',
+    '<port>',
+    'the port that sentinels list as a replica, or off (client port + 4000)',
+  ],
+  ['sentinel-no-auth', '', 'let clients use the Sentinel port without a password'],
   ['gossip', '<network>', 'network type between the nodes; the same on all (lan)'],
   ['scale', '<range>', 'autoscale within this range of nodes: 3..12'],
   ['scale-command', '<program>', 'program that starts and stops machines; gets the node count'],
@@ -242,9 +249,10 @@ export function settingsFromEnvironment(environment: NodeJS.ProcessEnv): Setting
   const byVariable = new Map(NODE_SETTINGS.map((name) => [variableOf(name), name]));
   for (const [variable, value] of Object.entries(environment)) {
     if (!variable.startsWith('KVORUM_') || value === undefined) continue;
+    if (SERVICE_LINK.test(`${variable}=${value}`)) continue;
     const name = byVariable.get(variable);
     if (name !== undefined) settings.set(name, unquotedSetting(name, value, variable));
-    else if (!OTHER_VARIABLES.includes(variable) && !SERVICE_LINK.test(`${variable}=${value}`)) {
+    else if (!OTHER_VARIABLES.includes(variable)) {
       const meant = suggestSetting(variable);
       const other =
         meant === undefined ? nearestName(variable, OTHER_VARIABLES) : variableOf(meant);

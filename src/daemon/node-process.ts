@@ -31,6 +31,7 @@ import { requireClientCertificates } from '../server/http/client-certificates.ts
 import { type HttpServer, startHttpServer } from '../server/http/http-server.ts';
 import type { Stage } from '../server/http/node-view.ts';
 import { EventLog } from '../server/http/reports/events.ts';
+import { SOCKET_OPTIONS } from '../server/resp/connection/tcp-listener.ts';
 import { type RespServer, startRespServer } from '../server/resp/resp-server.ts';
 import { readIdentity } from '../storage/open-engine.ts';
 import { type ClusterMember, isPresent, PlacedTopology } from '../topology/topology.ts';
@@ -43,6 +44,7 @@ import { makePrivate } from './private-directory.ts';
 import { joinMachine, refuseUnreachableMachine } from './processes/join-machine.ts';
 import type { LinkedNode, SupervisorLink } from './processes/supervisor-link.ts';
 import { firstTopology, warnOfOverriddenKeyspaces } from './recorded-keyspaces.ts';
+import { SentinelListeners } from './sentinel-listeners.ts';
 import { fileMoverFor, nameSetAsideFolder, watchSetAside } from './set-aside.ts';
 import { StartingStore } from './starting-store.ts';
 
@@ -97,6 +99,8 @@ export class NodeProcess implements LinkedNode {
   readonly #link: SupervisorLink | undefined;
   /** Handles the connections that the supervisor has accepted. It listens on no port itself. */
   #sharedServer: Server | undefined;
+  /** Unused if the process has a supervisor, which listens for it. */
+  readonly #sentinelListeners = new SentinelListeners();
 
   constructor(config: NodeConfig, { link, log: output, security }: NodeProcessParts) {
     const clock = nodeClock();
@@ -123,7 +127,7 @@ export class NodeProcess implements LinkedNode {
     return this.#sharedServer !== undefined && this.#stage !== 'stopping';
   }
 
-  /** Takes over a connection to the shared Redis address of the machine. */
+  /** Takes over a connection to a shared address of the machine. */
   acceptClient(socket: Socket): void {
     // The IPC channel passes the descriptor, but not this option of the supervisor's server.
     socket.allowHalfOpen = true;
@@ -277,6 +281,7 @@ export class NodeProcess implements LinkedNode {
     while (this.stage === 'starting' && !this.#mayServe(clock.monotonicMs() - openedMs)) {
       await sleep(clock, POLL_MS);
     }
+    if (this.stage === 'starting') await this.#store.servers.untilSeenAlive();
     if (this.stage === 'starting') await this.#resp?.info.settings.sync();
     if (this.stage !== 'starting') return;
     this.#stage = 'serving';
@@ -288,6 +293,7 @@ export class NodeProcess implements LinkedNode {
     this.#stage = 'stopping';
     this.#link?.reportStatus();
     this.#sharedServer?.close();
+    this.#sentinelListeners.close();
     // The node's timers do not keep the process alive, so this timer does until everything is
     // closed.
     const awake = setInterval(() => undefined, 1_000);
@@ -341,7 +347,10 @@ export class NodeProcess implements LinkedNode {
       log,
       redirect,
       notifyKeyspaceEvents,
-      sentinelNames: this.#config.sentinelNames,
+      sentinel: {
+        ...this.#config.sentinel,
+        listPorts: () => (this.#link ?? this.#sentinelListeners).ports,
+      },
       isReady,
       guard: (server) => this.#security.guardClients(server, REDIS_PORT),
       acceptHttp: (socket) => (this.#http ? this.#http.accept(socket) : socket.destroy()),
@@ -377,9 +386,16 @@ export class NodeProcess implements LinkedNode {
         requireClientCertificates(server, (socket) => security.refuseClient(socket));
       },
     });
-    if (this.#link === undefined) return;
-    this.#sharedServer = createServer((socket) => resp.accept(withCheapReads(socket)));
-    security.guardClients(this.#sharedServer, REDIS_PORT);
+    const createRedisServer = () => {
+      const server = createServer(SOCKET_OPTIONS, (socket) => resp.accept(withCheapReads(socket)));
+      security.guardClients(server, REDIS_PORT);
+      return server;
+    };
+    if (this.#link === undefined) {
+      await this.#sentinelListeners.open(this.#config, log, createRedisServer);
+      return;
+    }
+    this.#sharedServer = createRedisServer();
     this.#link.reportStatus();
   }
 }

@@ -3,13 +3,18 @@
 // notifies this node's server of expired and evicted keys, and carries the rare requests of the
 // control plane.
 //
-// A node that does not respond in time is skipped: its clients miss the message, as if they were
-// disconnected from it themselves.
+// A broadcast skips a node that is down: its clients miss the message, as if they were disconnected
+// from it themselves. So a node that starts asks the others whether they count it as alive:
+//
+//   91 liveness   varint node number     → u8 1 if that node is alive
 
+import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import type { NodeId } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
+import { sleep } from '../host/host.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { Capability } from '../protocol/capabilities.ts';
-import type { PeerResponse, Peers } from '../protocol/cluster-view.ts';
+import type { Peers } from '../protocol/cluster-view.ts';
 import type { FieldExpiryListener } from '../protocol/execution.ts';
 import type {
   CopyExpiryListener,
@@ -22,6 +27,10 @@ import type { ClusterMap } from './cluster-map.ts';
 
 /** Response timeout: longer than any healthy node takes, but short for the waiting client. */
 const RESPONSE_TIMEOUT_MS = 1_000;
+const LIVENESS = 91;
+const LIVENESS_POLL_MS = 50;
+/** A node that the others cannot reach starts anyway after this time. */
+const LIVENESS_WAIT_MS_MAX = 3_000;
 const NOTHING = Buffer.alloc(0);
 
 interface NodeDependencies {
@@ -45,6 +54,7 @@ interface Peer {
 interface BroadcastOptions {
   /** Restricts the request to the nodes that are known to have this capability. */
   readonly capability?: Capability;
+  /** The time limit. A node that goes down is not awaited beyond the default limit. */
   readonly budgetMs?: number;
 }
 
@@ -77,6 +87,27 @@ export class ServerLink {
     dependencies.ended.setListener(this.#onKeyExpired);
     dependencies.ended.setCopyListener(this.#onCopyExpired);
     dependencies.replica.onChange = this.#onChange;
+    this.setKindHandler(LIVENESS, (call) => {
+      return Buffer.of(Number(this.reachable.includes(new ByteReader(call, 1).varint())));
+    });
+  }
+
+  /**
+   * Resolves when the broadcasts of the live members include this node. Gossip through third nodes
+   * can show a member to this node several rounds before that member hears from it.
+   */
+  async untilSeenAlive(): Promise<void> {
+    if (this.#node === undefined) return;
+    const { clock } = this.#node.map;
+    const w = new ByteWriter();
+    w.u8(LIVENESS);
+    w.varint(this.number);
+    const endMs = clock.monotonicMs() + LIVENESS_WAIT_MS_MAX;
+    while (clock.monotonicMs() < endMs) {
+      const responses = await this.broadcast(w.view());
+      if (!responses?.some((response) => response[0] === 0)) return;
+      await sleep(clock, LIVENESS_POLL_MS);
+    }
   }
 
   /** Sets the listener for keys that expire in the slots that this node leads. */
@@ -171,6 +202,23 @@ export class ServerLink {
     });
   }
 
+  /** Like request(), but tells a node that does not know the request from a silent node. */
+  requestIfSupported(id: NodeId, call: Buffer): Promise<Buffer | 'unsupported' | undefined> {
+    const { map, peers } = this.#node ?? {};
+    const member = map?.present.find((each) => map.nodeId(each) === id);
+    if (peers === undefined || member === undefined) return Promise.resolve(undefined);
+    return new Promise((resolve) => {
+      peers.sendRequest([member], {
+        request: { kind: 'ask-server', call },
+        budgetMs: RESPONSE_TIMEOUT_MS,
+        onResponse: (_, response) => {
+          if (response.kind === 'server-says') resolve(Buffer.from(response.response));
+          else resolve(response.kind === 'refused' ? 'unsupported' : undefined);
+        },
+      });
+    });
+  }
+
   /** Sets the handler for requests from other servers. */
   setRequestHandler(response: (call: Buffer) => Buffer): void {
     this.#handler = response;
@@ -206,19 +254,29 @@ export class ServerLink {
       return capability === undefined || this.#node?.peers.supports(member, capability) === true;
     });
     if (this.#node === undefined || members.length === 0) return undefined;
-    const { peers } = this.#node;
+    const { map, peers } = this.#node;
     return new Promise((resolve) => {
       const responses: Buffer[] = [];
-      let missing = members.length;
-      const onResponse = (_: MemberIndex, response: PeerResponse) => {
-        if (response.kind === 'server-says') responses.push(Buffer.from(response.response));
-        missing -= 1;
-        if (missing === 0) resolve(responses);
+      const missing = new Set(members);
+      // The transport divides a request to many members into several requests.
+      const cancellations: (() => void)[] = [];
+      const cancelIfAllDown = () => {
+        if (missing.size === 0) return;
+        if ([...missing].some((member) => map.isAlive(member))) {
+          map.clock.after(LIVENESS_POLL_MS, cancelIfAllDown);
+        } else for (const cancel of cancellations) cancel();
       };
       peers.sendRequest(members, {
         request: { kind: 'ask-server', call },
         budgetMs,
-        onResponse,
+        slowAfterMs: RESPONSE_TIMEOUT_MS,
+        onSlow: cancelIfAllDown,
+        onOpen: (cancel) => cancellations.push(cancel),
+        onResponse: (member, response) => {
+          if (response.kind === 'server-says') responses.push(Buffer.from(response.response));
+          missing.delete(member);
+          if (missing.size === 0) resolve(responses);
+        },
       });
     });
   }

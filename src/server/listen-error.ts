@@ -6,7 +6,7 @@ import type { Address } from '../base/ids.ts';
 /** Describes why listening failed. `flag` is the option that sets the address. */
 export function listenError(
   address: Address,
-  flag: '--listen' | '--http' | '--peer' | '--metrics-listen',
+  flag: '--listen' | '--http' | '--peer' | '--metrics-listen' | `--${'sentinel' | 'replica'}-port`,
   cause: unknown,
 ): KvorumError {
   const code = cause instanceof Error && 'code' in cause ? cause.code : undefined;

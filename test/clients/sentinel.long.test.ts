@@ -1,139 +1,217 @@
-// Runs clients that are configured for Redis Sentinel, with the nodes as their sentinels, while the
-// master is killed. In the release suite the master also returns and is killed again.
+// Runs real Sentinel clients in PHP, Ruby, Python and Node.js side by side, while the master is
+// killed, restarts, is frozen and resumes. sim/redis/sentinel-clients.test.ts sends the commands of
+// the clients for .NET and Java.
 
-import { deepEqual, equal, match } from 'node:assert/strict';
-import { spawn } from 'node:child_process';
+import { deepEqual, equal, match, rejects } from 'node:assert/strict';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
-import { type TestContext, test } from 'node:test';
-import { Redis } from 'ioredis';
-import { createSentinel } from 'redis';
-import type { ReplyError } from '../../src/client/reply-parser.ts';
+import { test } from 'node:test';
+import { Redis, type RedisOptions } from 'ioredis';
+import { REPLICA_OFFSET, SENTINEL_OFFSET } from '../../src/config/sentinel-config.ts';
 import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
-import { isThorough } from '../support/inputs/test-repeats.ts';
+import { TestAuthority } from '../support/host/test-certificates.ts';
 import { installLibraries } from '../support/install-libraries.ts';
-import { requires, toolPath } from '../support/tools.ts';
+import {
+  type ClientSetup,
+  SENTINEL_CLIENTS,
+  type SentinelClient,
+  startProgram,
+} from '../support/sentinel/sentinel-clients.ts';
+import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
 const NAME = 'jobs';
 const PASSWORD = 'the-password-of-the-sentinel-test';
-const PYTHON_CLIENT = join(import.meta.dirname, '../support/redis-py-sentinel.py');
+const TOOLS = requires('redis-py', 'redis-rb', 'predis');
 
-/** Stores a value and reads it back. Resolves with the port of the master and that value. */
-type Client = (value: string) => Promise<string>;
+type Library = keyof typeof SENTINEL_CLIENTS;
+/** The clients by their names, which are also their keys. */
+type Clients = Record<string, SentinelClient>;
 
-test('Sentinel clients switch to another node after kill -9', requires('redis-py'), async (t) => {
-  const bullmq = join(installLibraries(t), 'jobs/bullmq-sentinel.js');
-  const flags = ['--sentinel-names', `cache,${NAME}`];
+/** On their defaults, these libraries wait for a frozen server, as they do with Redis. */
+const WITHOUT_TIMEOUT: readonly Library[] = ['ioredis', 'redis-py', 'Predis'];
+const WITH_TIMEOUT: readonly Library[] = ['node-redis', 'redis-rb'];
+
+test('Sentinel clients follow a kill, a freeze and the return of the master', TOOLS, async (t) => {
+  const bullmqScript = join(installLibraries(t), 'jobs/bullmq-sentinel.js');
+  const flags = ['--sentinel-names', `cache,${NAME}`, '--sentinel-no-auth'];
   const cluster = await startCluster({ nodes: 3, flags, env: { KVORUM_PASSWORD: PASSWORD } });
-  const closers: (() => unknown)[] = [];
+  const opened: SentinelClient[] = [];
   t.after(async () => {
-    await Promise.all(closers.map((close) => close()));
-    await cluster.stop();
+    await Promise.all([...opened.map((client) => client.close()), cluster.stop()]);
   });
-  const [first, second] = cluster.nodes as [RunningNode, RunningNode];
-  const ports = cluster.nodes.map(({ port }) => port);
-  const untilNamed = async ({ port }: RunningNode, nodes: readonly RunningNode[]) => {
-    for (const node of nodes) {
-      await until(`${node.name} names the master`, async () => (await masterPortOf(node)) === port);
-    }
+  const [first, second, third] = cluster.nodes as [RunningNode, RunningNode, RunningNode];
+  const ports = [third, second, first].map(({ port }) => port + SENTINEL_OFFSET);
+  const defaults: ClientSetup = { name: NAME, password: PASSWORD, ports, hasTimeouts: false };
+  const connect = (libraries: readonly Library[], label: string, setup = defaults): Clients => {
+    const clients: Clients = {};
+    for (const library of libraries)
+      clients[`${library}:${label}`] = SENTINEL_CLIENTS[library](setup);
+    opened.push(...Object.values(clients));
+    return clients;
   };
   await untilNamed(first, cluster.nodes);
-
-  const anonymous = await first.connect();
-  match(((await anonymous.send('SENTINEL', 'MASTERS')) as ReplyError).text, /^NOAUTH/);
-  await anonymous.close();
-
-  const clients = {
-    ioredis: await connectIoredis(ports, closers),
-    'node-redis': await connectNodeRedis(ports, closers),
-    'redis-py': startProgram(t, [toolPath('redis-py'), PYTHON_CLIENT], ports),
-    BullMQ: startProgram(t, [process.execPath, bullmq], ports),
+  const waiting = connect(WITHOUT_TIMEOUT, 'defaults');
+  const switching = {
+    ...connect(WITH_TIMEOUT, 'defaults'),
+    // The first sentinel of these clients fails together with the master, both times.
+    ...connect(WITHOUT_TIMEOUT, 'timeouts', {
+      ...defaults,
+      ports: ports.toReversed(),
+      hasTimeouts: true,
+    }),
   };
-  const expectMaster = async ({ port }: RunningNode, value: string) => {
-    const checks = Object.entries(clients).map(async ([name, client]) => {
-      equal(await client(value), `${port} ${value}`, name);
-    });
-    await Promise.all(checks);
-  };
-  await expectMaster(first, 'before');
+  // BullMQ knows only the first node, and must discover the other sentinels.
+  const bullmq = startProgram(process.execPath, bullmqScript, { ...defaults, ports: [first.port] });
+  opened.push(bullmq);
+  const all = { ...waiting, ...switching, bullmq };
+  await expectMaster(all, first, 'started');
+
   await cluster.kill(0);
-  await expectMaster(second, 'after');
-  if (!isThorough) return;
+  await expectSwitch(all, second, 'killed');
   await cluster.restart(0);
-  await untilNamed(first, cluster.nodes);
-  await cluster.kill(1);
-  await expectMaster(first, 'back');
+  await untilNamed(second, cluster.nodes);
+  await expectMaster(all, second, 'restarted');
+
+  process.kill(second.pid as number, 'SIGSTOP');
+  const stalled = Object.entries(waiting).map(async ([name, client]) => {
+    match(await retryRoundTrip(client, name, 'frozen'), /^\d+ frozen$/, name);
+  });
+  await Promise.all([expectSwitch(switching, first, 'frozen'), untilNamed(first, [first, third])]);
+  const late = connect([...WITHOUT_TIMEOUT, ...WITH_TIMEOUT], 'late');
+  await expectMaster(late, first, 'frozen');
+
+  process.kill(second.pid as number, 'SIGCONT');
+  let round = 0;
+  await until('the resumed node is a replica', async () => {
+    const isBack = await isNamed(first, cluster.nodes);
+    await expectMaster({ ...switching, ...late }, first, `resumed-${round++}`);
+    return isBack;
+  });
+  await Promise.all(stalled);
 });
 
-async function masterPortOf({ port }: RunningNode): Promise<number> {
-  const redis = new Redis({ host: '127.0.0.1', port, password: PASSWORD });
-  const address = await redis.call('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', NAME);
-  redis.disconnect();
-  return Number((address as string[] | null)?.[1]);
-}
+test('the processes of a machine share each port, with TLS and a login', async (t) => {
+  const authority = new TestAuthority();
+  t.after(() => authority.remove());
+  const { cert, key } = authority.issue('node');
+  const flags = [
+    '--processes',
+    '2',
+    '--tls-cert',
+    cert,
+    '--tls-key',
+    key,
+    '--tls-ca',
+    authority.ca,
+  ];
+  const env = { KVORUM_PASSWORD: PASSWORD };
+  const cluster = await startCluster({ nodes: 1, processesMax: 2, flags, env, owner: t });
+  const { port } = cluster.nodes[0] as RunningNode;
+  const tls = { ca: readFileSync(authority.ca) };
+  const sentinel = { host: '127.0.0.1', port: port + SENTINEL_OFFSET };
+  await rejects(send({ ...sentinel, tls }, 'SENTINEL', 'MASTERS'), /NOAUTH/);
+  await rejects(send({ ...sentinel, password: PASSWORD }, 'PING'), /speaks TLS|closed/);
 
-function addressesOf(ports: readonly number[]) {
-  return ports.map((port) => ({ host: '127.0.0.1', port }));
-}
-
-function portIn(info: string): string | undefined {
-  return /tcp_port:(\d+)/.exec(info)?.[1];
-}
-
-/** The client knows only the first sentinel, and must discover the others. */
-async function connectIoredis(ports: readonly number[], closers: (() => unknown)[]) {
-  const options = {
-    name: NAME,
-    password: PASSWORD,
-    sentinelPassword: PASSWORD,
-    maxRetriesPerRequest: null,
-  };
-  const master = new Redis({ ...options, sentinels: addressesOf(ports.slice(0, 1)) });
-  const replica = new Redis({ ...options, sentinels: addressesOf(ports), role: 'slave' });
-  for (const redis of [master, replica]) {
-    // Each attempt to reach the dead master is reported as an error.
-    redis.on('error', () => undefined);
-    closers.push(() => redis.disconnect());
+  for (const [role, offset] of [
+    ['master', 0],
+    ['slave', REPLICA_OFFSET],
+  ] as const) {
+    const processIds = new Set<string | undefined>();
+    await until(`both processes serve as the ${role}`, async () => {
+      const redis = new Redis({
+        name: NAME,
+        role,
+        sentinels: [sentinel],
+        password: PASSWORD,
+        sentinelPassword: PASSWORD,
+        tls,
+        sentinelTLS: tls,
+        enableTLSForSentinelMode: true,
+      });
+      t.after(() => redis.disconnect());
+      deepEqual([(await redis.role())[0], redis.stream.remotePort], [role, port + offset]);
+      processIds.add(String(await redis.call('CLUSTER', 'MYID')));
+      redis.disconnect();
+      return processIds.size === 2;
+    });
   }
-  deepEqual(await master.role(), ['master', 0, []]);
-  return async (value: string) => {
-    await master.set('ioredis', value);
-    return `${portIn(await master.info('server'))} ${await replica.get('ioredis')}`;
-  };
-}
+});
 
-async function connectNodeRedis(ports: readonly number[], closers: (() => unknown)[]) {
-  const sentinel = createSentinel({
-    name: NAME,
-    sentinelRootNodes: addressesOf(ports),
-    replicaPoolSize: 1,
-    nodeClientOptions: { password: PASSWORD },
-    sentinelClientOptions: { password: PASSWORD },
+test('a taken port stops the start only if the operator has chosen it', async (t) => {
+  const cluster = await startCluster({ nodes: 1, owner: t });
+  const node = cluster.nodes[0] as RunningNode;
+  await cluster.kill(0);
+  const taken = node.port + REPLICA_OFFSET;
+  const stranger = createServer().listen(taken, '127.0.0.1');
+  t.after(() => stranger.close());
+  await once(stranger, 'listening');
+  node.env = { KVORUM_REPLICA_PORT: `${taken}` };
+  await rejects(node.start(), /--replica-port/);
+  node.env = {};
+  await node.start();
+  deepEqual(await send({ port: node.port }, 'SENTINEL', 'REPLICAS', NAME), []);
+  await until('the node warns', () => node.log.includes('port for Sentinel clients not opened'));
+});
+
+/** Asserts that each client uses this master, without any error. */
+async function expectMaster(clients: Clients, { port }: RunningNode, value: string) {
+  const checks = Object.entries(clients).map(async ([name, client]) => {
+    equal(`${name} ${await client.roundTrip(name, value)}`, `${name} ${port} ${value}`);
   });
-  sentinel.on('error', () => undefined);
-  closers.push(() => sentinel.destroy());
-  await sentinel.connect();
-  return async (value: string) => {
-    await sentinel.set('node-redis', value);
-    // Read-only commands go to a replica unless they are marked otherwise.
-    const info = await sentinel.sendCommand(false, ['INFO', 'server']);
-    return `${portIn(String(info))} ${await sentinel.get('node-redis')}`;
-  };
+  await Promise.all(checks);
 }
 
-/** Starts a program that answers each line of its input like a Client. */
-function startProgram(
-  t: TestContext,
-  command: readonly string[],
-  ports: readonly number[],
-): Client {
-  const [program = '', ...args] = [...command, NAME, PASSWORD, ...ports.map(String)];
-  const child = spawn(program, args, { stdio: ['pipe', 'pipe', 'inherit'] });
-  t.after(() => child.kill('SIGKILL'));
-  const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
-  return async (value) => {
-    child.stdin.write(`${value}\n`);
-    return String((await lines.next()).value);
+async function expectSwitch(clients: Clients, { port }: RunningNode, value: string) {
+  const checks = Object.entries(clients).map(async ([name, client]) => {
+    equal(`${name} ${await retryRoundTrip(client, name, value)}`, `${name} ${port} ${value}`);
+  });
+  await Promise.all(checks);
+}
+
+/** As with Redis, some libraries leave the retries during a failover to the application. */
+async function retryRoundTrip(client: SentinelClient, key: string, value: string): Promise<string> {
+  let result = '';
+  const succeeds = async () => {
+    result = await client.roundTrip(key, value);
+    return !result.startsWith('error');
   };
+  // After the time limit, the assertion of the caller shows the last error.
+  await until(`${key} succeeds`, succeeds).catch(() => undefined);
+  return result;
+}
+
+function untilNamed(master: RunningNode, nodes: readonly RunningNode[]): Promise<boolean> {
+  return until(`${master.name} is the master`, () => isNamed(master, nodes));
+}
+
+/** Whether each of the nodes names this master, and counts exactly these nodes as ready. */
+async function isNamed(master: RunningNode, nodes: readonly RunningNode[]): Promise<boolean> {
+  const verdicts = nodes.map(async ({ port }) => {
+    const ask = (name: string) => {
+      return send({ port, password: PASSWORD }, 'SENTINEL', name, NAME).then(String, String);
+    };
+    const isComplete = (await ask('CKQUORUM')).startsWith(`OK ${nodes.length} `);
+    return isComplete && (await ask('GET-MASTER-ADDR-BY-NAME')) === `127.0.0.1,${master.port}`;
+  });
+  return (await Promise.all(verdicts)).every(Boolean);
+}
+
+/** Sends one command on a new connection. */
+async function send(
+  options: Pick<RedisOptions, 'port' | 'password' | 'tls'>,
+  name: string,
+  ...args: readonly string[]
+): Promise<unknown> {
+  const redis = new Redis({
+    host: '127.0.0.1',
+    protocol: 2,
+    enableReadyCheck: false,
+    retryStrategy: null,
+    ...options,
+  });
+  redis.on('error', () => undefined);
+  return await redis.call(name, ...args).finally(() => redis.disconnect());
 }

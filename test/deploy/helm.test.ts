@@ -115,6 +115,15 @@ test('the nodes listen on IPv6 and IPv4, unless extraEnv names an address', HELM
   );
 });
 
+test('the ports for Sentinel clients follow the settings', HELM, () => {
+  const objects = render('settings.sentinel-port=26379,settings.replica-port=off');
+  const { spec } = objects.find((each) => each.spec?.clusterIP === 'None');
+  deepEqual(
+    spec.ports.filter(({ name = '' }) => name === 'sentinel' || name === 'replica'),
+    [{ name: 'sentinel', port: 26_379 }],
+  );
+});
+
 test('each process of a pod gets its own ports', HELM, async () => {
   const objects = render('processes=12,resources.limits.memory=8Gi');
   const { spec } = objects.find(({ kind }) => kind === 'StatefulSet');

@@ -16,9 +16,15 @@ type Environment = Readonly<Record<string, string>>;
 
 const read = (name: string) => readFile(join(ROOT, 'deploy', name), 'utf8');
 const PORTS = [7001, 8001, 9001];
+const SENTINEL_PORTS = [10_001, 11_001];
 const everyAddress = (port: number) => bindAddress({ value: `[::]:${port}`, from: 'the test' });
 
-function assertListeners({ clientBind, httpBind, peerBind, dataDirectory }: NodeConfig): void {
+function assertListeners(config: NodeConfig): void {
+  const { clientBind, httpBind, peerBind, dataDirectory, sentinel } = config;
+  deepEqual(
+    sentinel.ports.map(({ port }) => port),
+    SENTINEL_PORTS,
+  );
   deepEqual([clientBind, httpBind, peerBind], PORTS.map(everyAddress));
   equal(dataDirectory, '/data');
 }
@@ -28,7 +34,10 @@ test('the image runs a single node if a password is set', async () => {
   const { clientBind, httpBind } = await readNodeConfig({}, environment);
   deepEqual([clientBind, httpBind], [7001, 8001].map(everyAddress));
   await rejects(readNodeConfig({}, IMAGE_ENV), /reachable from other machines/);
-  deepEqual(/^EXPOSE (.*)$/m.exec(DOCKERFILE)?.[1]?.split(' ').map(Number), PORTS);
+  deepEqual(/^EXPOSE (.*)$/m.exec(DOCKERFILE)?.[1]?.split(' ').map(Number), [
+    ...PORTS,
+    ...SENTINEL_PORTS,
+  ]);
 });
 
 test('the image gets the files of the package, but not the secrets of Compose', async () => {

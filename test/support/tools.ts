@@ -55,6 +55,15 @@ const PROGRAMS = {
   celery: pythonWith('celery'),
   rq: pythonWith('rq'),
   ruby: { directory: '/usr/bin' },
+  'redis-rb': {
+    file: 'ruby',
+    directory: '/usr/bin',
+    probe: { args: ['-r', 'redis', '-e', 'puts "found"'], output: /found/ },
+  },
+  predis: {
+    file: 'php',
+    probe: { args: ['-r', 'require "Predis/Autoloader.php"; echo "found";'], output: /found/ },
+  },
   sidekiq: { directory: '/usr/bin' },
   bash: {},
   chromium: {},

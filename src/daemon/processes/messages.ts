@@ -5,6 +5,7 @@ import type { UserRecord } from '../../access/user.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import type { InputFile } from '../../host/input-files.ts';
 import type { JoiningNode } from '../../node/store.ts';
+import type { MachinePorts } from '../../server/resp/sentinel/sentinel-report.ts';
 
 /** Interval between two status messages of a process. */
 export const STATUS_INTERVAL_MS = 1_000;
@@ -73,8 +74,10 @@ export interface MachineStatus {
 }
 
 export type ToProcess =
-  /** Carries a client's connection to the shared address. */
+  /** Carries a client's connection to a shared address. */
   | { readonly kind: 'connection'; readonly id: number }
+  /** Answers each status with the ports on which the supervisor listens. */
+  | { readonly kind: 'ports'; readonly ports: MachinePorts }
   | MachineStatus
   | { readonly kind: 'stop' }
   | CallMessage

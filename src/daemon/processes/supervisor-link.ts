@@ -18,6 +18,7 @@ import { keepInputFiles } from '../../host/input-files.ts';
 import type { Node } from '../../node/node.ts';
 import type { JoiningNode } from '../../node/store.ts';
 import type { MachineView, Stage } from '../../server/http/node-view.ts';
+import type { MachinePorts } from '../../server/resp/sentinel/sentinel-report.ts';
 import { isPresent } from '../../topology/topology.ts';
 import {
   type Call,
@@ -54,6 +55,8 @@ type UserLoader = (known: UserLoad['records']) => Promise<void>;
 
 export class SupervisorLink implements MachineView {
   readonly place: ProcessPlace;
+  /** The ports on which the supervisor listens. */
+  ports: MachinePorts = {};
   readonly #name: string;
   readonly #log: Log;
   readonly #stopDue = Promise.withResolvers<string>();
@@ -175,6 +178,9 @@ export class SupervisorLink implements MachineView {
         this.#send({ kind: 'accepted', id: message.id });
         // The socket is missing if it has failed while it was waiting in the supervisor.
         if (socket !== undefined) this.#running?.acceptClient(socket);
+        return;
+      case 'ports':
+        this.ports = message.ports;
         return;
       case 'machine':
         this.#machine = message;

@@ -1,6 +1,6 @@
 // Runs the processes of a machine as one unit. Each process is an ordinary node
 // (config/process-config.ts). The supervisor stores nothing and sees no request: it accepts the
-// connections to the shared Redis address, and passes their descriptors to the processes in turn.
+// connections to the shared ports, and passes their descriptors to the processes in turn.
 //
 //   start    the first process and all with a subdirectory; new processes once the first serves
 //   ready    when each of them has begun to serve
@@ -27,6 +27,7 @@ import type { Clock, Log } from '../../host/host.ts';
 import { keepInputFiles } from '../../host/input-files.ts';
 import { listenError } from '../../server/listen-error.ts';
 import { SOCKET_OPTIONS } from '../../server/resp/connection/tcp-listener.ts';
+import { SentinelListeners } from '../sentinel-listeners.ts';
 import {
   type CallMessage,
   type ProcessStatus,
@@ -55,8 +56,10 @@ export class Supervisor {
   readonly #processes = new Map<number, SupervisedProcess>();
   readonly #firstHasServed = Promise.withResolvers<void>();
   #server: Server | undefined;
+  readonly #sentinelListeners = new SentinelListeners();
   readonly #waiting: Socket[] = [];
-  #connectionCount = 0;
+  /** Each port has its own turn, because a client alternates between a sentinel and its master. */
+  readonly #connectionCounts = new Map<number | undefined, number>();
   #isReady = false;
   #isStopping = false;
   #exitCode = 0;
@@ -71,7 +74,7 @@ export class Supervisor {
       const process = new SupervisedProcess({
         ...{ name: nameProcess(config.member.name, number), clock, log },
         spawn: () => spawn({ number, wanted: config.processes, running: this.#processes.size }),
-        onMessage: (message) => this.#handleMessage(message),
+        onMessage: (message) => this.#handleMessage(number, message),
         shouldRestart: (exit) => this.#shouldRestart(number, exit),
       });
       this.#processes.set(number, process);
@@ -80,19 +83,25 @@ export class Supervisor {
 
   /**
    * Resolves with the exit code of the machine, when all processes have ended. Rejects with
-   * PORT_IN_USE or BAD_OPTION if the shared address cannot be bound.
+   * PORT_IN_USE or BAD_OPTION if a shared address cannot be bound.
    */
   async run(): Promise<number> {
-    if (this.#options.config.processes > 1) await this.#listen();
-    if (this.#isStopping) this.#server?.close();
+    const { config, log } = this.#options;
+    if (config.processes > 1) await this.#listen();
+    try {
+      await this.#sentinelListeners.open(config, log, () => this.#createServer());
+    } catch (error) {
+      this.#closeServers();
+      throw error;
+    }
+    if (this.#isStopping) this.#closeServers();
     else await Promise.all([...this.#processes].map((each) => this.#runProcess(...each)));
     return this.#exitCode;
   }
 
   stop(): void {
     this.#isStopping = true;
-    if (this.#server?.listening) this.#server.close();
-    for (const socket of this.#waiting.splice(0)) socket.destroy();
+    this.#closeServers();
     for (const process of this.#processes.values()) process.stop();
   }
 
@@ -128,11 +137,12 @@ export class Supervisor {
     return false;
   }
 
-  #handleMessage(message: ProcessStatus | CallMessage | ResultMessage): void {
+  #handleMessage(from: number, message: ProcessStatus | CallMessage | ResultMessage): void {
     if (message.kind === 'call' && message.to === SUPERVISOR) this.#relayToAll(message);
     else if (message.kind !== 'status') this.#processes.get(message.to)?.send(message);
     else if (!this.#isStopping) {
       if (this.#processes.get(1)?.hasServed) this.#firstHasServed.resolve();
+      this.#sendPorts(from);
       this.#publishStatus();
       this.#handOverConnections();
     }
@@ -157,14 +167,31 @@ export class Supervisor {
     if (this.#isReady && !wasReady) this.#options.onReady();
   }
 
-  async #listen(): Promise<void> {
-    const { config, log } = this.#options;
-    const server = createServer({ ...SOCKET_OPTIONS, pauseOnConnect: true }, (socket) => {
+  #sendPorts(to: number): void {
+    const { processes, member } = this.#options.config;
+    const shared = processes > 1 ? splitAddress(member.clientAddress).port : undefined;
+    const ports = { ...this.#sentinelListeners.ports, shared };
+    this.#processes.get(to)?.send({ kind: 'ports', ports });
+  }
+
+  #closeServers(): void {
+    if (this.#server?.listening) this.#server.close();
+    this.#sentinelListeners.close();
+    for (const socket of this.#waiting.splice(0)) socket.destroy();
+  }
+
+  #createServer(): Server {
+    return createServer({ ...SOCKET_OPTIONS, pauseOnConnect: true }, (socket) => {
       socket.on('error', () => socket.destroy());
       if (this.#waiting.length < WAITING_MAX) this.#waiting.push(socket);
       else socket.destroy();
       this.#handOverConnections();
     });
+  }
+
+  async #listen(): Promise<void> {
+    const { config, log } = this.#options;
+    const server = this.#createServer();
     try {
       await once(server.listen(splitAddress(config.clientBind)), 'listening');
     } catch (cause) {
@@ -178,7 +205,9 @@ export class Supervisor {
     const takers = this.#waiting.length === 0 ? [] : this.#chooseTakers();
     if (takers.length === 0) return;
     for (const socket of this.#waiting.splice(0)) {
-      takers[this.#connectionCount++ % takers.length]?.handOver(socket);
+      const count = this.#connectionCounts.get(socket.localPort) ?? 0;
+      this.#connectionCounts.set(socket.localPort, count + 1);
+      takers[count % takers.length]?.handOver(socket);
     }
   }
 

@@ -33,7 +33,6 @@ import { type Listen, type Listening, tcpListener } from './connection/tcp-liste
 import { Channels } from './notify/channels.ts';
 import { KeyspaceEvents } from './notify/keyspace-events.ts';
 import { handleScriptRequest, learnScripts } from './notify/script-requests.ts';
-import { Sentinel } from './notify/sentinel.ts';
 import { handleServerRequest } from './notify/server-requests.ts';
 import { Tracking } from './notify/tracking.ts';
 import {
@@ -44,6 +43,8 @@ import {
 } from './protocol/limits.ts';
 import { CommandNameCache } from './protocol/resp-parser.ts';
 import { executorOf } from './routing/script-server-commands.ts';
+import { Sentinel, type SentinelOptions } from './sentinel/sentinel.ts';
+import { indexSentinelCommands } from './sentinel/sentinel-port.ts';
 import { BlockedClients } from './session/blocked-clients.ts';
 import { hasForbiddenSubscription } from './session/client-rights.ts';
 import { OwnSlots } from './session/cluster-client-detection.ts';
@@ -51,7 +52,7 @@ import { freshCounters, type RespCounters } from './session/counters.ts';
 import { DatabaseGate } from './session/database-gate.ts';
 import { Diagnostics } from './session/diagnostics.ts';
 import { SAMPLE_MS } from './session/rate-meter.ts';
-import type { Redirect, RespServerInfo } from './session/server-state.ts';
+import { findChannels, type Redirect, type RespServerInfo } from './session/server-state.ts';
 import type { Notices, Session } from './session/session.ts';
 import { SharedSettings } from './session/shared-settings.ts';
 
@@ -67,8 +68,7 @@ export interface RespServerOptions {
   readonly redirect?: Redirect;
   /** The enabled classes of keyspace events, in normalized form. */
   readonly notifyKeyspaceEvents?: string;
-  /** The master names that SENTINEL MASTERS lists. */
-  readonly sentinelNames?: readonly string[] | undefined;
+  readonly sentinel?: SentinelOptions;
   readonly commands?: CommandSet;
   /** Inserts TLS between the server's connections and its connection listener. */
   guard?(server: Server): void;
@@ -107,6 +107,8 @@ const TOO_MANY_CLIENTS = '-ERR max number of clients reached\r\n';
 const LINGERING_REJECTIONS_MAX = 128;
 /** Memory limit for the queued commands and watched keys of all connections. */
 const TRANSACTION_BYTES_MAX = 256 * 1024 * 1024;
+/** The Sentinel port may be open to anyone, who must not take the connections of applications. */
+const SENTINEL_CONNECTIONS_SHARE = 0.5;
 const DRAIN_MS = 2_000;
 /** A client that does not act on a maintenance notice is disconnected after this time. */
 const LEAVE_MS_MAX = 1_000;
@@ -154,6 +156,8 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly scripts: Scripts;
   readonly drops: Drops = { protocolErrors: 0, halfCommands: 0, slowReaders: 0, withoutLogin: 0 };
   readonly #dependencies: ConnectionDependencies;
+  readonly #sentinelDependencies: ConnectionDependencies;
+  #sentinelConnections = 0;
   readonly #connections = new Map<number, Connection>();
   readonly #httpDisconnects = new WeakMap<Session, () => void>();
   /** Maps connections that may not have sent a command yet to their accept time, oldest first. */
@@ -205,7 +209,15 @@ class ListeningServer implements RespServer, RespServerInfo {
     });
     options.store.transactions.setRunner(executorOf(this, options.store, options.log));
     this.#notices = new SlotNotices(options.store);
-    this.sentinel = new Sentinel(options.store.cluster, this.channels, options.sentinelNames);
+    this.sentinel = new Sentinel(
+      {
+        store: options.store,
+        clock: options.clock,
+        channels: this.channels,
+        isReady: () => this.isReady(),
+      },
+      options.sentinel,
+    );
     this.ownSlots = new OwnSlots(options.store);
     this.blockedClients = new BlockedClients(servers, options.clock);
     this.databases = new DatabaseGate(options.store, this);
@@ -239,6 +251,22 @@ class ListeningServer implements RespServer, RespServerInfo {
         this.#unused.delete(connection);
         this.channels.leaveAll(connection.session);
         this.tracking.stop(connection.session);
+      },
+    };
+    this.#sentinelDependencies = this.#deriveSentinelDependencies();
+  }
+
+  #deriveSentinelDependencies(): ConnectionDependencies {
+    const index = indexSentinelCommands(COMMAND_INDEX.commands, this.sentinel.isLoginOptional);
+    return {
+      ...this.#dependencies,
+      commands: { find: (args) => index.find(args), run: runCommand },
+      foundByName: new WeakMap(),
+      takesPlain: false,
+      onClosed: (connection) => {
+        this.#sentinelConnections -= 1;
+        this.sentinel.channels.leaveAll(connection.session);
+        this.#dependencies.onClosed(connection);
       },
     };
   }
@@ -299,9 +327,9 @@ class ListeningServer implements RespServer, RespServerInfo {
   #disconnectForbiddenSubscribers(): void {
     const listeners = this.channels.listeners() as ReadonlySet<Session>;
     for (const session of new Set([...listeners, ...this.sessions()])) {
-      if (!hasForbiddenSubscription(session)) continue;
+      if (session.isLoginOptional || !hasForbiddenSubscription(session)) continue;
       // A connection closes only in a later tick, and must get no message until then.
-      this.channels.leaveAll(session);
+      findChannels(this, session).leaveAll(session);
       this.tracking.stop(session);
       this.diagnostics.stopWatching(session);
       this.disconnect(session);
@@ -387,7 +415,7 @@ class ListeningServer implements RespServer, RespServerInfo {
       if (!this.#notices.giveUpSlotsOf(dead)) continue;
       for (const session of this.sessions()) this.#notices.notifyOfMove(session);
     }
-    this.sentinel.announceChange();
+    this.sentinel.poll();
     const pauseMs = this.#connections.size > 0 ? DEAD_NODE_POLL_MS : 2 * DEAD_NODE_POLL_MS;
     this.#deadNodeTimer = this.clock.about(pauseMs, () => this.#checkForDeadNodes());
   }
@@ -408,15 +436,34 @@ class ListeningServer implements RespServer, RespServerInfo {
   }
 
   #admit(socket: Socket): void {
-    if (this.#connections.size >= this.limits.connectionsMax && !this.#closeSilentConnection()) {
+    const role = this.sentinel.findRole(socket.localPort);
+    const isSentinel = role === 'sentinel';
+    if (isSentinel && !this.sentinel.hasQuorum) {
+      // Every client asks the next sentinel after a lost connection, but some give up at an error.
+      socket.destroy();
+      return;
+    }
+    if (!this.#makeRoom(isSentinel)) {
       this.#refuse(socket);
       return;
     }
     this.counters.connectionsAccepted++;
     const id = this.#nextId++;
-    const connection = new Connection(id, socket, this.#dependencies);
+    const dependencies = isSentinel ? this.#sentinelDependencies : this.#dependencies;
+    const connection = new Connection(id, socket, dependencies);
+    connection.session.role = role;
+    connection.session.isLoginOptional = isSentinel && this.sentinel.isLoginOptional;
+    if (isSentinel) this.#sentinelConnections += 1;
     this.#connections.set(id, connection);
     this.#unused.set(connection, this.clock.monotonicMs());
+  }
+
+  /** Returns whether the limits allow another connection. */
+  #makeRoom(isSentinel: boolean): boolean {
+    const { connectionsMax } = this.limits;
+    const sentinelsMax = connectionsMax * SENTINEL_CONNECTIONS_SHARE;
+    if (isSentinel && this.#sentinelConnections >= sentinelsMax) return false;
+    return this.#connections.size < connectionsMax || this.#closeSilentConnection();
   }
 
   /**

@@ -18,10 +18,10 @@ import { findRejection } from '../../../src/server/resp/connection/refusal.ts';
 import { runCommand } from '../../../src/server/resp/connection/run-command.ts';
 import { Channels } from '../../../src/server/resp/notify/channels.ts';
 import { KeyspaceEvents } from '../../../src/server/resp/notify/keyspace-events.ts';
-import { Sentinel } from '../../../src/server/resp/notify/sentinel.ts';
 import { Tracking } from '../../../src/server/resp/notify/tracking.ts';
 import { DEFAULT_RESP_LIMITS, SharedBudget } from '../../../src/server/resp/protocol/limits.ts';
 import { executorOf } from '../../../src/server/resp/routing/script-server-commands.ts';
+import { Sentinel } from '../../../src/server/resp/sentinel/sentinel.ts';
 import { BlockedClients } from '../../../src/server/resp/session/blocked-clients.ts';
 import { OwnSlots } from '../../../src/server/resp/session/cluster-client-detection.ts';
 import { freshCounters } from '../../../src/server/resp/session/counters.ts';
@@ -73,7 +73,7 @@ export function testServer(
     permissions: new PermissionCodec(CATALOG),
     transactionMemory: new SharedBudget(Number.POSITIVE_INFINITY),
     ownSlots: new OwnSlots(store),
-    sentinel: new Sentinel(store.cluster, channels),
+    sentinel: new Sentinel({ store, clock: host.clock, channels, isReady: () => true }),
     isReady: () => true,
     sessions: () => sessions,
     connectionCount: () => sessions.length,

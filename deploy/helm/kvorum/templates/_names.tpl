@@ -23,6 +23,16 @@
 {{- ternary 9101 9100 (lt (int .Values.processes) 10) -}}
 {{- end -}}
 
+{{- /* The open ports for Sentinel clients, by their names. */ -}}
+{{- define "kvorum.sentinelPorts" -}}
+{{- range $role, $default := dict "sentinel" 10001 "replica" 11001 }}
+{{- $port := dig (print $role "-port") $default $.Values.settings }}
+{{- if regexMatch "^[0-9]+$" (toString $port) }}
+{{ $role }}: {{ $port }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
 {{- define "kvorum.image" -}}
 {{- with .Values.image -}}
 {{ .repository }}{{ if .digest }}@{{ .digest }}{{ else }}:{{ .tag | default $.Chart.AppVersion }}{{ end }}

@@ -31,6 +31,9 @@ spec:
     - { name: redis, port: 7001 }
     - { name: http, port: 8001 }
     - { name: peer, port: 9001 }
+    {{- range $role, $port := include "kvorum.sentinelPorts" $ | fromYaml }}
+    - { name: {{ $role }}, port: {{ $port }} }
+    {{- end }}
     {{- if .Values.metrics.enabled }}
     - { name: metrics, port: {{ include "kvorum.metricsPort" . }} }
     {{- end }}

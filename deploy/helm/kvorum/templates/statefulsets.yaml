@@ -123,6 +123,9 @@ spec:
             - { name: redis, containerPort: 7001 }
             - { name: http, containerPort: 8001 }
             - { name: peer, containerPort: 9001 }
+            {{- range $role, $port := include "kvorum.sentinelPorts" $ | fromYaml }}
+            - { name: {{ $role }}, containerPort: {{ $port }} }
+            {{- end }}
             {{- if $values.metrics.enabled }}
             - { name: metrics, containerPort: {{ $metricsPort }} }
             {{- end }}

@@ -86,7 +86,8 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
         return greeting(session);
       };
       if (credentials !== undefined) return login(call, credentials, greet);
-      return session.account.user === undefined ? HELLO_NEEDS_LOGIN : greet();
+      const needsLogin = session.account.user === undefined && !session.isLoginOptional;
+      return needsLogin ? HELLO_NEEDS_LOGIN : greet();
     },
   },
   {
@@ -284,13 +285,15 @@ function login(
 }
 
 function greeting(session: Session): Reply {
+  const isSentinel = session.role === 'sentinel';
+  const role = ['role', session.role === 'slave' ? 'replica' : 'master'] as const;
   return map([
     ['server', 'kvorum'],
     ['version', REDIS_VERSION],
     ['proto', session.protocol],
     ['id', session.id],
-    ['mode', 'cluster'],
-    ['role', 'master'],
+    ['mode', isSentinel ? 'sentinel' : 'cluster'],
+    ...(isSentinel ? [] : [role]),
     ['modules', []],
   ]);
 }

@@ -23,10 +23,13 @@ import {
   sumOf,
 } from '../notify/server-requests.ts';
 import { type ClientCall, type ServerRow, serverCommands } from '../session/client-call.ts';
+import { findChannels } from '../session/server-state.ts';
 
 const LISTENING_FLAGS = 'pubsub noscript loading stale';
 /** Number of names per part of a long reply. */
 const PIECE_NAMES = 10_000;
+/** A busy node can stall for seconds without being down, and its subscribers still count. */
+const AWAITING_SLOW_NODES = { budgetMs: 5_000 };
 const CATEGORIES = '@pubsub @slow';
 const PER_NAME = 'O(N) for N names';
 
@@ -114,7 +117,7 @@ function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind
       summary: `Subscribes to ${what}.`,
       run({ args, session, server }) {
         const names = args.slice(1);
-        const counts = server.channels.joinAll(session, scope, names);
+        const counts = findChannels(server, session).joinAll(session, scope, names);
         const messages = names.map((topic, at) => [subscribeName, topic, counts[at] as number]);
         return { kind: 'pushes', messages };
       },
@@ -129,7 +132,7 @@ function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind
             ? args.slice(1)
             : Array.from(session.listening?.[scope] ?? [], (key) => Buffer.from(key, 'latin1'));
         const messages = named.map((topic): readonly Reply[] => {
-          server.channels.leave(session, scope, topic);
+          findChannels(server, session).leave(session, scope, topic);
           return [unsubscribeName, topic, countOf(session, scope)];
         });
         if (messages.length === 0) messages.push([unsubscribeName, null, countOf(session, scope)]);
@@ -148,6 +151,7 @@ function publish(
   // Forward to the other nodes first, so that local delivery overlaps with the network round trip.
   const forwarded = store.servers.broadcast(
     encodeServerRequest({ kind: 'publish', scope, channel, message }),
+    AWAITING_SLOW_NODES,
   );
   const local = server.channels.publish(scope, channel, message);
   return forwarded === undefined
@@ -231,7 +235,7 @@ async function queryOtherNodes(
   request: ServerRequest,
 ): Promise<readonly Buffer[]> {
   if (server.redirect === 'moved') return [];
-  return (await store.servers.broadcast(encodeServerRequest(request))) ?? [];
+  return (await store.servers.broadcast(encodeServerRequest(request), AWAITING_SLOW_NODES)) ?? [];
 }
 
 function wrongCount({ args }: ClientCall): Reply {

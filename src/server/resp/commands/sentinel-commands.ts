@@ -1,103 +1,78 @@
 // SENTINEL and ROLE, for clients that find their server through Redis Sentinel. The cluster is the
-// master of any name, and the other nodes are its replicas and its other sentinels
-// (notify/sentinel.ts).
+// master of any name (sentinel/sentinel.ts).
 
 import { joinAddress } from '../../../base/ids.ts';
-import { replyOf } from '../../../commands/replies/error-replies.ts';
-import { map, type Reply, simple } from '../../../commands/replies/reply.ts';
-import type { ClusterStatus, MemberStatus } from '../../../node/store.ts';
-import { findMaster } from '../notify/sentinel.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { error, map, type Reply, simple } from '../../../commands/replies/reply.ts';
+import { describeRole, findEndpoint, findMasterEndpoint } from '../sentinel/role-replies.ts';
+import { LEARNED_NAMES_MAX } from '../sentinel/sentinel.ts';
+import type { Instance, SentinelView } from '../sentinel/sentinel-view.ts';
 import { type ClientCall, type ServerRow, serverCommands } from '../session/client-call.ts';
-import { clientEndpoint } from './cluster-commands.ts';
 
 type Fields = readonly (readonly [name: string, value: string | number | Buffer])[];
 
-const NO_MASTER = replyOf(
-  'NOT_ENOUGH_REPLICAS',
-  '(this node reaches too few other nodes to name a master; ask another sentinel)',
+/** Clients ask the next sentinel after this error, whereas nil means that the name is wrong. */
+const NO_MASTER = error(
+  'IDONTKNOW this node is starting, or reaches too few other nodes to name a master: ask another ' +
+    'sentinel [NOT_ENOUGH_REPLICAS]',
+);
+const UNKNOWN_NAME = error(
+  `ERR No such master with that name (A cluster learns up to ${LEARNED_NAMES_MAX} names of up to ` +
+    '256 bytes without spaces. Use a name of --sentinel-names.) [BAD_OPTION]',
 );
 
-/** The cluster as the caller of a SENTINEL command sees it. */
-class SentinelView {
-  readonly status: ClusterStatus;
-  readonly master: MemberStatus | undefined;
-  readonly #localAddress: string;
+/** As in Redis Sentinel, numbers are sent as strings. Some clients rely on the order of fields. */
+function encodeFields(fields: Fields): Reply {
+  return map(fields.map(([key, value]) => [key, Buffer.isBuffer(value) ? value : `${value}`]));
+}
 
-  constructor({ server, session, store }: ClientCall) {
-    server.sentinel.isUsed = true;
-    // The announcements must begin with the master that this client is about to learn.
-    server.sentinel.announceChange();
-    this.status = store.cluster.status();
-    this.master = findMaster(this.status);
-    this.#localAddress = session.localAddress;
-  }
+function describeMaster(call: ClientCall, name: string | Buffer): Reply {
+  const { view } = call.server.sentinel;
+  const { host, port } = findMasterEndpoint(call);
+  const otherSentinels = view?.sentinels.length ?? 0;
+  return encodeFields([
+    ['name', name],
+    ['ip', host],
+    ['port', port],
+    ['runid', view?.master.id ?? ''],
+    ['flags', view === undefined ? 's_down,o_down,master' : 'master'],
+    ['role-reported', 'master'],
+    ['config-epoch', view?.master.failoverEpoch ?? 0],
+    ['num-slaves', view?.replicas.length ?? 0],
+    ['num-other-sentinels', otherSentinels],
+    ['quorum', Math.floor((otherSentinels + 1) / 2) + 1],
+  ]);
+}
 
-  endpointOf(member: MemberStatus) {
-    return clientEndpoint(member, this.#localAddress);
-  }
+function listInstanceFields(call: ClientCall, { address, id, isUp, role }: Instance): Fields {
+  const { host, port } = findEndpoint(call, address);
+  return [
+    ['name', role === 'slave' ? joinAddress(host, port) : id],
+    ['ip', host],
+    ['port', port],
+    ['runid', id],
+    ['flags', isUp ? role : `s_down,${role},disconnected`],
+  ];
+}
 
-  /** Without a master, this node is described as a master that is down. */
-  describeMaster(name: string | Buffer): Reply {
-    const { epoch, members, self } = this.status;
-    const member = this.master ?? members.find(({ id }) => id === self);
-    if (member === undefined) return NO_MASTER;
-    const flags = this.master === undefined ? 's_down,o_down,master' : 'master';
-    return this.#describe(member, name, flags, [
-      ['role-reported', 'master'],
-      ['config-epoch', epoch],
-      ['num-slaves', members.length - 1],
-      ['num-other-sentinels', members.length - 1],
-      ['quorum', Math.floor(members.length / 2) + 1],
-    ]);
-  }
-
-  describeReplicas(): Reply {
-    if (this.master === undefined) return [];
-    const { host, port } = this.endpointOf(this.master);
-    return this.#describeOthers(this.master.id, 'slave', [
-      ['role-reported', 'slave'],
-      ['master-link-down-time', 0],
-      ['master-link-status', 'ok'],
-      ['master-host', host],
-      ['master-port', port],
-      ['slave-priority', 100],
-      ['slave-repl-offset', 0],
-    ]);
-  }
-
-  describeSentinels(): Reply {
-    return this.#describeOthers(this.status.self, 'sentinel', []);
-  }
-
-  #describeOthers(exceptId: string, role: 'slave' | 'sentinel', fields: Fields): Reply {
-    const others = this.status.members.filter(({ id }) => id !== exceptId);
-    return others.map((member) => {
-      const { host, port } = this.endpointOf(member);
-      const name = role === 'slave' ? joinAddress(host, port) : member.id;
-      const flags = member.isAlive ? role : `s_down,${role},disconnected`;
-      return this.#describe(member, name, flags, fields);
-    });
-  }
-
-  /** As in Redis Sentinel, numbers are sent as strings. */
-  #describe(member: MemberStatus, name: string | Buffer, flags: string, more: Fields): Reply {
-    const { host, port } = this.endpointOf(member);
-    const fields: Fields = [
-      ['name', name],
-      ['ip', host],
-      ['port', port],
-      ['runid', member.id],
-      ['flags', flags],
-      ...more,
-    ];
-    return map(fields.map(([key, value]) => [key, Buffer.isBuffer(value) ? value : `${value}`]));
-  }
+function describeReplica(call: ClientCall, replica: Instance): Reply {
+  const { host, port } = findMasterEndpoint(call);
+  return encodeFields([
+    ...listInstanceFields(call, replica),
+    ['role-reported', 'slave'],
+    ['master-link-down-time', 0],
+    ['master-link-status', replica.isUp ? 'ok' : 'err'],
+    ['master-host', host],
+    ['master-port', port],
+    ['slave-priority', 100],
+    ['slave-repl-offset', 0],
+  ]);
 }
 
 interface Subcommand extends Pick<ServerRow, 'summary' | 'syntax'> {
   /** The name in Redis, and the synonyms in Redis or Valkey. */
   readonly names: readonly string[];
-  reply(view: SentinelView, call: ClientCall): Reply;
+  reply(call: ClientCall, view: SentinelView | undefined): Reply;
 }
 
 const SUBCOMMANDS: readonly Subcommand[] = [
@@ -105,9 +80,9 @@ const SUBCOMMANDS: readonly Subcommand[] = [
     names: ['get-master-addr-by-name', 'get-primary-addr-by-name'],
     syntax: 'master-name',
     summary: 'Returns the host and port of the node to connect to.',
-    reply(view) {
-      if (view.master === undefined) return { kind: 'null-array' };
-      const { host, port } = view.endpointOf(view.master);
+    reply(call, view) {
+      if (view === undefined) return NO_MASTER;
+      const { host, port } = findMasterEndpoint(call);
       return [host, String(port)];
     },
   },
@@ -116,40 +91,53 @@ const SUBCOMMANDS: readonly Subcommand[] = [
     syntax: 'master-name',
     summary: 'Describes the node to connect to.',
     /** node-redis asks the next sentinel after an error, but not after a master that is down. */
-    reply: (view, { args }) => (view.master ? view.describeMaster(args[2] as Buffer) : NO_MASTER),
+    reply: (call, view) => (view ? describeMaster(call, call.args[2] as Buffer) : NO_MASTER),
   },
   {
     names: ['masters', 'primaries'],
     summary: 'Describes the node to connect to, once for each configured name.',
-    reply: (view, { server }) => server.sentinel.names.map((name) => view.describeMaster(name)),
+    /** redis-py asks the next sentinel after a master that is down, but not after an error. */
+    reply: (call) => call.server.sentinel.names.map((name) => describeMaster(call, name)),
   },
   {
     names: ['replicas', 'slaves'],
     syntax: 'master-name',
-    summary: 'Describes the nodes other than the master.',
-    reply: (view) => view.describeReplicas(),
+    summary: 'Describes the replica ports of the machines other than the master.',
+    reply: (call, view) => view?.replicas.map((each) => describeReplica(call, each)) ?? NO_MASTER,
   },
   {
     names: ['sentinels'],
     syntax: 'master-name',
-    summary: 'Describes the nodes other than this node.',
-    reply: (view) => view.describeSentinels(),
+    summary: 'Describes the Sentinel ports of the other machines.',
+    /** Predis replaces its list with this reply, so a node without a quorum must give it too. */
+    reply(call) {
+      const sentinels = call.server.sentinel.listOtherSentinels();
+      return sentinels.map((each) => encodeFields(listInstanceFields(call, each)));
+    },
   },
   {
     names: ['ckquorum'],
     syntax: 'master-name',
     summary: 'Checks that this node can name a master.',
-    reply({ master, status }) {
-      const count = status.members.filter(({ isAlive }) => isAlive).length;
-      return master === undefined ? NO_MASTER : simple(`OK ${count} usable Sentinels.`);
+    reply(_, view) {
+      if (view === undefined) return NO_MASTER;
+      return simple(`OK ${view.sentinels.filter(({ isUp }) => isUp).length + 1} usable Sentinels.`);
     },
   },
   {
     names: ['myid'],
-    summary: 'Returns the id of this node.',
-    reply: ({ status }) => status.self,
+    summary: 'Returns the id of this sentinel.',
+    reply: ({ store }, view) => view?.own.id ?? store.cluster.status().self,
   },
 ];
+
+function runSubcommand(call: ClientCall, reply: Subcommand['reply']): MaybePromise<Reply> {
+  const { sentinel } = call.server;
+  const name = call.args[2]?.toString('latin1');
+  if (name !== undefined && !sentinel.learnName(name)) return UNKNOWN_NAME;
+  if (call.session.role !== 'sentinel') sentinel.announceOnRedisPort();
+  return thenOrNow(sentinel.fetchView(), (view) => reply(call, view));
+}
 
 /**
  * Redis Sentinel has users of its own, and counts these commands as @admin. Here an application
@@ -159,13 +147,13 @@ function rowsOf({ names, reply, summary, syntax }: Subcommand): ServerRow[] {
   return names.map((name) => ({
     name,
     arity: syntax === undefined ? 2 : 3,
-    flags: 'noscript stale',
+    flags: 'noscript loading stale',
     categories: '@slow @connection',
     syntax,
     summary,
     since: '2.8.4',
     complexity: 'O(N) for N nodes',
-    run: (call) => reply(new SentinelView(call), call),
+    run: (call) => runSubcommand(call, reply),
   }));
 }
 
@@ -188,9 +176,9 @@ export const SENTINEL_COMMANDS = [
       arity: 1,
       flags: 'noscript loading stale fast',
       categories: '@admin @fast @dangerous',
-      summary: 'Reports this node as a master without replicas, as INFO does.',
+      summary: 'Returns the role of the port: master, slave or sentinel.',
       since: '2.8.12',
-      run: () => ['master', 0, []],
+      run: describeRole,
     },
   ]),
 ];

@@ -1,10 +1,11 @@
 // INFO, TIME and LOLWUT, which describe this server.
 
 import { arch, platform, totalmem } from 'node:os';
+import { splitAddress } from '../../../base/ids.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { KVORUM_VERSION, REDIS_VERSION } from '../../../base/versions.ts';
 import { type ClusterStatus, databaseAt, type KeyStatistics } from '../../../node/store.ts';
-import { findMaster } from '../notify/sentinel.ts';
+import { listRoleFields, listSentinelFields } from '../sentinel/role-replies.ts';
 import { type ClientCall, serverCommands } from '../session/client-call.ts';
 import type { CallCounts } from '../session/counters.ts';
 import { totalCalls } from '../session/rate-meter.ts';
@@ -32,13 +33,10 @@ export const SERVER_COMMANDS = serverCommands('server', [
     since: '1.0.0',
     run(call) {
       const names = call.args.slice(1).map((word) => word.toString('latin1').toLowerCase());
-      const omitsRole = names.length === 0 && isReadyCheckOfReplica(call);
-      call.session.hasSentInfo = true;
-      const buildReply = () => {
-        const text = infoText(call, names);
-        return { kind: 'verbatim', text: omitsRole ? text.replace(ROLE_LINE, '') : text } as const;
-      };
-      return thenOrNow(call.store.limits.refresh(), buildReply);
+      const buildReply = () => ({ kind: 'verbatim', text: infoText(call, names) }) as const;
+      const view = call.session.role === 'master' ? undefined : call.server.sentinel.fetchView();
+      if (call.session.role === 'sentinel') return thenOrNow(view, buildReply);
+      return thenOrNow(view, () => thenOrNow(call.store.limits.refresh(), buildReply));
     },
   },
   {
@@ -69,19 +67,6 @@ export const SERVER_COMMANDS = serverCommands('server', [
   },
 ]);
 
-const ROLE_LINE = /^role:.*\r\n/m;
-
-/**
- * ioredis disconnects if its first INFO has another role than it has asked Sentinel for, and
- * accepts an INFO without a role. A node that SENTINEL lists as a replica serves both roles, and
- * cannot know which role the client wants.
- */
-function isReadyCheckOfReplica({ session, store }: ClientCall): boolean {
-  if (session.hasSentInfo || !session.libraryName.startsWith('ioredis')) return false;
-  const status = store.cluster.status();
-  return findMaster(status)?.id !== status.self;
-}
-
 /**
  * Returns the text of INFO: the sections and field names of Redis, plus our own section `# Kvorum`.
  * Fields that tools expect but that mean nothing here (RDB, forks) are zero, as in a Redis that
@@ -100,7 +85,9 @@ export function infoText(call: ClientCall, names: readonly string[]): string {
   const isShown = ({ title, isExtra }: Section) => {
     return isAll || (isDefault && isExtra === undefined) || names.includes(title.toLowerCase());
   };
-  return SECTIONS.filter(isShown)
+  const sections = call.session.role === 'sentinel' ? SENTINEL_SECTIONS : SECTIONS;
+  return sections
+    .filter(isShown)
     .map(({ title, fields }) => {
       const lines = fields(call, status, figures).map(([name, value]) => `${name}:${value}\r\n`);
       return `# ${title}\r\n${lines.join('')}`;
@@ -134,18 +121,23 @@ const SECTIONS: readonly Section[] = [
   { title: 'Kvorum', fields: kvorumFields },
 ];
 
+const SENTINEL_SECTIONS: readonly Section[] = [
+  { title: 'Server', fields: serverFields },
+  { title: 'Sentinel', fields: listSentinelFields },
+];
+
 const EVERYTHING = ['all', 'everything'];
 
-function serverFields({ server }: ClientCall, { self }: ClusterStatus): Fields {
+function serverFields({ server, session }: ClientCall, { self }: ClusterStatus): Fields {
   const uptime = Math.floor((server.clock.monotonicMs() - server.startedAtMs) / 1000);
   return [
     ['redis_version', REDIS_VERSION],
-    ['redis_mode', 'cluster'],
+    ['redis_mode', session.role === 'sentinel' ? 'sentinel' : 'cluster'],
     ['os', `${platform()} ${arch()}`],
     ['arch_bits', 64],
     ['process_id', process.pid],
     ['run_id', self],
-    ['tcp_port', server.port],
+    ['tcp_port', session.role === 'master' ? server.port : splitAddress(session.localAddress).port],
     ['server_time_usec', server.clock.wallUs()],
     ['uptime_in_seconds', uptime],
     ['uptime_in_days', Math.floor(uptime / 86_400)],
@@ -247,10 +239,9 @@ function statsFields(
 }
 
 /** Every node presents itself to Redis clients as a primary: see cluster-commands.ts. */
-function replicationFields(_: ClientCall, { self }: ClusterStatus): Fields {
+function replicationFields(call: ClientCall, { self }: ClusterStatus): Fields {
   return [
-    ['role', 'master'],
-    ['connected_slaves', 0],
+    ...listRoleFields(call),
     ['master_failover_state', 'no-failover'],
     ['master_replid', self],
     ['master_repl_offset', 0],

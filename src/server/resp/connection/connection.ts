@@ -299,7 +299,8 @@ export class Connection implements Waiter {
   #awaitLogin(): void {
     const { clock, drops, server } = this.#dependencies;
     const timer = clock.after(server.limits.loginMs, () => {
-      if (this.session.account.user !== undefined || this.#isClosed) return;
+      const { account, isLoginOptional } = this.session;
+      if (account.user !== undefined || isLoginOptional || this.#isClosed) return;
       if (this.session.isLoggingIn) {
         this.#awaitLogin();
         return;

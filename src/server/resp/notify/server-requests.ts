@@ -14,7 +14,7 @@
 // are in commands/client-requests.ts, 11 is in session/blocked-clients.ts, and 16 to 20 are in
 // script-requests.ts. Outside this server, 30 is in server/http/reports/reporter.ts, and 40 to 42
 // and 45 are in keyspace-sizes.ts, scale-exchange.ts, database-swapper.ts and empty-cluster.ts of
-// node/control/.
+// node/control/. The kind 90 is in sentinel/sentinel-report.ts, and 91 in node/server-link.ts.
 
 import {
   ByteReader,

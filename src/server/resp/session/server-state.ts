@@ -6,9 +6,9 @@ import type { Reply } from '../../../commands/replies/reply.ts';
 import type { AccessControl } from '../../access/access-control.ts';
 import type { Channels } from '../notify/channels.ts';
 import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
-import type { Sentinel } from '../notify/sentinel.ts';
 import type { Tracking } from '../notify/tracking.ts';
 import type { RespLimits, SharedBudget } from '../protocol/limits.ts';
+import type { Sentinel } from '../sentinel/sentinel.ts';
 import type { BlockedClients } from './blocked-clients.ts';
 import type { OwnSlots } from './cluster-client-detection.ts';
 import type { RespCounters } from './counters.ts';
@@ -51,4 +51,9 @@ export interface RespServerInfo extends Environment {
   disconnect(session: Session): void;
   /** Sends an unsolicited reply to a client. */
   sendPush(session: Session, reply: Reply): void;
+}
+
+/** Returns the channels to which a connection subscribes. */
+export function findChannels(server: RespServerInfo, { role }: Session): Channels {
+  return role === 'sentinel' ? server.sentinel.channels : server.channels;
 }

@@ -5,6 +5,7 @@ import { error, type Reply } from '../../../commands/replies/reply.ts';
 import type { WriteReceipt } from '../../../node/store.ts';
 import type { Account } from '../../access/access-control.ts';
 import type { Listener } from '../notify/channels.ts';
+import type { PortRole } from '../sentinel/sentinel.ts';
 import { ClusterClientDetector } from './cluster-client-detection.ts';
 import type { TransactionState } from './open-transaction.ts';
 
@@ -25,6 +26,10 @@ export interface Session extends Listener, TransactionState {
    * Whether a password is being checked. No further commands are read until the check has finished.
    */
   isLoggingIn: boolean;
+  /** The role of the port at which the client has connected. */
+  role: PortRole;
+  /** Whether the client may use that port without a login. */
+  isLoginOptional: boolean;
   protocol: 2 | 3;
   name: string;
   libraryName: string;
@@ -76,7 +81,6 @@ export interface Session extends Listener, TransactionState {
   lastReceipt: WriteReceipt | undefined;
   /** Whether any write of this connection was acknowledged before its sync, for WAITAOF. */
   hasUnsyncedWrite: boolean;
-  hasSentInfo: boolean;
   lastCommand: string;
   lastActiveMs: number;
   commandCount: number;
@@ -135,6 +139,8 @@ export function newSession(
     connectedAtMs: from.connectedAtMs,
     account: from.account,
     isLoggingIn: false,
+    role: 'master',
+    isLoginOptional: false,
     protocol: 2,
     name: '',
     libraryName: '',
@@ -159,7 +165,6 @@ export function newSession(
     notices: undefined,
     lastReceipt: undefined,
     hasUnsyncedWrite: false,
-    hasSentInfo: false,
     lastCommand: '',
     lastActiveMs: from.connectedAtMs,
     commandCount: 0,

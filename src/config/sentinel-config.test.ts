@@ -1,0 +1,34 @@
+import { deepEqual, rejects } from 'node:assert/strict';
+import { test } from 'node:test';
+import { readNodeConfig } from './node-config.ts';
+
+async function readPorts(flags: Record<string, unknown>, environment = {}): Promise<string[]> {
+  const { sentinel } = await readNodeConfig(flags, environment);
+  return sentinel.ports.map(({ role, port }) => `${role} ${port}`);
+}
+
+test('the ports follow the client port, unless they are set or turned off', async () => {
+  deepEqual(await readPorts({}), ['sentinel 10001', 'replica 11001']);
+  deepEqual(await readPorts({ sentinelPort: '26379', replicaPort: 'off' }), ['sentinel 26379']);
+});
+
+test('a default port gives way to the other ports of the cluster', async () => {
+  deepEqual(await readPorts({ peer: '127.0.0.1:10001' }), ['replica 11001']);
+  deepEqual(await readPorts({ listen: '127.0.0.1:62000' }), ['sentinel 65000']);
+  const cluster = 'n1=127.0.0.1:7001,n2=127.0.0.1:10001';
+  deepEqual(await readPorts({ cluster, nodeId: 'n1' }), []);
+});
+
+test('a Kubernetes service named kvorum-sentinel is not a setting', async () => {
+  const environment = { KVORUM_SENTINEL_PORT: 'tcp://10.0.0.1:26379' };
+  deepEqual(await readPorts({}, environment), ['sentinel 10001', 'replica 11001']);
+});
+
+test('ports that cannot work are rejected', async () => {
+  for (const sentinelPort of ['0', '65536', '1e3', 'localhost:26379']) {
+    await rejects(readPorts({ sentinelPort }), /--sentinel-port is ".*", not a port/);
+  }
+  await rejects(readPorts({ replicaPort: '8001' }), /which another server/);
+  await rejects(readPorts({ sentinelPort: '6000', replicaPort: '6000' }), /which another server/);
+  await rejects(readPorts({ sentinelPort: 'off', sentinelNoAuth: true }), /this node has none/);
+});
