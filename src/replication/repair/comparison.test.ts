@@ -278,9 +278,18 @@ test('a peer that compares ranges of hashes learns the buckets and keys that dif
   const key = Buffer.from('key');
   const at = { keyspace: KEYSPACE.number, slot: slotOf(key) };
   const { comparison } = pair.one;
-  const buckets = comparison.keysFor({ ...at, kind: 'compare-buckets', buckets: Buffer.alloc(256) });
-  deepEqual(await pair.world.settle(buckets), { kind: 'buckets', differing: 2 ** (crc32(key) >>> 27) });
+  const buckets = comparison.keysFor({
+    ...at,
+    kind: 'compare-buckets',
+    buckets: Buffer.alloc(256),
+  });
+  deepEqual(await pair.world.settle(buckets), {
+    kind: 'buckets',
+    differing: 2 ** (crc32(key) >>> 27),
+  });
   const parts = [{ ...at, fromHash: 0, toHash: 2 ** 32 - 1, fingerprints: Buffer.alloc(0) }];
-  const reply = await pair.world.settle(comparison.keysFor({ ...at, kind: 'compare-keys', salt: 1, parts }));
+  const reply = await pair.world.settle(
+    comparison.keysFor({ ...at, kind: 'compare-keys', salt: 1, parts }),
+  );
   deepEqual(reply.kind === 'keys' && reply.parts[0]?.keys.map((each) => each.key), [key]);
 });

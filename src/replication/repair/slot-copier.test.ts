@@ -197,9 +197,10 @@ test('a large slot is copied although it has more keys here than the average slo
 test('one request does not pass over all erased keys of a large slot', async () => {
   const { two, world } = await DiskLossScenario.open();
   const at = { keyspace: KEYSPACE.number, slot: 7 as Slot };
-  const removalOf = (n: number) => ({ ...at, kind: 'removal', key: Buffer.from(`${n}`), growth: 0 }) as const;
+  const removalOf = (n: number) =>
+    ({ ...at, kind: 'removal', key: Buffer.from(`${n}`), growth: 0 }) as const;
   two.engine.write(Array.from({ length: 40_000 }, (_, n) => removalOf(n)));
   const from = { slot: at.slot, after: undefined };
-  const copying = handleCopySlots(two.context, { ...at, kind: 'copy-slots', from, toSlot: at.slot });
+  const copying = handleCopySlots(two.context, { ...at, from, toSlot: at.slot });
   ok((await world.settle(copying)).next !== undefined);
 });
