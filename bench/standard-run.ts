@@ -13,6 +13,7 @@ import { largeData } from './parts/large-data.ts';
 import { latency } from './parts/latency.ts';
 import { linearizable } from './parts/linearizable.ts';
 import { processes } from './parts/processes.ts';
+import { scan } from './parts/scan.ts';
 
 /**
  * Maps each part to the seconds after which it is stopped if it runs with its defaults: about twice
@@ -26,6 +27,7 @@ const SECONDS_MAX = new Map<ClusterBenchmark, number>([
   [processes, 150],
   [latency, 210],
   [failover, 210],
+  [scan, 360],
   [largeData, 600],
 ]);
 

@@ -54,14 +54,14 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a listing uses the marked copies of its coordinator',
-    file: 'src/replication/scan/key-listing.ts',
+    file: 'src/replication/listing/key-listing.ts',
     text: 'await context.replica.marks.whenAllApplied(request.keyspace);',
     becomes: '',
   },
   {
     name: 'a replica lists its marked copies',
     file: 'src/replication/responder.ts',
-    text: "      case 'list-slots':\n      case 'count-keys':",
+    text: "      case 'scan-keys':\n      case 'count-keys':",
     becomes: "      case 'count-keys':",
   },
   {

@@ -5,6 +5,7 @@
 
 import { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
+import type { SlotSet } from '../base/slot-set.ts';
 import type { Node } from '../node/node.ts';
 import { ServerLink } from '../node/server-link.ts';
 import {
@@ -14,6 +15,7 @@ import {
   type Gate,
   type GetRequest,
   HEALTHY,
+  type KeyPosition,
   type ListRequest,
   type MemberStatus,
   NO_FAST_PATH,
@@ -127,6 +129,18 @@ export class StartingStore implements Store {
 
   async listKeys(request: ListRequest) {
     return this.#requireNode().listKeys(request);
+  }
+
+  saveCursor(keyspace: KeyspaceNumber, position: KeyPosition, previous: number) {
+    return this.#requireNode().saveCursor(keyspace, position, previous);
+  }
+
+  async loadCursor(keyspace: KeyspaceNumber, cursor: number) {
+    return this.#requireNode().loadCursor(keyspace, cursor);
+  }
+
+  async pickKey(keyspace: KeyspaceNumber, slots: SlotSet) {
+    return this.#requireNode().pickKey(keyspace, slots);
   }
 
   async countKeys(keyspace: KeyspaceNumber) {

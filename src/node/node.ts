@@ -9,6 +9,7 @@
 import { KvorumError } from '../base/errors.ts';
 import type { Address, KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { SlotSet } from '../base/slot-set.ts';
 import { Acceptor } from '../consensus/acceptor.ts';
 import type { Proposer } from '../consensus/proposer.ts';
 import { type DiskSpace, type Host, sleep } from '../host/host.ts';
@@ -26,6 +27,10 @@ import { FastPath } from '../replication/batch/fast-path.ts';
 import { Coordinator } from '../replication/coordinator/coordinator.ts';
 import type { LimitSettings } from '../replication/eviction/limit-settings.ts';
 import { SizeLimits } from '../replication/eviction/size-limits.ts';
+import { countKeys, keyFigures } from '../replication/listing/key-counts.ts';
+import { listKeys } from '../replication/listing/key-listing.ts';
+import { pickKey } from '../replication/listing/random-key.ts';
+import { SavedCursors } from '../replication/listing/saved-cursors.ts';
 import { Admission, carriedBytesOf, valueBytesOf } from '../replication/load/admission.ts';
 import { SlotTraffic } from '../replication/load/slot-traffic.ts';
 import { WriteStalls } from '../replication/load/write-stalls.ts';
@@ -40,7 +45,6 @@ import { Replica } from '../replication/replica/replica.ts';
 import type { ReplicaContext } from '../replication/replica/replica-context.ts';
 import { Responder } from '../replication/responder.ts';
 import { explainKey } from '../replication/scan/explain.ts';
-import { countKeys, keyFigures, listKeys } from '../replication/scan/key-listing.ts';
 import { SnapshotMember } from '../replication/snapshot/snapshot-member.ts';
 import { Snapshots } from '../replication/snapshot/snapshots.ts';
 import { hasCopies } from '../replication/tombstone-gc/erase-copies.ts';
@@ -85,6 +89,7 @@ import type {
   Gate,
   GetOutcome,
   GetRequest,
+  KeyPosition,
   KeyStatistics,
   ListRequest,
   Store,
@@ -168,6 +173,7 @@ export class Node implements Store {
   readonly #peers: RemotePeers;
   readonly #merger: Merger;
   readonly #coordinator: Coordinator;
+  readonly #cursors: SavedCursors;
   readonly #responder: Responder;
   readonly #delivery: HintDelivery;
   readonly #rounds: RoundMember;
@@ -250,7 +256,9 @@ export class Node implements Store {
     const flushes = new FlushMember(context);
     const getPlacement = () => map.topology;
     this.#snapshotMember = new SnapshotMember(context, { replicatedLog, flushes, getPlacement });
+    this.#cursors = new SavedCursors(context);
     this.#responder = new Responder(context, {
+      cursors: this.#cursors,
       reservations,
       servers: this.servers,
       limits: this.limits,
@@ -294,9 +302,15 @@ export class Node implements Store {
     this.#sweeper = new Sweeper(context, runOnPages);
     startExpiryHorizon(context, map.time, options.expiryGraceMs);
     rollback.onRollback = () => this.#distrustDirectory(voter);
-    this.#gossip = new GossipAgent({
-      ...{ map, clock, log },
-      send: (outgoing) => peers.gossip(outgoing),
+    this.#gossip = this.#createGossipAgent();
+  }
+
+  #createGossipAgent(): GossipAgent {
+    return new GossipAgent({
+      map: this.#map,
+      clock: this.#context.clock,
+      log: this.#context.log,
+      send: (outgoing) => this.#peers.gossip(outgoing),
       loadSnapshot: () => this.#loadSnapshot(),
       onTick: (nowMs) => this.#tick(nowMs),
     });
@@ -548,6 +562,19 @@ export class Node implements Store {
     return this.#context.admission.run('scan', 0, () =>
       listKeys(this.#context, request, (each) => this.#keyExists(each)),
     );
+  }
+
+  saveCursor(keyspace: KeyspaceNumber, position: KeyPosition, previous: number): number {
+    return this.#cursors.save(keyspace, position, previous);
+  }
+
+  loadCursor(keyspace: KeyspaceNumber, cursor: number): Promise<KeyPosition> {
+    return this.#cursors.load(keyspace, cursor);
+  }
+
+  async pickKey(keyspace: KeyspaceNumber, slots: SlotSet): Promise<Buffer | undefined> {
+    refuseDropped(this.#map.keyspace(keyspace));
+    return this.#context.admission.run('scan', 0, () => pickKey(this.#context, keyspace, slots));
   }
 
   async countKeys(keyspace: KeyspaceNumber): Promise<number> {

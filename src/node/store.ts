@@ -3,6 +3,7 @@
 
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { SlotSet } from '../base/slot-set.ts';
 import type { Transactions } from '../protocol/execution.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { Partitioning } from '../protocol/partitioning.ts';
@@ -11,13 +12,14 @@ import type {
   GetOutcome,
   GetRequest,
   KeyPage,
+  KeyPosition,
   ListRequest,
   WriteOutcome,
   WriteRequest,
 } from '../protocol/request.ts';
 import type { Limits } from '../replication/eviction/size-limits.ts';
+import type { KeyStatistics } from '../replication/listing/key-counts.ts';
 import type { Gate } from '../replication/load/admission.ts';
-import type { KeyStatistics } from '../replication/scan/key-listing.ts';
 import type { ChangeOutcome } from './control/member-changes.ts';
 import type { Explanation } from './explanation.ts';
 import type { ServerLink } from './server-link.ts';
@@ -115,14 +117,20 @@ export type { KeyAccesses } from '../protocol/usage-messages.ts';
 export { BatchedRequests } from '../replication/batch/batched-requests.ts';
 export type { SettingsFile } from '../replication/eviction/limit-settings.ts';
 export { type LimitStatus, NO_LIMITS } from '../replication/eviction/size-limits.ts';
+export type { KeyStatistics } from '../replication/listing/key-counts.ts';
+export {
+  isOnPage,
+  type PageBounds,
+  positionBefore,
+  startOfSlot,
+} from '../replication/listing/key-positions.ts';
+export { isSavedCursor } from '../replication/listing/saved-cursors.ts';
 export type { Gate } from '../replication/load/admission.ts';
 export { mayMissWrites } from '../replication/quorum/read-coverage.ts';
 export type { SyncState } from '../replication/repair/anti-entropy.ts';
 export { decide } from '../replication/replica/change.ts';
-export { isBefore, positionOfKey } from '../replication/replica/local-keys.ts';
 export type { CopyChange } from '../replication/replica/replica.ts';
 export { type ChunkPage, withCollections } from '../replication/scan/collection-parts.ts';
-export type { KeyStatistics } from '../replication/scan/key-listing.ts';
 export { countValues, readContents, readCopies } from '../replication/scan/part-contents.ts';
 export type { CopiesPage } from '../replication/scan/quorum-copies.ts';
 export {
@@ -197,6 +205,12 @@ export interface Store {
   readonly servers: ServerLink;
   /** Lists live keys in slot order; see KeyPage. */
   listKeys(request: ListRequest): Promise<KeyPage>;
+  /** Returns a number that stands for the position on all nodes; see SavedCursors. */
+  saveCursor(keyspace: KeyspaceNumber, position: KeyPosition, previous: number): number;
+  /** Returns the position of a saved cursor, or the start of its slot if the position is lost. */
+  loadCursor(keyspace: KeyspaceNumber, cursor: number): Promise<KeyPosition>;
+  /** Returns a random key of the slots that is live on one replica, if sampling finds any. */
+  pickKey(keyspace: KeyspaceNumber, slots: SlotSet): Promise<Buffer | undefined>;
   /**
    * Counts the live keys. Each slot is counted by its first live primary, which may be missing keys
    * that were written while it was down. Throws NO_ANSWER.

@@ -35,6 +35,8 @@ export const CAPABILITIES = {
   'entry-ranges': 37,
   /** Snapshots of the cluster (snapshot-messages.ts). */
   snapshots: 38,
+  /** Listings in the order of keys, and their cursors (listing-messages.ts). */
+  'ordered-listings': 40,
   /** The comparison of a slot in ranges of keys (range-messages.ts). */
   'key-ranges': 46,
 } as const;

@@ -42,6 +42,7 @@ import {
   NODE_COUNT,
   type NodeDigests,
 } from './hash-tree.ts';
+import type { ScannedKeys } from './listing-messages.ts';
 import {
   type LogReply,
   type LogRequest,
@@ -103,7 +104,8 @@ const DOT = { write: writeDot, read: readDot };
 const SLOTS = list(SLOT);
 const SLOT_BITS = raw(SLOT_COUNT / 8);
 const SLOT_KEYS = list(record({ slot: SLOT, key: BYTES }));
-const KEY_POSITION = record<KeyPosition>({ slot: SLOT, hash: U32 });
+const HASH_POSITION = record({ slot: SLOT, hash: U32 });
+const KEY_POSITION = record<KeyPosition>({ slot: SLOT, hash: U32, after: optional(BYTES) });
 const COPY_POSITION = record<CopyPosition>({ slot: SLOT, after: optional(BYTES) });
 const TOPOLOGY = emptyIfAbsent(BYTES, Buffer.alloc(0));
 const KEY_AT = { keyspace: KEYSPACE, slot: SLOT, key: BYTES };
@@ -202,8 +204,19 @@ function flagged<T extends { readonly isRebuilding?: true }, Name extends keyof 
 }
 
 const VERSION_REPLY = flagged<Omit<VersionReply, 'kind'>, 'version'>('version', VERSION, {});
-const LISTING = flagged<Omit<Listing, 'kind'>, 'next'>('next', KEY_POSITION, {
+const LISTING = flagged<Omit<Listing, 'kind'>, 'next'>('next', HASH_POSITION, {
   entries: list(record({ slot: SLOT, hash: U32, key: BYTES, version: VERSION })),
+});
+const SCANNED_KEYS = flagged<Omit<ScannedKeys, 'kind'>, 'next'>('next', KEY_POSITION, {
+  examined: VARINT,
+  entries: list(
+    record({
+      slot: SLOT,
+      key: BYTES,
+      version: VERSION,
+      hasType: indexIn<boolean>([false, true], 'flag'),
+    }),
+  ),
 });
 
 const HANDED_OVER = checked(
@@ -238,7 +251,7 @@ const REQUESTS: Formats<Request> = {
   ],
   'list-slots': [
     5,
-    record({ keyspace: KEYSPACE, from: KEY_POSITION, toSlot: SLOT, count: VARINT }),
+    record({ keyspace: KEYSPACE, from: HASH_POSITION, toSlot: SLOT, count: VARINT }),
   ],
   'count-keys': [6, record({ keyspace: KEYSPACE, slots: SLOT_BITS })],
   'store-hint': [7, record({ ...KEY_AT, target: U32, object: BYTES })],
@@ -312,6 +325,20 @@ const REQUESTS: Formats<Request> = {
       ranges: list(record({ ...KEY_RANGE, buckets: U32, fingerprints: FINGERPRINTS })),
     }),
   ],
+  'scan-keys': [
+    65,
+    record<Body<Request, 'scan-keys'>>({
+      keyspace: KEYSPACE,
+      from: KEY_POSITION,
+      toSlot: SLOT,
+      count: VARINT,
+      pattern: optional(BYTES),
+      type: optional(TEXT),
+    }),
+  ],
+  'pick-key': [66, record({ keyspace: KEYSPACE, slots: SLOT_BITS })],
+  'save-cursor': [67, record({ cursor: VARINT, position: KEY_POSITION, previous: VARINT })],
+  'read-cursor': [68, record({ cursor: VARINT })],
 };
 
 /** The numbers 10 and 26 to 29 are unused. */
@@ -397,6 +424,9 @@ const REPLIES: Formats<Reply> = {
       isRebuilding: indexIn<boolean>([false, true], 'flag'),
     }),
   ],
+  'scanned-keys': [65, SCANNED_KEYS],
+  'picked-key': [66, record({ key: optional(BYTES) })],
+  cursor: [67, record({ position: optional(KEY_POSITION) })],
 };
 
 /** The numbers of the kinds that carry batches. */

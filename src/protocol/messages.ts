@@ -11,6 +11,7 @@ import type { VersionVector } from '../causality/version-vector.ts';
 import type { KeyAt } from './addressing.ts';
 import type { ConsensusReply, ConsensusRequest } from './consensus-messages.ts';
 import type { NodeDigests } from './hash-tree.ts';
+import type { ListingReply, ListingRequest } from './listing-messages.ts';
 import type { LogReply, LogRequest } from './log-messages.ts';
 import type { PurgeReply, PurgeRequest, SlotWatermark } from './purge-messages.ts';
 import type {
@@ -72,10 +73,11 @@ export type Request =
    * `wrote` or `refused`.
    */
   | (WriteRequest & Sent & { readonly kind: 'coordinate-write' })
-  /** Lists the receiver's keys in a range of slots, with their versions. Reply: `listing`. */
+  /** Lists the receiver's keys in hash order, as release 0a0594dd does. Reply: `listing`. */
   | SlotsRequest
   /** Counts the receiver's live keys in a set of slots. Reply: `count`. */
   | CountRequest
+  | ListingRequest
   | PurgeRequest
   /** Begins or continues a flush, which deletes all keys of a keyspace. Reply: `position`. */
   | BeginFlushRequest
@@ -330,6 +332,7 @@ export type Reply =
   | { readonly kind: 'read-copies'; readonly entries: Buffer }
   | { readonly kind: 'wrote'; readonly outcome: RemoteWriteOutcome }
   | Listing
+  | ListingReply
   | { readonly kind: 'count'; readonly count: number }
   /** The hash tree nodes that differ. */
   | { readonly kind: 'digests'; readonly nodes: readonly NodeDigests[] }

@@ -337,10 +337,20 @@ export interface WriteReceipt extends Receipt {
   readonly entries?: EntryRange | undefined;
 }
 
-export interface ListRequest {
+/** Lets the replicas omit unwanted keys. A page may still have such keys, so callers filter too. */
+export interface KeyFilter {
+  /** A glob that parseClientGlob() has accepted. */
+  readonly pattern?: Buffer | undefined;
+  /** The name of a type, as TYPE returns it. */
+  readonly type?: string | undefined;
+}
+
+export interface ListRequest extends KeyFilter {
   readonly keyspace: KeyspaceNumber;
   /** The start position, or `next` of the previous page. */
   readonly from: KeyPosition;
+  /** The last slot to list, which must not be before `from`; by default the last of all. */
+  readonly lastSlot?: Slot | undefined;
   /** Approximate number of keys to return. Even an empty page need not be the last page. */
   readonly count: number;
   /** Whether to list a key that any queried replica holds, even if a read would not find it. */
@@ -348,18 +358,22 @@ export interface ListRequest {
 }
 
 /**
- * A position in the order of all keys: by slot, then by a 32-bit hash of the key. It is followed by
- * the keys of `slot` whose hash is at least `hash`, and by all keys of later slots.
+ * A position in a listing. It is followed by all keys of later slots, and by the keys of `slot`
+ * that are greater than `after` and whose CRC-32 is at least `hash`.
  */
 export interface KeyPosition {
   readonly slot: Slot;
+  /** 0, unless a part of the slot was listed in the hash order of release 0a0594dd. */
   readonly hash: number;
+  readonly after?: Buffer | undefined;
 }
 
 export type KeyPage =
   | {
       readonly kind: 'page';
       readonly keys: readonly Buffer[];
+      /** Contains the elements of `keys` that are known to have the requested type. */
+      readonly typedKeys?: ReadonlySet<Buffer>;
       readonly next: KeyPosition | undefined;
     }
   | NoResponse;

@@ -11,14 +11,15 @@ import type { StoredObject } from '../causality/stored-object.ts';
 import type { KeyAt, MemberIndex } from '../protocol/addressing.ts';
 import type { ConsensusReply, ConsensusRequest } from '../protocol/consensus-messages.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
+import type { PickKeyRequest } from '../protocol/listing-messages.ts';
 import type {
   CompareRequest,
+  CountRequest,
   HintRequest,
   RemoteWriteOutcome,
   Reply,
   Request,
   ReservationRequest,
-  SlotsRequest,
   StoreRequest,
   TopologyRequest,
   Watermarks,
@@ -32,11 +33,14 @@ import { handleDirectReads, readVersionBytes } from './batch/read-responder.ts';
 import { storeHints } from './batch/store-hints.ts';
 import type { Coordinator } from './coordinator/coordinator.ts';
 import type { ReplicatedLog } from './leader/replicated-log.ts';
+import { listReplica, type ReplicaRequest } from './listing/key-listing.ts';
+import { pickLocalKey } from './listing/random-key.ts';
+import type { SavedCursors } from './listing/saved-cursors.ts';
 import { carriedBytesOf } from './load/admission.ts';
 import type { Comparison } from './repair/comparison.ts';
 import { handleCopySlots } from './repair/slot-copier.ts';
 import type { ReplicationContext } from './replica/context.ts';
-import { countLocalKeys, listLocalKeys } from './replica/local-keys.ts';
+import { countLocalKeys } from './replica/local-keys.ts';
 import type { MergeResult } from './replica/replica.ts';
 import type { SnapshotMember } from './snapshot/snapshot-member.ts';
 import type { FlushMember } from './tombstone-gc/flush-round.ts';
@@ -58,6 +62,7 @@ export interface Services {
   readonly rounds: RoundMember;
   readonly flushes: FlushMember;
   readonly snapshots: SnapshotMember;
+  readonly cursors: SavedCursors;
   readonly voter: ConsensusVoter;
   readonly topologies: Topologies;
   readonly reservations: { respond(request: ReservationRequest): Reply; backlog(): Reply };
@@ -118,6 +123,7 @@ export class Responder {
       case 'read-object':
         return replica.marks.whenApplied(request, { sender: view.memberNumbered(senderNode) });
       case 'list-slots':
+      case 'scan-keys':
       case 'count-keys':
         return replica.marks.whenAllApplied(request.keyspace, {
           sender: view.memberNumbered(senderNode),
@@ -181,7 +187,13 @@ export class Responder {
           return thenOrNow(coordinator.writeForwarded(request, lateMs), wroteReply);
         });
       case 'list-slots':
+      case 'scan-keys':
         return admission.run('scan', 0, () => this.#list(request));
+      case 'pick-key':
+        return admission.run('scan', 0, () => this.#pickKey(request));
+      case 'save-cursor':
+      case 'read-cursor':
+        return this.#services.cursors.respond(request);
       case 'open-purge':
         return rounds.open(request);
       case 'raise-watermarks':
@@ -228,12 +240,7 @@ export class Responder {
       case 'read-clock':
         return { kind: 'clock', ms: Math.floor(this.#context.peers.clockMs()) };
       case 'count-keys':
-        return admission.run('scan', 0, () => {
-          return {
-            kind: 'count',
-            count: countLocalKeys(this.#context, request.keyspace, SlotSet.ofBits(request.slots)),
-          };
-        });
+        return admission.run('scan', 0, () => this.#countKeys(request));
       default:
         return this.#services.snapshots.respond(request);
     }
@@ -245,10 +252,19 @@ export class Responder {
     return await this.#services.voter.handleRequest(request);
   }
 
-  async #list(request: SlotsRequest): Promise<Reply> {
+  async #list(request: ReplicaRequest): Promise<Reply> {
     const isIncomplete = this.#context.replica.marks.isAnyDropped(request.keyspace);
-    const listing = await listLocalKeys(this.#context, request);
+    const listing = await listReplica(this.#context, request);
     return isIncomplete ? { ...listing, isRebuilding: true } : listing;
+  }
+
+  async #pickKey({ keyspace, slots }: PickKeyRequest): Promise<Reply> {
+    const key = await pickLocalKey(this.#context, keyspace, SlotSet.ofBits(slots));
+    return { kind: 'picked-key', key };
+  }
+
+  #countKeys({ keyspace, slots }: CountRequest): Reply {
+    return { kind: 'count', count: countLocalKeys(this.#context, keyspace, SlotSet.ofBits(slots)) };
   }
 
   #versionReply(at: KeyAt, found: Buffer | undefined): Reply {

@@ -119,7 +119,7 @@ export function KeyList({ keyspace, scan, opened, summaries, onSearch }: KeyList
         icon('chevron'),
         icon('folder'),
         name,
-        small(formatFolderCount(folder.count, scan.share)),
+        small(formatFolderCount(folder.count, scan)),
       ),
       iconButton('search', `Search in ${folder.prefix}`, search(folder)),
     );
@@ -166,10 +166,9 @@ function keyCells(name: KeyName, summary: KeySummary | undefined): Child {
   ];
 }
 
-/** Keys are scanned in hash order, so the scanned part is a fair sample of the whole keyspace. */
-function formatFolderCount(count: number, share: number): string {
+function formatFolderCount(count: number, { share, isFairSample }: KeyScan): string {
   if (share === 1) return formatAmount(count, 'key');
-  if (count < ESTIMATED_KEYS_MIN || share === 0) return `${count}+ keys`;
+  if (count < ESTIMATED_KEYS_MIN || share === 0 || !isFairSample) return `${count}+ keys`;
   return `about ${formatCompact(Number((count / share).toPrecision(2)))} keys`;
 }
 

@@ -8,12 +8,16 @@ import { patternOfSearch } from '../text/value-text.ts';
 
 /** Number of matching keys after which a scan pauses. A search for rare keys runs to the end. */
 const KEYS_PER_STEP = 10_000;
+/** A hash tag with this many keys would distort the estimates. */
+const LARGE_SLOT_KEYS = 500;
 const SEPARATOR = ':';
 
 export class KeyScan {
   readonly tree: KeyTree<KeyName>;
   readonly pattern: string;
   error: unknown;
+  /** Whether the scanned keys are a fair sample of the keyspace, because they are spread evenly. */
+  isFairSample = true;
   readonly #keyspace: string;
   readonly #onChange: () => void;
   /** Undefined before the first page, and null after the last page. */
@@ -50,8 +54,9 @@ export class KeyScan {
     const enough = this.tree.root.count + count;
     this.error = undefined;
     try {
-      // A scan that is past the middle is finished, because exact counts are worth the wait.
-      while (this.#cursor !== null && (this.tree.root.count < enough || this.share > 0.5)) {
+      // A scan that is past the middle goes on, because exact counts are worth the wait.
+      const limit = () => (this.share > 0.5 ? 2 * enough : enough);
+      while (this.#cursor !== null && this.tree.root.count < limit()) {
         this.#onChange();
         const page = await listKeys(this.#keyspace, {
           match: this.pattern,
@@ -61,6 +66,9 @@ export class KeyScan {
         for (const name of page.keys) {
           if (name.encoding !== 'utf8' || !this.#added.has(name.key)) this.tree.add(name);
         }
+        this.isFairSample &&= !page.keys.some(({ key, slot }, index) => {
+          return key.includes('{') && page.keys[index + LARGE_SLOT_KEYS]?.slot === slot;
+        });
         this.#cursor = page.next;
       }
     } catch (error) {

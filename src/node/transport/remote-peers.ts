@@ -731,7 +731,7 @@ const COORDINATED_REQUESTS: ReadonlySet<Request['kind']> = new Set([
 
 /** Reads of many keys, whose slots this node may have given up. */
 const MULTI_KEY_READS: ReadonlySet<Request['kind']> = new Set([
-  ...(['compare-many', 'read-many', 'list-slots', 'count-keys'] as const),
+  ...(['compare-many', 'read-many', 'list-slots', 'scan-keys', 'count-keys'] as const),
 ]);
 
 /** Requests that a node must not send if only the receiver takes the keyspace for linearizable. */

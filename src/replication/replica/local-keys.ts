@@ -1,19 +1,16 @@
-// Lists and counts the keys that this node stores in a range of slots, in the order of
-// key-listing.ts: slot, hash, key. The engine keeps the keys of a slot in byte order, so each page
-// reads the whole slot and keeps the `count` keys with the smallest hashes. Slots are small,
-// because there are 16,384 of them. Only a hash tag with very many keys makes a slot large. Each
-// page then takes time proportional to the size of the slot, in small steps.
+// Counts the keys that this node stores, and lists them in the order of release 0a0594dd: by slot,
+// hash and key. The engine keeps the keys of a slot in byte order, so each page reads the whole
+// slot, in small steps, and keeps the `count` keys with the smallest hashes. An upgraded cluster
+// lists keys with listing/replica-scan.ts instead.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { SlotSet } from '../../base/slot-set.ts';
 import { readVersion } from '../../causality/object-format.ts';
-import type { ObjectVersion } from '../../causality/siblings.ts';
 import { type Clock, sleep } from '../../host/host.ts';
 import type { ListedKey, Listing, SlotsRequest } from '../../protocol/messages.ts';
 import type { KeyPosition } from '../../protocol/request.ts';
-import { slotOf } from '../../ring/slot.ts';
 import type { Engine, Entry, ScanRange } from '../../storage/engine.ts';
 import { scanClientKeys } from './client-keys.ts';
 import type { ReplicationContext } from './context.ts';
@@ -169,52 +166,4 @@ export function countLocalKeys(
     for (let slot = fromSlot; slot <= toSlot; slot++) sum += engine.countOf(keyspace, slot);
   }
   return Math.max(0, sum);
-}
-
-export interface KeyVersions {
-  readonly key: Buffer;
-  /**
-   * The key's version in each listing, by index, or undefined where the listing is missing the key.
-   */
-  readonly versions: (ObjectVersion | undefined)[];
-}
-
-/** Combines the listings of several replicas: every key before `end` that any of them has. */
-export function versionsByKey(
-  listings: readonly Listing[],
-  end: KeyPosition | undefined,
-): KeyVersions[] {
-  const found = new Map<string, KeyVersions>();
-  for (const [index, listing] of listings.entries()) {
-    for (const entry of listing.entries) {
-      if (end !== undefined && !isBefore(entry, end)) break;
-      const name = entry.key.toString('latin1');
-      let known = found.get(name);
-      if (known === undefined) {
-        const versions = new Array<ObjectVersion | undefined>(listings.length).fill(undefined);
-        known = { key: entry.key, versions };
-        found.set(name, known);
-      }
-      known.versions[index] = entry.version;
-    }
-  }
-  return [...found.values()];
-}
-
-/** The position up to which all listings are complete; undefined if all are complete to the end. */
-export function commonEnd(listings: readonly Listing[]): KeyPosition | undefined {
-  let first: KeyPosition | undefined;
-  for (const { next } of listings) {
-    if (next !== undefined && (first === undefined || isBefore(next, first))) first = next;
-  }
-  return first;
-}
-
-/** Returns the position at which a listing has the key. */
-export function positionOfKey(key: Buffer): KeyPosition {
-  return { slot: slotOf(key), hash: crc32(key) };
-}
-
-export function isBefore(a: KeyPosition, b: KeyPosition): boolean {
-  return a.slot < b.slot || (a.slot === b.slot && a.hash < b.hash);
 }

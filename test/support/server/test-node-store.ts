@@ -6,6 +6,7 @@ import { SimCluster } from '../../../sim/cluster/cluster.ts';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
 import type { KeyspaceNumber } from '../../../src/base/ids.ts';
 import type { MaybePromise } from '../../../src/base/maybe-promise.ts';
+import type { SlotSet } from '../../../src/base/slot-set.ts';
 import { StartingStore } from '../../../src/daemon/starting-store.ts';
 import type { Clock, Host } from '../../../src/host/host.ts';
 import type { Node } from '../../../src/node/node.ts';
@@ -116,6 +117,10 @@ export class NodeStore extends StartingStore {
 
   override listKeys(request: ListRequest) {
     return this.#run((node) => node.listKeys(request));
+  }
+
+  override pickKey(keyspace: KeyspaceNumber, slots: SlotSet) {
+    return this.#run((node) => node.pickKey(keyspace, slots));
   }
 
   override countKeys(keyspace: KeyspaceNumber) {

@@ -293,14 +293,27 @@ export class TestStore implements Store, ClusterInfo {
     return this.#liveValue(keyspace, key)?.expiresAt ?? 0;
   }
 
-  async listKeys({ keyspace, from, count }: ListRequest): Promise<KeyPage> {
+  async listKeys({ keyspace, from, count, lastSlot }: ListRequest): Promise<KeyPage> {
     const sorted = [...this.#entries[keyspace]!.values()]
       .filter(({ key }) => this.#liveValue(keyspace, key))
       .map(({ key }) => ({ key, slot: slotOf(key), hash: crc32(key) }))
+      .filter(({ slot }) => slot <= (lastSlot ?? slot))
       .sort((a, b) => a.slot - b.slot || a.hash - b.hash)
       .filter(({ slot, hash }) => slot > from.slot || (slot === from.slot && hash >= from.hash));
     const next = sorted[count];
     return { kind: 'page', keys: sorted.slice(0, count).map(({ key }) => key), next };
+  }
+
+  saveCursor(): never {
+    throw new Error('this store lists keys in hash order, which needs no saved cursors');
+  }
+
+  async loadCursor() {
+    return { slot: 0 as Slot, hash: 0 };
+  }
+
+  async pickKey(): Promise<undefined> {
+    return undefined;
   }
 
   async countKeys(keyspace: KeyspaceNumber): Promise<number> {

@@ -9,7 +9,8 @@ import { CountResponse, KeysResponse } from '../../../api/keys.ts';
 import { boolean, exactObject, optional, text } from '../../../api/schema.ts';
 import { parseClientGlob } from '../../../base/glob.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import { databaseOf, type KeyPosition } from '../../../node/store.ts';
+import { onlySlotOf } from '../../../commands/keys/pattern-slot.ts';
+import { databaseOf, type KeyPosition, startOfSlot } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { badRequest, readFailed } from '../problem.ts';
 import {
@@ -22,7 +23,8 @@ import {
 import { KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
 import { accountOf } from '../route-rights.ts';
 
-const CURSOR = /^(\d{1,5})-([0-9a-f]{8})$/;
+/** The fields of a KeyPosition: the slot, the hash, and perhaps a key in base64url. */
+const CURSOR = /^(\d{1,5})-([0-9a-f]{8})(?:-([\w-]*))?$/;
 /** Approximate number of keys in a page of a listing. */
 const PAGE_KEYS = 100;
 
@@ -63,18 +65,26 @@ export const LIST_ROUTES = [
     problems: NO_KEYSPACE,
     async run({ view: { store }, keyspace, query, request, reply, shared }) {
       const { count = PAGE_KEYS, slot, match, cursor } = query;
-      const glob = match === undefined ? undefined : parseClientGlob(Buffer.from(match));
-      const start: KeyPosition = { slot: (slot ?? 0) as Slot, hash: 0 };
-      const from = cursor === undefined ? start : parseCursor(cursor);
-      const page = await store.listKeys({ keyspace: keyspace.number, from, count });
+      const pattern = match === undefined ? undefined : Buffer.from(match);
+      const glob = pattern && parseClientGlob(pattern);
+      const only = (slot as Slot | undefined) ?? (pattern && onlySlotOf(pattern));
+      const position = cursor === undefined ? startOfSlot(0) : parseCursor(cursor);
+      if (only !== undefined && position.slot > only) return { keys: [], next: null };
+      const from = only !== undefined && position.slot < only ? startOfSlot(only) : position;
+      const page = await store.listKeys({
+        keyspace: keyspace.number,
+        from,
+        lastSlot: only,
+        count,
+        pattern,
+      });
       if (page.kind === 'no-answer') throw readFailed(page);
       const { rights } = accountOf(request);
       const isWanted = (key: Buffer) => {
         if (query.permitted && !rights.mayAccess(databaseOf(keyspace), key)) return false;
-        return (slot === undefined || slotOf(key) === slot) && (glob?.matches(key) ?? true);
+        return glob?.matches(key) ?? true;
       };
-      const isLastPage = page.next === undefined || (slot !== undefined && page.next.slot > slot);
-      const next = isLastPage ? null : formatCursor(page.next);
+      const next = page.next === undefined ? null : formatCursor(page.next);
       return sendPage(reply, { keys: page.keys, isWanted, next }, shared);
     },
   }),
@@ -118,17 +128,19 @@ function* pageJson(keys: readonly Buffer[], next: string | null): Pieces {
   yield `],"next":${JSON.stringify(next)}}`;
 }
 
-function formatCursor({ slot, hash }: KeyPosition): string {
-  return `${slot}-${hash.toString(16).padStart(8, '0')}`;
+function formatCursor({ slot, hash, after }: KeyPosition): string {
+  const front = `${slot}-${hash.toString(16).padStart(8, '0')}`;
+  return after === undefined ? front : `${front}-${after.toString('base64url')}`;
 }
 
 function parseCursor(cursor: string): KeyPosition {
-  const [, slot = '', hash = ''] = CURSOR.exec(cursor) ?? [];
+  const [, slot = '', hash = '', key] = CURSOR.exec(cursor) ?? [];
   if (slot === '' || Number(slot) >= SLOT_COUNT) {
     throw badRequest(
       `"${cursor}" is not a valid cursor`,
       'Send `next` of the previous page, or omit the cursor.',
     );
   }
-  return { slot: Number(slot) as Slot, hash: Number.parseInt(hash, 16) };
+  const after = key === undefined ? undefined : Buffer.from(key, 'base64url');
+  return { slot: Number(slot) as Slot, hash: Number.parseInt(hash, 16), after };
 }

@@ -155,12 +155,15 @@ const SUBCOMMANDS: readonly ServerRow[] = [
       const keys: Buffer[] = [];
       let from = { slot: Number(slot) as Slot, hash: 0 };
       while (keys.length < wanted) {
-        const page = await store.listKeys({ keyspace, from, count: wanted - keys.length });
+        const page = await store.listKeys({
+          keyspace,
+          from,
+          lastSlot: from.slot,
+          count: wanted - keys.length,
+        });
         if (page.kind === 'no-answer') return readFailedReply(page);
-        for (const key of page.keys) {
-          if (keys.length < wanted && slotOf(key) === Number(slot)) keys.push(key);
-        }
-        if (page.next === undefined || page.next.slot !== Number(slot)) break;
+        keys.push(...page.keys.slice(0, wanted - keys.length));
+        if (page.next === undefined) break;
         from = page.next;
       }
       return keys;

@@ -9,13 +9,14 @@
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
+import { parseCursor } from '../../../commands/element-scan.ts';
 import { onlySlotOf } from '../../../commands/keys/pattern-slot.ts';
 import { readFailedReply, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
-import { databaseOf } from '../../../node/store.ts';
-import { slotOf } from '../../../ring/slot.ts';
+import { databaseOf, startOfSlot } from '../../../node/store.ts';
 import { serverCommands } from '../session/client-call.ts';
-import { COUNT_MAX, cursorOf, keySelector, positionOf } from './scan-commands.ts';
+import { COUNT_MAX, keySelector } from './scan-commands.ts';
+import { issueCursor, resolveCursor } from './scan-cursor.ts';
 
 const COUNT_DEFAULT = 1_000;
 const CATEGORIES = '@keyspace @read @slow';
@@ -48,20 +49,19 @@ export const LISTING_COMMANDS = serverCommands('kvorum', [
     summary: 'Lists the keys of the whole cluster, or of a slot range, page by page.',
     since: '0.2.0',
     async run(call) {
-      const { args, session, store } = call;
-      const cursor = positionOf(args[1] as Buffer);
+      const { args, keyspace, store } = call;
+      const cursor = parseCursor(args[1] as Buffer);
       if (cursor === undefined) return error('ERR invalid cursor');
       const options = parseScanOptions(args.slice(2));
       if (options === undefined) return SYNTAX_ERROR;
       const { count, first, last, pattern } = options;
       const select = keySelector(call, pattern);
-      if (cursor === 'end' || cursor.slot > last) return [cursorOf(undefined), []];
-      const from = cursor.slot < first ? { slot: first, hash: 0 } : cursor;
-      const page = await store.listKeys({ keyspace: session.keyspace, from, count });
+      const position = await resolveCursor(call, cursor);
+      if (position === undefined || position.slot > last) return ['0', []];
+      const from = position.slot < first ? startOfSlot(first) : position;
+      const page = await store.listKeys({ keyspace, from, lastSlot: last, count, pattern });
       if (page.kind === 'no-answer') return readFailedReply(page);
-      const isLastPage = page.next === undefined || page.next.slot > last;
-      const keys = isLastPage ? page.keys.filter((key) => slotOf(key) <= last) : page.keys;
-      return [cursorOf(isLastPage ? undefined : page.next), await select(keys)];
+      return [issueCursor(call, page.next, cursor), await select(page.keys)];
     },
   },
 ]);

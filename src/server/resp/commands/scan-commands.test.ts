@@ -4,8 +4,9 @@ import fc from 'fast-check';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { TestStore } from '../../../../test/support/server/test-store.ts';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { KeyPosition, Store } from '../../../node/store.ts';
-import { cursorOf, positionOf } from './scan-commands.ts';
+import { issueCursor, resolveCursor } from './scan-cursor.ts';
 
 async function filled(count: number, store: Store = new NodeStore()): Promise<TestConnection> {
   const client = new TestConnection(store);
@@ -41,7 +42,7 @@ describe('SCAN', () => {
     const client = await filled(20);
     const tens = Array.from({ length: 10 }, (_, n) => `key:${n + 10}`);
     assert.deepEqual((await scanned(client, 'MATCH key:1? TYPE string')).keys, tens);
-    assert.deepEqual(await scanned(client, 'TYPE hash'), { keys: [], pages: 2 });
+    assert.deepEqual(await scanned(client, 'TYPE hash'), { keys: [], pages: 1 });
   });
 
   it('scans only one slot for a pattern with a hash tag', async () => {
@@ -120,34 +121,40 @@ describe("with redirect 'moved'", () => {
 });
 
 describe('the cursor', () => {
-  it('decodes to its position and fits into 64 bits', () => {
-    const slot = fc.integer({ min: 0, max: 16_383 });
-    const hash = fc.integer({ min: 0, max: 2 ** 32 - 1 });
-    fc.assert(
-      fc.property(slot, hash, (s, h) => {
-        const position = { slot: s, hash: h } as KeyPosition;
-        const cursor = cursorOf(position);
-        assert.ok(BigInt(cursor) > 0n && BigInt(cursor) < 2n ** 64n);
-        assert.deepEqual(positionOf(Buffer.from(cursor)), position);
+  const scan = () => ({ keyspace: 0 as KeyspaceNumber, store: new NodeStore() });
+
+  it('resolves to its position and fits into a double', async () => {
+    const call = scan();
+    await call.store.countKeys(call.keyspace);
+    const fields = {
+      slot: fc.integer({ min: 0, max: 16_383 }),
+      hash: fc.integer({ min: 0, max: 2 ** 32 - 1 }),
+      after: fc.uint8Array().map((bytes) => Buffer.from(bytes)),
+    };
+    const positions = fc.record(fields, { requiredKeys: ['slot', 'hash'], noNullPrototype: true });
+    await fc.assert(
+      fc.asyncProperty(positions, async (position) => {
+        const cursor = Number(issueCursor(call, position as KeyPosition, 0));
+        assert.ok(cursor > 0 && Number.isSafeInteger(cursor));
+        assert.deepEqual(await resolveCursor(call, cursor), position);
       }),
     );
   });
 
-  it('begins and ends with 0', () => {
-    assert.equal(cursorOf(undefined), '0');
-    assert.deepEqual(positionOf(Buffer.from('0')), { slot: 0, hash: 0 });
+  it('begins and ends with 0', async () => {
+    const call = scan();
+    assert.equal(issueCursor(call, undefined, 0), '0');
+    assert.deepEqual(await resolveCursor(call, 0), { slot: 0, hash: 0 });
   });
 
-  it('is rejected unless it is a 64-bit integer', () => {
-    for (const text of ['a', '', '-', '-1', '1.5', '0x10', '9'.repeat(21), '0'.repeat(1000)]) {
-      assert.equal(positionOf(Buffer.from(text)), undefined, text);
+  it('is rejected unless it is a 64-bit integer', async () => {
+    const client = await filled(3);
+    for (const text of ['a', '""', '-', '-1', '1.5', '0x10', '9'.repeat(21), '0'.repeat(1000)]) {
+      assert.equal(shown(await client.run(`SCAN ${text}`)), '-ERR invalid cursor', text);
     }
-    for (const text of ['18446744073709551615', '70368744177665']) {
-      assert.equal(positionOf(Buffer.from(text)), 'end', text);
+    for (const text of ['18446744073709551615', '70368744177665', '9007199254740991']) {
+      assert.deepEqual(shown(await client.run(`SCAN ${text}`)), ['0', []], text);
     }
-    assert.deepEqual(positionOf(Buffer.from('70368744177664')), {
-      slot: 16_383,
-      hash: 2 ** 32 - 1,
-    });
+    assert.deepEqual(await resolveCursor(scan(), 2 ** 46), { slot: 16_383, hash: 2 ** 32 - 1 });
   });
 });

@@ -12,6 +12,7 @@ import { fanOut } from '../../../base/fan-out.ts';
 import { parseClientGlob } from '../../../base/glob.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
+import { SlotSet } from '../../../base/slot-set.ts';
 import { ManyKeys } from '../../../commands/access/many-keys.ts';
 import { parseCursor } from '../../../commands/element-scan.ts';
 import { onlySlotOf } from '../../../commands/keys/pattern-slot.ts';
@@ -33,11 +34,12 @@ import {
   DATABASES,
   type KeyPage,
   type KeyPosition,
+  type ListRequest,
   type LiveValue,
-  type OwnedRange,
+  positionBefore,
   type Store,
+  startOfSlot,
 } from '../../../node/store.ts';
-import { slotOf } from '../../../ring/slot.ts';
 import {
   countInTransaction,
   flushInTransaction,
@@ -45,6 +47,7 @@ import {
   listInTransaction,
 } from '../routing/transaction-listings.ts';
 import { type ClientCall, serverCommands } from '../session/client-call.ts';
+import { issueCursor, resolveCursor } from './scan-cursor.ts';
 
 const PER_KEY = 'O(N) for N keys in the keyspace';
 const NO_VALUES_REFUSED = error('ERR NOVALUES option can only be used in HSCAN');
@@ -75,21 +78,22 @@ export const SCAN_COMMANDS = [
       since: '2.8.0',
       complexity: 'O(COUNT) per page, so O(N) to visit N keys',
       async run(call) {
-        const from = positionOf(call.args[1] as Buffer);
-        if (from === undefined) return error('ERR invalid cursor');
+        const cursor = parseCursor(call.args[1] as Buffer);
+        if (cursor === undefined) return error('ERR invalid cursor');
         const options = parseScanOptions(call.args.slice(2));
         if ('refused' in options) return options.refused;
-        const { count, pattern, type } = options;
-        if (from === 'end' || (type !== undefined && !TYPES.includes(type))) return ['0', []];
+        const { pattern, type } = options;
+        if (type !== undefined && !TYPES.includes(type)) return ['0', []];
         const select = keySelector(call, pattern);
         const only = pattern && onlySlotOf(pattern);
-        const start = only !== undefined && from.slot < only ? { slot: only, hash: 0 } : from;
-        const page = await pageOf(call, start, count);
+        const position = await resolveCursor(call, cursor);
+        if (position === undefined || position.slot > (only ?? SLOT_COUNT)) return ['0', []];
+        const from = only !== undefined && position.slot < only ? startOfSlot(only) : position;
+        const page = await pageOf(call, { ...options, from, lastSlot: only });
         if (page.kind === 'no-answer') return readFailedReply(page);
-        const isLastPage = only !== undefined && page.next !== undefined && page.next.slot > only;
-        const matching = await select(page.keys);
-        const keys = type === undefined ? matching : await keysOfType(call, matching, type);
-        return isError(keys) ? keys : [cursorOf(isLastPage ? undefined : page.next), keys];
+        const matching = { ...page, keys: await select(page.keys) };
+        const keys = type === undefined ? matching.keys : await keysOfType(call, matching, type);
+        return isError(keys) ? keys : [issueCursor(call, page.next, cursor), keys];
       },
     },
     {
@@ -110,9 +114,14 @@ export const SCAN_COMMANDS = [
         // objects they would take ten times the memory.
         const found = new ByteWriter(1024);
         let count = 0;
-        let from: KeyPosition | undefined = { slot: only ?? (0 as Slot), hash: 0 };
-        while (from !== undefined && (only === undefined || from.slot === only)) {
-          const page: KeyPage = await pageOf(call, from, PAGE_KEYS);
+        let from: KeyPosition | undefined = startOfSlot(only ?? 0);
+        while (from !== undefined) {
+          const page: KeyPage = await pageOf(call, {
+            from,
+            lastSlot: only,
+            count: PAGE_KEYS,
+            pattern,
+          });
           if (page.kind === 'no-answer') return readFailedReply(page);
           if (call.session.isClosed) return null;
           for (const key of await select(page.keys)) {
@@ -136,7 +145,7 @@ export const SCAN_COMMANDS = [
       flags: 'readonly',
       categories: '@keyspace @read @slow',
       tips: 'request_policy:all_shards nondeterministic_output',
-      summary: 'Returns a random key: the first one after a random position.',
+      summary: 'Returns a random key.',
       since: '1.0.0',
       run: randomKey,
     },
@@ -238,41 +247,51 @@ function parseScanOptions(words: readonly Buffer[]): ScanOptions | { refused: Re
   return { count, pattern, type };
 }
 
-function pageOf(call: ClientCall, from: KeyPosition, count: number): Promise<KeyPage> {
-  const listStored = () => storedPageOf(call, from, count);
-  return isInTransaction(call) ? listInTransaction(call, from, listStored) : listStored();
+type PageRequest = Omit<ListRequest, 'keyspace'>;
+
+function pageOf(call: ClientCall, request: PageRequest): Promise<KeyPage> {
+  const listStored = () => storedPageOf(call, request);
+  return isInTransaction(call) ? listInTransaction(call, request.from, listStored) : listStored();
 }
 
 function countStoredKeys({ keyspace, store, server }: ClientCall): Promise<number> | number {
   if (server.redirect !== 'moved') return store.countKeys(keyspace);
   let count = 0;
-  for (const { from, to } of ownRanges(store)) {
-    for (let slot = from; slot <= to; slot++) count += store.countKeysInSlot(keyspace, slot);
-  }
+  for (const slot of ownSlots(store)) count += store.countKeysInSlot(keyspace, slot);
   return count;
 }
 
 async function storedPageOf(
   { keyspace, store, server }: ClientCall,
-  from: KeyPosition,
-  count: number,
+  request: PageRequest,
 ): Promise<KeyPage> {
-  if (server.redirect !== 'moved') return store.listKeys({ keyspace, from, count });
-  const ranges = ownRanges(store);
-  const start = nextPositionIn(ranges, from);
-  if (start === undefined) return { kind: 'page', keys: [], next: undefined };
-  const page = await store.listKeys({ keyspace, from: start, count });
-  if (page.kind === 'no-answer') return page;
-  const isOwn = (slot: Slot) => nextPositionIn(ranges, { slot, hash: 0 })?.slot === slot;
-  const keys = page.keys.filter((key) => isOwn(slotOf(key)));
-  return { kind: 'page', keys, next: page.next && nextPositionIn(ranges, page.next) };
+  if (server.redirect !== 'moved') return store.listKeys({ ...request, keyspace });
+  const toSlot = request.lastSlot ?? ((SLOT_COUNT - 1) as Slot);
+  const keys: Buffer[] = [];
+  const typedKeys = new Set<Buffer>();
+  for (const span of ownSlots(store).within({ fromSlot: request.from.slot, toSlot }).spans()) {
+    const from = span.fromSlot === request.from.slot ? request.from : startOfSlot(span.fromSlot);
+    const count = request.count - keys.length;
+    if (count <= 0) return { kind: 'page', keys, typedKeys, next: from };
+    const page = await store.listKeys({ ...request, keyspace, from, count, lastSlot: span.toSlot });
+    if (page.kind === 'no-answer') return page;
+    keys.push(...page.keys);
+    for (const key of page.typedKeys ?? []) typedKeys.add(key);
+    if (page.next !== undefined) return { kind: 'page', keys, typedKeys, next: page.next };
+  }
+  return { kind: 'page', keys, typedKeys, next: undefined };
 }
 
 /** Returns the keys that hold a value of the type, or the error of a failed read. */
-async function keysOfType(call: ClientCall, keys: readonly Buffer[], type: string): Promise<Reply> {
-  const selected = new Set<Buffer>();
+async function keysOfType(
+  call: ClientCall,
+  { keys, typedKeys }: Extract<KeyPage, { kind: 'page' }>,
+  type: string,
+): Promise<Reply> {
+  const selected = new Set(typedKeys);
+  const unknown = keys.filter((key) => !selected.has(key));
   let failure: Reply | undefined;
-  await new ManyKeys({ ...call, isTracked: false }, 'none').read(keys, (outcome, key) => {
+  await new ManyKeys({ ...call, isTracked: false }, 'none').read(unknown, (outcome, key) => {
     if (outcome.kind === 'no-answer') failure ??= readFailedReply(outcome);
     const live = outcome.kind === 'found' ? (outcome.values[0] as LiveValue) : undefined;
     if (live !== undefined && typeOfValue(live) === type) selected.add(key);
@@ -281,32 +300,45 @@ async function keysOfType(call: ClientCall, keys: readonly Buffer[], type: strin
   return failure ?? keys.filter((key) => selected.has(key));
 }
 
+/**
+ * One replica picks the key, and a listing confirms that the client can see it. If that fails, the
+ * reply is a random key of the next page that has keys.
+ */
 async function randomKey(call: ClientCall): Promise<Reply> {
-  const start = { slot: randomInt(SLOT_COUNT) as Slot, hash: randomInt(HASHES) };
-  for (const begin of [start, START]) {
-    let from: KeyPosition | undefined = begin;
-    while (from !== undefined) {
-      const page: KeyPage = await pageOf(call, from, 1);
-      if (page.kind === 'no-answer') return readFailedReply(page);
-      const [key] = page.keys;
-      if (key !== undefined) return key;
-      from = page.next;
-    }
+  const { keyspace, server, store } = call;
+  const slots = server.redirect === 'moved' ? ownSlots(store) : SlotSet.ALL;
+  const picked = await store.pickKey(keyspace, slots);
+  if (picked !== undefined) {
+    const from = positionBefore(picked);
+    const page = await pageOf(call, { from, lastSlot: from.slot, count: 1 });
+    if (page.kind === 'no-answer') return readFailedReply(page);
+    if (page.keys.some((key) => key.equals(picked))) return picked;
+  }
+  const first = randomInt(1, SLOT_COUNT);
+  const count = PAGE_KEYS;
+  return (
+    (await pickFromNextPage(call, { from: startOfSlot(first), count })) ??
+    (await pickFromNextPage(call, { from: startOfSlot(0), lastSlot: (first - 1) as Slot, count }))
+  );
+}
+
+/** Returns a random key of the first page that has keys, or null if no page has any. */
+async function pickFromNextPage(call: ClientCall, request: PageRequest): Promise<Reply> {
+  let from: KeyPosition | undefined = request.from;
+  while (from !== undefined) {
+    const page: KeyPage = await pageOf(call, { ...request, from });
+    if (page.kind === 'no-answer') return readFailedReply(page);
+    if (page.keys.length > 0) return page.keys[randomInt(page.keys.length)] as Buffer;
+    from = page.next;
   }
   return null;
 }
 
-/** Returns the slot ranges for which CLUSTER SLOTS names this node, in ascending order. */
-function ownRanges(store: Store): OwnedRange[] {
+/** Returns the slots for which CLUSTER SLOTS names this node. */
+function ownSlots(store: Store): SlotSet {
   const { owners, self } = store.cluster.status();
-  return owners.filter(({ owner }) => owner === self);
-}
-
-/** Returns the first position within `ranges` that is not before `from`. */
-function nextPositionIn(ranges: readonly OwnedRange[], from: KeyPosition): KeyPosition | undefined {
-  const range = ranges.find(({ to }) => to >= from.slot);
-  if (range === undefined || range.from <= from.slot) return range && from;
-  return { slot: range.from, hash: 0 };
+  const own = owners.filter(({ owner }) => owner === self);
+  return SlotSet.ofSpans(own.map(({ from, to }) => ({ fromSlot: from, toSlot: to })));
 }
 
 /**
@@ -321,32 +353,6 @@ export function keySelector(
   const glob = parseClientGlob(pattern);
   const slices = new TimeSlices(server.clock);
   return (keys) => slices.filter(keys, (key) => glob.matches(key));
-}
-
-const HASHES = 2 ** 32;
-const START: KeyPosition = { slot: 0 as Slot, hash: 0 };
-
-/**
- * The cursor of SCAN is a position in the order of all keys, encoded as a decimal number. The
- * server keeps no state for a scan, so a cursor is valid on every node and never expires.
- *
- *   cursor = slot × 2^32 + hash + 1      0 begins and ends a scan; the largest is below 2^46
- */
-export function cursorOf(position: KeyPosition | undefined): string {
-  return position === undefined ? '0' : String(position.slot * HASHES + position.hash + 1);
-}
-
-/**
- * Decodes a cursor into a position. Returns `end` if it lies after the last key, and undefined if
- * it is not a cursor. A cursor that is too large to have been issued lies after the last key.
- */
-export function positionOf(cursor: Buffer): KeyPosition | 'end' | undefined {
-  const number = parseCursor(cursor);
-  if (number === undefined) return undefined;
-  if (number === 0) return START;
-  if (number > SLOT_COUNT * HASHES) return 'end';
-  const slot = Math.floor((number - 1) / HASHES) as Slot;
-  return { slot, hash: (number - 1) % HASHES };
 }
 
 /**
@@ -364,7 +370,7 @@ async function flush(call: ClientCall, all: readonly KeyspaceNumber[]): Promise<
   const counts = { deleted: 0, unknown: 0 };
   const areFlushed = await Promise.all(all.map((keyspace) => store.flush(keyspace)));
   for (const keyspace of all.filter((_, index) => !areFlushed[index])) {
-    let from: KeyPosition | undefined = { slot: 0 as Slot, hash: 0 };
+    let from: KeyPosition | undefined = startOfSlot(0);
     while (from !== undefined) {
       const page = await store.listKeys({ keyspace, from, count: PAGE_KEYS, includesStale: true });
       if (page.kind === 'no-answer') {

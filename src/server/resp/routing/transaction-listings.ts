@@ -17,15 +17,10 @@ import { OK, type Reply } from '../../../commands/replies/reply.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import { inBatches } from '../../../commands/transactions/executor.ts';
 import { declaredKeys } from '../../../commands/transactions/run-commands.ts';
-import {
-  type GetOutcome,
-  isBefore,
-  type KeyPage,
-  type KeyPosition,
-  positionOfKey,
-} from '../../../node/store.ts';
+import type { GetOutcome, KeyPage, KeyPosition } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { ClientCall } from '../session/client-call.ts';
+import { ChangedKeys } from './changed-keys.ts';
 
 type TransactionCall = ClientCall & { readonly transaction: Transaction };
 
@@ -41,6 +36,8 @@ const FLUSH_LOCK = Buffer.alloc(0);
 const START: KeyPosition = { slot: 0 as Slot, hash: 0 };
 const LAST_PAGE: KeyPage = { kind: 'page', keys: [], next: undefined };
 
+const changedKeysByJournal = new WeakMap<Transaction['journal'], ChangedKeys>();
+
 export function isInTransaction(call: ClientCall): call is TransactionCall {
   return call.transaction !== undefined;
 }
@@ -54,16 +51,18 @@ export async function listInTransaction(
   const { keys: view, keyspace, transaction } = call;
   const page = transaction.journal.hasFlushed ? LAST_PAGE : await listStored();
   if (page.kind === 'no-answer') return page;
-  const changed = changedKeysOf(call);
-  const keys = page.keys.filter((key) => !changed.has(nameOf(key)));
-  for (const key of changed.values()) {
-    const position = positionOfKey(key);
-    if (isBefore(position, from) || (page.next && !isBefore(position, page.next))) continue;
+  const { journal } = transaction;
+  const changed =
+    changedKeysByJournal.get(journal) ?? new ChangedKeys(changedKeysOf(call).values());
+  changedKeysByJournal.set(journal, changed);
+  changed.update(journal.scriptKeys ?? []);
+  const keys = page.keys.filter((key) => !changed.has(key));
+  for (const key of changed.onPage({ from, next: page.next })) {
     const read = await view.get({ keyspace, key });
     if (read.kind === 'no-answer') return read;
     if (read.kind === 'found') keys.push(key);
   }
-  return { kind: 'page', keys, next: page.next };
+  return { ...page, keys };
 }
 
 /** Counts the keys as the transaction sees them. `countStored` counts those of the store. */

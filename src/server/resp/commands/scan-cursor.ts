@@ -1,0 +1,36 @@
+// The cursors of SCAN and KV.SCAN. A cursor is a decimal number below 2^53 that stands for a
+// position in the order of all keys, and is valid on every node.
+//
+//   0                          begins and ends a scan
+//   slot × 2^32 + hash + 1     a position without a key, which needs no state; at most 2^46
+//   from 2^52                  a position after a key (replication/listing/saved-cursors.ts)
+
+import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { isSavedCursor, type KeyPosition, startOfSlot } from '../../../node/store.ts';
+import type { ClientCall } from '../session/client-call.ts';
+
+const HASHES = 2 ** 32;
+
+type Scan = Pick<ClientCall, 'keyspace' | 'store'>;
+
+/** Returns the cursor of the next page. `previous` is the cursor that the client has sent. */
+export function issueCursor(
+  { keyspace, store }: Scan,
+  next: KeyPosition | undefined,
+  previous: number,
+): string {
+  if (next === undefined) return '0';
+  if (next.after !== undefined) return String(store.saveCursor(keyspace, next, previous));
+  return String(next.slot * HASHES + next.hash + 1);
+}
+
+/** Returns the position of a cursor. A number that no node issues ends the scan: undefined. */
+export async function resolveCursor(
+  { keyspace, store }: Scan,
+  cursor: number,
+): Promise<KeyPosition | undefined> {
+  if (cursor === 0) return startOfSlot(0);
+  if (isSavedCursor(cursor)) return await store.loadCursor(keyspace, cursor);
+  if (cursor > SLOT_COUNT * HASHES) return undefined;
+  return { slot: Math.floor((cursor - 1) / HASHES) as Slot, hash: (cursor - 1) % HASHES };
+}
