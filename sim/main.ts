@@ -9,6 +9,7 @@
 //   npm run sim -- --keyspaces          like --moves, and keyspaces change in every run
 //   npm run sim -- --nodes 12           a cluster of this size; with --moves and --serial too
 //   npm run sim -- --short              much shorter runs with few clients; with --moves too
+//   npm run sim -- --backups            backups under all faults; with --moves too
 //   npm run sim -- --trees              the pages of collections under all faults; with --moves too
 //   npm run sim -- --redis              clients speak RESP: transactions, scripts, pub/sub, caches
 //   npm run sim -- --serial             strict serializability under all faults; with --moves too
@@ -45,6 +46,7 @@ interface Options {
   readonly short?: boolean;
   readonly redis?: boolean;
   readonly serial?: boolean;
+  readonly backups?: boolean;
   readonly trees?: boolean;
   readonly raft?: boolean;
   readonly mutant?: string;
@@ -72,6 +74,7 @@ const program = new Command('sim')
   .option('--short', 'much shorter runs with a few linearizable and counter clients')
   .option('--redis', 'clients speak RESP: transactions, scripts, pub/sub, events and caches')
   .option('--serial', 'check that transactions, scripts and counters are strictly serializable')
+  .option('--backups', 'check that each backup is a state that the cluster has had')
   .option('--trees', 'check that collections keep their members and leave no pages behind')
   .option('--raft', 'check only the Raft core, in its model, and print a short trace of a failure')
   .option('--mutant <name>', 'inject this known bug into the code first')
@@ -99,6 +102,7 @@ const order: WorkerRequest = {
   isShort: options.short,
   isRedis: options.redis,
   isSerial: options.serial,
+  isBackups: options.backups,
   isTrees: options.trees,
   ...(options.mutant === undefined ? {} : workerRequestFor(mutantNamed(options.mutant))),
 };
@@ -154,10 +158,11 @@ function print(report: Report): void {
   for (const finding of report.findings) console.log(`  ${finding}`);
   if (report.findings.length === 0) return;
   process.exitCode = 1;
-  const { powerCuts, moves, redis, serial, short, trees } = options;
+  const { backups, powerCuts, moves, redis, serial, short, trees } = options;
   const kinds = [
     redis && '--redis',
     serial && '--serial',
+    backups && '--backups',
     trees && '--trees',
     short && '--short',
     options.keyspaces && '--keyspaces',

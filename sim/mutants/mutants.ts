@@ -23,6 +23,7 @@ import { REDIS_MUTANTS } from './redis-mutants.ts';
 import { REGRESSION_MUTANTS } from './regression-mutants.ts';
 import { REPAIR_MUTANTS } from './repair-mutants.ts';
 import { ROLLBACK_MUTANTS } from './rollback-mutants.ts';
+import { SNAPSHOT_MUTANTS } from './snapshot-mutants.ts';
 import { STORAGE_MUTANTS } from './storage-mutants.ts';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -38,6 +39,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...MARK_MUTANTS,
   ...MOVE_MUTANTS,
   ...PAGE_MUTANTS,
+  ...SNAPSHOT_MUTANTS,
   ...PARTITION_MUTANTS,
   ...QUEUE_MUTANTS,
   ...QUORUM_MUTANTS,

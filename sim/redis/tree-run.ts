@@ -25,7 +25,7 @@ const FAULTS_MS = 10_000;
 const REST_STEP_MS = 10_000;
 const REST_MS_MAX = 120_000;
 /** Most pages are then in tables, so that the executor reads them from the disk. */
-const SMALL_STORAGE: EngineOptions = {
+export const SMALL_STORAGE: EngineOptions = {
   memtableBytesMax: 128 * 1024,
   blockCacheBytes: 4_096,
   sealedMax: 6,

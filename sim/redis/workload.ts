@@ -115,7 +115,7 @@ export function watchProgress(cluster: RedisCluster): ProgressOracle {
 export async function sendDueRequests(
   { world }: RedisCluster,
   progress: ProgressOracle,
-  workloads: readonly Workload[],
+  workloads: readonly Pick<Workload, 'run'>[],
 ): Promise<void> {
   await progress.waitUntilDue();
   const endMs = world.nowMs + DUE_MS;

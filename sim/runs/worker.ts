@@ -16,6 +16,8 @@ export interface WorkerRequest {
   readonly isRedis?: boolean | undefined;
   /** Whether to use the runs of redis/serial-run.ts. */
   readonly isSerial?: boolean | undefined;
+  /** Whether to use the runs of backup/backup-run.ts. */
+  readonly isBackups?: boolean | undefined;
   /** Whether to use the runs of redis/tree-run.ts. */
   readonly isTrees?: boolean | undefined;
 }
@@ -30,6 +32,10 @@ async function loadRun(): Promise<(seed: number) => Promise<Report>> {
   if (workerRequest.isSerial) {
     const { runSerial } = await import('../redis/serial-run.ts');
     return (seed) => runSerial(seed, workerRequest.scenario);
+  }
+  if (workerRequest.isBackups) {
+    const { runBackups } = await import('../backup/backup-run.ts');
+    return (seed) => runBackups(seed, workerRequest.scenario);
   }
   if (workerRequest.isTrees) {
     const { runTrees } = await import('../redis/tree-run.ts');

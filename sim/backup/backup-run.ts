@@ -1,0 +1,163 @@
+// A simulation run that takes backups under random faults and membership changes, while the clients
+// of backup-workload.ts write. Each backup is then restored into a new cluster, and checked there.
+// A backup may fail during the faults, but must succeed after them, and leave no snapshot behind.
+
+import { hasCode, KvorumError } from '../../src/base/errors.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { PAGE_MISSING } from '../../src/replication/pages/write-set-pages.ts';
+import { SNAPSHOT_LEASE_MS } from '../../src/replication/snapshot/snapshot-member.ts';
+import { DiskLossGuard } from '../faults/disk-loss-guard.ts';
+import { describeFaults, generateFaultProfile } from '../faults/fault-profile.ts';
+import { Faults } from '../faults/faults.ts';
+import { DiskInspector } from '../oracles/disk-inspector.ts';
+import { History } from '../oracles/history.ts';
+import { RedisCluster } from '../redis/redis-cluster.ts';
+import { EXCLUDED, type SerialRunOptions, waitUntilRebuilt } from '../redis/serial-run.ts';
+import { SMALL_STORAGE } from '../redis/tree-run.ts';
+import { sendDueRequests, watchProgress } from '../redis/workload.ts';
+import { Coverage } from '../runs/coverage.ts';
+import { waitForRecovery } from '../runs/recovery.ts';
+import type { Report } from '../runs/scenario.ts';
+import { SimWorld } from '../world/sim-host.ts';
+import type { SimRandom } from '../world/sim-random.ts';
+import { BackupWorkload } from './backup-workload.ts';
+import {
+  type CallNode,
+  readSnapshot,
+  restoreIntoNewCluster,
+  type SavedParts,
+} from './take-backup.ts';
+
+const FAULTS_MS = 8_000;
+const BACKUP_INTERVAL_MS = 1_000;
+const REQUEST_ATTEMPTS = 6;
+/** A node that crashes never ends its request. */
+const REQUEST_TIMEOUT_MS = 15_000;
+const TIMED_OUT = new KvorumError('NO_ANSWER', 'the node did not respond', 'Try another node.');
+/** A write that fallbacks have acknowledged may be missing from a backup, as from any read. */
+const STRICT_KEYSPACE = { ...DEFAULT_KEYSPACE, isSloppy: false };
+
+interface Backup {
+  readonly begunMs: number;
+  readonly saved: SavedParts;
+}
+
+/** In the report, `reads` counts the backups. */
+export async function runBackups(seed: number, options: SerialRunOptions = {}): Promise<Report> {
+  const coverage = new Coverage();
+  const world = new SimWorld(seed, { hear: (line) => coverage.addLogLine(line) });
+  const random = world.random.fork('scenario');
+  const profile = { ...generateFaultProfile(random), ...options.faultProfile, ...EXCLUDED };
+  const cluster = await RedisCluster.started(world, options.nodes ?? random.pick([3, 4, 5, 6]), {
+    keyspaces: [STRICT_KEYSPACE],
+    storage: random.chance(0.5) ? SMALL_STORAGE : {},
+    onEnd: (node, name) => {
+      coverage.addMetrics(node.metrics());
+      if (node.metrics().slotsRebuilding > 0) lossGuard.noteRebuilding(name);
+    },
+  });
+  const progress = watchProgress(cluster);
+  const history = new History();
+  const parts = { world, cluster, history, inspector: new DiskInspector(cluster, history) };
+  const lossGuard: DiskLossGuard = new DiskLossGuard(parts);
+  const faults = new Faults({ ...parts, lossGuard, dataCenters: undefined }, profile);
+  const workload = new BackupWorkload(cluster, { thinkMs: 60, isConnected: false });
+  const attempts: Promise<Backup | KvorumError>[] = [];
+  const findings: string[] = [];
+  let failures = 0;
+  try {
+    await world.settle(workload.prepare());
+    faults.start();
+    const endMs = world.nowMs + FAULTS_MS;
+    const running = workload.run(() => world.nowMs >= endMs);
+    while (world.nowMs < endMs) {
+      attempts.push(backUp(cluster, random));
+      await world.runFor(random.between(0, 2 * BACKUP_INTERVAL_MS));
+    }
+    await world.settle(Promise.all([faults.stop(), running]));
+    const nodes = { world, cluster, history, names: cluster.names };
+    await waitForRecovery(nodes);
+    await faults.moves.settle();
+    await waitUntilRebuilt(nodes);
+    await world.settle(Promise.all(attempts));
+    const isReleased = () => cluster.running().every((node) => node.metrics().snapshots === 0);
+    for (let ms = 0; ms < 2 * SNAPSHOT_LEASE_MS && !isReleased(); ms += 1_000)
+      await world.runFor(1_000);
+    if (!isReleased()) findings.push('leaked snapshot: a node keeps a snapshot beyond its lease');
+    await progress.waitUntilDue();
+    attempts.push(backUp(cluster, random));
+    await sendDueRequests(cluster, progress, [workload]);
+    const backups = await world.settle(Promise.all(attempts));
+    const last = backups.at(-1);
+    if (last instanceof KvorumError) findings.push(`no backup after the faults: ${last.message}`);
+    await world.settle(cluster.closeAll());
+    for (const backup of backups) {
+      if (backup instanceof KvorumError) failures += 1;
+      else {
+        const restored = await restoreIntoNewCluster(backup.saved);
+        findings.push(...(await workload.check(restored, backup.begunMs)));
+      }
+    }
+  } catch (error) {
+    findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
+  }
+  findings.push(...history.violations, ...progress.findings());
+  return {
+    seed,
+    hash: world.traceHash(),
+    faultProfile: describeFaults(profile),
+    findings,
+    nodes: cluster.names.length,
+    acknowledged: workload.counts.acknowledged,
+    writes: workload.counts.sent,
+    progress: progress.counts(),
+    reads: attempts.length,
+    readsFailed: failures,
+    sessionReads: 0,
+    inspections: 0,
+    faults: faults.counts,
+    coverage: coverage.counts,
+    events: world.eventCount(),
+    virtualMs: world.nowMs,
+    tail: findings.length === 0 ? [] : world.traceLines(),
+  };
+}
+
+/** Sends each request to a random node, and slowly, so that faults occur between the pages. */
+async function backUp(cluster: RedisCluster, random: SimRandom): Promise<Backup | KvorumError> {
+  const { world } = cluster;
+  const call: CallNode = async (request) => {
+    for (let attempts = 1; ; attempts++) {
+      await world.sleep(random.between(0, 200));
+      const node = cluster.node(random.pick(cluster.names));
+      const timeout = world
+        .sleep(node ? REQUEST_TIMEOUT_MS : 0)
+        .then(() => Promise.reject(TIMED_OUT));
+      try {
+        return await (node ? Promise.race([request(node), timeout]) : timeout);
+      } catch (error) {
+        if (!isFault(error) || attempts === REQUEST_ATTEMPTS) throw error;
+      }
+    }
+  };
+  try {
+    let begunMs = 0;
+    const taken = await call((node) => {
+      begunMs = world.nowMs;
+      return node.snapshots.take(STRICT_KEYSPACE.name);
+    });
+    try {
+      return { begunMs, saved: await readSnapshot(taken, call) };
+    } finally {
+      await call((node) => node.snapshots.release(taken.id));
+    }
+  } catch (error) {
+    if (!isFault(error)) throw error;
+    return error;
+  }
+}
+
+/** Whether an injected fault explains the error. A missing page, for example, is a bug. */
+function isFault(error: unknown): error is KvorumError {
+  return error instanceof KvorumError && error !== PAGE_MISSING && !hasCode(error, 'BAD_BYTES');
+}

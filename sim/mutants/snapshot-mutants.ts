@@ -1,0 +1,64 @@
+// Mutants of the snapshots that backups and exports read (src/replication/snapshot/).
+
+import type { Mutant } from './mutant.ts';
+
+const CUT = 'src/replication/snapshot/consistent-cut.ts';
+const LOCAL = 'src/replication/snapshot/local-snapshot.ts';
+const MEMBER = 'src/replication/snapshot/snapshot-member.ts';
+
+export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a backup scans the current data instead of its snapshot',
+    file: LOCAL,
+    text: 'this.#requireEngine().scan(range, limits)',
+    becomes: 'this.#context.engine.scan(range, limits)',
+  },
+  {
+    name: 'a backup reads the current pages instead of its snapshot',
+    file: LOCAL,
+    text: 'this.#requireEngine().get(at)',
+    becomes: 'this.#context.engine.get(at)',
+  },
+  {
+    name: 'a snapshot uses later purge watermarks',
+    file: LOCAL,
+    text: 'this.#stateOf(keyspace).absentObjects[slot]',
+    becomes: 'this.#context.watermarks.objectAt({ keyspace, slot })',
+  },
+  {
+    name: 'plain writes go on while a snapshot is taken',
+    file: 'src/replication/load/admission.ts',
+    text: "(kind === 'write' && this.#writePause !== undefined)",
+    becomes: 'false',
+  },
+  {
+    name: 'a snapshot does not wait until a majority has applied the log',
+    file: CUT,
+    text: 'isWitnessed && last <= cut',
+    becomes: 'isWitnessed',
+  },
+  {
+    name: 'a snapshot accepts entries that were logged while it was taken',
+    file: CUT,
+    text: 'findLog(before.get(member), group)',
+    becomes: 'findLog(report, group)',
+  },
+  {
+    name: 'a snapshot ignores entries that have not reached the new group of their slot',
+    file: CUT,
+    text: 'group.hasHandedOver ? earlier?.settled',
+    becomes: 'false ? earlier?.settled',
+  },
+  {
+    name: 'a snapshot is taken in the middle of a flush',
+    file: MEMBER,
+    text: 'flushes.wasActiveSince(keyspace, pause.sinceMs)',
+    becomes: 'false',
+  },
+  {
+    name: 'the pause for a snapshot has no time limit',
+    file: MEMBER,
+    text: '() => this.#endPause(request.id)',
+    becomes: '() => undefined',
+  },
+];
