@@ -57,7 +57,7 @@ import {
   settingsFromEnvironment,
   settingsFromFlags,
 } from './node-setting.ts';
-import { PROCESS_OVERHEAD_BYTES, parseProcessCount } from './process-count.ts';
+import { divideMemory, PROCESS_OVERHEAD_BYTES, parseProcessCount } from './process-count.ts';
 import { parseScalingConfig, type ScalingConfig } from './scaling-config.ts';
 import {
   authenticatesPeers,
@@ -284,7 +284,7 @@ function sharedConfig(configuration: Configuration) {
   const foundersWithoutHost = founders.flatMap(({ name, host }) => (host ? [] : name));
   const location = { hostName, foundersWithoutHost };
   const { processes } = own;
-  const defaultMemory = processes * defaultMemoryFor(memoryAvailable() / processes);
+  const defaultMemory = processes * defaultMemoryFor(divideMemory(memoryAvailable(), own));
   const storage = { memoryBytes: defaultMemory, ...own.storage };
   const derived = { storage, clusterName, isListed, advertised, dataDirectory, topology };
   return { ...own, ...location, ...derived };

@@ -1,9 +1,9 @@
-import { deepEqual, equal, notEqual, rejects } from 'node:assert/strict';
+import { deepEqual, equal, notEqual, ok, rejects } from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { readNodeConfig } from './node-config.ts';
+import { defaultMemoryFor, readNodeConfig } from './node-config.ts';
 import { listWantedProcesses, parseProcessDirectory, processConfigs } from './process-config.ts';
-import { parseProcessCount } from './process-count.ts';
+import { divideMemory, parseProcessCount } from './process-count.ts';
 
 const MIB = 1024 * 1024;
 
@@ -75,6 +75,13 @@ test('auto runs a process for each core, as far as the memory allows', () => {
   };
   deepEqual([auto(8, 65_536), auto(256, 1_048_576), auto(8, 2_048), auto(8, 256)], [8, 64, 4, 1]);
   deepEqual([auto(8, 2_048, 1_024), auto(8, 65_536, 256), auto(8, 1_024, 2_048)], [3, 2, 1]);
+  // Each process takes 300 MiB beyond its data, and the supervisor 80 MiB.
+  equal(auto(8, 2_048, 800), 3);
+  for (let limitMib = 1_000; limitMib < 5_000; limitMib += 37) {
+    const processes = auto(8, limitMib);
+    const dataMib = defaultMemoryFor(divideMemory(limitMib * MIB, { processes })) / MIB;
+    ok(processes * (dataMib + 300) + 80 <= limitMib, `${limitMib} MiB`);
+  }
 });
 
 test('only the exact name of a subdirectory counts as a process', () => {

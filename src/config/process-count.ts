@@ -9,6 +9,8 @@ const MIB = 1024 * 1024;
 export const PROCESSES_MAX = 64;
 /** Maximum memory that a process uses in addition to `--memory`: see docs/operating/install.md. */
 export const PROCESS_OVERHEAD_BYTES = 300 * MIB;
+/** Memory of the supervisor, which runs beside two or more processes. */
+const SUPERVISOR_BYTES = 80 * MIB;
 /** With `auto`, each process gets at least this much for data. With less it would mostly flush. */
 const AUTO_MEMORY_BYTES_MIN = 128 * MIB;
 
@@ -33,7 +35,14 @@ export function parseProcessCount({ value, from }: Setting, resources: Resources
   throw badOption(why, 'Write the number of cores to serve from, or auto.');
 }
 
-function chooseProcessCount({ cores, availableBytes, memoryBytes }: Resources): number {
+/** Returns the share of a machine's memory that each of its processes may use in total. */
+export function divideMemory(availableBytes: number, { processes }: { processes: number }): number {
+  return processes === 1 ? availableBytes : (availableBytes - SUPERVISOR_BYTES) / processes;
+}
+
+function chooseProcessCount(resources: Resources): number {
+  const { cores, memoryBytes } = resources;
+  const availableBytes = resources.availableBytes - SUPERVISOR_BYTES;
   const fitting =
     memoryBytes === undefined
       ? availableBytes / (PROCESS_OVERHEAD_BYTES + AUTO_MEMORY_BYTES_MIN)

@@ -145,7 +145,7 @@ test('unusable values are rejected with the reason', HELM, () => {
     'backup.enabled=true': /needs backup\.destination/,
     'zones={a,b},autoscaling.enabled=true': /use only one of the two/,
     'settings.join=other:8001': /settings\.join is set by the chart/,
-    'processes=4': /1024 MiB and the processes need 1200 MiB more/,
+    'processes=4': /1024 MiB and the processes need 1280 MiB more/,
     'resources.limits.memory=1Gi': /1024 MiB and the process needs 300 MiB more/,
   };
   for (const [values, reason] of Object.entries(cases)) {

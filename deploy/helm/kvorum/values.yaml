@@ -18,7 +18,8 @@ clusterDomain: cluster.local
 replicas: 3
 
 # The processes of each pod, which serve from one core each (docs/operating/processes.md). They
-# share settings.memory. Raise `resources` by a core and 300 MB for each further process.
+# share settings.memory. Raise `resources` by a core and 300 MB for each further process, and by
+# 80 MB for their supervisor.
 processes: 1
 
 # Values of topology.kubernetes.io/zone. Each zone gets a StatefulSet, the nodes are divided among
@@ -35,7 +36,8 @@ autoscaling:
 
 # Settings of docs/reference/configuration.md, by their keys.
 settings:
-  # The memory limit below must be higher by at least 300 MB for each process.
+  # The memory limit below must be higher by at least 300 MB for each process, and by 80 MB more
+  # with several processes.
   memory: 1gb
 # The text of a TOML configuration file, for [[keyspaces]] tables.
 config: ""

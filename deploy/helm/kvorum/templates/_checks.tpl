@@ -48,6 +48,8 @@
 {{- $limit := include "kvorum.mebibytes" (dig "limits" "memory" "" ($values.resources | default dict)) | int -}}
 {{- /* With --reuse-values, a release of an earlier chart has no value `processes`. */ -}}
 {{- $overhead := mul 300 ($values.processes | default 1) -}}
+{{- /* Several processes have a supervisor. */ -}}
+{{- $overhead = add $overhead (ternary 0 80 (eq $overhead 300)) -}}
 {{- if and $memory $limit (lt $limit (add $memory $overhead)) -}}
   {{- $users := ternary "the process needs" "the processes need" (eq $overhead 300) -}}
   {{- fail (printf "settings.memory is %d MiB and %s %d MiB more, but resources.limits.memory is %d MiB: lower the first or raise the second." $memory $users $overhead $limit) -}}
