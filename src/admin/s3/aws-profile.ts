@@ -38,14 +38,22 @@ type Sections = ReadonlyMap<string, Section>;
 
 const EMPTY: Section = new Map();
 
-/** Throws BAD_OPTION if a file is damaged, or if a variable names a profile that does not exist. */
-export function readAwsProfile(env: Environment): AwsProfile {
+/**
+ * Throws BAD_OPTION if a file is damaged, or if a variable names a profile that does not exist. If
+ * the profile `isOptional`, a file that no variable asks for may be out of this user's reach.
+ */
+export function readAwsProfile(env: Environment, { isOptional = false } = {}): AwsProfile {
   const variable = ['AWS_PROFILE', 'AWS_DEFAULT_PROFILE'].find((each) => env[each]);
   const name = (variable && env[variable]) ?? 'default';
   const configPath = expandPath(env.AWS_CONFIG_FILE || '~/.aws/config', env);
   const credentialsPath = expandPath(env.AWS_SHARED_CREDENTIALS_FILE || '~/.aws/credentials', env);
-  const config = readSections(configPath);
-  const inCredentialsFile = readSections(credentialsPath)?.get(name);
+  const mayBeDenied = isOptional && variable === undefined;
+  const config = readSections(configPath, mayBeDenied && !env.AWS_CONFIG_FILE);
+  const credentials = readSections(
+    credentialsPath,
+    mayBeDenied && !env.AWS_SHARED_CREDENTIALS_FILE,
+  );
+  const inCredentialsFile = credentials?.get(name);
   const inConfigFile = config && findProfile(config, name);
   if (variable !== undefined && inCredentialsFile === undefined && inConfigFile === undefined) {
     throw badOption(
@@ -88,16 +96,26 @@ function expandPath(path: string, env: Environment): string {
   const expanded = path.replaceAll(/\$(?:(\w+)|\{(\w+)\})/g, (whole, bare, braced) => {
     return env[bare ?? braced] ?? whole;
   });
-  return /^~[/\\]/.test(expanded) ? join(env.HOME || homedir(), expanded.slice(2)) : expanded;
+  return /^~[/\\]/.test(expanded) ? join(env.HOME || findHome(), expanded.slice(2)) : expanded;
 }
 
-/** Returns undefined if the file does not exist. */
-function readSections(path: string): Sections | undefined {
+function findHome(): string {
+  try {
+    return homedir();
+  } catch {
+    // The user of a container may have no entry in /etc/passwd.
+    return '/';
+  }
+}
+
+/** Returns undefined if the file does not exist, or if access `mayBeDenied` and is denied. */
+function readSections(path: string, mayBeDenied: boolean): Sections | undefined {
   try {
     return parseSections(readTextFile(path));
   } catch (error) {
     const errno = errnoOf(error);
     if (errno === 'ENOENT' || errno === 'ENOTDIR') return undefined;
+    if (mayBeDenied && (errno === 'EACCES' || errno === 'EPERM')) return undefined;
     // The error for a wrong encoding quotes a line, which may contain the secret.
     const why = errno === 'BAD_OPTION' ? 'it is not UTF-8 text' : messageOf(error);
     const fix = 'Correct the file, or set AWS_SHARED_CREDENTIALS_FILE or AWS_CONFIG_FILE.';

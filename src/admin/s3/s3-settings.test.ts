@@ -2,7 +2,7 @@
 // is sent.
 
 import { deepEqual, equal, ok, throws } from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
@@ -212,4 +212,23 @@ test('any file is parsed, or rejected without quoting it', () => {
     }
   });
   fc.assert(property);
+});
+
+test('a home directory without access is ignored only if keys and endpoint are given', (t) => {
+  const HOME = makeHome(t);
+  const resolve = (env: Environment) => resolveS3Settings('s3://shop', {}, { HOME, ...env });
+  const given = { ...KEYS, AWS_ENDPOINT_URL: 'http://given.test' };
+  // Permissions do not apply to root.
+  const isRoot = process.geteuid?.() === 0;
+  chmodSync(HOME, 0);
+  if (isRoot) process.seteuid?.('nobody');
+  try {
+    equal(resolve(given).bucketUrl.host, 'given.test');
+    equal(resolve(given).loadCredentials().accessKeyId, 'AKID');
+    const asked = [{ AWS_PROFILE: 'p' }, { AWS_CONFIG_FILE: '~/config' }, { AWS_ENDPOINT_URL: '' }];
+    for (const env of asked) throws(() => resolve({ ...given, ...env }), /cannot read/);
+  } finally {
+    if (isRoot) process.seteuid?.(0);
+    chmodSync(HOME, 0o700);
+  }
 });

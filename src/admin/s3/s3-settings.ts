@@ -42,7 +42,11 @@ const HOST_LABEL = /^[a-z0-9][a-z0-9-]*$/;
 /** Resolves `s3://bucket/prefix` without any request. Throws BAD_OPTION. */
 export function resolveS3Settings(location: string, flags: S3Flags, env: Environment): S3Settings {
   const { bucket, prefix } = parseLocation(location);
-  const profile = readAwsProfile(env);
+  // Without the endpoint, a file that cannot be read might name another destination than AWS.
+  const hasEndpoint = flags.s3Endpoint || env.AWS_ENDPOINT_URL_S3 || env.AWS_ENDPOINT_URL;
+  const profile = readAwsProfile(env, {
+    isOptional: Boolean(hasEndpoint && env.AWS_ACCESS_KEY_ID),
+  });
   const { settings } = profile;
   const region =
     flags.s3Region ??
