@@ -17,6 +17,7 @@ import {
   numberOfNode,
 } from './dev/dev-layout.ts';
 import { type Column, printOutput, styled, textTable } from './output.ts';
+import { adaptCommands } from './suggested-commands.ts';
 
 const HELP = `
 Examples:
@@ -155,7 +156,7 @@ function formatHints([first]: readonly DevNode[]): string {
 Console:  http://${first?.httpAddress}/
 Try:      redis-cli -p ${port} set greeting hello
           redis-cli -c -p ${port} get greeting     (-c: goes to the node that owns the key)
-          kvorum status --url ${first?.clientAddress}
+          ${adaptCommands('kvorum status')} --url ${first?.clientAddress}
 Stop:     Ctrl-C
 `;
 }

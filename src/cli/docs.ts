@@ -4,6 +4,7 @@
 import type { Command } from 'commander';
 import { Manual } from '../admin/manual.ts';
 import { printData, printJson, textTable } from './output.ts';
+import { adaptCommands } from './suggested-commands.ts';
 
 const HELP = `
 Examples:
@@ -48,5 +49,5 @@ function printContents(manual: Manual, { json }: DocsFlags): void {
     pages,
   );
   const where = `The pages, examples/ and deploy/ are in ${manual.root}`;
-  printData(`${table}\n\nkvorum docs PAGE prints a page. ${where}\n`);
+  printData(`${table}\n\n${adaptCommands('kvorum docs PAGE')} prints a page. ${where}\n`);
 }

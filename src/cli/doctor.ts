@@ -8,11 +8,13 @@ import { processDirectory } from '../config/process-config.ts';
 import { listStoredProcesses } from '../daemon/processes/process-directories.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
 import { silentLog } from '../host/node-log.ts';
+import { findReadFallback, type ReadFallback } from '../host/read-fallback.ts';
 import {
   checkDirectory,
   type DirectoryFinding,
   type DirectoryReport,
 } from '../storage/directory-check.ts';
+import { IDENTITY_NAME } from '../storage/identity-file.ts';
 import { EXIT } from './exit-code.ts';
 import { printOutput, styled } from './output.ts';
 
@@ -30,6 +32,10 @@ Examples:
 The node must be stopped: the directory is locked while it is read. Every block is read, so it
 takes as long as reading all of its files. Exit code 0: sound; 1: damaged or unreadable.`;
 
+interface DoctorReport extends DirectoryReport {
+  readonly readFallback: ReadFallback | undefined;
+}
+
 interface DoctorFlags {
   readonly json?: boolean;
 }
@@ -41,7 +47,8 @@ export function defineDoctor(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (directory: string, flags: DoctorFlags) => {
       const report = await examine(directory);
-      printOutput(flags, report, formatReport);
+      const readFallback = await findReadFallback(join(directory, IDENTITY_NAME));
+      printOutput(flags, { ...report, readFallback }, formatReport);
       if (!report.isSound) process.exitCode = EXIT.failed;
     });
 }
@@ -75,9 +82,12 @@ async function examineProcess(directory: string): Promise<DirectoryReport> {
   return checkDirectory({ disk: await openNodeDisk(directory), log: silentLog });
 }
 
-function formatReport({ findings, isSound }: DirectoryReport): string {
+function formatReport({ findings, isSound, readFallback }: DoctorReport): string {
   const width = Math.max(0, ...findings.map(({ file }) => file.length));
   const lines = findings.map((finding) => formatFinding(finding, width));
+  if (readFallback !== undefined) {
+    lines.push(`Reads from disk take a slower path: ${readFallback.why}.`, readFallback.fix);
+  }
   const damaged = findings.filter(({ verdict }) => verdict === 'damaged').length;
   const { stdout } = process;
   const verdict = isSound

@@ -12,6 +12,7 @@ import { KVORUM_VERSION } from '../base/versions.ts';
 import { adviseOnRedisSetting } from '../config/redis-settings.ts';
 import { EXIT, EXIT_CODES_HELP, exitCodeOf } from './exit-code.ts';
 import { printError } from './output.ts';
+import { adaptCommands } from './suggested-commands.ts';
 
 interface CommandRow {
   readonly name: string;
@@ -181,7 +182,11 @@ function program(): Command {
     define?.(command);
   });
   for (const command of [root, ...rows.keys()]) {
-    command.exitOverride().configureOutput({ outputError: () => undefined });
+    command.exitOverride().configureOutput({
+      outputError: () => undefined,
+      writeOut: (help) => process.stdout.write(adaptCommands(help)),
+      writeErr: (help) => process.stderr.write(adaptCommands(help)),
+    });
   }
   return root;
 }

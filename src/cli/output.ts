@@ -4,6 +4,7 @@
 import { styleText } from 'node:util';
 import { escapeControlsInJson, escapeControlsInLines } from '../base/byte-text.ts';
 import { KvorumError, messageOf } from '../base/errors.ts';
+import { adaptCommands } from './suggested-commands.ts';
 
 type Style = Parameters<typeof styleText>[0];
 
@@ -27,7 +28,7 @@ export function printOutput<Result>(
 
 /** Prints human-readable advice and progress to standard error. */
 export function printNote(text: string): void {
-  process.stderr.write(`${text}\n`);
+  process.stderr.write(`${adaptCommands(text)}\n`);
 }
 
 /** Adds colour if `stream` supports it, considering NO_COLOR, FORCE_COLOR and pipes. */
@@ -60,7 +61,7 @@ function formatError(error: unknown): string {
   const plain = (text = '') => escapeControlsInLines(text);
   const lines = [`${styled(['red', 'bold'], 'error', process.stderr)} ${code}: ${plain(message)}`];
   if (cause !== undefined && !message?.includes(cause)) lines.push(`  why:  ${plain(cause)}`);
-  lines.push(`  fix:  ${plain(fix)}`, `  more: ${docs} (kvorum docs ${code})`);
+  lines.push(adaptCommands(`  fix:  ${plain(fix)}\n  more: ${docs} (kvorum docs ${code})`));
   return lines.join('\n');
 }
 

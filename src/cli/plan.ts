@@ -12,6 +12,7 @@ import { formatDurationMs } from './migration-format.ts';
 import { CHANGE_TIMEOUT } from './migration-wait.ts';
 import { printData, printJson } from './output.ts';
 import { formatPlannedPartitions } from './partition-format.ts';
+import { adaptCommands } from './suggested-commands.ts';
 
 const HELP = `
 Examples:
@@ -79,10 +80,10 @@ export function definePlan(command: Command): void {
       const isApplied = flags.yes === true && change.add === undefined;
       if (isApplied) await applyChange(flags, change);
       if (flags.json) return printJson(preview);
-      printData(`${formatPreview(preview, isApplied)}\n`);
+      printData(`${adaptCommands(formatPreview(preview, isApplied))}\n`);
       if (change.copysets && preview.slots === 0) printData(`${NO_COPYSETS}\n`);
       if (change.add === undefined) return;
-      printData(`It joins with: ${await buildStartCommand(flags, old)}\n`);
+      printData(`It joins with: ${adaptCommands(await buildStartCommand(flags, old))}\n`);
     });
 }
 
@@ -93,7 +94,10 @@ async function cancel(flags: PlanFlags): Promise<void> {
   }
   const topology = await sendJson(flags, 'DELETE', '/v1/plan');
   if (flags.json) printJson(topology);
-  else printData('the slot migration is being reverted: kvorum status shows the progress\n');
+  else
+    printData(
+      adaptCommands('the slot migration is being reverted: kvorum status shows the progress\n'),
+    );
 }
 
 /** Returns the member to be replaced, whose location the new node should inherit. */

@@ -20,6 +20,7 @@ import {
 import { formatBlockingNodes, formatMigration } from './migration-format.ts';
 import { printOutput, styled } from './output.ts';
 import { formatPartitions } from './partition-format.ts';
+import { adaptCommands } from './suggested-commands.ts';
 
 const HELP = `
 Examples:
@@ -63,7 +64,7 @@ export function defineStatus(command: Command): void {
         fetchNodes(flags),
       ]);
       const page = withFigures(status, nodes);
-      printOutput(flags, page, formatStatus);
+      printOutput(flags, page, () => adaptCommands(formatStatus(page)));
       if (!areAllServed(page)) process.exitCode = EXIT.unhealthy;
     });
 }

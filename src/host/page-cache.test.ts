@@ -1,9 +1,10 @@
-import { deepEqual, equal } from 'node:assert/strict';
+import { deepEqual, equal, match } from 'node:assert/strict';
 import { mkdtemp, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { openPageCache } from './page-cache.ts';
+import { findReadFallback } from './read-fallback.ts';
 
 test('cached bytes are read, and a short or failed read is declined', async (t) => {
   const pageCache = openPageCache();
@@ -21,6 +22,9 @@ test('cached bytes are read, and a short or failed read is declined', async (t) 
   equal(pageCache.read(file.fd, memory, 2), false);
   equal(pageCache.read(-1, memory, 0), false);
   equal(pageCache.supports(-1), false);
+  const fallback = await findReadFallback(join(directory, 'a'));
+  equal(fallback === undefined, isRead);
+  match((await findReadFallback('/proc/self/status'))?.why ?? '', /file system/);
   // A hole has no pages until it is read.
   await file.truncate(1 << 20);
   equal(pageCache.has(file.fd, 1 << 19, 3), false);
