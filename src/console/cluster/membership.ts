@@ -17,10 +17,6 @@ import { confirm, dialog, openDialog, openForm } from '../ui/dialog.ts';
 import { useLoaded } from '../ui/hooks.ts';
 import { type Child, input, p } from '../ui/tags.ts';
 import { isDown } from './advice.ts';
-import { countMachines, listProcesses, machineOf } from './machines.ts';
-
-/** On a machine with several processes, the first process adds this to the shared Redis port. */
-const PORT_STEP = 10;
 
 interface Change {
   readonly name: string;
@@ -142,17 +138,4 @@ export function migrationCard({ moves }: StatusResponse, isAdmin: boolean): Chil
     waitsFor.length > 0 &&
       notice('warning', `${blocked}: restart it, replace it, or declare it lost.`),
   );
-}
-
-/** Returns the command for one more machine, which is like the first live machine. */
-export function joinCommand({ members }: StatusResponse): string {
-  const alive = members.filter(({ isAlive, name }) => isAlive && name === machineOf(name));
-  const { length } = listProcesses(members, alive[0]?.name ?? '');
-  const [, port = '7001'] = /:(\d+)$/.exec(alive[0]?.clientAddress ?? '') ?? [];
-  const taken = members.map(({ name }) => name);
-  let number = countMachines(members) + 1;
-  while (taken.includes(`n${number}`)) number += 1;
-  const listen = length > 1 ? `${Number(port) - PORT_STEP} --processes ${length}` : port;
-  const seeds = alive.slice(0, 2).map(({ clientAddress }) => clientAddress);
-  return `npx kvorum start --node-id n${number} --listen HOST:${listen} --join ${seeds.join(',')}`;
 }

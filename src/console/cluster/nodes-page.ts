@@ -25,8 +25,9 @@ import {
   trafficCharts,
   useHistory,
 } from './history-charts.ts';
+import { suggestJoinCommand } from './join-command.ts';
 import { formatClusterSize, listProcesses, machineOf } from './machines.ts';
-import { joinCommand, memberActions, migrationCard } from './membership.ts';
+import { memberActions, migrationCard } from './membership.ts';
 import { nodeLink, reportOf, statePill } from './node-marks.ts';
 
 export function NodesPage({ route: [name] }: { readonly route: readonly string[] }): Child {
@@ -34,8 +35,8 @@ export function NodesPage({ route: [name] }: { readonly route: readonly string[]
   const { isAdmin } = useUser();
   const { history, recent, rangeButtons } = useHistory();
   if (name) return use(NodePage, { name, history, recent, rangeButtons, key: name });
-  const joining =
-    'Run this on the new machine. Slots migrate to the node without interrupting clients.';
+  const { command, note } = suggestJoinCommand(cluster.status.members);
+  const joining = `${note} Slots migrate to the node without interrupting clients.`;
   return page(
     {
       title: 'Nodes',
@@ -49,11 +50,7 @@ export function NodesPage({ route: [name] }: { readonly route: readonly string[]
       { class: 'grid' },
       nodeCharts(cluster, history, ['requests', 'cpu', 'diskReads', 'cacheHits']),
     ),
-    isAdmin &&
-      card(
-        { title: 'Add a node', note: joining },
-        use(CopyText, { text: joinCommand(cluster.status) }),
-      ),
+    isAdmin && card({ title: 'Add a node', note: joining }, use(CopyText, { text: command })),
   );
 }
 

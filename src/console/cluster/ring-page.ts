@@ -182,7 +182,7 @@ function shareTable(cluster: Cluster, sectors: readonly number[]): Child {
 
 function hotKeyTable(load: LoadResponse | undefined): Child {
   const keys = load?.keys.slice(0, HOT_KEYS_SHOWN) ?? [];
-  if (keys.length === 0) return empty('key', 'No requests in the last minute');
+  if (keys.length === 0) return empty('key', 'No key had many requests in the last minute');
   return table(keys, [
     {
       title: 'Key',

@@ -5,7 +5,7 @@ import { isUtf8 } from 'node:buffer';
 import type { CommandCalls, KeyLoad } from '../../../api/reports.ts';
 import type { NodeMetrics } from '../../../node/metrics.ts';
 import { CALLS_PER_TIMED, type CallCounts } from '../../resp/session/counters.ts';
-import type { HotKey } from '../../resp/session/hot-keys.ts';
+import { type HotKey, sumFrequentKeys } from '../../resp/session/hot-keys.ts';
 import type { NodeView } from '../node-view.ts';
 import { dataBytesOf, type KeyCounter } from './node-report.ts';
 import {
@@ -117,14 +117,14 @@ export class History {
   /** Returns the keys that Redis clients requested most often from this node in the last minute. */
   hotKeys(): KeyLoad[] {
     const { keyspaces } = this.#view.store;
-    const loads = this.#load
-      .flatMap(({ keys }) => keys)
-      .map(({ keyspace, key, count }): KeyLoad => {
+    const loads = sumFrequentKeys(this.#load.flatMap(({ keys }) => keys)).map(
+      ({ keyspace, key, count }): KeyLoad => {
         const encoding = isUtf8(key) ? 'utf8' : 'base64';
         const text = key.toString(encoding);
         const name = keyspaces.find(({ number }) => number === keyspace)?.name ?? String(keyspace);
         return { keyspace: name, key: text, encoding, perSecond: this.#perSecond(count) };
-      });
+      },
+    );
     return hottestOf(loads);
   }
 

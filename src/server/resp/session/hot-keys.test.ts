@@ -1,7 +1,7 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { HotKeys } from './hot-keys.ts';
+import { HotKeys, sumFrequentKeys } from './hot-keys.ts';
 
 const FIRST = 0 as KeyspaceNumber;
 
@@ -16,4 +16,10 @@ test('the most frequently requested keys are found among many other keys', () =>
   deepEqual([first?.keyspace, first?.key.toString('latin1')], [0, '\xff:hot']);
   deepEqual([second?.keyspace, String(second?.key)], [1, 'warm']);
   equal(hot.take(2).length, 0);
+});
+
+test('a key that was sampled twice is not hot, unlike a key that keeps being sampled', () => {
+  const rare = { keyspace: FIRST, key: Buffer.from('rare'), count: 2 };
+  const steady = { ...rare, key: Buffer.from('steady') };
+  deepEqual(sumFrequentKeys([rare, ...new Array(6).fill(steady)]), [{ ...steady, count: 12 }]);
 });

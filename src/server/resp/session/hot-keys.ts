@@ -20,6 +20,17 @@ const KEYS_KEPT_AFTER_TRIM = 256;
 const KEY_BYTES_MAX = 1_024;
 /** Number of equal slot ranges in which the sampled calls are also counted. */
 const SECTORS = 128;
+/** Each sample stands for sixteen calls, but a key with a few calls may get a few by chance. */
+const SAMPLES_MIN = 8;
+
+/** Adds up the counts of equal keys, and omits the keys whose count does not show their rate. */
+export function sumFrequentKeys(keys: readonly HotKey[]): HotKey[] {
+  const byName = Map.groupBy(keys, ({ keyspace, key }) => `${keyspace}:${key.toString('latin1')}`);
+  const sums = Array.from(byName.values(), (equal) => {
+    return { ...(equal[0] as HotKey), count: equal.reduce((sum, { count }) => sum + count, 0) };
+  });
+  return sums.filter(({ count }) => count >= SAMPLES_MIN);
+}
 
 export class HotKeys {
   readonly #sectors = new Uint32Array(SECTORS);

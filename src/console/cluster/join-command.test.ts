@@ -1,0 +1,30 @@
+import { equal } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Member } from '../../api/status.ts';
+import { suggestJoinCommand } from './join-command.ts';
+
+function flagsFor(host: string, ports: Readonly<Record<string, number>>): string {
+  const members = Object.entries(ports).map(([name, port]) => ({
+    name,
+    isAlive: true,
+    clientAddress: `${host}:${port}`,
+    httpAddress: `${host}:${port + 1_000}`,
+    peerAddress: `${host}:${port + 2_000}`,
+  }));
+  return suggestJoinCommand(members as Member[]).command.replace('npx kvorum start ', '');
+}
+
+test('a node joins a cluster on loopback from a free port of the same machine', () => {
+  equal(
+    flagsFor('127.0.0.1', { n1: 7001, n2: 7002, n3: 7003 }),
+    '--node-id n4 --listen 127.0.0.1:7004 --join 127.0.0.1:7001,127.0.0.1:7002',
+  );
+  equal(
+    flagsFor('[::1]', { n1: 7011, 'n1~2': 7021 }),
+    '--node-id n2 --listen [::1]:7002 --processes 2 --join [::1]:7011',
+  );
+});
+
+test('another machine uses the same port', () => {
+  equal(flagsFor('a.test', { n2: 6379 }), '--node-id n3 --listen HOST:6379 --join a.test:6379');
+});
