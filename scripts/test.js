@@ -2,7 +2,8 @@
 //
 //   npm test                     types, lint and format, and *.test.ts
 //   npm run test:long            *.long.test.ts
-//   npm test -- --quick --long   both in one schedule, as in CI
+//   npm test -- --checks         only types, lint and format, with which CI begins
+//   npm test -- --quick --long   the files of both suites in one schedule, as in CI
 //   npm run test:release         *.release.test.ts, and the randomized tests with more seeds
 //   npm test -- --shapes         the differential and client tests on all shapes of cluster
 //   npm test -- src/ring tidy    the files of any suite with one of these words in their path
@@ -33,7 +34,7 @@ const CHECKS = [
   ['types of the console', [TSC, '--noEmit', '-p', 'tsconfig.console.json']],
   ['lint and format', ['node_modules/@biomejs/biome/bin/biome', 'check', '.']],
 ];
-const SUITE_FLAG = /^--(quick|long|release|shapes)$/;
+const SUITE_FLAG = /^--(checks|quick|long|release|shapes)$/;
 const TIMES_FILE = '.kvorum/test-times.tsv';
 const SLOWEST_SHOWN = 10;
 const FAILURE_LINES_SHOWN = 40;
@@ -43,6 +44,7 @@ const args = process.argv.slice(2);
 const named = args.filter((arg) => SUITE_FLAG.test(arg)).map((flag) => flag.slice(2));
 const suites = named.length > 0 ? named : ['quick'];
 const words = args.filter((arg) => !SUITE_FLAG.test(arg));
+const checks = args.length === 0 || named.includes('checks') ? CHECKS : [];
 // See test/support/inputs/test-repeats.ts.
 if (suites.includes('release')) process.env.KVORUM_FUZZ ??= '3';
 const takesAllShapes = suites.includes('release') || suites.includes('shapes');
@@ -72,7 +74,6 @@ async function runForeground() {
 }
 
 async function runBackground() {
-  const checks = words.length === 0 && suites.includes('quick') ? CHECKS : [];
   const options = () => ({ inBackground: isForegroundBusy });
   const checkTasks = checks.map(
     ([name, command]) =>
@@ -114,13 +115,14 @@ function record(result) {
 }
 
 function finish() {
-  if (files.length === 0) console.log(`There is no test file ${words.join(' ')}`.trim());
+  const isEmpty = files.length + checks.length === 0;
+  if (isEmpty) console.log(`There is no test file ${words.join(' ')}`.trim());
   if (files.length > 1) reportTimes();
   // Repeat the failures at the end, because logs often keep only the last lines.
   if (files.length > 1 && total('failed') > 0) printFailures();
   console.log(`\n${elapsed()} s in all`);
   console.log(`${total('passed')} passed, ${total('failed')} failed, ${total('skipped')} skipped`);
-  process.exitCode = total('failed') === 0 && files.length > 0 ? 0 : 1;
+  process.exitCode = total('failed') === 0 && !isEmpty ? 0 : 1;
 }
 
 function reportTimes() {
