@@ -13,6 +13,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { KvorumError, messageOf } from '../src/base/errors.ts';
 import { run as antiEntropy } from './anti-entropy.ts';
+import { run as backup } from './backup.ts';
 import { aging } from './cluster/aging.ts';
 import { applications } from './cluster/applications.ts';
 import { type ClusterBenchmark, runClusterBenchmark } from './cluster/benchmark-run.ts';
@@ -70,6 +71,11 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
   slow: { run: slow, summary: 'client latency while one node is slow' },
   rebuild: { run: rebuild, summary: 'a node joins, or loses its disk, under load' },
   scale: { run: scale, summary: 'autoscaling after the traffic doubles' },
+  backup: {
+    run: backup,
+    summary: 'the time of a backup and an export, and the pause of writers',
+    usage: '[--keys 520000] [--nodes 3] [--snapshots 20]',
+  },
   restart: { run: restart, summary: 'the time from kill -9 to the first reply' },
   engine: { run: engine, summary: 'the storage engine compared with LevelDB, LMDB and RocksDB' },
   filters: { run: filters, summary: 'membership filters for tables', usage: '' },
