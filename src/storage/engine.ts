@@ -73,6 +73,11 @@ export interface ScanLimits {
   readonly skipsCorrupt?: boolean;
   /** Whether an entry may have only the prefix of a large value, as in Engine.peekPrefix(). */
   readonly isPrefixEnough?: boolean;
+  /**
+   * Whether to copy the entries of memtables as the page needs them, instead of a whole page at the
+   * start. That is faster if most entries are in tables, but the page sees more later writes.
+   */
+  readonly copiesLazily?: boolean;
 }
 
 export interface SampleRequest {

@@ -48,6 +48,8 @@ const NUL = Buffer.alloc(1);
  * after which the page ends so that other requests can run.
  */
 const HIDDEN_MAX = 4096;
+/** With `copiesLazily`, each copy from a memtable is half as large as all copies before it. */
+const LAZY_ENTRIES_MIN = 16;
 
 export function boundsOf({ keyspace, fromSlot, toSlot, after }: ScanRange): KeyBounds {
   const from = tableKeyOf({ keyspace, slot: fromSlot, key: after ?? Buffer.alloc(0) });
@@ -237,12 +239,13 @@ export class MemtableSource implements EntrySource {
   readonly #memtable: Memtable;
   readonly #limits: ScanLimits;
   #page: MemtablePage;
+  #copied = 0;
   #at = 0;
 
   constructor(memtable: Memtable, range: ScanRange, limits: ScanLimits) {
     this.#memtable = memtable;
     this.#limits = limits;
-    this.#page = memtable.scan(range, limits);
+    this.#page = this.#copy(range);
   }
 
   next(): TableEntry | undefined {
@@ -250,9 +253,18 @@ export class MemtableSource implements EntrySource {
     const entry = entries[this.#at++];
     if (entry !== undefined) return entry;
     if (next === undefined) return undefined;
-    this.#page = this.#memtable.scan(next, this.#limits);
+    this.#page = this.#copy(next);
     this.#at = 0;
     return this.next();
+  }
+
+  #copy(range: ScanRange): MemtablePage {
+    const { bytesMax, copiesLazily } = this.#limits;
+    if (!copiesLazily) return this.#memtable.scan(range, this.#limits);
+    const entriesMax = Math.max(LAZY_ENTRIES_MIN, this.#copied >> 1);
+    const page = this.#memtable.scan(range, { entriesMax, bytesMax });
+    this.#copied += page.entries.length;
+    return page;
   }
 }
 

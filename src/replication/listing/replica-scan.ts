@@ -29,7 +29,7 @@ const KEY_BYTES_MAX = 1024 * 1024;
  * keys goes beyond its count: it covers at least SLOTS_MIN slots, and does not end within a slot.
  */
 const KEYS_MIN = 100;
-const SLOTS_MIN = 8;
+const SLOTS_MIN = 64;
 
 /** A page examines about this many entries more than its count, which takes a few milliseconds. */
 export const SKIPPED_ENTRIES_MAX = 4_000;
@@ -37,7 +37,7 @@ export const SKIPPED_ENTRIES_MAX = 4_000;
 const SEEK_ENTRIES = 64;
 /** Each read of the engine is twice as large as the read before it, within these limits. */
 const READ_ENTRIES = { min: 8, max: 512 };
-const READ_BYTES_MAX = 512 * 1024;
+const READ_OPTIONS = { bytesMax: 512 * 1024, isPrefixEnough: true, copiesLazily: true };
 /** The scan yields to the event loop after this many milliseconds. */
 const STEP_MS = 4;
 
@@ -96,8 +96,7 @@ class ReplicaScan {
     while (range !== undefined) {
       if (this.#isLastRead) return { slot: range.fromSlot, hash: 0, after: range.after };
       this.#isLastRead = work >= this.#count + SKIPPED_ENTRIES_MAX;
-      const limits = { entriesMax, bytesMax: READ_BYTES_MAX, isPrefixEnough: true };
-      const { entries, next } = await scanClientKeys(engine, range, limits);
+      const { entries, next } = await scanClientKeys(engine, range, { ...READ_OPTIONS, entriesMax });
       for (const entry of entries) {
         const end = this.#findEndBefore(entry);
         if (end !== undefined) return end;
