@@ -85,6 +85,7 @@ export const ConfigSchema = Type.Object(
     cluster: SettingList,
     join: SettingList,
     'http-names': SettingList,
+    'sentinel-names': SettingList,
     members: Type.Optional(Type.Array(MemberSchema, { minItems: 1 })),
     keyspaces: Type.Optional(Type.Array(KeyspaceSchema)),
   },

@@ -98,6 +98,13 @@ test('the file may list the members instead of joining them by commas', async (t
   deepEqual(read.httpNames, ['x', 'y']);
 });
 
+test('master names and seed nodes may be arrays', async (t) => {
+  const config = await fileWith(t, 'sentinel-names = ["a", "b"]\njoin = ["c:1", "d:2"]');
+  const read = await readNodeConfig({ config, nodeId: 'n4', insecureNoAuth: true }, {});
+  deepEqual(read.sentinel.names, ['a', 'b']);
+  deepEqual(read.join, ['c:1', 'd:2']);
+});
+
 test('--cluster may give all three ports of a member', async () => {
   const config = await readNodeConfig({ cluster: 'n1=[::1]:1+2+3@east,n2=b:1', nodeId: 'n1' }, {});
   deepEqual(members(config), ['n1 [::1]:1 [::1]:2 [::1]:3', 'n2 b:1 b:1001 b:2001']);
