@@ -134,3 +134,11 @@ test('a flush removes the writes of a client that has missed a later undeclared 
   deepEqual(await flushBefore(t, other, script), ['OK', 1]);
   deepEqual(await allKeys(), ['undeclared']);
 });
+
+test('a script flushes through any node', async () => {
+  for (const client of clients) {
+    await s.send(client, 'HSET', 'hash', 'field', 1);
+    equal(await s.send(client, 'EVAL', "return redis.call('FLUSHDB')", 1, 'declared'), 'OK');
+    deepEqual(await allKeys(), []);
+  }
+});

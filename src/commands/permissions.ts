@@ -57,6 +57,8 @@ export function recheckPermission(call: Call): Reply | undefined {
 export function findAndLogDenial(call: Call, context?: DeniedIn): Denial | undefined {
   const denial = findDenial(call.caller.account.rights, call);
   if (denial === undefined) return undefined;
+  // Client libraries send this command on their own. Redis lacks it, and so logs no denial.
+  if (call.command.name === 'client|maint_notifications') return denial;
   const object = denial.kind === 'command' ? call.command.name : denial.name.toString('latin1');
   call.effects.recordDenial(denial.kind, context, object);
   return denial;

@@ -161,8 +161,11 @@ function groupCommand(c: Choices): Phrase {
   ]);
 }
 
-/** Hides the value of these fields, and times since 1970. */
-const UNSPECIFIED = ['$idle', '$inactive', '$radix-tree-nodes'];
+/**
+ * Hides the value of these fields, and times since 1970. The progress of a group follows Redis 8
+ * instead of Valkey, so documented-arguments.long.test.ts compares it.
+ */
+const UNSPECIFIED = ['$idle', '$inactive', '$radix-tree-nodes', '$entries-read', '$lag'];
 
 function withoutTimes(reply: Wire): Wire {
   if (typeof reply === 'string') return /^:\d{13}$/.test(reply) ? ':time' : reply;

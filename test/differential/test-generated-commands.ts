@@ -54,7 +54,9 @@ export function generateCommand(seed: number, prefix = ''): readonly string[] {
   const integer = () => pick([...INTEGERS, ...INTEGERS, ...LIMITS, ...WRONG]);
   const value = () => pick(VALUES);
   const maybe = (...words: string[]) => (pick([true, false, false]) ? words : []);
-  const range = () => [integer(), integer(), ...maybe(pick(['BIT', 'BYTE', 'bit', 'FOO']))];
+  // Redis 7.0 accepts a malformed range of bits if the key is missing, unlike the current servers.
+  const bound = () => pick([...INTEGERS, ...LIMITS.slice(0, 2)]);
+  const range = () => [bound(), bound(), ...maybe(pick(['BIT', 'BYTE', 'bit']))];
   const get = () => ['GET', pick(TYPES), pick(OFFSETS)];
   const write = () => [pick(['SET', 'INCRBY']), pick(TYPES), pick(OFFSETS), integer()];
   const overflow = () => ['OVERFLOW', pick(['WRAP', 'SAT', 'FAIL', 'sat', 'FOO'])];
@@ -73,7 +75,7 @@ export function generateCommand(seed: number, prefix = ''): readonly string[] {
     () => ['SETBIT', key(), pick([...INTEGERS, '4294967296', 'abc']), pick(['0', '1', '1', '2'])],
     () => ['GETBIT', key(), pick([...INTEGERS, '4294967295', '4294967296', 'abc'])],
     () => ['BITCOUNT', key(), ...maybe(...range())],
-    () => ['BITPOS', key(), pick(['0', '1', '2', 'abc']), ...maybe(integer()), ...maybe(integer())],
+    () => ['BITPOS', key(), pick(['0', '1', '2', 'abc']), ...maybe(bound()), ...maybe(bound())],
     () => ['BITPOS', key(), pick(['0', '1']), ...range()],
     () => ['BITOP', pick(['AND', 'OR', 'XOR', 'NOT', 'FOO']), key(), key(), ...maybe(key(), key())],
     () => ['BITFIELD', key(), fields().flatMap((field) => field())],

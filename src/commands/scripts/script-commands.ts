@@ -34,9 +34,27 @@ import { ScriptAborted } from './script-host.ts';
  * The commands without keys whose replies do not depend on the node. Any other command, such as
  * INFO, describes the client's node or asks other nodes.
  */
-const SAME_ON_ALL_NODES = new Set(['ping', 'echo', 'select', 'time', 'cluster|keyslot', 'publish']);
-/** These commands need the whole store. They see the script's writes, but take no snapshot. */
-const LISTINGS = new Set(['keys', 'scan', 'randomkey', 'dbsize']);
+const SAME_ON_ALL_NODES = new Set([
+  'ping',
+  'echo',
+  'select',
+  'time',
+  'cluster|keyslot',
+  'publish',
+  'wait',
+  'waitaof',
+]);
+/** These commands usually need the whole store, but their handlers also work inside a script. */
+const ADAPTED_TO_SCRIPTS = new Set([
+  'keys',
+  'scan',
+  'randomkey',
+  'dbsize',
+  'flushdb',
+  'flushall',
+  'wait',
+  'waitaof',
+]);
 const WRONG_COUNT = error('ERR Wrong number of args calling Redis command from script');
 const NOT_ALLOWED = error('ERR This Redis command is not allowed from script');
 const READ_ONLY = error('ERR Write commands are not allowed from read-only scripts.');
@@ -87,7 +105,7 @@ function rulesOf(command: CommandSpec): Rules {
     addsData: flags.includes('denyoom'),
     // As in Redis 7.2, a blocking command is allowed, and does not wait.
     isForbidden: flags.includes('noscript') && !flags.includes('blocking'),
-    isUnsupported: needsWholeStore(command) && !LISTINGS.has(name),
+    isUnsupported: needsWholeStore(command) && !ADAPTED_TO_SCRIPTS.has(name),
     needsClientNode: keys.first === 0 && !SAME_ON_ALL_NODES.has(name),
     isChange: flags.includes('write') || name === 'select',
   };

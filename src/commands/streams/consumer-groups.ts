@@ -97,7 +97,9 @@ function create(call: Call, keys: CollectionKeys): Reply {
   if (call.args.length > CREATE_WORDS_MAX) failSubcommand(call);
   const lastId = optionOf(word) === '$' ? (known?.counters.lastId ?? MIN_ID) : parseStrictId(word);
   const stream = known ?? streamOf(call, keys.replace(key, 'stream'));
-  if (createGroup(stream, name, { lastId, entriesRead }) === undefined) return GROUP_EXISTS;
+  const group = createGroup(stream, name, { lastId, entriesRead });
+  if (group === undefined) return GROUP_EXISTS;
+  group.capEntriesRead();
   keys.publish('xgroup-create', key);
   return OK;
 }
@@ -109,6 +111,7 @@ function setId(call: Call, keys: CollectionKeys): Reply {
   if (call.args.length > 7) failSubcommand(call);
   const lastId = optionOf(word) === '$' ? group.stream.counters.lastId : parseIdOrEnd(word);
   group.moveTo({ lastId, entriesRead });
+  group.capEntriesRead();
   keys.publish('xgroup-setid', key);
   return OK;
 }

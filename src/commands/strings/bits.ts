@@ -28,7 +28,7 @@ import { TOO_BUSY } from './compare-and-set.ts';
 import { isReversed, rangeOf, stringOf } from './ranges.ts';
 
 const FIELD_NOTES = 'The operations decide whether the key is read, written or both';
-const RANGE = '[start end [BYTE | BIT]]';
+const RANGE = '[start [end [BYTE | BIT]]]';
 const GET = 'GET encoding offset';
 const WRITES = 'SET encoding offset value | INCRBY encoding offset increment';
 const BIT_OFFSET_REFUSED = error('ERR bit offset is not an integer or out of range');
@@ -84,7 +84,7 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     flags: 'readonly',
     keys: oneKey('RO access'),
     categories: '@read @bitmap @slow',
-    syntax: `key bit [start [end [BYTE | BIT]]]`,
+    syntax: `key bit ${RANGE}`,
     summary: 'Finds the first bit that is 0 or 1.',
     since: '2.8.7',
     complexity: 'O(N)',
@@ -163,10 +163,7 @@ function readBits(call: Call, toReply: (value: Buffer) => Reply): Reply | Promis
   });
 }
 
-/**
- * Reads a value for a range command. As in Redis, a missing key yields `absent` before the range is
- * validated.
- */
+/** Reads a value for a range command. A missing key yields `absent`. */
 function readRange(
   call: Call,
   absent: number,
@@ -185,39 +182,45 @@ interface BitRange {
   readonly to: number;
 }
 
-/**
- * Parses the range in the arguments from `at` on, for a value of `length` bytes. The range is
- * undefined if it is empty. Without an end it extends to the end of the value.
- */
-function bitRange(
+interface RangeArguments {
+  readonly start: bigint;
+  readonly end: bigint;
+  readonly unit: 'byte' | 'bit';
+}
+
+/** Parses the range in the arguments from `at` on. By default it covers the whole value. */
+function parseRange(
   args: readonly Buffer[],
   at: number,
-  length: number,
-): { readonly range: BitRange | undefined } | { readonly reply: Reply } {
-  if (args.length > at + 3) return { reply: SYNTAX_ERROR };
+): RangeArguments | { readonly refused: Reply } {
+  if (args.length > at + 3) return { refused: SYNTAX_ERROR };
   const start = args[at] === undefined ? 0n : integer64(args[at]);
-  if (start === undefined) return { reply: NOT_AN_INTEGER };
-  const unit = args[at + 2]?.toString('latin1').toLowerCase() ?? 'byte';
-  if (unit !== 'byte' && unit !== 'bit') return { reply: SYNTAX_ERROR };
+  if (start === undefined) return { refused: NOT_AN_INTEGER };
+  const unit = args[at + 2] === undefined ? 'byte' : optionOf(args[at + 2]);
+  if (unit !== 'byte' && unit !== 'bit') return { refused: SYNTAX_ERROR };
   const end = args[at + 1] === undefined ? -1n : integer64(args[at + 1]);
-  if (end === undefined) return { reply: NOT_AN_INTEGER };
+  return end === undefined ? { refused: NOT_AN_INTEGER } : { start, end, unit };
+}
+
+/** Returns the bits that a range selects in a value, or undefined if it selects no bits. */
+function resolveRange(
+  { start, end, unit }: RangeArguments,
+  { length }: Buffer,
+): BitRange | undefined {
   const range = rangeOf(start, end, unit === 'bit' ? 8 * length : length);
-  if (range === undefined || unit === 'bit') return { range };
-  return { range: { from: 8 * range.from, to: 8 * range.to + 7 } };
+  if (range === undefined || unit === 'bit') return range;
+  return { from: 8 * range.from, to: 8 * range.to + 7 };
 }
 
 function countBits(call: Call): Reply | Promise<Reply> {
+  const { args } = call;
+  // Unlike BITPOS, BITCOUNT checks the end before the unit.
+  if (args.length === 5 && integer64(args[3]) === undefined) return NOT_AN_INTEGER;
+  const parsed = parseRange(args, 2);
+  if ('refused' in parsed) return parsed.refused;
   return readRange(call, 0, (value) => {
-    const { args } = call;
-    if (args.length === 3 || args.length > 5) return SYNTAX_ERROR;
-    const [start, end] = [integer64(args[2]), integer64(args[3])];
-    if (args.length > 2 && (start === undefined || end === undefined)) return NOT_AN_INTEGER;
-    if (isReversed(start ?? 0n, end ?? 0n)) return 0;
-    const found = bitRange(args, 2, value.length);
-    if ('reply' in found) return found.reply;
-    return found.range === undefined
-      ? 0
-      : countOnesInRange(value, found.range.from, found.range.to);
+    const range = isReversed(parsed.start, parsed.end) ? undefined : resolveRange(parsed, value);
+    return range === undefined ? 0 : countOnesInRange(value, range.from, range.to);
   });
 }
 
@@ -226,11 +229,12 @@ function findBit(call: Call): Reply | Promise<Reply> {
   const bit = integer64(args[2]);
   if (bit === undefined) return NOT_AN_INTEGER;
   if (bit !== 0n && bit !== 1n) return error('ERR The bit argument must be 1 or 0.');
+  const parsed = parseRange(args, 3);
+  if ('refused' in parsed) return parsed.refused;
   return readRange(call, bit === 1n ? -1 : 0, (value) => {
-    const found = bitRange(args, 3, value.length);
-    if ('reply' in found) return found.reply;
-    if (found.range === undefined) return -1;
-    const { from, to } = found.range;
+    const range = resolveRange(parsed, value);
+    if (range === undefined) return -1;
+    const { from, to } = range;
     const position = firstBit(value, from, to, bit === 1n ? 1 : 0);
     // Unless the client gives an end, the value counts as padded with zeros.
     return position === undefined ? (bit === 0n && args.length < 5 ? to + 1 : -1) : position;

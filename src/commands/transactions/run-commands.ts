@@ -56,7 +56,7 @@ export function runCommands(
   const reply = isScript(call.command)
     ? undoIfAborted(
         scope,
-        () => runHandler(call),
+        () => thenOrNow(runHandler(call), (each) => finishFlush(scope, each)),
         (cause) => cause,
       )
     : runHandler(call);
@@ -205,10 +205,16 @@ function runMulti(scope: TransactionScope, commands: Buffer) {
       },
     );
   });
-  const flushed = thenOrNow(ran, () => (keys.isIncomplete ? null : journal.finishFlush?.()));
-  return thenOrNow(flushed, (reply = null): Reply => {
-    if (hasErrorCode(reply)) throw new TransactionAborted(reply);
-    return replies;
+  return thenOrNow(ran, () => finishFlush(scope, replies));
+}
+
+/** Completes the flush of a transaction, if it has flushed, and then returns `reply`. */
+function finishFlush({ transaction }: TransactionScope, reply: Reply): MaybePromise<Reply> {
+  const { journal, keys } = transaction;
+  if (journal.finishFlush === undefined || keys.isIncomplete) return reply;
+  return journal.finishFlush().then((outcome) => {
+    if (hasErrorCode(outcome)) throw new TransactionAborted(outcome);
+    return reply;
   });
 }
 

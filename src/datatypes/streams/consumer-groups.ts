@@ -122,14 +122,23 @@ export class ConsumerGroup {
     this.stream.collection.tree(GROUPS).set(this.name, encodeGroup(this.#number, position));
   }
 
-  /** The number of entries that were added after the group's position, if that can be known. */
+  /** The number of entries that the group has yet to read, if that can be known. */
   get lag(): bigint | undefined {
     const { entriesRead, lastId } = this.#position;
-    const { entriesAdded } = this.stream.counters;
-    if (entriesAdded === 0n) return 0n;
+    const { counters, firstId, length } = this.stream;
+    const { entriesAdded, maxDeletedId } = counters;
+    if (length === 0) return 0n;
+    if (lastId < firstId && maxDeletedId < firstId) return BigInt(length);
     const isExact = entriesRead !== undefined && !this.stream.hasGapFrom(lastId);
     const read = isExact ? entriesRead : this.stream.addedUpTo(lastId);
     return read === undefined ? undefined : entriesAdded - read;
+  }
+
+  /** Lowers the group's count of read entries if it exceeds the stream's count of added entries. */
+  capEntriesRead(): void {
+    const { entriesRead = 0n, lastId } = this.#position;
+    const { entriesAdded } = this.stream.counters;
+    if (entriesRead > entriesAdded) this.moveTo({ lastId, entriesRead: entriesAdded });
   }
 
   destroy(): void {

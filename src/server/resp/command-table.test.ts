@@ -17,8 +17,8 @@ const NEEDS = requires('redis7');
 /** Commands that Redis 7.0.15 does not have yet. */
 const NEWER = ['client|setinfo', 'client|no-touch', 'client|maint_notifications', 'client|capa'];
 
-/** Commands that got an optional argument in Redis 7.2. */
-const EXTENDED = ['zrank', 'zrevrank'];
+/** Commands that got an optional argument, or were allowed in scripts, after Redis 7.0. */
+const EXTENDED = ['zrank', 'zrevrank', 'wait'];
 
 const every = (commands: readonly ServerCommand[]): readonly ServerCommand[] =>
   commands.flatMap((command) => [command, ...every(command.subcommands ?? [])]);

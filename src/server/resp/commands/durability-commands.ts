@@ -3,13 +3,14 @@
 // the commands that ask for these files fail: a tool would otherwise copy a file that is not there.
 
 import { integer64 } from '../../../base/integer64.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
 import { type ClientCall, type ServerRow, serverCommands } from '../session/client-call.ts';
 
 const BACKUP = 'for a copy of the data, run `kvorum backup`';
 const NOT_SYNCED = 'a keyspace with durability = "interval" acknowledges writes before it syncs';
-const WAITS = { flags: 'noscript', tips: 'request_policy:all_shards response_policy:agg_min' };
+const WAITS = { flags: 'blocking', tips: 'request_policy:all_shards response_policy:agg_min' };
 
 function fileRow(row: Pick<ServerRow, 'name' | 'arity' | 'syntax'>, file: string): ServerRow {
   const refusal = error(
@@ -76,18 +77,20 @@ export const DURABILITY_COMMANDS = [
  * The first node that has a write takes the place of the local disk of Redis. That count covers all
  * writes of the connection. The other nodes are counted for the last write, as by WAIT.
  */
-async function awaitSyncs(call: ClientCall): Promise<Reply> {
+function awaitSyncs(call: ClientCall): MaybePromise<Reply> {
   const [local, replicas = -1n] = [integer64(call.args[1]), integer64(call.args[2])];
   if (local === undefined) return NOT_AN_INTEGER;
   if (local !== 0n && local !== 1n) {
     return error('ERR value is out of range, value must between 0 and 1');
   }
   if (replicas < 0n) return error('ERR value is out of range, must be positive');
-  if (call.session.hasUnsyncedWrite) {
+  const isInScript = call.script !== undefined;
+  if (!isInScript && call.session.hasUnsyncedWrite) {
     return error(`ERR WAITAOF cannot tell when earlier writes are on disk, because ${NOT_SYNCED}`);
   }
-  const count = await awaitReplicas(call, replicas);
-  return typeof count === 'number' ? [1, count] : count;
+  return thenOrNow(awaitReplicas(call, replicas), (count) => {
+    return typeof count === 'number' ? [isInScript ? 0 : 1, count] : count;
+  });
 }
 
 /**
@@ -95,11 +98,18 @@ async function awaitSyncs(call: ClientCall): Promise<Reply> {
  * `replicas` nodes do, no further primary is about to store it, or the timeout in the last argument
  * expires. With a timeout of 0, the deadline of a request applies.
  */
-async function awaitReplicas(call: ClientCall, replicas: bigint): Promise<Reply> {
-  const { args, session, store, server } = call;
-  const timeoutMs = integer64(args.at(-1));
+function awaitReplicas(call: ClientCall, replicas: bigint): MaybePromise<Reply> {
+  const timeoutMs = integer64(call.args.at(-1));
   if (timeoutMs === undefined) return error('ERR timeout is not an integer or out of range');
   if (timeoutMs < 0n) return error('ERR timeout is negative');
+  // A script never waits, and no node has its writes before it has ended.
+  return call.script === undefined ? countReplicas(call, { replicas, timeoutMs }) : 0;
+}
+
+async function countReplicas(
+  { server, session, store }: ClientCall,
+  { replicas, timeoutMs }: { readonly replicas: bigint; readonly timeoutMs: bigint },
+): Promise<number> {
   const receipt = session.lastReceipt;
   // If the connection has not written anything, every live node counts.
   if (receipt === undefined)

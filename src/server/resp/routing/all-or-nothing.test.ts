@@ -137,7 +137,7 @@ test('a transaction that moves a key to another database aborts, and says why', 
 
 test('a script keeps no write if it needs a change that only Redis could make', async () => {
   const client = new TestConnection(store);
-  for (const words of ["'MOVE', 's', 1", "'SELECT', 1", "'FLUSHDB'", "'SWAPDB', 0, 1"]) {
+  for (const words of ["'MOVE', 's', 1", "'SELECT', 1", "'SWAPDB', 0, 1"]) {
     const script = `EVAL "redis.call('SET', 's', 1) redis.pcall(${words}) return 1" 1 s`;
     match(String(shown(await client.run(script))), /^-ERR .*\[BAD_OPTION\]$/, words);
     match(await transact(client, 'SET t 1', script), /,-EXECABORT .*\[BAD_OPTION\]$/, words);
@@ -170,6 +170,22 @@ test('listings and flushes between writes reply as they would one by one', async
     equal(sorted(inside.replies.at(-1) as Reply), sorted(outside.replies), `${lines}`);
     equal(inside.state, outside.state, `${lines}`);
   }
+});
+
+test('a script flushes the keys before it, and keeps its later writes', async () => {
+  const client = new TestConnection(store);
+  const body = "redis.call('SET', 'c', 1) redis.call('FLUSHDB') redis.call('RPUSH', 'b', 2)";
+  for (const keys of ['0', '2 b c']) {
+    await runAll(client, 'FLUSHALL', 'SET a 1', 'RPUSH b 1');
+    const aborted = await client.run(`EVAL "${body} redis.call('SELECT', 1)" ${keys}`);
+    match(String(shown(aborted)), /BAD_OPTION/);
+    equal(await client.run('EXISTS a b c'), 2);
+    equal(await client.run(`EVAL "${body} return redis.call('DBSIZE')" ${keys}`), 1);
+    deepEqual(shown(await runAll(client, 'KEYS *', 'LRANGE b 0 -1')), [['b'], ['2']]);
+  }
+  const flush = `EVAL "return redis.call('FLUSHALL')" 0`;
+  deepEqual(shown(await runAll(client, flush, 'KEYS *')), ['+OK', []]);
+  match(await transact(client, 'SET a 1', flush, 'EXISTS a'), /,\+OK,\+OK,0$/);
 });
 
 test('a transaction that aborts has flushed nothing, and EXEC says why', async () => {
