@@ -1,6 +1,6 @@
 // Tests that cluster-wide state that a client sets through one node applies on all nodes.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ReplyError } from './redis-client.ts';
 import { RedisScenario } from './test-scenario.ts';
@@ -64,9 +64,7 @@ test('a client id is unique across the cluster', async () => {
 
   const [, onSecond = 0, gone = 0] = ids;
   const redirect = (id: number) => scenario.send('n1', 'CLIENT', 'TRACKING', 'ON', 'REDIRECT', id);
-  const elsewhere = await redirect(onSecond);
-  ok(elsewhere instanceof ReplyError);
-  match(elsewhere.text, /it is connected to n2 \(open both connections to one node/);
+  equal(await redirect(onSecond), 'OK');
   const absent = new ReplyError('ERR The client ID you want redirect to does not exist');
   deepEqual(await redirect(gone), absent);
 

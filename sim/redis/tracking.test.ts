@@ -103,3 +103,74 @@ test('BCAST reports the keys of a transaction in one message for each prefix', a
   await scenario.world.runFor(100);
   deepEqual(listener.pushes.map(([, names]) => String(names)).sort(), ['a:1,a:2', 'b:1']);
 });
+
+test('only a write that the client has not read causes an invalidation', async () => {
+  const scenario = await RedisScenario.begin();
+  const client = await scenario.connect('n1', 'HELLO 3', 'CLIENT TRACKING ON');
+  const keys = Array.from({ length: 30 }, (_, n) => `k${n}`);
+  for (const key of keys) {
+    await scenario.send(client, 'HSET', key, 'f', 1);
+    await scenario.send(client, 'HGET', key, 'f');
+  }
+  await scenario.world.runFor(500);
+  equal(client.pushes.length, 0);
+  for (const key of [...keys, ...keys]) await scenario.send('n2', 'HINCRBY', key, 'f', 1);
+  await scenario.world.runFor(500);
+  deepEqual(client.pushes.flatMap(([, names]) => names).sort(), keys.sort());
+});
+
+test('reading the new version of one field does not keep another field cached', async () => {
+  const scenario = await RedisScenario.begin();
+  const client = await scenario.connect('n1', 'HELLO 3', 'CLIENT TRACKING ON');
+  const lines = ['MULTI', 'HGET k f', 'HSET k f 2', 'HGET k g', 'EXEC'];
+  for (const line of lines) await scenario.send(client, ...line.split(' '));
+  await scenario.world.runFor(500);
+  deepEqual(client.pushes, [['invalidate', ['k']]]);
+});
+
+/** Returns a client of n1 that has read `k`, and its redirect target on n2. */
+async function beginRedirect(...listenerCommands: readonly string[]) {
+  const scenario = await RedisScenario.begin();
+  const listener = await scenario.connect('n2');
+  const id = await scenario.send(listener, 'CLIENT', 'ID');
+  for (const line of listenerCommands) await scenario.send(listener, ...line.split(' '));
+  const reader = await scenario.connect(
+    'n1',
+    'HELLO 3',
+    `CLIENT TRACKING ON REDIRECT ${id}`,
+    'GET k',
+  );
+  listener.pushes.length = 0;
+  return { scenario, world: scenario.world, listener, reader, id };
+}
+
+test('REDIRECT reaches a connection of another node, until that connection closes', async () => {
+  const { scenario, world, listener, reader, id } = await beginRedirect(
+    'SUBSCRIBE __redis__:invalidate',
+  );
+  await scenario.send('n3', 'SET', 'k', 1);
+  await world.runFor(15_000);
+  deepEqual(listener.pushes, [['message', '__redis__:invalidate', ['k']]]);
+  await scenario.send(reader, 'GET', 'k');
+  listener.close();
+  await scenario.send('n3', 'SET', 'k', 2);
+  await world.runFor(100);
+  deepEqual(reader.pushes, [['tracking-redir-broken', id]]);
+});
+
+test('a redirect target drops its cache during a partition, and again after it', async () => {
+  const { scenario, world, listener, reader } = await beginRedirect('HELLO 3');
+  world.network.isolate('n2');
+  await scenario.send('n3', 'SET', 'k', 1);
+  await world.runFor(3_000);
+  deepEqual(listener.pushes.splice(0), [['invalidate', null]]);
+  world.network.healAll();
+  await world.runFor(5_000);
+  deepEqual(listener.pushes.splice(0).at(-1), ['invalidate', null]);
+
+  reader.close();
+  await world.runFor(2_000);
+  scenario.cluster.crash('n1');
+  await world.runFor(3_000);
+  deepEqual(listener.pushes, [], 'a node without redirects does not concern the target');
+});

@@ -107,6 +107,11 @@ export function processConfigs(machine: NodeConfig, numbers: readonly number[]):
   return configs;
 }
 
+/** Returns the Redis port that a process shares with the others, if its machine has such a port. */
+export function findSharedPort({ clientBind }: NodeConfig, { number, wanted }: ProcessPlace) {
+  return wanted > 1 ? splitAddress(clientBind).port - PORT_STEP * number : undefined;
+}
+
 /** Returns the numbers of the configured processes. */
 export function listWantedProcesses({ processes }: NodeConfig): number[] {
   return Array.from({ length: processes }, (_, index) => index + 1);

@@ -12,6 +12,7 @@ import { isFirstProcess, machineOf } from '../base/process-names.ts';
 import { createKeyspaceFormat } from '../config/keyspace-options.ts';
 import { DEFAULT_CLUSTER_NAME, DEV_CLUSTER_NAME, nodeIdOf } from '../config/member-list.ts';
 import { mergesOf, type NodeConfig } from '../config/node-config.ts';
+import { findSharedPort } from '../config/process-config.ts';
 import { withCheapReads } from '../host/cheap-sockets.ts';
 import { type Disk, type Host, sleep } from '../host/host.ts';
 import { nodeClock } from '../host/node-clock.ts';
@@ -283,6 +284,7 @@ export class NodeProcess implements LinkedNode {
     }
     if (this.stage === 'starting') await this.#store.servers.untilSeenAlive();
     if (this.stage === 'starting') await this.#resp?.info.settings.sync();
+    if (this.stage === 'starting') await this.#resp?.info.machine.catchUp();
     if (this.stage !== 'starting') return;
     this.#stage = 'serving';
     this.#link?.reportStatus();
@@ -338,6 +340,7 @@ export class NodeProcess implements LinkedNode {
     const log = this.#log;
     const isReady = () => this.stage !== 'starting';
     const store = this.#store;
+    const port = this.#link && findSharedPort(this.#config, this.#link.place);
     const resp = await startRespServer({
       address: clientBind,
       store,
@@ -351,6 +354,7 @@ export class NodeProcess implements LinkedNode {
         ...this.#config.sentinel,
         listPorts: () => (this.#link ?? this.#sentinelListeners).ports,
       },
+      machine: port === undefined ? undefined : { port, processId: process.ppid },
       isReady,
       guard: (server) => this.#security.guardClients(server, REDIS_PORT),
       acceptHttp: (socket) => (this.#http ? this.#http.accept(socket) : socket.destroy()),

@@ -5,6 +5,8 @@ import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { test } from 'node:test';
+import { joinAddress } from '../../src/base/ids.ts';
+import { RespConnection } from '../../src/client/resp-connection.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { Ledger } from '../support/ledger.ts';
 import { findWrongReads, Load } from '../support/load.ts';
@@ -22,14 +24,15 @@ test('a machine runs as one process, as two, and as one again', async (t) => {
     await load.stop();
     deepEqual(load.complaints, []);
   };
-  const findPorts = async () => {
-    const ports = new Set<number>();
+  /** Returns a field of INFO from two new connections, without duplicates. */
+  const readField = async (name: string) => {
+    const values = new Set<string | undefined>();
     for (let count = 0; count < 2; count++) {
       const redis = await machine.connect();
-      ports.add(Number(/tcp_port:(\d+)/.exec(String(await redis.send('INFO', 'server')))?.[1]));
+      values.add(new RegExp(`^${name}:(.*)`, 'm').exec(String(await redis.send('INFO')))?.[1]);
       await redis.close();
     }
-    return [...ports].map((port) => port - machine.port).sort();
+    return [...values].sort();
   };
   await runLoad('one-');
   await cluster.kill(0, 'SIGTERM');
@@ -52,7 +55,9 @@ test('a machine runs as one process, as two, and as one again', async (t) => {
     machine.env = { KVORUM_PROCESSES: '2' };
     await cluster.restart(0);
     equal((await fetch(`${machine.httpUrl}/readyz`)).status, 200);
-    deepEqual(await findPorts(), [10, 20]);
+    deepEqual(await readField('node_name'), ['n1', 'n1~2']);
+    deepEqual(await readField('tcp_port'), [`${machine.port}`]);
+    deepEqual(await readField('process_id'), [`${machine.pid}`]);
     await untilMembersAre(machine, ['n1', 'n1~2']);
     await runLoad('two-');
     deepEqual(await findWrongReads(cluster, 0, ledger), []);
@@ -66,13 +71,26 @@ test('a machine runs as one process, as two, and as one again', async (t) => {
     match(stdout, /^n1: repair 1: .*\nn1~2: repair 1: /);
   });
 
-  await t.test('a process that is killed is restarted', async () => {
+  await t.test('a process that is killed is restarted, and takes over a pause', async () => {
     const [pid] = pidsOf(machine, 'n1~2');
     ok(pid !== undefined);
+    const first = await RespConnection.open(joinAddress('127.0.0.1', machine.port + 10));
+    await first.send('CLIENT', 'PAUSE', '600000', 'WRITE');
     process.kill(pid, 'SIGKILL');
     await until('the process is restarted', () => pidsOf(machine, 'n1~2').length === 2);
-    await until('both processes take connections', async () => (await findPorts()).length === 2);
+    await until(
+      'both processes take connections',
+      async () => (await readField('node_name')).length === 2,
+    );
     await machine.sees(2);
+    const second = await RespConnection.open(joinAddress('127.0.0.1', machine.port + 20), {
+      timeoutMs: 60_000,
+    });
+    const write = second.send('SET', 'paused', '1');
+    await until('the write is paused', async () => `${await readField('blocked_clients')}` === '1');
+    await first.send('CLIENT', 'UNPAUSE');
+    equal(await write, 'OK');
+    await Promise.all([first.close(), second.close()]);
     deepEqual(await findWrongReads(cluster, 0, ledger), []);
   });
 

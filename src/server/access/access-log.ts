@@ -31,14 +31,22 @@ interface Entry extends Omit<AccessLogEntry, 'ageSeconds'> {
 }
 
 /** Maximum number of entries; the Redis default for acllog-max-len. */
-const ENTRIES_MAX = 128;
+export const ACCESS_LOG_ENTRIES_MAX = 128;
 /** As in Redis, repeated denials within this interval are counted in one entry. */
-const GROUPING_MS = 60_000;
+export const GROUPING_MS = 60_000;
 /** Maximum number of bytes of a key, channel or user name that an entry stores. */
 const NAME_BYTES_MAX = 1_024;
 const GROUPING_FIELDS = ['reason', 'context', 'object', 'name'] as const;
 
+const NO_DENIALS = { auth: 0, command: 0, database: 0, key: 0, channel: 0 };
+
+export function isSameDenial(one: Denied, other: Denied): boolean {
+  return GROUPING_FIELDS.every((field) => one[field] === other[field]);
+}
+
 export class AccessLog {
+  /** The number of denials for each reason, since the start or CONFIG RESETSTAT. */
+  counts: Record<Denied['reason'], number> = { ...NO_DENIALS };
   readonly #clock: Pick<Clock, 'monotonicMs' | 'wallMs'>;
   #nextId = 0;
   /** The entries, newest first. */
@@ -49,17 +57,17 @@ export class AccessLog {
   }
 
   add(whole: Denied): void {
+    this.counts[whole.reason] += 1;
     const denied = { ...whole, object: shorten(whole.object), name: shorten(whole.name) };
     const nowMs = this.#clock.monotonicMs();
     const same = this.#entries.find((each) => {
-      const isSame = GROUPING_FIELDS.every((field) => each[field] === denied[field]);
-      return isSame && nowMs - each.latestMs < GROUPING_MS;
+      return isSameDenial(each, denied) && nowMs - each.latestMs < GROUPING_MS;
     });
     const updatedAtMs = this.#clock.wallMs();
     const first = same ?? { id: this.#nextId++, count: 0, createdAtMs: updatedAtMs };
     const entry = { ...first, ...denied, count: first.count + 1, updatedAtMs, latestMs: nowMs };
     const others = this.#entries.filter((each) => each !== same);
-    this.#entries = [entry, ...others].slice(0, ENTRIES_MAX);
+    this.#entries = [entry, ...others].slice(0, ACCESS_LOG_ENTRIES_MAX);
   }
 
   latest(count: number): AccessLogEntry[] {
@@ -67,6 +75,10 @@ export class AccessLog {
     return this.#entries.slice(0, count).map(({ latestMs, ...entry }) => {
       return { ...entry, ageSeconds: (nowMs - latestMs) / 1000 };
     });
+  }
+
+  resetCounts(): void {
+    this.counts = { ...NO_DENIALS };
   }
 
   clear(): void {

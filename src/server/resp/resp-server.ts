@@ -30,6 +30,7 @@ import type { CommandSet } from './connection/pipeline.ts';
 import { runCommand } from './connection/run-command.ts';
 import { SlotNotices } from './connection/slot-notices.ts';
 import { type Listen, type Listening, tcpListener } from './connection/tcp-listener.ts';
+import { Machine, type ServerIdentity } from './machine/machine.ts';
 import { Channels } from './notify/channels.ts';
 import { KeyspaceEvents } from './notify/keyspace-events.ts';
 import { handleScriptRequest, learnScripts } from './notify/script-requests.ts';
@@ -69,6 +70,8 @@ export interface RespServerOptions {
   /** The enabled classes of keyspace events, in normalized form. */
   readonly notifyKeyspaceEvents?: string;
   readonly sentinel?: SentinelOptions;
+  /** The shared port and the supervisor, if the machine has several processes. */
+  readonly machine?: ServerIdentity | undefined;
   readonly commands?: CommandSet;
   /** Inserts TLS between the server's connections and its connection listener. */
   guard?(server: Server): void;
@@ -139,6 +142,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly limits: RespLimits;
   readonly counters: RespCounters = freshCounters();
   readonly diagnostics: Diagnostics;
+  readonly machine: Machine;
   readonly ownSlots: OwnSlots;
   readonly channels = new Channels();
   readonly events: KeyspaceEvents;
@@ -221,6 +225,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.ownSlots = new OwnSlots(options.store);
     this.blockedClients = new BlockedClients(servers, options.clock);
     this.databases = new DatabaseGate(options.store, this);
+    this.machine = new Machine(this, options.store, options.machine);
     this.access.onChange = () => {
       this.blockedClients.cancelDenied();
       this.#disconnectForbiddenSubscribers();

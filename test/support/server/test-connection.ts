@@ -16,6 +16,7 @@ import type { Store } from '../../../src/node/store.ts';
 import { CATALOG, COMMAND_INDEX, findCommand } from '../../../src/server/resp/command-table.ts';
 import { findRejection } from '../../../src/server/resp/connection/refusal.ts';
 import { runCommand } from '../../../src/server/resp/connection/run-command.ts';
+import { Machine } from '../../../src/server/resp/machine/machine.ts';
 import { Channels } from '../../../src/server/resp/notify/channels.ts';
 import { KeyspaceEvents } from '../../../src/server/resp/notify/keyspace-events.ts';
 import { Tracking } from '../../../src/server/resp/notify/tracking.ts';
@@ -48,11 +49,12 @@ export function testServer(
     events: new KeyspaceEvents(channels, store, host.clock),
     tracking: new Tracking(store, host),
     blockedClients: new BlockedClients(store.servers, host.clock),
-    diagnostics: new Diagnostics(store),
+    diagnostics: new Diagnostics(host.clock),
     scripts: new Scripts(nodeClock(), silentLog),
   };
-  return {
+  const server: Omit<Writable<RespServerInfo>, 'machine'> = {
     ...parts,
+    drops: { slowReaders: 0 },
     settings: new SharedSettings(parts, store, host.clock),
     access,
     clock: nodeClock(),
@@ -80,6 +82,7 @@ export function testServer(
     disconnect: () => undefined,
     sendPush: () => undefined,
   };
+  return Object.assign(server, { machine: new Machine(server, store, undefined) });
 }
 
 export class TestConnection {
@@ -99,6 +102,7 @@ export class TestConnection {
     this.server.clock = { ...nodeClock(), wallMs: () => store.wallMs() };
     this.server.ownSlots = new OwnSlots(store);
     this.server.node = store;
+    this.server.machine = new Machine(this.server, store, undefined);
     this.server.databases = new DatabaseGate(store, this.server);
     this.server.databases.add(this.session, () => false);
     store.transactions.setRunner(executorOf(this.server, store, silentLog));

@@ -47,7 +47,7 @@ function defineTopics(view: NodeView, history: History, keys: KeyCounter) {
     slowCommands: () =>
       info.diagnostics.slowLog.latest(SLOW_COMMANDS_MAX).map((command) => ({
         id: command.id,
-        atMs: command.atSeconds * 1_000,
+        atMs: Math.floor(command.atUs / 1_000),
         tookMs: command.tookUs / 1_000,
         words: command.words.map((word) => word.toString('base64')),
         address: command.client,

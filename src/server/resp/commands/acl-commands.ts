@@ -14,6 +14,7 @@ import {
 } from '../../../access/user.ts';
 import { CATEGORIES, hasSpace, RuleError } from '../../../access/user-rules.ts';
 import { integer64 } from '../../../base/integer64.ts';
+import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { withCommand } from '../../../commands/call.ts';
 import type { CommandIndex } from '../../../commands/command-index.ts';
 import { findDenial } from '../../../commands/permissions.ts';
@@ -21,6 +22,7 @@ import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
 import type { AccessLogEntry } from '../../access/access-log.ts';
 import { changeReply } from '../../change-reply.ts';
+import { mergeAccessLogs } from '../machine/merged-logs.ts';
 import {
   type ClientCall,
   type ServerCommand,
@@ -223,18 +225,21 @@ function logRow(): ServerRow {
     name: 'log',
     arity: -2,
     syntax: '[count | RESET]',
-    summary: 'Lists failed logins and denied commands on this node, newest first.',
+    summary: 'Lists failed logins and denied commands on this machine, newest first.',
     since: '6.0.0',
-    run({ args, server }) {
-      const { denials } = server.access;
+    run(call) {
+      const { args, server } = call;
       if (args.length > 3) return wrongCount(args);
       if (args[2]?.toString('latin1').toLowerCase() === 'reset') {
-        denials.clear();
-        return OK;
+        return thenOrNow(server.machine.change(call, { topic: 'resetAccessLog' }), () => OK);
       }
       const count = args.length === 2 ? LOG_ENTRIES : integer64(args[2]);
       if (count === undefined) return NOT_AN_INTEGER;
-      return denials.latest(Math.max(0, Number(count))).map(logEntry);
+      return thenOrNow(server.machine.read(call, { topic: 'accessLog' }), (logs) => {
+        return mergeAccessLogs(logs)
+          .slice(0, Math.max(0, Number(count)))
+          .map(logEntry);
+      });
     },
   });
 }

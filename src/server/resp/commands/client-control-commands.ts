@@ -38,9 +38,9 @@ export const CLIENT_CONTROL: readonly ServerRow[] = [
     name: 'pause',
     arity: -3,
     syntax: 'timeout [WRITE | ALL]',
-    summary: 'Pauses all commands, or only writes, from the clients of this node.',
+    summary: 'Pauses all commands, or only writes, from the clients of this machine.',
     since: '3.0.0',
-    run({ args, server, store }) {
+    run({ args, server }) {
       const ms = integer64(args[2]);
       if (ms === undefined) return error('ERR timeout is not an integer or out of range');
       if (ms < 0n) return error('ERR timeout is negative');
@@ -48,10 +48,8 @@ export const CLIENT_CONTROL: readonly ServerRow[] = [
       if (mode !== 'write' && mode !== 'all') {
         return error('ERR CLIENT PAUSE mode must be WRITE or ALL');
       }
-      // The flags of a function decide whether it is paused. Until they are read, it is paused.
-      server.scripts.libraries.list(store.libraries).catch(() => undefined);
-      server.diagnostics.pause(server.clock, Math.min(Number(ms), 2 ** 31 - 1), mode === 'write');
-      return OK;
+      const argument = { ms: Math.min(Number(ms), 2 ** 31 - 1), isForWrites: mode === 'write' };
+      return thenOrNow(server.machine.change('all', { topic: 'pause', argument }), () => OK);
     },
   }),
   control({
@@ -61,8 +59,7 @@ export const CLIENT_CONTROL: readonly ServerRow[] = [
     since: '6.2.0',
     complexity: 'O(N) for N paused clients',
     run({ server }) {
-      server.diagnostics.resume();
-      return OK;
+      return thenOrNow(server.machine.change('all', { topic: 'resume' }), () => OK);
     },
   }),
   control({

@@ -87,11 +87,17 @@ function selectClients(
   // wherever it is, because an operator who revokes access may use any connection for that.
   const isClusterClient = session.isClusterAware || session.clientDetector.isClusterClient;
   const reachesAll = !isClusterClient || (action === 'kill' && filter.namesClients);
-  if (server.redirect === 'moved' || !reachesAll) return { sessions, responses: [] };
   const w = new ByteWriter();
   w.u8(action === 'kill' ? KILL_CLIENTS : LIST_CLIENTS);
   for (const word of words) w.bytes(word);
-  return { sessions, responses: store.servers.broadcast(w.view()) ?? [] };
+  if (server.redirect !== 'moved' && reachesAll) {
+    return { sessions, responses: store.servers.broadcast(w.view()) ?? [] };
+  }
+  const processes = server.machine.othersFor(call).filter(({ isAlive }) => isAlive);
+  if (processes.length === 0) return { sessions, responses: [] };
+  const requests = processes.map(({ number }) => store.servers.request(number, w.view()));
+  const responses = Promise.all(requests).then((all) => all.filter((each) => each !== undefined));
+  return { sessions, responses };
 }
 
 /** Returns the filters that leave out the connections in keyspaces which the caller may not use. */

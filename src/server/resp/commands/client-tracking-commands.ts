@@ -21,6 +21,8 @@ const row = (part: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
 const PREFIXES_MAX = 1_000;
 const PREFIX_BYTES_MAX = 64 * 1024;
 
+const NO_TARGET = 'ERR The client ID you want redirect to does not exist';
+
 const OTHER_MODE =
   'before disabling tracking for this client, and then re-enabling it with a different mode.';
 
@@ -38,7 +40,12 @@ export const CLIENT_TRACKING: readonly ServerRow[] = [
       const { args, server, session } = call;
       const options = parseOptions(call);
       if ('refused' in options) return options.refused;
-      if ('unknownId' in options) return await rejectRedirect(call, options.unknownId);
+      const { redirect, choice, isNoLoop } = options;
+      const isRemote = redirect !== 0 && !server.tracking.isConnected(redirect);
+      const redirectNode = isRemote
+        ? await server.tracking.redirects.findNode(redirect)
+        : undefined;
+      if (isRemote && redirectNode === undefined) return await rejectRedirect(call, redirect);
       const mode = args[2]?.toString('latin1').toLowerCase();
       if (mode === 'off') server.tracking.stop(session);
       else if (mode !== 'on') return SYNTAX_ERROR;
@@ -49,10 +56,16 @@ export const CLIENT_TRACKING: readonly ServerRow[] = [
         const prefixes = options.isBroadcast
           ? [...(tracking?.prefixes ?? []), ...options.prefixes]
           : undefined;
-        const { redirect, choice, isNoLoop } = options;
         await server.tracking.start(session, {
-          ...{ redirect, choice, isNoLoop, prefixes },
-          ...{ caching: undefined, isBroken: false, hasNothing: false, known: new Map() },
+          redirect,
+          redirectNode,
+          choice,
+          isNoLoop,
+          prefixes,
+          caching: undefined,
+          isBroken: false,
+          hasNothing: false,
+          known: new Map(),
         });
       }
       return OK;
@@ -109,21 +122,15 @@ interface Options extends Pick<Tracker, 'redirect' | 'choice' | 'isNoLoop'> {
   readonly prefixes: readonly string[];
 }
 
-/**
- * Rejects a REDIRECT to a client that is not on this node, because an invalidation that crossed
- * nodes could be lost unnoticed.
- */
+/** A node of release 0a0594dd reports its connections, but takes no invalidations for them. */
 async function rejectRedirect({ store }: ClientCall, id: number): Promise<Reply> {
-  const absent = 'ERR The client ID you want redirect to does not exist';
   const node = await nodeOfClient(store, id);
-  if (node === undefined) return error(absent);
-  const fix = 'open both connections to one node, or use RESP3 without REDIRECT';
-  return error(`${absent} on this node: it is connected to ${node} (${fix})`);
+  if (node === undefined) return error(NO_TARGET);
+  const fix = `open both connections to one node until ${node} is upgraded`;
+  return error(`${NO_TARGET} on this node: it is connected to ${node} (${fix})`);
 }
 
-type Parsed = Options | { readonly refused: Reply } | { readonly unknownId: number };
-
-function parseOptions({ args, server }: ClientCall): Parsed {
+function parseOptions({ args }: ClientCall): Options | { readonly refused: Reply } {
   const flagWords = new Set<string>();
   const prefixes: string[] = [];
   let redirect = 0;
@@ -136,9 +143,7 @@ function parseOptions({ args, server }: ClientCall): Parsed {
       const id = integer64(args[++at]);
       if (id === undefined) return { refused: NOT_AN_INTEGER };
       redirect = Number(id);
-      if (![...server.sessions()].some((session) => session.id === redirect)) {
-        return { unknownId: redirect };
-      }
+      if (redirect < 1) return { refused: error(NO_TARGET) };
     } else if (word === 'prefix' && at + 1 < args.length) {
       prefixes.push(args[++at]?.toString('latin1') ?? '');
     } else if (['bcast', 'optin', 'optout', 'noloop'].includes(word)) flagWords.add(word);
@@ -146,7 +151,9 @@ function parseOptions({ args, server }: ClientCall): Parsed {
   }
   const isBroadcast = flagWords.has('bcast');
   return {
-    ...{ redirect, isBroadcast, isNoLoop: flagWords.has('noloop') },
+    redirect,
+    isBroadcast,
+    isNoLoop: flagWords.has('noloop'),
     choice: flagWords.has('optin') ? 'in' : flagWords.has('optout') ? 'out' : undefined,
     hasOptInAndOptOut: flagWords.has('optin') && flagWords.has('optout'),
     prefixes: isBroadcast && prefixes.length === 0 ? [''] : prefixes,

@@ -7,6 +7,7 @@
 
 import { parseClientGlob } from '../../../base/glob.ts';
 import { INT64_MAX, integer64 } from '../../../base/integer64.ts';
+import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { parseEventClasses } from '../../../commands/keyspace-events.ts';
 import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
@@ -18,7 +19,6 @@ import {
   type SizeLimit,
 } from '../../../node/store.ts';
 import type { ClientCall, ServerRow } from '../session/client-call.ts';
-import { freshCounters } from '../session/counters.ts';
 import { NOTIFY } from '../session/shared-settings.ts';
 import {
   LATENCY_THRESHOLD,
@@ -65,12 +65,8 @@ export const CONFIG_SUBCOMMANDS: readonly ServerRow[] = [
     arity: 2,
     summary: 'Resets the INFO counters to zero.',
     since: '2.0.0',
-    run({ server }) {
-      const { byCommand, errors, ...numbers } = freshCounters();
-      Object.assign(server.counters, numbers);
-      server.counters.byCommand.clear();
-      server.counters.errors.clear();
-      return OK;
+    run(call) {
+      return thenOrNow(call.server.machine.change(call, { topic: 'resetFigures' }), () => OK);
     },
   }),
   admin({
@@ -92,10 +88,12 @@ function lowerCase(bytes: Buffer): Buffer {
  * Returns all parameters. redis-benchmark reads save and appendonly; redis_exporter maxmemory,
  * maxclients and databases; session stores notify-keyspace-events; BullMQ maxmemory-policy.
  */
-function configParameters({
-  server,
-  store,
-}: Pick<ClientCall, 'server' | 'store'>): readonly (readonly [string, string])[] {
+function configParameters(
+  call: ClientCall | Pick<ClientCall, 'server' | 'store'>,
+): readonly (readonly [string, string])[] {
+  const { server, store } = call;
+  const { port } = 'session' in call ? server.machine.identityFor(call) : server;
+  const processes = 'session' in call ? server.machine.countProcesses(call) : 1;
   const { limits, diagnostics, events, settings, tracking } = server;
   const { slowLog } = diagnostics;
   const [sizeLimit] = store.limits.statuses();
@@ -106,12 +104,12 @@ function configParameters({
     ['cluster-require-full-coverage', 'no'],
     ['databases', String(Math.max(...store.keyspaces.map(databaseOf)) + 1)],
     ['io-threads', '1'],
-    ['maxclients', String(limits.connectionsMax)],
+    ['maxclients', String(processes * limits.connectionsMax)],
     ['maxmemory', String(sizeLimit.bytes)],
     ['maxmemory-policy', sizeLimit.policy],
     ['maxmemory-samples', String(sizeLimit.samples)],
     ['notify-keyspace-events', events.classes],
-    ['port', String(server.port)],
+    ['port', String(port)],
     ['proto-max-bulk-len', String(limits.bulkBytesMax)],
     ['requirepass', ''],
     ['save', ''],

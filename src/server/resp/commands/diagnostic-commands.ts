@@ -2,8 +2,11 @@
 // The replies have the same shape as in Redis, because exporters and consoles parse them.
 
 import { integer64 } from '../../../base/integer64.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { MEMORY_USAGE } from '../../../commands/keys/object.ts';
 import { error, map, OK, type Reply, simple } from '../../../commands/replies/reply.ts';
+import { mergeSlowLogs } from '../machine/merged-logs.ts';
+import { addFields, type Figures, sumOf } from '../machine/process-figures.ts';
 import { type ClientCall, type ServerRow, serverCommands } from '../session/client-call.ts';
 import { LATENCY_SUBCOMMANDS } from './latency-commands.ts';
 
@@ -33,18 +36,25 @@ const SLOWLOG: readonly ServerRow[] = [
     syntax: '[count]',
     summary: 'Returns the latest slow commands.',
     complexity: 'O(N) for N commands',
-    run({ args, server }) {
+    run(call) {
+      const { args, server } = call;
       const count = args[2] === undefined ? BigInt(SLOW_COMMANDS_SHOWN) : integer64(args[2]);
       if (args.length > 3) {
         const what = `unknown subcommand or wrong number of arguments for '${args[1]}'`;
         return error(`ERR ${what}. Try SLOWLOG HELP.`);
       }
       if (count === undefined || count < -1n) return BAD_COUNT;
-      const shown = count === -1n ? Number.POSITIVE_INFINITY : Number(count);
-      return server.diagnostics.slowLog.latest(shown).map((each): Reply => {
-        const { id, atSeconds, tookUs, words, client, clientName } = each;
-        return [id, atSeconds, tookUs, words, client, clientName];
-      });
+      const { capacity } = server.diagnostics.slowLog;
+      const shown = count === -1n ? capacity : Math.min(Number(count), capacity);
+      return thenOrNow(
+        server.machine.read(call, { topic: 'slowLog', argument: shown }),
+        (pages) => {
+          return mergeSlowLogs(pages, shown).map((each): Reply => {
+            const { id, atUs, tookUs, words, client, clientName } = each;
+            return [id, Math.floor(atUs / 1e6), tookUs, words, client, clientName];
+          });
+        },
+      );
     },
   }),
   slowLog({
@@ -52,16 +62,20 @@ const SLOWLOG: readonly ServerRow[] = [
     arity: 2,
     tips: `${ALL_NODES} response_policy:agg_sum nondeterministic_output`,
     summary: 'Returns the number of entries in the slow log.',
-    run: ({ server }) => server.diagnostics.slowLog.length,
+    run(call) {
+      const { diagnostics, machine } = call.server;
+      return thenOrNow(machine.read(call, { topic: 'slowLogLength' }), (lengths) => {
+        return Math.min(sumOf(lengths), diagnostics.slowLog.capacity);
+      });
+    },
   }),
   slowLog({
     name: 'reset',
     arity: 2,
     tips: `${ALL_NODES} response_policy:all_succeeded`,
     summary: 'Clears the slow log.',
-    run({ server }) {
-      server.diagnostics.slowLog.clear();
-      return OK;
+    run(call) {
+      return thenOrNow(call.server.machine.change(call, { topic: 'resetSlowLog' }), () => OK);
     },
   }),
 ];
@@ -71,7 +85,7 @@ const MEMORY: readonly ServerRow[] = [
   memory({
     name: 'stats',
     arity: 2,
-    summary: 'Describes the memory of this process.',
+    summary: 'Describes the memory of the processes of this machine.',
     run: memoryStats,
   }),
   memory({
@@ -100,19 +114,26 @@ const MEMORY: readonly ServerRow[] = [
   }),
 ];
 
+function memoryStats(call: ClientCall): MaybePromise<Reply> {
+  const { machine } = call.server;
+  return thenOrNow(machine.read(call, { topic: 'heap' }), (heaps) => {
+    return thenOrNow(machine.measure(call), (figures) => memoryReply(addFields(heaps), figures));
+  });
+}
+
 /** Returns the MEMORY STATS fields of Redis that monitoring tools read. */
-function memoryStats({ server, store }: ClientCall): Reply {
-  const { rss, heapTotal, heapUsed, external } = process.memoryUsage();
-  const peak = process.resourceUsage().maxRSS * 1024;
+function memoryReply(usage: NodeJS.MemoryUsage, { databases, totals }: Figures): Reply {
+  const { rss, heapTotal, heapUsed, external } = usage;
+  const peak = totals.peakBytes;
   const used = heapUsed + external;
-  const keys = store.keyFigures().keyspaces.reduce((sum, each) => sum + each.keys, 0);
+  const keys = sumOf(databases.map(([, sizes]) => sizes.keys));
   return map([
     ['peak.allocated', peak],
     ['total.allocated', rss],
     ['startup.allocated', 0],
     ['replication.backlog', 0],
     ['clients.slaves', 0],
-    ['clients.normal', server.connectionCount()],
+    ['clients.normal', totals.connectedClients],
     ['cluster.links', 0],
     ['aof.buffer', 0],
     ['lua.caches', 0],
@@ -188,14 +209,16 @@ export const DIAGNOSTIC_COMMANDS = serverCommands('server', [
     arity: 1,
     flags: 'admin noscript loading stale',
     ...ADMIN,
-    summary: 'Streams every client command that this node receives, until the connection ends.',
+    summary: 'Streams every client command that this machine receives, until the connection ends.',
     since: '1.0.0',
-    run({ server, session }) {
+    run(call) {
+      const { server, session } = call;
       // The first line must not overtake the reply to MONITOR, which may wait for earlier replies.
       session.afterReplies(() => {
         server.diagnostics.watch(session, (line) => server.sendPush(session, simple(line)));
       });
-      return OK;
+      if (!server.machine.isShared(call)) return OK;
+      return server.machine.monitors.addMonitor(session).then(() => OK);
     },
   },
 ]);

@@ -17,11 +17,11 @@ import {
   libraryErrorReply,
   withLibraries,
 } from '../../../commands/scripts/libraries.ts';
-import type { RunningJob } from '../../../commands/scripts/slow-scripts.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import type { ChangeLibraries } from '../../../node/store.ts';
 import { dumpOfLibraries, parseDumpedLibraries } from '../../../rdb/dump.ts';
 import { changeReply } from '../../change-reply.ts';
+import type { RunningFunction } from '../machine/machine.ts';
 import { killEverywhere } from '../notify/script-requests.ts';
 import { type ClientCall, type ServerRow, serverCommands } from '../session/client-call.ts';
 import { NOT_BUSY } from './script-commands.ts';
@@ -131,7 +131,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     arity: 2,
     flags: 'allow_busy',
     tips: 'nondeterministic_output request_policy:all_shards response_policy:special',
-    summary: 'Shows the slow function running on this node, and the number of functions.',
+    summary: 'Shows the slow function running on this machine, and the number of functions.',
     run: stats,
   }),
 ];
@@ -243,7 +243,7 @@ async function list(call: ClientCall): Promise<Reply> {
 async function stats(call: ClientCall): Promise<Reply> {
   const libraries = await librariesOf(call);
   const count = libraries.reduce((sum, { functions }) => sum + functions.length, 0);
-  const running = call.server.scripts.slow.runningFunction;
+  const [running] = (await call.server.machine.read(call, { topic: 'runningFunctions' })).flat();
   const counts = map([
     ['libraries_count', libraries.length],
     ['functions_count', count],
@@ -254,12 +254,10 @@ async function stats(call: ClientCall): Promise<Reply> {
   ]);
 }
 
-function runningReply({ job, forMs }: RunningJob): Reply {
-  const name = job.functionName ?? '';
-  const words = [...job.keys, ...job.args].map((word) => Buffer.from(word, 'latin1'));
+function runningReply({ name, words, forMs }: RunningFunction): Reply {
   return map([
     ['name', name],
-    ['command', ['FCALL', name, String(job.keys.length), ...words]],
+    ['command', ['FCALL', name, ...words.map((word) => Buffer.from(word, 'latin1'))]],
     ['duration_ms', Math.round(forMs)],
   ]);
 }

@@ -1,9 +1,12 @@
 // The subcommands of LATENCY. The replies have the same shape as in Redis, because exporters parse
 // them.
 
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { errorWithBytes, map, type Reply } from '../../../commands/replies/reply.ts';
+import { mergeLatencyEvents } from '../machine/merged-logs.ts';
+import type { Figures } from '../machine/process-figures.ts';
 import type { ClientCall, ServerRow } from '../session/client-call.ts';
-import type { LatencySample } from '../session/latency-monitor.ts';
+import type { LatencyEvent, LatencySample } from '../session/latency-monitor.ts';
 
 const ALL_NODES = 'request_policy:all_nodes';
 const BAR_WIDTH = 60;
@@ -24,21 +27,22 @@ export const LATENCY_SUBCOMMANDS: readonly ServerRow[] = [
     name: 'latest',
     arity: 2,
     summary: 'Returns the latest and the highest latency of each event.',
-    run: (call) =>
-      Array.from(eventsOf(call), ([name, { samples, maximumMs }]) => {
+    run: withEvents((events) =>
+      Array.from(events, ([name, { samples, maximumMs }]) => {
         const { atSeconds, tookMs } = samples.at(-1) as LatencySample;
         return [name, atSeconds, tookMs, maximumMs];
       }),
+    ),
   }),
   latency({
     name: 'history',
     arity: 3,
     syntax: 'event',
     summary: 'Returns the recent samples of an event.',
-    run(call) {
-      const samples = eventsOf(call).get(String(call.args[2]))?.samples ?? [];
+    run: withEvents((events, call) => {
+      const samples = events.get(String(call.args[2]))?.samples ?? [];
       return samples.map(({ atSeconds, tookMs }) => [atSeconds, tookMs]);
-    },
+    }),
   }),
   latency({
     name: 'reset',
@@ -46,24 +50,27 @@ export const LATENCY_SUBCOMMANDS: readonly ServerRow[] = [
     tips: `${ALL_NODES} response_policy:all_succeeded`,
     syntax: '[event [event ...]]',
     summary: 'Deletes the samples of some or all events, and returns the number of these events.',
-    run(call) {
-      const events = eventsOf(call);
-      const names = call.args.length === 2 ? [...events.keys()] : call.args.slice(2).map(String);
-      return names.filter((name) => events.delete(name)).length;
-    },
+    run: withEvents((events, call) => {
+      const requested = call.args.slice(2).map(String);
+      const names = [...events.keys()].filter((name) => {
+        return requested.length === 0 || requested.includes(name);
+      });
+      const reset = call.server.machine.change(call, { topic: 'resetLatency', argument: names });
+      return thenOrNow(reset, () => names.length);
+    }),
   }),
   latency({
     name: 'graph',
     arity: 3,
     syntax: 'event',
     summary: 'Draws the recent samples of an event as text.',
-    run: graph,
+    run: withEvents(graph),
   }),
   latency({
     name: 'doctor',
     arity: 2,
     summary: 'Summarizes the events, and points to further sources of latency data.',
-    run: report,
+    run: withEvents(report),
   }),
   latency({
     name: 'histogram',
@@ -71,17 +78,24 @@ export const LATENCY_SUBCOMMANDS: readonly ServerRow[] = [
     syntax: '[command [command ...]]',
     summary: 'Returns command latency histograms; plain GET and SET are sampled one in sixteen.',
     complexity: 'O(N) for N commands',
-    run: histograms,
+    run: (call) =>
+      thenOrNow(call.server.machine.measure(call), (figures) => histograms(figures, call)),
   }),
 ];
 
-function eventsOf({ server }: ClientCall) {
-  return server.diagnostics.latency.events;
+type Events = ReadonlyMap<string, LatencyEvent>;
+
+/** Returns a handler that first collects the events of the processes that the command covers. */
+function withEvents(reply: (events: Events, call: ClientCall) => MaybePromise<Reply>) {
+  return (call: ClientCall): MaybePromise<Reply> => {
+    const reading = call.server.machine.read(call, { topic: 'latency' });
+    return thenOrNow(reading, (lists) => reply(mergeLatencyEvents(lists), call));
+  };
 }
 
-function graph(call: ClientCall): Reply {
+function graph(events: Events, call: ClientCall): Reply {
   const name = (call.args[2] as Buffer).toString('latin1');
-  const event = eventsOf(call).get(name);
+  const event = events.get(name);
   if (event === undefined) return errorWithBytes(`ERR No samples available for event '${name}'`);
   const latencies = event.samples.map(({ tookMs }) => tookMs);
   const [highMs, lowMs] = [Math.max(...latencies), Math.min(...latencies)];
@@ -94,26 +108,26 @@ function graph(call: ClientCall): Reply {
   return { kind: 'verbatim', text: `${[title, ...bars].join('\n')}\n` };
 }
 
-function report(call: ClientCall): Reply {
+function report(events: Events, call: ClientCall): Reply {
   const { thresholdMs } = call.server.diagnostics.latency;
   const state =
     thresholdMs === 0
       ? 'The latency monitor is off. CONFIG SET latency-monitor-threshold enables it.'
       : `The latency monitor records commands that take at least ${thresholdMs} ms.`;
-  const events = Array.from(eventsOf(call), ([name, { samples, maximumMs }]) => {
+  const lines = Array.from(events, ([name, { samples, maximumMs }]) => {
     return `${name}: ${samples.length} samples, all time high ${maximumMs} ms.`;
   });
-  return { kind: 'verbatim', text: `${[state, ...events, MORE_DETAIL].join('\n')}\n` };
+  return { kind: 'verbatim', text: `${[state, ...lines, MORE_DETAIL].join('\n')}\n` };
 }
 
 /** The name of a command such as CLIENT stands for all its subcommands. */
-function histograms({ args, server }: ClientCall): Reply {
+function histograms({ commands }: Figures, { args }: ClientCall): Reply {
   const requested = new Set(args.slice(2).map((word) => word.toString('latin1').toLowerCase()));
   const isRequested = (name: string) => {
     return requested.size === 0 || requested.has(name) || requested.has(name.split('|')[0] ?? '');
   };
   return map(
-    [...server.counters.byCommand].flatMap(([name, counts]) => {
+    commands.flatMap(([name, counts]) => {
       if (!isRequested(name) || counts.timed === 0) return [];
       let sum = 0;
       const steps = counts.histogram.flatMap((count, power): [Reply, Reply][] => {

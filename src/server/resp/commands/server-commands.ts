@@ -3,12 +3,13 @@
 import { arch, platform, totalmem } from 'node:os';
 import { splitAddress } from '../../../base/ids.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
+import { machineOf } from '../../../base/process-names.ts';
 import { KVORUM_VERSION, REDIS_VERSION } from '../../../base/versions.ts';
-import { type ClusterStatus, databaseAt, type KeyStatistics } from '../../../node/store.ts';
+import type { ClusterStatus } from '../../../node/store.ts';
+import type { Figures } from '../machine/process-figures.ts';
 import { listRoleFields, listSentinelFields } from '../sentinel/role-replies.ts';
 import { type ClientCall, serverCommands } from '../session/client-call.ts';
 import type { CallCounts } from '../session/counters.ts';
-import { totalCalls } from '../session/rate-meter.ts';
 import { CONFIG_SUBCOMMANDS } from './config-commands.ts';
 
 export const SERVER_COMMANDS = serverCommands('server', [
@@ -29,11 +30,15 @@ export const SERVER_COMMANDS = serverCommands('server', [
     categories: '@slow @dangerous',
     tips: 'nondeterministic_output request_policy:all_shards response_policy:special',
     syntax: '[section [section ...]]',
-    summary: 'Describes this node, section by section.',
+    summary: 'Describes this machine, section by section.',
     since: '1.0.0',
     run(call) {
       const names = call.args.slice(1).map((word) => word.toString('latin1').toLowerCase());
-      const buildReply = () => ({ kind: 'verbatim', text: infoText(call, names) }) as const;
+      const buildReply = () => {
+        return thenOrNow(call.server.machine.measure(call), (figures) => {
+          return { kind: 'verbatim', text: infoText(call, names, figures) } as const;
+        });
+      };
       const view = call.session.role === 'master' ? undefined : call.server.sentinel.fetchView();
       if (call.session.role === 'sentinel') return thenOrNow(view, buildReply);
       return thenOrNow(view, () => thenOrNow(call.store.limits.refresh(), buildReply));
@@ -76,10 +81,9 @@ export const SERVER_COMMANDS = serverCommands('server', [
  * `names` are the requested sections in lower case; without any, the default sections are shown.
  * Unknown names add nothing.
  */
-export function infoText(call: ClientCall, names: readonly string[]): string {
+function infoText(call: ClientCall, names: readonly string[], figures: Figures): string {
   // Computed once for all sections, because it walks the whole ring.
   const status = call.store.cluster.status();
-  const figures = call.store.keyFigures();
   const isAll = names.some((name) => EVERYTHING.includes(name));
   const isDefault = names.length === 0 || names.includes('default');
   const isShown = ({ title, isExtra }: Section) => {
@@ -89,7 +93,7 @@ export function infoText(call: ClientCall, names: readonly string[]): string {
   return sections
     .filter(isShown)
     .map(({ title, fields }) => {
-      const lines = fields(call, status, figures).map(([name, value]) => `${name}:${value}\r\n`);
+      const lines = fields(call, figures, status).map(([name, value]) => `${name}:${value}\r\n`);
       return `# ${title}\r\n${lines.join('')}`;
     })
     .join('\r\n');
@@ -99,7 +103,7 @@ type Fields = readonly (readonly [name: string, value: string | number])[];
 
 interface Section {
   readonly title: string;
-  readonly fields: (call: ClientCall, status: ClusterStatus, figures: KeyStatistics) => Fields;
+  readonly fields: (call: ClientCall, figures: Figures, status: ClusterStatus) => Fields;
   /** If set, the section is shown only when requested by its name or by `all`. */
   readonly isExtra?: true;
 }
@@ -128,44 +132,56 @@ const SENTINEL_SECTIONS: readonly Section[] = [
 
 const EVERYTHING = ['all', 'everything'];
 
-function serverFields({ server, session }: ClientCall, { self }: ClusterStatus): Fields {
-  const uptime = Math.floor((server.clock.monotonicMs() - server.startedAtMs) / 1000);
+/** A machine has the id of its first process, so that no client takes a reconnect for a restart. */
+function findServerId(call: ClientCall, { members, self }: ClusterStatus): string {
+  if (!call.server.machine.isShared(call)) return self;
+  const machine = machineOf(call.store.cluster.nodeName(self));
+  return members.find(({ name }) => name === machine)?.id ?? self;
+}
+
+function serverFields(call: ClientCall, { maxima }: Figures, status: ClusterStatus): Fields {
+  const { server, session } = call;
+  const { port, processId } = server.machine.identityFor(call);
+  const uptime = Math.floor(maxima.uptimeMs / 1000);
   return [
     ['redis_version', REDIS_VERSION],
     ['redis_mode', session.role === 'sentinel' ? 'sentinel' : 'cluster'],
     ['os', `${platform()} ${arch()}`],
     ['arch_bits', 64],
-    ['process_id', process.pid],
-    ['run_id', self],
-    ['tcp_port', session.role === 'master' ? server.port : splitAddress(session.localAddress).port],
+    ['process_id', processId],
+    ['run_id', findServerId(call, status)],
+    ['tcp_port', session.role === 'master' ? port : splitAddress(session.localAddress).port],
     ['server_time_usec', server.clock.wallUs()],
     ['uptime_in_seconds', uptime],
     ['uptime_in_days', Math.floor(uptime / 86_400)],
   ];
 }
 
-function clientFields({ server }: ClientCall): Fields {
-  const blocked = [...server.sessions()].filter((session) => {
-    return session.unblock !== undefined || server.diagnostics.isPaused(session);
-  });
+function clientFields(call: ClientCall, { sets, totals }: Figures): Fields {
+  const { limits, machine } = call.server;
   return [
-    ['connected_clients', server.connectionCount()],
-    ['maxclients', server.limits.connectionsMax],
-    ['blocked_clients', blocked.length],
-    ['tracking_clients', server.tracking.clients],
+    ['connected_clients', totals.connectedClients],
+    ['maxclients', machine.countProcesses(call) * limits.connectionsMax],
+    ['blocked_clients', totals.blockedClients],
+    ['tracking_clients', totals.trackingClients],
+    ['pubsub_clients', totals.subscribedClients],
+    ['watching_clients', totals.watchingClients],
+    ['clients_in_timeout_table', totals.clientsWithTimeout],
+    ['total_watched_keys', sets.watchedKeys.size],
+    ['total_blocking_keys', sets.blockingKeys.size],
+    ['total_blocking_keys_on_nokey', sets.requiredKeys.size],
   ];
 }
 
 /**
- * Reports the resident memory of the process, because heap statistics would miss the memtables and
+ * Reports the resident memory, because heap statistics would miss the memtables and
  * worker threads. With a size limit, `used_memory` is what counts towards the limit, because tools
  * compare the two.
  */
-function memoryFields({ server, store }: ClientCall): Fields {
+function memoryFields({ store }: ClientCall, { maxima, totals }: Figures): Fields {
   const [{ bytes, policy, usedBytes }] = store.limits.statuses();
-  const rss = process.memoryUsage.rss();
+  const { rssBytes: rss, peakBytes: peak } = totals;
   const used = bytes > 0 ? usedBytes : rss;
-  const peak = Math.max(rss, process.resourceUsage().maxRSS * 1024);
   return [
     ['used_memory', used],
     ['used_memory_human', humanBytes(used)],
@@ -176,7 +192,7 @@ function memoryFields({ server, store }: ClientCall): Fields {
     ['used_memory_peak_perc', `${((100 * rss) / peak).toFixed(2)}%`],
     ['total_system_memory', totalmem()],
     ['total_system_memory_human', humanBytes(totalmem())],
-    ['number_of_cached_scripts', server.scripts.known.size],
+    ['number_of_cached_scripts', maxima.scripts],
     ['maxmemory', bytes],
     ['maxmemory_human', humanBytes(bytes)],
     ['maxmemory_policy', policy],
@@ -205,62 +221,61 @@ function persistenceFields({ server }: ClientCall): Fields {
   ];
 }
 
-function statsFields(
-  { server: { channels, counters, diagnostics, scripts, tracking } }: ClientCall,
-  _: ClusterStatus,
-  { expired }: KeyStatistics,
-): Fields {
-  const { calls, bytesIn, bytesOut } = diagnostics.rates.perSecond;
-  const tracked = tracking.sizes();
+function statsFields(_: ClientCall, { denials, perSecond, sets, totals }: Figures): Fields {
+  const { calls, bytesIn, bytesOut } = perSecond;
   return [
-    ['total_connections_received', counters.connectionsAccepted],
-    ['total_commands_processed', totalCalls(counters)],
+    ['total_connections_received', totals.connectionsAccepted],
+    ['total_commands_processed', totals.calls],
     ['instantaneous_ops_per_sec', Math.round(calls)],
-    ['total_net_input_bytes', counters.bytesIn],
-    ['total_net_output_bytes', counters.bytesOut],
+    ['total_net_input_bytes', totals.bytesIn],
+    ['total_net_output_bytes', totals.bytesOut],
     ['instantaneous_input_kbps', (bytesIn / 1024).toFixed(2)],
     ['instantaneous_output_kbps', (bytesOut / 1024).toFixed(2)],
-    ['rejected_connections', counters.connectionsRefused],
-    ['expired_keys', expired],
-    ['evicted_keys', counters.evictedKeys],
-    ['evicted_scripts', scripts.known.evictedCount],
+    ['rejected_connections', totals.connectionsRefused],
+    ['expired_keys', totals.expiredKeys],
+    ['evicted_keys', totals.evictedKeys],
+    ['evicted_scripts', totals.evictedScripts],
     ['evicted_clients', 0],
-    ['keyspace_hits', counters.keyspaceHits],
-    ['keyspace_misses', counters.keyspaceMisses],
-    ['pubsub_channels', channels.size('channels')],
-    ['pubsub_patterns', channels.size('patterns')],
-    ['pubsubshard_channels', channels.size('shardChannels')],
-    ['tracking_total_keys', tracked.keys],
-    ['tracking_total_items', tracked.items],
-    ['tracking_total_prefixes', tracked.prefixes],
+    ['keyspace_hits', totals.keyspaceHits],
+    ['keyspace_misses', totals.keyspaceMisses],
+    ['pubsub_channels', sets.channels.size],
+    ['pubsub_patterns', sets.patterns.size],
+    ['pubsubshard_channels', sets.shardChannels.size],
+    ['tracking_total_keys', totals.trackedKeys],
+    ['tracking_total_items', totals.trackedItems],
+    ['tracking_total_prefixes', totals.trackedPrefixes],
     ['unexpected_error_replies', 0],
-    ['total_error_replies', counters.errorReplies],
+    ['total_error_replies', totals.errorReplies],
+    ['client_output_buffer_limit_disconnections', totals.slowReaders],
+    ['acl_access_denied_auth', denials.auth],
+    ['acl_access_denied_cmd', denials.command],
+    ['acl_access_denied_key', denials.key],
+    ['acl_access_denied_channel', denials.channel],
   ];
 }
 
 /** Every node presents itself to Redis clients as a primary: see cluster-commands.ts. */
-function replicationFields(call: ClientCall, { self }: ClusterStatus): Fields {
+function replicationFields(call: ClientCall, _: Figures, status: ClusterStatus): Fields {
   return [
     ...listRoleFields(call),
     ['master_failover_state', 'no-failover'],
-    ['master_replid', self],
+    ['master_replid', findServerId(call, status)],
     ['master_repl_offset', 0],
   ];
 }
 
-function cpuFields(): Fields {
-  const { user, system } = process.cpuUsage();
+function cpuFields(_: ClientCall, { totals }: Figures): Fields {
   return [
-    ['used_cpu_sys', (system / 1e6).toFixed(6)],
-    ['used_cpu_user', (user / 1e6).toFixed(6)],
+    ['used_cpu_sys', (totals.systemCpuUs / 1e6).toFixed(6)],
+    ['used_cpu_user', (totals.userCpuUs / 1e6).toFixed(6)],
     ['used_cpu_sys_children', '0.000000'],
     ['used_cpu_user_children', '0.000000'],
   ];
 }
 
 /** Only a sample of fast-path reads and writes is timed; the total time is extrapolated from it. */
-function commandFields({ server: { counters } }: ClientCall): Fields {
-  const used = [...counters.byCommand].filter(([, { calls, rejected }]) => calls + rejected > 0);
+function commandFields(_: ClientCall, { commands }: Figures): Fields {
+  const used = commands.filter(([, { calls, rejected }]) => calls + rejected > 0);
   return used.map(([name, { calls, rejected, failed, timed, timedMs }]) => {
     const usPerCall = timed === 0 ? 0 : (timedMs * 1000) / timed;
     const time = `usec=${Math.round(usPerCall * calls)},usec_per_call=${usPerCall.toFixed(2)}`;
@@ -269,8 +284,8 @@ function commandFields({ server: { counters } }: ClientCall): Fields {
   });
 }
 
-function latencyFields({ server: { counters } }: ClientCall): Fields {
-  const timed = [...counters.byCommand].filter(([, counts]) => counts.timed > 0);
+function latencyFields(_: ClientCall, { commands }: Figures): Fields {
+  const timed = commands.filter(([, counts]) => counts.timed > 0);
   return timed.map(([name, counts]) => {
     const values = [50, 99, 99.9].map(
       (each) => `p${each}=${percentileUs(counts, each).toFixed(3)}`,
@@ -289,31 +304,24 @@ function percentileUs({ histogram, timed }: CallCounts, percent: number): number
   return 2 ** power;
 }
 
-function errorFields({ server: { counters } }: ClientCall): Fields {
-  return [...counters.errors].map(([word, count]) => [`errorstat_${word}`, `count=${count}`]);
+function errorFields(_: ClientCall, { errors }: Figures): Fields {
+  return errors.map(([word, count]) => [`errorstat_${word}`, `count=${count}`]);
 }
 
 /**
- * Counts only keys of the slots for which this node is the first replica, because tools add up the
- * counts of all nodes. No other node is contacted, because many clients send INFO whenever they
- * connect.
+ * Counts only keys of the slots for which this machine is the first replica, because tools add up
+ * the counts. No other machine is contacted, because many clients send INFO whenever they connect.
  */
-function keyspaceFields(
-  { store }: ClientCall,
-  _: ClusterStatus,
-  { keyspaces }: KeyStatistics,
-): Fields {
-  const used = keyspaces
-    .filter(({ keys }) => keys > 0)
-    .map((each) => ({ ...each, database: databaseAt(store.keyspaces, each.number) }))
-    .sort((a, b) => a.database - b.database);
-  return used.map(({ database, keys, expiring }) => {
-    const expires = Math.min(expiring.keys, keys);
-    return [`db${database}`, `keys=${keys},expires=${expires},avg_ttl=${expiring.meanLeftMs}`];
+function keyspaceFields(_: ClientCall, { databases }: Figures): Fields {
+  const used = databases.filter(([, { keys }]) => keys > 0).sort(([a], [b]) => a - b);
+  return used.map(([database, { keys, expires, totalTtlMs }]) => {
+    const meanTtlMs = expires === 0 ? 0 : Math.round(totalTtlMs / expires);
+    return [`db${database}`, `keys=${keys},expires=${expires},avg_ttl=${meanTtlMs}`];
   });
 }
 
-function kvorumFields({ server, store }: ClientCall, status: ClusterStatus): Fields {
+function kvorumFields(call: ClientCall, { totals }: Figures, status: ClusterStatus): Fields {
+  const { server, store } = call;
   const { clusterId, self, epoch, members, isServing } = status;
   const selfMember = members.find(({ id }) => id === self);
   return [
@@ -326,14 +334,12 @@ function kvorumFields({ server, store }: ClientCall, status: ClusterStatus): Fie
     ['members', members.length],
     ['members_alive', members.filter(({ isAlive }) => isAlive).length],
     ['serving', isServing ? 1 : 0],
-    ['redirects_sent', server.counters.moved],
-    ['batched_requests', sumOf(store.plain.counters?.batched)],
-    ['unbatched_requests', sumOf(store.plain.counters?.unbatched)],
+    ['processes', server.machine.countProcesses(call)],
+    ['processes_reporting', totals.processes],
+    ['redirects_sent', totals.moved],
+    ['batched_requests', totals.batchedRequests],
+    ['unbatched_requests', totals.unbatchedRequests],
   ];
-}
-
-function sumOf(counts: Readonly<Record<string, number>> = {}): number {
-  return Object.values(counts).reduce((sum, count) => sum + count, 0);
 }
 
 /** Formats a size as Redis does: `1.05M`. */

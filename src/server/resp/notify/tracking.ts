@@ -11,16 +11,18 @@
 //
 // A client receives an invalidation after the replies to all commands that it sent earlier.
 // Otherwise it could cache a value that was read before the change but arrives after the
-// invalidation.
+// invalidation. By then it is also known which version the client has read. A replica may report a
+// write long after its acknowledgement, and a client that has read only that write needs nothing.
 
+import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import type { Reply } from '../../../commands/replies/reply.ts';
 import type { Clock, Host, Timer } from '../../../host/host.ts';
 import { type CopyChange, databaseAt, type Store } from '../../../node/store.ts';
 import { fitToHeap } from '../protocol/limits.ts';
-import type { Session, Tracker } from '../session/session.ts';
+import type { KnownWrite, Session, Tracker } from '../session/session.ts';
 import { BroadcastBatches } from './broadcast-batches.ts';
 import { ChangeMerger, type KeyChange } from './change-merger.ts';
+import { type InvalidatedKeys, TrackingRedirects } from './tracking-redirects.ts';
 import { isExpiry, WriteNotifier } from './write-notifier.ts';
 
 /** Default maximum number of tracked keys, as in Redis (tracking-table-max-keys). */
@@ -31,7 +33,7 @@ const TABLE_BYTES_MAX = 256 * 1024 * 1024;
 const TYPICAL_NAME_BYTES = 128;
 /** Maximum number of known writes per client. A forgotten write causes a duplicate invalidation. */
 const KNOWN_WRITES_MAX = 10_000;
-/** Maximum number of known writes of all clients together. Each takes about 250 bytes. */
+/** Maximum number of known writes of all clients together. Each takes about 300 bytes. */
 const TOTAL_KNOWN_WRITES_MAX = 1_000_000;
 /** Interval between checks for expired keys. */
 const EXPIRY_CHECK_MS = 250;
@@ -53,6 +55,7 @@ export class Tracking {
   /** Maximum memory of the tracked keys; beyond it the oldest are invalidated. Always limited. */
   bytesMax = fitToHeap(TABLE_BYTES_MAX);
   readonly news: WriteNotifier;
+  readonly redirects: TrackingRedirects;
   readonly #sessionOf: (id: number) => Session | undefined;
   readonly #clients = new Map<number, Session>();
   /** The tracking clients that are in BCAST mode. */
@@ -78,6 +81,13 @@ export class Tracking {
   ) {
     this.#store = store;
     this.#sessionOf = sessionOf;
+    this.redirects = new TrackingRedirects(store.servers, host.clock, {
+      isConnected: (id) => this.isConnected(id),
+      invalidate: (id, keys) => {
+        if (this.isConnected(id)) pushInvalidation(sessionOf(id) as Session, keys);
+      },
+      onBroken: reportBrokenRedirect,
+    });
     this.#expiries = new KeyExpiries(host.clock, (name) =>
       this.#invalidateReaders(name, UNKNOWN_WRITE_ID),
     );
@@ -124,8 +134,25 @@ export class Tracking {
     return idsOf(this.#readers.get(nameOf(keyspace, key))).length;
   }
 
-  /** Starts tracking for a session. Resolves once no later write can be missed. */
+  /** Whether a connection of this node can be the target of a redirect. */
+  isConnected(id: number): boolean {
+    const target = this.#sessionOf(id);
+    // A connection is still known for a moment after QUIT, but gets no more messages. Redis would
+    // have closed the connection of a deleted user.
+    return target?.account.user !== undefined && !target.isQuitting && !target.isClosed;
+  }
+
+  /**
+   * Starts tracking for a session. Resolves once no later write can be missed. Rejects with
+   * NO_ANSWER, and changes nothing, if the node of the redirect target does not respond.
+   */
   async start(session: Session, tracker: Tracker): Promise<void> {
+    const { redirect: target, redirectNode: node } = tracker;
+    if (node !== undefined && !(await this.redirects.add(session, { node, target }))) {
+      throw new KvorumError('NO_ANSWER', `the node of client ${target} is silent`, 'Try again.');
+    }
+    if (node === undefined || session.isClosed) this.redirects.remove(session);
+    if (session.isClosed) return;
     session.tracking = tracker;
     this.#clients.set(session.id, session);
     if (tracker.prefixes !== undefined) this.#broadcast.add(session);
@@ -135,6 +162,7 @@ export class Tracking {
   stop(session: Session): void {
     if (session.tracking === undefined) return;
     session.tracking = undefined;
+    this.redirects.remove(session);
     this.#clients.delete(session.id);
     this.#broadcast.delete(session);
     if (this.#broadcast.size === 0) {
@@ -150,9 +178,14 @@ export class Tracking {
   beforeRead({ id, tracking }: Session, keyspace: KeyspaceNumber, key: Buffer): void {
     if (tracking === undefined || tracking.prefixes !== undefined) return;
     const name = nameOf(keyspace, key);
-    tracking.known.delete(name);
     tracking.hasNothing = false;
     const readers = this.#readers.get(name);
+    const isReader = typeof readers === 'object' ? readers.has(id) : readers === id;
+    const known = tracking.known.get(name);
+    // In these cases the client caches nothing of the key, or is about to get an invalidation.
+    if (!isReader || known?.origin === 'notice' || known?.reported !== undefined) {
+      this.#remember(tracking, name, { write: UNKNOWN_WRITE_ID, origin: 'pending-read' });
+    }
     this.#count(name, -1);
     if (readers === undefined) this.#readers.set(name, id);
     else if (typeof readers !== 'number') this.#join(readers, id);
@@ -181,11 +214,22 @@ export class Tracking {
     for (const each of readers) if (!this.#clients.has(each)) readers.delete(each);
   }
 
-  /** Records the version that a session has read. `leftMs` is its remaining TTL, or 0 for none. */
+  /**
+   * Records the version that a session has read; the counter of a missing key is 0. `leftMs` is its
+   * remaining TTL, or 0 for none.
+   */
   afterRead({ tracking }: Session, { keyspace, key, actor, counter }: CopyChange, leftMs: number) {
     if (tracking === undefined || tracking.prefixes !== undefined) return;
     const name = nameOf(keyspace, key);
-    this.#recordKnownWrite(tracking, name, writeOf(actor, counter));
+    const known = tracking.known.get(name);
+    const write = writeOf(actor, counter);
+    if (known?.origin === 'pending-read') {
+      known.origin = 'read';
+      known.write = write;
+    } else if (known?.origin === 'read' && known.write !== write) {
+      // The client may cache replies of both versions, such as two fields of a hash.
+      known.write = UNKNOWN_WRITE_ID;
+    }
     // If the key left the table during the read, its readers already get an invalidation.
     if (leftMs > 0 && this.#readers.has(name)) this.#expiries.add(name, leftMs);
   }
@@ -203,23 +247,48 @@ export class Tracking {
   }
 
   #invalidateReaders(name: string, write: string): void {
-    const readers = idsOf(this.#readers.get(name));
-    const left = readers.filter((id) => {
+    for (const id of idsOf(this.#readers.get(name))) {
       const session = this.#clients.get(id);
-      const { known, isNoLoop } = session?.tracking ?? {};
+      const known = session?.tracking?.known.get(name);
       // A client may have switched to BCAST since it read the key.
-      if (session === undefined || known === undefined || this.#broadcast.has(session))
-        return false;
-      if (write !== UNKNOWN_WRITE_ID && known.get(name) === write) return true;
-      // The change may be the client's own in-flight write, so a NOLOOP client remains a reader.
-      this.#invalidate(session, name, isNoLoop ? write : UNKNOWN_WRITE_ID);
-      return isNoLoop;
-    });
-    if (left.length > 0) {
-      this.#count(name, -1);
-      this.#readers.set(name, new Set(left));
-      this.#count(name, 1);
-    } else if (readers.length > 0) this.#forget(name);
+      if (session === undefined || this.#broadcast.has(session)) this.#removeReader(name, id);
+      else if (session.tracking?.isNoLoop) {
+        // The change may be the client's own in-flight write, so a NOLOOP client remains a reader.
+        const isNotified = known?.origin === 'notice' && isKnown(session.tracking, { name, write });
+        if (!isNotified) this.#invalidate(session, name, write);
+      } else if (known === undefined) {
+        this.#removeReader(name, id);
+        this.#invalidate(session, name, UNKNOWN_WRITE_ID);
+      } else if (known.reported === undefined) {
+        known.reported = write;
+        session.afterReplies(() => this.#settleReport(session, name, known));
+      } else if (known.reported !== write) known.reported = UNKNOWN_WRITE_ID;
+    }
+  }
+
+  /** Sends an invalidation for a reported write, unless the client has read only that write. */
+  #settleReport(session: Session, name: string, known: KnownWrite): void {
+    const { tracking } = session;
+    if (tracking === undefined) return;
+    const { reported: write = UNKNOWN_WRITE_ID } = known;
+    known.reported = undefined;
+    // A read that began after the report has replaced the entry, and must remain tracked.
+    if (tracking.known.get(name) === known) {
+      if (isKnown(tracking, { name, write })) return;
+      tracking.known.delete(name);
+      this.#removeReader(name, session.id);
+    }
+    this.#send(session, tracking, [keyOf(name)]);
+  }
+
+  #removeReader(name: string, id: number): void {
+    const readers = this.#readers.get(name);
+    if (readers === id) this.#forget(name);
+    if (typeof readers !== 'object') return;
+    this.#count(name, -1);
+    readers.delete(id);
+    this.#count(name, 1);
+    if (readers.size === 0) this.#forget(name);
   }
 
   #broadcastChange(change: KeyChange): void {
@@ -266,9 +335,13 @@ export class Tracking {
     });
   }
 
-  #recordKnownWrite({ known }: Tracker, name: string, write: string): void {
+  #recordKnownWrite(tracking: Tracker, name: string, write: string): void {
+    this.#remember(tracking, name, { write, origin: 'notice' });
+  }
+
+  #remember({ known }: Tracker, name: string, entry: KnownWrite): void {
     known.delete(name);
-    known.set(name, write);
+    known.set(name, entry);
     const weight = Math.ceil(name.length / TYPICAL_NAME_BYTES);
     const maximum =
       Math.min(KNOWN_WRITES_MAX, TOTAL_KNOWN_WRITES_MAX / this.#clients.size) / weight;
@@ -301,17 +374,12 @@ export class Tracking {
     return denial === undefined ? prefix : undefined;
   }
 
-  #send(session: Session, tracking: Tracker, keys: Reply): void {
-    const { redirect } = tracking;
-    const target = redirect === 0 ? session : this.#sessionOf(redirect);
-    // A connection is still known for a moment after QUIT, but gets no more messages.
-    const isLeaving = target?.isQuitting || target?.isClosed;
-    // Redis would have closed the connection of a deleted user.
-    if (target?.account.user === undefined || (redirect !== 0 && isLeaving)) {
-      tracking.isBroken = true;
-      if (session.protocol === 3) session.push(['tracking-redir-broken', redirect]);
-    } else if (target.protocol === 3) target.push(['invalidate', keys]);
-    else if (target.listening?.channels.has(CHANNEL)) target.push(['message', CHANNEL, keys]);
+  #send(session: Session, { redirect, redirectNode }: Tracker, keys: InvalidatedKeys): void {
+    if (redirectNode !== undefined && this.redirects.send(session, redirectNode, keys)) return;
+    if (redirect === 0 && session.account.user !== undefined) pushInvalidation(session, keys);
+    else if (this.isConnected(redirect))
+      pushInvalidation(this.#sessionOf(redirect) as Session, keys);
+    else reportBrokenRedirect(session);
   }
 
   #evictOldest(): void {
@@ -390,8 +458,21 @@ class KeyExpiries {
   }
 }
 
+function pushInvalidation(target: Session, names: InvalidatedKeys): void {
+  const keys = names?.map((key) => Buffer.from(key, 'latin1')) ?? null;
+  if (target.protocol === 3) target.push(['invalidate', keys]);
+  else if (target.listening?.channels.has(CHANNEL)) target.push(['message', CHANNEL, keys]);
+}
+
+function reportBrokenRedirect(session: Session): void {
+  const { protocol, tracking } = session;
+  if (tracking === undefined) return;
+  tracking.isBroken = true;
+  if (protocol === 3) session.push(['tracking-redir-broken', tracking.redirect]);
+}
+
 function isKnown({ known }: Tracker, { name, write }: KeyChange): boolean {
-  return write !== UNKNOWN_WRITE_ID && known.get(name) === write;
+  return write !== UNKNOWN_WRITE_ID && known.get(name)?.write === write;
 }
 
 /** Returns the approximate memory of an entry in the table of readers. */
@@ -412,8 +493,8 @@ function nameOf(keyspace: KeyspaceNumber, key: Buffer): string {
   return String.fromCharCode(keyspace) + key.toString('latin1');
 }
 
-function keyOf(name: string): Buffer {
-  return Buffer.from(name.slice(1), 'latin1');
+function keyOf(name: string): string {
+  return name.slice(1);
 }
 
 /**

@@ -49,7 +49,7 @@ const LEASE_MS = 5_000;
  * Interval between full invalidations while a node is unreachable. If links are cut one by one,
  * other nodes may see writes that this node never learns of.
  */
-const FULL_INVALIDATION_INTERVAL_MS = 10_000;
+export const FULL_INVALIDATION_INTERVAL_MS = 10_000;
 const MESSAGE_BYTES = 64 * 1024;
 const ALL_KEYSPACES = 255 as KeyspaceNumber;
 const NOTHING = Buffer.alloc(0);

@@ -50,6 +50,11 @@ async function awaitKeys(
       session.unblock = undefined;
       wait?.cancel();
     };
+    blocked.describeWait = () => ({
+      keys: keys.map(({ key }) => `${session.database}:${key.toString('latin1')}`),
+      hasTimeout: timeoutMs !== 0,
+      endsOnDelete: call.command.name === 'xreadgroup',
+    });
     let isInterrupted = false;
     blocked.interruptIfClosed = () => {
       if (!server.databases.isClosed(session.keyspace)) return;

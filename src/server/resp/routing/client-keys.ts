@@ -134,11 +134,10 @@ class ClientKeys implements Keys, Effects {
   }
 
   afterRead(call: AccessingCall, key: Buffer, value: LiveValue | undefined): void {
-    if (value === undefined) return;
-    this.#recordSize(value);
+    if (value !== undefined) this.#recordSize(value);
     if (!call.isTracked) return;
     const { server, session } = this.#received;
-    const read = { keyspace: call.keyspace, key, ...value.dot };
+    const read = { keyspace: call.keyspace, key, actor: 0, counter: 0, ...value?.dot };
     server.tracking.afterRead(session, read, timeToLiveMs(call, value));
   }
 

@@ -81,8 +81,7 @@ function perform(
       const [, key, actor, counter, leftMs] = entry;
       // A script has read a key that it did not declare, so a change may have gone unnoticed.
       if (!wasTracked(key)) tracking.invalidateKey(session, keyspace, key);
-      else if (counter !== 0)
-        tracking.afterRead(session, { keyspace, key, actor, counter }, leftMs);
+      else tracking.afterRead(session, { keyspace, key, actor, counter }, leftMs);
       break;
     }
     case 'written': {

@@ -8,7 +8,18 @@
 import { type Clock, sleep } from '../../../host/host.ts';
 import type { Store } from '../../../node/store.ts';
 
+/** What INFO reports of a command that waits. */
+interface Wait {
+  /** The keys, each with its database number as a prefix. */
+  readonly keys: readonly string[];
+  readonly hasTimeout: boolean;
+  /** Whether the deletion of a key ends the wait, as it does for XREADGROUP. */
+  readonly endsOnDelete: boolean;
+}
+
 export interface BlockedCommand {
+  /** Set once the command has found no element. */
+  describeWait?: () => Wait;
   /** Cancels the command if its user may not run it any more, and returns whether that is so. */
   cancelIfDenied(): boolean;
   /** Ends the wait on the leader if the database is closed. The command waits again afterwards. */
@@ -38,6 +49,10 @@ export class BlockedClients {
   remove(command: BlockedCommand): void {
     this.#permitted.delete(command);
     this.#revoked.delete(command);
+  }
+
+  listWaits(): Wait[] {
+    return [...this.#permitted].flatMap((command) => command.describeWait?.() ?? []);
   }
 
   interruptAll(): void {

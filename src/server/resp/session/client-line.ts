@@ -8,7 +8,7 @@ import type { Session } from './session.ts';
 /**
  * Formats one line of CLIENT LIST, with the fields of Redis in the same order, because tools split
  * it at spaces and `=`. Fields without a meaning here have the value of an idle Redis connection.
- * lib-name and lib-ver come from Redis 7.2, the tot-… fields from Redis 8.
+ * lib-name and lib-ver come from Redis 7.2; watch, io-thread and the tot-… fields from Redis 8.
  */
 export function clientLine(session: Session, nowMs: number): string {
   const fields: readonly (readonly [name: string, value: string | number])[] = [
@@ -25,6 +25,7 @@ export function clientLine(session: Session, nowMs: number): string {
     ['psub', session.listening?.patterns.size ?? 0],
     ['ssub', session.listening?.shardChannels.size ?? 0],
     ['multi', session.transaction?.commandCount ?? -1],
+    ['watch', session.watched.size],
     ['qbuf', 0],
     ['qbuf-free', 0],
     ['argv-mem', 0],
@@ -42,6 +43,7 @@ export function clientLine(session: Session, nowMs: number): string {
     ['resp', session.protocol],
     ['lib-name', session.libraryName],
     ['lib-ver', session.libraryVersion],
+    ['io-thread', 0],
     ['tot-net-in', session.bytesIn],
     ['tot-net-out', session.bytesOut],
     ['tot-cmds', session.commandCount],

@@ -54,6 +54,13 @@ export function countTime(counts: CallCounts, tookMs: number): void {
   counts.histogram[power] = (counts.histogram[power] ?? 0) + 1;
 }
 
+export function resetCounters(counters: RespCounters): void {
+  const { byCommand, errors, ...numbers } = freshCounters();
+  Object.assign(counters, numbers);
+  counters.byCommand.clear();
+  counters.errors.clear();
+}
+
 export function freshCounters(): RespCounters {
   return {
     byCommand: new Map(),

@@ -12,8 +12,8 @@ import type { Session } from './session.ts';
 
 export interface SlowCommand {
   readonly id: number;
-  /** Unix time in seconds. */
-  readonly atSeconds: number;
+  /** Unix time in microseconds. */
+  readonly atUs: number;
   readonly tookUs: number;
   readonly words: readonly Buffer[];
   readonly client: string;
@@ -32,15 +32,24 @@ export class SlowLog {
   /** The logged commands, oldest first. */
   #commands: SlowCommand[] = [];
   #nextId = 0;
-  readonly #clock: Pick<Clock, 'wallMs'>;
+  readonly #clock: Pick<Clock, 'wallUs'>;
   readonly #slabs = new Slabs();
 
-  constructor(clock: Pick<Clock, 'wallMs'>) {
+  constructor(clock: Pick<Clock, 'wallUs'>) {
     this.#clock = clock;
   }
 
   get length(): number {
     return this.#commands.length;
+  }
+
+  /** The number of commands that have ever been logged. */
+  get total(): number {
+    return this.#nextId;
+  }
+
+  get capacity(): number {
+    return Math.min(this.lengthMax, ENTRIES_MAX);
   }
 
   /** Returns up to `count` entries, newest first. */
@@ -70,15 +79,19 @@ export class SlowLog {
     if (name.startsWith('wait') || (name === 'exec' && this.slowerThanUs === 0)) return;
     this.#commands.push({
       id: this.#nextId++,
-      atSeconds: Math.floor(this.#clock.wallMs() / 1_000),
+      atUs: this.#clock.wallUs(),
       tookUs: Math.round(tookMs * 1_000),
       words: shortened(redacted(args), this.#slabs),
       client: session.remoteAddress,
       clientName: session.name,
     });
-    const lengthMax = Math.min(this.lengthMax, ENTRIES_MAX);
-    this.#commands.splice(0, this.#commands.length - lengthMax);
+    this.#commands.splice(0, this.#commands.length - this.capacity);
   }
+}
+
+export interface PauseRequest {
+  readonly ms: number;
+  readonly isForWrites: boolean;
 }
 
 interface Pause {
@@ -94,22 +107,24 @@ export class Diagnostics {
   readonly latency: LatencyMonitor;
   readonly hotKeys = new HotKeys();
   readonly rates = new RateMeter();
+  /** Set while another process of the machine has a connection that runs MONITOR. */
+  relayLine: ((line: string) => void) | undefined;
   /** Maps each connection that runs MONITOR to the function that sends it a line. */
   readonly #watchers = new Map<Session, (line: string) => void>();
   #pause: Pause | undefined;
 
-  constructor(clock: Pick<Clock, 'wallMs'>) {
+  constructor(clock: Pick<Clock, 'wallMs' | 'wallUs'>) {
     this.slowLog = new SlowLog(clock);
     this.latency = new LatencyMonitor(clock);
   }
 
   /** Whether the fast path must be bypassed, so that diagnostics see every command. */
   get bypassesFastPath(): boolean {
-    return this.#watchers.size > 0 || this.#pause !== undefined || this.slowLog.isExhaustive;
+    return this.hasMonitors || this.#pause !== undefined || this.slowLog.isExhaustive;
   }
 
   get hasMonitors(): boolean {
-    return this.#watchers.size > 0;
+    return this.#watchers.size > 0 || this.relayLine !== undefined;
   }
 
   /** Returns a promise if the command must wait for the end of a pause. */
@@ -128,6 +143,7 @@ export class Diagnostics {
 
   /** Sends a line to the connections that run MONITOR. */
   show(line: string): void {
+    this.relayLine?.(line);
     for (const [watcher, send] of this.#watchers) {
       if (watcher.isClosed) this.#watchers.delete(watcher);
       else send(line);
@@ -166,6 +182,12 @@ export class Diagnostics {
     };
     // Commands that waited for the previous pause are checked again.
     previous?.end();
+  }
+
+  remainingPause(clock: Clock): PauseRequest | undefined {
+    if (this.#pause === undefined) return undefined;
+    const { isForWrites, untilMs } = this.#pause;
+    return { ms: Math.max(0, untilMs - clock.monotonicMs()), isForWrites };
   }
 
   resume(): void {

@@ -17,7 +17,7 @@ export interface LatencyEvent {
 }
 
 /** Number of samples that are kept for each event, as in Redis. */
-const SAMPLES_MAX = 160;
+export const SAMPLES_MAX = 160;
 
 export class LatencyMonitor {
   /** 0 disables the monitor. */

@@ -4,6 +4,7 @@ import type { Environment } from '../../../commands/call.ts';
 import type { PermissionCodec } from '../../../commands/permissions.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import type { AccessControl } from '../../access/access-control.ts';
+import type { Machine } from '../machine/machine.ts';
 import type { Channels } from '../notify/channels.ts';
 import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
 import type { Tracking } from '../notify/tracking.ts';
@@ -28,6 +29,8 @@ export interface RespServerInfo extends Environment {
   readonly limits: RespLimits;
   readonly counters: RespCounters;
   readonly diagnostics: Diagnostics;
+  readonly drops: { readonly slowReaders: number };
+  readonly machine: Machine;
   /** The pub/sub subscriptions on this node. */
   readonly channels: Channels;
   /** The publisher of keyspace notifications. */

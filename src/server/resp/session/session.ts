@@ -211,6 +211,8 @@ export function checkClientName(name: string, malformed = NOT_A_NAME): Reply | u
 export interface Tracker {
   /** The id of the connection that receives the invalidations instead; 0 for this connection. */
   readonly redirect: number;
+  /** The number of the node that has that connection, unless it is this node. */
+  readonly redirectNode?: number | undefined;
   /**
    * In BCAST mode, the prefixes of the keys that are tracked whether read or not; otherwise
    * undefined.
@@ -230,7 +232,16 @@ export interface Tracker {
   /** Whether all the client's keys were invalidated and it has read none since. */
   hasNothing: boolean;
   /** Maps each key to the write that the client already knows and needs no invalidation for. */
-  readonly known: Map<string, string>;
+  readonly known: Map<string, KnownWrite>;
+}
+
+export interface KnownWrite {
+  /** The dot of the write. It is empty if every change of the key needs an invalidation. */
+  write: string;
+  /** A `notice` is an invalidation, or the reply to the client's own write. */
+  origin: 'pending-read' | 'read' | 'notice';
+  /** A write that a replica has reported, while the decision waits for the client's replies. */
+  reported?: string | undefined;
 }
 
 /** Records an acknowledged write of the connection, for WAIT and WAITAOF. */
