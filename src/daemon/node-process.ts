@@ -196,6 +196,7 @@ export class NodeProcess implements LinkedNode {
       const node = await startNode({ ...this.#host, disk }, options);
       await this.#inspectDirectory();
       await this.#backups.open(disk);
+      (this.#resp as RespServer).spools.disk = disk;
       this.#warnIfLocationDiffers(node);
       this.#warnIfMemberListDiffers(node);
       warnOfOverriddenKeyspaces(node.topology, this.#log);

@@ -42,7 +42,7 @@ const PUSHES = 3;
 const JOBS = 50;
 /** Lists and streams in a default and in a linearizable keyspace. */
 const QUEUES = [0, 3].map((database) => ({ database, prefix: `{queue${database}}` }));
-/** Commands in which all nodes take part, or that depend on their capabilities, with the replies. */
+/** Commands that involve all nodes, or that depend on their capabilities, with the replies. */
 const CLUSTER_COMMANDS: readonly (readonly [command: string, reply: unknown])[] = [
   ['SELECT 5', 'OK'],
   ['HSET fields f value', 1],

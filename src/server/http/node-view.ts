@@ -60,7 +60,7 @@ export interface NodeView {
   readonly store: Store;
   readonly resp: Pick<
     RespServer,
-    'info' | 'drops' | 'waiting' | 'openHttpSession' | 'reserveMemory'
+    'info' | 'drops' | 'spools' | 'waiting' | 'openHttpSession' | 'reserveMemory'
   >;
   /** Number of log lines since the start, by result. */
   logLines(): Readonly<Record<'written' | 'dropped' | 'repeated' | 'waiting', number>>;

@@ -11,6 +11,7 @@ import type { Handler } from '../../commands/command.ts';
 import type { Found } from '../../commands/command-index.ts';
 import { OK, type Reply, simple } from '../../commands/replies/reply.ts';
 import { nodeClock } from '../../host/node-clock.ts';
+import { silentLog } from '../../host/node-log.ts';
 import { ServerLink } from '../../node/server-link.ts';
 import type { Store } from '../../node/store.ts';
 import type { RespServer, RespServerOptions } from './resp-server.ts';
@@ -478,6 +479,33 @@ describe('RespServer protects itself', () => {
       await new Promise((resolve) => setTimeout(resolve, 10));
     }
     assert.equal(server.drops.slowReaders, 1);
+  });
+
+  test('from a pipeline beyond the limit, whose last reply is the reason', async () => {
+    const logged: string[] = [];
+    const log = { ...silentLog, warn: (event: string) => void logged.push(event) };
+    const server = await start({ log, limits: { readAheadBytesMax: 1_000_000 } });
+    const raw = new RawClient(server);
+    raw.socket.pause();
+    raw.send(array('BIG', 'x').repeat(75_000));
+    await until(() => server.drops.longPipelines === 1);
+    assert.deepEqual(logged, ['long-pipeline-closed']);
+    assert.equal(server.spools.memory.bytes, 0);
+    raw.socket.resume();
+    await once(raw.socket, 'close');
+    const reply = `$1048576\r\n${'b'.repeat(1024 * 1024)}\r\n`;
+    await raw.expect(reply.repeat(server.info.counters.commands));
+    await raw.expectMatch(/^-ERR the node cannot hold .* 1000000 bytes.* not executed.*\r\n$/);
+  });
+
+  test('from a pipeline without an end', async () => {
+    const server = await start({ limits: { readAheadBytesMax: 1_000_000 } });
+    const { socket } = new RawClient(server);
+    socket.pause();
+    const commands = array('BIG', 'x').repeat(10_000);
+    while (!socket.destroyed) await new Promise((resolve) => socket.write(commands, resolve));
+    assert.equal(server.drops.longPipelines, 1);
+    assert.equal(server.drops.slowReaders, 0);
   });
 
   test('but not from a client that reads slowly', async () => {

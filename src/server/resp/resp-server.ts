@@ -15,15 +15,12 @@ import { SharedWork } from '../../commands/time-slices.ts';
 import { type Clock, type Log, type Random, sleep, type Timer } from '../../host/host.ts';
 import type { Store } from '../../node/store.ts';
 import type { AccessControl } from '../access/access-control.ts';
+import { SpoolSpace } from '../read-ahead/spool-space.ts';
 import { CATALOG, COMMAND_INDEX, findCommand } from './command-table.ts';
 import { handleClientRequest } from './commands/client-requests.ts';
 import { AdmissionQueue } from './connection/admission-queue.ts';
-import {
-  Connection,
-  type ConnectionDependencies,
-  closeGracefully,
-  type Drops,
-} from './connection/connection.ts';
+import { closeGracefully } from './connection/close-gracefully.ts';
+import { Connection, type ConnectionDependencies, type Drops } from './connection/connection.ts';
 import { HttpSession, type HttpSessionOptions } from './connection/http-session.ts';
 import { ReceiptEncoder } from './connection/kv-replies.ts';
 import type { CommandSet } from './connection/pipeline.ts';
@@ -87,6 +84,8 @@ export interface RespServer {
   readonly address: Address;
   readonly info: RespServerInfo;
   readonly drops: Readonly<Drops>;
+  /** The space for requests that are read ahead, which HTTP connections use too. */
+  readonly spools: SpoolSpace;
   /** Number of connections whose next command waits for admission. */
   readonly waiting: number;
   /** Takes over a connection that arrived at another port. */
@@ -158,7 +157,14 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly permissions = new PermissionCodec(CATALOG);
   readonly transactionMemory = new SharedBudget(fitToHeap(TRANSACTION_BYTES_MAX));
   readonly scripts: Scripts;
-  readonly drops: Drops = { protocolErrors: 0, halfCommands: 0, slowReaders: 0, withoutLogin: 0 };
+  readonly drops: Drops = {
+    protocolErrors: 0,
+    halfCommands: 0,
+    slowReaders: 0,
+    longPipelines: 0,
+    withoutLogin: 0,
+  };
+  readonly spools: SpoolSpace;
   readonly #dependencies: ConnectionDependencies;
   readonly #sentinelDependencies: ConnectionDependencies;
   #sentinelConnections = 0;
@@ -192,6 +198,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.redirect = options.redirect ?? 'auto';
     this.isSingleSlot = this.redirect === 'moved';
     this.limits = { ...DEFAULT_RESP_LIMITS, ...options.limits };
+    this.spools = new SpoolSpace(this.limits);
     const { servers } = options.store;
     this.events = new KeyspaceEvents(this.channels, options.store, options.clock);
     this.events.classes = options.notifyKeyspaceEvents ?? '';
@@ -240,6 +247,7 @@ class ListeningServer implements RespServer, RespServerInfo {
       clock: options.clock,
       log: options.log,
       drops: this.drops,
+      spools: this.spools,
       admissionQueue: new AdmissionQueue(options.store, options.clock),
       commandMemory: new SharedBudget(Math.min(this.limits.receivedBytesMax, heapBytesMax() / 2)),
       replyMemory: new SharedBudget(this.limits.repliesBytesMax),

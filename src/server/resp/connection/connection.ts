@@ -1,7 +1,7 @@
 // The connection of one client: bytes go to the parser, commands to the pipeline, replies back to
 // the socket. Most of this file limits how much may wait at each stage:
 //
-//   socket ──pause──▶ inbox ──▶ parser ──▶ pipeline (≤ inFlightMax) ──▶ writer ──▶ socket
+//   socket ──pause──▶ spool ──▶ inbox ──▶ parser ──▶ pipeline (≤ inFlightMax) ──▶ writer ──▶ socket
 //
 // Fast-path reads and writes bypass the pipeline (plain-commands.ts).
 //
@@ -9,6 +9,9 @@
 //   unsent, so a client that does not read its replies cannot make the node produce more. Parsing
 //   resumes when half of the commands are done or the socket has drained. Reading from the socket
 //   stops while the inbox is full or the client does not read.
+// - Reading ahead: a client may write its whole pipeline before it reads a reply, or before it ends
+//   a blocking command or a pause on another connection. Such input goes to a spool
+//   (read-ahead/read-ahead.ts).
 // - Admission control: parsing also stops while the node cannot admit the next command
 //   (admission-queue.ts). If that takes too long, the command is rejected, with everything that
 //   arrived in the same chunk.
@@ -17,8 +20,9 @@
 //   tick. Otherwise a pipeline of commands that reply immediately would starve other clients.
 // - Memory: all connections share one budget for unfinished and large commands (limits.ts). Beyond
 //   the budget, a command is read without being stored, and rejected.
-// - A client that reads no reply bytes for halfCommandMs is disconnected, as is a client that must
-//   log in but does not within loginMs. Before logging in, it may send only short commands.
+// - A client that neither reads its replies nor extends its pipeline for halfCommandMs is
+//   disconnected, as is a client that must log in but does not within loginMs. Before logging in,
+//   it may send only short commands.
 //
 // Arguments are views of the received chunks. Node.js allocates a new buffer for each chunk, so the
 // views stay valid for the lifetime of the command.
@@ -35,10 +39,14 @@ import { type Output, RespWriter } from '../../../commands/replies/resp-writer.t
 import { SLICE_MS } from '../../../commands/time-slices.ts';
 import { writeAtOnce, writeTogether } from '../../../host/cheap-sockets.ts';
 import type { Clock } from '../../../host/host.ts';
+import { ReadAhead } from '../../read-ahead/read-ahead.ts';
+import type { SpoolSpace } from '../../read-ahead/spool-space.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
 import { type CommandNameCache, RespParser } from '../protocol/resp-parser.ts';
 import { newSession, type Session, stopBlocking } from '../session/session.ts';
 import type { AdmissionQueue, Waiter } from './admission-queue.ts';
+import { closeGracefully } from './close-gracefully.ts';
+import { type Chunk, Inbox } from './inbox.ts';
 import type { ReceiptEncoder } from './kv-replies.ts';
 import { Pipeline, type PipelineDependencies } from './pipeline.ts';
 import { PlainCommands, type TakeResult } from './plain-commands.ts';
@@ -61,6 +69,7 @@ export interface ConnectionDependencies
   readonly replyMemory: SharedBudget;
   /** Shared by all connections: memory that pipelines of large values are expected to use. */
   readonly pipelineMemory: SharedBudget;
+  readonly spools: SpoolSpace;
   /** Calls the connection's flush() at the end of the current event-loop tick. */
   flushLater(connection: Connection): void;
   onClosed(connection: Connection): void;
@@ -73,6 +82,7 @@ export interface Drops {
   protocolErrors: number;
   halfCommands: number;
   slowReaders: number;
+  longPipelines: number;
   withoutLogin: number;
 }
 
@@ -90,6 +100,10 @@ const COUNTED_OUTPUT_BYTES = 64 * 1024;
 const HELD_FOR_EXEC_BYTES_MAX = 1024;
 /** A pipeline expected to use less memory than this is not counted and never waits for others. */
 const LARGE_PIPELINE_BYTES = 128 * 1024;
+/** Beyond this share of the budget for unsent replies, connections produce few replies ahead. */
+const SCARCE_REPLY_MEMORY_SHARE = 1 / 8;
+/** A client that sends less in halfCommandMs is not writing a pipeline. */
+const PIPELINE_GROWTH_BYTES_MIN = 1024;
 /** Interval at which a waiting connection checks whether other connections have freed memory. */
 const BUDGET_POLL_MS = 20;
 /**
@@ -111,6 +125,14 @@ export class Connection implements Waiter {
   readonly #pipeline: Pipeline;
   readonly #fastPath: PlainCommands;
   readonly #backlogBytesMax: number;
+  /** Created when reading first stops. Its spool has the input that follows the inbox. */
+  #readAhead: ReadAhead | undefined;
+  /** When a backlogged client was last seen to extend its pipeline, and its input until then. */
+  #lastGrowth: { readonly atMs: number; readonly bytesIn: number } | undefined;
+  /** Whether a backlogged client has sent almost nothing for halfCommandMs. */
+  #hasStoppedWriting = false;
+  /** The input that has arrived since parsing ended. */
+  #droppedBytes = 0;
   /** The parsed command that waits for admission. */
   #nextCommand: readonly Buffer[] | undefined;
   #admissionClass: 'read' | 'write' = 'write';
@@ -275,6 +297,7 @@ export class Connection implements Waiter {
   /** Closes the connection if the same command has been unfinished for too long. */
   sweep(nowMs: number): void {
     const { halfCommandMs } = this.#dependencies.server.limits;
+    if (this.#isBacklogged && !this.#isClosed) this.#checkPipelineGrowth(nowMs);
     const isAnswered = this.#fastPath.count === 0;
     if (this.#isEnding || this.#isPaused || !isAnswered || !this.#parser.hasPartialCommand) {
       this.#unfinishedAfter = -1;
@@ -288,6 +311,18 @@ export class Connection implements Waiter {
         `ERR Protocol error: unfinished command (not completed within ${halfCommandMs} ms)`,
       );
       this.flush();
+    }
+  }
+
+  /** Stops reading a trickle of input, because any input restarts the slow-reader timeout. */
+  #checkPipelineGrowth(nowMs: number): void {
+    const bytesIn = this.session.bytesIn + this.#droppedBytes;
+    const last = this.#lastGrowth;
+    if (last === undefined || bytesIn - last.bytesIn >= PIPELINE_GROWTH_BYTES_MIN) {
+      this.#lastGrowth = { atMs: nowMs, bytesIn };
+    } else if (nowMs - last.atMs >= this.#dependencies.server.limits.halfCommandMs) {
+      this.#hasStoppedWriting = true;
+      this.#setReading(false);
     }
   }
 
@@ -323,6 +358,8 @@ export class Connection implements Waiter {
     });
     socket.on('drain', () => {
       this.#isBacklogged = false;
+      this.#lastGrowth = undefined;
+      this.#hasStoppedWriting = false;
       socket.setTimeout(0);
       this.#countUnsent(0);
       this.#onDrained?.();
@@ -335,6 +372,7 @@ export class Connection implements Waiter {
       this.#isClosed = true;
       this.#isBacklogged = false;
       this.#dependencies.admissionQueue.leave(this);
+      this.#readAhead?.close();
       this.#reserve(0);
       this.#countUnsent(0);
       this.#countPipeline(0);
@@ -345,7 +383,11 @@ export class Connection implements Waiter {
   }
 
   #receive(chunk: Buffer): void {
-    if (this.#isEnding) return;
+    if (this.#isEnding) {
+      this.#droppedBytes += chunk.length;
+      if (this.#droppedBytes > this.#dependencies.server.limits.readAheadBytesMax) this.destroy();
+      return;
+    }
     this.session.bytesIn += chunk.length;
     this.#dependencies.server.counters.bytesIn += chunk.length;
     const nowMs = this.#dependencies.clock.monotonicMs();
@@ -354,18 +396,20 @@ export class Connection implements Waiter {
       const isIdle = this.#fastPath.count + this.#pipeline.inFlight === 0 && !this.#parser.hasMore;
       this.#isFirstAfterPause = isIdle && nowMs - this.#inbox.newestMs >= PAUSE_MS;
     }
-    this.#inbox.push(chunk, nowMs);
+    const readAhead = this.#readAhead;
+    if (readAhead?.isActive || readAhead?.spool.isEmpty === false) readAhead.spool.push(chunk);
+    else this.#inbox.push(chunk, nowMs);
     this.#pump();
   }
 
   /** Executes received commands as far as the limits allow, then sends finished replies. */
   #pump(): void {
     if (this.#isClosed) return;
+    if (this.#readAhead?.hasWaited && !this.#isWaitingForClient()) this.#endWaitForClient();
     if (this.#isPaused && this.#mayResume()) this.#isPaused = false;
     if (!this.#isPaused) this.#execute();
     this.#countPipeline(this.#expectedBytes);
-    // Stop reading while backlogged, because any input would restart the slow-reader timeout.
-    this.#setReading(!this.#isBacklogged && (!this.#isPaused || !this.#inbox.isFull));
+    this.#setReading(this.#shouldRead());
     if (this.#fastPath.count > 0) return;
     if (this.#pipeline.inFlight > 0) {
       const { length } = this.#writer;
@@ -434,7 +478,8 @@ export class Connection implements Waiter {
       this.#dependencies.drops.protocolErrors++;
       this.#endWithError(this.#parser.error);
     }
-    if (this.#hasClientEnded || this.session.isQuitting) this.#isEnding = true;
+    const isInputDone = this.#hasClientEnded && !this.#hasSpooledInput;
+    if (isInputDone || this.session.isQuitting) this.#isEnding = true;
   }
 
   /** Starts the next command on the fast path if possible. The store applies admission control. */
@@ -496,12 +541,20 @@ export class Connection implements Waiter {
   }
 
   #parseMore(): boolean {
-    const chunk = this.#inbox.shift();
+    const chunk = this.#inbox.shift() ?? this.#takeSpooledChunk();
     if (chunk === undefined) return false;
     this.#receivedMs = chunk.receivedMs;
     this.#isRejecting = this.#dependencies.store.gate.afterStop !== undefined;
     this.#parser.push(chunk.bytes);
     return true;
+  }
+
+  #takeSpooledChunk(): Chunk | undefined {
+    const bytes = this.#readAhead?.spool.shift();
+    if (bytes === undefined) return undefined;
+    const receivedMs = this.#dependencies.clock.monotonicMs();
+    this.#inbox.restartWaits(receivedMs);
+    return { bytes, receivedMs };
   }
 
   #mustQueue(args: readonly Buffer[]): boolean {
@@ -519,6 +572,50 @@ export class Connection implements Waiter {
     this.#isPaused = true;
     this.#isQueued = true;
     this.#dependencies.admissionQueue.join(this);
+  }
+
+  #shouldRead(): boolean {
+    if (this.#hasStoppedWriting) return false;
+    // The input is dropped, so that the client gets to read the last replies.
+    if (this.#isEnding) return true;
+    const isInboxFull = this.#isPaused && this.#inbox.isFull;
+    if (!this.#isBacklogged && !isInboxFull && !this.#hasSpooledInput) return true;
+    if (this.session.account.user === undefined) return false;
+    this.#readAhead ??= new ReadAhead(this.#dependencies.spools, this.#dependencies.clock, {
+      isWaitingForClient: () => this.#isWaitingForClient(),
+      onChange: () => this.#requestFlush(),
+      onFailure: (reason) => this.#endLongPipeline(reason),
+    });
+    return this.#readAhead.shouldRead();
+  }
+
+  get #hasSpooledInput(): boolean {
+    return this.#readAhead?.spool.isEmpty === false;
+  }
+
+  #isWaitingForClient(): boolean {
+    if (this.#isBacklogged || this.session.unblock !== undefined) return true;
+    return this.#dependencies.server.diagnostics.isPaused(this.session);
+  }
+
+  #endWaitForClient(): void {
+    this.#readAhead?.stop();
+    this.#receivedMs = this.#dependencies.clock.monotonicMs();
+    this.#inbox.restartWaits(this.#receivedMs);
+  }
+
+  #endLongPipeline(reason: string): void {
+    if (this.#isEnding) return;
+    const { drops, log } = this.#dependencies;
+    const { id, remoteAddress } = this.session;
+    drops.longPipelines++;
+    log.warn('long-pipeline-closed', { client: id, remoteAddress, why: reason });
+    this.#endWithError(
+      `ERR the node cannot hold the rest of this pipeline (${reason}); this command and all ` +
+        'later commands were not executed: read the replies sooner, or send shorter pipelines',
+    );
+    stopBlocking(this.session, 'timeout');
+    this.#requestFlush();
   }
 
   #setReading(isWanted: boolean): void {
@@ -558,7 +655,13 @@ export class Connection implements Waiter {
   #isShortOfMemory(): boolean {
     const { pipelineMemory, replyMemory } = this.#dependencies;
     this.#countPipeline(this.#expectedBytes);
-    return replyMemory.isSpent || (this.#pipelineBytes > 0 && pipelineMemory.isSpent);
+    if (replyMemory.isSpent) return true;
+    return this.#pipelineBytes > 0 && (pipelineMemory.isSpent || this.#isReplyMemoryScarce);
+  }
+
+  get #isReplyMemoryScarce(): boolean {
+    const { bytes, bytesMax } = this.#dependencies.replyMemory;
+    return bytes > SCARCE_REPLY_MEMORY_SHARE * bytesMax;
   }
 
   get #expectedBytes(): number {
@@ -596,7 +699,8 @@ export class Connection implements Waiter {
     this.#writer.sendTo(this.#output);
     const unsent = socket.writableLength;
     if (unsent > COUNTED_OUTPUT_BYTES || this.#unsentBytes > 0) this.#countUnsent(unsent);
-    if (this.#isBacklogged || unsent <= this.#backlogBytesMax) return;
+    if (this.#isBacklogged || unsent <= socket.writableHighWaterMark) return;
+    if (unsent <= this.#backlogBytesMax && !this.#isReplyMemoryScarce) return;
     this.#isBacklogged = true;
     socket.setTimeout(limits.halfCommandMs);
   }
@@ -644,6 +748,7 @@ export class Connection implements Waiter {
 
   #close(): void {
     this.#isClosed = true;
+    this.#readAhead?.close();
     const socket = this.#socket;
     if (this.#successor === undefined || this.#hasClientEnded) {
       closeGracefully(socket, NO_BYTES, this.#dependencies.clock);
@@ -654,81 +759,4 @@ export class Connection implements Waiter {
     this.#successor(socket);
     socket.resume();
   }
-}
-
-/** Reading pauses when the inbox has this size. */
-export const INBOX_BYTES_MAX = 128 * 1024;
-/** The size of one socket read. After a full read there is usually more data in the socket. */
-const READ_BYTES = 64 * 1024;
-
-interface Chunk {
-  readonly bytes: Buffer;
-  readonly receivedMs: number;
-}
-
-/**
- * The chunks of a connection that have been read but not parsed, with their arrival times. Reading
- * continues while commands wait for admission, because only then is it known how long requests have
- * waited and whether the client is still sending. While the inbox is full the socket is paused, and
- * the next data read may have waited in the kernel since the pause.
- */
-export class Inbox {
-  #chunks: Chunk[] = [];
-  #bytes = 0;
-  #newestMs = 0;
-  /**
-   * The time since which the next chunk may have waited in the socket; undefined if it has not
-   * waited.
-   */
-  #unreadSinceMs: number | undefined;
-
-  get isFull(): boolean {
-    return this.#bytes >= INBOX_BYTES_MAX;
-  }
-
-  /** When the last chunk arrived, parsed or not. */
-  get newestMs(): number {
-    return this.#newestMs;
-  }
-
-  push(bytes: Buffer, nowMs: number): void {
-    this.#newestMs = this.#unreadSinceMs ?? nowMs;
-    this.#chunks.push({ bytes, receivedMs: this.#newestMs });
-    this.#bytes += bytes.length;
-    if (bytes.length < READ_BYTES) this.#unreadSinceMs = undefined;
-  }
-
-  /** Removes the oldest chunk. */
-  shift(): Chunk | undefined {
-    const chunk = this.#chunks.shift();
-    this.#bytes -= chunk?.bytes.length ?? 0;
-    return chunk;
-  }
-
-  /** Records that reading from the socket has been paused. */
-  pauseReading(nowMs: number): void {
-    this.#unreadSinceMs ??= nowMs;
-  }
-}
-
-/** How long to wait for the client to close after everything has been sent. */
-const LINGER_MS = 1_000;
-/** How long to wait for a client that does not read the remaining output. */
-const SEND_MS_MAX = 30_000;
-
-/**
- * Sends `lastOutput` and closes the connection so that the client can still read it. Closing a
- * socket with unread input causes a reset, which may discard our last reply. So we end our side and
- * keep reading, dropping the input, until the client closes or a second has passed. Listeners on
- * the socket must ignore that input.
- */
-export function closeGracefully(socket: Socket, lastOutput: string | Buffer, clock: Clock): void {
-  let timer = clock.after(SEND_MS_MAX, () => socket.destroy());
-  socket.once('finish', () => {
-    timer.cancel();
-    timer = clock.after(LINGER_MS, () => socket.destroy());
-  });
-  socket.once('close', () => timer.cancel());
-  socket.end(lastOutput);
-  socket.resume();
 }

@@ -11,6 +11,7 @@ import { TestPlainRequests, TestStore } from '../../../../test/support/server/te
 import { KvorumError } from '../../../base/errors.ts';
 import { silentLog } from '../../../host/node-log.ts';
 import type { PreparedReplies } from '../../../node/store.ts';
+import { SpoolSpace } from '../../read-ahead/spool-space.ts';
 import { findCommand } from '../command-table.ts';
 import { type RespLimits, SharedBudget } from '../protocol/limits.ts';
 import { CommandNameCache } from '../protocol/resp-parser.ts';
@@ -59,7 +60,14 @@ class Conversation {
       receipts: new ReceiptEncoder(this.store),
       foundByName: new WeakMap(),
       hashSeed: 1,
-      drops: { protocolErrors: 0, halfCommands: 0, slowReaders: 0, withoutLogin: 0 },
+      drops: {
+        protocolErrors: 0,
+        halfCommands: 0,
+        slowReaders: 0,
+        longPipelines: 0,
+        withoutLogin: 0,
+      },
+      spools: new SpoolSpace(this.server.limits),
       admissionQueue: new AdmissionQueue(this.store, clock),
       commandMemory: new SharedBudget(BUDGET_BYTES),
       replyMemory: new SharedBudget(BUDGET_BYTES),

@@ -37,6 +37,10 @@ export interface RespLimits {
    * connection with large values runs one command at a time.
    */
   readonly pipelinedBytesMax: number;
+  /** Maximum size of the requests that wait while a connection waits for its client. */
+  readonly readAheadBytesMax: number;
+  /** Maximum disk space for such requests of all connections. */
+  readonly spoolsBytesMax: number;
   /** Maximum time for which a command may stay partially received, in milliseconds. */
   readonly halfCommandMs: number;
   /** Time within which a client must log in if a login is required, in milliseconds. */
@@ -79,6 +83,9 @@ export const DEFAULT_RESP_LIMITS: RespLimits = {
   // A 10 Gbit/s link carries the default pipeline budget in 13 ms, which is enough to keep network
   // and disk busy.
   pipelinedBytesMax: 8 * MIB,
+  // The default read-ahead limit is Redis' default for client-query-buffer-limit.
+  readAheadBytesMax: 1024 * MIB,
+  spoolsBytesMax: 8 * 1024 * MIB,
   // The largest value arrives in this time at 560 KB/s. A slower link gets more time: see
   // connection.ts.
   halfCommandMs: 30_000,

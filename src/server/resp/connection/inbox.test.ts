@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { INBOX_BYTES_MAX, Inbox } from './connection.ts';
+import { INBOX_BYTES_MAX, Inbox } from './inbox.ts';
 
 const small = Buffer.alloc(100);
 const large = Buffer.alloc(64 * 1024);

@@ -1,0 +1,68 @@
+// The memory and disk space that the request spools of a node share, and the source of their files.
+//
+// A file is removed from the data directory as soon as it is open, and is never synced. So the
+// operating system frees it however the process ends, and no request stays on the disk by name.
+
+import { SerialQueue } from '../../base/serial-queue.ts';
+import type { Disk, DiskFile } from '../../host/host.ts';
+import { type RespLimits, SharedBudget } from '../resp/protocol/limits.ts';
+
+export type SpoolLimits = Pick<RespLimits, 'readAheadBytesMax' | 'spoolsBytesMax'>;
+
+/** Memory for requests that are not in a file yet. It also serves while the disk is full. */
+export const SPOOL_MEMORY_BYTES = 8 * 1024 * 1024;
+/** The spools leave most of the free disk space to the storage engine. */
+const FREE_SPACE_SHARE = 1 / 4;
+const FILE_NAME = 'request-spool';
+
+export class SpoolSpace {
+  readonly limits: SpoolLimits;
+  readonly memory = new SharedBudget(SPOOL_MEMORY_BYTES);
+  /** The data directory; undefined until the node has locked it. */
+  disk: Disk | undefined;
+  /** All files have the same name, so they are created one at a time. */
+  readonly #creations = new SerialQueue();
+  #fileBytes = 0;
+  #fileBytesMax = 0;
+
+  constructor(limits: SpoolLimits) {
+    this.limits = limits;
+  }
+
+  /** The total size of the open files. */
+  get fileBytes(): number {
+    return this.#fileBytes;
+  }
+
+  createFile(): Promise<DiskFile> {
+    return this.#creations.run(async () => {
+      const { disk } = this;
+      if (disk === undefined) throw new Error('the node has not opened its data directory');
+      const { freeBytes } = await disk.space();
+      const share = Math.floor((freeBytes + this.#fileBytes) * FREE_SPACE_SHARE);
+      this.#fileBytesMax = Math.min(share, this.limits.spoolsBytesMax);
+      // A crash between the creation and the removal leaves an empty file.
+      const isLeftOver = (await disk.list()).includes(FILE_NAME);
+      const file = await (isLeftOver ? disk.open(FILE_NAME) : disk.create(FILE_NAME));
+      try {
+        await disk.remove(FILE_NAME);
+      } catch (error) {
+        await file.close();
+        throw error;
+      }
+      return file;
+    });
+  }
+
+  /** Reserves space in the files. Throws if too little is left. */
+  reserve(bytes: number): void {
+    if (this.#fileBytes + bytes > this.#fileBytesMax) {
+      throw new Error(`all connections together may use ${this.#fileBytesMax} bytes of its disk`);
+    }
+    this.#fileBytes += bytes;
+  }
+
+  release(bytes: number): void {
+    this.#fileBytes -= bytes;
+  }
+}
