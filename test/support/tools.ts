@@ -105,7 +105,7 @@ const FEATURES = {
     const limit = spawnSync('sh', ['-c', 'ulimit -Hn'], { encoding: 'utf8' }).stdout.trim();
     return limit === 'unlimited' || Number(limit) >= 20_000;
   },
-  'the git history': () => succeeds('git', '-C', import.meta.dirname, 'cat-file', '-e', '13e39e46'),
+  'the git history': () => succeeds('git', '-C', import.meta.dirname, 'cat-file', '-e', '0a0594dd'),
 } satisfies Record<string, () => boolean>;
 
 export type Tool = keyof typeof PROGRAMS;

@@ -164,7 +164,7 @@ function keysAreCreated(call: ClientCall): Reply {
 
 function notAtomic({ command }: ClientCall, code: ErrorCode, why: string): Reply {
   const name = command.name.toUpperCase();
-  return replyOf(code, `${name} cannot be atomic: ${why} (Send ${name} before MULTI.)`);
+  return replyOf(code, `${name} cannot be atomic: ${why} (Send ${name} on its own.)`);
 }
 
 /** Lists the keys of the store by name. Stops as soon as there are more than `countMax`. */
