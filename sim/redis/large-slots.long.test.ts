@@ -36,15 +36,18 @@ async function fill(scenario: CacheScenario, commandOf: (key: string, n: number)
   }
 }
 
-/** Counts the entries that scans return, from this call to the end of the test. */
-function countReads(t: TestContext): { entries: number } {
+/**
+ * Counts the entries that scans return, from this call to the end of the test. With `delay`, each
+ * page arrives late, so that writes happen while it is read.
+ */
+function countReads(t: TestContext, delay?: () => Promise<void>): { entries: number } {
   const reads = { entries: 0 };
   const { prototype } = LogStructuredEngine;
   const { scan } = prototype;
   prototype.scan = function (range, limits) {
     return thenOrNow(scan.call(this, range, limits), (page) => {
       reads.entries += page.entries.length;
-      return page;
+      return delay?.().then(() => page) ?? page;
     });
   };
   t.after(() => {
@@ -101,11 +104,11 @@ test('a restarted node counts sizes and expiries exactly while clients write', a
   await fill(scenario, (key) => ['SET', key, VALUE, 'EX', 3_600]);
   scenario.cluster.crash('n1');
   await scenario.world.settle(scenario.cluster.start('n1'));
-  const reads = countReads(t);
+  const reads = countReads(t, () => scenario.world.sleep(30));
   // Each write makes another key longer by one byte, and removes its expiry.
   const stop = keepWriting(scenario, 0, (n) => ['SET', keyOf((n * 7_919) % KEYS), `${VALUE}!`]);
   await scenario.send('n1', 'INFO');
-  await scenario.world.runFor(3_000);
+  await scenario.world.runFor(5_000);
   const written = await stop();
   await scenario.world.runFor(10_000);
   equal(await scenario.info('n1', 'used_memory'), KEYS * KEY_BYTES + written);
@@ -159,7 +162,7 @@ test('a corrupt slot is rebuilt in a few passes while it is being written', asyn
   const { cluster, world } = scenario;
   await fill(scenario, (key) => ['SET', key, VALUE]);
   await world.runFor(3_000);
-  const reads = countReads(t);
+  const reads = countReads(t, () => world.sleep(3));
   // The keys sort first, so every listing has passed them when they are written.
   const stop = keepWriting(scenario, 40, (n) => ['SET', `{jobs}${n}`, VALUE]);
   const { directory } = world.node('n2');

@@ -53,6 +53,7 @@ class Scenario {
   #outageUntilMs = 0;
   steps = 0;
   scans = 0;
+  hasClients = false;
 
   /** Resolves when the walk over a large collection has taken `scans` steps. */
   static async walking(scans: number): Promise<Scenario> {
@@ -71,9 +72,20 @@ class Scenario {
       await sleep(clock, SCAN_MS);
       return await this.#engine.scan(range, limits);
     };
-    const engine = { scan, get: this.#engine.get.bind(this.#engine) };
+    const engine = {
+      scan,
+      get: this.#engine.get.bind(this.#engine),
+      condition: () => this.#engine.condition(),
+    };
     const [wallMs, erasableMs] = [() => this.nowMs, () => this.nowMs];
-    const view = { self: 0, leader: () => 0, keyspace: () => undefined, wallMs, erasableMs };
+    const view = {
+      self: 0,
+      leader: () => 0,
+      keyspace: () => undefined,
+      wallMs,
+      erasableMs,
+      hasClients: () => this.hasClients,
+    };
     const context = { clock, engine, log, view } as unknown as ReplicationContext;
     this.#sweeper = new Sweeper(context, (_, command) => this.#free(command));
   }
@@ -88,6 +100,11 @@ class Scenario {
     this.#put(slot, KEY, headOf());
     this.#putPage(slot, ANCHOR, encodeAnchor({ key: KEY, keptUntilMs: 0, detached: [] }));
     for (const page of pages) this.#putPage(slot, page, KEY);
+  }
+
+  eraseClientKeys(slot: Slot, length: number): void {
+    const keys = Array.from({ length }, (_, n) => Buffer.from(`erased ${n}`));
+    this.#engine.write(keys.map((key) => ({ kind: 'removal', keyspace, slot, key, growth: 0 })));
   }
 
   replaceHead(slot: Slot, after: StoredObject): void {
@@ -155,4 +172,26 @@ test('each page of a deleted collection is proposed once', async () => {
   scenario.replaceHead(LARGE_SLOT, objectOf(undefined));
   await scenario.expectFreed(LARGE_SLOT);
   equal(scenario.steps, 1 + Math.ceil(PAGES / 1_024));
+});
+
+test('beside clients, a large collection is freed in small steps with pauses', async () => {
+  const scenario = await Scenario.walking(10);
+  scenario.hasClients = true;
+  scenario.replaceHead(LARGE_SLOT, objectOf(undefined));
+  const { world } = scenario.server;
+  // Without pauses, this is the time of 100 steps.
+  await world.runFor(100 * 2 * SCAN_MS);
+  ok(scenario.steps <= 25, `${scenario.steps} steps`);
+  await world.runUntil(() => scenario.pages.get(LARGE_SLOT)?.size === 0, 60_000);
+  ok(scenario.steps >= PAGES / 32);
+});
+
+test('freeing a collection does not pass over the erased keys of its slot', async () => {
+  const scenario = await Scenario.walking(0);
+  scenario.create(OTHER_SLOT, 10);
+  scenario.eraseClientKeys(OTHER_SLOT, 40_000);
+  scenario.replaceHead(OTHER_SLOT, objectOf(undefined));
+  await scenario.server.world.runFor(1_000);
+  equal(scenario.pages.get(OTHER_SLOT)?.size, 0);
+  ok(scenario.scans <= 3, `${scenario.scans} scans`);
 });

@@ -8,6 +8,9 @@
 // A walk over millions of pages takes minutes, so nothing waits for its end. Other slots are walked
 // meanwhile, and each step examines its collections again, which may have expired, or whose freeing
 // may have failed halfway.
+//
+// Each step is an entry of the log, behind which the writes of clients wait. While the cluster has
+// clients, the steps of a large collection are therefore small, and have pauses between them.
 
 import { KvorumError } from '../../base/errors.ts';
 import { fanOut } from '../../base/fan-out.ts';
@@ -25,6 +28,7 @@ import {
   ANCHOR,
   hashesOf,
   hashOfPage,
+  isPage,
   keyAfterRun,
   keyBeforePages,
   type PageAt,
@@ -47,6 +51,9 @@ const PAUSE_MS_MAX = 250;
 const WORKERS_MAX = 32;
 const SUSPECTS_MAX = 65_536;
 const FREEING_STEP: ScanLimits = { entriesMax: 1_024, bytesMax: 1024 * 1024 };
+/** The step beside clients, and its pause as a multiple of the time that it has taken. */
+const PACED_STEP: ScanLimits = { entriesMax: 32, bytesMax: 128 * 1024 };
+const FREEING_PAUSE_FACTOR = 4;
 const WALKING_STEP: ScanLimits = { entriesMax: 32, bytesMax: 64 * 1024 };
 
 interface Suspect extends SlotAt {
@@ -164,7 +171,7 @@ export class Sweeper implements PageListener {
 
   /** Frees what the collection does not need, as far as the local copy shows that. */
   async #freeUnused(suspect: Suspect): Promise<void> {
-    const { view } = this.#context;
+    const { clock, view } = this.#context;
     const { id, slot } = suspect;
     const bytes = bytesOfPage(await this.#copyOf(suspect, pageKey({ slot, id, page: ANCHOR })));
     if (bytes === undefined) return await this.#freeAll(suspect, false);
@@ -176,7 +183,14 @@ export class Sweeper implements PageListener {
     }
     if (head.expiresAt !== 0) this.#walkAt(suspect, head.expiresAt);
     let isTrimming = detached.length > 0;
-    while (isTrimming) isTrimming = (await this.#step(suspect, [])) === 'trimming';
+    while (isTrimming) {
+      const fromMs = clock.monotonicMs();
+      isTrimming = (await this.#step(suspect, [])) === 'trimming';
+      if (!isTrimming) break;
+      // Clients that keep writing to the collection could detach pages faster than paced steps.
+      const current = headOf(await this.#copyOf(suspect, key), id, view.erasableMs());
+      if (current?.time === head.time) await this.#pauseAfterStep(fromMs);
+    }
   }
 
   async #freeAll(suspect: Suspect, hasAnchor: boolean): Promise<void> {
@@ -186,15 +200,31 @@ export class Sweeper implements PageListener {
     let after: Buffer | undefined = keyBeforePages(slot, firstHash);
     // Most collections are small, and the pages of others follow them.
     let limits = WALKING_STEP;
-    while (after !== undefined) {
+    for (;;) {
+      const fromMs = this.#context.clock.monotonicMs();
       const found = await this.#scan(suspect, after, limits);
       const own = found.pages.filter((each) => each.id === id && each.page !== ANCHOR);
       const pages = own.filter(({ isFreed }) => !isFreed).map(({ page }) => page);
       if ((mustAsk || pages.length > 0) && (await this.#step(suspect, pages)) !== 'freed') return;
       mustAsk = false;
-      after = found.pages.some(({ key }) => hashOfPage(key) > lastHash) ? undefined : found.next;
-      limits = FREEING_STEP;
+      after = found.next;
+      if (after === undefined || hashOfPage(after) > lastHash) return;
+      await this.#pauseAfterStep(fromMs);
+      limits = this.#isPaced ? PACED_STEP : FREEING_STEP;
     }
+  }
+
+  /** Freeing goes at full speed if it falls behind the deletes, or if writes wait for space. */
+  get #isPaced(): boolean {
+    const { engine, view } = this.#context;
+    const isBehind = this.#workers === WORKERS_MAX;
+    return view.hasClients() && !isBehind && engine.condition().state !== 'disk-full';
+  }
+
+  #pauseAfterStep(fromMs: number): Promise<void> {
+    const { clock } = this.#context;
+    const pauseMs = this.#isPaced ? FREEING_PAUSE_FACTOR * (clock.monotonicMs() - fromMs) : 0;
+    return sleep(clock, Math.min(pauseMs, PAUSE_MS_MAX));
   }
 
   async #step(suspect: Suspect, pages: readonly PageNumber[]): Promise<SweepState | undefined> {
@@ -227,7 +257,9 @@ export class Sweeper implements PageListener {
         isFreed: bytesOfPage(decodeObject(entry.value)) === undefined,
       });
     }
-    return { pages, next: next?.after };
+    // The scan may have ended among the erased keys of clients, which can be millions.
+    const last = next?.after;
+    return { pages, next: last !== undefined && isPage({ slot, key: last }) ? last : undefined };
   }
 
   #walkLater(at: SlotAt): void {
