@@ -2,6 +2,7 @@
 // decided on.
 
 import { existsSync } from 'node:fs';
+import { dirname } from 'node:path';
 import { DEFAULT_USER, type UserRecord } from '../access/user.ts';
 import { printable } from '../base/byte-text.ts';
 import { KvorumError, messageOf } from '../base/errors.ts';
@@ -34,7 +35,10 @@ export async function openAccessControl(
   config: NodeConfig,
   parts: Dependencies,
 ): Promise<AccessControl> {
-  const decided = await readDecidedUsers(config.dataDirectory);
+  const directories = [config.dataDirectory];
+  // The first process of the machine knows the changes that a new or restarted process has missed.
+  if ((parts.link?.place.number ?? 1) > 1) directories.push(dirname(config.dataDirectory));
+  const decided = await readDecidedUsers(directories);
   const saved = await readSavedUsers(config.dataDirectory).catch((error) => {
     parts.log.warn('changes of users are not detected: send ACL LOAD', { why: messageOf(error) });
     return undefined;
@@ -89,14 +93,17 @@ export async function createAccessControl(
 }
 
 /**
- * Reads the users that the cluster has decided on. If the directory is unreadable, all logins are
- * denied; the node reports the cause when it opens the directory.
+ * Reads the users of the latest topology in the directories. If a directory is unreadable, all
+ * logins are denied; its node reports the cause when it opens the directory.
  */
-async function readDecidedUsers(directory: string): Promise<readonly UserRecord[]> {
-  if (!existsSync(directory)) return [];
+async function readDecidedUsers(directories: readonly string[]): Promise<readonly UserRecord[]> {
   try {
-    const identity = await readIdentity(await openNodeDisk(directory));
-    return (identity?.topology && decodeTopology(identity.topology).users) ?? [];
+    const topologies = [];
+    for (const directory of directories.filter((each) => existsSync(each))) {
+      const identity = await readIdentity(await openNodeDisk(directory));
+      if (identity?.topology) topologies.push(decodeTopology(identity.topology));
+    }
+    return topologies.sort((a, b) => b.epoch - a.epoch)[0]?.users ?? [];
   } catch {
     return [{ name: DEFAULT_USER }];
   }

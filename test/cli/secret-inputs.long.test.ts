@@ -128,6 +128,18 @@ test('a secret that cannot be read stops the start', requires('linux'), async (t
   }
 });
 
+test('a new process demands the password of ACL SETUSER before it has joined', async (t) => {
+  const words = `start --listen 127.0.0.1:${port} --data ${join(directory, 'growing')}`;
+  const single = launch(t, words);
+  await untilReady(single);
+  equal(await send(port, [`ACL SETUSER default #${tokenHash('secret')}`]), 'OK');
+  single.child.kill('SIGTERM');
+  await single.closed;
+  launch(t, `${words} --processes 2`);
+  const ask = () => send(port + 20, ['ACL WHOAMI']).catch(() => undefined);
+  match(await until('the process listens', ask, { everyMs: 2 }), /NOAUTH/);
+});
+
 test('ACL LOAD reaches all processes, and the machines with the same files', async (t) => {
   const own = join(directory, 'own.acl');
   const other = join(directory, 'other.acl');

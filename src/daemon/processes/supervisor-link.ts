@@ -107,11 +107,14 @@ export class SupervisorLink implements MachineView {
   }
 
   /**
-   * Resolves when no process of the machine has older users. Rejects with NO_ANSWER; the silent
+   * Resolves when no process of the machine has older users. Rejects with INDETERMINATE; a silent
    * process then still applies the users when it resumes or restarts.
    */
   async loadUsersEverywhere(load: UserLoad, timeoutMs: number): Promise<void> {
-    await this.#call(SUPERVISOR, { topic: 'load-users', ...load }, timeoutMs);
+    await this.#call(SUPERVISOR, { topic: 'load-users', ...load }, timeoutMs).catch((error) => {
+      const why = `not all processes have loaded the users: ${messageOf(error)}`;
+      throw new KvorumError('INDETERMINATE', why, 'Send ACL LOAD again.', error);
+    });
   }
 
   reportStatus(): void {

@@ -268,9 +268,9 @@ function fileRows(): ServerRow[] {
       since: '6.0.0',
       async run({ server: { access }, session }) {
         if (!access.hasFiles) return NO_FILE;
-        const outcome = await access.reload();
+        // The attempt is logged, because a load that fails may have changed some processes.
         access.logAdminAction(session, 'ACL LOAD');
-        return changeReply(outcome);
+        return changeReply(await access.reload());
       },
     }),
     admin({

@@ -18,7 +18,9 @@ import type { Session } from '../session/session.ts';
 const MONITOR_CALLS = 73;
 const RENEW_MS = 1_000;
 /** JSON at most doubles the size of a line, so these bytes fit into a frame. */
-const UNCONFIRMED_BYTES_MAX = 8 * 1024 * 1024;
+const BATCH_BYTES = 4 * 1024 * 1024;
+/** A subscriber may leave as much unread. One transaction has at most half of it. */
+const UNCONFIRMED_BYTES_MAX = 32 * 1024 * 1024;
 
 export interface MonitoredServer {
   readonly clock: Clock;
@@ -34,6 +36,7 @@ interface Batch {
 
 interface Subscriber extends Batch {
   readonly node: number;
+  queuedBytes: number;
   unconfirmedBytes: number;
   renewals: number;
 }
@@ -86,7 +89,14 @@ export class MonitorRelay {
   }
 
   addSubscriber(node: number): void {
-    const fresh = { node, lines: [], hasDropped: false, unconfirmedBytes: 0, renewals: 0 };
+    const fresh = {
+      node,
+      lines: [],
+      hasDropped: false,
+      queuedBytes: 0,
+      unconfirmedBytes: 0,
+      renewals: 0,
+    };
     const subscriber = this.#subscribers.get(node) ?? fresh;
     subscriber.renewals += 1;
     this.#subscribers.set(node, subscriber);
@@ -103,21 +113,26 @@ export class MonitorRelay {
 
   #queue(line: string): void {
     for (const subscriber of this.#subscribers.values()) {
+      if (subscriber.lines.length === 0 && !subscriber.hasDropped) this.#tickEnd.add(subscriber);
       if (subscriber.unconfirmedBytes + line.length > UNCONFIRMED_BYTES_MAX) {
         subscriber.hasDropped = true;
         continue;
       }
       subscriber.unconfirmedBytes += line.length;
-      if (subscriber.lines.push(line) === 1) this.#tickEnd.add(subscriber);
+      subscriber.queuedBytes += line.length;
+      subscriber.lines.push(line);
+      if (subscriber.queuedBytes >= BATCH_BYTES) void this.#send(subscriber);
     }
   }
 
   async #send(subscriber: Subscriber): Promise<void> {
-    const { hasDropped, lines, node, renewals } = subscriber;
+    const { hasDropped, lines, node, queuedBytes, renewals } = subscriber;
+    if (lines.length === 0 && !hasDropped) return;
+    subscriber.queuedBytes = 0;
     subscriber.lines = [];
     subscriber.hasDropped = false;
     const result = await this.#calls.call(node, { topic: 'show', argument: { lines, hasDropped } });
-    for (const line of lines) subscriber.unconfirmedBytes -= line.length;
+    subscriber.unconfirmedBytes -= queuedBytes;
     const isWanted = result ?? this.#servers.reachable.includes(node);
     const isRenewed = this.#subscribers.get(node) !== subscriber || subscriber.renewals > renewals;
     if (isWanted || isRenewed) return;
