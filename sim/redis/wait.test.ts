@@ -26,6 +26,7 @@ test('WAIT and WAITAOF count all replicas of a logged write, through every node'
   const { cluster, send } = await start(4);
   for (const name of cluster.names) {
     const client = cluster.connect(name);
+    deepEqual(await send(client, 'WAIT 9 0'), [2], `before a write on ${name}`);
     for (const write of [['INCR k'], ['HSET {k}h f v'], ['MULTI', 'INCR k', 'EXEC'], ['DEL k']]) {
       await send(client, ...write);
       deepEqual(await send(client, 'WAIT 2 1000', 'WAIT 9 0'), [2, 2], `${write} on ${name}`);

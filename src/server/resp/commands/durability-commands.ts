@@ -107,13 +107,12 @@ function awaitReplicas(call: ClientCall, replicas: bigint): MaybePromise<Reply> 
 }
 
 async function countReplicas(
-  { server, session, store }: ClientCall,
+  call: ClientCall,
   { replicas, timeoutMs }: { readonly replicas: bigint; readonly timeoutMs: bigint },
 ): Promise<number> {
+  const { server, session, store } = call;
   const receipt = session.lastReceipt;
-  // If the connection has not written anything, every live node counts.
-  if (receipt === undefined)
-    return store.cluster.status().members.filter((each) => each.isAlive).length - 1;
+  if (receipt === undefined) return countPossibleReplicas(call);
   if (receipt.nodes.length - 1 >= replicas) return receipt.nodes.length - 1;
   const limitMs = timeoutMs === 0n ? undefined : capTimerMs(timeoutMs);
   const startMs = server.clock.monotonicMs();
@@ -133,6 +132,14 @@ async function countReplicas(
     isCancelled: () => session.isClosed,
   });
   return copies - 1;
+}
+
+/** Returns how many replicas, besides the first, a write could have. Each needs its own host. */
+function countPossibleReplicas({ keyspace, store }: ClientCall): number {
+  const liveMembers = store.cluster.status().members.filter(({ isAlive }) => isAlive);
+  const hosts = new Set(liveMembers.map(({ host }) => host));
+  const copies = store.keyspaces.find(({ number }) => number === keyspace)?.n ?? 1;
+  return Math.min(hosts.size, copies) - 1;
 }
 
 /** Caps a delay, because Node.js timers accept at most 2^31 − 1 milliseconds. */
