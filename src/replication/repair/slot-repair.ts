@@ -7,6 +7,7 @@
 // carries the next range (key-ranges.ts) of as many slots as fit, and a slot with further keys
 // returns to the queue.
 
+import { fanOut } from '../../base/fan-out.ts';
 import type { Slot } from '../../base/ids.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { descends } from '../../causality/version-vector.ts';
@@ -57,6 +58,9 @@ interface Task {
 
 /** Maximum number of slots compared in one message, if they have few keys. */
 export const SLOTS_PER_MESSAGE = 16;
+
+/** Number of ranges whose buckets are compared concurrently. */
+const BUCKETS_CONCURRENCY = 4;
 
 /**
  * Up to this number of keys, sending all fingerprints is cheaper than first comparing buckets,
@@ -186,9 +190,9 @@ export class SlotRepair {
    */
   async #dequeue(task: Task): Promise<SentRange[]> {
     const { keyspace, queue, incomplete } = task;
-    const requested: SentRange[] = [];
+    const read: Omit<SentRange, 'buckets'>[] = [];
     let keysRead = 0;
-    while (requested.length < SLOTS_PER_MESSAGE && keysRead < KEYS_MAX) {
+    while (read.length < SLOTS_PER_MESSAGE && keysRead < KEYS_MAX) {
       const part = queue.shift();
       if (part === undefined) break;
       const { slot, after, failures } = part;
@@ -199,12 +203,14 @@ export class SlotRepair {
         continue;
       }
       keysRead += ours.keys.length;
-      const range = { slot, after, last: ours.stoppedAt };
-      const buckets = await this.#compareBuckets(task, range, ours.keys);
-      if (buckets === 0) enqueueRest(task, slot, range.last);
-      else requested.push({ ...range, failures, buckets, keys: keysInBuckets(ours.keys, buckets) });
+      read.push({ slot, after, last: ours.stoppedAt, failures, keys: ours.keys });
     }
-    return requested;
+    const narrowed = await fanOut(read, BUCKETS_CONCURRENCY, async (range) => {
+      const buckets = await this.#compareBuckets(task, range, range.keys);
+      if (buckets === 0) enqueueRest(task, range.slot, range.last);
+      return { ...range, buckets, keys: keysInBuckets(range.keys, buckets) };
+    });
+    return narrowed.filter(({ buckets }) => buckets !== 0);
   }
 
   /** Returns the buckets of a range that may differ. */
