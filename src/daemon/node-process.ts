@@ -3,6 +3,7 @@
 
 import { createServer, type Server, type Socket } from 'node:net';
 import { hostname } from 'node:os';
+import { resolve } from 'node:path';
 import type { UserRecord } from '../access/user.ts';
 import { NodeError } from '../admin/node-refusal.ts';
 import { MachineDriver } from '../autoscale/machine-driver.ts';
@@ -20,6 +21,7 @@ import { openNodeDisk } from '../host/node-disk.ts';
 import { JOB_THREAD_BYTES, nodeJobs } from '../host/node-jobs.ts';
 import type { NodeLog } from '../host/node-log.ts';
 import { nodeRandom } from '../host/node-random.ts';
+import { findReadFallback } from '../host/read-fallback.ts';
 import type { NodeSecurity } from '../host/security.ts';
 import { tcpNetwork } from '../host/tcp-network.ts';
 import type { ScalingOptions } from '../node/control/machines.ts';
@@ -34,6 +36,7 @@ import type { Stage } from '../server/http/node-view.ts';
 import { EventLog } from '../server/http/reports/events.ts';
 import { SOCKET_OPTIONS } from '../server/resp/connection/tcp-listener.ts';
 import { type RespServer, startRespServer } from '../server/resp/resp-server.ts';
+import { IDENTITY_NAME } from '../storage/identity-file.ts';
 import { readIdentity } from '../storage/open-engine.ts';
 import { type ClusterMember, isPresent, PlacedTopology } from '../topology/topology.ts';
 import { BackupHistoryFile } from './backup-history-file.ts';
@@ -47,18 +50,9 @@ import type { LinkedNode, SupervisorLink } from './processes/supervisor-link.ts'
 import { firstTopology, warnOfOverriddenKeyspaces } from './recorded-keyspaces.ts';
 import { SentinelListeners } from './sentinel-listeners.ts';
 import { fileMoverFor, nameSetAsideFolder, watchSetAside } from './set-aside.ts';
+import { decideStart } from './start-decision.ts';
 import { StartingStore } from './starting-store.ts';
 
-/**
- * How long a node waits for the other members before it serves. Serving earlier would show clients
- * gaps in the ring although members are alive. Because a member may be down, a quorum for every
- * slot suffices after the first timeout. After the second timeout the node serves the slots that
- * have a quorum.
- */
-const ALL_MEMBERS_WAIT_MS = 2_000;
-const QUORUM_WAIT_MS = 5_000;
-/** A new cluster needs about three seconds to move its empty slots to copysets. */
-const FIRST_MIGRATION_WAIT_MS = 15_000;
 const POLL_MS = 10;
 
 /** Responses to plaintext clients on ports that require TLS. */
@@ -218,6 +212,9 @@ export class NodeProcess implements LinkedNode {
   async #inspectDirectory(): Promise<void> {
     const { dataDirectory, member } = this.#config;
     await makePrivate(dataDirectory, this.#log);
+    const fallback = await findReadFallback(resolve(dataDirectory, IDENTITY_NAME));
+    if (fallback !== undefined)
+      this.#log.info('reads from disk take a slower path', { ...fallback });
     this.#directoryWarnings = await watchSetAside(dataDirectory, member.name);
     for (const { message } of this.#directoryWarnings()) {
       this.#log.warn('data set aside', { why: message });
@@ -315,24 +312,24 @@ export class NodeProcess implements LinkedNode {
   #mayServe(waitedMs: number): boolean {
     const node = this.#store.node;
     if (node === undefined) return false;
-    // The keyspaces may have changed while this node was down.
-    if (node.isBehind && waitedMs < QUORUM_WAIT_MS) return false;
-    if (node.firstDecision.isInProgress && waitedMs < FIRST_MIGRATION_WAIT_MS) return false;
     const { membersAlive, members, slotsRebuilding } = node.metrics();
-    // In a new cluster the slots are rebuilt as soon as the nodes have compared their empty copies.
-    const isIdentified = node.cluster.status().clusterUuid !== undefined;
-    const isFounded = isIdentified && !node.firstDecision.isDue;
-    if (membersAlive === members && slotsRebuilding === 0 && isFounded) return true;
-    if (waitedMs < ALL_MEMBERS_WAIT_MS) return false;
-    if (membersAlive === members) return true;
+    const status = node.cluster.status();
     const missing = members - membersAlive;
-    if (node.served().hasQuorum) {
-      this.#host.log.warn('serving while members are missing', { missing });
-      return true;
-    }
-    if (waitedMs < QUORUM_WAIT_MS) return false;
-    this.#host.log.warn('serving without a quorum for every slot', { missing });
-    return true;
+    const decision = decideStart({
+      waitedMs,
+      isBehind: node.isBehind,
+      isInFirstMigration: node.firstDecision.isInProgress,
+      isFounded: status.clusterUuid !== undefined && !node.firstDecision.isDue,
+      membersMissing: missing,
+      hasQuorum: node.served().hasQuorum,
+      isRebuilding: slotsRebuilding > 0,
+      isOtherRebuilding: status.members.some(({ name, health }) => {
+        return name !== this.#config.member.name && health.load.isRebuilding;
+      }),
+      isEmpty: node.topology.placement.moving === undefined && !node.foreignClusters.hasKeys(),
+    });
+    if (decision?.warning !== undefined) this.#host.log.warn(decision.warning, { missing });
+    return decision !== undefined;
   }
 
   async #startServers(access: AccessControl): Promise<void> {

@@ -75,7 +75,11 @@ export class ForeignClusters {
   /** Whether this node stores any keys, users or functions. */
   hasData(): boolean {
     const { libraries, users } = this.#dependencies.map.topology;
-    return users.length > 0 || libraries.length > 0 || this.#countKeys() > 0;
+    return users.length > 0 || libraries.length > 0 || this.hasKeys();
+  }
+
+  hasKeys(): boolean {
+    return this.#countKeys() > 0;
   }
 
   #countKeys(): number {
