@@ -45,8 +45,8 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a change of the users is acknowledged before the denied waiters are cancelled',
     file: 'src/server/access/access-control.ts',
-    text: 'await this.awaitEnforcement();',
-    becomes: '',
+    text: 'await this.awaitEnforcement();\n    return outcome;',
+    becomes: 'return outcome;',
   },
   {
     name: 'a transaction goes on after a failure that Redis does not have',
