@@ -97,6 +97,15 @@ test('the replicas apply MATCH and TYPE, and read no large value', async () => {
   }
 });
 
+test('a listing skips the pages of large collections', async () => {
+  const s = await ListingScenario.start(1);
+  const lists = keysOf('list:', 15);
+  await s.sendForEach(lists, 'RPUSH', ...keysOf('x'.repeat(500), 1_000));
+  const { result, entries } = await s.measure(() => s.page('n1', 0, ['COUNT', '20']));
+  assertSameKeys(result.keys, lists);
+  assertBetween(entries / lists.length, 1, 25);
+});
+
 test('a few keys take one page, also on nine nodes', async () => {
   const s = await ListingScenario.start(9);
   await s.sendForEach(keysOf('user:', 5), 'SET', 'value');

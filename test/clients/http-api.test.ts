@@ -359,6 +359,11 @@ test('the HTTP API', async (t) => {
     const some = await listKeys('match=list:1%3F');
     const tens = wanted.filter((each) => /^list:1.$/.test(each));
     deepEqual(some.map((each) => each.key).sort(), tens);
+    // Pages end within this slot, so their cursors contain keys of almost the maximum length.
+    const tagged = Array.from({ length: 70 }, (_, n) => `{list}${'x'.repeat(16_000)}${n}`);
+    for (const each of tagged) await api.put(`siblings/keys/${encodeURIComponent(each)}`, 'x');
+    const ofTag = await listKeys('match=%7Blist%7D*');
+    deepEqual(ofTag.map((each) => each.key).sort(), tagged.sort());
   });
 
   await t.test('bad input is rejected with a suggested fix, and changes nothing', async () => {

@@ -107,6 +107,7 @@ async function pickInSlot(context: ReplicationContext, at: SlotAt): Promise<Buff
   const excluded = { after: keyBeforePages(at.slot), before: keyAfterPages(at.slot) };
   for (let samples = 0; samples < SAMPLES_PER_SLOT; samples++) {
     const sample = await engine.sample({ ...at, excluded, runs: RUNS_PER_SAMPLE, random });
+    // With so few entries the sample covers the slot, and a second sample would be the same.
     const isTinySlot = sample.length < RUNS_PER_SAMPLE / 2;
     for (let lookups = 0; lookups < LOOKUPS_PER_SAMPLE && sample.length > 0; lookups++) {
       const { key, sequence } = sample.splice(random.u32() % sample.length, 1)[0] as SampledKey;

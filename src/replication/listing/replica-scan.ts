@@ -14,6 +14,7 @@ import type { Sibling } from '../../causality/stored-object.ts';
 import { typeOfValue, type ValueType } from '../../datatypes/envelope.ts';
 import { sleep } from '../../host/host.ts';
 import type { ScanKeysRequest, ScannedKey, ScannedKeys } from '../../protocol/listing-messages.ts';
+import { keyAfterPages } from '../../protocol/page-keys.ts';
 import type { KeyPosition } from '../../protocol/request.ts';
 import type { Entry, ScanRange } from '../../storage/engine.ts';
 import { scanClientKeys } from '../replica/client-keys.ts';
@@ -96,7 +97,10 @@ class ReplicaScan {
     while (range !== undefined) {
       if (this.#isLastRead) return { slot: range.fromSlot, hash: 0, after: range.after };
       this.#isLastRead = work >= this.#count + SKIPPED_ENTRIES_MAX;
-      const { entries, next } = await scanClientKeys(engine, range, { ...READ_OPTIONS, entriesMax });
+      const { entries, next } = await scanClientKeys(engine, range, {
+        ...READ_OPTIONS,
+        entriesMax,
+      });
       for (const entry of entries) {
         const end = this.#findEndBefore(entry);
         if (end !== undefined) return end;
@@ -104,9 +108,13 @@ class ReplicaScan {
       }
       work += SEEK_ENTRIES + entriesMax;
       range = next && this.#skipToPrefix(next);
-      const hasSkippedMany =
+      // After a long skip the next skip is probably near, so a large read would be wasted.
+      const skipsKeys =
         next && range !== next && engine.countOf(keyspace, next.fromSlot) > SEEK_ENTRIES;
-      entriesMax = hasSkippedMany ? READ_ENTRIES.min : Math.min(2 * entriesMax, READ_ENTRIES.max);
+      const skipsPages =
+        next?.after?.equals(keyAfterPages(next.fromSlot)) && entries.length <= entriesMax / 4;
+      entriesMax =
+        skipsKeys || skipsPages ? READ_ENTRIES.min : Math.min(2 * entriesMax, READ_ENTRIES.max);
       if (clock.monotonicMs() - steppedMs < STEP_MS) continue;
       await sleep(clock, 0);
       steppedMs = clock.monotonicMs();
