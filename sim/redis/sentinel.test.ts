@@ -95,6 +95,19 @@ for (const nodes of [3, 6]) {
   });
 }
 
+test('a sentinel that learns of a failover early lists no frozen master as a replica', async () => {
+  const s = await SentinelScenario.start();
+  const listener = await s.open('n3 10000', 'SENTINEL MASTERS', 'SUBSCRIBE +switch-master');
+  await s.world.runFor(1_000);
+  s.world.node('n1').pause();
+  // The broken connection makes n2 notice the failure long before n3.
+  s.world.network.reset('n1', 'n2');
+  await s.world.runUntil(() => listener.pushes.length > 0);
+  const replicas = await s.list('n3 10000', 'REPLICAS jobs');
+  ok(s.cluster.wouldSendTo('n3', 'n1'));
+  deepEqual(replicas, ['n1 11000 s_down,slave,disconnected', 'n3 11000 slave']);
+});
+
 test('two nodes that cannot reach each other do not take turns as the master', async () => {
   const s = await SentinelScenario.start();
   const listener = await s.open('n3 10000', 'SENTINEL MASTERS', 'SUBSCRIBE +switch-master');

@@ -15,6 +15,7 @@ import { TestAuthority } from '../support/host/test-certificates.ts';
 import { installLibraries } from '../support/install-libraries.ts';
 import {
   type ClientSetup,
+  retryRoundTrip,
   SENTINEL_CLIENTS,
   type SentinelClient,
   startProgram,
@@ -24,7 +25,8 @@ import { until } from '../support/until.ts';
 
 const NAME = 'jobs';
 const PASSWORD = 'the-password-of-the-sentinel-test';
-const TOOLS = requires('redis-py', 'redis-rb', 'predis');
+/** A client without a timeout waits forever if a sentinel sends it to the frozen node. */
+const OPTIONS = { ...requires('redis-py', 'redis-rb', 'predis'), timeout: 240_000 };
 
 type Library = keyof typeof SENTINEL_CLIENTS;
 /** The clients by their names, which are also their keys. */
@@ -34,7 +36,7 @@ type Clients = Record<string, SentinelClient>;
 const WITHOUT_TIMEOUT: readonly Library[] = ['ioredis', 'redis-py', 'Predis'];
 const WITH_TIMEOUT: readonly Library[] = ['node-redis', 'redis-rb'];
 
-test('Sentinel clients follow a kill, a freeze and the return of the master', TOOLS, async (t) => {
+test('clients follow a kill, a freeze and the return of the master', OPTIONS, async (t) => {
   const bullmqScript = join(installLibraries(t), 'jobs/bullmq-sentinel.js');
   const flags = ['--sentinel-names', `cache,${NAME}`, '--sentinel-no-auth'];
   const cluster = await startCluster({ nodes: 3, flags, env: { KVORUM_PASSWORD: PASSWORD } });
@@ -56,7 +58,7 @@ test('Sentinel clients follow a kill, a freeze and the return of the master', TO
   const waiting = connect(WITHOUT_TIMEOUT, 'defaults');
   const switching = {
     ...connect(WITH_TIMEOUT, 'defaults'),
-    // The first sentinel of these clients fails together with the master, both times.
+    // The first sentinel of these clients is the first master.
     ...connect(WITHOUT_TIMEOUT, 'timeouts', {
       ...defaults,
       ports: ports.toReversed(),
@@ -169,18 +171,6 @@ async function expectSwitch(clients: Clients, { port }: RunningNode, value: stri
     equal(`${name} ${await retryRoundTrip(client, name, value)}`, `${name} ${port} ${value}`);
   });
   await Promise.all(checks);
-}
-
-/** As with Redis, some libraries leave the retries during a failover to the application. */
-async function retryRoundTrip(client: SentinelClient, key: string, value: string): Promise<string> {
-  let result = '';
-  const succeeds = async () => {
-    result = await client.roundTrip(key, value);
-    return !result.startsWith('error');
-  };
-  // After the time limit, the assertion of the caller shows the last error.
-  await until(`${key} succeeds`, succeeds).catch(() => undefined);
-  return result;
 }
 
 function untilNamed(master: RunningNode, nodes: readonly RunningNode[]): Promise<boolean> {

@@ -16,6 +16,7 @@ for line in sys.stdin:
     key, value = line.split()
     try:
         master.set(key, value)
-        print(master.info("server")["tcp_port"], replica.get(key), flush=True)
+        port = master.client_info()["laddr"].split(":")[-1]
+        print(port, replica.get(key), flush=True)
     except RedisError as error:
         print("error", repr(error), flush=True)

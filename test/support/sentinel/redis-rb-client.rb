@@ -14,7 +14,7 @@ $stdout.sync = true
 $stdin.each_line do |line|
   key, value = line.split
   master.set(key, value)
-  puts "#{master.info('server')['tcp_port']} #{replica.get(key)}"
+  puts "#{master.connection[:port]} #{replica.get(key)}"
 rescue Redis::BaseError => e
   puts "error #{e.inspect}"
 end

@@ -10,6 +10,7 @@ import { createInterface } from 'node:readline';
 import { Redis } from 'ioredis';
 import { createSentinel } from 'redis';
 import { toolPath } from '../tools.ts';
+import { until } from '../until.ts';
 
 export interface ClientSetup {
   readonly name: string;
@@ -36,9 +37,27 @@ export const SENTINEL_CLIENTS = {
   Predis: (setup) => startProgram(toolPath('predis'), locate('predis-client.php'), setup),
 } satisfies Record<string, (setup: ClientSetup) => SentinelClient>;
 
+/** As with Redis, some libraries leave the retries during a failover to the application. */
+export async function retryRoundTrip(
+  client: SentinelClient,
+  key: string,
+  value: string,
+): Promise<string> {
+  let result = '';
+  const succeeds = async () => {
+    result = await client.roundTrip(key, value);
+    return !result.startsWith('error');
+  };
+  // After the time limit, the assertion of the caller shows the last error.
+  await until(`${key} succeeds`, succeeds).catch(() => undefined);
+  return result;
+}
+
 export function startProgram(program: string, script: string, setup: ClientSetup): SentinelClient {
   const args = [script, JSON.stringify(setup)];
   const child = spawn(program, args, { stdio: ['pipe', 'pipe', 'inherit'] });
+  // A program that has ended is reported by its missing output.
+  child.stdin.on('error', () => undefined);
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
   return {
     async roundTrip(key, value) {

@@ -8,6 +8,7 @@ const NAMES = new Set([
   'auth',
   'client',
   'client|getname',
+  'client|help',
   'client|id',
   'client|setinfo',
   'client|setname',

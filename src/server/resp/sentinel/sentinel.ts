@@ -11,6 +11,7 @@
 
 import type { NodeId } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { machineOf } from '../../../base/process-names.ts';
 import type { Clock } from '../../../host/host.ts';
 import type { ClusterStatus, Store } from '../../../node/store.ts';
 import { Channels, type SubscriptionLimits } from '../notify/channels.ts';
@@ -204,7 +205,7 @@ export class Sentinel {
     const before = this.#view;
     const isInformed =
       before !== undefined || this.#listLivePeers().every((id) => this.#exchanges.has(id));
-    const view = this.hasQuorum && isInformed ? buildView(status, this.#reports) : undefined;
+    const view = this.hasQuorum && isInformed ? this.#buildNextView(status) : undefined;
     this.#view = view;
     if (view === undefined) {
       if (before !== undefined) this.#publish(describeMasterEvent('+sdown', before));
@@ -219,6 +220,20 @@ export class Sentinel {
     for (const event of listChanges(announced, view)) this.#publish(event);
   }
 
+  /**
+   * The successor may notice a failure before this node does. So a master that was replaced must
+   * report again before it is listed as a replica, or clients would connect to a frozen machine.
+   */
+  #buildNextView(status: ClusterStatus): SentinelView | undefined {
+    const former = this.#view?.master.name;
+    const view = buildView(status, this.#reports);
+    if (former === undefined || view?.master.name === former) return view;
+    for (const { id, name } of status.members) {
+      if (machineOf(name) === former && id !== status.self) this.#requireNewReport(id);
+    }
+    return buildView(status, this.#reports);
+  }
+
   /** Raises the failover epoch if this machine has just replaced a master that is down. */
   #keepMasterRole(before: SentinelView | undefined, view: SentinelView): void {
     const hasTakenOver = view.sentinels.some(({ id, isUp }) => id === before?.master.id && !isUp);
@@ -226,16 +241,19 @@ export class Sentinel {
     this.#failoverEpoch = hasTakenOver ? view.highestEpoch + 1 : view.own.failoverEpoch;
   }
 
-  /** A member that was down counts as ready only when it has said so again. */
   #expireReports({ members }: ClusterStatus): void {
     const liveness = new Map(members.map(({ id, isAlive }) => [id, isAlive]));
-    for (const id of this.#exchanges.keys()) {
-      if (!liveness.get(id)) this.#exchanges.delete(id);
-    }
-    for (const [id, report] of this.#reports) {
+    for (const id of [...this.#exchanges.keys(), ...this.#reports.keys()]) {
       if (!liveness.has(id)) this.#reports.delete(id);
-      else if (!liveness.get(id)) this.#reports.set(id, { ...report, isReady: false });
+      if (!liveness.get(id)) this.#requireNewReport(id);
     }
+  }
+
+  /** The member counts as ready only when it has said so again. */
+  #requireNewReport(id: NodeId): void {
+    const report = this.#reports.get(id);
+    if (report?.isReady) this.#reports.set(id, { ...report, isReady: false });
+    this.#exchanges.delete(id);
   }
 
   #listLivePeers(): NodeId[] {
