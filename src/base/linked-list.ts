@@ -38,6 +38,13 @@ export class LinkedList<Item> {
     link.next = undefined;
   }
 
+  /** Removes and returns the oldest item. On a long array, shift() would copy all other items. */
+  shift(): Item | undefined {
+    const first = this.#first;
+    if (first !== undefined) this.remove(first);
+    return first?.item;
+  }
+
   /** Returns the items in the order in which they were added. */
   toArray(): Item[] {
     const items: Item[] = [];

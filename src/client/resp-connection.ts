@@ -8,6 +8,7 @@ import type { Socket } from 'node:net';
 import { ByteWriter } from '../base/bytes.ts';
 import { KvorumError, messageOf } from '../base/errors.ts';
 import type { Address } from '../base/ids.ts';
+import { LinkedList } from '../base/linked-list.ts';
 import type { Login } from './node-url.ts';
 import {
   connectionError,
@@ -63,7 +64,7 @@ export class RespConnection {
   /** Resolves with the cause when the connection has failed or was closed. */
   readonly closed: Promise<KvorumError>;
   #timeoutMs: number;
-  readonly #pending: PendingCommand[] = [];
+  #pending = new LinkedList<PendingCommand>();
   #unsent: ByteWriter | undefined;
   /** Whether the server began to respond in HTTP; undefined until it has sent anything. */
   #isHttp: boolean | undefined;
@@ -156,17 +157,17 @@ export class RespConnection {
   /** Like send(), for commands that may have more words than a call can have arguments. */
   sendWords(words: readonly (string | Buffer | number)[]): Promise<RespValue> {
     const isFirst = this.#unsent === undefined;
-    if (isFirst && this.#pending.length > 0) this.#checkTimeout();
+    if (isFirst && !this.#pending.isEmpty) this.#checkTimeout();
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
     return new Promise((resolve, reject) => {
-      if (this.#pending.length === 0) {
+      if (this.#pending.isEmpty) {
         this.#socket.setTimeout(this.#timeoutMs);
         this.#lastActivityMs = performance.now();
       }
       this.#unsent ??= new ByteWriter(INITIAL_BUFFER_BYTES);
       if (isFirst) setImmediate(this.#flush);
       writeCommand(this.#unsent, words);
-      this.#pending.push({ resolve, reject });
+      this.#pending.add({ resolve, reject });
       if (this.#unsent.length >= SEND_EARLY_BYTES) this.#flush();
     });
   }
@@ -226,12 +227,13 @@ export class RespConnection {
   }
 
   #handleTimeout(): void {
-    if (this.#pending.length > 0) this.#fail(noAnswer(this.address, this.#timeoutMs));
+    if (!this.#pending.isEmpty) this.#fail(noAnswer(this.address, this.#timeoutMs));
   }
 
   #fail(error: KvorumError): void {
     this.#failure ??= error;
-    for (const { reject } of this.#pending.splice(0)) reject(this.#failure);
+    for (const { reject } of this.#pending.toArray()) reject(this.#failure);
+    this.#pending = new LinkedList();
     this.#socket.destroy();
   }
 }
