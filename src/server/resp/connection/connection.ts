@@ -102,6 +102,8 @@ const HELD_FOR_EXEC_BYTES_MAX = 1024;
 const LARGE_PIPELINE_BYTES = 128 * 1024;
 /** Beyond this share of the budget for unsent replies, connections produce few replies ahead. */
 const SCARCE_REPLY_MEMORY_SHARE = 1 / 8;
+/** The memory that the commands of one connection may then be expected to use. */
+const SCARCE_PIPELINE_BYTES_MAX = 32 * 1024;
 /** A client that sends less in halfCommandMs is not writing a pipeline. */
 const PIPELINE_GROWTH_BYTES_MIN = 1024;
 /** Interval at which a waiting connection checks whether other connections have freed memory. */
@@ -656,7 +658,8 @@ export class Connection implements Waiter {
     const { pipelineMemory, replyMemory } = this.#dependencies;
     this.#countPipeline(this.#expectedBytes);
     if (replyMemory.isSpent) return true;
-    return this.#pipelineBytes > 0 && (pipelineMemory.isSpent || this.#isReplyMemoryScarce);
+    if (this.#isReplyMemoryScarce) return this.#expectedBytes >= SCARCE_PIPELINE_BYTES_MAX;
+    return this.#pipelineBytes > 0 && pipelineMemory.isSpent;
   }
 
   get #isReplyMemoryScarce(): boolean {
