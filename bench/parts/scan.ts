@@ -37,7 +37,7 @@ export const scan: ClusterBenchmark = {
     'value-bytes': '400',
     memory: '128mb',
     'connect-to': 'all',
-    'warm-seconds': '3',
+    'warm-seconds': '8',
     seconds: '2',
   },
   async measure(run) {
@@ -54,7 +54,7 @@ export const scan: ClusterBenchmark = {
 async function measureListings(run: BenchmarkRun): Promise<string[]> {
   if (!isAvailable('redis-cli')) throw new UsageError('redis-cli was not found. Run .ci/install.');
   const count = run.options.integer('keys');
-  const systems = await run.startSystems();
+  const systems = await startEmptySystems(run);
   await load(run, systems, () => new Records('user:', { count, valueBytes: run.valueBytes }));
   const keys = Array.from({ length: count }, (_, id) => `user:${id}`);
   const rows = [['`redis-cli`', 'keys found', ...systems.map(({ name }) => name)]];
@@ -86,7 +86,7 @@ async function measurePages(run: BenchmarkRun): Promise<string[]> {
   const { options } = run;
   const largest = options.integer('more-keys');
   const sizes = [...SMALLER_SLOTS.filter((size) => size < largest), largest];
-  const systems = await run.startSystems();
+  const systems = await startEmptySystems(run);
   const rows = [['system', 'keys in the slot', 'keys a page', 'CPU ms', 'ratio']];
   for (const system of systems) {
     let smallestMs: number | undefined;
@@ -94,7 +94,8 @@ async function measurePages(run: BenchmarkRun): Promise<string[]> {
       const size = { count, valueBytes: VALUE_BYTES_MIN };
       await load(run, [system], () => new Records('{mail}:job:', size));
       run.activity = `${system.name}: pages of ${fixed(count)} keys`;
-      if (system.hasJit) await scanFor(system, options.positive('warm-seconds'));
+      const warmUp = smallestMs === undefined ? 'warm-seconds' : 'seconds';
+      if (system.hasJit) await scanFor(system, options.positive(warmUp));
       const { cpuMs, keys } = await scanFor(system, options.positive('seconds'));
       smallestMs ??= cpuMs;
       const costs = [fixed(cpuMs, 2), fixed(cpuMs / smallestMs, 1)];
@@ -123,6 +124,13 @@ async function scanFor(system: System, seconds: number) {
   } finally {
     await connection.close();
   }
+}
+
+/** The start of a rival leaves a key behind. */
+async function startEmptySystems(run: BenchmarkRun): Promise<System[]> {
+  const systems = await run.startSystems();
+  for (const system of systems) if (system instanceof RivalSystem) await system.send(['FLUSHDB']);
+  return systems;
 }
 
 async function load(run: BenchmarkRun, systems: readonly System[], createRecords: () => Records) {
