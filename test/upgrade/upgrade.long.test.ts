@@ -71,9 +71,12 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   const cluster = await startCluster({ nodes: 3, owner: t, program, flags, configuration });
   await waitForLeaders(cluster);
   const clients = new Clients(t, cluster, programs);
+  const scan = new SlotScan(cluster);
+  await scan.start();
   const upgrade = async (node: number) => {
     await waitUntilSafeToStop(cluster, node);
     await clients.interruptNode(node, { signal: 'SIGTERM', change: (it) => useNewProgram(it) });
+    await scan.readPageFromEachNode();
   };
   await clients.start();
 
@@ -96,8 +99,45 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     await upgrade(2);
     for (const node of ALL) ok((await batchesOf(cluster, node)) > 0, `n${node + 1}`);
   });
+  await t.test('a scan that spans the upgrade returns each key once', () => scan.finish());
   await t.test('no acknowledged write, transfer or job is lost', () => clients.finish());
 });
+
+/** Scans the keys under one hash tag, and sends each cursor to the next node. */
+class SlotScan {
+  readonly #cluster: RunningCluster;
+  readonly #keys = Array.from({ length: 700 }, (_, n) => `{scanned}:${n}`);
+  readonly #found: string[] = [];
+  #cursor: string | undefined;
+
+  constructor(cluster: RunningCluster) {
+    this.#cluster = cluster;
+  }
+
+  async start(): Promise<void> {
+    const connection = await this.#cluster.connect(0);
+    await Promise.all(this.#keys.map((key) => connection.send('SET', key, 'value')));
+    await connection.close();
+  }
+
+  async readPageFromEachNode(): Promise<void> {
+    for (const node of ALL) {
+      if (this.#cursor === '0') return;
+      const connection = await this.#cluster.connect(node);
+      const reply = await connection.send('SCAN', this.#cursor ?? '0', 'MATCH', '{scanned}:*');
+      await connection.close();
+      const [cursor, page] = textOf(reply) as [string, string[]];
+      this.#cursor = cursor;
+      this.#found.push(...page);
+    }
+  }
+
+  async finish(): Promise<void> {
+    ok(this.#cursor !== '0', 'the scan is still in progress');
+    while (this.#cursor !== '0') await this.readPageFromEachNode();
+    deepEqual(this.#found.sort(), this.#keys.sort());
+  }
+}
 
 interface Interruption {
   /** SIGTERM shuts the node down gracefully. */
