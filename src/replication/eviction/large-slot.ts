@@ -31,11 +31,13 @@ type KeySize = Pick<KeyMetadata, 'bytes' | 'expiresAt'>;
 type Counts = Pick<CountedSegment, 'bytes' | 'volatileBytes' | 'measuredAt'>;
 
 const NEVER = Number.POSITIVE_INFINITY;
+/** Joining passes over all segments, which costs more than reading a page. */
+const PAGES_PER_JOIN = 64;
 
 export class LargeSlot {
   bytes: number;
   volatileBytes: number;
-  /** The earliest `dueAt` of the segments. */
+  /** A lower bound for the `dueAt` of the segments. */
   dueAt = 0;
   readonly #context: BaseContext;
   readonly #at: SlotAt;
@@ -45,16 +47,17 @@ export class LargeSlot {
   #keysMax = NEVER;
   /** The index at which the search for a due segment continues. */
   #hand = 0;
+  #pagesRead = 0;
   /** The keys written since the current page was requested, which the page may not reflect. */
   #concurrent: Map<string, KeySize> | undefined;
 
   /** Takes over the counts that the ledger has for the slot. */
-  constructor(context: BaseContext, at: SlotAt, counts: Counts) {
+  constructor(context: BaseContext, at: SlotAt, { bytes, volatileBytes, measuredAt }: Counts) {
     this.#context = context;
     this.#at = at;
-    this.bytes = counts.bytes;
-    this.volatileBytes = counts.volatileBytes;
-    this.#segments = [{ ...counts, after: undefined, keys: 0, dueAt: 0 }];
+    this.bytes = bytes;
+    this.volatileBytes = volatileBytes;
+    this.#segments = [{ after: undefined, bytes, volatileBytes, keys: 0, dueAt: 0, measuredAt }];
   }
 
   recordWrite(before: KeyMetadata, after: KeyMetadata): void {
@@ -72,28 +75,26 @@ export class LargeSlot {
 
   /** Returns the index of the next segment that is due, if any. */
   nextDue(nowMs: number): number | undefined {
-    const index = this.#find(this.#hand, ({ dueAt }) => dueAt <= nowMs);
-    this.#hand = (index ?? -1) + 1;
-    return index;
+    const segments = this.#segments;
+    for (let step = 0; step < segments.length; step++) {
+      const index = (this.#hand + step) % segments.length;
+      if ((segments[index] as CountedSegment).dueAt > nowMs) continue;
+      this.#hand = index + 1;
+      return index;
+    }
+    this.#joinEmptySegments();
+    return undefined;
   }
 
   /** Returns the index of a random segment with keys, or with keys that expire. */
   chooseSegment(isVolatileOnly: boolean): number | undefined {
-    const bytesOf = (counts: Omit<Counts, 'measuredAt'>) => {
-      return isVolatileOnly ? counts.volatileBytes : counts.bytes;
-    };
-    let offset = (this.#context.random.u32() / 2 ** 32) * bytesOf(this);
-    return this.#find(0, (segment) => {
-      offset -= bytesOf(segment);
-      return offset < 0;
-    });
-  }
-
-  #find(from: number, isWanted: (segment: CountedSegment) => boolean): number | undefined {
     const segments = this.#segments;
-    for (let step = 0; step < segments.length; step++) {
-      const index = (from + step) % segments.length;
-      if (isWanted(segments[index] as CountedSegment)) return index;
+    const total = isVolatileOnly ? this.volatileBytes : this.bytes;
+    let offset = (this.#context.random.u32() / 2 ** 32) * total;
+    for (let index = 0; index < segments.length; index++) {
+      const segment = segments[index] as CountedSegment;
+      offset -= isVolatileOnly ? segment.volatileBytes : segment.bytes;
+      if (offset < 0) return index;
     }
     return undefined;
   }
@@ -137,7 +138,9 @@ export class LargeSlot {
         this.bytes -= replaced.bytes;
         this.volatileBytes -= replaced.volatileBytes;
       }
-      this.#joinEmptySegments();
+      this.dueAt = Math.min(this.dueAt, segment.dueAt);
+      this.#pagesRead += 1;
+      if (this.#pagesRead % PAGES_PER_JOIN === 0) this.#joinEmptySegments();
       return { work, expiredBytes: Math.max(0, bytesBefore - this.bytes) };
     } finally {
       this.#concurrent = undefined;

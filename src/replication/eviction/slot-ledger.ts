@@ -235,7 +235,11 @@ export class SlotLedger {
 
   async #measureSegment(slot: Slot, index: number | undefined, visit: KeyVisitor | undefined) {
     const large = this.#largeSlots.get(slot);
-    if (large === undefined || index === undefined) return 0;
+    if (large === undefined) return 0;
+    if (index === undefined) {
+      this.#copyCounts(slot, large);
+      return 0;
+    }
     try {
       const { work, expiredBytes } = await large.measure(index, visit);
       this.expiredBytes += expiredBytes;

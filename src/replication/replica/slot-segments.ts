@@ -13,7 +13,7 @@ import type { Engine, ScanLimits } from '../../storage/engine.ts';
 
 export interface Segment {
   /** The last key of the previous segment; undefined in the first segment. */
-  readonly after: Buffer | undefined;
+  after: Buffer | undefined;
 }
 
 /** Beyond a million keys, the segments grow instead of their number, which bounds their memory. */
@@ -56,6 +56,6 @@ export function replaceSegments<T extends Segment>(
   const end = indexOfKey(segments, last);
   if (segments[end + 1]?.after?.equals(last))
     return segments.splice(index, end + 1 - index, segment);
-  segments[end] = { ...(segments[end] as T), after: copyUnpooled(last) };
+  (segments[end] as T).after = copyUnpooled(last);
   return segments.splice(index, end - index, segment);
 }
