@@ -14,7 +14,6 @@ import {
   type DirectoryFinding,
   type DirectoryReport,
 } from '../storage/directory-check.ts';
-import { IDENTITY_NAME } from '../storage/identity-file.ts';
 import { EXIT } from './exit-code.ts';
 import { printOutput, styled } from './output.ts';
 
@@ -47,7 +46,7 @@ export function defineDoctor(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (directory: string, flags: DoctorFlags) => {
       const report = await examine(directory);
-      const readFallback = await findReadFallback(join(directory, IDENTITY_NAME));
+      const readFallback = await findReadFallback(directory);
       printOutput(flags, { ...report, readFallback }, formatReport);
       if (!report.isSound) process.exitCode = EXIT.failed;
     });

@@ -63,7 +63,7 @@ function formatOutcome(name: string, topology: TopologyReport): string {
   const states = findProcesses(name, topology).map(({ state }) => state);
   if (states.every((state) => state === 'gone')) return `${name} has left, and may stop`;
   if (states.includes('lost')) return `${name} is lost: the other nodes re-replicate its data`;
-  return `${name} is leaving: it may stop once ${adaptCommands('kvorum status')} no longer lists it`;
+  return adaptCommands(`${name} is leaving: it may stop once kvorum status no longer lists it`);
 }
 
 function findProcesses(name: string, { members }: TopologyReport): MemberReport[] {

@@ -3,7 +3,6 @@
 
 import { createServer, type Server, type Socket } from 'node:net';
 import { hostname } from 'node:os';
-import { resolve } from 'node:path';
 import type { UserRecord } from '../access/user.ts';
 import { NodeError } from '../admin/node-refusal.ts';
 import { MachineDriver } from '../autoscale/machine-driver.ts';
@@ -36,7 +35,6 @@ import type { Stage } from '../server/http/node-view.ts';
 import { EventLog } from '../server/http/reports/events.ts';
 import { SOCKET_OPTIONS } from '../server/resp/connection/tcp-listener.ts';
 import { type RespServer, startRespServer } from '../server/resp/resp-server.ts';
-import { IDENTITY_NAME } from '../storage/identity-file.ts';
 import { readIdentity } from '../storage/open-engine.ts';
 import { type ClusterMember, isPresent, PlacedTopology } from '../topology/topology.ts';
 import { BackupHistoryFile } from './backup-history-file.ts';
@@ -212,7 +210,7 @@ export class NodeProcess implements LinkedNode {
   async #inspectDirectory(): Promise<void> {
     const { dataDirectory, member } = this.#config;
     await makePrivate(dataDirectory, this.#log);
-    const fallback = await findReadFallback(resolve(dataDirectory, IDENTITY_NAME));
+    const fallback = await findReadFallback(dataDirectory);
     if (fallback !== undefined)
       this.#log.info('reads from disk take a slower path', { ...fallback });
     this.#directoryWarnings = await watchSetAside(dataDirectory, member.name);

@@ -22,9 +22,9 @@ test('cached bytes are read, and a short or failed read is declined', async (t) 
   equal(pageCache.read(file.fd, memory, 2), false);
   equal(pageCache.read(-1, memory, 0), false);
   equal(pageCache.supports(-1), false);
-  const fallback = await findReadFallback(join(directory, 'a'));
+  const fallback = await findReadFallback(directory);
   equal(fallback === undefined, isRead);
-  match((await findReadFallback('/proc/self/status'))?.why ?? '', /file system/);
+  match((await findReadFallback('/proc/self'))?.why ?? '', /file system/);
   // A hole has no pages until it is read.
   await file.truncate(1 << 20);
   equal(pageCache.has(file.fd, 1 << 19, 3), false);

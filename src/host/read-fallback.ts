@@ -1,7 +1,8 @@
 // Explains why the reads of a data directory cannot use page-cache.ts, for the log and for
 // `kvorum doctor`.
 
-import { open } from 'node:fs/promises';
+import { open, readdir } from 'node:fs/promises';
+import { join } from 'node:path';
 import { openPageCache } from './page-cache.ts';
 
 export interface ReadFallback {
@@ -9,8 +10,8 @@ export interface ReadFallback {
   readonly fix: string;
 }
 
-/** Tries a file of the directory. Returns undefined if it needs no fallback, or is missing. */
-export async function findReadFallback(path: string): Promise<ReadFallback | undefined> {
+/** Returns undefined if reads need no fallback, or if the directory has no file to try. */
+export async function findReadFallback(directory: string): Promise<ReadFallback | undefined> {
   const pageCache = openPageCache();
   if (pageCache === undefined) {
     const { arch, platform, version } = process;
@@ -19,7 +20,9 @@ export async function findReadFallback(path: string): Promise<ReadFallback | und
       fix: 'If the data outgrows the memory, use Node.js 26.10 or newer on Linux (x64 or arm64).',
     };
   }
-  const file = await open(path).catch(() => undefined);
+  const entries = await readdir(directory, { withFileTypes: true }).catch(() => []);
+  const entry = entries.find((each) => each.isFile());
+  const file = entry && (await open(join(directory, entry.name)).catch(() => undefined));
   const isSupported = file === undefined || pageCache.supports(file.fd);
   await file?.close();
   if (isSupported) return undefined;
