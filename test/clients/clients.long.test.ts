@@ -1,61 +1,32 @@
 // Tests Redis clients with default settings against a real cluster. They need no configuration,
-// print no warnings and get the same replies as from Redis. Cluster clients survive the crash and
-// restart of a node.
+// print no warnings and get the same replies as from Redis.
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { exercise } from '../support/client-exercise.ts';
 import { CLIENT_KINDS, type ConnectedClient } from '../support/client-kinds.ts';
-import { type RunningCluster, startCluster } from '../support/cluster-fixture.ts';
-import { isThorough } from '../support/inputs/test-repeats.ts';
 import { PYTHON_CLIENT } from '../support/redis-py.ts';
-import { isAvailable, requires, toolPath } from '../support/tools.ts';
+import type { ShapedCluster } from '../support/shapes/shaped-cluster.ts';
+import { useSharedCluster } from '../support/shapes/shared-cluster.ts';
+import { requires, toolPath } from '../support/tools.ts';
 
-const VICTIM = 1;
-const FAIL_OVER_KEYS = 64;
-/**
- * Failover timeout. node-redis tries another node after five seconds, so a client that has not
- * failed over by this time never will.
- */
-const FAIL_OVER_MS_MAX = 60_000;
-
-test('Redis clients work with their default settings', async (t) => {
-  const sizes = isThorough ? [3, 5] : [3];
-  const clusters = await Promise.all(sizes.map((nodes) => startCluster({ nodes, owner: t })));
-  for (const cluster of clusters) {
-    await t.test(sizeOf(cluster), { concurrency: true }, (t) => testAllClients(t, cluster));
-  }
-  await t.test(
-    'cluster clients survive a node crash and restart',
-    { concurrency: true },
-    async (t) => {
-      const subtests = clusters.map((cluster) => {
-        return t.test(sizeOf(cluster), (t) => testFailover(t, cluster));
-      });
-      await Promise.all(subtests);
-    },
-  );
-});
-
-function sizeOf(cluster: RunningCluster): string {
-  return `a cluster of ${cluster.nodes.length}`;
-}
-
-async function testAllClients(t: TestContext, cluster: RunningCluster): Promise<void> {
+test('Redis clients work with their default settings', { concurrency: true }, async (t) => {
+  const cluster = await useSharedCluster(t);
   const warnings: string[] = [];
   const warn = (warning: unknown) => warnings.push(String(warning));
   process.on('warning', warn);
   t.mock.method(process.stderr, 'write', (chunk: unknown) => warn(chunk) > 0);
-  const tests = CLIENT_KINDS.map((kind) => {
-    return t.test(kind.name, async () => {
-      const client = await kind.connect(cluster.nodes, warn);
-      await exercise(client, kind.name).finally(() => client.close());
-    });
-  });
+  // The clients connect before the load begins, because ioredis waits only a second for the slots.
+  const clients = new Map<string, ConnectedClient>();
+  for (const kind of CLIENT_KINDS) {
+    const client = await kind.connect(cluster.endpoints, warn);
+    t.after(() => client.close());
+    equal(await client.get('missing'), null);
+    clients.set(kind.name, client);
+  }
+  const tests = [...clients].map(([name, client]) => t.test(name, () => exercise(client, name)));
   tests.push(
     t.test('redis-py', requires('redis-py'), () => testPythonClient(cluster, 'Redis')),
     t.test('redis-py RedisCluster', requires('redis-py'), () =>
@@ -65,97 +36,12 @@ async function testAllClients(t: TestContext, cluster: RunningCluster): Promise<
   await Promise.all(tests);
   process.off('warning', warn);
   deepEqual(warnings, []);
-}
+});
 
-/** Sets and gets keys in all parts of the ring, and checks the replies. */
-async function checkRoundTrips(client: ConnectedClient, name: string): Promise<void> {
-  const keys = Array.from({ length: FAIL_OVER_KEYS }, (_, i) => `${name}:${i}`);
-  const one = async (key: string) => {
-    equal(await client.set(key, key), 'OK');
-    equal(await client.get(key), key);
-  };
-  const failed = (await Promise.allSettled(keys.map(one))).find(isRejected);
-  if (failed !== undefined) throw failed.reason;
-}
-
-async function testFailover(t: TestContext, cluster: RunningCluster): Promise<void> {
-  const kinds = CLIENT_KINDS.filter(({ isCluster }) => isCluster);
-  const clients = await Promise.all(
-    kinds.map(async (kind) => ({
-      name: kind.name,
-      // The error callback ignores errors about the lost node.
-      client: await kind.connect(cluster.nodes, () => undefined),
-    })),
-  );
-  const waitForAllClients = async (after: string) => {
-    const recoveries = clients.map(({ name, client }) => waitForFailover(client, name));
-    const figures = await Promise.all(recoveries);
-    t.diagnostic(`after the node's ${after}: ${figures.join(', ')}`);
-  };
-  const python = isAvailable('redis-py') ? await startPython(cluster) : undefined;
-  try {
-    for (const { name, client } of clients) await checkRoundTrips(client, name);
-    await cluster.kill(VICTIM);
-    await Promise.all([waitForAllClients('death'), python?.goesOn()]);
-    await cluster.restart(VICTIM);
-    await Promise.all([waitForAllClients('return'), python?.goesOn()]);
-  } finally {
-    for (const { client } of clients) client.close();
-    await python?.close();
-  }
-}
-
-/** Waits until all keys are served again, and returns a message with the elapsed time. */
-async function waitForFailover(client: ConnectedClient, name: string): Promise<string> {
-  const startedAt = performance.now();
-  const late = AbortSignal.timeout(FAIL_OVER_MS_MAX);
-  const tooLate = once(late, 'abort').then(() => {
-    throw new Error(`${name} has not recovered after ${FAIL_OVER_MS_MAX} ms`);
-  });
-  for (;;) {
-    const failure = await Promise.race([checkRoundTrips(client, name).catch(reasonOf), tooLate]);
-    if (failure === undefined) break;
-    late.throwIfAborted();
-  }
-  return `${name} recovered within ${((performance.now() - startedAt) / 1000).toFixed(1)} s`;
-}
-
-function reasonOf(reason: unknown): Error {
-  return reason instanceof Error ? reason : new Error(String(reason));
-}
-
-function isRejected(result: PromiseSettledResult<unknown>): result is PromiseRejectedResult {
-  return result.status === 'rejected';
-}
-
-async function testPythonClient(cluster: RunningCluster, kind: 'Redis' | 'RedisCluster') {
-  const ports = cluster.nodes.map(({ port }) => String(port));
+async function testPythonClient(cluster: ShapedCluster, kind: 'Redis' | 'RedisCluster') {
+  const ports = cluster.endpoints.map(({ port }) => String(port));
   const child = spawn(toolPath('redis-py'), ['-W', 'error', PYTHON_CLIENT, kind, ...ports]);
   const [out, complaints] = await Promise.all([text(child.stdout), text(child.stderr)]);
   equal(complaints, '');
   match(out, /^redis-py [\d.]+ is content\n$/);
-}
-
-/**
- * Starts a RedisCluster client in Python. On each request from the test, the client prints a line
- * once all keys are served again.
- */
-async function startPython(cluster: RunningCluster) {
-  const ports = cluster.nodes.map(({ port }) => String(port));
-  const child = spawn(toolPath('redis-py'), [PYTHON_CLIENT, 'goes-on', ...ports]);
-  // Discard standard error, because redis-py logs a stack trace for each lost connection.
-  child.stderr.resume();
-  const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
-  const waitForFailover = async () => {
-    child.stdin.write('go on\n');
-    match(String((await lines.next()).value), /^went on after [\d.]+ s$/);
-  };
-  await waitForFailover();
-  return {
-    goesOn: waitForFailover,
-    async close() {
-      child.stdin.end();
-      if (child.exitCode === null) await once(child, 'close');
-    },
-  };
 }

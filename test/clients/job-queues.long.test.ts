@@ -1,6 +1,6 @@
-// Runs BullMQ, Sidekiq, Celery and RQ on their default settings against three nodes: first their
-// usual features, then 10,000 jobs each, all at once, while the leader is killed twice. Each
-// program in test/libraries/jobs/ has these roles:
+// Runs BullMQ, Sidekiq, Celery and RQ on their default settings against three nodes: 10,000 jobs
+// each, all at once, while the leader is killed twice. job-features.long.test.ts tests their usual
+// features. Each program in test/libraries/jobs/ has these roles:
 //
 //   example          uses the library's features and checks the results
 //   add FIRST END    adds a job for each number of the range, and fails if one is not acknowledged
@@ -26,54 +26,21 @@ import {
 } from '../support/cluster-fixture.ts';
 import { isThorough } from '../support/inputs/test-repeats.ts';
 import { installLibraries } from '../support/install-libraries.ts';
-import { BULLMQ, type Library, LibraryRun, POLL_MS, STALL_MS_MAX } from '../support/library-run.ts';
+import { LibraryRun, POLL_MS, STALL_MS_MAX } from '../support/library-run.ts';
 import { metricsOf } from '../support/node-metrics.ts';
-import { requires, toolPath } from '../support/tools.ts';
+import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
+import { LIBRARIES, TOOLS } from './test-job-libraries.ts';
 
 const JOBS = Number(process.env.KVORUM_JOBS ?? (isThorough ? 10_000 : 300));
 const KILLS = isThorough ? 2 : 1;
 /** On six nodes, each library runs batches of this size for as long as a change takes. */
 const BATCH_JOBS = 50;
 
-const ALL_LIBRARIES: readonly Library[] = [
-  BULLMQ,
-  {
-    name: 'Sidekiq',
-    tools: ['ruby', 'sidekiq'],
-    client: () => [toolPath('ruby'), 'sidekiq_jobs.rb'],
-    worker: () => [toolPath('sidekiq'), '--require', './sidekiq_jobs.rb'],
-  },
-  {
-    name: 'Celery',
-    tools: ['celery'],
-    client: () => [toolPath('celery'), 'celery_jobs.py'],
-    worker: () => [toolPath('celery'), '-m', 'celery', '--app', 'celery_jobs', 'worker'],
-  },
-  {
-    name: 'RQ',
-    tools: ['rq'],
-    workerCount: 4,
-    client: () => [toolPath('rq'), 'rq_jobs.py'],
-    worker: (url) => [
-      toolPath('rq'),
-      '-c',
-      'from rq.cli import main; main()',
-      'worker',
-      '--url',
-      url,
-    ],
-  },
-];
-
-const LIBRARIES = ALL_LIBRARIES.filter(({ name }) => isThorough || name === 'BullMQ');
-const TOOLS = LIBRARIES.flatMap(({ tools }) => tools);
-
 test('job queues lose no job when the leader dies', requires(...TOOLS), async (t) => {
   const folder = join(installLibraries(t), 'jobs');
   const cluster = await startCluster({ nodes: 3, owner: t });
   const runs = LIBRARIES.map((library) => new LibraryRun(t, library, folder));
-  await Promise.all(runs.map((run) => run.runExample(cluster.nodes[0] as RunningNode)));
   for (let round = 0; round < KILLS; round++) {
     const [first, end] = [round, round + 1].map((each) => Math.round((each * JOBS) / KILLS));
     const counts = await runRound(cluster, runs, { first: first as number, end: end as number });

@@ -1,4 +1,4 @@
-// Runs the main use case of popular Redis libraries against three nodes. The programs are in
+// Runs the main use case of popular Redis libraries against a cluster. The programs are in
 // test/libraries/ and use the versions in its lock file. docs/guides/libraries.md lists the
 // results, and the test fails if that page differs from them.
 //
@@ -13,8 +13,8 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { withSection } from '../../bench/page-section.ts';
-import { type RunningCluster, startCluster } from '../support/cluster-fixture.ts';
 import { installLibraries, PROGRAMS } from '../support/install-libraries.ts';
+import { ShapedCluster } from '../support/shapes/shaped-cluster.ts';
 import { requires } from '../support/tools.ts';
 
 const PAGE = fileURLToPath(new URL('../../docs/guides/libraries.md', import.meta.url));
@@ -35,7 +35,8 @@ interface Program {
 
 test('popular libraries work for their main use cases', async (t) => {
   const folder = installLibraries(t);
-  const cluster = await startCluster({ nodes: 3, owner: t });
+  const cluster = await ShapedCluster.start();
+  t.after(() => cluster.stop());
   const rows: Row[] = [];
   const names = readdirSync(PROGRAMS).filter((name) => name.endsWith('.js'));
   for (const { file, library, purpose } of names.flatMap(parseProgram)) {
@@ -64,8 +65,9 @@ function parseProgram(file: string): Program[] {
  * Runs a program and returns `yes`, the use cases that fail, or the feature that Kvorum is missing.
  * Any other failure fails the test.
  */
-async function runProgram(cluster: RunningCluster, file: string): Promise<string> {
-  const ports = (port: 'port' | 'httpPort') => cluster.nodes.map((node) => node[port]).join();
+async function runProgram(cluster: ShapedCluster, file: string): Promise<string> {
+  const ports = (port: 'port' | 'httpPort') =>
+    [0, 1, LAST].map((index) => cluster.endpoint(index)[port]).join();
   const env = { KVORUM_PORTS: ports('port'), KVORUM_HTTP_PORTS: ports('httpPort') };
   const child = fork(file, {
     cwd: join(file, '..'),
@@ -75,9 +77,12 @@ async function runProgram(cluster: RunningCluster, file: string): Promise<string
     killSignal: 'SIGKILL',
   });
   const unsupported: string[] = [];
+  // A shape with a single endpoint has no node that the clients could do without.
+  const victim = cluster.endpoints.length > LAST ? cluster.nodes[LAST] : undefined;
+  const stopFlushing = cluster.keepFlushing();
   child.on('message', async (request: 'kill' | 'restart' | { unsupported: string }) => {
-    if (request === 'kill') await cluster.kill(LAST);
-    else if (request === 'restart') await cluster.restart(LAST);
+    if (request === 'kill') await victim?.kill('SIGKILL');
+    else if (request === 'restart') await victim?.start();
     else unsupported.push(request.unsupported);
     child.send('done');
   });
@@ -85,6 +90,7 @@ async function runProgram(cluster: RunningCluster, file: string): Promise<string
   const closed = once(child, 'close');
   const stderr = await text(child.stderr as NodeJS.ReadableStream);
   const [code, signal] = await closed;
+  await stopFlushing();
   if (code === 0) return unsupported.length === 0 ? 'yes' : `except ${unsupported.join(', ')}`;
   const [, kind] = /Kvorum has no ([^:]+):/.exec(stderr) ?? [];
   match(String(kind), /^(?!undefined)/, `${basename(file)} ended (${code ?? signal}): ${stderr}`);

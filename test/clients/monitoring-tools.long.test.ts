@@ -3,10 +3,13 @@
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Address } from '../../src/base/ids.ts';
 import { ReplyError, type RespValue } from '../../src/client/reply-parser.ts';
-import type { RespConnection } from '../../src/client/resp-connection.ts';
-import { startCluster } from '../support/cluster-fixture.ts';
+import { RespConnection } from '../../src/client/resp-connection.ts';
+import type { RunningNode } from '../support/cluster-fixture.ts';
 import { RawSocket } from '../support/raw-socket.ts';
+import { IS_PARTITIONED } from '../support/shapes/shaped-cluster.ts';
+import { useSharedCluster } from '../support/shapes/shared-cluster.ts';
 
 /** A long timeout, because the machine may be busy. */
 const LONG_TIMEOUT = { timeoutMs: 30_000 };
@@ -46,8 +49,10 @@ const INSIGHT = [
 ];
 
 test('monitoring tools and operator commands work', async (t) => {
-  const cluster = await startCluster({ nodes: 3, owner: t });
-  const redis = await cluster.connect(0, LONG_TIMEOUT);
+  const cluster = await useSharedCluster(t);
+  // Diagnostics and pauses concern one machine, so an operator bypasses a load balancer.
+  const node = cluster.nodes[0] as RunningNode;
+  const redis = await node.connect(LONG_TIMEOUT);
   t.after(() => redis.close());
   const send = (line: string, by: RespConnection = redis) => by.send(...line.split(' '));
   await send('SET greeting hello');
@@ -57,7 +62,7 @@ test('monitoring tools and operator commands work', async (t) => {
       await t.test(`${tool} gets no error in RESP${protocol}`, async () => {
         const connection = await cluster.connect(0, { ...LONG_TIMEOUT, protocol });
         for (const line of lines) {
-          const reply = await send(line, connection);
+          const reply = await sendAndFollow(connection, line.split(' '));
           ok(!(reply instanceof ReplyError), `${line}: ${reply}`);
         }
         await connection.close();
@@ -76,7 +81,7 @@ test('monitoring tools and operator commands work', async (t) => {
   });
 
   await t.test('MONITOR shows the commands of other clients, and no passwords', async () => {
-    const watcher = await RawSocket.open(cluster.nodes[0]!.port);
+    const watcher = await RawSocket.open(node.port);
     equal(await watcher.send('MONITOR\r\n').line(), '+OK');
     await send('SET greeting a"b');
     await send('AUTH nobody secret');
@@ -97,7 +102,7 @@ test('monitoring tools and operator commands work', async (t) => {
   });
 
   await t.test('CLIENT PAUSE blocks commands until CLIENT UNPAUSE', async () => {
-    const operator = await cluster.connect(0, LONG_TIMEOUT);
+    const operator = await node.connect(LONG_TIMEOUT);
     equal(await send('CLIENT PAUSE 60000 WRITE', operator), 'OK');
     equal(String(await send('GET greeting')), 'a"b');
     let isWritten = false;
@@ -121,3 +126,11 @@ test('monitoring tools and operator commands work', async (t) => {
     });
   });
 });
+
+/** Follows MOVED, as a tool does that has asked for the slots. */
+async function sendAndFollow(connection: RespConnection, words: readonly string[]) {
+  const reply = await connection.send(...words);
+  if (!IS_PARTITIONED || !(reply instanceof ReplyError) || reply.word !== 'MOVED') return reply;
+  const holder = await RespConnection.open(reply.text.split(' ')[2] as Address, LONG_TIMEOUT);
+  return await holder.send(...words).finally(() => holder.close());
+}

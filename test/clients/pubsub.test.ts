@@ -1,29 +1,19 @@
-// Tests that messages, keyspace events and invalidations reach popular clients through any of three
-// nodes. Behaviour that depends on timing or faults is tested in sim/redis/.
+// Tests that messages, keyspace events and invalidations reach popular clients through any
+// endpoint. Behaviour that depends on timing or faults is tested in sim/redis/.
 
 import { deepEqual, equal } from 'node:assert/strict';
-import { after, before, it } from 'node:test';
+import { it } from 'node:test';
 import { Redis } from 'ioredis';
 import { createClient } from 'redis';
-import { type RunningCluster, startCluster } from '../support/cluster-fixture.ts';
+import type { Endpoint } from '../support/cluster-fixture.ts';
+import { useSharedCluster } from '../support/shapes/shared-cluster.ts';
 import { until } from '../support/until.ts';
 
-let cluster: RunningCluster;
-
-before(async () => {
-  cluster = await startCluster({ nodes: 3 });
-});
-
-after(() => cluster.stop());
-
-function urlOf(node: number): string {
-  return cluster.nodes[node]?.url ?? '';
-}
-
 it('ioredis and node-redis receive messages published on other nodes', async (t) => {
-  const listener = new Redis(urlOf(0));
-  const publisher = new Redis(urlOf(1));
-  const other = await createClient({ url: urlOf(2) }).connect();
+  const cluster = await useSharedCluster(t);
+  const listener = new Redis(cluster.endpoint(0).url);
+  const publisher = new Redis(cluster.endpoint(1).url);
+  const other = await createClient({ url: cluster.endpoint(2).url }).connect();
   t.after(() => Promise.all([listener.quit(), publisher.quit(), other.close()]));
   const heard: string[] = [];
   listener.on('message', (channel, message) => heard.push(`ioredis ${channel} ${message}`));
@@ -45,6 +35,7 @@ it('ioredis and node-redis receive messages published on other nodes', async (t)
 });
 
 it('messages keep their order, and shard channels have a separate namespace', async (t) => {
+  const cluster = await useSharedCluster(t);
   const heard: string[] = [];
   const onPush = (push: unknown) => heard.push((push as Buffer[]).slice(0, 3).join(' '));
   const listener = await cluster.connect(0, { protocol: 3, onPush });
@@ -64,7 +55,8 @@ it('messages keep their order, and shard channels have a separate namespace', as
 });
 
 it('a subscriber that does not read is disconnected without affecting others', async (t) => {
-  const slowSubscriber = new Redis(urlOf(0), { retryStrategy: () => null });
+  const cluster = await useSharedCluster(t);
+  const slowSubscriber = new Redis(cluster.endpoint(0).url, { retryStrategy: () => null });
   const publisher = await cluster.connect(1);
   t.after(() => publisher.close());
   await slowSubscriber.subscribe('flood');
@@ -74,7 +66,7 @@ it('a subscriber that does not read is disconnected without affecting others', a
   // PUBLISH also counts no receiver if the subscriber's node has not responded within a second.
   const isDisconnected = async () => {
     const count = await publisher.send('PUBLISH', 'flood', message);
-    return count === 0 && /slow-reader-closed/.test(cluster.nodes[0]?.log ?? '');
+    return count === 0 && cluster.nodes.some(({ log }) => log.includes('slow-reader-closed'));
   };
   await until('the subscriber is disconnected', isDisconnected, { everyMs: 1 });
   slowSubscriber.stream.resume();
@@ -82,8 +74,8 @@ it('a subscriber that does not read is disconnected without affecting others', a
 });
 
 /** Subscribes to all keyspace events on one node, and records each event in the form `set k`. */
-async function listenerOn(node: number): Promise<{ readonly heard: string[]; close(): void }> {
-  const listener = new Redis(cluster.nodes[node]?.url ?? '');
+async function listenerOn({ url }: Endpoint): Promise<{ readonly heard: string[]; close(): void }> {
+  const listener = new Redis(url);
   const heard: string[] = [];
   listener.on('pmessage', (_, channel: string, key) => heard.push(`${channel.slice(15)} ${key}`));
   await listener.psubscribe('__keyevent@0__:*');
@@ -91,15 +83,15 @@ async function listenerOn(node: number): Promise<{ readonly heard: string[]; clo
 }
 
 it('every node delivers each keyspace event once, whichever node wrote', async (t) => {
-  const writers = await Promise.all(
-    cluster.nodes.map(({ url }) => createClient({ url }).connect()),
-  );
+  const cluster = await useSharedCluster(t);
+  const endpoints = [0, 1, 2].map((index) => cluster.endpoint(index));
+  const writers = await Promise.all(endpoints.map(({ url }) => createClient({ url }).connect()));
   t.after(() => Promise.all(writers.map((each) => each.close())));
   type Writer = (typeof writers)[number];
   const [first, second, third] = writers as [Writer, Writer, Writer];
   await first.set('silent', 'x');
   await second.configSet('notify-keyspace-events', 'KEA');
-  const listeners = await Promise.all([0, 1, 2].map(listenerOn));
+  const listeners = await Promise.all(endpoints.map(listenerOn));
   const expected: string[] = [];
   for (const [index, writer] of writers.entries()) {
     await writer.set(`a${index}`, '1');
@@ -107,7 +99,7 @@ it('every node delivers each keyspace event once, whichever node wrote', async (
     await writer.multi().append(`a${index}`, 'x').del(`a${index}`).exec();
     expected.push(...['set', 'incrby', 'append', 'del'].map((event) => `${event} a${index}`));
   }
-  const at = `${cluster.nodes[1]?.httpUrl}/v1/keyspaces/default/keys/web`;
+  const at = `${cluster.endpoint(1).httpUrl}/v1/keyspaces/default/keys/web`;
   equal((await fetch(at, { method: 'PUT', body: 'x' })).status, 204);
   equal((await fetch(at, { method: 'DELETE' })).status, 204);
   expected.push('set web', 'del web');
@@ -119,7 +111,7 @@ it('every node delivers each keyspace event once, whichever node wrote', async (
     close();
   }
   await third.configSet('notify-keyspace-events', '');
-  const silent = await listenerOn(0);
+  const silent = await listenerOn(cluster.endpoint(0));
   await first.set('silent', 'x');
   await second.publish('__keyevent@0__:end', 'x');
   await until('the end marker is received', () => silent.heard.length > 0);
@@ -128,10 +120,11 @@ it('every node delivers each keyspace event once, whichever node wrote', async (
 });
 
 it('the client-side cache of node-redis is invalidated on writes', async (t) => {
-  const url = cluster.nodes[0]?.url ?? '';
+  const cluster = await useSharedCluster(t);
+  const url = cluster.endpoint(0).url;
   const reader = createClient({ url, RESP: 3, clientSideCache: { ttl: 0, maxEntries: 100 } });
   await reader.connect();
-  const writer = await createClient({ url: cluster.nodes[1]?.url ?? '' }).connect();
+  const writer = await createClient({ url: cluster.endpoint(1).url }).connect();
   t.after(() => Promise.all([reader.close(), writer.close()]));
   for (const value of ['1', '2', '3']) {
     await writer.set('kept', value);

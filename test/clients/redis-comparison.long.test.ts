@@ -1,10 +1,10 @@
-// Sends the same generated commands, valid and invalid, to redis-server and to real clusters of one
-// and three nodes. The replies must be identical byte for byte, in RESP2 and RESP3.
+// Sends the same generated commands, valid and invalid, to redis-server and to a real cluster, on
+// many connections at once. The replies must be identical byte for byte, in RESP2 and RESP3.
 //
 // Each command stream uses its own keys. In every second stream the keys share a slot, and some of
 // the commands run in transactions.
 //
-//   KVORUM_FUZZ=110 npm test -- redis-comparison     211,200 commands to either cluster
+//   KVORUM_FUZZ=110 npm test -- redis-comparison     211,200 commands
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
@@ -12,9 +12,9 @@ import { ReplyParser } from '../../src/client/reply-parser.ts';
 import { encodeCommand } from '../../src/client/resp-connection.ts';
 import { generateCommand } from '../differential/test-generated-commands.ts';
 import { TestRedisServer } from '../differential/test-redis-server.ts';
-import { startCluster } from '../support/cluster-fixture.ts';
 import { timesOf } from '../support/inputs/test-repeats.ts';
 import { RawSocket } from '../support/raw-socket.ts';
+import { useSharedCluster } from '../support/shapes/shared-cluster.ts';
 import { requires } from '../support/tools.ts';
 
 const STREAMS = 16;
@@ -24,22 +24,20 @@ const END = 'the end of a batch';
 /** Matches the explanation that Kvorum appends to a Redis error. */
 const HINT = /\(Kvorum has no [^)]*\)/;
 
-for (const nodes of [1, 3]) {
-  test(`${nodes} nodes reply exactly like redis-server`, requires('redis7'), async (t) => {
-    const redis = await TestRedisServer.start();
-    t.after(() => redis.stop());
-    const cluster = await startCluster({ nodes, owner: t });
-    for (const protocol of [2, 3]) {
-      await t.test(`RESP${protocol}`, async (t) => {
-        const streams = Array.from({ length: STREAMS }, (_, stream) => {
-          const port = cluster.nodes[stream % nodes]!.port;
-          return compare({ ports: [port, redis.port], stream, protocol });
-        });
-        report(t, await Promise.all(streams));
+test('concurrent pipelines get the replies of redis-server', requires('redis7'), async (t) => {
+  const redis = await TestRedisServer.start();
+  t.after(() => redis.stop());
+  const cluster = await useSharedCluster(t);
+  for (const protocol of [2, 3]) {
+    await t.test(`RESP${protocol}`, async (t) => {
+      const streams = Array.from({ length: STREAMS }, (_, stream) => {
+        const { port } = cluster.endpoint(stream);
+        return compare({ ports: [port, redis.port], stream, protocol });
       });
-    }
-  });
-}
+      report(t, await Promise.all(streams));
+    });
+  }
+});
 
 interface Comparison {
   readonly ports: readonly [ours: number, theirs: number];

@@ -1,4 +1,4 @@
-// Runs Debian's redis-cli and redis-benchmark against real clusters.
+// Runs Debian's redis-cli and redis-benchmark against a real cluster.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
@@ -7,8 +7,7 @@ import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { stripVTControlCharacters } from 'node:util';
 import { encodeCommand } from '../../src/client/resp-connection.ts';
-import { type RunningCluster, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
-import { isThorough } from '../support/inputs/test-repeats.ts';
+import { ShapedCluster } from '../support/shapes/shaped-cluster.ts';
 import { requires, toolPath } from '../support/tools.ts';
 
 const TOOLS = ['redis-cli', 'redis-benchmark'] as const;
@@ -16,16 +15,15 @@ type Tool = (typeof TOOLS)[number];
 
 const PIPED_KEYS = 1_000;
 
-for (const nodes of isThorough ? [3, 5] : [3]) {
-  test(`the Redis tools work on a cluster of ${nodes} nodes`, requires(...TOOLS), async (t) => {
-    const cluster = await startCluster({ nodes, owner: t });
-    await t.test('redis-cli works on any node in every mode', () => testCliModes(cluster));
-    await t.test('redis-cli --pipe', () => testPipe(cluster));
-    await t.test('redis-cli --scan and --bigkeys', () => testScan(cluster));
-    await t.test('redis-benchmark', (t) => testBenchmark(t, cluster));
-    await t.test('redis-cli --cluster check, then without a node', () => testCheck(cluster));
-  });
-}
+test('the Redis tools work', requires(...TOOLS), async (t) => {
+  const cluster = await ShapedCluster.start();
+  t.after(() => cluster.stop());
+  await t.test('redis-cli works on any node in every mode', () => testCliModes(cluster));
+  await t.test('redis-cli --pipe', () => testPipe(cluster));
+  await t.test('redis-cli --scan and --bigkeys', () => testScan(cluster));
+  await t.test('redis-benchmark', (t) => testBenchmark(t, cluster));
+  await t.test('redis-cli --cluster check, then without a node', () => testCheck(cluster));
+});
 
 /** Runs a tool that must succeed without warnings, and returns its standard output. */
 async function run(tool: Tool, args: readonly string[], input: string | Buffer = '') {
@@ -41,15 +39,11 @@ async function run(tool: Tool, args: readonly string[], input: string | Buffer =
   return out;
 }
 
-function nodeAt(cluster: RunningCluster, index: number): RunningNode {
-  return cluster.nodes[index % cluster.nodes.length] as RunningNode;
+function portOf(cluster: ShapedCluster, index: number): readonly string[] {
+  return ['-p', String(cluster.endpoint(index).port)];
 }
 
-function portOf(cluster: RunningCluster, index: number): readonly string[] {
-  return ['-p', String(nodeAt(cluster, index).port)];
-}
-
-async function testCliModes(cluster: RunningCluster): Promise<void> {
+async function testCliModes(cluster: ShapedCluster): Promise<void> {
   const modes = [[], ['-c'], ['-3'], ['-c', '-3']];
   for (const [index, mode] of modes.entries()) {
     const key = `cli:${mode.join('')}`;
@@ -70,7 +64,7 @@ async function testCliModes(cluster: RunningCluster): Promise<void> {
   );
 }
 
-async function testPipe(cluster: RunningCluster): Promise<void> {
+async function testPipe(cluster: ShapedCluster): Promise<void> {
   const commands = Array.from({ length: PIPED_KEYS }, (_, i) => {
     return encodeCommand(['SET', `piped:${i}`, 'x'.repeat(i)]);
   });
@@ -78,7 +72,8 @@ async function testPipe(cluster: RunningCluster): Promise<void> {
   match(output, new RegExp(`errors: 0, replies: ${PIPED_KEYS}\\n$`));
 }
 
-async function testScan(cluster: RunningCluster): Promise<void> {
+async function testScan(cluster: ShapedCluster): Promise<void> {
+  await cluster.flushMemtables();
   const pattern = ['--scan', '--pattern', 'piped:*'];
   const keys = await run('redis-cli', [...pattern, ...portOf(cluster, 1)]);
   const expected = Array.from({ length: PIPED_KEYS }, (_, i) => `piped:${i}`);
@@ -88,10 +83,11 @@ async function testScan(cluster: RunningCluster): Promise<void> {
   match(summary, /\n\d{4} strings with \d+ bytes \(100\.00% of keys/);
 }
 
-async function testCheck(cluster: RunningCluster): Promise<void> {
-  const check = ['--cluster', 'check', `127.0.0.1:${nodeAt(cluster, 0).port}`];
-  assertHealthyReport(await run('redis-cli', check), cluster.nodes.length);
-  await cluster.kill(cluster.nodes.length - 1);
+async function testCheck(cluster: ShapedCluster): Promise<void> {
+  const check = ['--cluster', 'check', `127.0.0.1:${cluster.endpoint(0).port}`];
+  assertHealthyReport(await run('redis-cli', check), cluster.memberNames.length);
+  if (cluster.endpoints.length === 1) return;
+  await cluster.nodes.at(-1)?.kill('SIGKILL');
   const { stdout, stderr } = spawnSync(toolPath('redis-cli'), check, { encoding: 'utf8' });
   match(stderr, /^Could not connect to Redis at \S+: Connection refused\n$/);
   assertHealthyReport(stdout, cluster.nodes.length - 1);
@@ -110,10 +106,11 @@ function assertHealthyReport(report: string, owners: number): void {
   );
 }
 
-async function testBenchmark(t: TestContext, cluster: RunningCluster): Promise<void> {
+async function testBenchmark(t: TestContext, cluster: ShapedCluster): Promise<void> {
   const plain = ['-t', 'set,get', '-P', '16', '-n', '2000', '-r', '1000', '-q'];
   const clustered = ['--cluster', '-t', 'set,get', '-P', '16', '-n', '2000', '-r', '1000', '-q'];
-  for (const args of [plain, clustered]) {
+  // redis-benchmark rejects a cluster of one node.
+  for (const args of cluster.memberNames.length > 1 ? [plain, clustered] : [plain]) {
     const figures = await run('redis-benchmark', [...args, ...portOf(cluster, 0)]);
     const results = figures.match(/(SET|GET): [\d.]+ requests per second/g);
     deepEqual(

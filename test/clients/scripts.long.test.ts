@@ -1,29 +1,10 @@
-// Tests scripts on a three-node cluster as popular clients send them: by SHA-1 first, and through
-// any node.
+// Tests scripts as popular clients send them: by SHA-1 first, and through any node.
 
 import { deepEqual, equal, rejects } from 'node:assert/strict';
-import { after, before, it } from 'node:test';
+import { it } from 'node:test';
 import { Redis } from 'ioredis';
 import { createClient, defineScript } from 'redis';
-import { type RunningCluster, startCluster } from '../support/cluster-fixture.ts';
-
-let cluster: RunningCluster;
-
-const LINEARIZABLE = 2;
-const configuration = `
-[[keyspaces]]
-number = ${LINEARIZABLE}
-name = "exact"
-consistency = "linearizable"
-`;
-
-before(async () => {
-  cluster = await startCluster({ nodes: 3, configuration });
-});
-
-after(() => cluster.stop());
-
-const url = (node: number): string => cluster.nodes[node % 3]?.url ?? '';
+import { LINEARIZABLE_DATABASE, useSharedCluster } from '../support/shapes/shared-cluster.ts';
 
 /** A rate limiter script that returns the number of calls remaining in the current window. */
 const LIMITER = `
@@ -32,7 +13,10 @@ const LIMITER = `
   return math.max(0, ARGV[2] - used)`;
 
 it('a script sent by ioredis or node-redis runs on any node', async (t) => {
-  const first = new Redis(url(0), { scripts: { take: { lua: LIMITER, numberOfKeys: 1 } } });
+  const cluster = await useSharedCluster(t);
+  const first = new Redis(cluster.endpoint(0).url, {
+    scripts: { take: { lua: LIMITER, numberOfKeys: 1 } },
+  });
   const take = defineScript({
     SCRIPT: LIMITER,
     NUMBER_OF_KEYS: 1,
@@ -42,7 +26,7 @@ it('a script sent by ioredis or node-redis runs on any node', async (t) => {
     },
     transformReply: (left: number) => left,
   });
-  const second = await createClient({ url: url(1), scripts: { take } }).connect();
+  const second = await createClient({ url: cluster.endpoint(1).url, scripts: { take } }).connect();
   t.after(() => Promise.all([first.quit(), second.close()]));
   const call = first as unknown as { take(...words: unknown[]): Promise<number> };
   equal(await call.take('calls', 60_000, 3), 2);
@@ -51,7 +35,8 @@ it('a script sent by ioredis or node-redis runs on any node', async (t) => {
 });
 
 it('a script loaded on one node is found on all nodes until SCRIPT FLUSH', async (t) => {
-  const clients = [0, 1, 2].map((node) => new Redis(url(node)));
+  const cluster = await useSharedCluster(t);
+  const clients = [0, 1, 2].map((node) => new Redis(cluster.endpoint(node).url));
   t.after(() => Promise.all(clients.map((client) => client.quit())));
   const [a, b, c] = clients as [Redis, Redis, Redis];
   const sha = (await a.script('LOAD', 'return ARGV[1]')) as string;
@@ -69,7 +54,8 @@ const TRANSFER = `
   return from + to`;
 
 it('concurrent transfers by twenty clients preserve the total balance', async (t) => {
-  const clients = Array.from({ length: 20 }, (_, n) => new Redis(url(n)));
+  const cluster = await useSharedCluster(t);
+  const clients = Array.from({ length: 20 }, (_, n) => new Redis(cluster.endpoint(n).url));
   t.after(() => Promise.all(clients.map((client) => client.quit())));
   const accounts = ['{bank}a', '{bank}b'];
   await clients[0]?.mset('{bank}a', 1_000, '{bank}b', 0);
@@ -89,7 +75,8 @@ it('concurrent transfers by twenty clients preserve the total balance', async (t
 });
 
 it('scripts and transactions also work in a linearizable keyspace', async (t) => {
-  const client = new Redis(url(1), { db: LINEARIZABLE });
+  const cluster = await useSharedCluster(t);
+  const client = new Redis(cluster.endpoint(1).url, { db: LINEARIZABLE_DATABASE });
   t.after(() => client.quit());
   const set = await client.multi().set('{bank}a', 1_000).set('{bank}b', 0).exec();
   deepEqual(set, [
@@ -98,7 +85,7 @@ it('scripts and transactions also work in a linearizable keyspace', async (t) =>
   ]);
   equal(await client.eval(TRANSFER, 2, '{bank}a', '{bank}b', 300), 1_000);
   deepEqual(await client.mget('{bank}a', '{bank}b'), ['700', '300']);
-  const other = new Redis(url(2), { db: LINEARIZABLE });
+  const other = new Redis(cluster.endpoint(2).url, { db: LINEARIZABLE_DATABASE });
   t.after(() => other.quit());
   equal(await client.watch('{bank}a'), 'OK');
   equal(await other.decrby('{bank}a', 100), 600);

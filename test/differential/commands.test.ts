@@ -1,75 +1,58 @@
-// Sends every line of testdata/ to redis-server and to our commands. The RESP2 replies must be
-// equal byte for byte, except for the lines that are listed here with our intended reply.
+// Sends every line of testdata/ to redis-server and to a cluster. The RESP2 replies must be equal,
+// except for the intended differences.
 
 import assert from 'node:assert/strict';
-import { readdirSync, readFileSync } from 'node:fs';
-import { after, before, it } from 'node:test';
-import { splitInlineWords } from '../../src/base/inline-words.ts';
-import { RespWriter } from '../../src/commands/replies/resp-writer.ts';
-import { TestConnection } from '../support/server/test-connection.ts';
-import { NodeStore } from '../support/server/test-node-store.ts';
-import { isAvailable, requires } from '../support/tools.ts';
-import { TestRedisServer } from './test-redis-server.ts';
+import { readdirSync } from 'node:fs';
+import { it } from 'node:test';
+import { requires } from '../support/tools.ts';
+import { isIntendedDifference, type Observed } from './test-intended-differences.ts';
+import { readTranscript, ServerPair, TRANSCRIPTS, useServers } from './test-server-pair.ts';
 
-const TRANSCRIPTS = new URL('testdata/', import.meta.url);
-
-/** Intended differences from Redis, and their reasons. */
-const DIFFERENCES: Readonly<Record<string, string>> = {
-  // Redis echoes a name without wildcards as it was typed; we return the canonical parameter name.
-  'CONFIG GET MaxMemory': '*2\r\n$9\r\nmaxmemory\r\n$1\r\n0\r\n',
-  // Our hint follows the standard text.
-  'SELECT a':
-    '-ERR there is no keyspace "a" (There are: default (0), second (1). Add one with ' +
-    'kvorum keyspace create.) [NO_SUCH_KEYSPACE]\r\n',
-  'SELECT 99':
-    '-ERR DB index is out of range (there are: default (0), second (1)) [NO_SUCH_KEYSPACE]\r\n',
-  // An expiry in the year 292,277,026 is stored as the year 287,396: 53 bits of milliseconds.
-  'PEXPIRETIME far': `:${Number.MAX_SAFE_INTEGER}\r\n`,
-  // Redis has these commands only from 7.2 on.
-  'CLIENT NO-TOUCH on': '+OK\r\n',
-  'CLIENT SETINFO LIB-NAME ioredis': '+OK\r\n',
-  'CLIENT SETINFO lib-ver "1 2"':
-    '-ERR lib-ver cannot contain spaces, newlines or special characters.\r\n',
-  'CLIENT SETINFO foo bar': "-ERR Unrecognized option 'foo'\r\n",
-  // Redis runs without a cluster in this test.
-  READONLY: '+OK\r\n',
-  READWRITE: '+OK\r\n',
-  ASKING: '+OK\r\n',
-  'CLUSTER KEYSLOT foo': ':12182\r\n',
-  'CLUSTER KEYSLOT {foo}bar': ':12182\r\n',
-  'CONFIG GET appendonly': '*2\r\n$10\r\nappendonly\r\n$3\r\nyes\r\n',
-};
+const LINES_PER_FLUSH = 25;
+/** This transcript takes away the permission that flushMemtables() needs. */
+const NEVER_FLUSHED = 'acl.txt';
+const POSITIVE_INTEGER = /(?<=":)[1-9]\d*/g;
 
 /** Removes the notes of key specifications, because they are prose that we word differently. */
 function withoutNoteTexts(reply: string): string {
-  return reply.replace(/(\$5\r\nnotes\r\n)\$\d+\r\n.*/g, '$1');
+  return reply.replace(/(?<="\$notes") "(\\.|[^"\\])*"/g, '');
 }
 
-let redis: TestRedisServer;
-before(async () => {
-  if (isAvailable('redis7')) redis = await TestRedisServer.start();
-});
-after(() => redis?.stop());
+/**
+ * The servers get each command at different moments, so their replies to TTL may differ by the time
+ * that has passed since the expiry was set.
+ */
+function differsOnlyByTime({ ours, theirs }: Observed, elapsedMs: number): boolean {
+  const theirSeconds = theirs.match(POSITIVE_INTEGER) ?? [];
+  const aligned = ours.replace(POSITIVE_INTEGER, (seconds) => {
+    const other = Number(theirSeconds.shift());
+    return Math.abs(Number(seconds) - other) <= Math.round(elapsedMs / 1_000)
+      ? `${other}`
+      : seconds;
+  });
+  return aligned === theirs;
+}
 
-for (const name of readdirSync(TRANSCRIPTS)) {
-  it(`${name}: replies equal redis-server's`, requires('redis7'), async (test) => {
-    await redis.send([Buffer.from('RESET')]);
-    await redis.send([Buffer.from('FLUSHALL')]);
-    const client = new TestConnection(new NodeStore());
-    let compared = 0;
-    const different: Record<string, string> = {};
-    for (const line of readFileSync(new URL(name, TRANSCRIPTS), 'utf8').trimEnd().split('\n')) {
-      const words = splitInlineWords(Buffer.from(line, 'latin1')) ?? [];
-      const writer = new RespWriter();
-      writer.write(await client.runWords(words));
-      compared++;
-      const ours = withoutNoteTexts(writer.take().toString('latin1'));
-      const theirs = withoutNoteTexts((await redis.send(words)).toString('latin1'));
-      const expected = DIFFERENCES[line] ?? theirs;
-      if (ours !== expected)
-        different[line] = `ours ${JSON.stringify(ours)}, redis ${JSON.stringify(theirs)}`;
+for (const [index, name] of readdirSync(TRANSCRIPTS).entries()) {
+  it(`${name}: replies equal redis-server's`, requires('redis7'), async (t) => {
+    const servers = await useServers(t, 'redis7');
+    const pair = new ServerPair(t, servers, index);
+    // A transcript may count the connections, so those of the fixtures are closed first.
+    await pair.call('CLIENT', 'KILL', 'SKIPME', 'yes');
+    const startedAt = performance.now();
+    const different: Observed[] = [];
+    let awaitsTtl = false;
+    for (const [at, words] of readTranscript(name).entries()) {
+      if ((at + 1) % LINES_PER_FLUSH === 0 && name !== NEVER_FLUSHED) {
+        await servers.cluster.flushMemtables();
+      }
+      const observed = await pair.call(...words);
+      const hasTtl: boolean = awaitsTtl || words[0] === 'TTL';
+      awaitsTtl = hasTtl && observed.ours === '"+QUEUED"';
+      if (withoutNoteTexts(observed.ours) === withoutNoteTexts(observed.theirs)) continue;
+      if (hasTtl && differsOnlyByTime(observed, performance.now() - startedAt)) continue;
+      if (!isIntendedDifference(observed)) different.push(observed);
     }
-    test.diagnostic(`${compared} replies`);
-    assert.deepEqual(different, {});
+    assert.deepEqual(different, []);
   });
 }

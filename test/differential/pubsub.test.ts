@@ -1,13 +1,11 @@
-// Sends the same pub/sub conversations to our server and to redis-server, and compares the bytes.
+// Sends the same pub/sub conversations to a cluster and to redis-server, and compares the bytes.
 
 import assert from 'node:assert/strict';
 import { connect, type Socket } from 'node:net';
-import { after, before, describe, it } from 'node:test';
-import type { RespServer } from '../../src/server/resp/resp-server.ts';
-import { startTestServer } from '../support/server/test-resp-server.ts';
-import { isAvailable, requires } from '../support/tools.ts';
+import { it } from 'node:test';
+import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
-import { TestRedisServer } from './test-redis-server.ts';
+import { useServers } from './test-server-pair.ts';
 
 /**
  * Each line is sent once the reply to the previous line has arrived. `2>` marks a second
@@ -24,19 +22,6 @@ const CONVERSATIONS: readonly (readonly string[])[] = [
   ['PUBSUB NUMSUB', 'PUBSUB FOO', 'PUBSUB CHANNELS a b', 'SUBSCRIBE', 'PUBLISH a', 'PUBSUB'],
   ['SUBSCRIBE a', 'QUIT'],
 ];
-
-let redis: TestRedisServer;
-let kvorum: RespServer;
-
-before(async () => {
-  if (isAvailable('redis7')) redis = await TestRedisServer.start();
-  kvorum = await startTestServer();
-});
-
-after(async () => {
-  await redis?.stop();
-  await kvorum.close();
-});
 
 class LineClient {
   readonly #socket: Socket;
@@ -74,11 +59,11 @@ class LineClient {
 
 /** Returns what both connections receive after each line. */
 async function runConversation(
-  port: number,
+  ports: readonly [number, number],
   hello: string,
   lines: readonly string[],
 ): Promise<string[]> {
-  const clients = [new LineClient(port), new LineClient(port)] as const;
+  const clients = [new LineClient(ports[0]), new LineClient(ports[1])] as const;
   const [first, second] = clients;
   const received: string[] = [];
   if (hello !== '') first.send(hello);
@@ -91,17 +76,24 @@ async function runConversation(
     await other.flush();
     received.push(`${line}: ${first.received} | ${second.received}`);
   }
+  // Unlike closing the socket, RESET confirms that the subscriptions have ended.
+  if (!lines.includes('QUIT')) {
+    first.received = '';
+    first.send('RESET');
+    await first.flush();
+  }
   for (const client of clients) client.end();
   return received;
 }
 
 for (const hello of ['', 'HELLO 3']) {
-  describe(hello === '' ? 'RESP2' : 'RESP3', () => {
+  it(`pub/sub in ${hello === '' ? 'RESP2' : 'RESP3'}`, requires('redis7'), async (t) => {
+    const { cluster, redis } = await useServers(t, 'redis7');
+    const ports = [cluster.endpoint(0).port, cluster.endpoint(1).port] as const;
     for (const lines of CONVERSATIONS) {
-      it(lines.join(', '), requires('redis7'), async () => {
-        const theirs = await runConversation(redis.port, hello, lines);
-        const port = Number(kvorum.address.split(':')[1]);
-        assert.deepEqual(await runConversation(port, hello, lines), theirs);
+      await t.test(lines.join(', '), async () => {
+        const theirs = await runConversation([redis.port, redis.port], hello, lines);
+        assert.deepEqual(await runConversation(ports, hello, lines), theirs);
       });
     }
   });

@@ -19,13 +19,12 @@ const STRINGS: Family = {
 compareFamilies([STRINGS], 1_000, 'redis7');
 
 test('canary: a different reply and different data are reported', requires('redis7'), async (t) => {
-  const comparison = await Comparison.start('redis7');
-  t.after(() => comparison.stop());
-  const reportsOf = (...words: string[]) => {
+  const reportsOf = async (...words: string[]) => {
+    const comparison = await Comparison.start(t, 'redis7');
     const family = { name: 'canary', keys: ['a'], generate: () => words };
     return comparison.compare(family, { seed: 1, count: 20 });
   };
-  assert.match(String(await reportsOf('CONFIG', 'GET', 'appendonly')), /reply of CONFIG/);
+  assert.match(String(await reportsOf('CONFIG', 'GET', 'port')), /reply of CONFIG/);
   const storeServerInfo = "redis.call('SET', 'a', redis.call('INFO', 'server'))";
   assert.match(String(await reportsOf('EVAL', storeServerInfo, '0')), /data after EVAL/);
 });

@@ -1,25 +1,21 @@
-// Sends the same generated commands to a reference server and to ours, over sockets: alone, in
+// Sends the same generated commands to a reference server and to the shared cluster: alone, in
 // pipelines, in transactions and in scripts, with RESP2 and RESP3. After each round it compares the
 // replies, the keyspace events, and the type, content and expiry of every key.
 
 import assert from 'node:assert/strict';
-import { after, before, test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { seedsFrom } from '../support/inputs/test-repeats.ts';
-import { NodeStore } from '../support/server/test-node-store.ts';
-import { startTestServer } from '../support/server/test-resp-server.ts';
-import { isAvailable, requires } from '../support/tools.ts';
+import type { ShapedCluster } from '../support/shapes/shaped-cluster.ts';
+import { CROSS_SLOT_DATABASE } from '../support/shapes/shared-cluster.ts';
+import { requires } from '../support/tools.ts';
 import { Choices, flatten, type Phrase } from './test-choices.ts';
+import { assertSpansSlots, isCrossSlotRefusal } from './test-cross-slot.ts';
+import { EVENT_PATTERN, takeEvents, UNORDERED_EVENTS } from './test-event-comparison.ts';
 import { isIntendedDifference } from './test-intended-differences.ts';
 import { type Normalizer, sortTables, unordered, unorderedPairs } from './test-normalizers.ts';
-import { TestRedisServer } from './test-redis-server.ts';
-import {
-  formatWire,
-  itemsOf,
-  textOf,
-  type Wire,
-  WireClient,
-  type Words,
-} from './test-wire-client.ts';
+import type { Reference } from './test-redis-server.ts';
+import { type Servers, useServers } from './test-server-pair.ts';
+import { formatWire, textOf, type Wire, WireClient, type Words } from './test-wire-client.ts';
 
 /** The commands of one data type or topic. */
 export interface Family {
@@ -41,9 +37,6 @@ export interface Family {
   readonly isNeverDamaged?: boolean;
 }
 
-/** Collections follow the current servers; the commands on strings follow Redis 7.0. */
-type Reference = 'redis7' | 'redis8' | 'valkey9';
-
 const PROTOCOLS = ['2', '3'] as const;
 const MODES = ['alone', 'alone', 'pipeline', 'transaction', 'script'] as const;
 type Mode = (typeof MODES)[number];
@@ -58,8 +51,9 @@ const SHOWN_CHARACTERS_MAX = 400;
 const RESP2_SCRIPTS = ['return redis.pcall(unpack(ARGV))', 'return redis.call(unpack(ARGV))'];
 /** Its maps and sets are in the order of a Lua table, and only RESP3 shows which these are. */
 const RESP3_SCRIPT = 'redis.setresp(3) return redis.pcall(unpack(ARGV))';
-/** These commands write their keys concurrently. */
-const UNORDERED_EVENTS = /^(del|unlink|mset)/i;
+/** The rounds use this many connections to one address in turn, as an application's pool does. */
+const POOL_SIZE = 3;
+const ROUNDS_PER_FLUSH = 60;
 
 const CONTENT_READS: Readonly<Record<string, readonly [Words, Normalizer?]>> = {
   string: [['GET']],
@@ -70,50 +64,75 @@ const CONTENT_READS: Readonly<Record<string, readonly [Words, Normalizer?]>> = {
   stream: [['XRANGE', '-', '+']],
 };
 
+/** How the commands of a round are sent. */
+interface Round {
+  readonly mode: Mode;
+  readonly script: string;
+  readonly database: number;
+}
+
 /** The connections to one of the two servers. */
 class Side {
-  readonly client: WireClient;
+  readonly #pool: WireClient[];
   readonly #listener: WireClient;
 
-  constructor(port: number) {
-    this.client = new WireClient(port);
-    this.#listener = new WireClient(port);
+  constructor({ port, listenerPort }: { port: number; listenerPort: number }) {
+    this.#pool = Array.from({ length: POOL_SIZE }, () => new WireClient(port));
+    this.#listener = new WireClient(listenerPort);
+  }
+
+  get client(): WireClient {
+    return this.#pool[0] as WireClient;
   }
 
   async open(): Promise<void> {
     await this.client.call('CONFIG', 'SET', 'notify-keyspace-events', 'EAn');
-    await this.#listener.call('PSUBSCRIBE', '__keyevent@*');
+    await this.#listener.call('PSUBSCRIBE', EVENT_PATTERN);
   }
 
-  /** Returns the events since the last call. Expiry events are left out: their time is open. */
-  async takeEvents(): Promise<string[]> {
-    await this.client.call('PUBLISH', '__keyevent@end', '');
-    const events: string[] = [];
-    while (true) {
-      const [, , channel, key] = itemsOf(await this.#listener.next()).map(textOf);
-      if (channel === '__keyevent@end') return events;
-      if (!channel?.endsWith(':expired')) events.push(`${channel?.slice(11)} ${key}`);
-    }
+  useNextConnection(): void {
+    this.#pool.push(this.#pool.shift() as WireClient);
   }
 
-  /** Returns a line for each key, with its type, content and whether it expires. */
-  async describe(keys: readonly string[]): Promise<string[]> {
-    const types = (await this.client.send(keys.map((key) => ['TYPE', key]))).map(textOf);
-    const lines = keys.map(async (key, at) => {
-      const [[name, ...rest] = [], normalize] = CONTENT_READS[types[at] as string] ?? [];
-      if (name === undefined) return `${key}: ${types[at]}`;
-      const [content = '', ttl] = await this.client.send([
+  callOnAllConnections(...words: Words): Promise<Wire[]> {
+    return Promise.all(this.#pool.map((client) => client.call(...words)));
+  }
+
+  takeEvents(): Promise<string[]> {
+    return takeEvents(this.client, this.#listener);
+  }
+
+  async readTypes(keys: readonly string[]): Promise<string[]> {
+    return (await this.client.send(keys.map((key) => ['TYPE', key]))).map(textOf);
+  }
+
+  /**
+   * Returns a line for each key, with its type, content and whether it expires. The expected types
+   * select the commands, so that one pipeline reads everything.
+   */
+  async describe(keys: readonly string[], expectedTypes: readonly string[]): Promise<string[]> {
+    const reads = expectedTypes.map((type) => CONTENT_READS[type]);
+    const commands = keys.flatMap((key, at) => {
+      const [name, ...rest] = reads[at]?.[0] ?? [];
+      if (name === undefined) return [['TYPE', key]];
+      return [
+        ['TYPE', key],
         [name, key, ...rest],
         ['TTL', key],
-      ]);
-      const expiry = ttl === ':-1' ? '' : ' (expires)';
-      return `${key}: ${types[at]}${expiry} ${formatWire(normalize?.(content, []) ?? content)}`;
+      ];
     });
-    return await Promise.all(lines);
+    const replies = await this.client.send(commands);
+    return keys.map((key, at) => {
+      const [type, content, ttl] = replies.splice(0, reads[at] === undefined ? 1 : 3);
+      if (content === undefined) return `${key}: ${textOf(type)}`;
+      const normalize = reads[at]?.[1];
+      const expiry = ttl === ':-1' ? '' : ' (expires)';
+      return `${key}: ${textOf(type)}${expiry} ${formatWire(normalize?.(content, []) ?? content)}`;
+    });
   }
 
   /** Runs the commands, and returns a reply for each. */
-  async run(commands: readonly Words[], mode: Mode, script: string): Promise<readonly Wire[]> {
+  async run(commands: readonly Words[], { mode, script }: Round): Promise<readonly Wire[]> {
     const { client } = this;
     if (mode === 'script')
       return client.send(commands.map((each) => ['EVAL', script, '0', ...each]));
@@ -124,66 +143,67 @@ class Side {
   }
 
   close(): void {
-    this.client.close();
+    for (const client of this.#pool) client.close();
     this.#listener.close();
   }
 }
 
 export class Comparison {
-  readonly #store: NodeStore;
+  readonly #cluster: ShapedCluster;
   readonly #ours: Side;
   readonly #theirs: Side;
-  readonly #stop: () => Promise<unknown>;
   /** The keys of redis-server after the previous round, for reports. */
   #lastState: readonly string[] = [];
 
-  private constructor(store: NodeStore, ports: [number, number], stop: () => Promise<unknown>) {
-    this.#store = store;
-    this.#ours = new Side(ports[0]);
-    this.#theirs = new Side(ports[1]);
-    this.#stop = stop;
+  private constructor({ cluster, redis }: Servers, endpoint: number) {
+    const { port } = cluster.endpoint(endpoint);
+    this.#cluster = cluster;
+    this.#ours = new Side({ port, listenerPort: cluster.endpoint(endpoint + 1).port });
+    this.#theirs = new Side({ port: redis.port, listenerPort: redis.port });
   }
 
-  static async start(reference: Reference): Promise<Comparison> {
-    const store = new NodeStore();
-    store.nowMs = Date.now();
-    const redis = await TestRedisServer.start(
-      undefined,
-      ['--enable-debug-command', 'yes'],
-      reference,
-    );
-    const kvorum = await startTestServer({ store: await store.open() });
-    const port = Number(kvorum.address.split(':')[1]);
-    const stop = () => Promise.all([redis.stop(), kvorum.close()]);
-    const comparison = new Comparison(store, [port, redis.port], stop);
+  /** `endpoint` is the index of the cluster's endpoint that gets the commands. */
+  static async start(t: TestContext, reference: Reference, endpoint = 0): Promise<Comparison> {
+    const comparison = new Comparison(await useServers(t, reference), endpoint);
+    t.after(() => comparison.both(async (side) => side.close()));
     await comparison.both((side) => side.open());
     return comparison;
   }
 
   /** Runs `action` on our server and on redis-server, and returns the results in this order. */
   both<Result>(action: (side: Side) => Promise<Result>): Promise<[Result, Result]> {
-    this.#store.nowMs = Date.now();
     return Promise.all([action(this.#ours), action(this.#theirs)]);
   }
 
-  /** Runs about `count` commands of a family, and returns a report of each difference. */
+  /**
+   * Runs about `count` commands of a family, and returns a report of each difference. The second
+   * half of them runs in a database that accepts requests across slots on every shape.
+   */
   async compare(family: Family, { seed, count }: { seed: number; count: number }) {
     const choices = new Choices(seed);
     const reports = new Map<string, string>();
     let needsReset = true;
     let protocol = '2';
-    for (let sent = 0; sent < count && reports.size < REPORTS_MAX; ) {
+    let database = 0;
+    for (let sent = 0, round = 0; sent < count && reports.size < REPORTS_MAX; round++) {
+      if (sent >= count / 2 && database !== CROSS_SLOT_DATABASE) {
+        database = CROSS_SLOT_DATABASE;
+        await this.both((side) => side.callOnAllConnections('SELECT', `${database}`));
+        needsReset = true;
+      }
+      // The first flush follows the setup.
+      if (round % ROUNDS_PER_FLUSH === 1) await this.#cluster.flushMemtables();
       if (needsReset || choices.oneIn(ROUNDS_PER_PROTOCOL)) {
         protocol = choices.pick(PROTOCOLS);
-        await this.both((side) => side.client.call('HELLO', protocol));
+        await this.both((side) => side.callOnAllConnections('HELLO', protocol));
       }
-      if (needsReset) await this.both((side) => side.client.call('FLUSHALL'));
+      if (needsReset) await this.both((side) => side.client.call('FLUSHDB'));
       const mode = needsReset ? 'pipeline' : choices.pick(MODES);
       const commands = needsReset ? (family.setup ?? []) : generateRound(family, choices, mode);
       const script = choices.pick([...RESP2_SCRIPTS, ...(protocol === '3' ? [RESP3_SCRIPT] : [])]);
-      const found = await this.#compareRound(family, commands, { mode, script });
+      const found = await this.#compareRound(family, commands, { mode, script, database });
       if (typeof found === 'object') {
-        const how = `RESP${protocol}, ${mode === 'script' ? script : mode}`;
+        const how = `database ${database}, RESP${protocol}, ${mode === 'script' ? script : mode}`;
         if (!reports.has(found.topic)) reports.set(found.topic, `${found.text}\n  (${how})`);
         if (needsReset) break;
       }
@@ -193,15 +213,39 @@ export class Comparison {
     return [...reports.values()];
   }
 
+  /** Runs the commands on both servers, except those that the cluster refuses with CROSSSLOT. */
+  async #run(commands: readonly Words[], round: Round) {
+    const { mode, database } = round;
+    const ours = await this.#ours.run(commands, round);
+    const isRefused = (at: number) => {
+      if (database === CROSS_SLOT_DATABASE) return false;
+      if (mode === 'transaction') return isCrossSlotRefusal(['EXEC'], ours[commands.length]);
+      return isCrossSlotRefusal(mode === 'script' ? ['EVAL'] : (commands[at] as Words), ours[at]);
+    };
+    for (const words of commands.filter((_, at) => isRefused(at))) {
+      await assertSpansSlots(this.#theirs.client, mode === 'transaction' ? commands : [words]);
+    }
+    const accepted = commands.filter((_, at) => !isRefused(at));
+    const theirs = await this.#theirs.run(accepted, round);
+    return {
+      commands: accepted,
+      replies: [ours.filter((_, at) => !isRefused(at)), theirs] as const,
+    };
+  }
+
   async #compareRound(
     family: Family,
-    commands: readonly Words[],
-    { mode, script }: { mode: Mode; script: string },
+    generated: readonly Words[],
+    round: Round,
   ): Promise<'equal' | 'diverged' | Difference> {
+    const { mode, script } = round;
     const earlier = this.#lastState;
-    const replies = await this.both((side) => side.run(commands, mode, script));
+    const { commands, replies } = await this.#run(generated, round);
     const events = await this.both((side) => side.takeEvents());
-    const states = await this.both((side) => side.describe(family.keys));
+    await this.both(async (side) => side.useNextConnection());
+    const keys = [...new Set(family.keys)];
+    const types = await this.#theirs.readTypes(keys);
+    const states = await this.both((side) => side.describe(keys, types));
     this.#lastState = states[1];
     const report = (topic: string, shown: readonly Words[], [ours, theirs]: readonly string[]) => {
       const used = earlier.filter((line) => shown.flat().some((key) => line.startsWith(`${key}:`)));
@@ -242,11 +286,6 @@ export class Comparison {
       return 'equal';
     return report(`events of ${names}`, commands, [ours, theirs]);
   }
-
-  async stop(): Promise<void> {
-    await this.both(async (side) => side.close());
-    await this.#stop();
-  }
 }
 
 interface Difference {
@@ -286,20 +325,16 @@ function damage(words: Words, choices: Choices): Words {
   ]);
 }
 
-/** Registers a test for each family and seed. The tests of one call share the two servers. */
+/** Registers a test for each family and seed. */
 export function compareFamilies(
   families: readonly Family[],
   commandsPerSeed: number,
   reference: Reference = 'valkey9',
 ): void {
-  let comparison: Comparison;
-  before(async () => {
-    if (isAvailable(reference)) comparison = await Comparison.start(reference);
-  });
-  after(() => comparison?.stop());
-  for (const family of families) {
+  for (const [index, family] of families.entries()) {
     for (const seed of seedsFrom(1, 1)) {
-      test(`${family.name}: as ${reference}, seed ${seed}`, requires(reference), async () => {
+      test(`${family.name}: as ${reference}, seed ${seed}`, requires(reference), async (t) => {
+        const comparison = await Comparison.start(t, reference, index + seed);
         const reports = await comparison.compare(family, { seed, count: commandsPerSeed });
         assert.ok(reports.length === 0, `\n${reports.join('\n\n')}`);
       });

@@ -1,6 +1,7 @@
-// The intended differences between our replies and those of the reference servers. Users find them
-// in docs/reference/redis.md.
+// The only differences that the comparisons allow between a cluster and the reference servers.
+// differences.test.ts runs their examples, and compares them with docs/reference/redis.md.
 
+import { PARTITIONED_SHAPES, SHAPE, type Shape } from '../support/shapes/shaped-cluster.ts';
 import type { Words } from './test-wire-client.ts';
 
 /**
@@ -12,15 +13,203 @@ export interface Observed {
   readonly theirs: string;
 }
 
-interface IntendedDifference {
-  readonly why: string;
+interface Pattern {
   /** Matches the words of the command, joined by spaces. */
   readonly command: RegExp;
   readonly ours?: RegExp;
   readonly theirs?: RegExp;
 }
 
-const INTENDED: readonly IntendedDifference[] = [
+interface Case extends Pattern {
+  /** Commands that show the difference from Redis 7.0. `2>` marks a second connection. */
+  readonly example: readonly string[];
+}
+
+/** A row of the manual's table. */
+interface Difference {
+  readonly topic: string;
+  /** By default, the difference occurs on all shapes. */
+  readonly shapes?: readonly Shape[];
+  readonly cases: readonly Case[];
+}
+
+const REPLICATED_SHAPES: readonly Shape[] = ['three-nodes', 'six-nodes', 'load-balancer'];
+
+export const DIFFERENCES: readonly Difference[] = [
+  {
+    topic: 'atomic requests across slots',
+    shapes: PARTITIONED_SHAPES,
+    cases: [
+      {
+        example: ['MULTI', 'SET a 1', 'SET b 1', 'EXEC'],
+        command: /^(?!(mget|mset|del|unlink|exists|touch|bitop) )/i,
+        ours: /^"-CROSSSLOT /,
+      },
+    ],
+  },
+  {
+    topic: 'redirections',
+    shapes: PARTITIONED_SHAPES,
+    cases: [
+      {
+        example: ['CLUSTER SLOTS', ...Array.from({ length: 30 }, (_, n) => `GET moved:${n}`)],
+        command: /^GET moved:/,
+        ours: /^"-MOVED /,
+      },
+    ],
+  },
+  {
+    topic: 'diagnostics',
+    shapes: ['load-balancer'],
+    cases: [
+      {
+        example: [
+          'CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 1',
+          '2> PING',
+          'CONFIG SET slowlog-log-slower-than -1',
+          'SLOWLOG RESET',
+          '2> SLOWLOG LEN',
+        ],
+        command: /^SLOWLOG LEN$/,
+        ours: /^":1"$/,
+      },
+    ],
+  },
+  {
+    topic: 'keys in `INFO`',
+    shapes: REPLICATED_SHAPES,
+    cases: [
+      {
+        example: [...Array.from({ length: 30 }, (_, n) => `SET key:${n} x`), 'INFO keyspace'],
+        command: /^INFO keyspace$/,
+        ours: /^(?!.*db0:keys=30,)/,
+      },
+    ],
+  },
+  {
+    topic: '`WAIT`',
+    shapes: REPLICATED_SHAPES,
+    cases: [
+      { example: ['WAIT 0 0', 'SET a 1', 'WAIT 0 0'], command: /^WAIT 0 0$/, ours: /^":[12]"$/ },
+    ],
+  },
+  {
+    topic: 'errors',
+    cases: [
+      {
+        example: ['SELECT 99'],
+        command: /^SELECT 99$/,
+        ours: /^"-ERR DB index is out of range \(there are: default .*\[NO_SUCH_KEYSPACE\]"$/,
+      },
+    ],
+  },
+  {
+    topic: '`SELECT`',
+    cases: [
+      {
+        example: ['SELECT a'],
+        command: /^SELECT a$/,
+        ours: /^"-ERR there is no keyspace \\"a\\" \(There are: default .*\[NO_SUCH_KEYSPACE\]"$/,
+      },
+    ],
+  },
+  {
+    topic: 'cluster commands',
+    cases: [
+      { example: ['READONLY'], command: /^(READONLY|READWRITE|ASKING)$/, ours: /^"\+OK"$/ },
+      { example: ['CLUSTER KEYSLOT foo'], command: /^CLUSTER KEYSLOT \{?foo/, ours: /^":12182"$/ },
+    ],
+  },
+  {
+    topic: '`CONFIG GET`',
+    cases: [
+      {
+        example: ['CONFIG GET MaxMemory'],
+        command: /^CONFIG GET MaxMemory$/,
+        ours: /^\*\["\$maxmemory" "\$0"\]$/,
+      },
+      {
+        example: ['CONFIG GET appendonly'],
+        command: /^CONFIG GET appendonly$/,
+        ours: /^\*\["\$appendonly" "\$yes"\]$/,
+      },
+    ],
+  },
+  {
+    topic: 'limits',
+    cases: [
+      {
+        example: ['SETRANGE a 30000000 x'],
+        command: /^(setrange|setbit|bitfield) /i,
+        ours: /\[VALUE_TOO_LARGE\]/,
+      },
+      {
+        example: ['SET far 1 PXAT 9223372036854775807', 'PEXPIRETIME far'],
+        command: /^PEXPIRETIME far$/,
+        ours: /^":9007199254740991"$/,
+      },
+    ],
+  },
+  {
+    topic: 'encodings',
+    cases: [
+      {
+        example: ['SET appended a', 'APPEND appended b', 'OBJECT ENCODING appended'],
+        command: /^OBJECT ENCODING appended$/,
+        ours: /embstr/,
+      },
+      { example: ['RPUSH dumped a', 'DUMP dumped'], command: /^DUMP dumped$/, ours: /^"\$/ },
+    ],
+  },
+  {
+    topic: '`BITFIELD … OVERFLOW SAT SET`',
+    cases: [
+      {
+        example: ['BITFIELD low OVERFLOW SAT SET i8 0 -9223372036854775807 GET i8 0'],
+        command: /^BITFIELD low /,
+        ours: /":-128"/,
+      },
+    ],
+  },
+  {
+    topic: 'events',
+    cases: [
+      {
+        example: ['MSET x 1 x 2'],
+        command: /^mset(?:nx)? (?:\S* \S* )*(\S*) \S* (?:\S* \S* )*\1 /i,
+        ours: /^events .*:set /,
+      },
+      {
+        example: ['SETBIT b 0 1', 'SETBIT b 0 1'],
+        command: /^(setbit|bitfield) /i,
+        ours: /^events .*setbit/,
+      },
+      {
+        example: ['RPUSH l a', 'MOVE l 1'],
+        command: /^(move|copy .* db) /i,
+        ours: /^events .*:restore /,
+      },
+    ],
+  },
+];
+
+/** The reference servers disagree with each other here, and Kvorum follows one of them. */
+const DISAGREEMENTS: readonly (Pattern & { readonly why: string })[] = [
+  {
+    why: 'Redis 7.0 lacks these commands.',
+    command: /^CLIENT (NO-TOUCH on|SETINFO LIB-NAME ioredis)$/,
+    ours: /^"\+OK"$/,
+  },
+  {
+    why: 'Redis 7.0 lacks this command.',
+    command: /^CLIENT SETINFO lib-ver 1 2$/,
+    ours: /^"-ERR lib-ver cannot contain spaces, newlines or special characters\."$/,
+  },
+  {
+    why: 'Redis 7.0 lacks this command.',
+    command: /^CLIENT SETINFO foo bar$/,
+    ours: /^"-ERR Unrecognized option 'foo'"$/,
+  },
   {
     why: 'A negative offset selects nothing. In Valkey that depends on the encoding.',
     command: /^z(rev)?range.* LIMIT -/i,
@@ -57,26 +246,20 @@ const INTENDED: readonly IntendedDifference[] = [
     command: /^expire \S+ -1/i,
     ours: /^events .*:del /,
   },
-  {
-    why: 'A key that MSET names twice is written once, and so has one event.',
-    command: /^mset(?:nx)? (?:\S* \S* )*(\S*) \S* (?:\S* \S* )*\1 /i,
-    ours: /^events /,
-  },
-  {
-    why: 'A value has at most 20 MiB, and 512 MiB in Redis.',
-    command: /^(setrange|setbit|bitfield) /i,
-    ours: /\[VALUE_TOO_LARGE\]/,
-  },
-  {
-    why: 'Setting a bit to the value that it has is a write, and so has an event.',
-    command: /^(setbit|bitfield) /i,
-    ours: /^events .*setbit/,
-  },
 ];
 
-export function isIntendedDifference({ words, ours, theirs }: Observed): boolean {
-  return INTENDED.some((each) => {
-    const isCommand = each.command.test(words.join(' '));
-    return isCommand && (each.ours?.test(ours) ?? true) && (each.theirs?.test(theirs) ?? true);
-  });
+const ALLOWED: readonly Pattern[] = [
+  ...DIFFERENCES.filter(({ shapes }) => shapes?.includes(SHAPE) ?? true).flatMap(
+    ({ cases }) => cases,
+  ),
+  ...DISAGREEMENTS,
+];
+
+export function isIntendedDifference(observed: Observed): boolean {
+  return ALLOWED.some((pattern) => isMatch(pattern, observed));
+}
+
+export function isMatch(pattern: Pattern, { words, ours, theirs }: Observed): boolean {
+  const isCommand = pattern.command.test(words.join(' '));
+  return isCommand && (pattern.ours?.test(ours) ?? true) && (pattern.theirs?.test(theirs) ?? true);
 }

@@ -10,6 +10,9 @@ import { toolPath } from '../support/tools.ts';
 
 const START_MS_MAX = 60_000;
 
+/** Collections follow the current servers; the commands on strings follow Redis 7.0. */
+export type Reference = 'redis7' | 'redis8' | 'valkey9';
+
 export class TestRedisServer {
   readonly port: number;
   readonly #process: ChildProcess;
@@ -36,7 +39,7 @@ export class TestRedisServer {
   static async start(
     directory = tmpdir(),
     flags: readonly string[] = [],
-    tool: 'redis7' | 'redis8' | 'valkey9' = 'redis7',
+    tool: Reference = 'redis7',
   ): Promise<TestRedisServer> {
     const port = await freePort();
     const options = `--port ${port} --bind 127.0.0.1 --save --appendonly no --dir ${directory}`;

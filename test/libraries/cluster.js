@@ -28,6 +28,11 @@ export async function withoutLastNode(work) {
  */
 export async function unsupported(what, pattern, use) {
   await rejects(async () => use(), pattern, what);
+  await listAsUnsupported(what);
+}
+
+/** Adds `what` to the library's row, for a use that fails only on some shapes of cluster. */
+export async function listAsUnsupported(what) {
   await ask({ unsupported: what });
 }
 

@@ -1,14 +1,14 @@
 // @socket.io/redis-adapter: a browser receives events emitted on another server, with both
 // adapters.
 
-import { deepEqual, equal } from 'node:assert/strict';
+import { deepEqual, equal, rejects } from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { createAdapter, createShardedAdapter } from '@socket.io/redis-adapter';
 import { createClient, createCluster } from 'redis';
 import { Server } from 'socket.io';
 import { io } from 'socket.io-client';
-import { unsupported, urls } from './cluster.js';
+import { listAsUnsupported, urls } from './cluster.js';
 
 const plain = (url) => createClient({ url });
 const routed = (url) => createCluster({ rootNodes: [{ url }] });
@@ -34,11 +34,14 @@ for (const [create, clientFor] of [
   const heard = once(browser, 'headline');
   const [, { server: other }] = servers;
   const fetchSockets = () => other.in('news').fetchSockets();
-  if (clientFor === plain) equal((await fetchSockets()).length, 1);
-  else await unsupported('`fetchSockets` with a cluster client', /timeout reached/, fetchSockets);
+  // The adapter adds up the subscribers of all masters, which is right if there is only one.
+  if (clientFor === routed && clients[0].masters.length > 1) {
+    await rejects(fetchSockets, /timeout reached/);
+  } else equal((await fetchSockets()).length, 1);
   other.to('news').emit('headline', 'rain', Buffer.from([1, 2]));
   deepEqual(await heard, ['rain', Buffer.from([1, 2])]);
   browser.close();
   for (const { server } of servers) await server.close();
   await Promise.all(clients.map((client) => client.close()));
 }
+await listAsUnsupported('`fetchSockets` with a cluster client');

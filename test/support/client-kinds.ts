@@ -4,7 +4,7 @@
 import { Cluster as IoCluster, Redis as IoRedis } from 'ioredis';
 import { Redis as Valkey, Cluster as ValkeyCluster } from 'iovalkey';
 import { createClient, createCluster, RESP_TYPES } from 'redis';
-import type { RunningNode } from './cluster-fixture.ts';
+import type { Endpoint } from './cluster-fixture.ts';
 
 export type Words = readonly [string, ...string[]];
 
@@ -29,10 +29,7 @@ export interface ClientKind {
   /**
    * Connects a client. `onError` receives the errors that the client reports outside of replies.
    */
-  connect(
-    nodes: readonly RunningNode[],
-    onError: (error: unknown) => void,
-  ): Promise<ConnectedClient>;
+  connect(nodes: readonly Endpoint[], onError: (error: unknown) => void): Promise<ConnectedClient>;
 }
 
 export const CLIENT_KINDS: readonly ClientKind[] = [
@@ -65,7 +62,7 @@ export const CLIENT_KINDS: readonly ClientKind[] = [
   {
     name: 'node-redis',
     isCluster: false,
-    connect: ([node], onError) => nodeRedisClient(node as RunningNode, onError),
+    connect: ([node], onError) => nodeRedisClient(node as Endpoint, onError),
   },
   {
     name: 'node-redis cluster',
@@ -74,22 +71,22 @@ export const CLIENT_KINDS: readonly ClientKind[] = [
   },
 ];
 
-function urlOf(node: RunningNode | undefined): string {
-  return (node as RunningNode).url;
+function urlOf(node: Endpoint | undefined): string {
+  return (node as Endpoint).url;
 }
 
 /**
  * Returns no options for a node without TLS, so that the clients are tested with their defaults.
  */
-function tlsOf(node: RunningNode | undefined) {
+function tlsOf(node: Endpoint | undefined) {
   return node?.tls === undefined ? {} : { tls: { ca: caOf(node) } };
 }
 
-function caOf({ tls }: RunningNode): string {
+function caOf({ tls }: Endpoint): string {
   return Buffer.from(tls?.ca ?? '').toString();
 }
 
-function rootOf({ port }: RunningNode) {
+function rootOf({ port }: Endpoint) {
   return { host: '127.0.0.1', port };
 }
 
@@ -125,12 +122,12 @@ function ioClient(
   };
 }
 
-function socketOf(node: RunningNode) {
+function socketOf(node: Endpoint) {
   return node.tls === undefined ? {} : { socket: { tls: true, ca: caOf(node) } as const };
 }
 
 async function nodeRedisClient(
-  node: RunningNode,
+  node: Endpoint,
   onError: (error: unknown) => void,
 ): Promise<ConnectedClient> {
   const client = createClient({ url: node.url, ...socketOf(node) }).on('error', onError);
@@ -161,11 +158,11 @@ async function nodeRedisClient(
 }
 
 async function nodeRedisCluster(
-  nodes: readonly RunningNode[],
+  nodes: readonly Endpoint[],
   onError: (error: unknown) => void,
 ): Promise<ConnectedClient> {
   const rootNodes = nodes.map(({ url }) => ({ url }));
-  const defaults = socketOf(nodes[0] as RunningNode);
+  const defaults = socketOf(nodes[0] as Endpoint);
   const cluster = createCluster({ rootNodes, defaults }).on('error', onError);
   await cluster.connect();
   const bytes = cluster.withTypeMapping({ [RESP_TYPES.BLOB_STRING]: Buffer });

@@ -108,6 +108,19 @@ export interface RunningCluster {
   stop(): Promise<void>;
 }
 
+/** The addresses at which clients reach a node, or a load balancer in front of nodes. */
+export type Endpoint = Pick<
+  RunningNode,
+  'address' | 'port' | 'url' | 'httpPort' | 'httpUrl' | 'tls'
+>;
+
+export function connectTo(
+  { address, tls }: Endpoint,
+  options: ConnectionOptions = {},
+): Promise<RespConnection> {
+  return RespConnection.open(address, { tls, timeoutMs: REPLY_MS_MAX, ...options });
+}
+
 const runningProcesses = new Set<ChildProcess>();
 process.on('exit', () => {
   for (const child of runningProcesses) child.kill('SIGKILL');
@@ -180,11 +193,7 @@ export class RunningNode {
 
   /** Opens a connection to the node's Redis port. */
   connect(connectionOptions: ConnectionOptions = {}): Promise<RespConnection> {
-    return RespConnection.open(this.address, {
-      tls: this.tls,
-      timeoutMs: REPLY_MS_MAX,
-      ...connectionOptions,
-    });
+    return connectTo(this, connectionOptions);
   }
 
   /** Starts the process and resolves when it reports that it is ready. */

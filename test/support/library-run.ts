@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import type { RunningNode } from './cluster-fixture.ts';
+import type { Endpoint } from './cluster-fixture.ts';
 import type { Tool } from './tools.ts';
 import { until } from './until.ts';
 
@@ -14,6 +14,9 @@ export const STALL_MS_MAX = 3 * 60_000;
 export const POLL_MS = 250;
 /** An error of ioredis is followed by the whole text of its script. */
 const OUTPUT_CHARACTERS_KEPT = 100_000;
+
+/** The URL may name a database. */
+type Target = Pick<Endpoint, 'url'>;
 
 export interface Library {
   readonly name: string;
@@ -52,7 +55,7 @@ export class LibraryRun {
     return readFileSync(this.#doneFile, 'latin1').split('\n').slice(0, -1).map(Number);
   }
 
-  async runExample(node: RunningNode): Promise<void> {
+  async runExample(node: Target): Promise<void> {
     const stop = this.startWorkers(node);
     await this.#runClient(node, ['example']);
     await stop();
@@ -60,12 +63,12 @@ export class LibraryRun {
   }
 
   /** Adds a range of jobs, and waits until the workers have done them. */
-  async runJobs(node: RunningNode, first: number, end: number): Promise<void> {
+  async runJobs(node: Target, first: number, end: number): Promise<void> {
     await Promise.all([this.#runClient(node, ['add', `${first}`, `${end}`]), this.untilDone(end)]);
   }
 
   /** Runs `count` further jobs. */
-  async runBatch(node: RunningNode, count: number): Promise<void> {
+  async runBatch(node: Target, count: number): Promise<void> {
     const first = new Set(this.doneJobs()).size;
     await this.runJobs(node, first, first + count);
   }
@@ -84,7 +87,7 @@ export class LibraryRun {
   }
 
   /** Returns the function that stops the workers. */
-  startWorkers(node: RunningNode): () => Promise<void> {
+  startWorkers(node: Target): () => Promise<void> {
     const workers = Array.from({ length: this.#library.workerCount ?? 1 }, () => {
       return this.#start(node, this.#library.worker(node.url));
     });
@@ -95,7 +98,7 @@ export class LibraryRun {
     };
   }
 
-  async #runClient(node: RunningNode, role: readonly string[]): Promise<void> {
+  async #runClient(node: Target, role: readonly string[]): Promise<void> {
     await this.#start(node, [...this.#library.client(), ...role]).closed;
     this.#throwFailure();
   }
@@ -104,8 +107,8 @@ export class LibraryRun {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  #start(node: RunningNode, [command = '', ...args]: readonly string[]) {
-    const env = { KVORUM_PORT: String(node.port), REDIS_URL: node.url, DONE_FILE: this.#doneFile };
+  #start(node: Target, [command = '', ...args]: readonly string[]) {
+    const env = { REDIS_URL: node.url, DONE_FILE: this.#doneFile };
     const child = spawn(command, args, {
       cwd: this.#folder,
       env: { ...process.env, ...env },

@@ -7,7 +7,7 @@ import { FlowProducer, Queue, QueueEvents, Worker } from 'bullmq';
 const WORKERS = 8;
 const PRODUCERS = 8;
 const [role, first, end] = process.argv.slice(2);
-const connection = { host: '127.0.0.1', port: Number(process.env.KVORUM_PORT) };
+const connection = { url: process.env.REDIS_URL };
 
 if (role === 'work') {
   const run = async ({ data }) => appendFileSync(process.env.DONE_FILE, `${data.number}\n`);

@@ -1,0 +1,90 @@
+// The cluster that the differential and client tests of a process use one after another. The runner
+// puts all these files into one process for each shape, so that each shape starts only once.
+//
+//   test('…', async (t) => {
+//     const cluster = await useSharedCluster(t);    // empty, and with its initial settings
+//     const redis = new Redis(cluster.endpoint(0).url);
+//   });
+//
+// A test that stops or adds nodes needs its own cluster.
+
+import { ok } from 'node:assert/strict';
+import { after, type TestContext } from 'node:test';
+import { ReplyError } from '../../../src/client/reply-parser.ts';
+import type { RespConnection } from '../../../src/client/resp-connection.ts';
+import { IS_PARTITIONED, ShapedCluster } from './shaped-cluster.ts';
+
+export const LINEARIZABLE_DATABASE = 2;
+/**
+ * A database that accepts transactions across slots. By default, the first such transaction gathers
+ * a keyspace on N members, and all later tests would see a smaller shape. So a partitioned shape
+ * forbids that in databases 0 and 1, and leaves it to a database with the default settings.
+ */
+export const CROSS_SLOT_DATABASE = IS_PARTITIONED ? 3 : 0;
+
+const PARTITION = IS_PARTITIONED ? 'slots' : 'auto';
+const KEYSPACES = `
+[[keyspaces]]
+number = 0
+name = "default"
+partition = "${PARTITION}"
+
+[[keyspaces]]
+number = 1
+name = "second"
+conflict-rule = "latest"
+partition = "${PARTITION}"
+
+[[keyspaces]]
+number = ${LINEARIZABLE_DATABASE}
+name = "locks"
+consistency = "linearizable"
+`;
+/** These parameters differ between the members. */
+const MEMBER_PARAMETERS = ['port'];
+
+let starting: Promise<ShapedCluster> | undefined;
+let initialParameters: ReadonlyMap<string, string> | undefined;
+
+after(async () => (await starting)?.stop());
+
+/** Returns the cluster for a test of clients. In the shape `on-disk` it flushes continually. */
+export async function useSharedCluster(t: TestContext): Promise<ShapedCluster> {
+  const cluster = await resetSharedCluster();
+  t.after(cluster.keepFlushing());
+  return cluster;
+}
+
+/** Returns the cluster for a test that calls flushMemtables() itself. */
+export async function resetSharedCluster(): Promise<ShapedCluster> {
+  starting ??= ShapedCluster.start(KEYSPACES);
+  const cluster = await starting;
+  const connection = await cluster.connect(0);
+  const send = async (...words: readonly string[]) => {
+    const reply = await connection.send(...words);
+    ok(!(reply instanceof ReplyError), `${words.join(' ')}: ${reply}`);
+  };
+  const parameters = await readParameters(connection);
+  initialParameters ??= parameters;
+  for (const [name, value] of initialParameters) {
+    if (parameters.get(name) !== value) await send('CONFIG', 'SET', name, value);
+  }
+  await send('CLIENT', 'KILL', 'SKIPME', 'yes');
+  // FLUSHALL takes a round through all nodes for each of the 16 databases.
+  for (const database of new Set([0, 1, LINEARIZABLE_DATABASE, CROSS_SLOT_DATABASE])) {
+    await send('SELECT', `${database}`);
+    if ((await connection.send('DBSIZE')) !== 0) await send('FLUSHDB');
+  }
+  await send('SCRIPT', 'FLUSH');
+  await send('FUNCTION', 'FLUSH');
+  await connection.close();
+  return cluster;
+}
+
+async function readParameters(connection: RespConnection): Promise<Map<string, string>> {
+  const words = (await connection.send('CONFIG', 'GET', '*')) as Buffer[];
+  const parameters = new Map<string, string>();
+  for (let at = 0; at < words.length; at += 2) parameters.set(`${words[at]}`, `${words[at + 1]}`);
+  for (const name of MEMBER_PARAMETERS) parameters.delete(name);
+  return parameters;
+}
