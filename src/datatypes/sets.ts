@@ -94,6 +94,10 @@ export class MemberSet {
    * integers are in ascending order, as in Redis.
    */
   slice(start?: number, end?: number): Buffer[] {
+    // A larger intset is not sorted as a whole, because commands read it in many slices.
+    if (this.#isIntset && this.size <= DEFAULT_ENCODING_LIMITS.intsetEntries) {
+      return this.#inOrder(this.#members.slice().map(keyOf)).slice(start, end);
+    }
     return this.#inOrder(this.#members.slice(start, end).map(keyOf));
   }
 

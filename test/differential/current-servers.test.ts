@@ -104,6 +104,7 @@ for (const tool of ['redis8', 'valkey9'] as const) {
 
     it('a small set has the same order', async () => {
       await assertLines('SADD s 3 1 2 -5 01', 'SMEMBERS s', 'SSCAN s 0', 'SORT s BY nosort');
+      await assertLines('SADD integers 3 1 10 2', 'SORT integers BY nosort LIMIT 1 2');
       for (const [a, b, c] of sample(fc.tuple(members, members, members), 25)) {
         await assertLines('DEL a b c', `SADD a ${a.join(' ')}`, `SADD b ${b.join(' ')}`);
         await assertLines(`SADD c ${c.slice(0, 2).join(' ')}`, `SMOVE b a ${b[0]}`, 'SREM b z y');
