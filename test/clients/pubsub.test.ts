@@ -48,6 +48,7 @@ it('messages keep their order, and shard channels have a separate namespace', as
   const counts = await Promise.all(numbers.map((n) => publisher.send('SPUBLISH', 'orders', n)));
   equal(await publisher.send('PUBLISH', 'orders', 'x'), 0);
   deepEqual([...new Set(counts)], [1]);
+  await until('all messages have arrived', () => heard.length > numbers.length);
   deepEqual(
     heard.slice(1),
     numbers.map((n) => `smessage orders ${n}`),

@@ -27,6 +27,8 @@ test('transactions on three real nodes', requires('linux'), async (t) => {
   const cluster = await startCluster({ nodes: 3, sites: Array(3).fill(RELAYED_SITE), owner: t });
   const relays = await Promise.all(cluster.nodes.map((node) => PeerRelay.open(t, node)));
   await Promise.all(cluster.nodes.map((node) => node.sees(3)));
+  // The nodes have started without their relays, so they do not yet know that they lack no data.
+  await Promise.all(cluster.nodes.map((node) => node.untilRebuilt()));
   await t.test('the total is preserved through cut links, pauses, kills and a join', (t) =>
     testTransfers(t, cluster, relays),
   );

@@ -170,9 +170,9 @@ const UNSPECIFIED = ['$idle', '$inactive', '$radix-tree-nodes', '$entries-read',
 function withoutTimes(reply: Wire): Wire {
   if (typeof reply === 'string') return /^:\d{13}$/.test(reply) ? ':time' : reply;
   const items = reply.items.map((item, at) => {
-    return UNSPECIFIED.includes(reply.items[at - 1] as string) && item !== ':-1'
-      ? ':'
-      : withoutTimes(item);
+    const field = reply.items[at - 1] as string;
+    const wasNeverActive = field === '$inactive' && item === ':-1';
+    return UNSPECIFIED.includes(field) && !wasNeverActive ? ':' : withoutTimes(item);
   });
   return { type: reply.type, items };
 }

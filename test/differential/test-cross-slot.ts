@@ -18,7 +18,7 @@ const HAS_HIDDEN_KEYS = /^(sort(_ro)? .* (by|get) \S*\*|flushdb)/is;
 
 /** Whether the reply is a CROSSSLOT error that the list of differences allows for this command. */
 export function isCrossSlotRefusal(words: Words, reply: Wire | undefined): boolean {
-  if (typeof reply !== 'string' || !reply.startsWith('-CROSSSLOT')) return false;
+  if (typeof reply !== 'string' || !/^-.*CROSSSLOT /.test(reply)) return false;
   return isIntendedDifference({ words, ours: formatWire(reply), theirs: '' });
 }
 

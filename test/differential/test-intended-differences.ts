@@ -43,7 +43,7 @@ export const DIFFERENCES: readonly Difference[] = [
       {
         example: ['MULTI', 'SET a 1', 'SET b 1', 'EXEC'],
         command: /^(?!(mget|mset|del|unlink|exists|touch|bitop) )/i,
-        ours: /^"-CROSSSLOT /,
+        ours: /^"-(EXECABORT Transaction discarded because of: )?CROSSSLOT /,
       },
     ],
   },

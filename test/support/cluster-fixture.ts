@@ -250,6 +250,15 @@ export class RunningNode {
     });
   }
 
+  /** Resolves when this node knows of no member that is rebuilding, so any member may fail. */
+  async untilRebuilt(): Promise<void> {
+    await until(`${this.name} sees no rebuilding node`, async () => {
+      const response = await fetch(`${this.httpUrl}/v1/status`);
+      const { members } = (await response.json()) as ClusterStatus;
+      return members.every(({ health }) => !health.load.isRebuilding);
+    });
+  }
+
   /** The exit code of the last run; null while the node runs, or if a signal has ended it. */
   get exitCode(): number | null {
     return this.#process?.exitCode ?? null;
