@@ -118,6 +118,68 @@ test('a node that hangs is left out before any write pauses', async () => {
   deepEqual(paused, ['n2']);
 });
 
+test('a slow node is left out, unless a quorum needs it', async () => {
+  const scenario = await PageScenario.begin();
+  const { network } = scenario.world;
+  equal(await scenario.send('n1', 'INCR', 'count'), 1);
+  network.setLink('n3', 'n1', { delayMsMin: 400 });
+  deepEqual(await readStrings(scenario, await take(scenario), 'n2'), { count: '1' });
+  deepEqual(countSnapshots(scenario), [1, 1, 0]);
+  for (const name of ['n2', 'n3']) network.setLink(name, 'n1', { delayMsMin: 100 });
+  await scenario.world.runFor(1_000);
+  await take(scenario);
+  deepEqual(countSnapshots(scenario), [2, 2, 1]);
+});
+
+test('a snapshot has no half of a RENAME, a MOVE or a short pipeline', async () => {
+  const scenario = await PageScenario.begin();
+  const { cluster, world } = scenario;
+  await scenario.sendAll('n1', [
+    ['SET', 'left', 'moving'],
+    ['RPUSH', 'list', 'moving'],
+  ]);
+  let isFinished = false;
+  const repeat = async (name: string, linesOf: (round: number) => readonly string[]) => {
+    const client = cluster.connect(name);
+    for (let round = 1; !isFinished; round++) {
+      await client.sendTogether(linesOf(round).map((line) => line.split(' ')));
+    }
+  };
+  const clients = [
+    repeat('n1', () => ['RENAME left right', 'RENAME right left']),
+    repeat('n2', (round) => ['INCR first', `SET second ${round}`]),
+    repeat('n3', (round) => [`MOVE list ${round % 2}`, `SELECT ${round % 2}`]),
+  ];
+  const { snapshots } = nodeOf(scenario, 'n1');
+  for (let round = 0; round < 8; round++) {
+    await world.runFor(10 + round);
+    const all = await world.settle(snapshots.take());
+    const [zero, one] = all.keyspaces.map((keyspace) => ({ ...all, keyspaces: [keyspace] }));
+    const { first, second, ...kept } = await readStrings(scenario, zero as TakenSnapshot, 'n2');
+    const moved = await readStrings(scenario, one as TakenSnapshot, 'n2');
+    ok(Number(first) >= Number(second), `SET ${second} has overtaken INCR ${first}`);
+    equal(Object.keys(kept).length + Object.keys(moved).length, 2);
+    await world.settle(snapshots.release(all.id));
+  }
+  isFinished = true;
+  await world.settle(Promise.all(clients));
+});
+
+test('a snapshot has no half of a flush that deletes key by key', async () => {
+  const scenario = await PageScenario.begin();
+  const { cluster, world } = scenario;
+  await scenario.sendAll(
+    'n1',
+    Array.from({ length: 1_500 }, (_, index) => ['SET', index, 'value']),
+  );
+  await scenario.crash('n3');
+  for (const name of ['n1', 'n2']) world.node(name).directory.setPace({ syncMs: 20 });
+  const flushing = cluster.connect('n2').send('FLUSHDB');
+  await world.runFor(50);
+  equal(Object.keys(await readStrings(scenario, await take(scenario), 'n1')).length, 0);
+  equal(await world.settle(flushing), 'OK');
+});
+
 test('snapshots are limited in number, and end with their leases', async () => {
   const scenario = await PageScenario.begin(2);
   const { world } = scenario;

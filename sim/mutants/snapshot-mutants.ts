@@ -56,6 +56,12 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     becomes: 'false',
   },
   {
+    name: 'a snapshot is taken between the steps of a command',
+    file: MEMBER,
+    text: 'if (name !== undefined) throw',
+    becomes: 'if (false) throw',
+  },
+  {
     name: 'the pause for a snapshot has no time limit',
     file: MEMBER,
     text: '() => this.#endPause(request.id)',

@@ -30,14 +30,15 @@ Examples:
   $ kvorum backup s3://backups/shop --keep 7 --s3-endpoint https://storage.example.com
 
 A backup is a snapshot: the state of the cluster at one moment, with every write that was
-acknowledged before it began, and the users, functions and keyspace definitions. Nodes may be down
-or restart as long as reads succeed. An interrupted backup cannot be restored, but the next backup
+acknowledged before it began, and the users, functions and keyspace definitions. A minority of the
+replicas may be down or restart. An interrupted backup cannot be restored, but the next backup
 reuses its files.
 ${S3_HELP}
 KVORUM_HTTP_URL is the default for --url. More: docs/operating/backup.md`;
 
 interface BackupFlags extends LocationFlags {
   readonly keep?: string;
+  readonly snapshot: boolean;
   readonly adopt?: boolean;
 }
 
@@ -46,6 +47,7 @@ export function defineBackup(command: Command): void {
     .argument('<location>', 'directory (created if missing) or s3://BUCKET/PREFIX for this cluster')
     .option('--keep <number>', 'keep only this many of the latest backups (default: keep all)')
     .option('--adopt', 'treat backups without a cluster UUID as backups of this cluster')
+    .option('--no-snapshot', 'pause no writes; the copy may then have parts of transactions')
     .addHelpText('after', HELP)
     .action(async (location: string, flags: BackupFlags) => {
       const keep = flags.keep === undefined ? undefined : parseKeepCount(flags.keep);
@@ -67,6 +69,7 @@ export function defineBackup(command: Command): void {
           cluster,
           progress,
           keep,
+          wantsSnapshot: flags.snapshot,
           adoptsAll: flags.adopt,
         });
         for (const warning of [...report.warnings, ...listFileWarnings(report)])

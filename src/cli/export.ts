@@ -24,11 +24,16 @@ Without --keyspace all keyspaces are written. Next: kvorum import keys.jsonl
 An export has keys only. kvorum backup also keeps users, functions and keyspace definitions.
 KVORUM_URL is the default for --url.`;
 
+interface ExportFlags extends KeyFlags {
+  readonly snapshot: boolean;
+}
+
 export function defineExport(command: Command): void {
   addKeyOptions(command, '30s')
     .argument('[file]', 'output file (default: standard output)')
+    .option('--no-snapshot', 'pause no writes; the copy may then have parts of transactions')
     .addHelpText('after', HELP)
-    .action(async (file: string | undefined, flags: KeyFlags) => {
+    .action(async (file: string | undefined, flags: ExportFlags) => {
       let output = await ExportOutput.open(file);
       // For other commands a closed pipe is no failure, but here it leaves a partial copy.
       process.stdout.prependListener('error', (error: NodeJS.ErrnoException) => {
@@ -69,12 +74,13 @@ export function defineExport(command: Command): void {
 
 async function exportTo(
   output: ExportOutput,
-  flags: KeyFlags,
+  flags: ExportFlags,
   progress: Progress,
 ): Promise<ExportReport> {
   const { addresses, keyspace, login, tls, timeoutMs } = await resolveDestination(flags);
   const redis = { nodes: addresses, login, timeoutMs, tls };
   // The path of the URL may name the keyspace.
   const http = { ...flags, url: new URL('/', await resolveRedisUrl(flags)).href };
-  return await new ExportRun({ http, redis, keyspace, output, progress }).run();
+  const wantsSnapshot = flags.snapshot;
+  return await new ExportRun({ http, redis, keyspace, wantsSnapshot, output, progress }).run();
 }

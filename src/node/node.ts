@@ -254,8 +254,7 @@ export class Node implements Store {
       ownBacklog: () => this.#loadSnapshot(),
     });
     const flushes = new FlushMember(context);
-    const getPlacement = () => map.topology;
-    this.#snapshotMember = new SnapshotMember(context, { replicatedLog, flushes, getPlacement });
+    this.#snapshotMember = this.#createSnapshotMember(flushes);
     this.#cursors = new SavedCursors(context);
     this.#responder = new Responder(context, {
       cursors: this.#cursors,
@@ -344,6 +343,15 @@ export class Node implements Store {
       wait: (request) => log.wait(request),
       countCopies: (request) => log.countCopies(request),
     };
+  }
+
+  #createSnapshotMember(flushes: FlushMember): SnapshotMember {
+    return new SnapshotMember(this.#context, {
+      replicatedLog: this.#coordinator.log,
+      servers: this.servers,
+      flushes,
+      getPlacement: () => this.#map.topology,
+    });
   }
 
   #createSnapshots(requestWithin: (budgetMs: number) => SendRequest): Snapshots {

@@ -22,6 +22,7 @@ import type {
   ExpiryNotifier,
 } from '../replication/replica/expiry-notifier.ts';
 import type { Replica } from '../replication/replica/replica.ts';
+import type { ClientCommands } from '../replication/snapshot/snapshot-member.ts';
 import type { Closing } from '../topology/topology.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
@@ -60,8 +61,8 @@ interface BroadcastOptions {
 
 type KindHandler = (call: Buffer) => MaybePromise<Buffer>;
 
-/** The clients of this node, as SWAPDB sees them. */
-interface DatabaseUsers {
+/** The clients of this node, as SWAPDB and snapshots see them. */
+interface DatabaseUsers extends ClientCommands {
   /** Called whenever the keyspaces or the closing may have changed. */
   follow(): void;
   /** Whether no command runs in a closed keyspace. */

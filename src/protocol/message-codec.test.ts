@@ -102,6 +102,7 @@ const REQUESTS: Request[] = [
   { kind: 'log-state' },
   { kind: 'snapshot-pause', id: 2 ** 51, epoch: 7, limitMs: 200, keyspaces: [keyspace] },
   { kind: 'snapshot-take', id: 2 ** 51, members: [0, 2, 300], wallMs: 2 ** 41 },
+  { kind: 'snapshot-settle', id: 2 ** 51 },
   { kind: 'snapshot-resume', id: 2 ** 51 },
   { kind: 'snapshot-lease', id: 2 ** 51, action: 'release' },
   { kind: 'snapshot-survey', id: 2 ** 51, keyspace },

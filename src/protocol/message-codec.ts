@@ -77,6 +77,7 @@ import {
   READ_REQUEST,
   RESUME_REQUEST,
   SCAN_REQUEST,
+  SETTLE_REQUEST,
   SURVEY_REPLY,
   SURVEY_REQUEST,
   TAKE_REQUEST,
@@ -313,6 +314,7 @@ const REQUESTS: Formats<Request> = {
   'snapshot-survey': [74, SURVEY_REQUEST],
   'snapshot-scan': [75, SCAN_REQUEST],
   'snapshot-read': [76, READ_REQUEST],
+  'snapshot-settle': [77, SETTLE_REQUEST],
   'compare-range-buckets': [
     90,
     record({ keyspace: KEYSPACE, ...KEY_RANGE, digests: raw(BUCKETS_BYTES) }),

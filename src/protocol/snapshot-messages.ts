@@ -23,6 +23,7 @@ export type SnapshotId = number;
 
 export type SnapshotRequest =
   | PauseRequest
+  | SettleRequest
   | TakeRequest
   | ResumeRequest
   | LeaseRequest
@@ -36,7 +37,7 @@ export type SnapshotReply =
   | SurveyReply
   | ObjectsReply;
 
-/** Pauses the receiver's writes. Reply: `snapshot-logs`, once the logs that it leads are idle. */
+/** Pauses the writes of clients. Reply: `snapshot-confirmed`, once running writes have ended. */
 export interface PauseRequest {
   readonly kind: 'snapshot-pause';
   readonly id: SnapshotId;
@@ -44,6 +45,12 @@ export interface PauseRequest {
   /** The receiver resumes its writes after this time, whatever has happened to the sender. */
   readonly limitMs: number;
   readonly keyspaces: readonly KeyspaceNumber[];
+}
+
+/** Pauses the receiver's leaders too. Reply: `snapshot-logs`, once their logs are applied. */
+export interface SettleRequest {
+  readonly kind: 'snapshot-settle';
+  readonly id: SnapshotId;
 }
 
 /** Takes the receiver's local snapshot during the pause. Reply: `snapshot-confirmed`. */
@@ -141,6 +148,8 @@ export const PAUSE_REQUEST = record<Body<PauseRequest>>({
   limitMs: VARINT,
   keyspaces: list(KEYSPACE),
 });
+
+export const SETTLE_REQUEST = record<Body<SettleRequest>>({ id: VARINT });
 
 export const TAKE_REQUEST = record<Body<TakeRequest>>({
   id: VARINT,

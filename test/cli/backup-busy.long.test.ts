@@ -76,6 +76,15 @@ test('backups and exports of a busy cluster', async (t) => {
     deepEqual(JSON.parse(await kvorum(first, 'export', '--keyspace', '2')).items, [['kept', '1']]);
   });
 
+  await t.test('--no-snapshot copies the current data', async () => {
+    for (const command of ['backup', 'export']) {
+      const path = join(cluster.directory, `current-${command}`);
+      const report = JSON.parse(await kvorum(first, command, path, '--no-snapshot', '--json'));
+      equal(report.snapshotAt, undefined);
+      ok((report.fetched ?? report).keys > BATCH_JOBS);
+    }
+  });
+
   await t.test('a user without @admin exports key by key, and is warned', async () => {
     await redis.acl('SETUSER', 'reader', 'on', '>secret', '~*', '+@all', '-@admin');
     const url = `redis://reader:secret@127.0.0.1:${first.port}/2`;

@@ -49,6 +49,8 @@ export interface BackupRequest {
   readonly writer: StoreWriter;
   readonly cluster: ClusterCopies;
   readonly progress: Progress;
+  /** False to read one slot after the other, even if the cluster could take a snapshot. */
+  readonly wantsSnapshot: boolean;
   /** Number of backups to keep; undefined keeps all. */
   readonly keep?: number | undefined;
   /** Whether the operator asserts that backups without a cluster UUID belong to this cluster. */
@@ -84,7 +86,7 @@ export async function backUp(request: BackupRequest): Promise<BackupReport> {
     .map(({ name }) => numberOf(name))
     .reduce((a, b) => Math.max(a, b), 0);
   const fetcher = new SlotFetcher(request, saved, lastNumber);
-  const { definitions, snapshot } = await repeatIfSnapshotLost(() => fetchState(cluster, fetcher));
+  const { definitions, snapshot } = await repeatIfSnapshotLost(() => fetchState(request, fetcher));
   const { keyspaces } = definitions;
   const manifest: Manifest = {
     format: 1,
@@ -102,13 +104,14 @@ export async function backUp(request: BackupRequest): Promise<BackupReport> {
   };
   await writeManifest(writer, manifest);
   const spared = await removeUnneeded(request);
-  const warnings = snapshot?.warnings ?? [NO_SNAPSHOT];
+  const warnings = snapshot?.warnings ?? (request.wantsSnapshot ? [NO_SNAPSHOT] : []);
   return { ...manifest, fetched: fetcher.fetched, spared, damage, warnings };
 }
 
-/** Fetches the slots of a new snapshot, or during an upgrade their current contents. */
-async function fetchState(cluster: ClusterCopies, fetcher: SlotFetcher) {
-  const snapshot = await ClusterSnapshot.take(cluster).catch((error) => {
+/** Fetches the slots of a new snapshot, or without a snapshot their current contents. */
+async function fetchState({ cluster, wantsSnapshot }: BackupRequest, fetcher: SlotFetcher) {
+  const taking = wantsSnapshot ? ClusterSnapshot.take(cluster) : undefined;
+  const snapshot = await taking?.catch((error) => {
     if (!lacksSnapshots(error)) throw error;
     return undefined;
   });

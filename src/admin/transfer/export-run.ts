@@ -2,7 +2,7 @@
 // cluster cannot, it reads key by key like any client (cluster-reader.ts), and warns about that.
 
 import { assert } from '../../base/assert.ts';
-import { hasCode, messageOf } from '../../base/errors.ts';
+import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import type { ClusterOptions } from '../../client/cluster.ts';
 import { ClusterCopies } from '../backup/cluster-copies.ts';
 import { ClusterSnapshot, lacksSnapshots } from '../backup/cluster-snapshot.ts';
@@ -22,6 +22,8 @@ export interface ExportRequest {
   readonly redis: Omit<ClusterOptions, 'keyspace'>;
   /** The name or number of the only keyspace to export. */
   readonly keyspace: string | undefined;
+  /** False to read key by key, even if the cluster could take a snapshot. */
+  readonly wantsSnapshot: boolean;
   readonly output: ExportOutput;
   readonly progress: Progress;
 }
@@ -47,7 +49,7 @@ export class ExportRun {
   async run(): Promise<ExportReport> {
     const listed = await this.#listKeyspaces();
     this.#expectedKeys = listed.reduce((sum, { keys }) => sum + keys, 0);
-    const snapshot = await this.#takeSnapshot();
+    const snapshot = this.#request.wantsSnapshot ? await this.#takeSnapshot() : undefined;
     try {
       if (snapshot === undefined) await this.#readKeyByKey(listed);
       else await this.#readSnapshot(snapshot);
@@ -71,13 +73,16 @@ export class ExportRun {
 
   async #takeSnapshot(): Promise<ClusterSnapshot | undefined> {
     const { http, keyspace, redis } = this.#request;
+    let cluster: ClusterCopies | undefined;
     try {
-      const cluster = await ClusterCopies.open(http);
+      cluster = await ClusterCopies.open(http);
       return await ClusterSnapshot.take(cluster, { keyspace, retryMs: redis.timeoutMs });
     } catch (error) {
       // Reads may need fewer replicas than a snapshot, as while another data center is down.
       const isRefused = hasCode(error, 'NOT_PERMITTED') || hasCode(error, 'NOT_ENOUGH_REPLICAS');
-      if (!isRefused && !lacksSnapshots(error)) throw error;
+      // A user without the right to KV.HTTP needs the HTTP port, which may be out of reach.
+      const lacksHttp = cluster === undefined && error instanceof KvorumError;
+      if (!isRefused && !lacksHttp && !lacksSnapshots(error)) throw error;
       const effect = 'this export is not a snapshot, and may have parts of transactions';
       this.#notes.add(`warning: ${effect}: ${messageOf(error)}`);
       return undefined;

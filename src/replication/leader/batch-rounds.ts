@@ -26,6 +26,8 @@ export interface RoundMember {
 }
 
 export class BatchRounds {
+  /** Whether no leader of this node may begin a batch, because a snapshot is being taken. */
+  isPaused = false;
   readonly #clock: Clock;
   /** The members of the next round. */
   #waiting = new Set<RoundMember>();

@@ -174,19 +174,14 @@ export class Executor implements Leadership, RoundMember {
     return this.#batch === undefined && reached === lastOf(log);
   }
 
-  /** Whether a snapshot of the cluster is being taken, during which no batch begins. */
-  get #isPaused(): boolean {
-    return this.#dependencies.context.admission.writePause !== undefined;
-  }
-
   get expectsEntry(): boolean {
-    if (this.#isPaused) return false;
+    if (this.#dependencies.rounds.isPaused) return false;
     if (this.#isIdle && !this.#pacer.isInSeries && !this.#waitsForRound) return false;
     return this.#retirement === undefined && mayExecute(this.#group.raft);
   }
 
   get isEntryDelayed(): boolean {
-    if (this.#isPaused) return false;
+    if (this.#dependencies.rounds.isPaused) return false;
     return !this.#pacer.mayOverlap && !this.#isIdle && !this.#wasReadOnly;
   }
 
@@ -363,7 +358,7 @@ export class Executor implements Leadership, RoundMember {
   #mayBeginBatch(): boolean {
     if (this.#queue.length + this.#appending.length === 0) return false;
     if (this.#batch !== undefined) return false;
-    if (this.#isPaused) return false;
+    if (this.#dependencies.rounds.isPaused) return false;
     const { raft } = this.#group;
     const { committed, log } = raft;
     if (!this.isLeading || this.#retirement !== undefined) return false;

@@ -115,6 +115,7 @@ export class ReplicatedLog {
   readonly #leaders: Leaders;
   readonly #forwarding: Forwarding;
   readonly #router: Router;
+  readonly #rounds: BatchRounds;
   readonly #blocked: BlockedCommands;
   #runner: TransactionRunner | undefined;
 
@@ -138,6 +139,7 @@ export class ReplicatedLog {
     const { counters } = this;
     const settle = (group: Group) => pass(group, SETTLE);
     context.replica.marks.passBarrier = (id) => this.settle(id);
+    this.#rounds = new BatchRounds(context.clock);
     const pageCache = new PageCache(context);
     const leaders = new Leaders(
       {
@@ -151,7 +153,7 @@ export class ReplicatedLog {
         runner,
         replies,
         replyFinder,
-        rounds: new BatchRounds(context.clock),
+        rounds: this.#rounds,
       },
       recovery,
       settle,
@@ -225,8 +227,13 @@ export class ReplicatedLog {
     return groups.every((group) => this.#leaders.executorOf(group)?.isQuiescent ?? true);
   }
 
-  /** Lets the leaders on this node go on. Call it when the pause for a snapshot has ended. */
+  /** Keeps the leaders on this node from beginning batches, until resumeLeaders(). */
+  pauseLeaders(): void {
+    this.#rounds.isPaused = true;
+  }
+
   resumeLeaders(): void {
+    this.#rounds.isPaused = false;
     for (const group of [...this.#groups.all]) group.leadership?.onProgress();
   }
 

@@ -28,14 +28,26 @@ const SNAPSHOTS_MAX = 4;
 /** At that limit, a snapshot that has missed three renewals makes room for a new snapshot. */
 const ABANDONED_MS = 3 * SNAPSHOT_RENEWAL_MS;
 const REVIEW_INTERVAL_MS = 1_000;
-/** The share of a pause for which the logs may be busy. The other two rounds need the rest. */
-const BUSY_SHARE = 0.6;
+/** The shares of its time limit after which a pause stops waiting for clients, and for logs. */
+const WAIT_SHARES = { clients: 0.3, logs: 0.7 };
 const IDLE_POLL_MS = 1;
 
 const CONFIRMED = { kind: 'snapshot-confirmed' } as const;
 
+/** The commands of this node's clients. */
+export interface ClientCommands {
+  /** Whether any write has yet to finish, apart from the writes of blocked clients. */
+  hasUnfinishedWrites(): boolean;
+  /** Returns the name of a running command that consists of several writes, if there is any. */
+  findCompoundWrite(): string | undefined;
+}
+
 export interface MemberDependencies {
-  readonly replicatedLog: Pick<ReplicatedLog, 'isQuiescent' | 'reportLogs' | 'resumeLeaders'>;
+  readonly servers: { readonly databaseUsers: ClientCommands | undefined };
+  readonly replicatedLog: Pick<
+    ReplicatedLog,
+    'isQuiescent' | 'reportLogs' | 'pauseLeaders' | 'resumeLeaders'
+  >;
   readonly flushes: Pick<FlushMember, 'wasActiveSince'>;
   /** Returns the current placement, which never changes afterwards. */
   readonly getPlacement: () => Placement;
@@ -78,6 +90,8 @@ export class SnapshotMember {
     switch (request.kind) {
       case 'snapshot-pause':
         return this.#pauseWrites(request);
+      case 'snapshot-settle':
+        return this.#settleLogs(request.id);
       case 'snapshot-take':
         return this.#take(request);
       case 'snapshot-resume':
@@ -108,16 +122,35 @@ export class SnapshotMember {
   }
 
   async #pauseWrites(request: PauseRequest): Promise<Reply> {
-    const { clock } = this.#context;
-    const { replicatedLog } = this.#dependencies;
+    const clients = this.#dependencies.servers.databaseUsers;
     if (request.id !== this.#lastPauseId) this.#beginPause(request);
+    await this.#waitUntil(request.id, WAIT_SHARES.clients, () => !clients?.hasUnfinishedWrites());
+    this.#refuseCompoundWrite();
+    return CONFIRMED;
+  }
+
+  async #settleLogs(id: SnapshotId): Promise<Reply> {
+    const { replicatedLog } = this.#dependencies;
+    const { keyspaces } = this.#requireUndisturbed(id);
+    replicatedLog.pauseLeaders();
+    await this.#waitUntil(id, WAIT_SHARES.logs, () => replicatedLog.isQuiescent(keyspaces));
+    return { kind: 'snapshot-logs', ...replicatedLog.reportLogs() };
+  }
+
+  /** Resolves when `isIdle` holds, or when the pause has used this share of its time limit. */
+  async #waitUntil(id: SnapshotId, share: number, isIdle: () => boolean): Promise<void> {
+    const { clock } = this.#context;
     for (;;) {
-      const { keyspaces, limitMs, sinceMs } = this.#requireUndisturbed(request.id);
-      const isLate = clock.monotonicMs() - sinceMs >= BUSY_SHARE * limitMs;
-      if (isLate || replicatedLog.isQuiescent(keyspaces)) break;
+      const { limitMs, sinceMs } = this.#requireUndisturbed(id);
+      if (isIdle() || clock.monotonicMs() - sinceMs >= share * limitMs) return;
       await sleep(clock, IDLE_POLL_MS);
     }
-    return { kind: 'snapshot-logs', ...replicatedLog.reportLogs() };
+  }
+
+  /** Such a command ends with a logged delete, so it cannot end while the leaders pause. */
+  #refuseCompoundWrite(): void {
+    const name = this.#dependencies.servers.databaseUsers?.findCompoundWrite();
+    if (name !== undefined) throw disturbedError(`a ${name.toUpperCase()} was running`);
   }
 
   #beginPause(request: PauseRequest): void {
@@ -173,6 +206,7 @@ export class SnapshotMember {
   #resumeWrites(id: SnapshotId): Reply {
     try {
       this.#requireUndisturbed(id);
+      this.#refuseCompoundWrite();
       return { kind: 'snapshot-logs', ...this.#dependencies.replicatedLog.reportLogs() };
     } finally {
       this.#endPause(id);
@@ -225,6 +259,8 @@ export class SnapshotMember {
 
 /** Returns the error of an attempt that may succeed when it is repeated. */
 export function disturbedError(why: string): KvorumError {
-  const fix = 'Try again; "kvorum status" shows which nodes are down or slow.';
+  const fix =
+    'Try again; "kvorum status" shows which nodes are down or slow. ' +
+    '--no-snapshot makes a copy that may have parts of transactions.';
   return new KvorumError('NO_ANSWER', `no snapshot was taken, because ${why}`, fix);
 }

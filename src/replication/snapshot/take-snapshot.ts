@@ -1,9 +1,9 @@
-// Takes a snapshot of the whole cluster. Any node can coordinate that, in three rounds:
+// Takes a snapshot of the whole cluster. Any node can coordinate that, in four rounds:
 //
-//   1. pause    Each member admits no further write of a client, and its leaders begin no batch.
-//               It reports its logs when a majority has applied the logs that it leads.
-//   2. take     Each member takes a snapshot of its storage engine, without waiting for its disk.
-//   3. resume   Each member reports its logs again, and goes on.
+//   1. pause    Each member admits no further write of a client, and lets the running writes end.
+//   2. settle   Its leaders begin no batch. It reports its logs when a majority has applied them.
+//   3. take     Each member takes a snapshot of its storage engine, without waiting for its disk.
+//   4. resume   Each member reports its logs again, and goes on.
 //
 // The two reports prove that the logged writes are a consistent cut (consistent-cut.ts). Plain
 // writes keep their order too: a write in the snapshot began before its node paused, so every write
@@ -11,13 +11,14 @@
 //
 // An attempt is repeated if an election, a flush, a new topology or a failure disturbs it.
 
-import { KvorumError } from '../../base/errors.ts';
+import { hasCode, KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { LogsReport, SnapshotId, SnapshotRequest } from '../../protocol/snapshot-messages.ts';
+import { majorityOf } from '../../raft/majority.ts';
 import { nameOfGroup } from '../leader/log-store.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { expectReply } from '../scan/copy-source.ts';
@@ -28,13 +29,15 @@ import { disturbedError } from './snapshot-member.ts';
 
 /** The time limit of the first pause, besides its round trips. It doubles with each attempt. */
 const FIRST_PAUSE_LIMIT_MS = 200;
-/** A pause lasts for two rounds, and the leaders need up to three round trips to become idle. */
-const PAUSE_ROUND_TRIPS = 5;
+/** A pause lasts for three round trips, plus those that the running writes need. */
+const PAUSE_ROUND_TRIPS = 8;
+/** With a round trip of more than this share of the request timeout, a member is slow. */
+const SLOW_SHARE = 1 / 12;
 /** After a failed attempt, writes run for at least this multiple of the time that they paused. */
 const BACKOFF_FACTOR = 4;
 /** Upper bound of the random part of the backoff, which separates concurrent snapshots. */
 const JITTER_MS = 100;
-/** No attempt begins after this many request timeouts. */
+/** An attempt that fails after this many request timeouts is the last. */
 const TIMEOUT_FACTOR = 2;
 
 export interface TakeDependencies {
@@ -54,12 +57,6 @@ export interface TakenSnapshot {
   readonly withoutMajority: readonly Keyspace[];
 }
 
-/** The members that respond, and the time that the slowest of them has taken. */
-interface Participants {
-  readonly members: readonly MemberIndex[];
-  readonly roundTripMs: number;
-}
-
 interface Attempt {
   readonly members: readonly MemberIndex[];
   readonly keyspaces: readonly Keyspace[];
@@ -72,12 +69,13 @@ interface Attempt {
  * NOT_ENOUGH_REPLICAS, OVERLOADED or NO_ANSWER.
  */
 export async function takeSnapshot(dependencies: TakeDependencies): Promise<TakenSnapshot> {
-  const { clock, log, random, requestMs, view } = dependencies.context;
+  const { clock, log, random, requestMs } = dependencies.context;
   const endMs = clock.monotonicMs() + TIMEOUT_FACTOR * requestMs;
   for (let failures = 0; ; failures++) {
-    const { members, roundTripMs } = await findParticipants(dependencies);
+    const roundTrips = await probeMembers(dependencies);
     const keyspaces = dependencies.selectKeyspaces();
-    const groups = keyspaces.flatMap(({ number }) => listGroups(view, number, members));
+    const { members, groups } = chooseParticipants(dependencies.context, roundTrips, keyspaces);
+    const roundTripMs = Math.max(...members.map((member) => roundTrips.get(member) as number));
     const wantedMs = FIRST_PAUSE_LIMIT_MS * 2 ** failures + PAUSE_ROUND_TRIPS * roundTripMs;
     // The commands that wait at a leader must not run out of time.
     const limitMs = Math.ceil(Math.min(wantedMs, requestMs / 2));
@@ -90,8 +88,10 @@ export async function takeSnapshot(dependencies: TakeDependencies): Promise<Take
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
       const pausedMs = Math.min(limitMs, clock.monotonicMs() - startMs);
+      const isLast = error.code === 'OVERLOADED' || clock.monotonicMs() >= endMs;
+      // The last backoff separates this pause from the pause of the caller's retry.
       await sleep(clock, BACKOFF_FACTOR * pausedMs + (random.u32() % JITTER_MS));
-      if (error.code === 'OVERLOADED' || clock.monotonicMs() >= endMs) throw error;
+      if (isLast) throw error;
     }
   }
 }
@@ -101,24 +101,53 @@ export function listLiveMembers(view: ClusterView): MemberIndex[] {
   return all.filter((member) => view.isPresent(member) && view.isAlive(member));
 }
 
-/** Probes the members first, so that no client waits for a member that hangs. */
-async function findParticipants(dependencies: TakeDependencies): Promise<Participants> {
+/** Returns the members that respond, with their round trips in milliseconds. */
+async function probeMembers(dependencies: TakeDependencies): Promise<Map<MemberIndex, number>> {
   const { clock, peers, requestMs, view } = dependencies.context;
   const send = dependencies.requestWithin(requestMs);
-  const startMs = clock.monotonicMs();
-  const members: MemberIndex[] = [];
-  let roundTripMs = 0;
-  const probes = listLiveMembers(view).map(async (member) => {
-    if ((await send(member, { kind: 'read-clock' })).kind !== 'clock') return;
-    members.push(member);
-    roundTripMs = clock.monotonicMs() - startMs;
-  });
-  await Promise.all(probes);
-  if (members.some((member) => peers.supports(member, 'snapshots') !== true)) {
+  const roundTrips = new Map<MemberIndex, number>();
+  const probe = async (member: MemberIndex) => {
+    const startMs = clock.monotonicMs();
+    const { kind } = await send(member, { kind: 'read-clock' });
+    if (kind === 'clock') roundTrips.set(member, clock.monotonicMs() - startMs);
+  };
+  await Promise.all(listLiveMembers(view).map(probe));
+  // One late response may be due to a garbage collection, or to a new connection.
+  const late = [...roundTrips].filter(([, ms]) => ms > SLOW_SHARE * requestMs);
+  await Promise.all(late.map(([member]) => probe(member)));
+  if (roundTrips.keys().some((member) => peers.supports(member, 'snapshots') !== true)) {
     const why = 'a node of the cluster runs a release without snapshots';
     throw new KvorumError('NOT_UPGRADED', why, 'Finish the upgrade.');
   }
-  return { members, roundTripMs };
+  return roundTrips;
+}
+
+/** Leaves slow members out if the others suffice, because all writers would wait for them. */
+function chooseParticipants(
+  { requestMs, view }: ReplicationContext,
+  roundTrips: ReadonlyMap<MemberIndex, number>,
+  keyspaces: readonly Keyspace[],
+): Pick<Attempt, 'members' | 'groups'> {
+  const plan = (members: readonly MemberIndex[]) => {
+    return {
+      members,
+      groups: keyspaces.flatMap(({ number }) => listGroups(view, number, members)),
+    };
+  };
+  const all = plan([...roundTrips.keys()]);
+  const fast = all.members.filter((member) => {
+    return member === view.self || (roundTrips.get(member) as number) <= SLOW_SHARE * requestMs;
+  });
+  const hasMajority = ({ members }: SnapshotGroup) => {
+    return members.filter((member) => fast.includes(member)).length >= majorityOf(members, view);
+  };
+  if (fast.length === all.members.length || !all.groups.every(hasMajority)) return all;
+  try {
+    return plan(fast);
+  } catch (error) {
+    if (!hasCode(error, 'NOT_ENOUGH_REPLICAS')) throw error;
+    return all;
+  }
 }
 
 /**
@@ -169,22 +198,25 @@ async function runAttempt(
     });
     return new Map(await Promise.all(reports));
   };
+  const confirm = async (request: SnapshotRequest) => {
+    const confirmations = members.map(async (member) => {
+      expectReply(await send(member, request), 'snapshot-confirmed');
+    });
+    await Promise.all(confirmations);
+  };
   try {
-    const before = await collectLogs({
+    await confirm({
       kind: 'snapshot-pause',
       id,
       epoch,
       limitMs,
       keyspaces: keyspaces.map(({ number }) => number),
     });
+    const before = await collectLogs({ kind: 'snapshot-settle', id });
     // A local snapshot costs a flush of the memtable, so a hopeless attempt ends here.
     requireCut(dependencies, groups, { before, after: before });
     const wallMs = Math.floor(view.wallMs());
-    const taking = members.map(async (member) => {
-      const response = await send(member, { kind: 'snapshot-take', id, members, wallMs });
-      expectReply(response, 'snapshot-confirmed');
-    });
-    await Promise.all(taking);
+    await confirm({ kind: 'snapshot-take', id, members, wallMs });
     const after = await collectLogs({ kind: 'snapshot-resume', id });
     if (view.epoch !== epoch) throw disturbedError('the topology was changing');
     const undecided = requireCut(dependencies, groups, { before, after });
@@ -204,15 +236,13 @@ function requireCut(
   groups: readonly SnapshotGroup[],
   evidence: CutEvidence,
 ): Set<KeyspaceNumber> {
-  const undecided = new Set<KeyspaceNumber>();
-  for (const group of groups) {
-    const verdict = judgeCut(group, evidence, view);
-    if (verdict === 'no-majority') undecided.add(group.keyspace);
-    if (verdict !== 'unproven') continue;
-    // If the group has lost its leader, this elects another leader for the next attempt.
-    void settleLog(group);
-    const { name } = view.keyspace(group.keyspace);
+  const byVerdict = Map.groupBy(groups, (group) => judgeCut(group, evidence, view));
+  const unproven = byVerdict.get('unproven') ?? [];
+  // If a group has lost its leader, this elects another leader for the next attempt.
+  for (const group of unproven) void settleLog(group);
+  if (unproven[0] !== undefined) {
+    const { name } = view.keyspace(unproven[0].keyspace);
     throw disturbedError(`no majority confirmed the last writes of "${name}" in time`);
   }
-  return undecided;
+  return new Set(byVerdict.get('no-majority')?.map(({ keyspace }) => keyspace));
 }

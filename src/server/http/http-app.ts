@@ -108,8 +108,9 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
     const stopError = READ_METHODS.includes(request.method) ? undefined : view.store.gate.afterStop;
     if (stopError !== undefined) throw stopError;
     // Requests of all methods wait for a snapshot, because a GET may carry a Redis command.
+    // Health probes need no login, and do not wait.
     const { writePause } = view.store.gate;
-    if (writePause !== undefined) await writePause;
+    if (writePause !== undefined && request.routeOptions.config.right !== 'open') await writePause;
   });
   guardOrigins(app, view);
   guardRoutes(app, access, view.store);

@@ -104,7 +104,7 @@ export class TestConnection {
     this.server.node = store;
     this.server.machine = new Machine(this.server, store, undefined);
     this.server.databases = new DatabaseGate(store, this.server);
-    this.server.databases.add(this.session, () => false);
+    this.server.databases.add(this.session, { isBusy: () => false, list: () => [] });
     store.transactions.setRunner(executorOf(this.server, store, silentLog));
   }
 

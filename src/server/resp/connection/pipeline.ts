@@ -183,7 +183,10 @@ export class Pipeline {
     this.#dependencies = dependencies;
     this.#order = new CommandOrder(dependencies.hashSeed);
     this.#fastPath = dependencies.fastPath ?? NO_FAST_PATH;
-    dependencies.server.databases.add(dependencies.session, () => this.#usesClosedDatabase());
+    dependencies.server.databases.add(dependencies.session, {
+      isBusy: () => this.#usesClosedDatabase(),
+      list: () => this.#abandoned ?? this.#pending,
+    });
   }
 
   /** Number of commands whose replies are not written yet. */

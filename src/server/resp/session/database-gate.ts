@@ -1,6 +1,8 @@
 // The server's part of SWAPDB (topology/database-swap.ts). While two databases are closed, their
 // commands wait before they start, and the gate reports when the earlier commands have ended. After
 // the swap, it gives each session the keyspace that its database number then stands for.
+//
+// A snapshot also asks the gate which commands are running (replication/snapshot/).
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
@@ -19,6 +21,9 @@ const POLL_MS = 10;
 /** These commands may use other databases than the selected database. */
 const ACROSS_DATABASES = new Set(['exec', 'move', 'copy', 'flushall', 'kv.keyspaces', 'debug']);
 
+/** These commands may write in several steps, which a snapshot must not separate. */
+const COMPOUND_WRITES = new Set(['rename', 'renamenx', 'move', 'flushdb', 'flushall']);
+
 export const DATABASE_CLOSED = new KvorumError(
   'NO_ANSWER',
   'the database is closed until this node learns the outcome of a SWAPDB',
@@ -31,6 +36,19 @@ interface Server {
   readonly tracking: Tracking;
 }
 
+interface CommandState {
+  readonly command: CommandSpec | undefined;
+  readonly isStarted: boolean;
+  readonly isSettled: boolean;
+}
+
+export interface SessionCommands {
+  /** Whether the session runs a command in a closed database. */
+  readonly isBusy: () => boolean;
+  /** Returns the commands in the session's pipeline, in their order. */
+  readonly list: () => Iterable<CommandState>;
+}
+
 export class DatabaseGate {
   /** Whether any database is closed. */
   isClosing = false;
@@ -40,8 +58,7 @@ export class DatabaseGate {
   #closing: Store['servers']['closing'];
   /** Set while commands wait for the end of the closing. */
   #hold: (PromiseWithResolvers<void> & { readonly timer: Timer }) | undefined;
-  /** Maps each session to a function that tells whether it runs a command in a closed database. */
-  readonly #sessions = new Map<Session, () => boolean>();
+  readonly #sessions = new Map<Session, SessionCommands>();
   /** The sessions whose blocking command has left its leader until the databases are open. */
   readonly #suspended = new Set<Session>();
   /** The number of running HTTP requests, by keyspace number. */
@@ -55,8 +72,8 @@ export class DatabaseGate {
     this.follow();
   }
 
-  add(session: Session, isBusy: () => boolean): void {
-    this.#sessions.set(session, isBusy);
+  add(session: Session, commands: SessionCommands): void {
+    this.#sessions.set(session, commands);
     this.select(session, 0);
   }
 
@@ -117,9 +134,30 @@ export class DatabaseGate {
 
   isDrained(): boolean {
     if (this.#closing?.keyspaces.some((number) => this.#requests[number])) return false;
-    return this.#sessions.entries().every(([session, isBusy]) => {
+    return this.#sessions.entries().every(([session, { isBusy }]) => {
       return this.#suspended.has(session) || !isBusy();
     });
+  }
+
+  hasUnfinishedWrites(): boolean {
+    for (const { list } of this.#sessions.values()) {
+      for (const { command, isSettled } of list()) {
+        if (command === undefined || isSettled) continue;
+        if (command.flags.includes('blocking')) break;
+        if (command.flags.includes('write')) return true;
+      }
+    }
+    return false;
+  }
+
+  findCompoundWrite(): string | undefined {
+    for (const { list } of this.#sessions.values()) {
+      for (const { command, isSettled, isStarted } of list()) {
+        const isRunning = command !== undefined && isStarted && !isSettled;
+        if (isRunning && COMPOUND_WRITES.has(command.name)) return command.name;
+      }
+    }
+    return undefined;
   }
 
   follow(): void {
