@@ -14,6 +14,7 @@ import { type Address, splitAddress } from '../../base/ids.ts';
 import { createKeyspaceFormat } from '../../config/keyspace-options.ts';
 import { nodeClock } from '../../host/node-clock.ts';
 import { silentLog } from '../../host/node-log.ts';
+import { RequestSpool } from '../read-ahead/request-spool.ts';
 import type { RespServer } from '../resp/resp-server.ts';
 import { type HttpServer, startHttpServer } from './http-server.ts';
 import { RUNNING_MAX, WAITING_MAX } from './pipelined-requests.ts';
@@ -211,6 +212,28 @@ test('pipelined HTTP requests are answered, and a flood of them is cut off', asy
   const flood = await sendRaw(`GET /redis/subscribe/a ${head}\r\n${ping.repeat(2 * WAITING_MAX)}`);
   await new Promise((resolve) => flood.on('close', resolve).resume());
   ok(counters.commands - before <= 1 + RUNNING_MAX);
+});
+
+test('the node reads ahead only for a client that has logged in', async (t) => {
+  const push = t.mock.method(RequestSpool.prototype, 'push').mock;
+  const sendUnread = async (user: string) => {
+    const head = `HTTP/1.1\r\nHost: n1\r\nAuthorization: Basic ${btoa(`${user}:any`)}\r\n`;
+    const socket = await sendRaw(
+      `GET /v1/keyspaces/default/count ${head}\r\n` +
+        `GET /v1/openapi.json ${head}\r\n`.repeat(300) +
+        `POST /redis/echo ${head}Content-Length: ${12 * MIB}\r\n\r\n`,
+    );
+    t.after(() => socket.destroy());
+    return {
+      written: new Promise((resolve) => socket.write(Buffer.alloc(12 * MIB, user), resolve)),
+    };
+  };
+  await sendUnread('stranger');
+  const { written } = await sendUnread('default');
+  await written;
+  const isSpooled = (user: string) => push.calls.some((call) => call.arguments[0].includes(user));
+  equal(isSpooled('default'), true);
+  equal(isSpooled('stranger'), false);
 });
 
 test('unread values fill the budget, small requests pass, and closing frees it', async () => {

@@ -10,6 +10,7 @@ import type { Log } from '../../host/host.ts';
 import type { NodeView } from './node-view.ts';
 import { onResponseFinished } from './request-memory.ts';
 import type { SharedResources } from './response-body.ts';
+import { afterLogin } from './socket-logins.ts';
 import { enableReadAhead } from './socket-read-ahead.ts';
 
 /** Maximum number of requests that run behind the request whose response is being sent. */
@@ -41,7 +42,10 @@ export function limitPipelining(app: FastifyInstance, options: PipeliningOptions
   const addBacklog = (socket: Socket): Backlog => {
     const { spools, info } = view.resp;
     const onFailure = (reason: string) => disconnect(socket, reason);
-    info.clock.atTickEnd(() => enableReadAhead(socket, { spools, clock: info.clock, onFailure }));
+    // As on the Redis port, a client must log in before it may use the disk.
+    afterLogin(socket, () => {
+      info.clock.atTickEnd(() => enableReadAhead(socket, { spools, clock: info.clock, onFailure }));
+    });
     const backlog = { running: 0, waiting: [] };
     backlogs.set(socket, backlog);
     return backlog;

@@ -20,6 +20,7 @@ import { clientLine } from '../resp/session/client-line.ts';
 import { newSession } from '../resp/session/session.ts';
 import { parseKey } from './keys/key-request.ts';
 import { Problem } from './problem.ts';
+import { recordLogin } from './socket-logins.ts';
 
 declare module 'fastify' {
   interface FastifyContextConfig {
@@ -115,6 +116,12 @@ export async function authenticate(
   request: FastifyRequest,
   access: AccessControl,
 ): Promise<Account> {
+  const account = await findAccount(request, access);
+  if (account.user !== undefined) recordLogin(request.socket);
+  return account;
+}
+
+async function findAccount(request: FastifyRequest, access: AccessControl): Promise<Account> {
   const { authorization } = request.headers;
   if (authorization === undefined) return access.initialAccount;
   const [first, ...others] = parseAuthorization(authorization, access);
