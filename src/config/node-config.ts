@@ -57,7 +57,12 @@ import {
   settingsFromEnvironment,
   settingsFromFlags,
 } from './node-setting.ts';
-import { divideMemory, PROCESS_OVERHEAD_BYTES, parseProcessCount } from './process-count.ts';
+import {
+  divideMemory,
+  PORT_STEP,
+  PROCESS_OVERHEAD_BYTES,
+  parseProcessCount,
+} from './process-count.ts';
 import { parseScalingConfig, type ScalingConfig } from './scaling-config.ts';
 import {
   authenticatesPeers,
@@ -316,18 +321,29 @@ function ownConfig(
     const clients = (aclFile ?? password ?? passwordFile ?? security.tls?.clientCa) !== undefined;
     rejectUnauthenticatedPorts(config, { clients, peers: authenticatesPeers(config.security) });
   }
-  const taken = listLocalAddresses(config);
+  const taken = listLocalPorts(config);
   return { ...config, sentinel: configureSentinel(shared.sentinel, member.clientAddress, taken) };
 }
 
-/** Returns the addresses of this node's servers, and of the other listed members on its host. */
-function listLocalAddresses(config: Omit<NodeConfig, 'sentinel'>): Address[] {
-  const { clientBind, httpBind, peerBind, metricsBind, member, topology } = config;
-  const { host } = splitAddress(member.clientAddress);
-  const listed = topology.members
+/**
+ * Returns the ports of this node's processes, and of the listed members and seeds on its host,
+ * which are assumed to have as many processes.
+ */
+function listLocalPorts(config: Omit<NodeConfig, 'sentinel'>): number[] {
+  const { clientBind, httpBind, peerBind, metricsBind, member, processes, topology } = config;
+  const ownHost = splitAddress(member.clientAddress).host;
+  const neighbors = topology.members
     .flatMap((each) => [each.clientAddress, each.httpAddress, each.peerAddress])
-    .filter((address) => splitAddress(address).host === host);
-  return [clientBind, httpBind, peerBind, ...(metricsBind ? [metricsBind] : []), ...listed];
+    .concat(config.join)
+    .filter((address) => {
+      const { host } = splitAddress(address);
+      return host === ownHost || (isLoopback(host) && isLoopback(ownHost));
+    });
+  const length = processes > 1 ? processes + 1 : 1;
+  const ports = [clientBind, httpBind, peerBind, ...neighbors].flatMap((address) => {
+    return Array.from({ length }, (_, number) => splitAddress(address).port + PORT_STEP * number);
+  });
+  return metricsBind === undefined ? ports : [...ports, splitAddress(metricsBind).port];
 }
 
 /** Returns the addresses of the seed nodes to join. Throws BAD_OPTION. */

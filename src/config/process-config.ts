@@ -15,11 +15,9 @@ import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
 import { nameProcess } from '../base/process-names.ts';
 import { NAME_LENGTH_MAX, nodeIdOf, PORT_MAX } from './member-list.ts';
 import { MEMORY_BYTES_MIN, type NodeConfig } from './node-config.ts';
-import { PROCESSES_MAX } from './process-count.ts';
+import { PORT_STEP, PROCESSES_MAX } from './process-count.ts';
 import { rejectUnauthenticatedTls, withPeerKeyUsages } from './security-config.ts';
 
-/** The step leaves room for the nodes at 7002, 7003 and so on of a trial on one machine. */
-export const PORT_STEP = 10;
 const DIRECTORY_PREFIX = 'process-';
 
 /** The place of a process in its machine. */

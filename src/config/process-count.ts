@@ -7,6 +7,8 @@ const MIB = 1024 * 1024;
 
 /** With more processes, the ports of a machine would come close to the next default port range. */
 export const PROCESSES_MAX = 64;
+/** The distance between the ports of two processes. It leaves room for nodes at 7002 and so on. */
+export const PORT_STEP = 10;
 /** Maximum memory that a process uses in addition to `--memory`: see docs/operating/install.md. */
 export const PROCESS_OVERHEAD_BYTES = 300 * MIB;
 /** Memory of the supervisor, which runs beside two or more processes. */

@@ -19,6 +19,14 @@ test('a default port gives way to the other ports of the cluster', async () => {
   deepEqual(await readPorts({ cluster, nodeId: 'n1' }), []);
 });
 
+test('a default port gives way to processes, seeds, and members under another name', async () => {
+  deepEqual(await readPorts({ peer: '127.0.0.1:9981', processes: '2' }), ['replica 11001']);
+  deepEqual(await readPorts({ join: '127.0.0.1:11001', nodeId: 'n2' }), ['sentinel 10001']);
+  const cluster = 'n1=127.0.0.1:7001,n2=localhost:10001';
+  deepEqual(await readPorts({ cluster, nodeId: 'n1' }), []);
+  await rejects(readPorts({ sentinelPort: '7011', processes: '2' }), /which another server/);
+});
+
 test('a Kubernetes service named kvorum-sentinel is not a setting', async () => {
   const environment = { KVORUM_SENTINEL_PORT: 'tcp://10.0.0.1:26379' };
   deepEqual(await readPorts({}, environment), ['sentinel 10001', 'replica 11001']);

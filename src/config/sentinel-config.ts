@@ -36,15 +36,15 @@ export function parseSentinelSettings(settings: Settings) {
 }
 
 /**
- * Chooses the ports of the node at `clientAddress`. `taken` are the addresses of the other servers
+ * Chooses the ports of the node at `clientAddress`. `taken` are the ports of the other servers
  * on its host. A default port that is not available is left out. Throws BAD_OPTION.
  */
 export function configureSentinel(
   settings: ReturnType<typeof parseSentinelSettings>,
   clientAddress: Address,
-  taken: readonly Address[],
+  taken: readonly number[],
 ): SentinelConfig {
-  const takenPorts = new Set(taken.map((address) => splitAddress(address).port));
+  const takenPorts = new Set(taken);
   const offsets = { sentinel: SENTINEL_OFFSET, replica: REPLICA_OFFSET };
   const ports: RolePort[] = [];
   for (const role of ['sentinel', 'replica'] as const) {
