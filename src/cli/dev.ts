@@ -5,6 +5,7 @@
 
 import type { Command } from 'commander';
 import { defaultMemoryFor, memoryAvailable, parseMemory } from '../config/node-config.ts';
+import { readDevAccess } from './dev/dev-access.ts';
 import { checkSettings, DevCluster, type DevOptions } from './dev/dev-cluster.ts';
 import { checkClusterId, type FoundNodes, findNodes, withDeletedNodes } from './dev/dev-data.ts';
 import {
@@ -92,11 +93,15 @@ export function defineDev(command: Command): void {
     .action(async (flags: DevFlags) => {
       const { data, fresh, memory, nodes } = flags;
       const layoutFor = (count: number) => devLayout({ ...flags, nodes: String(count) });
-      devLayout({ ...flags, nodes: nodes ?? DEFAULT_NODE_COUNT });
+      const { portFlags } = devLayout({ ...flags, nodes: nodes ?? DEFAULT_NODE_COUNT });
       if (memory !== undefined) parseMemory({ value: memory, from: '--memory' });
+      const access = await readDevAccess(flags.config, process.env);
       const optionsWith = (nodeMemory: string | undefined): DevOptions => ({
         isVerbose: flags.verbose === true,
+        password: access.password,
         flags: {
+          ...access.flags,
+          ...portFlags,
           memory: nodeMemory,
           config: flags.config,
           scale: flags.scale,

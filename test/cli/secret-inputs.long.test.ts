@@ -12,6 +12,7 @@ import { fileURLToPath } from 'node:url';
 import { joinAddress } from '../../src/base/ids.ts';
 import { ReplyError } from '../../src/client/reply-parser.ts';
 import { type ConnectionOptions, RespConnection } from '../../src/client/resp-connection.ts';
+import { SENTINEL_OFFSET } from '../../src/config/sentinel-config.ts';
 import { tokenHash } from '../../src/server/access/passwords.ts';
 import { PROGRAM, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
@@ -32,11 +33,11 @@ function aclOf(...names: readonly string[]): string {
 }
 
 /** Runs the program through a shell, which provides the pipes and descriptors. */
-function launch(t: TestContext, words: string, program = PROGRAM) {
+function launch(t: TestContext, words: string, { program = PROGRAM, env = {} } = {}) {
   const line = `exec "$0" "$1" ${words}`;
   const child = spawn('bash', ['-c', line, process.execPath, program], {
     cwd: mkdtempSync(join(directory, 'run-')),
-    env: { PATH: process.env.PATH },
+    env: { PATH: process.env.PATH, ...env },
   });
   const run = { child, log: '', closed: once(child, 'close') };
   for (const stream of [child.stdout, child.stderr]) {
@@ -101,7 +102,7 @@ test('piped inputs protect all processes', requires('linux', 'openssl'), async (
 
 test('the launcher keeps an inherited descriptor', requires('linux'), async (t) => {
   const words = `start --listen 127.0.0.1:${port} --password-file /dev/fd/3 3<<<secret`;
-  await untilReady(launch(t, words, LAUNCHER));
+  await untilReady(launch(t, words, { program: LAUNCHER }));
   match(await send(port, ['PING']), /NOAUTH/);
   equal(await send(port, ['AUTH secret', 'PING']), 'PONG');
 });
@@ -112,6 +113,22 @@ test('piped inputs protect all nodes of kvorum dev', requires('linux'), async (t
   run.child.stdin.end(aclOf('default'));
   await untilReady(run);
   for (const own of [port, port + 1]) match(await send(own, ['PING']), /NOAUTH/);
+});
+
+test('KVORUM_PASSWORD protects the nodes of kvorum dev, also a node that joins', async (t) => {
+  // The peer port of the second node is the default Sentinel port of the first.
+  const ports = `--port ${port + 1} --peer ${port + SENTINEL_OFFSET}`;
+  const words = `dev ${ports} --data ${join(directory, 'dev')}`;
+  const env = { KVORUM_PASSWORD: 'secret' };
+  const single = launch(t, `${words} --nodes 1`, { env });
+  await untilReady(single);
+  single.child.kill('SIGTERM');
+  await single.closed;
+  await untilReady(launch(t, `${words} --nodes 2`, { env }));
+  for (const own of [port + 1, port + 2]) {
+    match(await send(own, ['PING']), /NOAUTH/);
+    equal(await send(own, ['AUTH secret', 'PING']), 'PONG');
+  }
 });
 
 test('a secret that cannot be read stops the start', requires('linux'), async (t) => {

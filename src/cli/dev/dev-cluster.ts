@@ -34,13 +34,12 @@ const POLL_MS = 500;
 /** Interval between polls for the wanted number of nodes. */
 const SCALE_POLL_MS = 1_000;
 
-/** Matches the variables that would protect the nodes of `kvorum start`. */
-const ACCESS_VARIABLE = /^KVORUM_(PASSWORD|ACL_FILE|CLUSTER_SECRET_FILE|TLS|CONFIG)/;
-
 export interface DevOptions {
   readonly isVerbose: boolean;
   /** The values of the flags that every node gets, by the name of the flag. */
   readonly flags: Readonly<Record<string, string | undefined>>;
+  /** The value of KVORUM_PASSWORD for the nodes. */
+  readonly password: string | undefined;
 }
 
 interface StartListener {
@@ -81,7 +80,7 @@ export class DevCluster {
    * nodes have exited.
    */
   async run(count: number, listener: StartListener): Promise<ExitCode> {
-    warnOfIgnoredVariables();
+    warnOfIgnoredConfig(this.#options);
     const unhook = this.#stopOnSignals();
     this.#begin(count, listener).catch((error) => {
       if (this.#isStopping) return;
@@ -200,7 +199,7 @@ export class DevCluster {
       if (isNoise && !this.#options.isVerbose) return;
       printNote(`${styled('dim', `${name} |`, process.stderr)} ${line}`);
     };
-    const child = new NodeChild({ name, flags, onLine });
+    const child = new NodeChild({ name, flags, password: this.#options.password, onLine });
     this.#started.set(name, { node, child });
     child.ended.then((end) => {
       // A child that is missing from the map was removed on purpose.
@@ -236,7 +235,10 @@ export class DevCluster {
     if (lines.length > 0) printNote('  Its last log lines:');
     for (const line of lines) printNote(`  ${line}`);
     printNote('  fix:  to restart it with its data, run this in another terminal:');
-    printNote(`        kvorum start ${child.flags.map(asShellWord).join(' ')}`);
+    // The shell refuses the command in a terminal that lacks the password.
+    const password =
+      this.#options.password === undefined ? '' : `KVORUM_PASSWORD=\${KVORUM_PASSWORD:?} `;
+    printNote(`        ${password}kvorum start ${child.flags.map(asShellWord).join(' ')}`);
   }
 }
 
@@ -249,7 +251,7 @@ export async function checkSettings(found: FoundNodes, options: DevOptions): Pro
   const words = startFlags(node, membershipFlags(found, node), options);
   const command = addSettingFlags(new Command().option('--config <file>'));
   const flags = command.parse(words, { from: 'user' }).opts();
-  const config = await readNodeConfig(flags, {});
+  const config = await readNodeConfig(flags, { KVORUM_PASSWORD: options.password });
   preloadSecretFiles(config);
   return config.topology.clusterId;
 }
@@ -270,13 +272,12 @@ function startFlags(
   ];
 }
 
-/** The variables may be meant for the clients of another cluster, so they are no error. */
-function warnOfIgnoredVariables(): void {
-  const names = Object.keys(process.env).filter((name) => ACCESS_VARIABLE.test(name));
-  if (names.length === 0) return;
+/** The file of the variable describes a node of `kvorum start`, with its own addresses. */
+function warnOfIgnoredConfig({ flags }: DevOptions): void {
+  if (process.env.KVORUM_CONFIG === undefined || flags.config !== undefined) return;
   const warning = styled(['yellow', 'bold'], 'warning', process.stderr);
-  printNote(`${warning} the nodes of kvorum dev ignore ${names.join(', ')}`);
-  printNote('  fix:  to protect them, put the settings into the file of --config.');
+  printNote(`${warning} the nodes of kvorum dev ignore KVORUM_CONFIG`);
+  printNote('  fix:  name their file with --config.');
 }
 
 function membershipFlags({ nodes, haveTopology }: FoundNodes, node: DevNode): string[] {

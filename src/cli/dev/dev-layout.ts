@@ -10,12 +10,15 @@ import { join } from 'node:path';
 import { badOption, KvorumError } from '../../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import { HTTP_OFFSET, PEER_OFFSET } from '../../config/member-list.ts';
+import { REPLICA_OFFSET, SENTINEL_OFFSET } from '../../config/sentinel-config.ts';
 import { PRIVATE_DIRECTORY_MODE } from '../../host/node-disk.ts';
 import { errnoOf } from '../../host/node-disk-file.ts';
 
 export interface DevLayout {
   readonly directory: string;
   readonly nodes: readonly DevNode[];
+  /** Turns off the ports for Sentinel clients that a node could take from a later node. */
+  readonly portFlags: Readonly<Record<string, 'off' | undefined>>;
   /**
    * Returns the ports and directory of node n<number>, which may be added later. Throws BAD_OPTION
    * if the port ranges would overlap.
@@ -91,8 +94,16 @@ export function devLayout(options: DevLayoutOptions): DevLayout {
       peerAddress: joinAddress(HOST, peer + i),
     };
   };
+  const turnOffIfNeeded = (offset: number) => {
+    const overlaps = [http, peer].some((start) => Math.abs(first + offset - start) < NODES_MAX);
+    return overlaps ? 'off' : undefined;
+  };
   return {
     directory,
+    portFlags: {
+      'sentinel-port': turnOffIfNeeded(SENTINEL_OFFSET),
+      'replica-port': turnOffIfNeeded(REPLICA_OFFSET),
+    },
     nodes: Array.from({ length: count }, (_, i) => nodeNumbered(i + 1)),
     nodeNumbered,
   };

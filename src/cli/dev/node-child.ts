@@ -13,6 +13,7 @@ interface NodeChildOptions {
   readonly name: string;
   /** Arguments after `kvorum start`. */
   readonly flags: readonly string[];
+  readonly password: string | undefined;
   /** Receives every log line of the node unchanged. */
   readonly onLine: (line: string) => void;
 }
@@ -36,13 +37,13 @@ export class NodeChild {
   hasEnded = false;
   readonly #process: ChildProcess;
 
-  constructor({ name, flags, onLine }: NodeChildOptions) {
+  constructor({ name, flags, password, onLine }: NodeChildOptions) {
     this.name = name;
     this.flags = flags;
     const program = [...process.execArgv, process.argv[1] as string, 'start', INHERIT_FILES_FLAG];
     const child = spawn(process.execPath, [...program, ...flags, '--stop-with-parent', '--json'], {
       detached: true,
-      env: withoutSettings(process.env),
+      env: { ...withoutSettings(process.env), KVORUM_PASSWORD: password },
       stdio: ['pipe', 'pipe', 'pipe', 'ipc'],
     });
     passInputFiles(child);
