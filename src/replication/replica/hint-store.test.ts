@@ -10,6 +10,7 @@ import {
   HintStore,
   hintKeyOf,
   hintPut,
+  hintRemoval,
   readHint,
 } from './hint-store.ts';
 
@@ -73,4 +74,20 @@ test('hints that are unreadable at startup count as present and are loaded later
   await server.settle(hintStore.load());
   equal(hintStore.pending.get(7)?.count, 1);
   ok(!hintStore.mayLoadMore);
+});
+
+test('a hint is found after another hint was dropped during its delivery', async () => {
+  const server = new TestServer();
+  const engine = await server.restart();
+  const { clock } = server.world.node('other').boot();
+  const hintStore = new HintStore({ clock, engine, view: { keyspaces: [DEFAULT_KEYSPACE] } });
+  const at = { keyspace: DEFAULT_KEYSPACE.number, slot: 5 as Slot, key: Buffer.from('k') };
+  const dropped = { target: 7, at, sinceMs: 1 };
+  engine.write([hintPut(dropped)]);
+  engine.drop({ keyspace: HINTS_KEYSPACE, fromSlot: at.slot, toSlot: at.slot });
+  const hint = { ...dropped, target: 8 };
+  engine.write([hintPut(hint)]);
+  hintStore.recordStored(hint);
+  engine.write([hintRemoval(dropped)]);
+  ok(await server.settle(hintStore.mayHaveHints(at.slot)));
 });

@@ -147,13 +147,15 @@ export class HintStore {
   async mayHaveHints(slot: Slot): Promise<boolean> {
     if (this.#uncounted.has(slot)) return true;
     if (this.#pending.size === 0) return false;
-    // A scan would pass over all delivered hints of the slot that are not compacted yet.
-    if (this.#engine.countOf(HINTS_KEYSPACE, slot) === 0) return false;
     let range: ScanRange | undefined = { keyspace: HINTS_KEYSPACE, fromSlot: slot, toSlot: slot };
     while (range !== undefined) {
       const page = await this.#engine.scan(range, SCAN_PAGE_OPTIONS);
       if (page.entries.some((entry) => this.#isKnown(readHint(entry)))) return true;
-      if (page.entries.length === 0 && page.next !== undefined) return true;
+      // The scan would pass over all delivered hints of the slot that are not compacted yet. The
+      // count is the last resort: it is too low if a hint was dropped during its delivery.
+      if (page.entries.length === 0 && page.next !== undefined) {
+        return this.#engine.countOf(HINTS_KEYSPACE, slot) !== 0;
+      }
       range = page.next;
     }
     return false;
