@@ -98,6 +98,21 @@ test('eviction reads a few keys for each victim, and takes old keys', async (t) 
   equal((await scenario.existingKeys(recent, 'n1')).length, recent.length);
 });
 
+test('a volatile policy does not read the slots without expiring keys', async (t) => {
+  const scenario = await begin({ storage: SMALL_INDEX }, 1);
+  await fill(scenario, (key, n) => {
+    return n < 5_000 ? ['SET', key, VALUE, 'EX', 3_600] : ['SET', key.replace('{', '('), VALUE];
+  });
+  await scenario.configure('n1', 'maxmemory', '1gb', 'maxmemory-policy', 'volatile-lru');
+  await scenario.world.runFor(10_000);
+  equal(await scenario.info('n1', 'used_memory'), KEYS * KEY_BYTES);
+  const reads = countReads(t);
+  await scenario.configure('n1', 'maxmemory', (KEYS - 1_000) * KEY_BYTES);
+  await scenario.world.runFor(5_000);
+  ok(Number(await scenario.send('n1', 'DBSIZE')) <= KEYS - 1_000);
+  ok(reads.entries < 15 * 1_000);
+});
+
 test('a restarted node counts sizes and expiries exactly while clients write', async (t) => {
   const scenario = await begin({ storage: SMALL_INDEX }, 1);
   await scenario.configure('n1', 'maxmemory', '1gb');

@@ -107,6 +107,10 @@ export class SlotLedger {
     return Math.max(0, this.#bytes[slot] as number);
   }
 
+  volatileBytesOf(slot: Slot): number {
+    return Math.max(0, this.#volatileBytes[slot] as number);
+  }
+
   get largeSlots(): ReadonlyMap<Slot, LargeSlot> {
     return this.#largeSlots;
   }
@@ -262,7 +266,7 @@ export class SlotLedger {
     const at = { keyspace: this.keyspace, slot };
     const large = new LargeSlot(this.#context, at, {
       bytes: this.bytesOf(slot),
-      volatileBytes: Math.max(0, this.#volatileBytes[slot] as number),
+      volatileBytes: this.volatileBytesOf(slot),
       measuredAt: this.#measuredAt[slot] as number,
     });
     this.#largeSlots.set(slot, large);
@@ -363,7 +367,7 @@ export class SlotLedger {
   #addToSums(slot: Slot, sign: 1 | -1): void {
     if (!this.isLed(slot)) return;
     const bytes = this.bytesOf(slot);
-    const volatileBytes = Math.max(0, this.#volatileBytes[slot] as number);
+    const volatileBytes = this.volatileBytesOf(slot);
     this.led.bytes += sign * bytes;
     this.led.volatileBytes += sign * Math.min(bytes, volatileBytes);
   }

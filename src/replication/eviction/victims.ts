@@ -131,11 +131,11 @@ export class VictimSampler {
         sources.push(source);
       }
     }
-    return [this.#smallSlotsOf(ledgers, Math.max(1, otherBytes)), ...sources];
+    return [this.#smallSlotsOf(ledgers, Math.max(1, otherBytes), isVolatileOnly), ...sources];
   }
 
   /** Returns the source that moves the clock hand, for at most one revolution. */
-  #smallSlotsOf(ledgers: readonly SlotLedger[], bytes: number): Source {
+  #smallSlotsOf(ledgers: readonly SlotLedger[], bytes: number, isVolatileOnly: boolean): Source {
     const positions = SLOT_COUNT * ledgers.length;
     let steps = 0;
     const read = (visit: KeyVisitor) => {
@@ -145,6 +145,7 @@ export class VictimSampler {
         const ledger = ledgers[position % ledgers.length] as SlotLedger;
         const slot = Math.floor(position / ledgers.length) as Slot;
         if (!ledger.isLed(slot) || ledger.bytesOf(slot) === 0) continue;
+        if (isVolatileOnly && ledger.volatileBytesOf(slot) === 0) continue;
         if (ledger.largeSlots.has(slot)) continue;
         const at = { keyspace: ledger.keyspace, slot };
         return ledger.measure(slot, (facts) => visit(at, facts));
