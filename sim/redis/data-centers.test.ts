@@ -51,3 +51,21 @@ test('transactions go on in the data center that has the majority of their keysp
   deepEqual(await scenario.transfer('n4'), [-2, 2]);
   equal(await scenario.send('n5', 'INCR', 'visits'), 4);
 });
+
+test('a member in the smaller data center leads if it has the only complete log', async () => {
+  const scenario = await PartitionScenario.start(3, {
+    keyspaces: [{ ...DEFAULT_KEYSPACE, copies: { east: 2, west: 1 } }],
+    dataCenters: ['west', 'east', 'east'],
+  });
+  const { cluster, world } = scenario;
+  equal(await scenario.send('n2', 'RPUSH', 'jobs', 'first'), 1);
+  await world.runFor(1_000);
+  cluster.crash('n3');
+  equal(await scenario.send('n2', 'RPUSH', 'jobs', 'second'), 2);
+  await world.runFor(DETECTION_MS);
+  cluster.crash('n2');
+  world.node('n2').wipeDisk();
+  await world.settle(Promise.all(['n2', 'n3'].map((name) => cluster.start(name))));
+  await world.runFor(3 * DETECTION_MS);
+  deepEqual(await scenario.send('n3', 'LRANGE', 'jobs', 0, -1), ['first', 'second']);
+});

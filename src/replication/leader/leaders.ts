@@ -34,6 +34,8 @@ export class Leaders {
   readonly #ledTerms = new Map<number, number>();
   /** How often the commands of each group have come back. The next attempt goes elsewhere. */
   readonly #failures = new Map<Group, number>();
+  /** When this node first and last left a group without a leader to another data center. */
+  readonly #deferrals = new Map<Group, { readonly firstMs: number; readonly lastMs: number }>();
 
   /** `requestLeader` sends a request to the group that makes another member lead it. */
   constructor(
@@ -124,12 +126,27 @@ export class Leaders {
     if (isFit && !this.#hasHeardMembers(group)) {
       return others.filter((member) => rollback.isComparedWith(member));
     }
-    if (isFit) return isCentral(view.self) ? [] : central;
+    if (isFit) return isCentral(view.self) || !this.#keepDeferring(group) ? [] : central;
     const candidates = central.length > 0 ? central : others;
     const near = candidates.filter(
       (each) => view.dataCenterOf(each) === view.dataCenterOf(view.self),
     );
     return near.length > 0 ? near : localFirst(view, candidates);
+  }
+
+  /**
+   * Returns whether to leave the group to the central members once more. That ends if they have
+   * elected nobody for a request timeout, because this node may have the only electable log.
+   */
+  #keepDeferring(group: Group): boolean {
+    const { clock, requestMs } = this.#dependencies.context;
+    const nowMs = clock.monotonicMs();
+    const known = this.#deferrals.get(group);
+    const isSameSearch =
+      known !== undefined && group.heardMs < known.firstMs && nowMs - known.lastMs < 2 * requestMs;
+    const firstMs = isSameSearch ? known.firstMs : nowMs;
+    this.#deferrals.set(group, { firstMs, lastMs: nowMs });
+    return nowMs - firstMs < requestMs;
   }
 
   #elect(group: Group): Promise<Destination> {
