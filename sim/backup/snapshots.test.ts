@@ -170,14 +170,15 @@ test('a snapshot has no half of a flush that deletes key by key', async () => {
   const { cluster, world } = scenario;
   await scenario.sendAll(
     'n1',
-    Array.from({ length: 1_500 }, (_, index) => ['SET', index, 'value']),
+    Array.from({ length: 4_000 }, (_, index) => ['SET', index, 'value']),
   );
   await scenario.crash('n3');
-  for (const name of ['n1', 'n2']) world.node(name).directory.setPace({ syncMs: 20 });
+  for (const name of ['n1', 'n2']) world.node(name).directory.setPace({ syncMs: 40 });
   const flushing = cluster.connect('n2').send('FLUSHDB');
   await world.runFor(50);
-  equal(Object.keys(await readStrings(scenario, await take(scenario), 'n1')).length, 0);
+  await rejects(take(scenario), /a FLUSHDB was running/);
   equal(await world.settle(flushing), 'OK');
+  equal(Object.keys(await readStrings(scenario, await take(scenario), 'n1')).length, 0);
 });
 
 test('snapshots are limited in number, and end with their leases', async () => {

@@ -38,7 +38,8 @@ KVORUM_HTTP_URL is the default for --url. More: docs/operating/backup.md`;
 
 interface BackupFlags extends LocationFlags {
   readonly keep?: string;
-  readonly snapshot: boolean;
+  /** False with --no-snapshot. Commander sets no default for a lazily defined option. */
+  readonly snapshot?: boolean;
   readonly adopt?: boolean;
 }
 
@@ -69,7 +70,7 @@ export function defineBackup(command: Command): void {
           cluster,
           progress,
           keep,
-          wantsSnapshot: flags.snapshot,
+          wantsSnapshot: flags.snapshot !== false,
           adoptsAll: flags.adopt,
         });
         for (const warning of [...report.warnings, ...listFileWarnings(report)])

@@ -25,7 +25,8 @@ An export has keys only. kvorum backup also keeps users, functions and keyspace 
 KVORUM_URL is the default for --url.`;
 
 interface ExportFlags extends KeyFlags {
-  readonly snapshot: boolean;
+  /** False with --no-snapshot. Commander sets no default for a lazily defined option. */
+  readonly snapshot?: boolean;
 }
 
 export function defineExport(command: Command): void {
@@ -81,6 +82,6 @@ async function exportTo(
   const redis = { nodes: addresses, login, timeoutMs, tls };
   // The path of the URL may name the keyspace.
   const http = { ...flags, url: new URL('/', await resolveRedisUrl(flags)).href };
-  const wantsSnapshot = flags.snapshot;
+  const wantsSnapshot = flags.snapshot !== false;
   return await new ExportRun({ http, redis, keyspace, wantsSnapshot, output, progress }).run();
 }

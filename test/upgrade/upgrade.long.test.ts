@@ -3,7 +3,7 @@
 // also killed and lose their disks during the upgrade, so that hinted handoff, anti-entropy and the
 // recovery of the log run in both directions between the releases.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, doesNotMatch, equal, match, ok } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
@@ -81,6 +81,10 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   await clients.start();
 
   await t.test('the first node is upgraded', () => upgrade(0));
+  await t.test('a backup and an export work through both releases, with a warning', async () => {
+    match(await copyCluster(cluster, 'backup', 0), /this backup is not a snapshot/);
+    match(await copyCluster(cluster, 'export', 1), /this export is not a snapshot/);
+  });
   if (isThorough) {
     await t.test('the upgraded node is killed, and old nodes keep its writes', () => {
       return clients.interruptNode(0, { signal: 'SIGKILL' });
@@ -101,7 +105,23 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   });
   await t.test('a scan that spans the upgrade returns each key once', () => scan.finish());
   await t.test('no acknowledged write, transfer or job is lost', () => clients.finish());
+  await t.test('the next backup is a snapshot', async () => {
+    doesNotMatch(await copyCluster(cluster, 'backup', 1), /warning/);
+  });
 });
+
+/** Runs the command of this release through a node, and returns its messages. */
+async function copyCluster(cluster: RunningCluster, command: 'backup' | 'export', node: number) {
+  const { url } = cluster.nodes[node] as RunningNode;
+  const { code, stderr } = await runKvorum([
+    command,
+    join(cluster.directory, command),
+    '--url',
+    url,
+  ]);
+  equal(code, 0, stderr);
+  return stderr;
+}
 
 /** Scans the keys under one hash tag, and sends each cursor to the next node. */
 class SlotScan {
