@@ -67,7 +67,8 @@ export class ExportOutput {
       const fail = (cause: unknown) => reject(this.#writeError(stream.errored ?? cause));
       if (this.#isEnded) return fail(new Error('the export has ended'));
       // A compressor whose file has failed never calls back.
-      stream.once('close', fail);
+      // Hundreds of collections may be written at once, each with a listener.
+      stream.setMaxListeners(0).once('close', fail);
       stream.write(text, (error) => {
         stream.off('close', fail);
         if (error) fail(error);
