@@ -44,7 +44,7 @@ export class SlotRecord {
     return Array.from(this.#keys.get(slot) ?? [], (name) => Buffer.from(name, 'latin1'));
   }
 
-  /** Begins the record of keys anew. */
+  /** Begins a new record of keys. */
   forgetKeys(): void {
     this.#keys = new Map();
     this.#bytes = 0;
