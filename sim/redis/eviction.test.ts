@@ -96,6 +96,19 @@ test('volatile policies evict only keys with an expiry, and then answer OOM', as
   }
 });
 
+test('a volatile policy spares the lasting keys in a slot with expiring keys', async () => {
+  const story = await CacheScenario.begin();
+  await story.configure('n1', 'maxmemory', 40 * KEY_BYTES, 'maxmemory-policy', 'volatile-lru');
+  const lasting = keysNamed('{t}p', 10);
+  const expiring = keysNamed('{t}s', 50);
+  await story.write('n1', lasting);
+  await story.world.runFor(5_000);
+  await story.write('n1', expiring, 'EX', 100);
+  await story.world.runFor(300);
+  ok((await story.existingKeys(expiring)).length < expiring.length);
+  deepEqual(await story.existingKeys(lasting), lasting);
+});
+
 test('expired keys make room before any live key is evicted', async () => {
   const story = await CacheScenario.begin();
   await story.configure('n1', 'maxmemory', 100 * KEY_BYTES, 'maxmemory-policy', 'allkeys-lru');
