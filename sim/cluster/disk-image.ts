@@ -16,7 +16,7 @@ import { baseContext } from '../../src/node/stored-state.ts';
 import { ItemReader } from '../../src/protocol/batch-items.ts';
 import type { DiskState } from '../../src/protocol/disk-state.ts';
 import { type PageAt, pageAt } from '../../src/protocol/page-keys.ts';
-import type { LogStore } from '../../src/replication/leader/log-store.ts';
+import type { LogStore } from '../../src/replication/leader/log/log-store.ts';
 import { HintStore } from '../../src/replication/replica/hint-store.ts';
 import { loadPurgeState } from '../../src/replication/tombstone-gc/tombstone-collector.ts';
 import { slotOf } from '../../src/ring/slot.ts';

@@ -15,13 +15,13 @@ const MANY_PIPELINES: Partial<Load> = {
 export const BATCH_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica confirms a batch before its deferred items are stored',
-    file: 'src/replication/batch/batch-responder.ts',
+    file: 'src/replication/fast-path/batch-responder.ts',
     text: 'return storing.loading.then(() => this.#replyWhenKept(storing));',
     becomes: 'return this.#replyWhenKept(storing);',
   },
   {
     name: 'a replica confirms a batch before it is durable',
-    file: 'src/replication/batch/batch-responder.ts',
+    file: 'src/replication/fast-path/batch-responder.ts',
     text: 'return durable === undefined ? ALL_STORED : durable.then(() => ALL_STORED);',
     becomes: 'durable?.catch(() => {});\n    return ALL_STORED;',
     faultProfile: ['hasStalledDisks', 'hasPowerCuts'],
@@ -29,7 +29,7 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the own copies of a batch count before they are durable',
-    file: 'src/replication/batch/put-batch.ts',
+    file: 'src/replication/fast-path/put-batch.ts',
     text: 'this.#durable = this.#whenDurable();',
     becomes: 'this.#durable = Promise.resolve();',
     faultProfile: ['hasStalledDisks', 'hasPowerCuts'],
@@ -37,14 +37,14 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica that has lost a batch counts as a copy',
-    file: 'src/replication/batch/put-batch.ts',
+    file: 'src/replication/fast-path/put-batch.ts',
     text: '} else this.#replace(member, response);',
     becomes: '} else this.#quorum.addAck(member);',
     load: MANY_PIPELINES,
   },
   {
     name: 'what a replica knew besides a put is reported for the put before it',
-    file: 'src/replication/batch/batch-responder.ts',
+    file: 'src/replication/fast-path/batch-responder.ts',
     text: 'return descends(sent, context) ? undefined : { index, context };',
     becomes:
       'return descends(sent, context) ? undefined : { index: Math.max(0, index - 1), context };',
@@ -53,7 +53,7 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a version that differs is reported for the read before it',
-    file: 'src/replication/batch/batch-responder.ts',
+    file: 'src/replication/fast-path/batch-responder.ts',
     text: 'differing.push(index);',
     becomes: 'differing.push(Math.max(0, index - 1));',
     faultProfile: ['hasSlowNetwork'],
@@ -61,19 +61,19 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a copy that could not be loaded from the disk confirms any version',
-    file: 'src/replication/batch/batch-responder.ts',
+    file: 'src/replication/fast-path/batch-responder.ts',
     text: 'addResult(compared, index, DIFFERS),',
     becomes: 'addResult(compared, index, 0),',
   },
   {
     name: 'a read whose block could not be loaded returns its placeholder',
-    file: 'src/replication/batch/deferred-read.ts',
+    file: 'src/replication/fast-path/deferred-read.ts',
     text: 'if (!this.#read(this.#key, this)) this.giveUp();',
     becomes: 'if (!this.#read(this.#key, this)) this.#replies.confirm(this.#number);',
   },
   {
     name: 'a batch of reads needs one answer less than R',
-    file: 'src/replication/batch/get-batch.ts',
+    file: 'src/replication/fast-path/get-batch.ts',
     text: 'this.#responseCount < this.#options.needed)\n      return;',
     becomes: 'this.#responseCount < this.#options.needed - 1) return;',
     faultProfile: ['hasSlowNetwork'],
@@ -81,7 +81,7 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a read of a batch is repeated before the puts that it has seen are done',
-    file: 'src/replication/batch/get-batch.ts',
+    file: 'src/replication/fast-path/get-batch.ts',
     text: '      await openPuts.whenFinal(this.#sequence, span);\n',
     becomes: '',
     faultProfile: ['hasClockJumps', 'hasSlowNetwork', 'hasCrashes', 'hasPartitions'],
@@ -89,7 +89,7 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a put of a batch is not repeated if an older write has a later time',
-    file: 'src/replication/batch/put-batch.ts',
+    file: 'src/replication/fast-path/put-batch.ts',
     text: 'context: contexts.get(index) ?? EMPTY_VECTOR });',
     becomes: 'context: EMPTY_VECTOR });',
     faultProfile: ['hasClockJumps', 'hasSlowNetwork'],
@@ -97,7 +97,7 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a put of a batch is repeated although a later one has overtaken it',
-    file: 'src/replication/batch/put-batch.ts',
+    file: 'src/replication/fast-path/put-batch.ts',
     text: 'later: openPuts.laterThan(name, dot) });',
     becomes: 'later: undefined });',
     faultProfile: ['hasLossyNetwork', 'hasSlowNetwork'],

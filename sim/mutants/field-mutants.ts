@@ -5,13 +5,13 @@ import type { Mutant } from './mutant.ts';
 export const FIELD_MUTANTS: readonly Mutant[] = [
   {
     name: 'a transaction reads a hash without expiring its fields',
-    file: 'src/replication/leader/transaction-execution.ts',
+    file: 'src/replication/leader/execution/transaction-execution.ts',
     text: "expireFields(this.#writeSet, { slot, key }, 'transaction');",
     becomes: "'unchanged';",
   },
   {
     name: 'a write finds a hash whose last field has expired',
-    file: 'src/replication/leader/write-set.ts',
+    file: 'src/replication/leader/execution/write-set.ts',
     text: '(hash && hasOnlyExpiredFields(hash, this.nowMs))',
     becomes: '(hash && false)',
   },

@@ -2,81 +2,81 @@
 
 import type { Mutant } from './mutant.ts';
 
-const BATCH = 'src/replication/batch';
+const FAST_PATH = 'src/replication/fast-path';
 
 export const FORWARD_MUTANTS: readonly Mutant[] = [
   {
     name: 'a forwarded request does not wait for the earlier write of its client',
-    file: `${BATCH}/plain-forwarder.ts`,
+    file: `${FAST_PATH}/plain-forwarder.ts`,
     text: '    queues.set(queueId, batch);\n',
     becomes: '',
     nodes: 6,
   },
   {
     name: 'forwarded requests overtake a put that their coordinator declined',
-    file: `${BATCH}/forward-responder.ts`,
+    file: `${FAST_PATH}/forward-responder.ts`,
     text: '(blocked ??= new Set()).add(key.slot);',
     becomes: 'blocked = undefined;',
     nodes: 6,
   },
   {
     name: 'a forwarded put that may have arrived is sent again',
-    file: `${BATCH}/forwarded-batch.ts`,
+    file: `${FAST_PATH}/forwarded-batch.ts`,
     text: "if (reply.kind === 'lost') return reply.wasSent;",
     becomes: "if (reply.kind === 'lost') return false;",
     nodes: 6,
   },
   {
     name: 'a direct read does not compare the versions of its replicas',
-    file: `${BATCH}/direct-reads.ts`,
+    file: `${FAST_PATH}/direct-reads.ts`,
     text: '    if (bytes !== undefined) {\n',
     becomes: '    if (bytes !== undefined && from < 0) {\n',
     nodes: 6,
   },
   {
     name: 'a direct read shows a copy that is not durable',
-    file: `${BATCH}/read-responder.ts`,
+    file: `${FAST_PATH}/read-responder.ts`,
     text: 'if (sequence > this.#lastSequence) this.#lastSequence = sequence;',
     becomes: '',
     nodes: 6,
   },
   {
     name: 'a replica that is being rebuilt answers direct reads',
-    file: `${BATCH}/read-responder.ts`,
+    file: `${FAST_PATH}/read-responder.ts`,
     text: ' && !this.#context.rebuild.isRebuilding(at);',
     becomes: ';',
     nodes: 6,
   },
   {
     name: 'a replica that is being rebuilt stores a batch that other primaries have not confirmed',
-    file: `${BATCH}/rebuild-checks.ts`,
+    file: `${FAST_PATH}/rebuild-checks.ts`,
     text: 'for (const at of differing) unconfirmed.add(indexes[at] as number);',
     becomes: '',
   },
   {
     name: 'a fallback confirms a batch of hints before it is durable',
-    file: `${BATCH}/store-hints.ts`,
+    file: `${FAST_PATH}/store-hints.ts`,
     text: '    await replica.whenKept(configured, merged);\n',
     becomes: '',
     nodes: 6,
   },
   {
     name: 'the slots of a batch have different fallbacks',
-    file: `${BATCH}/replica-sets.ts`,
+    file: `${FAST_PATH}/replica-sets.ts`,
     text: '[primaries, other, absent, fallbacks]',
     becomes: '[primaries, other, absent]',
     nodes: 6,
   },
   {
     name: 'a batch counts a fallback although a slow primary could give the copy',
-    file: `${BATCH}/put-batch.ts`,
+    file: `${FAST_PATH}/put-batch.ts`,
     text: 'if (!quorum.canSucceedWithoutFallbacks()) this.#confirm();',
     becomes: 'if (quorum.fallbacks.length >= 0) this.#confirm();',
     nodes: 6,
   },
   {
     name: 'a batch of a moving slot needs a quorum on one side only',
-    file: `${BATCH}/replica-sets.ts`,
+    file: `${FAST_PATH}/replica-sets.ts`,
     text: ',\n        ...restrictToMembers(needThere, other.primaries),\n      ];',
     becomes: '];',
   },

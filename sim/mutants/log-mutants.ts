@@ -3,14 +3,14 @@
 
 import type { Mutant } from './mutant.ts';
 
-const CHECK = 'src/replication/leader/check.ts';
-const WRITE_SET = 'src/replication/leader/write-set.ts';
-const EXECUTOR = 'src/replication/leader/executor.ts';
-const FORWARDING = 'src/replication/leader/forwarding.ts';
-const HAND_OVER = 'src/replication/leader/hand-over.ts';
-const READS = 'src/replication/leader/batch-reads.ts';
-const STORE = 'src/replication/leader/log-store.ts';
-const BATCH = 'src/replication/leader/batch.ts';
+const CHECK = 'src/replication/leader/execution/check.ts';
+const WRITE_SET = 'src/replication/leader/execution/write-set.ts';
+const EXECUTOR = 'src/replication/leader/execution/executor.ts';
+const FORWARDING = 'src/replication/leader/routing/forwarding.ts';
+const HAND_OVER = 'src/replication/leader/log/hand-over.ts';
+const READS = 'src/replication/leader/execution/batch-reads.ts';
+const STORE = 'src/replication/leader/log/log-store.ts';
+const BATCH = 'src/replication/leader/execution/batch.ts';
 
 const RAFT: readonly Mutant[] = [
   {
@@ -21,7 +21,7 @@ const RAFT: readonly Mutant[] = [
   },
   {
     name: 'a new disk is trusted once the members of an old topology have reported',
-    file: 'src/replication/leader/recovery.ts',
+    file: 'src/replication/leader/log/recovery.ts',
     text: ' && !view.isBehind',
     becomes: '',
   },
@@ -185,7 +185,7 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'objects that the other side of a migration lacks are trimmed from the log',
-    file: 'src/replication/leader/pending-copies.ts',
+    file: 'src/replication/leader/log/pending-copies.ts',
     text: 'taken.map(({ entry }) => entry.items)',
     becomes: '[]',
   },
@@ -239,7 +239,7 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'WAIT counts a member that has skipped the write',
-    file: 'src/replication/leader/copy-count.ts',
+    file: 'src/replication/leader/routing/copy-count.ts',
     text: ' || reply.skipped > entries.previous',
     becomes: '',
   },

@@ -6,7 +6,7 @@ import type { Mutant } from './mutant.ts';
 export const MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a batched read uses the marked copy of its coordinator',
-    file: 'src/replication/batch/plain-reads.ts',
+    file: 'src/replication/fast-path/plain-reads.ts',
     text: 'if (context.replica.marks.isMarked(key)) return false;',
     becomes: '',
   },
@@ -18,7 +18,7 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica confirms the version of a marked key',
-    file: 'src/replication/batch/batch-responder.ts',
+    file: 'src/replication/fast-path/batch-responder.ts',
     text: ' || replica.marks.isMarked(key);',
     becomes: ';',
   },
@@ -42,7 +42,7 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica stores a batched write of a marked key at once',
-    file: 'src/replication/batch/batch-responder.ts',
+    file: 'src/replication/fast-path/batch-responder.ts',
     text: ' && !replica.marks.isMarked(key)',
     becomes: '',
   },
@@ -96,7 +96,7 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'marks count towards a W above a majority',
-    file: 'src/replication/leader/required-copies.ts',
+    file: 'src/replication/leader/execution/required-copies.ts',
     text: 'group.majority - others.length >= share.needed',
     becomes: 'true',
   },
@@ -144,13 +144,13 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a member forgets the marks of the entries that it skips',
-    file: 'src/replication/leader/driver.ts',
+    file: 'src/replication/leader/log/driver.ts',
     text: 'marks.skip(group);',
     becomes: 'void marks;',
   },
   {
     name: 'a restart ends the marks of skipped entries',
-    file: 'src/replication/leader/driver.ts',
+    file: 'src/replication/leader/log/driver.ts',
     text: 'logs.hasSkipped = true;',
     becomes: '',
   },

@@ -3,8 +3,8 @@
 
 import type { Mutant } from './mutant.ts';
 
-const WRITE_SET = 'src/replication/leader/write-set.ts';
-const CACHE = 'src/replication/pages/page-cache.ts';
+const WRITE_SET = 'src/replication/leader/execution/write-set.ts';
+const CACHE = 'src/replication/pages/hot-pages.ts';
 const FLUSHED = 'src/replication/pages/flushed-heads.ts';
 const SWEEP = 'src/replication/pages/sweep.ts';
 const SWEEPER = 'src/replication/pages/sweeper.ts';
@@ -13,7 +13,7 @@ const PAGES = 'src/replication/pages/write-set-pages.ts';
 export const PAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a leader does not have the pages of earlier terms checked',
-    file: 'src/replication/leader/batch-reads.ts',
+    file: 'src/replication/leader/execution/batch-reads.ts',
     text: 'if (!isTrusted || !this.#isOwnWrite(at, object))',
     becomes: 'if (!isPage(at) && (!isTrusted || !this.#isOwnWrite(at, object)))',
   },

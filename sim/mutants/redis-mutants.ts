@@ -32,7 +32,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a pipelined command overtakes the commands of another replica group',
-    file: 'src/replication/leader/router.ts',
+    file: 'src/replication/leader/routing/router.ts',
     text: 'if (queue.isSequential && !isOneGroup && !areReads) {',
     becomes: 'if (false) {',
   },

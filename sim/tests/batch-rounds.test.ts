@@ -1,4 +1,4 @@
-// A busy node runs the batches of its groups in rounds (src/replication/leader/batch-rounds.ts).
+// A busy node runs the batches of its groups in rounds (src/replication/leader/execution/batch-rounds.ts).
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,7 +9,7 @@ import {
   BatchRounds,
   ROUND_MS_MAX,
   type RoundMember,
-} from '../../src/replication/leader/batch-rounds.ts';
+} from '../../src/replication/leader/execution/batch-rounds.ts';
 import { SimCluster } from '../cluster/cluster.ts';
 import { KEY as key, requestsIn } from '../cluster/led-group.ts';
 import { SimWorld } from '../world/sim-host.ts';

@@ -1,5 +1,5 @@
 // Tests that the fast-path requests of one event-loop tick are sent as one batch
-// (replication/batch/fast-path.ts).
+// (replication/fast-path/fast-path.ts).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

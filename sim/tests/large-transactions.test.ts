@@ -4,7 +4,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { CommandStream } from '../../src/protocol/request.ts';
-import { DEFERRED_MS } from '../../src/replication/leader/proposal.ts';
+import { DEFERRED_MS } from '../../src/replication/leader/routing/proposal.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
 import { KEY, requestsIn, startLedGroup } from '../cluster/led-group.ts';
 import { type Item, transact, waitForever } from '../cluster/test-transactions.ts';

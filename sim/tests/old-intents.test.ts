@@ -1,12 +1,12 @@
 // Tests that the log finishes the transactions that release 967a4e78 left unfinished
-// (replication/leader/old-intents.ts). Such a transaction is stored as one value, its intent.
+// (replication/leader/execution/old-intents.ts). Such a transaction is stored as one value, its intent.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ByteWriter } from '../../src/base/bytes.ts';
 import { fromMillis } from '../../src/causality/hybrid-clock.ts';
 import { type VersionVector, writeVector } from '../../src/causality/version-vector.ts';
-import { intentKeyOf } from '../../src/replication/leader/old-intents.ts';
+import { intentKeyOf } from '../../src/replication/leader/execution/old-intents.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { LATEST } from '../cluster/cluster.ts';
 import { started } from '../cluster/led-slot.ts';

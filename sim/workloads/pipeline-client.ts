@@ -1,5 +1,5 @@
 // A client that sends pipelines: several reads and writes at once to one node, as fast-path
-// requests (replication/batch/fast-path.ts), without waiting for their responses. The client
+// requests (replication/fast-path/fast-path.ts), without waiting for their responses. The client
 // imitates a connection of the Redis server (server/resp/connection/plain-commands.ts). A request
 // that the fast path does not accept, a put of a key that is being read, and a request that would
 // overlap a delete of its key wait until all earlier responses are final, and are then sent

@@ -23,10 +23,10 @@ import type {
   Transactions,
 } from '../protocol/execution.ts';
 import { type Keyspace, refuseDropped } from '../protocol/keyspace.ts';
-import { FastPath } from '../replication/batch/fast-path.ts';
 import { Coordinator } from '../replication/coordinator/coordinator.ts';
 import type { LimitSettings } from '../replication/eviction/limit-settings.ts';
 import { SizeLimits } from '../replication/eviction/size-limits.ts';
+import { FastPath } from '../replication/fast-path/fast-path.ts';
 import { countKeys, keyFigures } from '../replication/listing/key-counts.ts';
 import { listKeys } from '../replication/listing/key-listing.ts';
 import { pickKey } from '../replication/listing/random-key.ts';

@@ -114,9 +114,9 @@ export {
   type SizeLimit,
 } from '../protocol/size-limit.ts';
 export type { KeyAccesses } from '../protocol/usage-messages.ts';
-export { BatchedRequests } from '../replication/batch/batched-requests.ts';
 export type { SettingsFile } from '../replication/eviction/limit-settings.ts';
 export { type LimitStatus, NO_LIMITS } from '../replication/eviction/size-limits.ts';
+export { BatchedRequests } from '../replication/fast-path/batched-requests.ts';
 export type { KeyStatistics } from '../replication/listing/key-counts.ts';
 export {
   isOnPage,

@@ -7,7 +7,7 @@ import { type Host, sleep } from '../host/host.ts';
 import { PURGE_KEYSPACE } from '../protocol/keyspace.ts';
 import { NO_SIZE_LIMIT } from '../protocol/size-limit.ts';
 import { LimitSettings } from '../replication/eviction/limit-settings.ts';
-import { LOG_SLOT } from '../replication/leader/log-store.ts';
+import { LOG_SLOT } from '../replication/leader/log/log-store.ts';
 import type { BaseContext } from '../replication/replica/base-context.ts';
 import { type HintLimits, HintStore } from '../replication/replica/hint-store.ts';
 import { OwnActor } from '../replication/replica/own-actor.ts';

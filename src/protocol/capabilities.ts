@@ -13,7 +13,7 @@
 export const CAPABILITIES = {
   /** Frame headers with disk states (disk-state.ts). */
   'disk-states': 16,
-  /** Waiters that a leader holds under a lease (replication/leader/wait-leases.ts). */
+  /** Waiters that a leader holds under a lease (replication/leader/blocking/wait-leases.ts). */
   'held-waits': 19,
   /** Single commands (commands/transactions/single-command.ts). */
   'single-commands': 21,
@@ -31,7 +31,7 @@ export const CAPABILITIES = {
   gathering: 35,
   /** The exchange with the autoscaler (node/control/scale-exchange.ts). */
   'scale-notices': 36,
-  /** Receipts with the positions of their entries (replication/leader/copy-count.ts). */
+  /** Receipts with the positions of their entries (replication/leader/routing/copy-count.ts). */
   'entry-ranges': 37,
   /** Snapshots of the cluster (snapshot-messages.ts). */
   snapshots: 38,

@@ -40,7 +40,7 @@ export type Command =
   | PageCommand
   | Barrier;
 
-/** Makes a transaction wait until its keys are written (replication/leader/waiters.ts). */
+/** Makes a transaction wait until its keys are written (replication/leader/blocking/waiters.ts). */
 export interface Wait {
   /** Together these identify the waiter. Lower tickets are served first. */
   readonly sender: number;

@@ -53,7 +53,7 @@ export interface LogEntry {
   readonly epoch: number;
   /** The written keys with their complete objects, in the format of batch-items.ts. */
   readonly items: Buffer;
-  /** The replies to its commands, in the format of replication/leader/remembered-replies.ts. */
+  /** The replies to its commands, in the format of replication/leader/log/remembered-replies.ts. */
   readonly replies?: Buffer | undefined;
 }
 
@@ -119,7 +119,7 @@ export interface ExecuteRequest extends GroupId {
   readonly commands: Buffer;
 }
 
-/** Renews the lease on the sender's waiters (leader/wait-leases.ts). Reply: `log-renewed`. */
+/** Renews the lease on the sender's waiters (leader/blocking/wait-leases.ts). Reply: `log-renewed`. */
 export interface RenewRequest {
   readonly kind: 'log-renew';
   /** See Sent in messages.ts. */

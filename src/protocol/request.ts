@@ -191,7 +191,7 @@ export interface WriteOk {
 /**
  * The fast path. It accepts reads and writes that use the keyspace's default consistency levels and
  * have no option other than a time to live. The requests of all clients in one event-loop tick are
- * batched (replication/batch/fast-path.ts).
+ * batched (replication/fast-path/fast-path.ts).
  */
 export interface FastPathRequests {
   /** The fast-path counters; absent if this implementation keeps none. */

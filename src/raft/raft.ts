@@ -2,7 +2,7 @@
 //
 //   messages, proposals, disk completions, ticks ──► step() ──► the next state, and actions
 //
-// A driver performs the actions (replication/leader/driver.ts), and so does the model checker. The
+// A driver performs the actions (replication/leader/log/driver.ts), and so does the model checker. The
 // core reads only the position, the epoch and the size of an entry.
 //
 // There are no heartbeats, no snapshots and no changes of membership: gossip detects failures,

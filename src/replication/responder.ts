@@ -27,11 +27,11 @@ import type {
 } from '../protocol/messages.ts';
 import type { GetOutcome, WriteOutcome } from '../protocol/request.ts';
 import type { UsageRequest } from '../protocol/usage-messages.ts';
-import { BatchResponder } from './batch/batch-responder.ts';
-import { coordinateMany, type LocalRequests } from './batch/forward-responder.ts';
-import { handleDirectReads, readVersionBytes } from './batch/read-responder.ts';
-import { storeHints } from './batch/store-hints.ts';
 import type { Coordinator } from './coordinator/coordinator.ts';
+import { BatchResponder } from './fast-path/batch-responder.ts';
+import { coordinateMany, type LocalRequests } from './fast-path/forward-responder.ts';
+import { handleDirectReads, readVersionBytes } from './fast-path/read-responder.ts';
+import { storeHints } from './fast-path/store-hints.ts';
 import type { ReplicatedLog } from './leader/replicated-log.ts';
 import { listReplica, type ReplicaRequest } from './listing/key-listing.ts';
 import { pickLocalKey } from './listing/random-key.ts';

@@ -39,7 +39,7 @@ import {
   writeHeader,
   writeMessage,
 } from '../../protocol/wire.ts';
-import { isStray, slotNotHeldError } from '../../replication/batch/batch-responder.ts';
+import { isStray, slotNotHeldError } from '../../replication/fast-path/batch-responder.ts';
 import type { Replica } from '../../replication/replica/replica.ts';
 import type { RollbackDetector } from '../../replication/replica/rollback-detector.ts';
 import { type Responder, refusal } from '../../replication/responder.ts';

@@ -13,8 +13,8 @@ import type { Raft, View } from '../../raft/state.ts';
 import { isElectable, isTrusted } from '../../raft/trust.ts';
 import { markedEntriesOf } from '../../raft/visibility.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import type { StoredLog } from './log/log-store.ts';
 import type { RunningTransaction } from './log-counters.ts';
-import type { StoredLog } from './log-store.ts';
 
 /** A member refuses pre-votes for this long after it has heard from a live leader. */
 export const LOYALTY_MS = 250;

@@ -5,7 +5,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { GroupId } from '../../protocol/log-messages.ts';
 import type { Group } from './group.ts';
-import { nameOfGroup } from './log-store.ts';
+import { nameOfGroup } from './log/log-store.ts';
 
 export class Groups {
   readonly #create: (id: GroupId) => Group;

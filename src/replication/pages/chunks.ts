@@ -17,7 +17,7 @@ import {
 } from '../../protocol/collection-chunks.ts';
 import type { Copy, Load } from '../../protocol/page-commands.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
-import type { WriteSet } from '../leader/write-set.ts';
+import type { WriteSet } from '../leader/execution/write-set.ts';
 import { bytesOfPage, decodeAnchor, encodeAnchor, idOf } from './anchor.ts';
 import type { Freeze } from './freezes.ts';
 import { PAGE_MISSING } from './write-set-pages.ts';

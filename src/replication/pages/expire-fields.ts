@@ -7,7 +7,7 @@ import { Collection } from '../../datatypes/collection.ts';
 import { decodeValue, encodeValue, hasOnlyExpiredFields } from '../../datatypes/envelope.ts';
 import { ExpiringFields } from '../../datatypes/expiring-fields.ts';
 import type { FieldExpiry } from '../../protocol/execution.ts';
-import type { WriteSet } from '../leader/write-set.ts';
+import type { WriteSet } from '../leader/execution/write-set.ts';
 import { expiringHeadOf } from './expiring-head.ts';
 import { WriteSetPages } from './write-set-pages.ts';
 

@@ -6,9 +6,9 @@
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import { type Clock, sleep } from '../../host/host.ts';
 import { lastOf } from '../../raft/log-state.ts';
+import type { WriteSet } from '../leader/execution/write-set.ts';
 import type { Group } from '../leader/group.ts';
-import type { LeaderLog } from '../leader/leader-log.ts';
-import type { WriteSet } from '../leader/write-set.ts';
+import type { LeaderLog } from '../leader/log/leader-log.ts';
 
 const POLL_MS = 2;
 

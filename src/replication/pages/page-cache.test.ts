@@ -4,7 +4,7 @@ import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { contextUpTo, LOG } from '../../causality/position.ts';
-import { type CachedPage, PageCache } from './page-cache.ts';
+import { type CachedPage, PageCache } from './hot-pages.ts';
 
 const KIB = 1024;
 const MEMORY_BYTES = 32 * KIB * KIB;

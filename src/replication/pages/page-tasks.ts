@@ -1,7 +1,7 @@
 // Executes the commands of protocol/page-commands.ts on the leader.
 
 import { FIELD_EXPIRIES, type PageCommand, SWEEP_STATES } from '../../protocol/page-commands.ts';
-import type { WriteSet } from '../leader/write-set.ts';
+import type { WriteSet } from '../leader/execution/write-set.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { copyChunk, loadChunk } from './chunks.ts';
 import { expireFields } from './expire-fields.ts';

@@ -5,7 +5,7 @@ import type { Slot } from '../../base/ids.ts';
 import { isLive } from '../../causality/siblings.ts';
 import type { Sweep, SweepState } from '../../protocol/page-commands.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
-import type { WriteSet } from '../leader/write-set.ts';
+import type { WriteSet } from '../leader/execution/write-set.ts';
 import { decodeAnchor, headOf } from './anchor.ts';
 import { WriteSetPages } from './write-set-pages.ts';
 

@@ -8,7 +8,7 @@ import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import type { StoredPages } from '../../protocol/execution.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
 import { slotOf } from '../../ring/slot.ts';
-import type { WriteSet } from '../leader/write-set.ts';
+import type { WriteSet } from '../leader/execution/write-set.ts';
 import { type Anchor, decodeAnchor, encodeAnchor } from './anchor.ts';
 
 /** A command frees this many detached pages itself, and leaves further pages to the sweeper. */

@@ -8,7 +8,7 @@ import { DEFAULT_KEYSPACE, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import { EMPTY_LOG } from '../../raft/log-state.ts';
 import type { Engine, Entry } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
-import { LOG_SLOT, LogStore } from '../leader/log-store.ts';
+import { LOG_SLOT, LogStore } from '../leader/log/log-store.ts';
 import type { RoundMember } from '../tombstone-gc/round-member.ts';
 import { loadPurgeState } from '../tombstone-gc/tombstone-collector.ts';
 import { CorruptionRepairer, dropSlots } from './corruption-repair.ts';

@@ -1,4 +1,4 @@
-// Reads and writes local copies for fast-path requests (batch/fast-path.ts), directly on the
+// Reads and writes local copies for fast-path requests (fast-path/fast-path.ts), directly on the
 // encoded bytes and without allocating an object per key. It handles the common cases: copies with
 // one sibling, and absent keys. A write to any other in-memory copy is decoded and applied by
 // Replica, but is still part of its batch.

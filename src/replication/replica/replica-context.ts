@@ -1,6 +1,6 @@
 // The base context with the state that a node has loaded from its data directory.
 
-import type { LogStore } from '../leader/log-store.ts';
+import type { LogStore } from '../leader/log/log-store.ts';
 import type { FieldExpirer } from '../pages/field-expirer.ts';
 import type { BaseContext } from './base-context.ts';
 import type { DeadSlots } from './dead-slots.ts';

@@ -19,7 +19,7 @@ import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { LogsReport, SnapshotId, SnapshotRequest } from '../../protocol/snapshot-messages.ts';
 import { majorityOf } from '../../raft/majority.ts';
-import { nameOfGroup } from '../leader/log-store.ts';
+import { nameOfGroup } from '../leader/log/log-store.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { expectReply } from '../scan/copy-source.ts';
 import { hasRequiredQuorum, tooFewReplicasError } from '../scan/slot-survey.ts';

@@ -1,0 +1,63 @@
+// Chooses and encodes the replies that an entry carries. remembered-replies.ts has their format.
+
+import { ByteWriter } from '../../../base/bytes.ts';
+import { TRANSACTION_BYTES_MAX } from '../../../protocol/execution.ts';
+import { encodeResults, type ReplyLookup, type Result } from '../../../protocol/log-commands.ts';
+import type { Attempt } from '../log/remembered-replies.ts';
+import type { ClientQueue, Proposal } from '../routing/proposal.ts';
+
+/** The replies of one entry may have this size. Further writes are recorded as `unknown`. */
+const ENTRY_REPLY_BYTES_MAX = 8 * 1024 * 1024;
+/** A command that has written nothing is recorded only if its result is this small. */
+const READ_REPLY_BYTES_MAX = 4_096;
+const UNKNOWN = encodeResults([{ kind: 'unknown' }]);
+
+interface Executed {
+  readonly proposal: Proposal;
+  readonly result: Result;
+  readonly hasWritten: boolean;
+}
+
+/**
+ * Returns the replies of an entry whose items have `itemBytes`. The
+ * leader keeps the results of its own clients, so the entry needs only `marker` for all of them.
+ */
+export function encodeReplies(
+  executed: readonly Executed[],
+  { itemBytes, marker }: { readonly itemBytes: number; readonly marker: Attempt },
+): Buffer {
+  const w = new ByteWriter(32);
+  const lookups = executed.flatMap(({ proposal }) => lookupOf(proposal) ?? []);
+  w.varint(lookups.length);
+  for (const { numbers, sender } of lookups) {
+    w.varint(sender);
+    w.varint(highestOf(numbers));
+  }
+  const write = ({ number, sender }: Attempt, results: Buffer) => {
+    w.varint(sender);
+    w.varint(number);
+    w.bytes(results);
+  };
+  write(marker, UNKNOWN);
+  const room = Math.min(ENTRY_REPLY_BYTES_MAX, TRANSACTION_BYTES_MAX - itemBytes);
+  // A read could be repeated, but would then see the later writes of its own connection.
+  const writingQueues = new Set<ClientQueue>();
+  for (const { hasWritten, proposal, result } of executed.toReversed()) {
+    const { attempt } = proposal.options;
+    if (attempt === undefined || !(hasWritten || writingQueues.has(proposal.queue))) continue;
+    writingQueues.add(proposal.queue);
+    const results = encodeResults([result]);
+    const fits = w.length + results.length <= room;
+    if (hasWritten) write(attempt, fits ? results : UNKNOWN);
+    else if (fits && results.length <= READ_REPLY_BYTES_MAX) write(attempt, results);
+  }
+  return w.view();
+}
+
+export function lookupOf({ command }: Proposal): ReplyLookup | undefined {
+  return command.kind === 'barrier' ? command.lookup : undefined;
+}
+
+export function highestOf(numbers: readonly number[]): number {
+  return numbers.reduce((a, b) => Math.max(a, b), 0);
+}
