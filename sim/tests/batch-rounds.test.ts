@@ -1,4 +1,5 @@
-// A busy node runs the batches of its groups in rounds (src/replication/leader/execution/batch-rounds.ts).
+// A busy node runs the batches of its groups in rounds
+// (src/replication/leader/execution/batch-rounds.ts).
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';

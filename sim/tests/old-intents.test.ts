@@ -1,5 +1,6 @@
 // Tests that the log finishes the transactions that release 967a4e78 left unfinished
-// (replication/leader/execution/old-intents.ts). Such a transaction is stored as one value, its intent.
+// (replication/leader/execution/old-intents.ts). Such a transaction is stored as one value, its
+// intent.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';

@@ -166,7 +166,8 @@ export class Rights {
     }
     if (furthest < 0) return denial;
     // No command has both keys and channels.
-    const [key, channel] = [keys[furthest]?.key, channels[furthest]?.channel];
+    const key = keys[furthest]?.key;
+    const channel = channels[furthest]?.channel;
     return key === undefined
       ? { kind: 'channel', name: channel as Buffer }
       : { kind: 'key', name: key };

@@ -116,7 +116,8 @@ export class ByteWriter {
   #tryAscii(text: string): boolean {
     const { length } = text;
     this.#ensureCapacity(1 + length);
-    const [buffer, start] = [this.#buffer, this.#length];
+    const buffer = this.#buffer;
+    const start = this.#length;
     for (let at = 0; at < length; at++) {
       const code = text.charCodeAt(at);
       if (code >= 0x80) return false;

@@ -45,7 +45,8 @@ export class Glob {
 
   /** Compiles a pattern of any size. Use parseClientGlob() for the argument of a request. */
   constructor(pattern: Buffer) {
-    const [tokens, stars] = [this.#tokens, this.#stars];
+    const tokens = this.#tokens;
+    const stars = this.#stars;
     for (let at = 0; at < pattern.length; at++) {
       const byte = pattern[at] as number;
       if (byte === OPEN) at = this.#readClass(pattern, at + 1);
@@ -114,7 +115,8 @@ export class Glob {
     const first = (this.#stars[part - 1] as number) - headEnd;
     const last = (this.#stars[part] as number) - headEnd - 1;
     // Shifts count modulo 32, so these are the bits within the first and the last word.
-    const [firstBit, lastBit] = [1 << first, 1 << last];
+    const firstBit = 1 << first;
+    const lastBit = 1 << last;
     const offset = (first >> 5) * BYTE_VALUES;
     const words = (last >> 5) - (first >> 5) + 1;
     if (words === 1) {

@@ -79,7 +79,8 @@ export function readCounter(r: ByteReader, sibling: Sibling): Sibling {
   const count = (head - (hasBase ? 2 : 1)) / 2;
   if (count * SHARE_BYTES_MIN > r.left)
     throw badBytes(`${count} shares do not fit in ${r.left} bytes`);
-  const [baseTime, expiryTime] = [readTime(r, sibling), readTime(r, sibling)];
+  const baseTime = readTime(r, sibling);
+  const expiryTime = readTime(r, sibling);
   const order = sibling.origin && readOrder(r, sibling.time);
   const shares: Share[] = [];
   for (let i = 0; i < count; i++) {
@@ -94,7 +95,9 @@ export function readCounter(r: ByteReader, sibling: Sibling): Sibling {
 }
 
 function readOrder(r: ByteReader, siblingTime: number): CounterOrder {
-  const [marked, expiryOrigin, expiryNode] = [r.varint(), readOrigin(r, siblingTime), r.varint()];
+  const marked = r.varint();
+  const expiryOrigin = readOrigin(r, siblingTime);
+  const expiryNode = r.varint();
   const isOverwrite = marked >= OVERWRITE_OFFSET;
   const baseNode = isOverwrite ? marked - OVERWRITE_OFFSET : marked;
   if (Math.max(baseNode, expiryNode) > NODE_NUMBER_MAX)
@@ -115,7 +118,8 @@ function readTime(r: ByteReader, { time: siblingTime, origin }: Sibling): number
 }
 
 function readShare(r: ByteReader): Share {
-  const [node, incarnation] = [r.varint(), r.varint()];
+  const node = r.varint();
+  const incarnation = r.varint();
   if (node > NODE_NUMBER_MAX || incarnation > INCARNATION_MAX)
     throw badBytes('a share has an invalid actor');
   const from = r.varint();

@@ -415,9 +415,21 @@ function mergeComponents(a: Components, b: Components): Components {
     isBase >= 0 ? a : b;
   const { expiryOrigin, expiryTime, expiryNode, expiresAt } = isExpiry >= 0 ? a : b;
   return {
-    ...{ dot, time, newestOrigin, hasOrigins: a.hasOrigins || b.hasOrigins },
-    ...{ base, baseOrigin, baseTime, baseNode, ownsExpiry, isStripped, deleted },
-    ...{ expiryOrigin, expiryTime, expiryNode, expiresAt },
+    dot,
+    time,
+    newestOrigin,
+    hasOrigins: a.hasOrigins || b.hasOrigins,
+    base,
+    baseOrigin,
+    baseTime,
+    baseNode,
+    ownsExpiry,
+    isStripped,
+    deleted,
+    expiryOrigin,
+    expiryTime,
+    expiryNode,
+    expiresAt,
     isCollection: (isBase >= 0 ? a : b).isCollection,
     isOverwrite: (isBase >= 0 ? a : b).isOverwrite,
     shares: mergeShareLists(a.shares, b.shares),
@@ -471,7 +483,10 @@ function buildSibling(parts: Components): Sibling {
   };
   const table = { baseTime, hasBase: base !== undefined, expiryTime, shares };
   const facts = {
-    ...{ dot, time, counter: table, ...(deleted && { deleted }) },
+    dot,
+    time,
+    counter: table,
+    ...(deleted && { deleted }),
     ...(needsOrigins(parts) && { origin: baseOrigin, counter: { ...table, order } }),
   };
   if (base === undefined && !shares.some((share) => shareCounts(share, baseOrigin))) {

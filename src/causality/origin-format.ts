@@ -21,7 +21,8 @@ export function writeOrigin(w: ByteWriter, { time, node }: Origin, siblingTime: 
  * malformed.
  */
 export function readOrigin(r: ByteReader, siblingTime: HybridTime): Origin {
-  const [distance, node] = [r.varint(), r.varint()];
+  const distance = r.varint();
+  const node = r.varint();
   if (distance > siblingTime) throw badBytes('an origin is before 1970');
   if (node > NODE_NUMBER_MAX) throw badBytes(`an origin has the invalid node number ${node}`);
   return { time: siblingTime - distance, node };

@@ -156,7 +156,10 @@ function moveRows(name: string, { hasEnds, since }: { hasEnds: boolean; since: s
   };
   return [
     {
-      ...{ ...shared, name, arity, syntax },
+      ...shared,
+      name,
+      arity,
+      syntax,
       flags: 'write denyoom',
       categories: '@write @list @slow',
       summary: 'Pops an element from a list and pushes it to another.',
@@ -164,7 +167,10 @@ function moveRows(name: string, { hasEnds, since }: { hasEnds: boolean; since: s
       run: onLeader((call, keys) => move(call, keys, endsOf(call)) ?? null),
     },
     {
-      ...{ ...shared, name: `b${name}`, arity: arity + 1, syntax: `${syntax} timeout` },
+      ...shared,
+      name: `b${name}`,
+      arity: arity + 1,
+      syntax: `${syntax} timeout`,
       flags: 'write denyoom noscript blocking',
       categories: '@write @list @slow @blocking',
       summary: 'Pops an element from a list and pushes it to another, or waits for it.',

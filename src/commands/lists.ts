@@ -194,7 +194,8 @@ export const LIST_COMMANDS = commandGroup('list', [
     since: '1.0.0',
     complexity: 'O(log N)',
     run: onList('update', (open, [, key, start, stop], keys) => {
-      const [first, last] = [parseInteger(start), parseInteger(stop)];
+      const first = parseInteger(start);
+      const last = parseInteger(stop);
       const list = open();
       list?.trim(first, last);
       if (list !== undefined) keys.publish('ltrim', key);
@@ -204,7 +205,8 @@ export const LIST_COMMANDS = commandGroup('list', [
 ]);
 
 function* findPositions(open: () => List | undefined, args: readonly Buffer[]): Steps<Reply> {
-  let [rank, searched] = [1, 0];
+  let rank = 1;
+  let searched = 0;
   let count: number | undefined;
   for (let at = 3; at < args.length; at += 2) {
     const [option, word = failSyntax()] = [optionOf(args[at]), args[at + 1]];

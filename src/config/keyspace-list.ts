@@ -141,7 +141,10 @@ function refuseForLinearizable(table: KeyspaceTable, where: Where): void {
   const { durability, merge, preset, quorum, r, w } = table;
   const rule = table['conflict-rule'];
   const weaker = {
-    ...{ preset, r, w, merge },
+    preset,
+    r,
+    w,
+    merge,
     'conflict-rule': rule === 'latest' ? undefined : rule,
     quorum: quorum === 'strict' ? undefined : quorum,
     durability: durability === 'fsync' ? undefined : durability,

@@ -40,7 +40,10 @@ export function createKeyspaceFormat(configured: readonly Keyspace[]): KeyspaceF
 export function optionsOf(keyspace: Keyspace): KeyspaceOptions {
   const { n, copies = n, r, w, merge, limits, sizeLimit, ttlMs } = keyspace;
   const eventual = {
-    ...{ r, w, quorum: keyspace.isSloppy ? 'sloppy' : 'strict', durability: keyspace.durability },
+    r,
+    w,
+    quorum: keyspace.isSloppy ? 'sloppy' : 'strict',
+    durability: keyspace.durability,
     ...(merge === undefined ? { 'conflict-rule': keyspace.conflictRule } : { merge: merge.name }),
     ...(merge && { 'merge-limit': `${merge.limitMs}ms` }),
   } as KeyspaceOptions;

@@ -136,7 +136,10 @@ function parseMember(table: MemberTable, clusterName: string, at: LocationOf): C
   const from = `${at('listen')}: the address of ${name}`;
   const clientAddress = () => addressWithPort({ value: table.listen, from });
   return {
-    ...{ host, rack, dataCenter: dc, capacity },
+    host,
+    rack,
+    dataCenter: dc,
+    capacity,
     ...allOf({
       id: () => nodeIdOf(clusterName, name),
       name: () => nodeName(name, at),

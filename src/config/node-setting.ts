@@ -346,11 +346,20 @@ const HOUR = 60 * MINUTE;
 const DAY = 24 * HOUR;
 
 const UNIT_MS: Readonly<Record<string, number>> = {
-  ...{ ms: 1, msec: 1, millisecond: 1 },
-  ...{ s: SECOND, sec: SECOND, second: SECOND },
-  ...{ m: MINUTE, min: MINUTE, minute: MINUTE },
-  ...{ h: HOUR, hr: HOUR, hour: HOUR },
-  ...{ d: DAY, day: DAY },
+  ms: 1,
+  msec: 1,
+  millisecond: 1,
+  s: SECOND,
+  sec: SECOND,
+  second: SECOND,
+  m: MINUTE,
+  min: MINUTE,
+  minute: MINUTE,
+  h: HOUR,
+  hr: HOUR,
+  hour: HOUR,
+  d: DAY,
+  day: DAY,
 };
 
 /**

@@ -70,13 +70,19 @@ export function processConfig(machine: NodeConfig, place: ProcessPlace): NodeCon
     ...first,
     member: {
       ...first.member,
-      ...{ id: nodeIdOf(machine.clusterName, name), name },
-      ...{ httpAddress: shift(member.httpAddress), peerAddress: shift(member.peerAddress) },
+      id: nodeIdOf(machine.clusterName, name),
+      name,
+      httpAddress: shift(member.httpAddress),
+      peerAddress: shift(member.peerAddress),
     },
     dataDirectory: processDirectory(machine.dataDirectory, number),
-    ...{ httpBind: shift(machine.httpBind), peerBind: shift(machine.peerBind) },
+    httpBind: shift(machine.httpBind),
+    peerBind: shift(machine.peerBind),
     // Only the first process is listed, replaces a member, names the host and serves scrapers.
-    ...{ isListed: false, replace: undefined, hostName: undefined, metricsBind: undefined },
+    isListed: false,
+    replace: undefined,
+    hostName: undefined,
+    metricsBind: undefined,
     join: [member.httpAddress],
   };
 }

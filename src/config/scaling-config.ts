@@ -64,7 +64,8 @@ export function parseScalingConfig(
 /** Throws BAD_OPTION. */
 export function parseRange({ value, from }: Setting): { min: number; max: number } {
   const [, least = '', most = ''] = /^(\d+)\s*\.\.\s*(\d+)$/.exec(value) ?? [];
-  const [min, max] = [Number(least), Number(most)];
+  const min = Number(least);
+  const max = Number(most);
   if (least !== '' && min >= 1 && min <= max && max <= NODES_MAX) return { min, max };
   const why = `${from} is "${value}", not a range of 1 to ${NODES_MAX} nodes`;
   throw badOption(why, 'Write the minimum and the maximum: 3..12.');

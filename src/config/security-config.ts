@@ -16,7 +16,9 @@ export function parseSecuritySettings(settings: Settings): TlsSettings {
     const setting = settings.get(name);
     return setting && { path: setting.value, from: setting.from };
   };
-  const [cert, key, ca] = [path('tls-cert'), path('tls-key'), path('tls-ca')];
+  const cert = path('tls-cert');
+  const key = path('tls-key');
+  const ca = path('tls-ca');
   const clientCa = path('tls-client-ca');
   const anyTlsFile = cert ?? key ?? ca ?? clientCa;
   const rule =

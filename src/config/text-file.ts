@@ -61,7 +61,8 @@ function decodeUtf8(bytes: Buffer, name: string): string {
 
 /** Returns the offset after the line that begins at `start`, including its line ending. */
 function lineEnd(bytes: Buffer, start: number): number {
-  const [lf, cr] = [bytes.indexOf(0x0a, start), bytes.indexOf(0x0d, start)];
+  const lf = bytes.indexOf(0x0a, start);
+  const cr = bytes.indexOf(0x0d, start);
   if (cr >= 0 && (lf < 0 || cr < lf - 1)) return cr + 1;
   return lf < 0 ? bytes.length : lf + 1;
 }

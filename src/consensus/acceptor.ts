@@ -50,8 +50,10 @@ export interface Vote {
 }
 
 const NO_VOTE: Vote = {
-  ...{ birth: UNKNOWN_DISK_ID, epoch: 0 },
-  ...{ promised: { round: 0, node: 0 }, accepted: undefined },
+  birth: UNKNOWN_DISK_ID,
+  epoch: 0,
+  promised: { round: 0, node: 0 },
+  accepted: undefined,
 };
 
 type VoteStore = Pick<Engine, 'get' | 'write'>;
@@ -211,7 +213,9 @@ export function votePut(vote: Vote, isFirst: boolean): Put {
 /** Decodes a vote record. Throws BAD_BYTES. */
 export function readVote(value: Buffer): Vote {
   const r = new ByteReader(Buffer.from(value));
-  const [birth, epoch, promised] = [r.varint(), r.varint(), BALLOT.read(r)];
+  const birth = r.varint();
+  const epoch = r.varint();
+  const promised = BALLOT.read(r);
   const vote = { birth, epoch, promised, accepted: ACCEPTED.read(r) };
   r.end();
   return vote;

@@ -230,7 +230,9 @@ export class NodeProcess implements LinkedNode {
   }
 
   async #findCluster(disk: Disk): Promise<JoinedCluster> {
-    const [config, link, log] = [this.#config, this.#link, this.#log];
+    const config = this.#config;
+    const link = this.#link;
+    const log = this.#log;
     if (link !== undefined && link.place.number > 1)
       return joinMachine(config, { disk, link, log });
     if (config.join.length > 0) return joinCluster(config, disk, log);

@@ -118,7 +118,8 @@ export function* batchesOf(
     bytes += partBytes(part);
     if (batch.push(part) < limits.count && bytes < limits.bytes) continue;
     yield batch;
-    [batch, bytes] = [[], 0];
+    batch = [];
+    bytes = 0;
   }
   if (batch.length > 0) yield batch;
 }

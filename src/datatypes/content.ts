@@ -178,8 +178,11 @@ export class CollectionBuilder {
 
   /** Adds the parts that are still waiting for their batch. */
   finish(): void {
-    const [collection, limits, parts] = [this.#collection, this.#limits, this.#batch];
-    [this.#batch, this.#batchBytes] = [[], 0];
+    const collection = this.#collection;
+    const limits = this.#limits;
+    const parts = this.#batch;
+    this.#batch = [];
+    this.#batchBytes = 0;
     const values = () => (parts as PartOf<'element'>[]).map(({ value }) => value);
     if (collection.type === 'list') new List(collection, limits).push('right', values());
     else if (collection.type === 'set') new MemberSet(collection, limits).restoreAll(values());

@@ -128,7 +128,7 @@ export class List {
     const indexes = yield* this.indexesOf(value, { from, count });
     if (from === 'right') indexes.reverse();
     // Neighbours are removed together, and from the back, so that the other indexes stay valid.
-    for (let [end, runs] = [indexes.length, 1]; end > 0; runs++) {
+    for (let end = indexes.length, runs = 1; end > 0; runs++) {
       if (runs % STEP_ELEMENTS === 0) yield;
       let start = end - 1;
       while (indexes[start - 1] === indexes[start]! - 1) start -= 1;
@@ -148,7 +148,8 @@ export class List {
         ? this.#tree.entries(0, searched)
         : this.#tree.entriesReversed(length - searched, length);
     const indexes: number[] = [];
-    let [distance, skipped] = [0, search.skipped ?? 0];
+    let distance = 0;
+    let skipped = search.skipped ?? 0;
     for (const { value: element } of entries) {
       if (element.length === value.length && element.equals(value) && skipped-- <= 0) {
         if (indexes.push(from === 'left' ? distance : length - 1 - distance) >= count) break;

@@ -222,7 +222,8 @@ function isInteger(member: Buffer): boolean {
 
 /** Compares two integers by their decimal digits, which have no leading zeros. */
 function compareIntegers(a: Buffer, b: Buffer): number {
-  const [isANegative, isBNegative] = [a[0] === 0x2d, b[0] === 0x2d];
+  const isANegative = a[0] === 0x2d;
+  const isBNegative = b[0] === 0x2d;
   if (isANegative !== isBNegative) return isANegative ? -1 : 1;
   const byMagnitude = a.length - b.length || a.compare(b);
   return isANegative ? -byMagnitude : byMagnitude;

@@ -64,7 +64,10 @@ export function nodeLog({ node, level = 'info', descriptor = 2 }: NodeLogOptions
     return (event, fields = {}) => repeats.take({ level: line, event, fields });
   };
   return {
-    ...{ error: at('error'), warn: at('warn'), info: at('info'), debug: at('debug') },
+    error: at('error'),
+    warn: at('warn'),
+    info: at('info'),
+    debug: at('debug'),
     counts: () => ({ ...output.counts, repeated: repeats.held, waiting: output.waiting }),
     flush() {
       repeats.report();

@@ -140,7 +140,8 @@ export class OutgoingConnection {
    * and the buffer is not full.
    */
   #flush(): void {
-    const [socket, writer] = [this.#socket, this.#writer];
+    const socket = this.#socket;
+    const writer = this.#writer;
     if (socket === undefined || this.#openedMs === undefined) return;
     if (writer === undefined || writer.length === 0) return;
     if (socket.writableLength > 0 && writer.length < FULL_BUFFER_BYTES) return;

@@ -99,7 +99,9 @@ export type ContinueRun = <Result>(
 
 /** Returns undefined unless a native function has suspended the last call of the current run. */
 export function suspendedRun(): ContinueRun | undefined {
-  const [own, ownMeter, { continuation }] = [state, meter, state];
+  const own = state;
+  const ownMeter = meter;
+  const { continuation } = state;
   if (continuation === undefined) return undefined;
   return (body) => runWith(own, ownMeter, () => body(() => callFunction(continuation, NO_VALUES)));
 }

@@ -236,7 +236,9 @@ function readAll<T>(r: ByteReader, readOne: (r: ByteReader) => T): T[] {
 }
 
 function readStamp(r: ByteReader): Stamp {
-  const [member, generation, state] = [r.varint(), r.varint(), r.varint()];
+  const member = r.varint();
+  const generation = r.varint();
+  const state = r.varint();
   if (generation > GENERATION_MAX) throw badBytes('a generation has more than 48 bits');
   return { member, generation, version: Math.floor(state / 2), hasLeft: state % 2 === 1 };
 }
@@ -274,7 +276,8 @@ function readHeartbeat(r: ByteReader): Heartbeat {
   const freePercent = r.u8();
   if (flags > DISK_FULL) throw badBytes(`invalid heartbeat flags ${flags}`);
   const isDiskFull = flags === DISK_FULL;
-  const [lateMs, requestsPerSecond] = [r.varint(), r.varint()];
+  const lateMs = r.varint();
+  const requestsPerSecond = r.varint();
   const load = { isDiskFull, freePercent, lateMs, requestsPerSecond, ...NO_LOAD_EXTENSION };
   return { ...stamp, epoch, load };
 }

@@ -42,7 +42,8 @@ const max: MergeFunction = {
  * Returns the text of the greater number. If both denote the same number, returns the greater text.
  */
 function greaterNumber(a: string, b: string): string {
-  const [x, y] = [parseNumber(a), parseNumber(b)];
+  const x = parseNumber(a);
+  const y = parseNumber(b);
   // `<` and `>` compare numbers and bigints by their values; `===` would also compare their types.
   if (x > y) return a;
   if (x < y) return b;

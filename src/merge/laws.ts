@@ -84,7 +84,8 @@ class Trial {
 
   /** Checks one law on some values. Returns the two sides if they differ, otherwise undefined. */
   broken(law: Law, values: readonly MergeInput[], left: Expression, right: Expression) {
-    const [a, b] = [this.#valueOf(left), this.#valueOf(right)];
+    const a = this.#valueOf(left);
+    const b = this.#valueOf(right);
     if (a === undefined && b === undefined) return undefined;
     this.count += 1;
     if (a !== undefined && b !== undefined && Buffer.compare(a, b) === 0) return undefined;
@@ -135,7 +136,9 @@ function brokenByTriples(
   if (family.length === 0) return undefined;
   const one = () => family[rng() % family.length] as MergeInput;
   for (let n = 0; n < TRIPLES_PER_FAMILY; n++) {
-    const [a, b, c] = [one(), one(), one()];
+    const a = one();
+    const b = one();
+    const c = one();
     const broken = trial.broken('associative', [a, b, c], [[a, b], c], [a, [b, c]]);
     if (broken !== undefined) return broken;
   }

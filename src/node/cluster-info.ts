@@ -119,7 +119,15 @@ export function memberStatus(map: ClusterMap, index: MemberIndex): MemberStatus 
   const { id, name, host, rack, dataCenter, capacity } = member;
   const { clientAddress, httpAddress, peerAddress } = member;
   return {
-    ...{ id, name, host, rack, dataCenter, capacity, clientAddress, httpAddress, peerAddress },
+    id,
+    name,
+    host,
+    rack,
+    dataCenter,
+    capacity,
+    clientAddress,
+    httpAddress,
+    peerAddress,
     slots: map.topology.slotCounts[index] as number,
     isAlive: map.isAlive(index),
     health: memberHealth(map, index),

@@ -57,7 +57,8 @@ export class KeyspaceFingerprints {
       // Keyspace 0 is never omitted, because a digest without any fingerprint is not compared.
       const isOmitted = this.#recorded.has(keyspace.number) || isPlainDatabase(keyspace);
       if (isOmitted && keyspace.number !== 0) continue;
-      const [member, generation] = [FIRST_MARKER + keyspace.number, fingerprintOf(keyspace)];
+      const member = FIRST_MARKER + keyspace.number;
+      const generation = fingerprintOf(keyspace);
       const version = keyspace.isLinearizable ? 1 : 0;
       this.stamps.push({ member, generation, version, hasLeft: false });
     }

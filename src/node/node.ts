@@ -204,13 +204,21 @@ export class Node implements Store {
     const replica = new Replica(loaded);
     const peers = new RemotePeers({ ...loaded, map, identity, replica });
     this.foreignClusters = new ForeignClusters({
-      ...{ map, identity, clock, log, engine, onRejoin: options.onRejoin },
+      map,
+      identity,
+      clock,
+      log,
+      engine,
+      onRejoin: options.onRejoin,
       requestTopology: (address) => peers.requestForeignTopology(address),
     });
     this.servers = options.servers ?? new ServerLink();
     const bytesMax = options.gatherBytesMax ?? GATHER_BYTES_MAX;
     this.partitioning = new Partitioner({
-      ...{ map, clock, log, peers },
+      map,
+      clock,
+      log,
+      peers,
       sizes: new KeyspaceSizes({ map, clock, engine, servers: this.servers, bytesMax }),
       change: (to) => this.changeTopology(to),
     });
@@ -237,7 +245,10 @@ export class Node implements Store {
     this.#corruptionRepairer = new CorruptionRepairer(context, this.#rounds);
     const { comparison } = this.repairScheduler;
     this.#follower = new TopologyFollower({
-      ...{ map, host, context, rounds: this.#rounds },
+      map,
+      host,
+      context,
+      rounds: this.#rounds,
       onSwap: { before: () => this.plain.renew(), after: () => this.#followTopology() },
       handedOver: () => comparison.handOver.handedOver(),
       onSettled: () => comparison.handOver.settle(),
@@ -245,12 +256,16 @@ export class Node implements Store {
     });
     this.servers.open({ map, peers, replica, ended: loaded.expiring.ended });
     this.limits = new SizeLimits(context, {
-      ...{ coordinator: this.#coordinator, settings },
+      coordinator: this.#coordinator,
+      settings,
       onEvicted: (keyspace, key) => this.servers.onEvicted?.(keyspace, key),
     });
     const voter = new Acceptor(engine, random, this.#follower);
     const reservations = new StopReservations({
-      ...{ map, clock, random, peers },
+      map,
+      clock,
+      random,
+      peers,
       ownBacklog: () => this.#loadSnapshot(),
     });
     const flushes = new FlushMember(context);
@@ -264,7 +279,8 @@ export class Node implements Store {
       coordinator: this.#coordinator,
       log: replicatedLog,
       forwarded: this.plain.forwarded,
-      ...{ comparison, rounds: this.#rounds },
+      comparison,
+      rounds: this.#rounds,
       flushes,
       snapshots: this.#snapshotMember,
       topologies: this.#follower,
@@ -274,8 +290,15 @@ export class Node implements Store {
       return requestSender(map.self, this.#responder, peers, budgetMs);
     };
     this.#control = new ControlPlane(options, {
-      ...{ context, map, identity, peers, voter, reservations, requestWithin },
-      ...{ follower: this.#follower, servers: this.servers },
+      context,
+      map,
+      identity,
+      peers,
+      voter,
+      reservations,
+      requestWithin,
+      follower: this.#follower,
+      servers: this.servers,
     });
     ({ proposer: this.proposer, members: this.members } = this.#control);
     this.keyspaceChanges = this.#createKeyspaceChanges();
@@ -367,7 +390,8 @@ export class Node implements Store {
 
   #createKeyspaceChanges(): KeyspaceChanges {
     return new KeyspaceChanges({
-      ...{ map: this.#map, members: this.members },
+      map: this.#map,
+      members: this.members,
       countKeys: (keyspace) => this.countKeys(keyspace),
       hasCopies: (keyspace) => hasCopies(this.#context.engine, keyspace),
     });
@@ -375,14 +399,19 @@ export class Node implements Store {
 
   #createSwapper(): DatabaseSwapper {
     return new DatabaseSwapper({
-      ...{ host: this.#host, map: this.#map, controller: this.#control.controller },
-      ...{ follower: this.#follower, servers: this.servers },
+      host: this.#host,
+      map: this.#map,
+      controller: this.#control.controller,
+      follower: this.#follower,
+      servers: this.servers,
     });
   }
 
   #createKeyspaceEraser(): KeyspaceEraser {
     return new KeyspaceEraser({
-      ...{ context: this.#context, map: this.#map, controller: this.#control.controller },
+      context: this.#context,
+      map: this.#map,
+      controller: this.#control.controller,
       flush: (keyspace, isWanted) => {
         return this.#flushOnAll(keyspace, async (member, request) => {
           if (isWanted()) return await this.#sendRequest(member, request);

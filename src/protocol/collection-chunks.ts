@@ -62,8 +62,10 @@ export function writeChunk(w: ByteWriter, chunk: Chunk): void {
 export function readChunk(r: ByteReader): Chunk {
   const flags = r.u8();
   if (flags > (FIRST | LAST)) throw badBytes(`a chunk has the unknown flags ${flags}`);
-  const [isFirst, isLast] = [(flags & FIRST) !== 0, (flags & LAST) !== 0];
-  const [key, token] = [r.bytes(), r.varint()];
+  const isFirst = (flags & FIRST) !== 0;
+  const isLast = (flags & LAST) !== 0;
+  const key = r.bytes();
+  const token = r.varint();
   const pages = readMany(r, () => [readPageNumber(r), r.bytes()] as const);
   const kind = isLast ? oneOf(VALUE_KINDS, r.u8(), 'kind of value') : 'missing';
   if (kind === 'missing') return { key, token, isFirst, isLast, pages, value: undefined };

@@ -157,7 +157,9 @@ export function decodeCommands(bytes: Buffer): ForwardedCommand[] {
   let home = '';
   const commands = readMany(r, () => {
     const attempt = { sender: r.varint(), number: r.varint(), ageMs: r.varint() };
-    const [stream, leftMs, term] = [r.varint(), r.varint(), r.varint()];
+    const stream = r.varint();
+    const leftMs = r.varint();
+    const term = r.varint();
     const flags = r.u8();
     if (flags & 1) home = r.text();
     const deferral = oneOf(DEFERRALS, flags >> 1, 'deferral');
@@ -201,7 +203,8 @@ function writeWait(w: ByteWriter, wait: Wait | undefined): void {
 function readWait(r: ByteReader): Wait | undefined {
   const flag = r.u8();
   if (flag === 0) return undefined;
-  const [sender, ticket] = [r.varint(), r.varint()];
+  const sender = r.varint();
+  const ticket = r.varint();
   const keys = readMany(r, () => ({ key: r.bytes(), need: r.text() }));
   return { sender, ticket, isLast: flag === 2, keys, ...(flag === 3 && { isHeld: true }) };
 }
@@ -230,7 +233,8 @@ function readCommand(r: ByteReader): Command {
     return { kind, slot, request };
   }
   if (kind === 'get') return { kind, slot, key: r.bytes() };
-  const [transaction, wait] = [r.bytes(), readWait(r)];
+  const transaction = r.bytes();
+  const wait = readWait(r);
   return wait === undefined ? { kind, slot, transaction } : { kind, slot, transaction, wait };
 }
 
@@ -294,7 +298,9 @@ function readResult(r: ByteReader, receipts: Receipts): Result {
       return outcome;
     }
     case 'ok': {
-      const [dot, context, receipt] = [readDot(r), readVector(r), receipts.read(r)];
+      const dot = readDot(r);
+      const context = readVector(r);
+      const receipt = receipts.read(r);
       return { kind, dot, context, previous: readPrevious(r), receipt };
     }
     case 'condition-failed':
@@ -305,7 +311,8 @@ function readResult(r: ByteReader, receipts: Receipts): Result {
       return { kind, receipt, isDeclined: (flags & IS_DECLINED) !== 0, result: r.bytes() };
     }
     case 'passed': {
-      const [position, foundReplies] = [r.varint(), readFoundReplies(r)];
+      const position = r.varint();
+      const foundReplies = readFoundReplies(r);
       return foundReplies === undefined ? { kind, position } : { kind, position, foundReplies };
     }
     case 'failed': {

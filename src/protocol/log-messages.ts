@@ -119,7 +119,9 @@ export interface ExecuteRequest extends GroupId {
   readonly commands: Buffer;
 }
 
-/** Renews the lease on the sender's waiters (leader/blocking/wait-leases.ts). Reply: `log-renewed`. */
+/**
+ * Renews the lease on the sender's waiters (leader/blocking/wait-leases.ts). Reply: `log-renewed`.
+ */
 export interface RenewRequest {
   readonly kind: 'log-renew';
   /** See Sent in messages.ts. */
@@ -367,7 +369,9 @@ export function writeEntry(w: ByteWriter, { position, epoch, items, replies }: L
 }
 
 export function readEntry(r: ByteReader): LogEntry {
-  const [position, epoch, items] = [r.varint(), r.varint(), r.bytes()];
+  const position = r.varint();
+  const epoch = r.varint();
+  const items = r.bytes();
   if (epoch < HAS_REPLIES) return { position, epoch, items };
   return { position, epoch: epoch - HAS_REPLIES, items, replies: r.bytes() };
 }

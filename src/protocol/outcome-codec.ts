@@ -147,7 +147,9 @@ export function writeValue(w: ByteWriter, live: LiveValue): void {
 }
 
 export function readValue(r: ByteReader): LiveValue {
-  const [expiresAt, dot, time] = [r.varint(), readDot(r), r.varint()];
+  const expiresAt = r.varint();
+  const dot = readDot(r);
+  const time = r.varint();
   if (time !== 0) return { expiresAt, dot, time, value: r.bytes() };
   const kind = oneOf([{}, { isCollection: true }] as const, r.u8(), 'kind of value');
   return { ...kind, expiresAt, dot, time: r.varint(), value: r.bytes() };

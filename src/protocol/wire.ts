@@ -177,7 +177,8 @@ export function readHeader(r: ByteReader): FrameHeader {
   }
   const time = r.u32() * 2 ** 32 + r.u32();
   if (time > Number.MAX_SAFE_INTEGER) throw badBytes('a hybrid time has more than 53 bits');
-  const [clusterTag, sender] = [r.u32(), r.u32()];
+  const clusterTag = r.u32();
+  const sender = r.u32();
   const epoch = r.varint();
   if (format === FORMAT_13) return { time, clusterTag, sender, epoch, ...readFormat13(r) };
   const capabilities = CapabilitySet.decode(r.bytes());

@@ -57,8 +57,13 @@ function beginBallot({ actions, raft, view }: Step, isPreVote: boolean, termMin:
   const suspected = isPreVote && view.leader !== undefined ? [view.leader] : [];
   raft.ballots += 1;
   raft.ballot = {
-    ...{ isPreVote, term: log.term, termMin },
-    ...{ granted: [], pending: [self, ...others], suspected, refuser: undefined },
+    isPreVote,
+    term: log.term,
+    termMin,
+    granted: [],
+    pending: [self, ...others],
+    suspected,
+    refuser: undefined,
   };
   actions.push({ kind: 'ballot', isPreVote });
   const term = isPreVote ? 0 : log.term;

@@ -25,9 +25,19 @@ export function becomeLeader(step: Step): void {
   const { actions, raft, view } = step;
   const { id, log, self, settled } = raft;
   const createFollower = (member: MemberIndex): Follower => ({
-    ...{ member, matched: 0, trustedMatched: 0, applied: 0, settled: 0 },
-    ...{ sent: lastOf(log), sentCommitted: 0, sentSettled: 0 },
-    ...{ requests: 0, attempt: 0, attemptMin: 0, isFailing: false, pause: undefined },
+    member,
+    matched: 0,
+    trustedMatched: 0,
+    applied: 0,
+    settled: 0,
+    sent: lastOf(log),
+    sentCommitted: 0,
+    sentSettled: 0,
+    requests: 0,
+    attempt: 0,
+    attemptMin: 0,
+    isFailing: false,
+    pause: undefined,
   });
   const followers = id.members.filter((member) => member !== self).map(createFollower);
   const own = { member: self, matched: 0, applied: 0 };

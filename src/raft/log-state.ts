@@ -55,7 +55,8 @@ export function bytesOf(entries: readonly LogEntry[]): number {
 /** Returns as many of the entries after `position` as one request takes. */
 export function entriesAfter(entries: readonly LogEntry[], position: number): LogEntry[] {
   const from = entries.findLastIndex((entry) => entry.position <= position) + 1;
-  let [to, bytes] = [from, 0];
+  let to = from;
+  let bytes = 0;
   while (to < entries.length && bytes < REQUEST_BYTES) bytes += bytesOfEntry(entries[to++]!);
   return entries.slice(from, to);
 }

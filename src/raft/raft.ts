@@ -2,8 +2,8 @@
 //
 //   messages, proposals, disk completions, ticks ──► step() ──► the next state, and actions
 //
-// A driver performs the actions (replication/leader/log/driver.ts), and so does the model checker. The
-// core reads only the position, the epoch and the size of an entry.
+// A driver performs the actions (replication/leader/log/driver.ts), and so does the model checker.
+// The core reads only the position, the epoch and the size of an entry.
 //
 // There are no heartbeats, no snapshots and no changes of membership: gossip detects failures,
 // a follower skips trimmed entries (log-state.ts), and slots move between groups.
@@ -48,8 +48,19 @@ export interface Start {
 export function createRaft({ id, self, log, unheard }: Start): Raft {
   const { base } = log;
   return {
-    ...{ id, self, log, committed: base, applied: base, settled: base, seenTerm: 0, unheard },
-    ...{ isApplying: false, unanswered: [], ballots: 0, ballot: undefined, leader: undefined },
+    id,
+    self,
+    log,
+    committed: base,
+    applied: base,
+    settled: base,
+    seenTerm: 0,
+    unheard,
+    isApplying: false,
+    unanswered: [],
+    ballots: 0,
+    ballot: undefined,
+    leader: undefined,
   };
 }
 

@@ -212,7 +212,8 @@ export function* decodeZipmap(bytes: Buffer): Generator<PackedItem, void> {
 
 export function* decodeIntset(bytes: Buffer): Generator<PackedItem, void> {
   const cursor = new Cursor(bytes, 'intset');
-  const [width, count] = [cursor.u32(), cursor.u32()];
+  const width = cursor.u32();
+  const count = cursor.u32();
   cursor.check([2, 4, 8].includes(width) && cursor.at + width * count === bytes.length);
   let previous: bigint | undefined;
   for (let left = count; left > 0; left--) {

@@ -135,7 +135,8 @@ function* readGroup(input: ValueInput, generation: StreamGeneration): Reading<vo
 /** The counters follow the messages, but their part must come first. */
 function* readProducers(input: ValueInput): Reading<void> {
   const { bytes } = input;
-  const [durationSeconds, size] = [yield* readLength(bytes), yield* readLength(bytes)];
+  const durationSeconds = yield* readLength(bytes);
+  const size = yield* readLength(bytes);
   const messages: PartOf<'message'>[] = [];
   for (let producers = yield* readLength(bytes); producers > 0; producers--) {
     const producer = yield* input.string();
@@ -144,7 +145,8 @@ function* readProducers(input: ValueInput): Reading<void> {
       messages.push({ kind: 'message', producer, name, id: yield* readId(bytes) });
     }
   }
-  const [added, duplicates] = [yield* readLength(bytes), yield* readLength(bytes)];
+  const added = yield* readLength(bytes);
+  const duplicates = yield* readLength(bytes);
   const state = { durationSeconds, size, added, duplicates };
   if (messages.length > 0 || !isFirstState(state)) input.emit({ kind: 'producers', ...state });
   for (const message of messages) input.emit(message);

@@ -166,7 +166,9 @@ function fieldsAfterExpiries(firstMs: number): Reader {
 }
 
 function* readFieldBeforeExpiry(input: ValueInput): Reading<void> {
-  const [field, value, ms] = [yield* input.string(), yield* input.string(), yield* input.time()];
+  const field = yield* input.string();
+  const value = yield* input.string();
+  const ms = yield* input.time();
   input.emit(fieldPart(field, value, ms === -1 ? undefined : ms));
 }
 

@@ -95,7 +95,10 @@ export function interleave(
     for (let i = 0; i < Math.min(LOOKAHEAD, waiting.length); i++) {
       const late = i / LOOKAHEAD + rng(100) / 1000;
       const cost = late + neighbourhood.costOf(waiting[i] as number);
-      if (cost < bestCost) [best, bestCost] = [i, cost];
+      if (cost < bestCost) {
+        best = i;
+        bestCost = cost;
+      }
     }
     neighbourhood.add(waiting.splice(best, 1)[0] as number);
   }

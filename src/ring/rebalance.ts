@@ -51,7 +51,10 @@ export function rebalance(
       n,
     });
     replan(candidate, owners, createSeededRng(seed + PLANS_MAX * ring.epoch + plan));
-    if (candidate.worst.error < error) [best, error] = [candidate, candidate.worst.error];
+    if (candidate.worst.error < error) {
+      best = candidate;
+      error = candidate.worst.error;
+    }
     if (plan > 0 && error > ERROR_HOPELESS) break;
   }
   assert(best !== undefined, 'at least one plan is made');
@@ -196,7 +199,10 @@ function makeBestTransfer(candidate: CandidateRing, rng: SeededRng, offer: Offer
     )) {
       // Longer pieces leave less to do, so a whole piece is worth a cost increase of 1.
       const cost = candidate.costWith(transfer) - currentCost - transfer.length / piece;
-      if (cost < bestCost) [best, bestCost] = [transfer, cost];
+      if (cost < bestCost) {
+        best = transfer;
+        bestCost = cost;
+      }
     }
   }
   assert(best !== undefined, 'if a member has too few slots, another member has a surplus');

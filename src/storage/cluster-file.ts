@@ -57,7 +57,9 @@ export function encodeClusterRecord({ uuid, rejoin }: ClusterRecord): Buffer {
 /** Decodes the contents of a cluster file. Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
 export function decodeClusterRecord(bytes: Buffer): ClusterRecord {
   return decodeFramed(FRAME, bytes, (reader) => {
-    const [uuid, folder, topology] = [reader.bytes(), reader.text(), Buffer.from(reader.bytes())];
+    const uuid = reader.bytes();
+    const folder = reader.text();
+    const topology = Buffer.from(reader.bytes());
     if (![0, UUID_BYTES].includes(uuid.length) || !/^[\w-]*$/.test(folder)) {
       throw corruption(CLUSTER_NAME, 'its UUID or its folder is not valid');
     }

@@ -219,7 +219,8 @@ function partIn({ from, to }: Span, keyspace: number): Span {
 
 /** Splits the span at keyspace boundaries. */
 function splitByKeyspace(span: Span): Span[] {
-  const [first, last] = [keyspaceOf(span.from), keyspaceOf(span.to - 1)];
+  const first = keyspaceOf(span.from);
+  const last = keyspaceOf(span.to - 1);
   return Array.from({ length: last + 1 - first }, (_, at) => partIn(span, first + at));
 }
 

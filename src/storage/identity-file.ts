@@ -136,7 +136,9 @@ export function decodeIdentity(bytes: Buffer): StoredIdentity {
   return decodeFramed(FRAME, bytes, (reader, format) => {
     const clusterId = reader.raw(16).toString('hex') as ClusterId;
     const nodeId = reader.raw(20).toString('hex') as NodeId;
-    const [incarnation, isClean, lastSequence] = [reader.u32(), reader.u8() === 1, reader.varint()];
+    const incarnation = reader.u32();
+    const isClean = reader.u8() === 1;
+    const lastSequence = reader.varint();
     const topology = format === FRAME.format ? Buffer.from(reader.bytes()) : undefined;
     return {
       clusterId,

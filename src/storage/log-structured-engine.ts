@@ -358,8 +358,10 @@ export class LogStructuredEngine implements Engine {
   stats(): EngineStats {
     const { log: recovered, space } = this.#recovered;
     const cache = this.#recovered.cache.stats();
-    const [memtables, tables] = [this.#memtables, this.#tables];
-    const [flusher, compactor] = [this.#flusher, this.#compactor];
+    const memtables = this.#memtables;
+    const tables = this.#tables;
+    const flusher = this.#flusher;
+    const compactor = this.#compactor;
     const { filters, set } = tables;
     const tableEntries = set.all.reduce((sum, { info }) => sum + info.entries, 0);
     return {

@@ -171,7 +171,8 @@ function withFreeChanges(current: PlacedTopology, chosen: AgreedTopology): Place
     const home = findChoice(chosen, number)?.partition === 'none' ? (0 as Slot) : undefined;
     const { homes, moving } = placement;
     placement = {
-      ...{ ...placement, homes: withHome(homes, number, home) },
+      ...placement,
+      homes: withHome(homes, number, home),
       ...(moving && { moving: { ...moving, homes: withHome(moving.homes, number, home) } }),
     };
   }

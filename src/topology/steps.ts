@@ -205,7 +205,10 @@ export function withPlannedMigration(
     });
     const planned = rebalanced.owners.map((owner) => indices[owner] as number);
     const moved = hot.filter((slot) => planned[slot] !== placement.owners[slot]).length;
-    if (moved < leastMoved) [owners, leastMoved] = [planned, moved];
+    if (moved < leastMoved) {
+      owners = planned;
+      leastMoved = moved;
+    }
   }
   return withMigrationTo(topology, owners);
 }
@@ -281,7 +284,8 @@ function ownersWithSuccessor(
   const coming = [...members.keys()].filter((index) => {
     return isStaying(members[index] as ClusterMember) && !isOwner.has(index);
   });
-  const [from, to] = [going[0], coming[0]];
+  const from = going[0];
+  const to = coming[0];
   if (from === undefined || to === undefined || going.length + coming.length > 2) return undefined;
   const placementKeyOf = (index: MemberIndex) => {
     const { capacity, dataCenter, host, rack } = members[index] as ClusterMember;
@@ -331,12 +335,11 @@ function revertQuorums(
   topology: AgreedTopology,
   reversed: Placement & { readonly moving: Migration },
 ): Pick<AgreedTopology, 'definitions' | 'placement'> {
-  let [abandoned, restored] = [reversed.quorums, reversed.moving.quorums];
+  let abandoned = reversed.quorums;
+  let restored = reversed.moving.quorums;
   const definitions = topology.definitions?.map((record) => {
-    const [from, to] = [
-      applyPins(record.keyspace, abandoned),
-      applyPins(record.keyspace, restored),
-    ];
+    const from = applyPins(record.keyspace, abandoned);
+    const to = applyPins(record.keyspace, restored);
     if (haveSameQuorums(from, to)) return record;
     abandoned = withPin(abandoned, from.number, from);
     restored = withPin(restored, to.number, undefined);

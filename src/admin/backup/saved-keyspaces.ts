@@ -40,7 +40,8 @@ export function compareKeyspaces(
     const { name } = keyspace;
     const target = current.find((each) => each.name === name);
     if (target === undefined) return { name, changesMeaning: true, text: 'missing in the cluster' };
-    const [was, is] = [toTable(keyspace), toTable(target)];
+    const was = toTable(keyspace);
+    const is = toTable(target);
     const keys = Object.keys({ ...was, ...is }) as (keyof KeyspaceTable)[];
     const differing = keys.filter((key) => show(was[key]) !== show(is[key]));
     if (differing.length === 0) return [];

@@ -84,7 +84,8 @@ export class SlotFileWriter {
       const part = readPart(reader);
       const { slot, digest, keys, isLast } = part;
       added.push(part);
-      const [offset, length] = [start + from, reader.at - from];
+      const offset = start + from;
+      const length = reader.at - from;
       const digits = (BigInt(digest.high >>> 0) << 32n) | BigInt(digest.low >>> 0);
       this.parts.push({ file: this.#name, keyspace, slot, digest: digits, keys, offset, length });
       this.isSlotComplete = isLast;
@@ -105,7 +106,8 @@ export class SlotFileWriter {
       w.varint(offset);
       w.varint(length);
     }
-    const [size, sum] = [w.length, crc32(w.view())];
+    const size = w.length;
+    const sum = crc32(w.view());
     w.u32(this.parts.length);
     w.u32(size);
     w.u32(sum);
@@ -143,15 +145,20 @@ export async function readIndex(store: BackupStore, name: string): Promise<Store
     throw corruptionError(name, `it has format ${format}, and this release reads 1`);
   }
   const foot = new ByteReader(await read(size - FOOT_BYTES, FOOT_BYTES));
-  const [count, length, sum] = [foot.u32(), foot.u32(), foot.u32()];
+  const count = foot.u32();
+  const length = foot.u32();
+  const sum = foot.u32();
   const entries = await read(size - FOOT_BYTES - length, length);
   if (crc32(entries) !== sum) throw corruptionError(name, 'its index fails its checksum');
   const r = new ByteReader(entries);
   try {
     return Array.from({ length: count }, (): StoredPart => {
-      const [keyspace, slot] = [r.u8() as KeyspaceNumber, r.u16() as Slot];
+      const keyspace = r.u8() as KeyspaceNumber;
+      const slot = r.u16() as Slot;
       const digest = (BigInt(r.u32()) << 32n) | BigInt(r.u32());
-      const [keys, offset, size] = [r.varint(), r.varint(), r.varint()];
+      const keys = r.varint();
+      const offset = r.varint();
+      const size = r.varint();
       return { file: name, keyspace, slot, digest, keys, offset, length: size };
     });
   } catch (error) {

@@ -93,7 +93,8 @@ export function parseManifest(text: string, path: string): string[] {
     if (/^\s*(#|$)/.test(line)) continue;
     const words = splitInlineWords(Buffer.from(line, 'latin1'))?.map(String) ?? [];
     const field = (name: string) => words.find((_, at) => at % 2 === 1 && words[at - 1] === name);
-    const [name, type] = [field('file'), field('type')];
+    const name = field('file');
+    const type = field('type');
     const isType = type === 'b' || type === 'i' || type === 'h';
     if (!isType || name === undefined || name !== basename(name) || name.includes('\0')) {
       throw badOption(`${path}:${index + 1}: this line does not name a file and its type`, fix);

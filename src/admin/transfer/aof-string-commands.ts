@@ -41,7 +41,8 @@ export const STRING_COMMANDS: Readonly<Record<string, Handler>> = {
     });
   },
   setrange(command, keys) {
-    const [offset, part] = [command.count(2), command.bytes(3)];
+    const offset = command.count(2);
+    const part = command.bytes(3);
     if (part.length === 0) return;
     editInPlace(keys, command.key, {
       end: () => offset + part.length,
@@ -49,8 +50,10 @@ export const STRING_COMMANDS: Readonly<Record<string, Handler>> = {
     });
   },
   setbit(command, keys) {
-    const [offset, isSet] = [command.count(2), command.count(3) === 1];
-    const [index, mask] = [Math.floor(offset / 8), 0x80 >> (offset % 8)];
+    const offset = command.count(2);
+    const isSet = command.count(3) === 1;
+    const index = Math.floor(offset / 8);
+    const mask = 0x80 >> (offset % 8);
     editInPlace(keys, command.key, {
       end: () => index + 1,
       change: (bytes) =>
@@ -165,11 +168,13 @@ function bitfield(command: LoggedCommand, keys: ReplayedKeys): void {
     const operation = command.keyword(at);
     if (operation === 'overflow') overflow = command.keyword(at + 1);
     else if (operation === 'set' || operation === 'incrby') {
-      const [type, position] = [command.keyword(at + 1), command.keyword(at + 2)];
+      const type = command.keyword(at + 1);
+      const position = command.keyword(at + 2);
       if (!/^[iu]\d\d?$/.test(type) || !/^#?\d{1,10}$/.test(position)) throw command.malformed();
       const bits = Number(type.slice(1));
       const offset = position.startsWith('#') ? bits * Number(position.slice(1)) : Number(position);
-      const [first, end] = [Math.floor(offset / 8), Math.ceil((offset + bits) / 8)];
+      const first = Math.floor(offset / 8);
+      const end = Math.ceil((offset + bits) / 8);
       const texts = ['overflow', overflow, operation, type, offset % 8, command.integer(at + 3)];
       const words = texts.map((text) => Buffer.from(String(text)));
       const change = (bytes: Buffer) => {

@@ -184,8 +184,10 @@ export class CollectionReader {
     const numberOf = (name: string) => Number(state.get(name));
     this.hasUnreadMessages = numberOf('iids-tracked') > 0;
     const producers = {
-      ...{ durationSeconds: numberOf('idmp-duration'), size: numberOf('idmp-maxsize') },
-      ...{ added: numberOf('iids-added'), duplicates: numberOf('iids-duplicates') },
+      durationSeconds: numberOf('idmp-duration'),
+      size: numberOf('idmp-maxsize'),
+      added: numberOf('iids-added'),
+      duplicates: numberOf('iids-duplicates'),
     };
     if (!isFirstState(producers)) yield [{ kind: 'producers', ...producers }];
   }

@@ -221,7 +221,8 @@ function commandsOf(key: string, part: CollectionPart): Words[] {
     case 'entry':
       return [['XADD', key, formatId(part.id), ...part.fields]];
     case 'state': {
-      const [lastId, maxDeletedId] = [formatId(part.lastId), formatId(part.maxDeletedId)];
+      const lastId = formatId(part.lastId);
+      const maxDeletedId = formatId(part.maxDeletedId);
       // Only a group can create a stream without entries.
       return [
         ['XGROUP', 'CREATE', key, key, '0', 'MKSTREAM'],

@@ -49,7 +49,9 @@ export function formatEntryLine(entry: Entry | CollectionPiece): string {
 function formatPieceLine(piece: CollectionPiece): string {
   const { keyspace, key, type, expiresAt, parts, number, hasMore } = piece;
   const line = {
-    ...{ keyspace, key: toJsonBytes(key), type },
+    keyspace,
+    key: toJsonBytes(key),
+    type,
     ...(expiresAt !== 0 && { expiresAt: formatExpiry(expiresAt) }),
     ...((number > 1 || hasMore) && { piece: number, more: hasMore }),
     items: parts.map((part) => formatItem(part, toJsonBytes)),

@@ -21,8 +21,10 @@ const COLON = 0x3a;
 const COMMA = 0x2c;
 const LF = 0x0a;
 const CR = 0x0d;
-const [OPENING, CLOSING] = [0x7b, 0x7d];
-const [ARRAY, ARRAY_END] = [0x5b, 0x5d];
+const OPENING = 0x7b;
+const CLOSING = 0x7d;
+const ARRAY = 0x5b;
+const ARRAY_END = 0x5d;
 const BETWEEN = new Set(Buffer.from(' \t\r\n,'));
 /**
  * Maximum size of an object. The largest entry has 20 MiB of siblings, and JSON may escape each

@@ -105,7 +105,8 @@ class RdbReader {
     const input = this.#input;
     const other = findOtherType(type, this.#version);
     if (other === undefined && type !== STRING_TYPE) throw this.#unknown(`value type ${type}`);
-    const [keyspace, expiresAt] = [this.#keyspace, this.#expiresAt];
+    const keyspace = this.#keyspace;
+    const expiresAt = this.#expiresAt;
     const key = (yield* readString(input, VALUE_BYTES_MAX)) ?? placeholderKey(input.position);
     const value = yield* other === undefined ? this.#readString() : this.#readOther(other);
     if (Buffer.isBuffer(value))

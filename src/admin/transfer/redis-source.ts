@@ -183,7 +183,8 @@ class LiveReader {
       }
       if (bytes < BATCH_BYTES && index < keys.length - 1) continue;
       await Promise.all(batch.map((read) => read()));
-      [batch, bytes] = [[], 0];
+      batch = [];
+      bytes = 0;
     }
     await Promise.all(others.map(([key, error]) => this.#readOtherType(shard, key, error)));
   }

@@ -47,7 +47,8 @@ export function parseSourceUrl(text: string): SourceUrl {
 /** As in redis-cli, a login without a colon is a password. */
 function parseLogin(text: string): Buffer[] {
   const colon = text.indexOf(':');
-  const [user, password] = [text.slice(0, Math.max(0, colon)), text.slice(colon + 1)];
+  const user = text.slice(0, Math.max(0, colon));
+  const password = text.slice(colon + 1);
   if (user !== '') return [decode(user), decode(password)];
   return password === '' ? [] : [decode(password)];
 }

@@ -119,7 +119,8 @@ export class StagingArea {
   }
 
   swap(a: string, b: string): void {
-    const [first, second] = [this.#spaceOf(a), this.#spaceOf(b)];
+    const first = this.#spaceOf(a);
+    const second = this.#spaceOf(b);
     this.#spaces.set(a, second).set(b, first);
   }
 

@@ -104,8 +104,12 @@ export const SORT_COMMANDS = commandGroup('generic', [
 function parseOptions(call: Call, command: 'sort' | 'sort_ro'): SortOptions {
   const { args } = call;
   const options: SortOptions = {
-    ...{ isDescending: false, isAlphabetic: false, isSorted: true },
-    ...{ gets: [], offset: 0, count: -1 },
+    isDescending: false,
+    isAlphabetic: false,
+    isSorted: true,
+    gets: [],
+    offset: 0,
+    count: -1,
   };
   for (let at = 2; at < args.length; at++) {
     const option = optionOf(args[at]);

@@ -18,9 +18,27 @@ import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts'
 import { OK, type Reply, type ReplyNode } from './reply.ts';
 
 const TYPE = {
-  ...{ null: 0, 'null-array': 1, silence: 2, ok: 3, false: 4, true: 5, bulk: 6, string: 7 },
-  ...{ double: 8, 'big-number': 9, bigint: 10, integer: 11, negative: 12, array: 13, set: 14 },
-  ...{ map: 15, simple: 16, error: 17, countedError: 18, verbatim: 19, encoded: 20 },
+  null: 0,
+  'null-array': 1,
+  silence: 2,
+  ok: 3,
+  false: 4,
+  true: 5,
+  bulk: 6,
+  string: 7,
+  double: 8,
+  'big-number': 9,
+  bigint: 10,
+  integer: 11,
+  negative: 12,
+  array: 13,
+  set: 14,
+  map: 15,
+  simple: 16,
+  error: 17,
+  countedError: 18,
+  verbatim: 19,
+  encoded: 20,
 } as const;
 /** A script's reply nests at most 1,000 tables, and a few arrays may surround it. */
 const DEPTH_MAX = 1_100;
@@ -154,11 +172,13 @@ function readNode(r: ByteReader, type: number, depth: number): ReplyNode {
     case TYPE.countedError:
       return { kind: 'error', ...readLine(r), isCounted: true };
     case TYPE.verbatim: {
-      const [text, format] = [r.text(), r.text()];
+      const text = r.text();
+      const format = r.text();
       return format === '' ? { kind: 'verbatim', text } : { kind: 'verbatim', text, format };
     }
     case TYPE.encoded: {
-      const [resp2, resp3] = [r.bytes(), r.bytes()];
+      const resp2 = r.bytes();
+      const resp3 = r.bytes();
       return { kind: 'encoded', resp2: [resp2], resp3: resp3.length > 0 ? [resp3] : [] };
     }
     default:
@@ -173,7 +193,8 @@ function readItems(r: ByteReader, depth: number): Reply[] {
 }
 
 function readLine(r: ByteReader): { readonly text: string; readonly encoded?: Buffer } {
-  const [text, encoded] = [r.text(), r.bytes()];
+  const text = r.text();
+  const encoded = r.bytes();
   return encoded.length === 0 ? { text } : { text, encoded };
 }
 

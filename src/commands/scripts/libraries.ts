@@ -123,8 +123,15 @@ export class Libraries {
     checkTotalBytes(text.length);
     const name = parseName(text);
     const script: Script = {
-      ...{ sha: sha1Of(text), text, luaFrom: text.indexOf('\n'), functionName: '', flags: [] },
-      ...{ isLoaded: true, isSlow: false, overrunCount: 0, needsLeader: false },
+      sha: sha1Of(text),
+      text,
+      luaFrom: text.indexOf('\n'),
+      functionName: '',
+      flags: [],
+      isLoaded: true,
+      isSlow: false,
+      overrunCount: 0,
+      needsLeader: false,
     };
     const checked = await checkScript(this.#dependencies, script);
     if ('problem' in checked) throw new LibraryError(checked.problem);

@@ -160,8 +160,14 @@ export function shebangWords(line: Buffer): string[] | undefined {
 /** Parses the shebang line of a script. Returns a message if that line is invalid. */
 export function scriptOf(text: Buffer, isLoaded: boolean, sha = sha1Of(text)): Script | string {
   const script = {
-    ...{ sha, text, luaFrom: 0, flags: [] },
-    ...{ isLoaded, isSlow: isLongText(text), overrunCount: 0, needsLeader: false },
+    sha,
+    text,
+    luaFrom: 0,
+    flags: [],
+    isLoaded,
+    isSlow: isLongText(text),
+    overrunCount: 0,
+    needsLeader: false,
   };
   if (text.subarray(0, 2).toString('latin1') !== '#!') return script;
   const luaFrom = text.indexOf('\n');

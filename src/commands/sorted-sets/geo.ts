@@ -70,14 +70,22 @@ function radiusRows(name: string, form: 'position' | 'member'): Row[] {
   });
   return [
     {
-      ...{ ...shared, ...WRITING, name, flags: 'write denyoom movablekeys', since: '3.2.0' },
+      ...shared,
+      ...WRITING,
+      name,
+      flags: 'write denyoom movablekeys',
+      since: '3.2.0',
       keys: firstKeyAnd(targets),
       syntax: `${syntax} [STORE key] [STOREDIST key]`,
       summary: `Returns or stores the members within a distance of a ${form}.`,
       run: searchHandler(form, true),
     },
     {
-      ...{ ...shared, ...READING, name: `${name}_ro`, syntax, since: '3.2.10' },
+      ...shared,
+      ...READING,
+      name: `${name}_ro`,
+      syntax,
+      since: '3.2.10',
       summary: `Returns the members within a distance of a ${form}.`,
       run: searchHandler(form, false),
     },

@@ -68,17 +68,21 @@ function parseMemberBound(word: Buffer): MemberBound {
 /** Parses the two arguments from `at` on. In a reversed range they begin at the highest score. */
 function parseRange(args: readonly Buffer[], at: number, form: Form): Range {
   const { kind = 'rank', isReversed } = form;
-  const [first, last] = [args[at] as Buffer, args[at + 1] as Buffer];
+  const first = args[at] as Buffer;
+  const last = args[at + 1] as Buffer;
   const [low, high] = isReversed ? [last, first] : [first, last];
   if (kind === 'score') {
-    const [min, max] = [parseScoreBound(low), parseScoreBound(high)];
+    const min = parseScoreBound(low);
+    const max = parseScoreBound(high);
     return { ranksIn: (set) => set.rangeOfScores(min, max) };
   }
   if (kind === 'lex') {
-    const [min, max] = [parseMemberBound(low), parseMemberBound(high)];
+    const min = parseMemberBound(low);
+    const max = parseMemberBound(high);
     return { ranksIn: (set) => set.rangeOfMembers(min, max) };
   }
-  const [from, to] = [parseInteger(first), parseInteger(last)];
+  const from = parseInteger(first);
+  const to = parseInteger(last);
   const ranksIn = ({ size }: SortedSet): RankRange => {
     const start = Math.min(size, from < 0 ? Math.max(0, size + from) : from);
     const end = Math.max(start, Math.min(size, (to < 0 ? size + to : to) + 1));
@@ -91,7 +95,8 @@ function parseRange(args: readonly Buffer[], at: number, form: Form): Range {
 function parseQuery(args: readonly Buffer[], rangeAt: number, form: Form): Query {
   let { kind, isReversed } = form;
   let withScores = false;
-  let [offset, limit] = [0, -1];
+  let offset = 0;
+  let limit = -1;
   for (let at = rangeAt + 2; at < args.length; at++) {
     const option = optionOf(args[at]);
     if (option === 'withscores' && !form.isStored) {

@@ -52,7 +52,11 @@ function parseAddition(args: readonly Buffer[], flags: string[]): Addition {
   let at = 2;
   for (let flag = flagOf(args[at]); flag !== undefined; flag = flagOf(args[++at])) flags.push(flag);
   const has = (flag: string) => flags.includes(flag);
-  const [nx, xx, gt, lt, incr] = [has('nx'), has('xx'), has('gt'), has('lt'), has('incr')];
+  const nx = has('nx');
+  const xx = has('xx');
+  const gt = has('gt');
+  const lt = has('lt');
+  const incr = has('incr');
   const left = args.length - at;
   if (left === 0 || left % 2 === 1) failSyntax();
   if (nx && xx) fail('XX and NX options at the same time are not compatible');
@@ -83,7 +87,8 @@ export function* addScored(
     only === 'existing' ? keys.update(key, 'zset') : keys.updateOrCreate(key, 'zset');
   if (collection === undefined) return isIncrement ? null : 0;
   const set = new SortedSet(collection, environment.settings.encodingLimits);
-  let [added, updated] = [0, 0];
+  let added = 0;
+  let updated = 0;
   let score: number | undefined;
   const outcomes = yield* collectRanges(elements.length, (start, end) => {
     return set.addAll(elements.slice(start, end), addition);

@@ -18,7 +18,9 @@ import type { Reply } from '../replies/reply.ts';
 import { parseStrictId, updateStream } from './stream-arguments.ts';
 
 export const POLICY_SYNTAX = '[KEEPREF | DELREF | ACKED]';
-const [NOT_FOUND, DELETED, STILL_REFERENCED] = [-1, 1, 2];
+const NOT_FOUND = -1;
+const DELETED = 1;
+const STILL_REFERENCED = 2;
 
 function parseOptions(args: readonly Buffer[], from: number) {
   let policy: ReferencePolicy | undefined;

@@ -176,7 +176,8 @@ function parseReleaseOptions(args: readonly Buffer[]) {
   let deliveries: bigint | undefined;
   let isForced = false;
   for (let at = 4; at < args.length; at++) {
-    const [option, left] = [optionOf(args[at]), args.length - 1 - at];
+    const option = optionOf(args[at]);
+    const left = args.length - 1 - at;
     if (option === 'force') isForced = true;
     else if (option === 'ids' && left > 0) {
       const count = parseAtLeast(args[++at], 1, 'numids must be a positive integer');
@@ -320,7 +321,8 @@ function* claimIdle(call: Call, keys: CollectionKeys): Steps<Reply> {
   }
   const group = requireGroup(call, keys);
   const { claimed, deleted } = claiming;
-  let [examined, cursor] = [0, MIN_ID];
+  let examined = 0;
+  let cursor = MIN_ID;
   claiming.begin(group);
   for (const pending of searchPending(group, { first, last: MAX_ID, count: count + 1 })) {
     if (claimed.length + deleted.length >= count || ++examined > EXAMINED_PER_CLAIM * count) {

@@ -59,15 +59,21 @@ interface ReadOptions {
 
 function parseOptions(args: readonly Buffer[], hasGroup: boolean): ReadOptions {
   const options: ReadOptions = {
-    ...{ keysAt: 0, keyCount: 0, count: Number.POSITIVE_INFINITY },
-    ...{ timeoutMs: undefined, member: undefined, isAcknowledged: true, idleMsMin: undefined },
+    keysAt: 0,
+    keyCount: 0,
+    count: Number.POSITIVE_INFINITY,
+    timeoutMs: undefined,
+    member: undefined,
+    isAcknowledged: true,
+    idleMsMin: undefined,
   };
   const requireGroup = (option: string) => {
     if (hasGroup) return;
     fail(`The ${option} option is only supported by XREADGROUP. You called XREAD instead.`);
   };
   for (let at = 1; options.keysAt === 0; at++) {
-    const [option, left] = [optionOf(args[at]), args.length - 1 - at];
+    const option = optionOf(args[at]);
+    const left = args.length - 1 - at;
     if (option === 'block' && left > 0) options.timeoutMs = parseTimeoutMs(args[++at]);
     else if (option === 'count' && left > 0) {
       options.count = Math.max(0, parseInteger(args[++at])) || Number.POSITIVE_INFINITY;

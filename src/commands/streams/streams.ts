@@ -63,9 +63,12 @@ function parseOptions({ args, environment }: Call, isAdd: boolean): AddOptions {
   let policy: ReferencePolicy | undefined;
   let producer: Producer | undefined;
   let wanted: WantedId = 'automatic';
-  let [creates, isApproximate, at] = [true, false, 2];
+  let creates = true;
+  let isApproximate = false;
+  let at = 2;
   for (; at < args.length; at++) {
-    const [option, left] = [optionOf(args[at]), args.length - 1 - at];
+    const option = optionOf(args[at]);
+    const left = args.length - 1 - at;
     if ((option === 'maxlen' || option === 'minid') && left > 0) {
       if (keep !== undefined) {
         fail('syntax error, MAXLEN and MINID options at the same time are not compatible');
@@ -141,7 +144,8 @@ function parseWantedId(word: Buffer): WantedId {
 function add(call: Call, keys: CollectionKeys): Reply | Steps<Reply> {
   const options = parseOptions(call, true);
   const { creates, fieldsAt, producer, wanted } = options;
-  const [key, words] = [call.args[1] as Buffer, call.args.slice(fieldsAt)];
+  const key = call.args[1] as Buffer;
+  const words = call.args.slice(fieldsAt);
   if (words.length < 2 || words.length % 2 === 1) {
     fail("wrong number of arguments for 'xadd' command");
   }
@@ -189,7 +193,8 @@ function trimThen(
 
 function setId(call: Call, keys: CollectionKeys): Reply {
   const { args } = call;
-  const [key, lastId] = [args[1] as Buffer, parseStrictId(args[2])];
+  const key = args[1] as Buffer;
+  const lastId = parseStrictId(args[2]);
   let entriesAdded: bigint | undefined;
   let maxDeletedId = MIN_ID;
   for (let at = 3; at < args.length; at += 2) {

@@ -62,7 +62,8 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
       if (offset === undefined || offset < 0n || offset >= STRING_BITS_MAX) {
         return BIT_OFFSET_REFUSED;
       }
-      const [position, bit] = [Number(offset / 8n), Number(offset % 8n)];
+      const position = Number(offset / 8n);
+      const bit = Number(offset % 8n);
       return readBits(call, (value) => (((value[position] ?? 0) << bit) & 0x80) >> 7);
     },
   },
@@ -95,7 +96,10 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     arity: -4,
     flags: 'write denyoom',
     keys: {
-      ...{ first: 2, last: -1, step: 1, access: [] },
+      first: 2,
+      last: -1,
+      step: 1,
+      access: [],
       parts: [
         { ...oneKey('OW update'), first: 2, last: 2 },
         { ...oneKey('RO access'), first: 3, last: -1 },

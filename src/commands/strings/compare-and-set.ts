@@ -106,7 +106,8 @@ function deleteConditionally({ args }: Call, keys: CollectionKeys): Reply {
   if (keys.peek(key)?.isCollection) {
     fail('Key should be of string type if conditions are specified');
   }
-  const [name, value] = [optionOf(word), keys.peekString(key)?.value];
+  const name = optionOf(word);
+  const value = keys.peekString(key)?.value;
   if (value === undefined) return 0;
   if (!isComparison(name)) fail('Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE');
   return deleteIf(keys, key, evaluate({ name, operand }, value));

@@ -172,7 +172,8 @@ function debug({ args }: Call, keys: CollectionKeys): Reply {
   const registers = new Registers();
   if (!registers.merge(value)) return CORRUPT;
   if (!isDense(value)) {
-    const [dense, cached] = [registers.encode(value, 0), cachedCount(value)];
+    const dense = registers.encode(value, 0);
+    const cached = cachedCount(value);
     keys.putString(key, cached === undefined ? dense : withCachedCount(dense, cached), 'keep');
   }
   return action === 'getreg' ? [...registers.ranks] : Number(!isDense(value));

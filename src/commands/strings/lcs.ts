@@ -135,7 +135,8 @@ function findMatches(a: Buffer, b: Buffer, lengths: Uint16Array): Match[] {
   const width = b.length + 1;
   const matches: Match[] = [];
   let length = 0;
-  let [i, j] = [a.length, b.length];
+  let i = a.length;
+  let j = b.length;
   const endRun = () => {
     if (length > 0) matches.push({ a: i, b: j, length });
     length = 0;
@@ -148,7 +149,8 @@ function findMatches(a: Buffer, b: Buffer, lengths: Uint16Array): Match[] {
       continue;
     }
     endRun();
-    const [above, left] = [lengths[(i - 1) * width + j], lengths[i * width + j - 1]];
+    const above = lengths[(i - 1) * width + j];
+    const left = lengths[i * width + j - 1];
     if ((above as number) > (left as number)) i--;
     else j--;
   }

@@ -26,7 +26,8 @@ function rangeRow(name: string, summary: string, since: string): Row {
     complexity: 'O(N) for a reply of N bytes',
     run(call) {
       const { args } = call;
-      const [start, end] = [integer64(args[2]), integer64(args[3])];
+      const start = integer64(args[2]);
+      const end = integer64(args[3]);
       if (start === undefined || end === undefined) return NOT_AN_INTEGER;
       return new KeyAccess(call).readThen(args[1] as Buffer, (outcome) => {
         const value = stringOf(outcome);

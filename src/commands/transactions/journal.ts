@@ -139,7 +139,8 @@ export class Journal implements Effects, EventSink, JournalContent {
   /** Like checkpoint(), for a command that runs again, so its statistics are removed too. */
   savepoint(): () => void {
     const { entries, keyspaceHits, keyspaceMisses } = this;
-    const [{ length }, monitoredBytes] = [entries, this.#monitoredBytes];
+    const { length } = entries;
+    const monitoredBytes = this.#monitoredBytes;
     return () => {
       entries.length = length;
       this.keyspaceHits = keyspaceHits;

@@ -64,7 +64,8 @@ function askForShare({ name, capacity: current }: Member): void {
     async submit(values) {
       const capacity = Number(values('share'));
       openDialog(ChangeDialog, {
-        ...{ name, title: `Change the share of ${name} to ${capacity}` },
+        name,
+        title: `Change the share of ${name} to ${capacity}`,
         plan: { capacity: { [name]: capacity } },
         request: { method: 'PATCH', body: JSON.stringify({ capacity }) },
       });
@@ -91,7 +92,9 @@ function ChangeDialog({ name, title, warning, plan, request, query }: Change): C
     }
   };
   return dialog({
-    ...{ title, submit, isDisabled: preview.data === undefined },
+    title,
+    submit,
+    isDisabled: preview.data === undefined,
     isDangerous: request.method === 'DELETE',
     submitText: copyLoss.length > 0 ? 'Give up the replicas' : 'Move the slots',
     body: [

@@ -126,7 +126,9 @@ export function KeyspaceDialog({ keyspace, onChange }: KeyspaceDialogProps): Chi
   return dialog({
     title: keyspace === undefined ? 'New keyspace' : `Alter the keyspace ${keyspace.name}`,
     submitText: keyspace === undefined ? 'Create' : nextStep,
-    ...{ submit, isDangerous: isLossy, isDisabled: keyspace !== undefined && changed.length === 0 },
+    submit,
+    isDangerous: isLossy,
+    isDisabled: keyspace !== undefined && changed.length === 0,
     body: [
       keyspace === undefined &&
         field(
@@ -188,7 +190,9 @@ export function DropDialog({
       whenLoaded(preview, describe),
       field('Type its name to confirm', input({ value: typed, onInput: onText(setTyped) })),
     ],
-    ...{ submitText: 'Drop', isDangerous: true, isDisabled: typed !== name },
+    submitText: 'Drop',
+    isDangerous: true,
+    isDisabled: typed !== name,
     async submit() {
       await sendJson('DELETE', `${pathOf(name)}?${new URLSearchParams({ confirm: typed })}`);
       onChange();

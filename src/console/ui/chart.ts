@@ -115,14 +115,19 @@ function plotOptions(
     return splits.map((seconds) => formatTime(seconds, step < 60 ? 'medium' : 'short'));
   };
   return {
-    ...{ width: element.clientWidth, height: HEIGHT, padding: [8, 26, 0, 0] },
+    width: element.clientWidth,
+    height: HEIGHT,
+    padding: [8, 26, 0, 0],
     legend: { show: false },
     cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
     hooks: { setCursor: [({ cursor }) => onHover(cursor.idx ?? undefined)] },
     axes: [
       { ...axis, grid: { show: false }, values: formatTimes, space: 80, size: 26 },
       {
-        ...{ ...axis, size: 54, space: 32, grid: { stroke: resolve('var(--line)'), width: 1 } },
+        ...axis,
+        size: 54,
+        space: 32,
+        grid: { stroke: resolve('var(--line)'), width: 1 },
         ...(format === formatSize && { incrs: SIZE_STEPS }),
         values: (_, splits) => splits.map((value) => (value === 0 ? '0' : formatAxis(value))),
       },

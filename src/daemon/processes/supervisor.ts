@@ -72,7 +72,9 @@ export class Supervisor {
     processConfigs(config, numbers);
     for (const number of numbers) {
       const process = new SupervisedProcess({
-        ...{ name: nameProcess(config.member.name, number), clock, log },
+        name: nameProcess(config.member.name, number),
+        clock,
+        log,
         spawn: () => spawn({ number, wanted: config.processes, running: this.#processes.size }),
         onMessage: (message) => this.#handleMessage(number, message),
         shouldRestart: (exit) => this.#shouldRestart(number, exit),

@@ -38,7 +38,8 @@ const bits = new DataView(new ArrayBuffer(8));
 export function decimalDigitsOf(value: number): DecimalDigits {
   const text = value.toExponential();
   const end = text.indexOf('e');
-  const [digits, exponent] = [text[0] + text.slice(2, end), Number(text.slice(end + 1))];
+  const digits = text[0] + text.slice(2, end);
+  const exponent = Number(text.slice(end + 1));
   const isSame = isClearlyClosest(value, digits.length - 1 - exponent);
   return isSame ? { digits, exponent } : runGrisu2(value);
 }
@@ -61,8 +62,10 @@ function isClearlyClosest(value: number, places: number): boolean {
 /** Returns the exact product minus `a * b`, by splitting both into halves (Dekker, 1971). */
 function roundingErrorOfProduct(a: number, b: number): number {
   const highHalf = (number: number) => SPLITTER * number - (SPLITTER * number - number);
-  const [aHigh, bHigh] = [highHalf(a), highHalf(b)];
-  const [aLow, bLow] = [a - aHigh, b - bHigh];
+  const aHigh = highHalf(a);
+  const bHigh = highHalf(b);
+  const aLow = a - aHigh;
+  const bLow = b - bHigh;
   return aHigh * bHigh - a * b + aHigh * bLow + aLow * bHigh + aLow * bLow;
 }
 
@@ -87,7 +90,8 @@ function runGrisu2(value: number): DecimalDigits {
   // removes as many places as possible.
   const places = Math.max(0, Math.ceil(fractionBits * Math.log10(2) - Math.log10(Number(width))));
   const factor = TENS[places] as bigint;
-  const [top, room] = [upper * factor, width * factor];
+  const top = upper * factor;
+  const room = width * factor;
   let unit = 1n << BigInt(fractionBits);
   let last = -places;
   // The lower end belongs to the interval only for a number without decimal places.
@@ -126,6 +130,7 @@ function computePower(decimal: number): PowerOfTen {
   const product = (tens: number, twos: number) => {
     return (10n ** BigInt(Math.max(tens, 0))) << BigInt(Math.max(twos, 0));
   };
-  const [numerator, denominator] = [product(decimal, -binary), product(-decimal, binary)];
+  const numerator = product(decimal, -binary);
+  const denominator = product(-decimal, binary);
   return { decimal, significand: (2n * numerator + denominator) / (2n * denominator), binary };
 }

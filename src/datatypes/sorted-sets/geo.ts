@@ -62,7 +62,8 @@ export function scoreOf({ longitude, latitude }: Position): number {
 /** Returns the center of a score's cell. Any score has a position, because ZADD can write it. */
 export function positionOf(score: number): Position {
   const whole = Math.trunc(score);
-  const [high, low] = [Math.floor(whole / 2 ** 32) >>> 0, whole >>> 0];
+  const high = Math.floor(whole / 2 ** 32) >>> 0;
+  const low = whole >>> 0;
   const centerOf = (shift: number, limit: number) => {
     const cell = evenBits(high >>> shift) * 2 ** 16 + evenBits(low >>> shift);
     const center = (edgeOf(cell, limit, BITS) + edgeOf(cell + 1, limit, BITS)) / 2;
@@ -80,7 +81,8 @@ export function geohashOf({ longitude, latitude }: Position): string {
 
 /** Returns the distance in meters by the haversine formula. */
 export function distanceBetween(a: Position, b: Position): number {
-  const [from, to] = [a.latitude * RADIANS_PER_DEGREE, b.latitude * RADIANS_PER_DEGREE];
+  const from = a.latitude * RADIANS_PER_DEGREE;
+  const to = b.latitude * RADIANS_PER_DEGREE;
   const east = Math.sin((b.longitude * RADIANS_PER_DEGREE - a.longitude * RADIANS_PER_DEGREE) / 2);
   if (east === 0) return EARTH_RADIUS_METERS * Math.abs(to - from);
   const north = Math.sin((to - from) / 2);
@@ -119,9 +121,12 @@ function isInside(vertices: readonly Position[], { longitude, latitude }: Positi
 
 /** Returns the position above the mean of the vertices in space. */
 export function centerOfPolygon(vertices: readonly Position[]): Position {
-  let [x, y, z] = [0, 0, 0];
+  let x = 0;
+  let y = 0;
+  let z = 0;
   for (const { longitude, latitude } of vertices) {
-    const [east, north] = [longitude * RADIANS_PER_DEGREE, latitude * RADIANS_PER_DEGREE];
+    const east = longitude * RADIANS_PER_DEGREE;
+    const north = latitude * RADIANS_PER_DEGREE;
     x += Math.cos(north) * Math.cos(east);
     y += Math.cos(north) * Math.sin(east);
     z += Math.sin(north);

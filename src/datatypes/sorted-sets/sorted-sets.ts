@@ -269,7 +269,8 @@ export class SortedSet {
     const lowest = isAbove ? Buffer.concat([bound.value, Buffer.alloc(1)]) : bound.value;
     const [first, last] = this.pick([0, this.size - 1]) as [Scored, Scored];
     if (first.score === last.score) return this.#order.rank(orderKey(first.score, lowest));
-    let [low, high] = [0, this.size];
+    let low = 0;
+    let high = this.size;
     while (low < high) {
       const middle = Math.floor((low + high) / 2);
       if (scoredOf(this.#order.at(middle)!).member.compare(lowest) < 0) low = middle + 1;

@@ -26,7 +26,10 @@ import {
   writeCount,
 } from './streams.ts';
 
-const [GROUPS, CONSUMERS, PENDING, OWNED] = [2, 3, 4, 5];
+const GROUPS = 2;
+const CONSUMERS = 3;
+const PENDING = 4;
+const OWNED = 5;
 const NUMBER_BYTES = 6;
 
 /** How far a group has read. */
@@ -105,7 +108,8 @@ export class ConsumerGroup {
     this.stream = stream;
     this.name = key;
     this.#number = r.raw(NUMBER_BYTES);
-    const [lastId, read] = [readId(r), readCount(r)];
+    const lastId = readId(r);
+    const read = readCount(r);
     this.#position = { lastId, entriesRead: read === -1n ? undefined : read };
     this.#consumers = stream.collection.tree(CONSUMERS);
     this.#pending = stream.collection.tree(PENDING);
@@ -404,6 +408,7 @@ function decodeConsumer(name: Buffer, value: Buffer): Consumer {
 
 function decodePending(id: StreamId, value: Buffer): PendingEntry & { readonly owner: Owner } {
   const r = new ByteReader(value);
-  const [deliveredMs, deliveries] = [r.varint(), readCount(r)];
+  const deliveredMs = r.varint();
+  const deliveries = readCount(r);
   return { id, deliveredMs, deliveries, owner: { number: r.raw(NUMBER_BYTES), name: r.rest() } };
 }

@@ -23,7 +23,11 @@ import {
 } from './stream-id.ts';
 import type { Stream } from './streams.ts';
 
-const [STATE, PRODUCERS, BY_MESSAGE, BY_PRODUCER, BY_ID] = [0, 1, 2, 3, 4];
+const STATE = 0;
+const PRODUCERS = 1;
+const BY_MESSAGE = 2;
+const BY_PRODUCER = 3;
+const BY_ID = 4;
 /** Each new record removes up to this many expired records, so these cannot pile up. */
 const EXPIRED_PER_ADD = 8;
 const RECORDS_PER_READ = 256;
@@ -195,7 +199,8 @@ export class Producers {
 
 function decodeState(value: Buffer): ProducerState {
   const r = new ByteReader(value);
-  const [durationSeconds, size] = [r.varint(), r.varint()];
+  const durationSeconds = r.varint();
+  const size = r.varint();
   return { durationSeconds, size, added: r.varint(), duplicates: r.varint() };
 }
 

@@ -30,7 +30,8 @@ export function parseId(word: Buffer, missingSequence = 0n): StreamId | undefine
   if (word.length > TEXT_BYTES_MAX) return undefined;
   const [, first, second] = /^\s*\+?(\d+)(?:-\s*\+?(\d+))?$/.exec(word.toString('latin1')) ?? [];
   if (first === undefined) return undefined;
-  const [ms, sequence] = [BigInt(first), second === undefined ? missingSequence : BigInt(second)];
+  const ms = BigInt(first);
+  const sequence = second === undefined ? missingSequence : BigInt(second);
   return ms <= PART_MAX && sequence <= PART_MAX ? streamId(ms, sequence) : undefined;
 }
 

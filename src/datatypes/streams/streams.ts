@@ -81,8 +81,11 @@ interface State extends StreamCounters {
 const STATE_BYTES_MAX = 4 * ID_BYTES + 5 * VARINT_BYTES_MAX + 4;
 
 const EMPTY: State = {
-  ...{ lastId: MIN_ID, maxDeletedId: MIN_ID, entriesAdded: 0n },
-  ...{ nextNumber: 1, block: undefined },
+  lastId: MIN_ID,
+  maxDeletedId: MIN_ID,
+  entriesAdded: 0n,
+  nextNumber: 1,
+  block: undefined,
 };
 
 export class Stream {
@@ -139,7 +142,8 @@ export class Stream {
 
   /** Returns the id for `XADD *`. It exceeds MAX_ID if there is none left. */
   nextId(nowMs: number): StreamId {
-    const [now, next] = [streamId(BigInt(nowMs), 0n), this.#state.lastId + 1n];
+    const now = streamId(BigInt(nowMs), 0n);
+    const next = this.#state.lastId + 1n;
     return now > next ? now : next;
   }
 
@@ -188,7 +192,8 @@ export class Stream {
 
   /** Returns the size of a range, and a function that reads a part of it. */
   select({ first, last, count }: IdRange, isReversed = false) {
-    const [start, end] = [this.#countBelow(first), this.#countBelow(last + 1n)];
+    const start = this.#countBelow(first);
+    const end = this.#countBelow(last + 1n);
     const slice = (from: number, to: number): StreamEntry[] => {
       const entries = isReversed
         ? this.#entries.slice(end - to, end - from).reverse()
@@ -233,7 +238,8 @@ export class Stream {
   ): Steps<number> {
     const { length } = this;
     for (let block = 0, isSurplus = true; isSurplus && block < this.blockCount; yield) {
-      const [start, end] = [this.#startOf(block), this.#startOf(block + 1)];
+      const start = this.#startOf(block);
+      const end = this.#startOf(block + 1);
       const surplus = 'length' in keep ? this.length - keep.length : Number.POSITIVE_INFINITY;
       isSurplus = 'length' in keep ? end - start <= surplus : this.#lastIdOf(block) < keep.fromId;
       const isOverLimit = length - this.length + end - start > limit;
@@ -406,8 +412,11 @@ export function versionOfEntries({ metadata, roots: [entries = EMPTY_ROOT] }: He
 function decodeState(metadata: Buffer): State {
   const r = new ByteReader(metadata);
   const nextId = () => loadId(metadata, r.skip(ID_BYTES));
-  const [lastId, maxDeletedId, entriesAdded] = [nextId(), nextId(), readCount(r)];
-  const [nextNumber, entries] = [r.varint(), r.varint()];
+  const lastId = nextId();
+  const maxDeletedId = nextId();
+  const entriesAdded = readCount(r);
+  const nextNumber = r.varint();
+  const entries = r.varint();
   const block =
     entries === 0
       ? undefined

@@ -14,7 +14,8 @@ function countOnes(word: number): number {
 
 /** Counts the 1 bits from `from` to `to`, both inclusive. */
 export function countOnesInRange(value: Buffer, from: number, to: number): number {
-  const [first, last] = [Math.floor(from / 8), Math.floor(to / 8)];
+  const first = Math.floor(from / 8);
+  const last = Math.floor(to / 8);
   let ones = 0;
   let at = first;
   for (const view = viewOf(value); at + 3 <= last; at += 4) ones += countOnes(view.getInt32(at));
@@ -48,7 +49,8 @@ export function combineBits(operator: 'and' | 'or' | 'xor', a: Buffer, b: Buffer
   const apply = (x: number, y: number) => {
     return operator === 'and' ? x & y : operator === 'or' ? x | y : x ^ y;
   };
-  const [target, source] = [viewOf(result), viewOf(b)];
+  const target = viewOf(result);
+  const source = viewOf(b);
   let at = 0;
   for (; at + 4 <= b.length; at += 4) {
     target.setInt32(at, apply(target.getInt32(at, true), source.getInt32(at, true)), true);
@@ -78,7 +80,8 @@ export class BitOperation {
   }
 
   add(value: Buffer, isFirst: boolean): void {
-    const [operator, combined] = [this.#operator, this.#combined];
+    const operator = this.#operator;
+    const combined = this.#combined;
     if (isFirst && singlesOutFirst(operator)) this.#aside = Buffer.from(value);
     else if (combined === undefined) this.#combined = Buffer.from(value);
     else {

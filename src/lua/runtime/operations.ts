@@ -192,7 +192,8 @@ export function lessOrEqual(a: LuaValue, b: LuaValue): boolean {
 }
 
 function failComparison(a: LuaValue, b: LuaValue): never {
-  const [left, right] = [typeName(a), typeName(b)];
+  const left = typeName(a);
+  const right = typeName(b);
   const operands = left === right ? `two ${left} values` : `${left} with ${right}`;
   throw runtimeError(`attempt to compare ${operands}`);
 }

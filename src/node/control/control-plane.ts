@@ -55,12 +55,19 @@ export class ControlPlane {
     const { clock, engine, log, peers, random, requestMs, traffic } = context;
     this.#map = map;
     this.proposer = new Proposer({
-      ...{ clock, random, number: map.selfNumber, answerMs: requestMs },
+      clock,
+      random,
+      number: map.selfNumber,
+      answerMs: requestMs,
       sendRequest: (member, request, budgetMs) => requestWithin(budgetMs)(member, request),
     });
     const controller = new Controller({
-      ...{ map, clock, log, follower },
-      ...{ proposer: this.proposer, sendRequest: requestWithin(requestMs) },
+      map,
+      clock,
+      log,
+      follower,
+      proposer: this.proposer,
+      sendRequest: requestWithin(requestMs),
       vote: () => voter.vote(),
       slotBytes: () => this.#moves.slotBytes,
       isEmpty: createEmptyClusterCheck({ map, engine, servers: dependencies.servers }),

@@ -119,7 +119,8 @@ export class KeyspaceChanges {
       const isRecorded = findRecord(topology.definitions, definition.number) !== undefined;
       return {
         ...asDatabase(topology.keyspace(definition.number)),
-        ...{ definition, change: this.#changeOf(definition) },
+        definition,
+        change: this.#changeOf(definition),
         definedBy: isRecorded ? 'cluster' : 'configuration',
       };
     });
@@ -316,7 +317,8 @@ export class KeyspaceChanges {
     return {
       to: quorumsOf(definition),
       state: isPlanned ? 'moving' : 'waiting',
-      ...{ slotsTotal: SLOT_COUNT, slotsLeft: left.size },
+      slotsTotal: SLOT_COUNT,
+      slotsLeft: left.size,
       waitsFor: this.downMembers,
     };
   }

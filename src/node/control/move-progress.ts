@@ -214,7 +214,8 @@ function movesIn(topology: PlacedTopology): Move[] {
     if (now === undefined || next === undefined) return [];
     const isOne = topology.movesAsOne(keyspace.number);
     for (const { fromSlot: slot, toSlot } of topology.spans) {
-      const [before, after] = [now.primaries(slot), next.primaries(slot)];
+      const before = now.primaries(slot);
+      const after = next.primaries(slot);
       const newcomers = after.filter((member) => !before.includes(member));
       const stage = topology.stageOf(keyspace.number, slot);
       const holdingUp = stage < ARRIVED ? topology.blockingMembers(isOne ? (0 as Slot) : slot) : [];

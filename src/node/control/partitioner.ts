@@ -165,7 +165,10 @@ export class Partitioner implements Partitioning {
 
   #verdictOf(number: KeyspaceNumber): Verdict {
     const { topology } = this.#dependencies.map;
-    if (topology.epoch !== this.#epoch) [this.#epoch, this.#verdicts] = [topology.epoch, []];
+    if (topology.epoch !== this.#epoch) {
+      this.#epoch = topology.epoch;
+      this.#verdicts = [];
+    }
     return (this.#verdicts[number] ??= judge(topology, topology.keyspace(number)));
   }
 

@@ -192,8 +192,12 @@ export class ForeignClusters {
     this.#forgetSilent();
     if (this.#callers.size >= CALLERS_MAX) return undefined;
     const caller = {
-      ...{ firstContactMs: nowMs, lastContactMs: nowMs, requestedMs: Number.NEGATIVE_INFINITY },
-      ...{ ageMs: 0, hasSeenPredecessor: false, isReported: false },
+      firstContactMs: nowMs,
+      lastContactMs: nowMs,
+      requestedMs: Number.NEGATIVE_INFINITY,
+      ageMs: 0,
+      hasSeenPredecessor: false,
+      isReported: false,
     };
     this.#callers.set(address, caller);
     return caller;

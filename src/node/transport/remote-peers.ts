@@ -161,7 +161,8 @@ export class RemotePeers implements Peers, Receiver {
     const { map } = dependencies;
     const { clusterTag, selfNumber: sender } = map;
     this.#sender = {
-      ...{ clusterTag, sender },
+      clusterTag,
+      sender,
       get epoch() {
         return map.epoch;
       },

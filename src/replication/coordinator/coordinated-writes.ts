@@ -236,10 +236,8 @@ export class CoordinatedWrites {
     const { deadlineMs } = baseOptions;
     const { home } = request;
     // The read must see every acknowledged write, so its quorum must intersect every write quorum.
-    const [r, w] = [
-      this.#placement.needOfRead({ home }, located),
-      this.#placement.needOfSide({ home }, keyspace),
-    ];
+    const r = this.#placement.needOfRead({ home }, located);
+    const w = this.#placement.needOfSide({ home }, keyspace);
     const wanted = intersects(r, w, keyspace) ? r : w;
     // If too few replicas are alive, read from the live replicas. Writes known only to a dead
     // replica become concurrent.

@@ -55,7 +55,12 @@ export class KeyEvictor {
     // The slot has migrated away while the copy was being read from disk.
     if (!holders.includes(view.self)) return false;
     const write = new ReplicatedWrite(this.#context, applied, {
-      ...{ keyspace, at, holders, own: view.self, ownDisk, batches },
+      keyspace,
+      at,
+      holders,
+      own: view.self,
+      ownDisk,
+      batches,
       need: fromAny(majority(holders.filter((member) => view.isAlive(member)).length)),
       deadlineMs: clock.monotonicMs() + requestMs,
       onMissed: () => OUTDATED,

@@ -35,7 +35,8 @@ export function allowance(
       return sum + Math.min(other.bytes, share);
     }, ownAt(perSlot));
   };
-  let [low, high] = [0, budget];
+  let low = 0;
+  let high = budget;
   for (let step = 0; step < BISECTIONS; step++) {
     const middle = (low + high) / 2;
     if (totalAt(middle) <= budget) low = middle;

@@ -29,7 +29,11 @@ export interface ListBudget {
   readonly bytesMax: number;
 }
 
-const [BYTES_AT, WRITTEN_AT, EXPIRY_AT, LENGTH_AT, KEY_AT] = [4, 8, 16, 24, 26];
+const BYTES_AT = 4;
+const WRITTEN_AT = 8;
+const EXPIRY_AT = 16;
+const LENGTH_AT = 24;
+const KEY_AT = 26;
 /**
  * Maximum size of a list (about 1,500 keys). Lists must be short because every write searches its
  * slot's list.

@@ -222,7 +222,8 @@ export class LimitedKeys {
   }
 
   #ownUsage(): Usage {
-    let [bytes, volatileBytes] = [0, 0];
+    let bytes = 0;
+    let volatileBytes = 0;
     for (const { led } of this.#ledgers.values()) {
       bytes += led.bytes;
       volatileBytes += led.volatileBytes;

@@ -144,7 +144,9 @@ export class SizeLimits implements Limits, SizeListener {
       onReply: (reply) => this.#merge(reply),
     });
     this.#dependencies = {
-      ...{ context, onEvicted, budget: this.#budget },
+      context,
+      onEvicted,
+      budget: this.#budget,
       evictor: new KeyEvictor(context, coordinator),
       table: () => this.#table,
       mayEvict: () => this.#mayEvict(),

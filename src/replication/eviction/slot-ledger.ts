@@ -200,7 +200,8 @@ export class SlotLedger {
   dropExpired(workMax: number): void {
     const nowMs = this.#context.view.wallMs();
     if (nowMs < this.#nextExpiry) return;
-    let [work, nextExpiry] = [0, NEVER];
+    let work = 0;
+    let nextExpiry = NEVER;
     for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
       const isDue = (this.#dueAt[slot] as number) <= nowMs && slot !== this.#scanning.slot;
       if (isDue && work < workMax && this.#lists.has(slot)) work += this.#readList(slot);
@@ -300,7 +301,9 @@ export class SlotLedger {
     const { engine, view } = this.#context;
     const { keyspace } = this;
     const nowMs = view.wallMs();
-    const [tally, facts, scanning] = [new Tally(), this.#facts, this.#scanning];
+    const tally = new Tally();
+    const facts = this.#facts;
+    const scanning = this.#scanning;
     let work = SCAN_WORK;
     Object.assign(scanning, { slot, hasChanged: false });
     if (this.isLed(slot)) this.#lists.begin(slot);

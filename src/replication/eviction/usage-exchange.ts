@@ -103,11 +103,13 @@ export class UsageExchange {
    */
   async exchangeWith(member: MemberIndex, probe = 0): Promise<UsageReply | undefined> {
     const { peers } = this.#context;
-    const [registers, accesses] = [this.#listener.registers(), this.takeAccesses(member)];
+    const registers = this.#listener.registers();
+    const accesses = this.takeAccesses(member);
     const request = { kind: 'exchange-usage', registers, accesses, probe } as const;
     return await new Promise((resolve) => {
       peers.sendRequest([member], {
-        ...{ request, budgetMs: RESPONSE_TIMEOUT_MS },
+        request,
+        budgetMs: RESPONSE_TIMEOUT_MS,
         onResponse: (_, response) => {
           if (response.kind !== 'usage' || this.#isClosed) return resolve(undefined);
           // Merge immediately, because the accesses are a view of the frame buffer.

@@ -163,7 +163,8 @@ export class VictimSampler {
     const { clock, random, view } = this.#context;
     if (policy.endsWith('random')) return () => random.u32();
     if (policy === 'volatile-ttl') return ({ expiresAt }) => expiresAt;
-    const [startMs, wallMs] = [clock.monotonicMs(), view.wallMs()];
+    const startMs = clock.monotonicMs();
+    const wallMs = view.wallMs();
     const isLfu = policy.endsWith('lfu');
     return ({ hash, writtenMs }) => {
       const accesses = withWrite(table?.lookUp(hash, startMs), wallMs - writtenMs);

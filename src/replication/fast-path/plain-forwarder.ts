@@ -43,7 +43,11 @@ export const NO_DOT = { actor: 0 as Actor, counter: 0 };
 export const NO_CONTEXT = new ByteSpan();
 NO_CONTEXT.pointAt(Buffer.from([0]));
 export const NO_RECEIPT: WriteReceipt = {
-  ...{ nodes: [], fallbacks: [], durability: 'fsync', epoch: 0, settled: Promise.resolve() },
+  nodes: [],
+  fallbacks: [],
+  durability: 'fsync',
+  epoch: 0,
+  settled: Promise.resolve(),
 };
 
 /** The forwarded requests of one keyspace. */

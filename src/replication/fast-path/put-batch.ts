@@ -198,7 +198,8 @@ export class PutBatch implements RelayableCall, PendingWrite {
 
   mayShareKeysWith(other: PutBatch): boolean {
     if (this.receipt.epoch !== other.receipt.epoch) return true;
-    const [ours, theirs] = [this.#options.holders, other.#options.holders];
+    const ours = this.#options.holders;
+    const theirs = other.#options.holders;
     return ours === theirs || ours.every((member) => theirs.includes(member));
   }
 
@@ -451,7 +452,8 @@ export class PutBatch implements RelayableCall, PendingWrite {
     const puts = [];
     for (const { index, key, value } of this.#readItems()) {
       if (!wanted.has(index)) continue;
-      const [name, { dot }] = [nameOf(key), firstSibling(decodeObject(value.view()))];
+      const name = nameOf(key);
+      const { dot } = firstSibling(decodeObject(value.view()));
       puts.push({ index, name, dot, later: openPuts.laterThan(name, dot) });
     }
     openPuts.resume(puts.filter(({ later }) => later === undefined).map(({ name }) => name));

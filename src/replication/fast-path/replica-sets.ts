@@ -188,7 +188,8 @@ export class ReplicaSets {
     const { view } = this.#context;
     const home = view.dataCenterOf(view.self);
     const keyspace = view.keyspace(rules.keyspace.number, slot);
-    const [primaries, holders] = [view.primaries(keyspace, slot), view.holders(keyspace, slot)];
+    const primaries = view.primaries(keyspace, slot);
+    const holders = view.holders(keyspace, slot);
     const [share = { needed: Number.POSITIVE_INFINITY }] =
       defaultRequirement(keyspace, 'R', home) ?? [];
     const others = primaries
@@ -207,9 +208,22 @@ export class ReplicaSets {
       ];
     }
     return {
-      ...{ rules, keyspace, slot, primaries, holders, absent, need, r: share.needed, orders },
-      ...{ tick: -1, readable: undefined, isWritable: false, hasUnknownHolder: false },
-      ...{ gets: undefined, puts: undefined, window: rules.window },
+      rules,
+      keyspace,
+      slot,
+      primaries,
+      holders,
+      absent,
+      need,
+      r: share.needed,
+      orders,
+      tick: -1,
+      readable: undefined,
+      isWritable: false,
+      hasUnknownHolder: false,
+      gets: undefined,
+      puts: undefined,
+      window: rules.window,
     };
   }
 

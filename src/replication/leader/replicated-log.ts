@@ -168,7 +168,10 @@ export class ReplicatedLog {
       replyFinder,
     });
     this.#router = new Router({
-      ...{ context, groups, leaders, forwarding },
+      context,
+      groups,
+      leaders,
+      forwarding,
       isAvailable: ({ command, options }, group) => {
         return this.#shortage(group, command, options.home) === undefined;
       },
@@ -338,7 +341,8 @@ export class ReplicatedLog {
 
   #createBlockedCommands({ clock }: ReplicationContext, sender: number): BlockedCommands {
     return new BlockedCommands({
-      ...{ clock, sender },
+      clock,
+      sender,
       start: ({ keyspace, transaction, slot }, { ms, ...wait }) => {
         // A cancellation has no transaction, and must not fail.
         if (transaction.length > 0) refuseDropped(this.#context.view.keyspace(keyspace));

@@ -36,12 +36,17 @@ export class SlotTraffic {
     const all = (this.#recent ??= []);
     return all.flatMap((recent, keyspace) => {
       if (recent === undefined) return [];
-      let [requests, hottestRequests, hottestSlot] = [0, 0, 0 as Slot];
+      let requests = 0;
+      let hottestRequests = 0;
+      let hottestSlot = 0 as Slot;
       for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
         const count = recent[slot] as number;
         if (count === 0) continue;
         requests += count;
-        if (count > hottestRequests) [hottestRequests, hottestSlot] = [count, slot];
+        if (count > hottestRequests) {
+          hottestRequests = count;
+          hottestSlot = slot;
+        }
         recent[slot] = count < COUNT_MIN ? 0 : count * REPORT_DECAY;
       }
       if (requests === 0) all[keyspace] = undefined;

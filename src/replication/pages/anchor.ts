@@ -38,7 +38,8 @@ export function decodeAnchor(bytes: Buffer): Anchor {
   const r = new ByteReader(bytes);
   const format = r.u8();
   if (format !== FORMAT) throw badBytes(`an anchor has format ${format}; expected ${FORMAT}`);
-  const [key, keptUntilMs] = [r.bytes(), r.varint()];
+  const key = r.bytes();
+  const keptUntilMs = r.varint();
   const detached = readMany(r, () => r.varint());
   r.end();
   return { key, keptUntilMs, detached };

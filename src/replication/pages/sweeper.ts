@@ -309,7 +309,8 @@ export class Sweeper implements PageListener {
     let after: Buffer | undefined = keyBeforePages(at.slot);
     let limits = WALKING_STEP;
     while (after !== undefined) {
-      const [fromMs, steps] = [clock.monotonicMs(), this.#steps];
+      const fromMs = clock.monotonicMs();
+      const steps = this.#steps;
       const { next, pages } = await this.#scan(at, after, limits);
       const ids = new Set(pages.filter(({ isFreed }) => !isFreed).map(({ id }) => id));
       await fanOut([...ids], WORKERS_MAX, (id) => this.#examine({ ...at, id }));

@@ -148,7 +148,8 @@ export class Comparison {
   }
 
   get counters(): ComparisonCounters {
-    const [exchanges, slotsRepaired] = [this.#exchanges, this.#slotsRepaired];
+    const exchanges = this.#exchanges;
+    const slotsRepaired = this.#slotsRepaired;
     return { ...this.#repair.counters, exchanges, slotsRepaired };
   }
 
@@ -209,7 +210,8 @@ export class Comparison {
     const { member, keyspace, fromSlot, toSlot } = compared;
     const { epoch } = view;
     const watermarks = await this.handOver.begin(compared);
-    const [startedMs, fromMs] = [clock.wallMs(), clock.monotonicMs()];
+    const startedMs = clock.wallMs();
+    const fromMs = clock.monotonicMs();
     const result = await this.#compare(compared);
     // Discard the result if the topology changed, because the topology determines which slots were
     // compared.
@@ -450,6 +452,7 @@ function nodeAt(node: TreeNode, index: number): TreeNode {
 }
 
 function formatDigestPair(index: number, ours: Buffer, theirs: Buffer): string {
-  const [from, end] = [index * DIGEST_BYTES, (index + 1) * DIGEST_BYTES];
+  const from = index * DIGEST_BYTES;
+  const end = (index + 1) * DIGEST_BYTES;
   return `${ours.toString('hex', from, end)} ${theirs.toString('hex', from, end)}`;
 }

@@ -180,7 +180,8 @@ export class Handover {
    */
   handedOver(): Buffer {
     const { rebuild, view } = this.#context;
-    let [due, unfinished] = [SlotSet.NONE, SlotSet.NONE];
+    let due = SlotSet.NONE;
+    let unfinished = SlotSet.NONE;
     for (const [keyspace, { filling, owed, switching }] of this.#expected) {
       const slots = filling.union(switching);
       let open = slots.intersection(rebuild.slotsIn(keyspace));

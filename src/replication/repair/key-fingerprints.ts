@@ -119,7 +119,8 @@ export function findDifferences({
     if (theirs !== undefined) left = xor(left, digestOf(theirs));
     const known = mine?.version ?? absent;
     const other = theirs?.version ?? EMPTY_OBJECT;
-    const [missingLocally, missingRemotely] = [isBehind(known, other), isBehind(other, known)];
+    const missingLocally = isBehind(known, other);
+    const missingRemotely = isBehind(other, known);
     const { key } = (mine ?? theirs) as KeyVersion;
     if (missingLocally || missingRemotely) found.push({ key, missingLocally, missingRemotely });
   }

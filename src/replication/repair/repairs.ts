@@ -85,8 +85,16 @@ export class Repairs {
     const { clock } = this.#context;
     this.#lastId += 1;
     const progress: Progress = {
-      ...{ id: this.#lastId, fromSlot, toSlot, slotsTotal: 0, slotsDone: 0, keys: 0, bytes: 0 },
-      ...{ missed: [], begunMs: clock.monotonicMs(), endedMs: undefined },
+      id: this.#lastId,
+      fromSlot,
+      toSlot,
+      slotsTotal: 0,
+      slotsDone: 0,
+      keys: 0,
+      bytes: 0,
+      missed: [],
+      begunMs: clock.monotonicMs(),
+      endedMs: undefined,
     };
     for (const compared of this.#tasks({ fromSlot, toSlot, keyspaces })) {
       progress.slotsTotal += this.#countSlots(compared);

@@ -80,7 +80,8 @@ export class DyingKeys {
   between(fromMs: number, toMs: number): { keys: Iterable<Buffer>; nextMs: number } {
     const buffer = this.#buffer;
     const isInRange = (timeMs: number) => timeMs > fromMs && timeMs <= toMs;
-    let [size, nextMs] = [0, Number.POSITIVE_INFINITY];
+    let size = 0;
+    let nextMs = Number.POSITIVE_INFINITY;
     for (let at = 0; at < this.#length; at = endOf(buffer, at)) {
       const timeMs = timeAt(buffer, at);
       if (isInRange(timeMs)) size += endOf(buffer, at) - at;

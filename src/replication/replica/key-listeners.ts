@@ -1,5 +1,6 @@
 // Tells a leader when the local copy of a key that clients wait for has changed, whatever the
-// cause (leader/blocking/waiters.ts). A write to a slot without such keys costs one look-up by number.
+// cause (leader/blocking/waiters.ts). A write to a slot without such keys costs one look-up by
+// number.
 
 import type { Slot } from '../../base/ids.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';

@@ -45,7 +45,8 @@ export class KeyLocks {
   }
 
   #queue(at: KeyAt, operation: Promise<unknown>): void {
-    const [name, slot] = [nameOf(at), at.slot];
+    const name = nameOf(at);
+    const slot = at.slot;
     const finished: Promise<void> = operation.then(
       () => this.#release(name, slot, finished),
       () => this.#release(name, slot, finished),

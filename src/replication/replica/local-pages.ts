@@ -43,7 +43,8 @@ export async function listLocalPages(
       entries.push({ slot, hash, key, version: readVersion(new ByteReader(value)) });
       bytes += value.length;
     }
-    [range, limits] = [found.next, SCAN_PAGE_OPTIONS];
+    range = found.next;
+    limits = SCAN_PAGE_OPTIONS;
   }
   return { entries, toHash };
 }

@@ -107,7 +107,8 @@ function rewriteOlderSiblings(
   const [, ...others] = liveSiblings(known, nowMs);
   const replaced = others.filter(({ dot }) => covers(seen, dot)).reverse();
   return replaced.reduce((object, old) => {
-    const [dot, time] = [author.nextDot(), author.nextTime()];
+    const dot = author.nextDot();
+    const time = author.nextTime();
     const sibling = { dot, time, expiresAt, isTombstone: false, value: old.value };
     const kind = old.isCollection && { isCollection: old.isCollection };
     const origin = order !== undefined && { origin: originOf(old) };

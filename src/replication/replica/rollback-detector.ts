@@ -87,7 +87,8 @@ export class RollbackDetector {
 
   /** Loads a record at startup. Other kinds of records in its keyspace are ignored. */
   load({ key, value }: Entry): void {
-    const [k, v] = [new ByteReader(key), new ByteReader(value)];
+    const k = new ByteReader(key);
+    const v = new ByteReader(value);
     const kind = k.u8();
     if (kind === HISTORY) {
       this.#hasHistoryRecord = true;
@@ -254,7 +255,8 @@ export function historyPut(run: number, history: readonly DiskState[], isFirst: 
 }
 
 export function peerPut(nodeNumber: number, state: DiskState, isFirst: boolean): Put {
-  const [key, value] = [new ByteWriter(8), new ByteWriter(16)];
+  const key = new ByteWriter(8);
+  const value = new ByteWriter(16);
   key.u8(PEER);
   key.varint(nodeNumber);
   writeState(value, state);

@@ -50,7 +50,7 @@ export async function* withCollections(
  * The chunks of an abandoned attempt stay in the backup. Without a last chunk they restore nothing.
  */
 async function* chunksFrom(first: ChunkPage, start: Buffer, readChunk: ReadChunk) {
-  for (let [page, attempts] = [first, 1]; ; page = await readChunk(page.next ?? start)) {
+  for (let page = first, attempts = 1; ; page = await readChunk(page.next ?? start)) {
     if (page.parts.length > 0) {
       yield page.parts;
       if (page.next === undefined) return;

@@ -233,7 +233,9 @@ export class QuorumCopies {
     for (let { slot } = start; slot <= toSlot; slot++) {
       const isLast = next === undefined || slot < next.slot;
       const from = end;
-      let [keys, high, low] = [0, 0, 0];
+      let keys = 0;
+      let high = 0;
+      let low = 0;
       let lastKey = after;
       const kept: Buffer[] = [];
       let keptFrom = from;
@@ -242,7 +244,8 @@ export class QuorumCopies {
         this.#sum.add(items, reader.value.from);
         high ^= this.#sum.high;
         low ^= this.#sum.low;
-        const [itemFrom, isPage] = [end, isPageSpan(reader.key)];
+        const itemFrom = end;
+        const isPage = isPageSpan(reader.key);
         keys += !isPage && this.#isLive(reader) ? 1 : 0;
         end = reader.value.from + reader.value.length;
         if (isPage && (isLast || end < items.length)) {
@@ -252,7 +255,8 @@ export class QuorumCopies {
         lastKey = reader.key.view();
       }
       if (isLast || end > from) {
-        const [digest, rest] = [{ high, low }, items.subarray(keptFrom, end)];
+        const digest = { high, low };
+        const rest = items.subarray(keptFrom, end);
         writePart(w, {
           slot,
           after,

@@ -304,7 +304,7 @@ async function fenceLog(
     return terms.length < answers.length ? undefined : Math.max(...terms);
   };
   // A leader of a later term could carry an old value over, so the fence must reach the last term.
-  for (let [round, fenced] = [0, 0]; round < FENCE_ROUNDS_MAX; round++) {
+  for (let round = 0, fenced = 0; round < FENCE_ROUNDS_MAX; round++) {
     const term = await fence(fenced);
     if (term === undefined) return undefined;
     if (term === 0) return EMPTY_VECTOR;

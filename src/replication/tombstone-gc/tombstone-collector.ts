@@ -216,7 +216,9 @@ export class TombstoneCollector {
   #dueRounds(): DueSlotGroup[] {
     const { clock, engine, view } = this.#context;
     const isFull = engine.condition().state === 'disk-full';
-    const [nowMs, wallMs, erasableMs] = [clock.monotonicMs(), view.wallMs(), view.erasableMs()];
+    const nowMs = clock.monotonicMs();
+    const wallMs = view.wallMs();
+    const erasableMs = view.erasableMs();
     const due = this.#dueSlots({ nowMs, wallMs, erasableMs, isFull });
     const needsSweep = (slot: DeadSlot) => slot.index.unindexedFromMs <= erasableMs;
     const unindexed = due.filter(needsSweep);

@@ -11,7 +11,8 @@ type Validator = ReturnType<ReturnType<BuildValidator>>;
 
 /** Returns the value of fastify's option `schemaController.compilersFactory`. */
 export function createLazyCompilers() {
-  const [validators, serializers] = [ValidatorSelector(), SerializerSelector()];
+  const validators = ValidatorSelector();
+  const serializers = SerializerSelector();
   const buildValidator: BuildValidator = (schemas, options) => (route) => {
     let compiled: Validator | undefined;
     const validate = (data: unknown) => {

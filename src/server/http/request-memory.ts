@@ -56,7 +56,8 @@ export class RequestMemory {
     // times their size.
     let body = EMPTY;
     let length = 0;
-    let [chunks, received] = [0, 0];
+    let chunks = 0;
+    let received = 0;
     let reserved = 0;
     const resize = (capacity: number): boolean => {
       const charge = capacity > FREE_BYTES ? capacity : 0;

@@ -79,7 +79,9 @@ async function* chunksOf(
   const take = () => {
     if (text !== '') buffers.push(Buffer.from(text));
     const chunk = buffers.length === 1 ? (buffers[0] as Buffer) : Buffer.concat(buffers);
-    [buffers, text, length] = [[], '', 0];
+    buffers = [];
+    text = '';
+    length = 0;
     return chunk;
   };
   for await (const pieces of batches) {

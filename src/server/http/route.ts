@@ -161,7 +161,11 @@ export function route<Params, Query, Body, Response extends BodySchema>(
   const usesKeyspace = url.includes('/:keyspace/');
   return (app, tag, shared) => {
     app.route({
-      ...{ method, url, bodyLimit, errorHandler, config: { right, isLogged } },
+      method,
+      url,
+      bodyLimit,
+      errorHandler,
+      config: { right, isLogged },
       schema: { ...withoutUndefined(described), tags: [tag], response },
       ...(spec.isVerbatim && { serializerCompiler: () => JSON.stringify }),
       async handler({ params }, reply) {

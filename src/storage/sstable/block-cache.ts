@@ -13,7 +13,10 @@
 // Each open table has an array with the addresses of its blocks, so a hit needs no hashing.
 
 const HEADER_BYTES = 16;
-const [TABLE, BLOCK, LENGTH, HIT] = [0, 1, 2, 3];
+const TABLE = 0;
+const BLOCK = 1;
+const LENGTH = 2;
+const HIT = 3;
 /** Maximum size of a cache segment. Compacting a segment of this size takes about 0.1 ms. */
 const SEGMENT_BYTES_MAX = 1024 * 1024;
 /** Minimum segment size: twice the size of the largest typical block. */

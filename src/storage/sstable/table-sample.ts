@@ -129,7 +129,9 @@ export function decodeSample(sample: Buffer): SamplePoint[] {
   const reader = new ByteReader(sample);
   const points: SamplePoint[] = [];
   for (let left = reader.varint(); left > 0; left--) {
-    const [key, bytes, expiringBytes] = [reader.bytes(), reader.varint(), reader.varint()];
+    const key = reader.bytes();
+    const bytes = reader.varint();
+    const expiringBytes = reader.varint();
     if (expiringBytes > bytes) {
       throw badBytes('a point of the sample is invalid');
     }

@@ -272,8 +272,14 @@ export class Waiters {
     const at = { keyspace, slot: slotOf(key), key };
     const { listeners } = this.#dependencies.context.replica;
     const line: Line = {
-      ...{ name, at, expiresAt: Number.POSITIVE_INFINITY, served: undefined },
-      ...{ waiters: new Set(), lastTicket: 0, isSorted: true, needs: new Map() },
+      name,
+      at,
+      expiresAt: Number.POSITIVE_INFINITY,
+      served: undefined,
+      waiters: new Set(),
+      lastTicket: 0,
+      isSorted: true,
+      needs: new Map(),
       stopListening: listeners.add(at, () => this.#changed.add(line)),
     };
     this.#lines.set(name, line);

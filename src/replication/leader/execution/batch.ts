@@ -399,7 +399,8 @@ export class Batch {
     const keyspace = this.#keyspace;
     const { durability } = keyspace;
     const { epoch } = context.view;
-    const [settled, entries] = [this.settled.promise, this.#entries];
+    const settled = this.settled.promise;
+    const entries = this.#entries;
     const writeSet = new WriteSet({
       context,
       merger,

@@ -90,7 +90,8 @@ export class Checker {
     if (isEnough()) return checkedBy([view.self]);
     const unasked = new Set(localFirst(view, this.#group.liveOthers()));
     const { promise, resolve } = Promise.withResolvers<Checked | CheckFailure>();
-    let [pending, isOver] = [0, false];
+    let pending = 0;
+    let isOver = false;
     const ask = (members: Iterable<MemberIndex>) => {
       for (const member of members) {
         if (!unasked.delete(member)) continue;

@@ -147,7 +147,8 @@ export class Executor implements Leadership, RoundMember {
     this.#pacer = new BatchPacer(context, group);
     this.#slowReads = new SlowReads(context, (keys) => this.#resume([], [keys]));
     this.#waiters = new Waiters({
-      ...{ context, replies: dependencies.replies },
+      context,
+      replies: dependencies.replies,
       wake: (proposal) => this.#wake(proposal),
       onReview: () => this.#stepDownIfHung(),
     });
@@ -593,7 +594,8 @@ export class Executor implements Leadership, RoundMember {
       proposal.hasWritten = hasWritten;
       if (result.kind === 'executed' && result.isDeclined) proposal.queue.decline(proposal);
     }
-    const [position, { fieldExpiries }] = [lastOf(group.log), writeSet];
+    const position = lastOf(group.log);
+    const { fieldExpiries } = writeSet;
     this.#logged.push({ batch, position, hasEntry, marker, waiting: executed, fieldExpiries });
   }
 
@@ -631,7 +633,8 @@ export class Executor implements Leadership, RoundMember {
       batch.appliedBy.splice(0, Infinity, ...holders.map((member) => view.nodeId(member)));
     }
     const hasAll = members.length === this.#group.id.members.length;
-    let [lastNeed, isLastMet]: [QuorumRequirement | undefined, boolean] = [undefined, false];
+    let lastNeed: QuorumRequirement | undefined;
+    let isLastMet = false;
     logged.waiting = logged.waiting.filter(({ hasWritten, proposal, result, slots }) => {
       if (!isCopied && hasWritten && this.#mayBeMoving(slots)) return !proposal.isDone;
       if (result.kind === 'passed') {

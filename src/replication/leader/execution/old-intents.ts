@@ -140,7 +140,9 @@ function tagsWithBrace(): ReadonlyMap<number, number> {
 }
 
 function readTransactionItem(r: ByteReader): TransactionItem {
-  const [key, context, change] = [r.bytes(), readVector(r), oneOf(CHANGES, r.u8(), 'change')];
+  const key = r.bytes();
+  const context = readVector(r);
+  const change = oneOf(CHANGES, r.u8(), 'change');
   const put = change === 'put' ? { expiresAt: r.varint(), value: r.bytes() } : undefined;
   return { key, context, change, put };
 }

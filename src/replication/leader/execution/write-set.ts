@@ -476,13 +476,15 @@ export class WriteSet implements Author {
 
   /** Yields the names of the pages of new collections, in parts that each fit into an entry. */
   *newPages(): Generator<string[]> {
-    let [names, partBytes]: [string[], number] = [[], 0];
+    let names: string[] = [];
+    let partBytes = 0;
     for (const [name, written] of this.#writes) {
       if (!written.isNew) continue;
       const bytes = sizeOf(written);
       if (partBytes >= AHEAD_ENTRY_BYTES || partBytes + bytes > TRANSACTION_BYTES_MAX) {
         yield names;
-        [names, partBytes] = [[], 0];
+        names = [];
+        partBytes = 0;
       }
       names.push(name);
       partBytes += bytes;

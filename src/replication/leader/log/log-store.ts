@@ -143,7 +143,8 @@ export class LogStore {
 
   /** Loads a record at startup. Other kinds of records in its keyspace are ignored. */
   load({ key, value }: Entry): void {
-    const [k, v] = [new ByteReader(key), new ByteReader(Buffer.from(value))];
+    const k = new ByteReader(key);
+    const v = new ByteReader(Buffer.from(value));
     const kind = k.u8();
     // The fencing tokens of the log must be greater than those that were issued before it.
     if (kind === SLOT_TERM) this.raiseFence(readKeyspace(k), v.varint());
@@ -154,7 +155,8 @@ export class LogStore {
       log.state = { ...log.state, ...header, lost: v.varint() };
     } else if (kind === ENTRY) {
       const log = this.logOf(readGroupId(k));
-      const [cell, entry] = [k.varint(), readEntry(v)];
+      const cell = k.varint();
+      const entry = readEntry(v);
       const length = Math.max(log.cells.length, cell + 1);
       log.cells = Array.from({ length }, (_, each) => (each === cell ? entry : log.cells[each]));
       const entries = [...log.state.entries, entry].sort((a, b) => a.position - b.position);

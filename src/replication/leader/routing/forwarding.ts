@@ -113,7 +113,9 @@ export class Forwarding {
   #request(group: Group, member: MemberIndex, sent: readonly SentProposal[], termMax: number) {
     const { clocks, context } = this.#dependencies;
     const sentMs = context.clock.monotonicMs();
-    let [stream, longestMs, hops] = [0, 0, 0];
+    let stream = 0;
+    let longestMs = 0;
+    let hops = 0;
     let queue: ClientQueue | undefined;
     // A waiter has a message of its own. It is not held through a relay, which has no lease for it.
     const waiter = sent[0] as SentProposal;

@@ -88,7 +88,9 @@ export class Router implements Deadlines {
     const sentMs = context.clock.monotonicMs() - lateMs;
     const { promise, resolve } = Promise.withResolvers<Reply>();
     const results: Result[] = new Array(commands.length);
-    let [queue, lastStream, open] = [new ClientQueue(), commands[0]?.stream, commands.length];
+    let queue = new ClientQueue();
+    let lastStream = commands[0]?.stream;
+    let open = commands.length;
     const proposals = commands.map(
       ({ attempt: sent, command, deferral, home, leftMs, stream, termMax }, index) => {
         if (stream !== lastStream) queue = new ClientQueue();

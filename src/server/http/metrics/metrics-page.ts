@@ -26,7 +26,10 @@ export function metricsPage(view: NodeView): MetricsPage {
   if (machine !== undefined) registry.setDefaultLabels({ process: view.name });
   for (const { type, name, label, help, read } of METRIC_ROWS) {
     const metric: Counter | Gauge = new (type === 'counter' ? Counter : Gauge)({
-      ...{ name, help, labelNames: label === undefined ? [] : [label], registers: [registry] },
+      name,
+      help,
+      labelNames: label === undefined ? [] : [label],
+      registers: [registry],
       collect() {
         metric.reset();
         const reading = read(view, node);

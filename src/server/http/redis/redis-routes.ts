@@ -144,7 +144,10 @@ function addCommands(scope: FastifyInstance, routes: RedisRoutes, shared: RouteD
     route(`PUT ${PREFIX}${path}`, put)(scope, 'redis', shared);
   }
   scope.route({
-    ...{ method: ['GET', 'POST', 'PUT'], url: `${PREFIX}/*`, bodyLimit, ...HIDDEN_AND_OPEN },
+    method: ['GET', 'POST', 'PUT'],
+    url: `${PREFIX}/*`,
+    bodyLimit,
+    ...HIDDEN_AND_OPEN,
     handler(request, reply) {
       const path = request.originalUrl.slice(PREFIX.length + 1);
       if (path === '' || path.startsWith('?')) return routes.runBody(reply, 'command');
@@ -156,7 +159,9 @@ function addCommands(scope: FastifyInstance, routes: RedisRoutes, shared: RouteD
 function addStreams(scope: FastifyInstance, routes: RedisRoutes): void {
   for (const name of ['subscribe', 'psubscribe']) {
     scope.route({
-      ...{ method: ['GET', 'POST'], url: `${PREFIX}/${name}/*`, exposeHeadRoute: false },
+      method: ['GET', 'POST'],
+      url: `${PREFIX}/${name}/*`,
+      exposeHeadRoute: false,
       ...HIDDEN_AND_OPEN,
       handler(request, reply) {
         const path = request.originalUrl.slice(PREFIX.length + 1);

@@ -148,7 +148,8 @@ export class History {
     const metrics = this.#view.running()?.metrics();
     if (metrics === undefined) return;
     const { info } = this.#view.resp;
-    const [before, now] = [this.#last, totalsOf(metrics, info.counters.byCommand)];
+    const before = this.#last;
+    const now = totalsOf(metrics, info.counters.byCommand);
     const spanMs = Math.max(1, Math.round(now.monotonicMs - before.monotonicMs));
     this.#last = now;
     const counts = this.#keys.estimate(metrics);

@@ -46,7 +46,10 @@ export function ownTrafficRoutes({ history }: Reporter): Route[] {
         node: view.name,
         everyMs: SAMPLE_MS,
         points: history.samples.recent.map(({ atMs, reads, writes, failed, commands }) => ({
-          ...{ atMs, reads: sum(reads), writes: sum(writes), failed },
+          atMs,
+          reads: sum(reads),
+          writes: sum(writes),
+          failed,
           readP50Ms: quantileOf(reads, 0.5) ?? 0,
           readP99Ms: quantileOf(reads, 0.99) ?? 0,
           writeP50Ms: quantileOf(writes, 0.5) ?? 0,
@@ -102,7 +105,9 @@ export function stateRoutes(reporter: Reporter): Route[] {
         const { reports, missing } = await reporter.gather('history', { range, endMs });
         const toMs = Math.ceil(endMs / everyMs) * everyMs;
         return {
-          ...{ fromMs: toMs - ms, toMs, everyMs },
+          fromMs: toMs - ms,
+          toMs,
+          everyMs,
           points: pointsOf(reports.flatMap(({ report }) => report.samples)),
           commands: addCalls(reports.map(({ report }) => report.commands)),
           nodes: reports.map(({ name, report }) => {

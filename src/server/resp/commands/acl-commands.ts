@@ -216,7 +216,8 @@ function dryRun(index: CommandIndex<ServerCommand>, call: ClientCall): Reply {
   if (denial.kind === 'command') {
     return `This user has no permissions to run the '${command.name}' command`;
   }
-  const [before, after] = ["This user has no permissions to access the '", `' ${denial.kind}`];
+  const before = "This user has no permissions to access the '";
+  const after = `' ${denial.kind}`;
   return Buffer.concat([Buffer.from(before), denial.name, Buffer.from(after)]);
 }
 

@@ -89,7 +89,8 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     since: '7.2.0',
     /** CLIENT SETINFO behaves as in Redis 7.2. */
     run({ args, session }) {
-      const [attribute, value] = [argumentAt(args, 2), argumentAt(args, 3)];
+      const attribute = argumentAt(args, 2);
+      const value = argumentAt(args, 3);
       const isName = attribute.toLowerCase() === 'lib-name';
       if (!isName && attribute.toLowerCase() !== 'lib-ver') {
         return errorWithBytes(`ERR Unrecognized option '${attribute}'`);
@@ -154,7 +155,8 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     since: '8.0.0',
     run({ args, session }) {
       const isOn = parseOnOff(argumentAt(args, 2));
-      const [option, type] = [argumentAt(args, 3).toLowerCase(), argumentAt(args, 4).toLowerCase()];
+      const option = argumentAt(args, 3).toLowerCase();
+      const type = argumentAt(args, 4).toLowerCase();
       const isPlain = args.length === 3;
       const isTyped = args.length === 5 && option === 'moving-endpoint-type' && isOn === true;
       if (isOn === undefined || !(isPlain || isTyped)) return SYNTAX_ERROR;

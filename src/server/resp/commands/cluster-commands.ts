@@ -148,7 +148,8 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     since: '3.0.0',
     complexity: 'O(N) for N requested keys',
     async run({ args, keyspace, store }) {
-      const [slot, count] = [integer64(args[2]), integer64(args[3])];
+      const slot = integer64(args[2]);
+      const count = integer64(args[3]);
       if (slot === undefined || count === undefined) return NOT_AN_INTEGER;
       if (!isSlot(slot) || count < 0n) return error('ERR Invalid slot or number of keys');
       const wanted = Math.min(Number(count), store.countKeysInSlot(keyspace, Number(slot) as Slot));

@@ -47,8 +47,11 @@ const subcommandRow = ({ flags = '', ...row }: Part): ServerRow => {
   };
 };
 const writeSubcommandRow = ({ flags = '', ...row }: Part): ServerRow => ({
-  ...{ ...row, flags: `write ${flags} noscript`.replace('  ', ' ') },
-  ...{ categories: `@write ${SCRIPT_CATEGORIES}`, tips: ALL_SHARDS_TIPS, since: '7.0.0' },
+  ...row,
+  flags: `write ${flags} noscript`.replace('  ', ' '),
+  categories: `@write ${SCRIPT_CATEGORIES}`,
+  tips: ALL_SHARDS_TIPS,
+  since: '7.0.0',
 });
 
 const SUBCOMMANDS: readonly ServerRow[] = [

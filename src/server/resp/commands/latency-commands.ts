@@ -98,7 +98,8 @@ function graph(events: Events, call: ClientCall): Reply {
   const event = events.get(name);
   if (event === undefined) return errorWithBytes(`ERR No samples available for event '${name}'`);
   const latencies = event.samples.map(({ tookMs }) => tookMs);
-  const [highMs, lowMs] = [Math.max(...latencies), Math.min(...latencies)];
+  const highMs = Math.max(...latencies);
+  const lowMs = Math.min(...latencies);
   const range = `high ${highMs} ms, low ${lowMs} ms`;
   const title = `${name} - ${range} (all time high ${event.maximumMs} ms)`;
   const bars = event.samples.map(({ atSeconds, tookMs }) => {

@@ -112,7 +112,10 @@ function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind
   const unsubscribeName = `${name}unsubscribe`;
   return [
     {
-      ...{ ...common, name: subscribeName, arity: -2, complexity: PER_NAME },
+      ...common,
+      name: subscribeName,
+      arity: -2,
+      complexity: PER_NAME,
       syntax: `${syntax} [${syntax} ...]`,
       summary: `Subscribes to ${what}.`,
       run({ args, session, server }) {
@@ -123,7 +126,10 @@ function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind
       },
     },
     {
-      ...{ ...common, name: unsubscribeName, arity: -1, complexity: PER_NAME },
+      ...common,
+      name: unsubscribeName,
+      arity: -1,
+      complexity: PER_NAME,
       syntax: `[${syntax} [${syntax} ...]]`,
       summary: `Unsubscribes from the given ${what}, or from all of them.`,
       run({ args, session, server }) {

@@ -131,7 +131,8 @@ export class SlotNotices {
     for (const { owner, ...range } of owners) {
       if (owner === from) continue;
       for (const givenUp of ranges) {
-        const [first, last] = [Math.max(givenUp.from, range.from), Math.min(givenUp.to, range.to)];
+        const first = Math.max(givenUp.from, range.from);
+        const last = Math.min(givenUp.to, range.to);
         if (first > last) continue;
         const texts = slots.get(owner) ?? [];
         texts.push(first === last ? `${first}` : `${first}-${last}`);
@@ -188,7 +189,10 @@ export class SlotNotices {
   #status(): ClusterStatus {
     const status = this.#store.cluster.status();
     const index = status.members.findIndex(({ id }) => id === status.self);
-    if (index >= 0) [this.#member, this.#memberIndex] = [status.members[index], index];
+    if (index >= 0) {
+      this.#member = status.members[index];
+      this.#memberIndex = index;
+    }
     return status;
   }
 }

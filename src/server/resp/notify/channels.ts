@@ -287,7 +287,9 @@ export class Channels {
 export function reachIn(summary: Buffer, scope: 'channels' | 'shardChannels', channel: Buffer) {
   let total = 0;
   for (const r = new ByteReader(summary); r.left > 0; ) {
-    const [own, name, count] = [SCOPES[r.u8()], r.bytes(), r.varint()];
+    const own = SCOPES[r.u8()];
+    const name = r.bytes();
+    const count = r.varint();
     const isPattern = own === 'patterns' && scope === 'channels';
     if (
       isPattern ? parseClientGlob(name).matches(channel) : own === scope && name.equals(channel)

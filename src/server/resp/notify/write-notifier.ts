@@ -250,7 +250,8 @@ export class WriteNotifier {
           return;
         }
         const r = new ByteReader(response);
-        const [run, messages] = [r.u32(), r.varint()];
+        const run = r.u32();
+        const messages = r.varint();
         this.#sources.set(number, { run, messages, isSure: true });
         resolve(wasSure && source?.run === run && source.messages === messages);
       });

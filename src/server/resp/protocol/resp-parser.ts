@@ -260,7 +260,8 @@ export class RespParser {
    */
   lookAhead(limits: PlainLimits, countMax: number, visit: (key: ByteSpan) => void): number {
     const from = this.#from;
-    const [key, value] = [new ByteSpan(), new ByteSpan()];
+    const key = new ByteSpan();
+    const value = new ByteSpan();
     let count = 0;
     for (; count < countMax && this.#plainEnd < this.#end; count++) {
       this.#from = this.#plainEnd;

@@ -131,7 +131,8 @@ export class StagedKeys implements TransactionKeys {
     return thenOrNow(this.#load(key), (staged) => {
       if ('kind' in staged) return staged;
       const { read, state } = staged;
-      const [{ receipt }, { context }] = [read, state];
+      const { receipt } = read;
+      const { context } = state;
       const nowMs = this.#timeOf(staged);
       const values = state.live.filter(({ expiresAt }) => !hasExpired(expiresAt, nowMs));
       if (values.length === 0) return { kind: 'missing', context, receipt };
@@ -171,7 +172,8 @@ export class StagedKeys implements TransactionKeys {
     const versions = all.map(({ key, read }) => {
       return { key, version: versionOf(read), context: read.context };
     });
-    const [slot, otherSlot] = [this.#slot as Slot, this.#otherSlot];
+    const slot = this.#slot as Slot;
+    const otherSlot = this.#otherSlot;
     return { kind: 'commit', slot, otherSlot, wordCount: 3 * all.length, versions, changes };
   }
 

@@ -197,7 +197,8 @@ export class CommandSequence {
     for (;;) {
       while (this.#first?.isEnded) this.#first = this.#first.next;
       while (this.#firstUnsent?.isSent) this.#firstUnsent = this.#firstUnsent.next;
-      const [first, unsent] = [this.#first, this.#firstUnsent];
+      const first = this.#first;
+      const unsent = this.#firstUnsent;
       if (first?.resume !== undefined) resume(first);
       else if (unsent?.resume !== undefined && !unsent.needsFirst && this.#maySend(unsent)) {
         resume(unsent);

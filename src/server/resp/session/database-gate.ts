@@ -184,7 +184,8 @@ export class DatabaseGate {
   }
 
   #renumber(): void {
-    const [before, after] = [this.#keyspaces, this.#store.keyspaces];
+    const before = this.#keyspaces;
+    const after = this.#store.keyspaces;
     this.#keyspaces = after;
     const moves = new Map(
       before.map((each) => [each.number, keyspaceAt(after, databaseOf(each), each.number)]),

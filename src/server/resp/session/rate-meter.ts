@@ -19,7 +19,8 @@ export class RateMeter {
   /** Samples the counters at the monotonic time `atMs`. */
   sample(counters: RespCounters, atMs: number): void {
     const { bytesIn, bytesOut } = counters;
-    const [last, now] = [this.#last, { calls: totalCalls(counters), bytesIn, bytesOut, atMs }];
+    const last = this.#last;
+    const now = { calls: totalCalls(counters), bytesIn, bytesOut, atMs };
     this.#last = now;
     if (last === undefined || atMs <= last.atMs) return;
     // Rates are clamped at zero, because CONFIG RESETSTAT lowers the counters.
