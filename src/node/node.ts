@@ -293,7 +293,6 @@ export class Node implements Store {
       context,
       map,
       identity,
-      peers,
       voter,
       reservations,
       requestWithin,
