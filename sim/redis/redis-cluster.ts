@@ -12,6 +12,7 @@ import type { Socket } from 'node:net';
 import type { Address } from '../../src/base/ids.ts';
 import { type Host, sleep } from '../../src/host/host.ts';
 import type { Node } from '../../src/node/node.ts';
+import { encodePayload } from '../../src/protocol/payload.ts';
 import { AccessControl } from '../../src/server/access/access-control.ts';
 import { Passwords } from '../../src/server/access/passwords.ts';
 import { CATALOG } from '../../src/server/resp/command-table.ts';
@@ -141,7 +142,7 @@ function slowDownRunner(
   const setRunner = transactions.setRunner.bind(transactions);
   transactions.setRunner = (runner) => {
     setRunner((transaction, execution) => {
-      const halfMs = runMsOf(transaction) / 2;
+      const halfMs = runMsOf(encodePayload(transaction)) / 2;
       if (halfMs === 0) return runner(transaction, execution);
       return sleep(clock, halfMs).then(async () => {
         const result = await runner(transaction, execution);

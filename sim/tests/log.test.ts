@@ -6,6 +6,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber, Slot } from '../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { encodePayload } from '../../src/protocol/payload.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
 import { KEY as key, requestsIn, startLedGroup as started } from '../cluster/led-group.ts';
 import { started as startCluster } from '../cluster/led-slot.ts';
@@ -212,5 +213,5 @@ test('a result that is longer than a frame reaches the node of its client', asyn
   node('n1').transactions.setRunner(() => result);
   const request = { keyspace, slot: 0 as Slot, transaction: Buffer.from('any') };
   const outcome = await world.settle(node('n2').transactions.submit(request));
-  ok(outcome.kind === 'executed' && outcome.result.equals(result));
+  ok(outcome.kind === 'executed' && encodePayload(outcome.result).equals(result));
 });

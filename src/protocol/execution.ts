@@ -1,7 +1,7 @@
 // The interface between the servers and the replicated log (replication/leader/). A server submits
-// a transaction, such as a transaction or a script, as opaque bytes. The leader of the
-// transaction's slot passes these bytes to the runner that its own server has registered, and logs
-// the writes.
+// a transaction, such as a command or a script, as an opaque payload. The leader of the
+// transaction's slot passes it to the runner that its own server has registered, and logs the
+// writes.
 //
 // A transaction may run several times before it is logged, for example because a key was not in
 // memory or a follower had a newer version. Only the writes and the result of the last run count,
@@ -15,6 +15,7 @@ import type { HeadCache } from '../datatypes/head-cache.ts';
 import type { Pages } from '../datatypes/tree/pages.ts';
 import type { KeyAt } from './addressing.ts';
 import type { Keyspace } from './keyspace.ts';
+import type { Payload } from './payload.ts';
 import type {
   CommandStream,
   Failure,
@@ -67,7 +68,7 @@ export interface TransactionRequest {
   /** The slot of the first key, which selects the leader. */
   readonly slot: Slot;
   /** Must not change until the outcome is known. */
-  readonly transaction: Buffer;
+  readonly transaction: Payload;
   /** Time that the transaction may take in addition to the request timeout. */
   readonly extraMs?: number | undefined;
   readonly stream?: CommandStream | undefined;
@@ -119,7 +120,7 @@ export type WaitOutcome = TransactionOutcome | { readonly kind: 'waited' };
 export type TransactionOutcome =
   | {
       readonly kind: 'executed';
-      readonly result: Buffer;
+      readonly result: Payload;
       /** Undefined if the transaction wrote nothing. */
       readonly receipt: WriteReceipt | undefined;
     }
@@ -131,7 +132,10 @@ export type TransactionOutcome =
  * a KvorumError, its writes are undone. A run whose promise is pending for long is abandoned: its
  * next use of a key throws, and the transaction begins again beside the other commands, with locks.
  */
-export type TransactionRunner = (transaction: Buffer, execution: Execution) => MaybePromise<Buffer>;
+export type TransactionRunner = (
+  transaction: Payload,
+  execution: Execution,
+) => MaybePromise<Payload>;
 
 /**
  * What the leader has done about the expiring fields of a hash. `freed`: it has only removed fields

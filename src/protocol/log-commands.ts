@@ -19,6 +19,7 @@ import {
   writeValue,
 } from './outcome-codec.ts';
 import { type PageCommand, readTask, writeTask } from './page-commands.ts';
+import { encodePayload, type Payload } from './payload.ts';
 import type {
   GetOutcome,
   LiveValue,
@@ -34,7 +35,7 @@ export type Command =
   | {
       readonly kind: 'transaction';
       readonly slot: Slot;
-      readonly transaction: Buffer;
+      readonly transaction: Payload;
       readonly wait?: Wait;
     }
   | PageCommand
@@ -184,7 +185,7 @@ function writeCommand(w: ByteWriter, command: Command): void {
   w.u16(command.slot);
   if (command.kind === 'write') writeWriteRequest(w, command.request);
   else if (command.kind === 'pages') writeTask(w, command.task);
-  else w.bytes(command.kind === 'get' ? command.key : command.transaction);
+  else w.bytes(command.kind === 'get' ? command.key : encodePayload(command.transaction));
   if (command.kind === 'transaction') writeWait(w, command.wait);
 }
 
@@ -275,7 +276,7 @@ function writeResult(w: ByteWriter, result: Result, receipts: Receipts): void {
     case 'executed':
       w.u8((result.receipt ? HAS_RECEIPT : 0) | (result.isDeclined ? IS_DECLINED : 0));
       if (result.receipt) receipts.write(w, result.receipt);
-      w.bytes(result.result);
+      w.bytes(encodePayload(result.result));
       return;
     case 'passed':
       w.varint(result.position);

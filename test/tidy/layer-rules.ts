@@ -45,7 +45,7 @@ const BELOW_COMMANDS = [
   'src/rdb/',
   'src/ring/slot.ts',
   // These files describe keyspaces, the requests on keys, and the leader's view of the keys.
-  ...['execution', 'keyspace', 'request', 'size-limit', 'usage-messages'].map(
+  ...['execution', 'keyspace', 'payload', 'request', 'size-limit', 'usage-messages'].map(
     (name) => `src/protocol/${name}.ts`,
   ),
 ];

@@ -9,6 +9,7 @@ import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Log } from '../../host/host.ts';
 import type { Execution, TransactionRunner } from '../../protocol/execution.ts';
 import { databaseAt } from '../../protocol/keyspace.ts';
+import { encodePayload } from '../../protocol/payload.ts';
 import type { GetRequest, WriteRequest } from '../../protocol/request.ts';
 import {
   type Call,
@@ -78,7 +79,8 @@ export function transactionExecutor(dependencies: ExecutorDependencies): Transac
       return resultOfThrown(thrown, { execution, log, undo });
     }
   };
-  return (bytes, execution) => environment.work.run(environment.clock, () => run(bytes, execution));
+  return (bytes, execution) =>
+    environment.work.run(environment.clock, () => run(encodePayload(bytes), execution));
 }
 
 /**

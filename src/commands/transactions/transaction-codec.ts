@@ -20,6 +20,7 @@
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
 import { readVector, writeVector } from '../../causality/version-vector.ts';
+import { encodePayload, type Payload } from '../../protocol/payload.ts';
 import { bytesOf, type Reply } from '../replies/reply.ts';
 import { readReply, writeReply } from '../replies/reply-codec.ts';
 import type { JournalContent, JournalEntry, JournalOptions } from './journal.ts';
@@ -223,8 +224,8 @@ export function encodeResult(result: TransactionResult): Buffer {
 }
 
 /** Returns a result whose strings are views of `bytes`. Throws BAD_BYTES. */
-export function decodeResult(bytes: Buffer): TransactionResult {
-  const r = new ByteReader(bytes);
+export function decodeResult(payload: Payload): TransactionResult {
+  const r = new ByteReader(encodePayload(payload));
   const kind = RESULT_KINDS[r.u8()];
   if (kind === undefined) throw badBytes('the result of a transaction has an unknown kind');
   if (kind !== 'done') return { kind };

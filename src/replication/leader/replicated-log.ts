@@ -28,6 +28,7 @@ import type { Barrier, Command } from '../../protocol/log-commands.ts';
 import type { GroupId, LogRequest } from '../../protocol/log-messages.ts';
 import type { Reply } from '../../protocol/messages.ts';
 import { type PageCommand, sizeOfTask } from '../../protocol/page-commands.ts';
+import { encodePayload } from '../../protocol/payload.ts';
 import {
   defaultRequirement,
   type Progress,
@@ -324,7 +325,7 @@ export class ReplicatedLog {
   async runOnPages(keyspace: KeyspaceNumber, command: PageCommand): Promise<Buffer> {
     const submission = { command, keyspace, extraMs: transferMs(sizeOfTask(command.task)) };
     const result = await this.#run(submission);
-    if (result.kind === 'executed') return result.result;
+    if (result.kind === 'executed') return encodePayload(result.result);
     if (result.kind === 'failed') throw result.error;
     const fix = 'Try again; "kvorum status" shows which nodes are down or slow.';
     throw new KvorumError('NO_ANSWER', 'the leader of a collection did not respond in time', fix);

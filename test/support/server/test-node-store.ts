@@ -161,7 +161,7 @@ export class NodeStore extends StartingStore {
     }
   }
 
-  #holdWorldDuring(result: MaybePromise<Buffer>): MaybePromise<Buffer> {
+  #holdWorldDuring<Result>(result: MaybePromise<Result>): MaybePromise<Result> {
     if (!(result instanceof Promise)) return result;
     this.#waitingTransaction = Promise.allSettled([result]).then(() => {
       this.#waitingTransaction = undefined;

@@ -16,6 +16,7 @@ import type {
 } from '../../../protocol/execution.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
 import type { Result } from '../../../protocol/log-commands.ts';
+import type { Payload } from '../../../protocol/payload.ts';
 import type { WriteRequest } from '../../../protocol/request.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { expireFields } from '../../pages/expire-fields.ts';
@@ -162,7 +163,7 @@ export class TransactionExecution implements Execution {
   }
 
   /** Ends the run with the bytes that the runner has returned. Throws the write set's failure. */
-  finish(result: Buffer): MaybePromise<Result> {
+  finish(result: Payload): MaybePromise<Result> {
     const writeSet = this.#writeSet;
     const isDeclined = this.#isDeclined;
     if (writeSet.failure !== undefined) throw writeSet.failure;
