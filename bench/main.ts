@@ -22,6 +22,7 @@ import { expiry } from './cluster/expiry.ts';
 import { keyCount } from './cluster/key-count.ts';
 import { nodeDown } from './cluster/node-down.ts';
 import { soak } from './cluster/soak.ts';
+import { USAGE as COST_USAGE, run as cost } from './cost/cost.ts';
 import { run as engine } from './engine/engine.ts';
 import { run as filters } from './filters.ts';
 import { run as gossip } from './gossip.ts';
@@ -29,7 +30,6 @@ import { run as idle } from './idle.ts';
 import { describeMachine } from './machine.ts';
 import { args } from './measured-program.ts';
 import { run as overload } from './overload.ts';
-import { run as profile } from './profile.ts';
 import { run as rebuild } from './rebuild.ts';
 import { run as restart } from './restart.ts';
 import { run as ring } from './ring.ts';
@@ -57,10 +57,10 @@ const ON_CLUSTER = [keyCount, applications, collections, aging, nodeDown, expiry
 
 const OTHERS: Readonly<Record<string, Benchmark>> = {
   ...Object.fromEntries(ON_CLUSTER.map((each) => [each.name, onCluster(each)])),
-  profile: {
-    run: profile,
-    summary: 'the CPU time of a request by subsystem',
-    usage: '[--seconds 5]',
+  cost: {
+    run: cost,
+    summary: 'the heap bytes, network bytes and CPU time of each command, and their sources',
+    usage: COST_USAGE,
   },
   idle: {
     run: idle,
@@ -91,7 +91,8 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
 
 const BENCHMARKS = new Map(Object.entries({ ...STANDARD, ...OTHERS }));
 
-const firstOption = args.findIndex((arg) => arg.startsWith('-'));
+// The words after `cost` are kinds of commands.
+const firstOption = args.findIndex((arg, at) => arg.startsWith('-') || args[at - 1] === 'cost');
 const names = firstOption < 0 ? args : args.slice(0, firstOption);
 const options = firstOption < 0 ? [] : args.slice(firstOption);
 

@@ -7,7 +7,8 @@
 //   examples/….mjs          the programs in examples/, to be run where they are installed
 //   licenses.txt            licences of the bundled packages
 //
-// `node scripts/build.js FOLDER` builds the program only, into that folder: for tests.
+// `node scripts/build.js FOLDER` builds the program only, into that folder: for tests and
+// benchmarks. It adds source maps, through which profiles name the source files.
 
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -57,7 +58,7 @@ const namedFiles = {
   name: 'named-files',
   transform(code, id) {
     if (!id.startsWith(join(ROOT, 'src'))) return undefined;
-    return code.replace(FILE_URL, (_, specifier) => {
+    const rewritten = code.replace(FILE_URL, (_, specifier) => {
       const path = fileURLToPath(new URL(specifier, pathToFileURL(id)));
       const file = path.endsWith('.ts')
         ? this.emitFile({ type: 'chunk', id: path })
@@ -68,6 +69,8 @@ const namedFiles = {
           });
       return `new URL(import.meta.ROLLUP_FILE_URL_${file})`;
     });
+    // No line moves, so the source map stays valid.
+    return { code: rewritten, map: null };
   },
 };
 
@@ -87,7 +90,7 @@ const asciiOnly = {
 
 const [folder] = process.argv.slice(2);
 if (folder === undefined) await buildPackage();
-else await buildProgram(folder);
+else await buildProgram(folder, { sourcemap: 'hidden', sourcemapExcludeSources: true });
 
 async function buildPackage() {
   rmSync(DIST, { recursive: true, force: true });
@@ -106,13 +109,13 @@ async function buildPackage() {
 }
 
 /** Builds kvorum.js and its dependencies. Returns the paths of all bundled modules. */
-function buildProgram(dir) {
+function buildProgram(dir, output = {}) {
   const names = {
     entryFileNames: '[name].js',
     chunkFileNames: '[name].js',
     assetFileNames: '[name][extname]',
   };
-  return bundle('src/cli/kvorum.ts', { dir, ...names });
+  return bundle('src/cli/kvorum.ts', { dir, ...names, ...output });
 }
 
 /** Returns the paths of all bundled modules. */

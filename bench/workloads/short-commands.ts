@@ -20,15 +20,19 @@ const RATE_LIMITER =
 
 type Check = (reply: RespValue) => boolean;
 
-const isOk: Check = (reply) => reply === 'OK';
-const isCount: Check = (reply) => typeof reply === 'number' && reply >= 1;
-const isFlag: Check = (reply) => reply === 0 || reply === 1;
-const isValue: Check = (reply) => String(reply) === VALUE;
+export const isOk: Check = (reply) => reply === 'OK';
+export const isCount: Check = (reply) => typeof reply === 'number' && reply >= 1;
+export const isFlag: Check = (reply) => reply === 0 || reply === 1;
+export const isValue: Check = (reply) => String(reply) === VALUE;
+
+export function hasLength(length: number): Check {
+  return (reply) => Array.isArray(reply) && reply.length === length && !reply.includes(null);
+}
 
 let deletedCount = 0;
 const anyOf = (count: number) => `${Math.floor(Math.random() * count)}`;
 
-function request(words: readonly string[], check: Check, next?: Request): Request {
+export function request(words: readonly string[], check: Check, next?: Request): Request {
   const [name = ''] = words;
   return {
     text: command(...words),
@@ -68,7 +72,7 @@ function pushThenPop(): Request {
 }
 
 function transaction(id: string): Request {
-  const exec = request(['EXEC'], (reply) => Array.isArray(reply) && reply.length === 2);
+  const exec = request(['EXEC'], hasLength(2));
   const queued = command('INCR', `{${id}}count`) + command('SET', `{${id}}last`, VALUE);
   return { ...exec, text: command('MULTI') + queued + exec.text, commandCount: 4 };
 }

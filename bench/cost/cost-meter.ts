@@ -1,0 +1,175 @@
+// Sends a fixed number of commands to a three-node cluster, and counts what each of them costs.
+// Unlike rates, heap bytes and bytes between nodes hardly depend on the load of the machine.
+
+import { type RunningCluster, startCluster } from '../../test/support/cluster-fixture.ts';
+import { until } from '../../test/support/until.ts';
+import { runClosedLoop } from '../load/closed-loop.ts';
+import { threadMs } from '../load/processor-time.ts';
+import { take } from '../load/request.ts';
+import { uniform } from '../workloads/distributions.ts';
+import { writeAll } from '../workloads/records.ts';
+import { seededRandom } from '../workloads/seeded-random.ts';
+import { isCount, request } from '../workloads/short-commands.ts';
+import type { CommandKind, DataSet } from './command-kinds.ts';
+import { INSPECTOR_FLAG, NodeInspector } from './node-inspector.ts';
+
+export const CONNECTIONS = 50;
+const ATTEMPTS_MAX = 4;
+/** The warm-up has this many times the number of measured operations. */
+const WARM_UP_FACTOR = 2;
+
+export const ROLES = ['leader', 'follower'] as const;
+export type Role = (typeof ROLES)[number];
+
+export interface MeterOptions {
+  readonly pipeline: number;
+  /** The node to which the clients connect. */
+  readonly connect: Role;
+  /** The factor by which the number of operations is multiplied. */
+  readonly scale: number;
+  readonly memory: string;
+}
+
+export interface NodeCost {
+  readonly heapBytes: number;
+  readonly mainThreadUs: number;
+  readonly otherThreadsUs: number;
+}
+
+export interface Cost extends Record<Role, NodeCost> {
+  readonly peerBytes: number;
+}
+
+export class CostMeter {
+  readonly #cluster: RunningCluster;
+  readonly #inspectors: readonly NodeInspector[];
+  readonly #options: MeterOptions;
+  readonly #written = new Set<DataSet>();
+  readonly #random = seededRandom('cost');
+
+  static async start(options: MeterOptions): Promise<CostMeter> {
+    const flags = ['--memory', options.memory];
+    const cluster = await startCluster({ nodes: 3, flags, runtimeFlags: [INSPECTOR_FLAG] });
+    try {
+      for (const node of cluster.nodes) await node.untilRebuilt();
+      return new CostMeter(
+        cluster,
+        await Promise.all(cluster.nodes.map(NodeInspector.connect)),
+        options,
+      );
+    } catch (error) {
+      await cluster.stop();
+      throw error;
+    }
+  }
+
+  private constructor(
+    cluster: RunningCluster,
+    inspectors: readonly NodeInspector[],
+    options: MeterOptions,
+  ) {
+    this.#cluster = cluster;
+    this.#inspectors = inspectors;
+    this.#options = options;
+  }
+
+  stop(): Promise<void> {
+    return this.#cluster.stop();
+  }
+
+  /** Returns the cost of one operation. Measures again after failed commands or an election. */
+  async measure(kind: CommandKind): Promise<Cost> {
+    await this.#writeDataSet(kind);
+    for (let round = 0; round < WARM_UP_FACTOR; round++)
+      await this.send(kind, await this.findRoles());
+    const count = this.#countOf(kind);
+    for (let attempt = 1; ; attempt++) {
+      const roles = await this.findRoles();
+      const before = await this.#readTotals(roles);
+      let problem = await this.send(kind, roles);
+      const after = await this.#readTotals(roles);
+      if ((await this.findRoles()).leader !== roles.leader) problem = 'the leader changed';
+      if (after.peerBytes <= before.peerBytes) problem = 'a connection between nodes closed';
+      if (problem === undefined) {
+        return {
+          leader: average(before.leader, after.leader, count),
+          follower: average(before.follower, after.follower, count),
+          peerBytes: (after.peerBytes - before.peerBytes) / count,
+        };
+      }
+      if (attempt === ATTEMPTS_MAX) throw new Error(`${attempt} measurements failed: ${problem}`);
+    }
+  }
+
+  /** Sends the operations of one measurement. Returns the last error reply, if there was any. */
+  async send(kind: CommandKind, roles: Record<Role, NodeInspector>): Promise<string | undefined> {
+    const { pipeline, connect } = this.#options;
+    const choose = (count: number) => uniform(count, this.#random);
+    const workload = take(this.#countOf(kind), () => kind.create(choose));
+    const endpoint = { ports: [roles[connect].node.port] };
+    const { figures } = await runClosedLoop(endpoint, workload, {
+      connections: CONNECTIONS,
+      pipeline,
+    });
+    if (figures.lastError !== '') return figures.lastError;
+    if (figures.wrong > 0) throw new Error(figures.lastWrongReply);
+    return undefined;
+  }
+
+  async findRoles(): Promise<Record<Role, NodeInspector>> {
+    let leaders: NodeInspector[] = [];
+    await until('one node is the leader', async () => {
+      const flags = await Promise.all(this.#inspectors.map(isLeader));
+      leaders = this.#inspectors.filter((_, index) => flags[index]);
+      if (leaders.length === 0) await this.#causeElection();
+      return leaders.length === 1;
+    });
+    const leader = leaders[0] as NodeInspector;
+    return { leader, follower: this.#inspectors.find((each) => each !== leader) as NodeInspector };
+  }
+
+  async #causeElection(): Promise<void> {
+    const ports = this.#cluster.nodes.map(({ port }) => port);
+    await writeAll({ ports }, { count: 1, write: () => request(['INCR', 'elections'], isCount) });
+  }
+
+  #countOf({ count }: CommandKind): number {
+    return Math.ceil(count * this.#options.scale);
+  }
+
+  async #writeDataSet({ dataSet }: CommandKind): Promise<void> {
+    if (dataSet === undefined || this.#written.has(dataSet)) return;
+    this.#written.add(dataSet);
+    const { leader } = await this.findRoles();
+    await writeAll({ ports: [leader.node.port] }, { ...dataSet, pipeline: 16 });
+  }
+
+  async #readTotals({ leader, follower }: Record<Role, NodeInspector>): Promise<Cost> {
+    let peerBytes = 0;
+    for (const inspector of this.#inspectors) peerBytes += await inspector.readPeerBytes();
+    return {
+      leader: await readNodeTotals(leader),
+      follower: await readNodeTotals(follower),
+      peerBytes,
+    };
+  }
+}
+
+async function isLeader({ node }: NodeInspector): Promise<boolean> {
+  const response = await fetch(`${node.httpUrl}/metrics`, { headers: { connection: 'close' } });
+  return /^kvorum_groups_led\S* [1-9]/m.test(await response.text());
+}
+
+async function readNodeTotals(inspector: NodeInspector): Promise<NodeCost> {
+  const heapBytes = await inspector.readHeapBytes();
+  const { main, others } = threadMs([inspector.node.pid as number]);
+  return { heapBytes, mainThreadUs: 1_000 * main, otherThreadsUs: 1_000 * others };
+}
+
+function average(before: NodeCost, after: NodeCost, count: number): NodeCost {
+  return {
+    heapBytes: (after.heapBytes - before.heapBytes) / count,
+    mainThreadUs: (after.mainThreadUs - before.mainThreadUs) / count,
+    otherThreadsUs: (after.otherThreadsUs - before.otherThreadsUs) / count,
+  };
+}
