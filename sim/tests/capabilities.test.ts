@@ -48,6 +48,6 @@ test('the last member of the previous release learns that it has left', async ()
   await world.runUntil(() => knowsOfLeave(first), 120_000);
   await world.runFor(10_000);
   ok(knowsOfLeave(last));
-  ok(first.isUpgraded);
+  ok(first.members.isUpgraded);
   ok(!JSON.stringify(world.logLines()).includes('frame of a stranger refused'));
 });

@@ -4,9 +4,7 @@
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Change, WriteRequest } from '../../src/node/store.ts';
-import { CAPABILITIES, type Capability, CapabilitySet } from '../../src/protocol/capabilities.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
-import { FakePeer } from '../cluster/fake-peer.ts';
 import { KEY as key, startLedGroup } from '../cluster/led-group.ts';
 
 const putOf = (text: string): Change => ({ kind: 'put', value: Buffer.from(text), expiresAt: 0 });
@@ -43,25 +41,6 @@ test('a text, a counter and an overwrite on three isolated nodes leave a value',
     const found = await world.settle(node(name).get({ keyspace, key, r: 'all' }));
     equal(found.kind === 'found' ? String(found.values[0]?.value) : found.kind, '300');
   }
-});
-
-test('a leader marks an overwrite only if all members can read the mark', async () => {
-  const { world, cluster, editOf, write } = await start();
-  cluster.crash('n3');
-  const peer = new FakePeer(world, cluster, 'n3');
-  const isMarkedWith = async (capabilities: readonly Capability[]) => {
-    const message = { kind: 'request', requestId: 1, request: { kind: 'read-clock' } } as const;
-    await world.settle(peer.send('n1', message, CapabilitySet.of(capabilities)));
-    await world.runFor(100);
-    await write('n1', editOf('add', '1'));
-    await write('n1', putOf('300'), { returnPrevious: true });
-    await world.runFor(100);
-    const { objects } = await world.settle(cluster.durableContents('n1'));
-    return objects.get(`${keyspace}/${key}`)?.siblings[0]?.counter?.order?.isOverwrite;
-  };
-  const all = Object.keys(CAPABILITIES) as Capability[];
-  equal(await isMarkedWith(all.filter((each) => each !== 'counter-overwrites')), false);
-  equal(await isMarkedWith(all), true);
 });
 
 test('a node that has restarted while a member is down still marks an overwrite', async () => {

@@ -33,14 +33,14 @@ interface Write {
   /** The expiry that SET and EXPIRE write. An EXPIRE without an expiry is a PERSIST. */
   readonly untilMs?: number | undefined;
   readonly incarnation?: number;
-  /** False while a member may run a release that cannot read the mark. */
-  readonly mayMarkOverwrite?: boolean;
+  /** False for the stored writes of earlier releases, which did not flag an overwrite. */
+  readonly flagsOverwrite?: boolean;
 }
 
 let counter = 0;
 
 function run(known: StoredObject, step: Write, forcedOrder?: WriteOrder): StoredObject {
-  const { command, node, atMs, untilMs, incarnation = 1, mayMarkOverwrite = true } = step;
+  const { command, node, atMs, untilMs, incarnation = 1, flagsOverwrite = true } = step;
   const nowMs = START_MS + atMs;
   const [old] = liveSiblings(known, nowMs);
   const number = old === undefined ? 0n : parseIntegerValue(old.value);
@@ -75,10 +75,17 @@ function run(known: StoredObject, step: Write, forcedOrder?: WriteOrder): Stored
   const options = { effect, keepsLatest: true, mayCount: true, purgedTime, nowMs };
   const sibling = successorOf(known, write, {
     ...options,
-    mayMarkOverwrite,
     order: forcedOrder ?? order,
   });
-  return stored(writeSibling(known, known.context, sibling));
+  const isUnflagged = !flagsOverwrite && (effect ?? 'replace') === 'replace';
+  const written = isUnflagged ? withoutOverwriteFlag(sibling) : sibling;
+  return stored(writeSibling(known, known.context, written));
+}
+
+function withoutOverwriteFlag(sibling: Sibling): Sibling {
+  const table = sibling.counter;
+  if (table?.order === undefined) return sibling;
+  return { ...sibling, counter: { ...table, order: { ...table.order, isOverwrite: false } } };
 }
 
 function stored(object: StoredObject): StoredObject {
@@ -152,9 +159,9 @@ test('an increment of a stub outlives a concurrent change of the expired text', 
 test('a value that replaced increments survives a concurrent expiry change', () => {
   const counted = run(run(EMPTY_OBJECT, SET_100), { command: 'incr', node: 1, atMs: 1 });
   const expiring = run(counted, { command: 'expire', node: 2, atMs: 3, untilMs: LONG_MS });
-  const outcomesOf = (mayMarkOverwrite: boolean) => {
+  const outcomesOf = (flagsOverwrite: boolean) => {
     return (['append', 'getset number'] as const).map((command) => {
-      const replaced = run(counted, { command, node: 3, atMs: 2, mayMarkOverwrite });
+      const replaced = run(counted, { command, node: 3, atMs: 2, flagsOverwrite });
       return visibleValue(merge(replaced, expiring));
     });
   };
@@ -175,7 +182,7 @@ function histories(commands: readonly Write['command'][], marks = [true]) {
     node: fc.integer({ min: 1, max: 3 }),
     atMs: fc.constantFrom(0, 0, 1, 2, 2 * SOON_MS, LATE_MS, LATE_MS + 1),
     untilMs: fc.constantFrom(undefined, SOON_MS, SOON_MS, LONG_MS),
-    mayMarkOverwrite: fc.constantFrom(...marks),
+    flagsOverwrite: fc.constantFrom(...marks),
   });
   const exchanges = fc.record({ to: node, from: node, strips: fc.boolean() });
   const steps = fc.array(fc.oneof(writes, writes, exchanges), { maxLength: 20, size: 'max' });

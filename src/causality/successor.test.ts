@@ -61,7 +61,7 @@ function run(known: StoredObject, step: Step, purgedTime = 0): StoredObject {
   };
   const order = isUpgrading && !hasOrigins(known) ? 'blind' : wanted;
   const options = { order, effect, keepsLatest: true, mayCount: true, purgedTime, nowMs };
-  const sibling = successorOf(known, write, { ...options, mayMarkOverwrite: node !== 1 });
+  const sibling = successorOf(known, write, options);
   const object = writeSibling(known, known.context, sibling);
   return decodeObject(encodeObject(keepLatest(object)));
 }

@@ -42,8 +42,6 @@ export interface SuccessorOptions {
   readonly keepsLatest: boolean;
   /** Whether an increment may turn an ordinary value into a counter. */
   readonly mayCount: boolean;
-  /** Whether all members can read a counter whose base is marked as an overwrite. */
-  readonly mayMarkOverwrite?: boolean | undefined;
   /** Upper bound on the time of every write that the context of an absent key covers. */
   readonly purgedTime: HybridTime;
   /** The cluster time in milliseconds. */
@@ -78,8 +76,7 @@ export function successorOf(
   const expired = hasExpired(previousExpiryMs, nowMs) ? fromMillis(previousExpiryMs) : undefined;
   const { dot, expiresAt } = write;
   const isText = !write.isTombstone && parseIntegerValue(write.value) === undefined;
-  const isOverwrite =
-    options.mayMarkOverwrite === true && effect === 'replace' && !write.isTombstone;
+  const isOverwrite = effect === 'replace' && !write.isTombstone;
   const counted = { dot, time, origin, expiresAt, isText, isOverwrite, effect, expired };
   const counter = counterAfter(before, counted);
   if (origin === undefined) return { ...sibling, counter };

@@ -104,8 +104,6 @@ export interface Environment {
     /** The source code of the function libraries. */
     readonly libraries: readonly string[];
     readonly limits: AccessStatistics;
-    /** Whether all members have the commands and stored formats of this release. */
-    readonly isUpgraded: boolean;
   };
 }
 

@@ -14,8 +14,6 @@ export interface CommandSpec {
   readonly syntax: string;
   readonly docs: CommandDocs;
   readonly subcommands?: readonly CommandSpec[] | undefined;
-  /** Whether all calls, or which calls, wait for the upgrade of all nodes (upgrade-check.ts). */
-  readonly needsUpgrade?: true | ((args: readonly Buffer[]) => boolean) | undefined;
   /** Absent if only the subcommands can be called. */
   readonly run?: Routing | undefined;
 }

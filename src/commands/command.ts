@@ -39,7 +39,6 @@ export interface Row<Context = Call> {
   readonly summary: string;
   readonly since: string;
   readonly complexity?: string;
-  readonly needsUpgrade?: CommandSpec['needsUpgrade'];
   readonly run?: Handler<Context>;
   readonly subcommands?: readonly Row<Context>[];
 }
@@ -72,7 +71,6 @@ function entryOf<Context>(row: Row<Context>, group: string, name: string): Comma
     syntax: row.syntax ?? '',
     docs,
     subcommands: rows?.map((sub) => entryOf(sub, group, `${name}|${sub.name}`)),
-    needsUpgrade: row.needsUpgrade,
     run: row.run,
   };
 }

@@ -291,7 +291,6 @@ const WRITE = {
   syntax: `key ${FIELDS}`,
   since: '7.4.0',
   complexity: 'O(log N) for each field',
-  needsUpgrade: true,
 } as const;
 
 function expireRow(name: string, time: string, unit: ExpiryUnit): Row {
@@ -312,9 +311,6 @@ function timeToLiveRow(name: string, resultText: string, unit: ExpiryUnit): Row 
     flags: 'readonly fast',
     keys: oneKey('RO access'),
     categories: '@read @hash @fast',
-    // Only the key's leader can tell whether a field has an expiry, and an earlier release refuses
-    // the command itself. This node may not have heard yet that all members are upgraded.
-    needsUpgrade: undefined,
     tips: unit.isAbsolute ? '' : 'nondeterministic_output',
     summary: `Returns ${resultText}; -1 for a field without one, -2 for a missing field.`,
     run: onLeader((call, keys) => getExpiries(call, keys, unit)),

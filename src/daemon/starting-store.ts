@@ -99,10 +99,6 @@ export class StartingStore implements Store {
     return this.node?.limits ?? NO_LIMITS;
   }
 
-  get isUpgraded() {
-    return this.node?.isUpgraded ?? false;
-  }
-
   get libraries() {
     return this.node?.libraries ?? [];
   }

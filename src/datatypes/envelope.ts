@@ -14,7 +14,6 @@ import {
   type Head,
   pageBytesOfHead,
   typeOfHead,
-  UPGRADED_TREE,
 } from './head.ts';
 import { varintBytes } from './tree/node.ts';
 
@@ -91,13 +90,6 @@ export function fieldExpiriesOf({ value, isCollection }: Value): FieldExpiries |
   let idEnd = 1;
   while (idEnd < value.length && value[idEnd]! >= 0x80) idEnd += 1;
   return expiriesOfHead(value, idEnd + 1);
-}
-
-/** Whether a value is a collection that release 13e39e46 cannot read, or would damage. */
-export function needsUpgradedNodes(live: Value): boolean {
-  if (!live.isCollection) return false;
-  const { expiries, roots } = decodeValue(live.value).head;
-  return expiries !== undefined || roots.length > UPGRADED_TREE;
 }
 
 /** Whether a value is a hash whose last field has expired, so that its key counts as missing. */

@@ -24,11 +24,6 @@ export type CollectionType = (typeof COLLECTION_TYPES)[number];
 /** The name that OBJECT ENCODING returns: the encoding that Redis would have chosen. */
 export type Encoding = (typeof ENCODINGS)[number];
 
-/**
- * The first tree that release 13e39e46 does not have. A stream has a root for it, which may be
- * empty, once it has had idempotent producers or released entries.
- */
-export const UPGRADED_TREE = 6;
 export const TIME_BYTES = 6;
 const FIXED_BYTES = 3;
 const EXPIRIES_BYTES = 3 * TIME_BYTES;

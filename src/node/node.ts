@@ -311,7 +311,6 @@ export class Node implements Store {
     this.backup = new Backup(context, this.#sendRequest, {
       write: (request) => this.write(request),
       runOnPages,
-      isUpgraded: () => this.isUpgraded,
     });
     this.snapshots = this.#createSnapshots(requestWithin);
     this.#tombstoneCollector = new TombstoneCollector(context, {
@@ -553,10 +552,6 @@ export class Node implements Store {
 
   swapDatabases(databases: readonly number[]): Promise<void> {
     return this.#swapper.swap(databases);
-  }
-
-  get isUpgraded(): boolean {
-    return this.members.isUpgraded;
   }
 
   get gate(): Gate {

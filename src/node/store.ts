@@ -197,8 +197,6 @@ export interface Store {
   changeLibraries(change: ChangeLibraries): Promise<ChangeOutcome>;
   /** Swaps the keys of two different databases on all nodes. Rejects like DatabaseSwapper.swap. */
   swapDatabases(databases: readonly number[]): Promise<void>;
-  /** Whether all members are known to have the commands and stored formats of this release. */
-  readonly isUpgraded: boolean;
   /** `maxmemory` and the size limits of individual keyspaces. */
   readonly limits: Limits;
   /** The link to the Redis servers of the other nodes, for example for pub/sub. */

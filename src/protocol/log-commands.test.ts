@@ -56,7 +56,7 @@ const COMMANDS = (
 ).map((command, index) => {
   const termMax = index === 0 ? Number.POSITIVE_INFINITY : index - 1;
   const attempt = { sender: 2 ** 48, number: index + 1, ageMs: 3 };
-  const deferral = (['unsupported', 'allowed', 'done'] as const)[index % 3]!;
+  const deferral = (['allowed', 'done'] as const)[index % 2]!;
   const home = index < 2 ? 'east' : '';
   return { command, stream: index, leftMs: 3_000, termMax, home, deferral, attempt };
 });
@@ -91,7 +91,7 @@ test('commands and results round-trip', () => {
   deepEqual(plain(decodeResults(encodeResults(RESULTS, true))), plain(RESULTS));
 });
 
-test('results for release 13e39e46 have no entry ranges', () => {
+test('the results inside a log entry have no entry ranges', () => {
   const bytesWith = (range: typeof entries | undefined) => {
     const receipt = { ...written, entries: range };
     return encodeResults([{ kind: 'executed', result: key, receipt, isDeclined: false }]);

@@ -99,10 +99,7 @@ export type Result =
  */
 type Unfinished = 'refused' | 'late' | 'skipped' | 'unknown' | 'waited' | 'deferred';
 
-/**
- * `allowed`: the result may be `deferred`. `done`: the command has been deferred. `unsupported`:
- * a node on its way lacks the capability `deferred-commands`.
- */
+/** `allowed`: the result may be `deferred`. `done`: the command has been deferred. */
 export type Deferral = (typeof DEFERRALS)[number];
 
 export interface ForwardedCommand {
@@ -125,7 +122,10 @@ const RESULTS = [
   ...(['found', 'missing', 'ok', 'condition-failed', 'executed', 'passed', 'failed'] as const),
   ...(['refused', 'late', 'skipped', 'unknown', 'waited', 'deferred'] as const),
 ] as const;
-const DEFERRALS = ['unsupported', 'allowed', 'done'] as const;
+/**
+ * Release 0a0594dd sends 0 until it has heard from the receiver, and accepts `deferred` then too.
+ */
+const DEFERRALS = ['allowed', 'allowed', 'done'] as const;
 const HAS_RECEIPT = 1;
 const IS_DECLINED = 2;
 /** Precedes a receipt in place of 0, for the previous receipt, or 1, for a new receipt. */
@@ -144,7 +144,7 @@ export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
     w.varint(leftMs);
     w.varint(termMax === Number.POSITIVE_INFINITY ? 0 : termMax + 1);
     // Nearly all commands of a message have the same home.
-    w.u8(Number(home !== lastHome) | (DEFERRALS.indexOf(deferral) << 1));
+    w.u8(Number(home !== lastHome) | (DEFERRALS.lastIndexOf(deferral) << 1));
     if (home !== lastHome) w.text(home);
     lastHome = home;
     writeCommand(w, command);
@@ -239,7 +239,7 @@ function readCommand(r: ByteReader): Command {
   return wait === undefined ? { kind, slot, transaction } : { kind, slot, transaction, wait };
 }
 
-/** `hasRanges` requires that the reader has the capability `entry-ranges`. */
+/** `hasRanges` adds the log positions to the receipts. They are known once the entry is logged. */
 export function encodeResults(results: readonly Result[], hasRanges = false): Buffer {
   const w = new ByteWriter(64 * results.length);
   const receipts = new Receipts(hasRanges);

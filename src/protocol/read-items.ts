@@ -4,8 +4,7 @@
 //   item    as in batch-items.ts; its bytes are u8 1 if the value is wanted, or u8 0
 //   entry   varint index of the item | varint length of the version | bytes content
 //
-// The content is the object, or only its version if the value is not wanted. Release 13e39e46 sends
-// no collection and no object with several siblings, and forwards the read if it receives either.
+// The content is the object, or only its version if the value is not wanted.
 // For an absent key the version is empty, and the content is the context of the purge watermark.
 // Entries come in any order. An item without an entry cannot be answered in a batch.
 

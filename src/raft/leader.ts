@@ -157,7 +157,7 @@ export function advance(step: Step): void {
     const position = positions.sort((a, b) => b - a)[majorityOf(id.members, view) - 1] as number;
     return Math.min(position, raft.committed);
   };
-  const shown = reachedByMajority(members.map((each) => shownBy(each, view)));
+  const shown = reachedByMajority(members.map(shownBy));
   leader.visible = Math.max(leader.visible, shown);
   leader.applied = Math.max(leader.applied, reachedByMajority(members.map((each) => each.applied)));
   if (!view.expectsEntry || leader.visible < raft.committed) announce(step);

@@ -16,7 +16,7 @@ const ID = { keyspace: 0 as KeyspaceNumber, members: [A, B, C] };
 const VIEW: View = {
   ...{ isPresent: () => true, isAlive: () => true, isDiskFull: () => false },
   ...{ epoch: 0, fence: 0, mayLead: true, leader: undefined, isLoyal: false },
-  ...{ retainedAfter: () => undefined, marksKeys: () => true, expectsEntry: false },
+  ...{ retainedAfter: () => undefined, expectsEntry: false },
 };
 
 class Script {
@@ -158,16 +158,6 @@ test('an entry is visible at its commit, and is settled and trimmed after it is 
   s.step(A, { kind: 'release', position: position - 1 });
   deepEqual([s.at(A).leader?.visible, s.at(A).settled], [position, position - 1]);
   deepEqual(reached(), [true, true, true, true]);
-});
-
-test('a member that marks no keys counts only when it has applied the entry', () => {
-  const s = startLed();
-  s.view = { ...VIEW, marksKeys: (member) => member !== B, expectsEntry: true };
-  const position = s.propose(A);
-  s.exchange(A, B);
-  deepEqual([s.at(A).committed, s.at(A).leader?.visible], [position, position - 1]);
-  s.exchange(A, B);
-  equal(s.at(A).leader?.visible, position);
 });
 
 test('a commit waits for the expected entry, or for the announcement', () => {

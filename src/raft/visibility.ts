@@ -7,8 +7,7 @@
 //   Plain requests wait for a marked key (replication/replica/key-marks.ts).
 //
 // A committed entry is _visible_ when a majority shows it, because every read quorum and every
-// write quorum then meets it. If all members mark keys, that is the moment of its commit. A member
-// of release 13e39e46 marks none, and counts one round trip later.
+// write quorum then meets it. That is the moment of its commit.
 //
 // A member loses a mark if it skips the entry, and by then only a majority must have applied it. So
 // marks stand in for a majority, but for no further copies. key-marks.ts protects the requests that
@@ -25,8 +24,8 @@ export function markedEntriesOf({ applied, log }: Raft): LogEntry[] {
 }
 
 /** Returns the position up to which the member shows the leader's entries. */
-export function shownBy({ applied, matched, member }: Progress, view: View): number {
-  return view.marksKeys(member) ? Math.max(matched, applied) : applied;
+export function shownBy({ applied, matched }: Progress): number {
+  return Math.max(matched, applied);
 }
 
 /** Returns the members that have durably applied the entry at `position`. */
@@ -42,7 +41,7 @@ export function copiesOf({ id, leader }: Raft, position: number, view: View): Me
   const members = membersWith(leader as Leader, position);
   const majority = majorityOf(id.members, view);
   for (const each of [own, ...followers]) {
-    const isMarking = each.applied < position && shownBy(each, view) >= position;
+    const isMarking = each.applied < position && shownBy(each) >= position;
     if (isMarking && members.length < majority) members.push(each.member);
   }
   return members;

@@ -57,7 +57,7 @@ export function searchExhaustively(bounds: Bounds): Coverage {
   const members = [0, 1, 2];
   const setup = {
     ...{ step, members, immediate, hasLargeEntries: true, retainsEntries: false },
-    ...{ marking: members, expectsEntries: false },
+    expectsEntries: false,
   };
   const plain = modelOf(setup);
   const bounded = Object.keys(budget) as Kind[];

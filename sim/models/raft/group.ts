@@ -157,8 +157,8 @@ function mayCountLostObjects({ members, messages }: Group, { raft: { self } }: M
 
 /** A member compares its copies when the entries that mark their keys are durably applied. */
 function holdsUpRebuild(member: Member): boolean {
-  const { durable, marking, raft, written } = member;
-  const isSyncing = marking.includes(raft.self) && written.objects !== durable.objects;
+  const { durable, written } = member;
+  const isSyncing = written.objects !== durable.objects;
   return isSyncing || marksOf(member).length > 0;
 }
 

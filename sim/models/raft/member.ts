@@ -34,8 +34,6 @@ export interface Setup {
   readonly hasLargeEntries: boolean;
   /** Whether a leader keeps its settled entries for followers, which otherwise skip them. */
   readonly retainsEntries: boolean;
-  /** The members that mark the keys of their unapplied entries, unlike release 13e39e46. */
-  readonly marking: readonly number[];
   /** Whether a leader always holds a commit back for the next entry. */
   readonly expectsEntries: boolean;
 }
@@ -50,7 +48,7 @@ export interface Disk {
   readonly isRebuilding: boolean;
 }
 
-export interface Member extends Pick<Setup, 'marking' | 'expectsEntries'> {
+export interface Member extends Pick<Setup, 'expectsEntries'> {
   raft: Raft;
   /** Number of restarts. A response reaches only the process that has asked. */
   run: number;
@@ -128,9 +126,9 @@ const LARGE_ITEMS = Buffer.alloc(1024 * 1024);
 /** The members of a new cluster cannot tell their empty disks from lost disks. */
 export function createMember(setup: Setup, self: number, isNewCluster: boolean): Member {
   const disk = { ...EMPTY_DISK, isRecovering: isNewCluster };
-  const { expectsEntries, marking } = setup;
+  const { expectsEntries } = setup;
   const process = processOn(disk, setup, self);
-  return { ...process, expectsEntries, marking, run: 0, snapshot: disk, formerDisks: [] };
+  return { ...process, expectsEntries, run: 0, snapshot: disk, formerDisks: [] };
 }
 
 function processOn(disk: Disk, { members }: Setup, self: number) {
@@ -145,12 +143,11 @@ function processOn(disk: Disk, { members }: Setup, self: number) {
 /**
  * The view has no leader to be loyal to, so that pre-votes prevent as few elections as possible.
  */
-export function viewOf({ expectsEntries, marking, retained, suspects }: Member): View {
+export function viewOf({ expectsEntries, retained, suspects }: Member): View {
   return {
     isPresent: () => true,
     isAlive: (member) => !suspects.includes(member),
     isDiskFull: () => false,
-    marksKeys: (member) => marking.includes(member),
     expectsEntry: expectsEntries,
     epoch: 0,
     fence: 0,
@@ -166,8 +163,7 @@ export function viewOf({ expectsEntries, marking, retained, suspects }: Member):
 }
 
 /** Returns the positions of the entries for which plain requests wait on the member. */
-export function marksOf({ marking, raft }: Member, process = raft): number[] {
-  if (!marking.includes(raft.self)) return [];
+export function marksOf({ raft }: Member, process = raft): number[] {
   return markedEntriesOf(process).map(({ position }) => position);
 }
 

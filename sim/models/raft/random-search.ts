@@ -70,11 +70,9 @@ export function searchRandomly(seed: number, options: RandomOptions = {}): Rando
     [0, 1, 2, 3],
     [0, 1],
   ]);
-  const isUpgrading = random.chance(0.3);
   const setup: Setup = {
     step: options.step ?? step,
     members,
-    marking: members.filter(() => !isUpgrading || random.chance(0.5)),
     expectsEntries: random.chance(0.3),
     immediate: CHORES.filter(() => random.chance(0.5)),
     hasLargeEntries: random.chance(0.5),

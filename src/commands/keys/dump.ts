@@ -2,13 +2,7 @@
 
 import { badBytes } from '../../base/bytes.ts';
 import { Collection } from '../../datatypes/collection.ts';
-import {
-  type CollectionPart,
-  expiryOf,
-  isLivePart,
-  isProducerPart,
-  partBytes,
-} from '../../datatypes/collection-part.ts';
+import { type CollectionPart, isLivePart, partBytes } from '../../datatypes/collection-part.ts';
 import { CollectionBuilder, consistencyCheck, partsOf } from '../../datatypes/content.ts';
 import type { CollectionType } from '../../datatypes/head.ts';
 import { forEachRange, STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
@@ -16,7 +10,6 @@ import { dumpOf, dumpOfCollection, parseDumpedCollection } from '../../rdb/dump.
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import type { Call } from '../call.ts';
 import { error, OK, type Reply } from '../replies/reply.ts';
-import { NOT_UPGRADED } from '../upgrade-check.ts';
 
 export const BAD_CHECKSUM = error('ERR DUMP payload version or checksum are wrong');
 export const BAD_FORMAT = error('ERR Bad data format');
@@ -65,14 +58,11 @@ export function* restoreCollection(
     bytes += partBytes(part);
     if (bytes > valueBytesMax) throw badBytes('the collection is too large');
     if (!isConsistent(part)) throw badBytes('the collection is inconsistent');
-    // Release 13e39e46 restores such a stream without its producers, and cannot read them.
-    if (isProducerPart(part) && !environment.node.isUpgraded) return;
     if (isLivePart(part, keys.nowMs)) parts.push(part);
   });
   if (bytes > valueBytesMax || fault === 'long element') return tooLarge(valueBytesMax);
   if (fault === 'seal') return BAD_CHECKSUM;
   if (fault !== undefined || bytes === 0) return BAD_FORMAT;
-  if (!environment.node.isUpgraded && parts.some(expiryOf)) return NOT_UPGRADED;
   if (parts.length === 0 || (expiresAt !== 0 && expiresAt <= keys.nowMs)) {
     if (keys.delete(key)) keys.publish('del', key);
     return OK;

@@ -27,7 +27,6 @@ import {
 } from '../replies/error-replies.ts';
 import { error, isError, type Reply } from '../replies/reply.ts';
 import { runLoaded } from '../transactions/run-commands.ts';
-import { checkUpgraded } from '../upgrade-check.ts';
 import { ScriptAborted } from './script-host.ts';
 
 /**
@@ -213,7 +212,7 @@ export class ScriptCommands {
       if (refusal !== undefined) throw new ScriptAborted(replyOfRefusal(refusal));
       if (mayWrite) this.#transaction.journal.addScriptKey(key);
     }
-    return checkUpgraded(call) ?? checkKeyAndValueSizes(call, keys);
+    return checkKeyAndValueSizes(call, keys);
   }
 
   #countMessage(words: readonly Buffer[]): void {

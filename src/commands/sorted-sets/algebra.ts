@@ -90,11 +90,6 @@ function prepare(args: readonly Buffer[], keys: CollectionKeys, form: Form): Ope
   return { operands, aggregate, withScores, limit };
 }
 
-function hasAggregateCount(args: readonly Buffer[], { countAt }: Form): boolean {
-  const optionsAt = countAt + 1 + Number(optionOf(args[countAt]));
-  return args.slice(optionsAt).some((word) => optionOf(word) === 'count');
-}
-
 /** Returns the rows of an operation, and of its form that stores the result. */
 function operationRows(
   name: 'zunion' | 'zinter' | 'zdiff',
@@ -114,7 +109,6 @@ function operationRows(
       syntax: `${syntax} [WITHSCORES]`,
       summary: `Returns ${result}.`,
       since: '6.2.0',
-      needsUpgrade: (args) => hasAggregateCount(args, returning),
       run: onLeader(function* (call, keys) {
         const operation = prepare(call.args, keys, returning);
         const elements = yield* operate(operation.operands, operation.aggregate);
@@ -130,7 +124,6 @@ function operationRows(
       syntax: `destination ${syntax}`,
       summary: `Stores ${result}.`,
       since: isWeighted ? '2.0.0' : '6.2.0',
-      needsUpgrade: (args) => hasAggregateCount(args, storing),
       run: onLeader(function* (call, keys) {
         const operation = prepare(call.args, keys, storing);
         const elements = yield* operate(operation.operands, operation.aggregate);

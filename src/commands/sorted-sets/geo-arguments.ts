@@ -93,12 +93,6 @@ function parseVertices(args: readonly Buffer[], at: number): Position[] {
   return Array.from({ length }, (_, index) => parsePosition(args, at + 1 + 2 * index));
 }
 
-/** Whether a search has the option BYPOLYGON, and not a member of that name. */
-export function hasPolygon(args: readonly Buffer[], form: SearchForm): boolean {
-  const options = args.slice(FIRST_OPTION[form]).map(optionOf);
-  return options.includes('bypolygon') && !options.includes('frommember');
-}
-
 interface SearchContext {
   readonly form: SearchForm;
   /** Whether the command has the options STORE key and STOREDIST key. */

@@ -29,7 +29,6 @@ import type { Reply } from '../replies/reply.ts';
 import {
   type Area,
   FIRST_OPTION,
-  hasPolygon,
   parsePosition,
   parseSearch,
   parseUnit,
@@ -155,7 +154,6 @@ export const GEO_COMMANDS = commandGroup('geo', [
     summary: 'Returns the members within a circle, a box or a polygon.',
     since: '6.2.0',
     complexity: SEARCH_COMPLEXITY,
-    needsUpgrade: (args) => hasPolygon(args, 'options'),
     run: searchHandler('options', false),
   },
   {
@@ -167,7 +165,6 @@ export const GEO_COMMANDS = commandGroup('geo', [
     summary: 'Stores the members within a circle, a box or a polygon in a sorted set.',
     since: '6.2.0',
     complexity: SEARCH_COMPLEXITY,
-    needsUpgrade: (args) => hasPolygon(args, 'options-with-target'),
     run: searchHandler('options-with-target', false),
   },
 ]);

@@ -70,7 +70,6 @@ const ROW = {
   categories: '@write @stream @fast',
   since: '8.2.0',
   complexity: 'O(log N) for each entry; with DELREF or ACKED, for each entry and group',
-  needsUpgrade: true,
 } as const;
 
 export const STREAM_DELETIONS = commandGroup('stream', [

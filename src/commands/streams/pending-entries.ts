@@ -366,7 +366,6 @@ export const PENDING_COMMANDS = commandGroup('stream', [
     summary: 'Takes pending entries from their consumers, so that they can be claimed at once.',
     since: '8.8.0',
     complexity: PER_ENTRY,
-    needsUpgrade: true,
     run: onLeader(release),
   },
   {

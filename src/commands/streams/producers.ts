@@ -92,7 +92,6 @@ export const PRODUCER_COMMANDS = commandGroup('stream', [
     syntax: 'key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]',
     summary: 'Sets how long, and how many, messages of each producer a stream remembers.',
     since: '8.6.0',
-    needsUpgrade: true,
     run: onLeader(configure),
   },
   {
@@ -104,7 +103,6 @@ export const PRODUCER_COMMANDS = commandGroup('stream', [
     syntax: 'key producer message id',
     summary: 'Makes a stream remember an entry as the message of an idempotent producer.',
     since: '8.6.2',
-    needsUpgrade: true,
     run: onLeader(recordMessage),
   },
 ]);

@@ -15,7 +15,6 @@ import type { CollectionKeys } from '../access/collection-keys.ts';
 import { fail, failSyntax, optionOf, parseInteger, parseTimeoutMs } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
-import { findStreamOption } from '../command-keys.ts';
 import type { KeySpec } from '../command-spec.ts';
 import { elementsOf, elementsReply } from '../replies/elements-reply.ts';
 import { map, type Reply } from '../replies/reply.ts';
@@ -309,7 +308,6 @@ export const STREAM_READS = commandGroup('stream', [
     summary: 'Delivers new or pending entries to a consumer of a group, or waits for them.',
     since: '5.0.0',
     complexity: 'O(log N) for each returned entry',
-    needsUpgrade: (args) => findStreamOption(args, 'claim') !== undefined,
     run: blocking(readGroup, hasBlockOption),
   },
 ]);

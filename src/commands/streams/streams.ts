@@ -103,18 +103,6 @@ function parseOptions({ args, environment }: Call, isAdd: boolean): AddOptions {
   return { trim, policy, producer, creates, wanted, fieldsAt: at + 1 };
 }
 
-/** Whether XADD or XTRIM has a reference policy or a producer. Both precede the id of XADD. */
-function hasPolicyOrProducer(args: readonly Buffer[]): boolean {
-  for (let at = 2; at < args.length; at++) {
-    const option = optionOf(args[at]);
-    if (option === 'maxlen' || option === 'minid')
-      at += /^[=~]$/.test(optionOf(args[at + 1])) ? 2 : 1;
-    else if (option === 'limit') at++;
-    else if (option !== 'nomkstream') return isReferencePolicy(option) || option.startsWith('idmp');
-  }
-  return false;
-}
-
 function checkTrim(options: {
   readonly hasThreshold: boolean;
   readonly isAdd: boolean;
@@ -267,7 +255,6 @@ export const STREAM_COMMANDS = commandGroup('stream', [
     summary: 'Appends an entry to a stream.',
     since: '5.0.0',
     complexity: 'O(log N)',
-    needsUpgrade: hasPolicyOrProducer,
     run: onLeader(add),
   },
   {
@@ -281,7 +268,6 @@ export const STREAM_COMMANDS = commandGroup('stream', [
     summary: 'Removes the oldest entries of a stream.',
     since: '5.0.0',
     complexity: 'O(log N); with DELREF or ACKED, for each entry and group',
-    needsUpgrade: hasPolicyOrProducer,
     run: onLeader((call, keys) => {
       const key = call.args[1] as Buffer;
       const options = parseOptions(call, false);

@@ -110,7 +110,6 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     summary: 'Combines the bits of values and stores the result in another key.',
     since: '2.6.0',
     complexity: 'O(N)',
-    needsUpgrade: (args) => /^(diff1?|andor|one)$/.test(optionOf(args[1])),
     run: combineValues,
   },
   {

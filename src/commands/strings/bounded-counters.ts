@@ -168,7 +168,6 @@ export const BOUNDED_COUNTER_COMMANDS = commandGroup('string', [
       `[${EXPIRIES} | PERSIST] [ENX]`,
     summary: 'Adds to a number within bounds; returns the number and the amount that was added.',
     since: '8.8.0',
-    needsUpgrade: true,
     run: onLeader(({ args }: Call, keys) => {
       const request = { key: args[1] as Buffer, options: parseOptions(args) };
       if (request.options.has('byfloat')) return increment(FLOATS, keys, request);

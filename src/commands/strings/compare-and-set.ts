@@ -116,7 +116,6 @@ function deleteConditionally({ args }: Call, keys: CollectionKeys): Reply {
 const DELETES = {
   flags: 'write fast',
   categories: '@write @string @fast',
-  needsUpgrade: true,
 } as const;
 
 export const COMPARISON_COMMANDS = commandGroup('string', [
@@ -153,7 +152,6 @@ export const COMPARISON_COMMANDS = commandGroup('string', [
     summary: 'Returns the XXH3 hash of a value, for the conditions IFDEQ and IFDNE.',
     since: '8.4.0',
     complexity: 'O(N) for a value of N bytes',
-    needsUpgrade: true,
     run(call) {
       return new KeyAccess(call).readThen(call.args[1] as Buffer, (outcome) => {
         const found = newestOf(outcome);

@@ -41,7 +41,6 @@ export const MSETNX_COMMANDS = commandGroup('string', [
     summary: 'Sets keys atomically with one expiry, or only if none or all of them exist.',
     since: '8.4.0',
     complexity: 'O(N) for N keys',
-    needsUpgrade: true,
     run: onLeader(setAllExpiring),
   },
 ]);

@@ -54,7 +54,6 @@ export const STRING_COMMANDS = commandGroup('string', [
     syntax: `key value [NX | XX | ${COMPARISONS_SYNTAX}] [GET] [${EXPIRIES} | KEEPTTL]`,
     summary: 'Sets the value of a key; acknowledged once W replicas have it on disk.',
     since: '1.0.0',
-    needsUpgrade: (args) => args.length > 4 && (findComparison(args) ?? 'ifeq') !== 'ifeq',
     run(call) {
       const { args } = call;
       const [, key, value] = args as readonly [Buffer, Buffer, Buffer];
@@ -189,16 +188,6 @@ export const UNITS: ReadonlyMap<string, ExpiryUnit> = new Map([
 ]);
 const SET_OPTIONS = { command: 'set', from: 3 } as const;
 const SYNTAX: SetOptions = { kind: 'refused', reply: SYNTAX_ERROR };
-
-/** Returns the name of the first comparison among the options of a SET. */
-function findComparison(args: readonly Buffer[]): Comparison['name'] | undefined {
-  for (let at = 3; at < args.length; at++) {
-    // The names begin with the letter I, as no other option does.
-    const option = ((args[at]?.[0] ?? 0) | 0x20) === 0x69 ? optionOf(args[at]) : '';
-    if (isComparison(option)) return option;
-  }
-  return undefined;
-}
 
 /**
  * Parses the options of SET, or of MSETEX, which has neither GET nor comparisons. They begin at

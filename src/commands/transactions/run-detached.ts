@@ -27,7 +27,6 @@ const ENVIRONMENT = {
   // With this clock no time slice ends, so no handler pauses.
   clock: { monotonicMs: () => 0 },
   settings: { encodingLimits: DEFAULT_ENCODING_LIMITS },
-  node: { isUpgraded: true },
 };
 const CALLER = { protocol: 2, account: { rights: { mayReadAllKeys: () => true } } };
 

@@ -85,7 +85,7 @@ const FLAG_NAMES = [
   /** See Transaction.blocking. */
   'mayBlock',
   'isWaiting',
-  /** The result is `across-slots` instead of an error. Needs the capability `gathering`. */
+  /** The result is `across-slots` instead of an error. */
   'awaitsGathering',
 ] as const;
 

@@ -12,7 +12,6 @@
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { INT64_MAX } from '../../base/integer64.ts';
-import { UPGRADED_TREE } from '../head.ts';
 import { type Entry, NO_BYTES } from '../tree/node.ts';
 import type { Tree } from '../tree/tree.ts';
 import { IdleIndex, type IdlePosition } from './idle-index.ts';
@@ -269,8 +268,6 @@ export class ConsumerGroup {
 
   /** Makes an entry pending, or changes its owner and its delivery. */
   setPending({ id, owner: consumer, deliveredMs, deliveries }: PendingEntry): void {
-    // The root shows in the head that the stream needs upgraded nodes.
-    if (consumer === undefined) this.stream.collection.tree(UPGRADED_TREE);
     const owner = consumer ?? {
       number: this.#number,
       name: encodeNumber(this.stream.takeNumber()),

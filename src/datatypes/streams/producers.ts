@@ -9,7 +9,6 @@
 //            4, id, producer → nothing
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
-import { UPGRADED_TREE } from '../head.ts';
 import { type Entry, NO_BYTES } from '../tree/node.ts';
 import type { Tree } from '../tree/tree.ts';
 import {
@@ -22,6 +21,9 @@ import {
   streamId,
 } from './stream-id.ts';
 import type { Stream } from './streams.ts';
+
+/** The number of the tree. A stream may have an empty root for it without any producer. */
+const PRODUCERS_TREE = 6;
 
 const STATE = 0;
 const PRODUCERS = 1;
@@ -71,7 +73,7 @@ export interface Message {
 
 /** Whether a stream has ever had an idempotent producer, or settings for producers. */
 export function hasProducers({ collection }: Stream): boolean {
-  return collection.hasTree(UPGRADED_TREE);
+  return collection.hasTree(PRODUCERS_TREE);
 }
 
 export class Producers {
@@ -80,7 +82,7 @@ export class Producers {
   #state: ProducerState;
 
   constructor({ collection }: Stream, nowMs: number) {
-    this.#tree = collection.tree(UPGRADED_TREE);
+    this.#tree = collection.tree(PRODUCERS_TREE);
     this.#nowMs = nowMs;
     const value = this.#tree.get(Buffer.of(STATE));
     this.#state = value === undefined ? FIRST_STATE : decodeState(value);

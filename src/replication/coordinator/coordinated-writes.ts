@@ -244,8 +244,7 @@ export class CoordinatedWrites {
     const need = this.#placement.limitedToAlive(wanted, located);
     const isDelete = request.change.kind === 'delete';
     const coverage = isDelete ? coverageOf(this.#context.view, located, need) : undefined;
-    const mayMarkOverwrite = this.#context.peers.allSupport('counter-overwrites');
-    const options = { ...baseOptions, coverage, mayDerive: true, mayMarkOverwrite };
+    const options = { ...baseOptions, coverage, mayDerive: true };
     const isMerged = keyspace.merge !== undefined;
     if (request.condition === 'unchanged' && !isMerged) {
       // The write is ordered after the local copy, so that copy must include the version that the

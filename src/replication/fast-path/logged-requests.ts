@@ -28,8 +28,8 @@ export class LoggedRequests {
   /** Implements Transactions.propose(). */
   propose(request: SingleCommandRequest): boolean {
     const { context, coordinator, meters } = this.#dependencies;
-    const { admission, clock, peers } = context;
-    if (admission.isFull('write') || peers.allSupport('single-commands') !== true) return false;
+    const { admission, clock } = context;
+    if (admission.isFull('write')) return false;
     const bytes = request.transaction.length;
     const startMs = clock.monotonicMs();
     const onOutcome = (outcome: SingleCommandOutcome) => {

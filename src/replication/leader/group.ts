@@ -120,13 +120,12 @@ export class Group {
   }
 }
 
-function createView({ clock, logs, peers, view }: ReplicationContext, group: Group): View {
+function createView({ clock, logs, view }: ReplicationContext, group: Group): View {
   return {
     isPresent: (member) => view.isPresent(member),
     isAlive: (member) => view.isAlive(member) && !view.isSilent(member),
     isDiskFull: (member) => view.isDiskFull(member),
     retainedAfter: (position, member) => group.leadership?.retainedAfter(position, member),
-    marksKeys: (member) => peers.supports(member, 'key-marks') === true,
     get expectsEntry() {
       return group.leadership?.expectsEntry === true;
     },

@@ -41,8 +41,7 @@ export class FirstContacts {
     if (member === view.self || rollback.isComparedWith(member)) return false;
     // A new directory recovers from all members in any case.
     if (engine.identity.incarnationBefore === 0 || !view.isPresent(member)) return false;
-    const isOld = this.#peers.supports(member, 'disk-states') === false;
-    return !isOld && this.#contacts.get(member) !== 'done';
+    return this.#contacts.get(member) !== 'done';
   }
 
   #begin(member: MemberIndex): Promise<void> {

@@ -30,7 +30,6 @@ export interface NextObjectOptions {
   readonly order: WriteOrder | undefined;
   /** See SuccessorOptions. */
   readonly mayCount: boolean;
-  readonly mayMarkOverwrite?: boolean | undefined;
   readonly purgedTime: HybridTime;
   readonly nowMs: number;
 }
@@ -61,7 +60,7 @@ export function nextObject(
   decision: DecidedWrite,
   options: NextObjectOptions,
 ): NextObject {
-  const { author, mayCount, mayMarkOverwrite, nowMs, order = 'blind', purgedTime } = options;
+  const { author, mayCount, nowMs, order = 'blind', purgedTime } = options;
   const { effect, expiresAt, isTombstone, value } = decision;
   const kept = effect === 'expire' ? rewriteOlderSiblings(known, decision, options) : known;
   const dot = author.nextDot();
@@ -72,7 +71,7 @@ export function nextObject(
     ? { dot, time, expiresAt, isTombstone, value, isCollection }
     : { dot, time, expiresAt, isTombstone, value };
   const keepsLatest = keyspace.conflictRule === 'latest';
-  const successor = { order, effect, mayCount, mayMarkOverwrite, keepsLatest, purgedTime, nowMs };
+  const successor = { order, effect, mayCount, keepsLatest, purgedTime, nowMs };
   const sibling = successorOf(known, plain, successor);
   // With `latest`, the writer counts as having seen only this copy: keepLatest explains why. A
   // client's context must never cover logged writes that are still to come.

@@ -96,8 +96,6 @@ export interface Confirmation {
 export interface VersionOptions {
   /** Whether the write may make the value a counter. */
   readonly mayCount?: boolean;
-  /** See SuccessorOptions. */
-  readonly mayMarkOverwrite?: boolean | undefined;
   /** Whether the write may get an origin (causality/origin.ts). Otherwise it is ordered by time. */
   readonly mayDerive?: boolean;
   /** The coverage of the read that preceded the write. Defaults to `all`. */
@@ -614,7 +612,7 @@ export class Replica {
     at: KeyAt,
     request: WriteRequest,
     stored: Stored | undefined,
-    { mayCount = false, mayDerive = false, mayMarkOverwrite, coverage = 'all' }: VersionOptions,
+    { mayCount = false, mayDerive = false, coverage = 'all' }: VersionOptions,
   ): PreparedWrite | Refusal | undefined {
     const known = this.objectOf(at, stored?.value);
     if (this.learnContext(known.context)) return undefined;
@@ -644,7 +642,6 @@ export class Replica {
       author: this.#author,
       order: mayOrder(keyspace, known, mayDerive) ? order : undefined,
       mayCount,
-      mayMarkOverwrite,
       purgedTime: this.#watermarks.coveredTime(at),
       nowMs: this.#view.wallMs(),
     });

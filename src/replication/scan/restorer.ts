@@ -26,7 +26,7 @@ import { decodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
 import type { Sibling } from '../../causality/stored-object.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
-import { NO_PAGES, needsUpgradedNodes } from '../../datatypes/envelope.ts';
+import { NO_PAGES } from '../../datatypes/envelope.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
@@ -88,8 +88,6 @@ interface KeyPair {
 export interface Writers {
   readonly write: Write;
   readonly runOnPages: RunOnPages;
-  /** Returns whether all members can read the stored formats of this release. */
-  readonly isUpgraded: () => boolean;
 }
 
 export class Restorer {
@@ -97,10 +95,8 @@ export class Restorer {
   readonly #view: ClusterView;
   readonly #copies: QuorumCopies;
   readonly #write: Write;
-  readonly #isUpgraded: () => boolean;
 
-  constructor(view: ClusterView, copies: QuorumCopies, { write, runOnPages, isUpgraded }: Writers) {
-    this.#isUpgraded = isUpgraded;
+  constructor(view: ClusterView, copies: QuorumCopies, { write, runOnPages }: Writers) {
     this.#runOnPages = runOnPages;
     this.#view = view;
     this.#copies = copies;
@@ -144,10 +140,6 @@ export class Restorer {
   }
 
   async #load({ extent, keyspace, time }: RestoreRequest, chunk: Chunk): Promise<Result> {
-    if (chunk.value && !this.#isUpgraded() && needsUpgradedNodes(chunk.value)) {
-      const why = 'the backup has a hash or a stream in a format that needs upgraded nodes';
-      throw new KvorumError('NOT_UPGRADED', why, 'Finish the upgrade, and run the restore again.');
-    }
     const task = { kind: 'load', chunk, time, keepsValue: extent === 'missing' } as const;
     const [isWritten] = await this.#runOnPages(keyspace, {
       kind: 'pages',

@@ -123,7 +123,6 @@ export class TestStore implements Store, ClusterInfo {
     gather: (keyspace) => this.partitioning.refusal(keyspace),
   };
   libraries: readonly string[] = [];
-  isUpgraded = true;
   /** Whether all nodes are reachable for a flush. */
   isWhole = true;
   members = TEST_MEMBERS;

@@ -7,7 +7,7 @@ import type { RunningWait, WaitOutcome, WaitRequest } from '../../../protocol/ex
 import type { Wait } from '../../../protocol/log-commands.ts';
 import type { Proposal, ProposalResult } from '../routing/proposal.ts';
 
-/** How long a proposal waits if it is not held: behind a relay, or on release 13e39e46. */
+/** How long a proposal waits behind a relay, where it is not held. */
 const PERIOD_MS = 1_000;
 /** The longest time for which a timer is set, because timers have 31 bits. */
 const TIMER_MS_MAX = 2 ** 30;

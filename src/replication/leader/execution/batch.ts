@@ -51,7 +51,6 @@ import type { SlowReads } from './batch-loads.ts';
 import { BatchReads, nameOfKey, type Overlay, type Written } from './batch-reads.ts';
 import type { BatchRounds } from './batch-rounds.ts';
 import type { Checker, CheckFailure } from './check.ts';
-import { findIntent, finishIntent } from './old-intents.ts';
 import { TransactionExecution, type TransactionSetting } from './transaction-execution.ts';
 import { type CollectionIds, type EncodedWrites, WriteSet } from './write-set.ts';
 
@@ -106,8 +105,6 @@ export interface BatchSetting {
   readonly group: Group;
   readonly term: number;
   readonly checker: Checker;
-  /** The slots that are known to have no unfinished transaction (old-intents.ts). */
-  readonly cleanSlots: Set<Slot>;
   readonly copies: PendingCopies;
   readonly freezes: Freezes;
   readonly ids: CollectionIds;
@@ -182,9 +179,8 @@ export class Batch {
   readonly #entries: { readonly group: GroupId; readonly previous: number; last: number };
   readonly #need: QuorumRequirement;
   readonly #transactionSetting: TransactionSetting;
-  /** The slots that the current write set has used, and the slots that have an intent. */
+  /** The slots that the current write set has used. */
   #slots = new Set<Slot>();
-  readonly #intents = new Set<Slot>();
   /** The keys of the waiters that have met a lock or a slow read in the current run. */
   #postponedKeys: Set<string> | undefined;
   #isConfirmed = false;
@@ -221,10 +217,9 @@ export class Batch {
     this.#transactionSetting = {
       partitioning: context.partitioning,
       reads: this.#reads,
-      cleanSlots: setting.cleanSlots,
       isOftenRepeated: () => setting.apart !== undefined && this.#runs > RUNS_BEFORE_SAVEPOINTS,
       mayUse: (slot) => this.#slots.has(slot) || this.#mayExecuteIn(slot),
-      enter: (writeSet, slot) => this.#enter(writeSet, slot),
+      enter: (slot) => this.#slots.add(slot),
       awaitBatch: async () => await setting.apart?.awaitBatch(),
     };
   }
@@ -296,7 +291,6 @@ export class Batch {
   noteLogged(writeSet: WriteSet): void {
     if (this.#setting.waiters.size > 0) this.#noteUnservedKeys(writeSet);
     this.#entries.last = lastOf(this.#setting.group.log);
-    for (const slot of this.#slots) this.#setting.cleanSlots.add(slot);
     if (this.#setting.apart !== undefined) this.#reads.release();
   }
 
@@ -420,26 +414,6 @@ export class Batch {
     this.#slots = new Set();
     this.#postponedKeys = undefined;
     this.#mayLeave = false;
-    for (const slot of this.#intents) {
-      if (!this.#mayExecuteIn(slot)) continue;
-      this.#slots.add(slot);
-      writeSet.beginCommand();
-      try {
-        finishIntent(
-          writeSet,
-          slot,
-          context.watermarks.watermarkOf({ keyspace: keyspace.number, slot }),
-        );
-      } catch (error) {
-        // The disks are full, for example. No command may see half of the transaction.
-        if (!(error instanceof KvorumError)) throw error;
-        // After a lock, the commands of the slot meet that lock themselves.
-        const failed = writeSet.obstacle === undefined ? this.proposals : [];
-        for (const proposal of failed) proposal.finish({ kind: 'failed', error });
-        writeSet.undoTo(0);
-        this.#slots.delete(slot);
-      }
-    }
     return writeSet;
   }
 
@@ -645,7 +619,7 @@ export class Batch {
     // The executor fills in the position of the entry.
     if (command.kind === 'barrier') return { kind: 'passed', position: 0 };
     try {
-      this.#enter(writeSet, command.slot);
+      this.#slots.add(command.slot);
       if (command.kind === 'get') return writeSet.get(command.slot, command.key);
       if (command.kind === 'write') return writeSet.write(command.slot, command.request, 'request');
       if (command.kind === 'pages') {
@@ -659,18 +633,6 @@ export class Batch {
     } catch (error) {
       return fail(error);
     }
-  }
-
-  /** Records that the write set uses a slot. If this throws, the next command looks again. */
-  #enter(writeSet: WriteSet, slot: Slot): void {
-    if (this.#slots.has(slot)) return;
-    const isClean = this.#setting.cleanSlots.has(slot);
-    const intent = isClean ? undefined : findIntent(writeSet, slot);
-    // A command that is repeated after a load must look for the intent again.
-    if (isClean || !writeSet.isIncomplete) this.#slots.add(slot);
-    if (intent === undefined) return;
-    this.#intents.add(slot);
-    writeSet.discard();
   }
 
   #runTransaction(

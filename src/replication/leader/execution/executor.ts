@@ -13,7 +13,6 @@
 
 import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
-import type { Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../../causality/position.ts';
 import { sleep } from '../../../host/host.ts';
@@ -106,7 +105,6 @@ export class Executor implements Leadership, RoundMember {
   readonly #slowReads: SlowReads;
   readonly #waiters: Waiters;
   readonly #end = Promise.withResolvers<void>();
-  readonly #cleanSlots = new Set<Slot>();
   readonly #freezes: Freezes;
   readonly #pages: LeaderPages;
   readonly #ids: CollectionIds = { last: 0 };
@@ -414,7 +412,6 @@ export class Executor implements Leadership, RoundMember {
       group: this.#group,
       term: this.term,
       checker: this.#checker,
-      cleanSlots: this.#cleanSlots,
       copies: this.#leaderLog.copies,
       freezes: this.#freezes,
       ids: this.#ids,

@@ -23,7 +23,6 @@ import { expireFields } from '../../pages/expire-fields.ts';
 import { WriteSetPages } from '../../pages/write-set-pages.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
 import { type BatchReads, nameOfKey } from './batch-reads.ts';
-import { intentKeyOf } from './old-intents.ts';
 import type { WriteSet } from './write-set.ts';
 
 type Partitioning = ReplicationContext['partitioning'];
@@ -32,14 +31,12 @@ type Partitioning = ReplicationContext['partitioning'];
 export interface TransactionSetting {
   readonly partitioning: Partitioning;
   readonly reads: BatchReads;
-  /** See BatchSetting. */
-  readonly cleanSlots: ReadonlySet<Slot>;
   /** Whether this is a large transaction that has run too often to be repeated for a load. */
   isOftenRepeated(): boolean;
   /** Whether the group executes the commands of the slot. */
   mayUse(slot: Slot): boolean;
   /** Records that the write set uses a slot. */
-  enter(writeSet: WriteSet, slot: Slot): void;
+  enter(slot: Slot): void;
   /** See Apart.awaitBatch(). Resolves at once in an ordinary batch. */
   awaitBatch(): Promise<void>;
 }
@@ -127,7 +124,6 @@ export class TransactionExecution implements Execution {
       if (this.refusalOf(slot) !== undefined) continue;
       this.#writeSet.claim(nameOfKey(key));
       wanted.push({ slot, key });
-      if (!this.#setting.cleanSlots.has(slot)) wanted.push({ slot, key: intentKeyOf(slot) });
     }
     return this.#load(wanted);
   }
@@ -178,7 +174,7 @@ export class TransactionExecution implements Execution {
     const slot = slotOf(key);
     const refusal = this.refusalOf(slot);
     if (refusal !== undefined) throw refusal;
-    this.#setting.enter(this.#writeSet, slot);
+    this.#setting.enter(slot);
     this.onKey?.(key);
     return slot;
   }

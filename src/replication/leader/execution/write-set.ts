@@ -4,7 +4,6 @@
 import { ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
-import { hasCounter } from '../../../causality/counter.ts';
 import type { Dot } from '../../../causality/dot.ts';
 import { encodeObject, hasCollection } from '../../../causality/object-format.ts';
 import {
@@ -140,8 +139,6 @@ export class WriteSet implements Author {
   bytes = 0;
   /** Whether the write set rests on a key that is not known yet, and must be made again. */
   isIncomplete = false;
-  /** Whether the write set must be made again, whatever it loads. */
-  #isObsolete = false;
   /** Why the current command must fail as a whole, even if it goes on. */
   failure: KvorumError | undefined;
   /** Why the current command must run again later, in spite of its failure. */
@@ -260,12 +257,6 @@ export class WriteSet implements Author {
     return () => this.undoTo(length);
   }
 
-  /** Has the write set made again. */
-  discard(): void {
-    this.isIncomplete = true;
-    this.#isObsolete = true;
-  }
-
   /** Replaces the savepoint. Unlike checkpoints, earlier savepoints keep no versions in memory. */
   setSavepoint(): void {
     this.#savepoint = { undo: [], undoLength: this.#undo.length };
@@ -276,7 +267,7 @@ export class WriteSet implements Author {
    * which it was complete. Returns false, and does nothing, unless only loads were missing.
    */
   rewind(): boolean {
-    if (!this.isIncomplete || this.#isObsolete || this.obstacle !== undefined) return false;
+    if (!this.isIncomplete || this.obstacle !== undefined) return false;
     if (this.#options.reads.highestPosition > this.#readableMax) return false;
     const { undo, undoLength } = this.#savepoint!;
     for (const { name, before } of undo.splice(0).reverse()) this.#put(name, before);
@@ -680,10 +671,6 @@ export class WriteSet implements Author {
       author: this,
       order: hasOrder ? order : undefined,
       mayCount: !keyspace.isLinearizable,
-      mayMarkOverwrite:
-        typeof decision.effect !== 'bigint' &&
-        hasCounter(known) &&
-        context.peers.allSupport('counter-overwrites'),
       purgedTime: context.watermarks.coveredTime(at),
       nowMs: this.nowMs,
     });

@@ -69,8 +69,6 @@ export class LargeTransactions {
     if (proposal.isDone) return;
     if (this.#isClosed) proposal.refuse();
     else if (proposal.deferral === 'allowed') proposal.defer();
-    // A node that cannot defer sends the proposal again when the earlier proposals have results.
-    else if (proposal.deferral === 'unsupported' && proposal.number > 1) proposal.refuse();
     else {
       proposal.queue.refuseAfter(proposal);
       const mayStart = obstacle === 'large' && this.locks.holderCount < RUNNING_MAX;

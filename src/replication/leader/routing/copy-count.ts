@@ -77,7 +77,7 @@ async function ask(
       return undefined;
     });
   }
-  if (!view.isAlive(member) || peers.supports(member, 'entry-ranges') !== true) return undefined;
+  if (!view.isAlive(member)) return undefined;
   const request = { kind: 'log-progress', ...group } as const;
   const reply = await callPeer(peers, member, request, requestMs);
   return reply.kind === 'log-applied' ? reply : undefined;

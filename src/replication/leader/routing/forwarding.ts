@@ -120,15 +120,11 @@ export class Forwarding {
     // A waiter has a message of its own. It is not held through a relay, which has no lease for it.
     const waiter = sent[0] as SentProposal;
     const isHeld =
-      waitOf(waiter.proposal)?.isHeld === true &&
-      waiter.proposal.options.attempt === undefined &&
-      context.peers.supports(member, 'held-waits') === true;
-    const mayDefer = context.peers.supports(member, 'deferred-commands');
+      waitOf(waiter.proposal)?.isHeld === true && waiter.proposal.options.attempt === undefined;
     const commands = encodeCommands(
       sent.map(({ proposal, attempt: first }) => {
-        const { queue: own, options } = proposal;
+        const { deferral, queue: own, options } = proposal;
         const command = isHeld ? proposal.command : withoutHold(proposal.command);
-        const deferral = mayDefer ? proposal.deferral : 'unsupported';
         const ageMs = Math.ceil((sentMs - first.sentMs) * DRIFT_FACTOR);
         const attempt = { sender: first.sender, number: first.number, ageMs };
         const leftMs = Math.max(0, Math.floor(options.deadlineMs - sentMs));
@@ -245,11 +241,11 @@ export class Forwarding {
   }
 
   /** Returns the reply to `log-execute`. */
-  reply(group: Group, results: readonly Result[], sender: MemberIndex): Reply {
-    const { peers, view } = this.#dependencies.context;
+  reply(group: Group, results: readonly Result[]): Reply {
+    const { view } = this.#dependencies.context;
     const leader = group.leadership === undefined ? group.liveLeader() : view.self;
     const term = group.leadership?.term ?? group.term;
-    const encoded = encodeResults(results, peers.supports(sender, 'entry-ranges') === true);
+    const encoded = encodeResults(results, true);
     return { kind: 'log-executed', leader, term, ...this.#firstPartOf(encoded) };
   }
 

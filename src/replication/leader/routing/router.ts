@@ -98,7 +98,7 @@ export class Router implements Deadlines {
         const onResult = (result: Result) => {
           results[index] = result;
           open -= 1;
-          if (open === 0) resolve(forwarding.reply(group, results, sender));
+          if (open === 0) resolve(forwarding.reply(group, results));
         };
         const options = {
           command,
@@ -122,7 +122,7 @@ export class Router implements Deadlines {
         return proposal;
       },
     );
-    if (proposals.length === 0) resolve(forwarding.reply(group, results, sender));
+    if (proposals.length === 0) resolve(forwarding.reply(group, results));
     else this.#send(group, proposals, sender);
     return promise;
   }

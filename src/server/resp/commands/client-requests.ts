@@ -6,8 +6,7 @@
 //  10 unblock       varint id │ u8 1 for an error   → varint: 1 if the client was blocked
 //  12 list-clients  bytes word*    → the lines of CLIENT LIST
 //
-// The words are filters (client-filter.ts). Release 13e39e46 refuses the kind 12, and closes
-// connections only if it knows all filters and one of them is ID or USER.
+// The words are filters (client-filter.ts).
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';

@@ -201,7 +201,6 @@ export const SCAN_COMMANDS = [
       syntax: 'index1 index2',
       summary: 'Swaps the keys of two databases on all nodes.',
       since: '4.0.0',
-      needsUpgrade: true,
       run: swapDatabases,
     },
   ]),

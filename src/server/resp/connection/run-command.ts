@@ -17,7 +17,6 @@ import { checkKeyAndValueSizes } from '../../../commands/command-size.ts';
 import { checkPermission, recheckPermission } from '../../../commands/permissions.ts';
 import { replyOfRefusal } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, error, isError, type Reply } from '../../../commands/replies/reply.ts';
-import { checkUpgraded } from '../../../commands/upgrade-check.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { isListening } from '../notify/channels.ts';
@@ -113,9 +112,9 @@ function replyWithoutRunning(call: ClientCall): Reply | undefined {
   const refused = checkFailedSelect(command, session);
   if (refused !== undefined) return refused;
   if (command.run === undefined) return error(`ERR ${command.name} needs a subcommand`);
-  if (command.keys.first === 0) return checkUpgraded(call);
+  if (command.keys.first === 0) return undefined;
   const keys = keysOf(command, call.args);
-  return checkUpgraded(call) ?? checkKeyAndValueSizes(call, keys) ?? maybeMoved(call, keys);
+  return checkKeyAndValueSizes(call, keys) ?? maybeMoved(call, keys);
 }
 
 /** Queues a command for EXEC, or rejects it, in which case EXEC executes nothing. */
@@ -130,7 +129,6 @@ function queue(command: ServerCommand, call: ClientCall, transaction: OpenTransa
     checkFailedSelect(command, call.session) ??
     (unsupported && transaction.rejectUnsupported(unsupported)) ??
     chooseKeyspace(command, call, transaction) ??
-    checkUpgraded(call) ??
     checkKeyAndValueSizes(call, keys) ??
     maybeMoved(call, keys) ??
     checkMemoryLimit(command, call);

@@ -6,7 +6,6 @@
 //   16 find   bytes SHA-1*   → for each: bytes script; empty if it is unknown
 //   17 forget                → nothing
 //   18 kill                  → u8: whether a script was running
-//   19 libraries             → nothing: release 13e39e46 sends it before it changes the libraries
 //   20 load   bytes script   → nothing
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
@@ -17,7 +16,6 @@ import type { Store } from '../../../node/store.ts';
 const FIND = 16;
 const FORGET = 17;
 const KILL = 18;
-const LIBRARIES = 19;
 const LOAD = 20;
 /** A response must fit into a frame. It has one script of any size, or several up to this size. */
 const RESPONSE_BYTES = 4 * 1024 * 1024;
@@ -39,7 +37,7 @@ export function handleScriptRequest(scripts: Scripts, request: Buffer): Buffer |
   } else if (kind === FORGET) scripts.forgetAll();
   else if (kind === KILL) w.u8(scripts.slow.kill() ? 1 : 0);
   else if (kind === LOAD) keepLoaded(scripts, r.bytes());
-  else if (kind !== LIBRARIES) return undefined;
+  else return undefined;
   return w.view();
 }
 

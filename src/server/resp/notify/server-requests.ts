@@ -7,9 +7,6 @@
 //   2 names                                      → varint how many │ bytes name*
 //   3 events   (bytes channel │ bytes message)*  → nothing: what has happened to keys
 //
-// The kind 4 must stay unused. Release 13e39e46 may send it in place of its settings before it has
-// heard from this node; it is refused, and that release then sends the kind 7.
-//
 // The kinds 5 and 6 are in write-notifier.ts, 7 is in session/shared-settings.ts, 8 to 10 and 12
 // are in commands/client-requests.ts, 11 is in session/blocked-clients.ts, and 16 to 20 are in
 // script-requests.ts. Outside this server, 30 is in server/http/reports/reporter.ts, and 40 to 42

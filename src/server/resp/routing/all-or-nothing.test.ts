@@ -205,19 +205,6 @@ test('a transaction that aborts has flushed nothing, and EXEC says why', async (
   await client.run('FLUSHALL');
 });
 
-test('a listing or flush precedes no write until all nodes are upgraded', async () => {
-  class MixedStore extends NodeStore {
-    override get isUpgraded() {
-      return false;
-    }
-  }
-  const client = new TestConnection(new MixedStore());
-  for (const line of ['FLUSHDB', 'DBSIZE']) {
-    match(await transact(client, 'SET a 1', line, 'SET b 1'), /,-EXECABORT .*nodes are upgraded/);
-  }
-  match(await transact(client, 'SET a 1', 'DBSIZE', 'GET a', 'FLUSHDB'), /D,\+OK,1,1,\+OK$/);
-});
-
 test('an oversized value aborts the transaction, and an error of Redis does not', async () => {
   const client = new TestConnection(store);
   match(await transact(client, 'SET v x', 'SETRANGE v 100000000 x'), /,-EXECABORT .*TOO_LARGE/);

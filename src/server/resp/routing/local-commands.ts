@@ -52,8 +52,6 @@ const INDEPENDENT = new Set([
 /** These commands can run in the atomic part of a transaction. */
 const LISTINGS = ['keys', 'scan', 'dbsize', 'randomkey'];
 const FLUSHES = ['flushdb', 'flushall'];
-/** A leader of release 13e39e46 would run a listing or a flush outside of the transaction. */
-const UNTIL_UPGRADE = ' until all nodes are upgraded';
 const DEBUG_LISTINGS = ['digest', 'digest-value', 'object'];
 /** Maps the first word of an encoding limit to the categories of the commands that apply it. */
 const ENCODED_CATEGORIES: Readonly<Record<string, readonly string[]>> = {
@@ -143,21 +141,19 @@ function addsScript(command: CommandSpec): boolean {
 
 /** A listing sees the writes before it only after the commit, or inside the atomic part. */
 function placeListing(
-  { command, store }: ClientCall,
+  { command }: ClientCall,
   { usedCommands, selectedKeyspace }: OpenTransaction,
 ): Placement {
   if (selectedKeyspace === undefined && !usedCommands.values().some(mayWrite)) {
     return { isEarly: true };
   }
-  const isMovable = LISTINGS.includes(command.name);
-  if (isMovable && store.isUpgraded) return {};
-  const cause = `a listing of keys that follows a write or SELECT${isMovable ? UNTIL_UPGRADE : ''}`;
+  if (LISTINGS.includes(command.name)) return {};
+  const cause = 'a listing of keys that follows a write or SELECT';
   return { dependencies: [{ cause, affects: mayWrite }] };
 }
 
 /** A flush must not move before an earlier command that runs after the commit and would see it. */
-function placeFlush({ args, command, store }: ClientCall, transaction: OpenTransaction): Placement {
-  if (!store.isUpgraded) return precedingNothing(`a flush${UNTIL_UPGRADE}`);
+function placeFlush({ args, command }: ClientCall, transaction: OpenTransaction): Placement {
   return transaction.checkOrder(command, args) === undefined ? {} : precedingNothing('a flush');
 }
 
