@@ -75,6 +75,8 @@ export class Proposal {
   isOpen = false;
   /** Whether the logged proposal has written anything. */
   hasWritten = false;
+  /** The result of the last run on the local leader. */
+  result: Result | undefined;
   /** Whether this is a waiter whose client has stopped waiting. It does not leave again. */
   isCancelled = false;
   /** The keys at which a large transaction has given way to waiters. It then locks them first. */
@@ -88,6 +90,59 @@ export class Proposal {
     this.command = options.command;
     this.queue = queue;
     this.number = queue.add(this);
+  }
+
+  get keyspace() {
+    return this.options.keyspace;
+  }
+
+  get home() {
+    return this.options.home;
+  }
+
+  get attempt() {
+    return this.options.attempt;
+  }
+
+  get lease() {
+    return this.options.lease;
+  }
+
+  get from() {
+    return this.options.from;
+  }
+
+  get termMax() {
+    return this.options.termMax;
+  }
+
+  get deadlineMs() {
+    return this.options.deadlineMs;
+  }
+
+  set deadlineMs(deadlineMs: number) {
+    this.options.deadlineMs = deadlineMs;
+  }
+
+  get isLarge(): boolean {
+    return this.deferral === 'done';
+  }
+
+  get isUnsent(): boolean {
+    return this.state === 'pending';
+  }
+
+  markLogged(hasWritten: boolean): void {
+    this.state = 'logged';
+    this.hasWritten = hasWritten;
+  }
+
+  refuseAsLarge(): void {
+    this.defer();
+  }
+
+  copy(): Proposal {
+    return new Proposal({ ...this.options, onResult: () => undefined }, new ClientQueue());
   }
 
   get isDone(): boolean {
