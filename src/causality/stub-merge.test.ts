@@ -12,7 +12,7 @@ import { fromMillis } from './hybrid-clock.ts';
 import { decodeObject, encodeObject } from './object-format.ts';
 import { RACE_WINDOW_MS } from './origin.ts';
 import { EMPTY_OBJECT, keepLatest, liveSiblings, mergeObjects, writeSibling } from './siblings.ts';
-import type { StoredObject } from './stored-object.ts';
+import type { Sibling, StoredObject } from './stored-object.ts';
 import { isStub, STUB_EXPIRY } from './stub.ts';
 import { successorOf, type WriteOrder } from './successor.ts';
 
