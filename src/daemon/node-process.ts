@@ -14,6 +14,7 @@ import { DEFAULT_CLUSTER_NAME, DEV_CLUSTER_NAME, nodeIdOf } from '../config/memb
 import { mergesOf, type NodeConfig } from '../config/node-config.ts';
 import { findSharedPort } from '../config/process-config.ts';
 import { withCheapReads } from '../host/cheap-sockets.ts';
+import { chargedHeapBytes } from '../host/heap-governor.ts';
 import { type Disk, type Host, sleep } from '../host/host.ts';
 import { nodeClock } from '../host/node-clock.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
@@ -156,7 +157,8 @@ export class NodeProcess implements LinkedNode {
     const { topology, dataDirectory } = this.#config;
     const { antiEntropyMs, moveBytesPerSecond, relieveAfterMs } = this.#config;
     const { gossip, peerBind } = this.#config;
-    const storage = { ...this.#config.storage, jobThreadBytes: JOB_THREAD_BYTES };
+    const heapBytes = chargedHeapBytes(this.#config.storage.memoryBytes);
+    const storage = { ...this.#config.storage, heapBytes, jobThreadBytes: JOB_THREAD_BYTES };
     await checkMergeFunctions(this.#host.guests, mergesOf(topology));
     const access = await openAccessControl(this.#config, {
       clock: this.#host.clock,

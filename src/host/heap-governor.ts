@@ -6,6 +6,10 @@
 //   dead buffers that are still young   64 MiB       12 MiB         4 MiB
 //   old garbage, buffers included       140 MiB      24 MiB         8 MiB
 //
+// With enough `--memory`, the main thread gets 2, 4 or 8 times these sizes, and the budget pays for
+// the difference. A command lives until its commit, so under pipelines much of a small young
+// generation survives a collection and must be copied.
+//
 // malloc keeps most of the memory that was once in use, so these peaks add up. Flags for heap sizes
 // take effect only when a process starts. The governor uses flags that V8 reads while it runs, so
 // it works however the node was started. If a later V8 ignores them, the node takes more memory.
@@ -26,8 +30,10 @@ const CHECK_BYTES = 256 * 1024;
 /** Interval of the timer that catches garbage that no socket or file traffic accounts for. */
 const CHECK_INTERVAL_MS = 100;
 
-/** Size of a semi-space, which is half of the young generation. More makes requests no faster. */
-const SEMI_SPACE_BYTES = 8 * MIB;
+/** The fraction of `--memory` that a larger heap may take. */
+const HEAP_SHARE_MAX = 1 / 6;
+/** The factors by which the heap may grow. V8 doubles a semi-space, up to 64 MiB. */
+const HEAP_FACTORS = [8, 4, 2];
 /**
  * V8 starts incremental marking when buffers have grown by this amount since the last full
  * collection.
@@ -53,6 +59,8 @@ const SHRINK_DELAY_MS = 120_000;
 type Collect = (options?: { readonly type: 'minor' }) => void;
 
 interface Policy {
+  /** Size of a semi-space, which is half of the young generation. */
+  readonly semiSpaceBytes: number;
   /** Growth of buffers after which the young generation is collected. */
   readonly youngBytes: number;
   /** Growth of old objects and buffers after which the whole heap is collected. */
@@ -61,30 +69,61 @@ interface Policy {
   readonly servesRequests: boolean;
 }
 
-const MAIN_THREAD: Policy = { youngBytes: 12 * MIB, oldBytes: 24 * MIB, servesRequests: true };
+const MAIN_THREAD: Policy = {
+  semiSpaceBytes: 8 * MIB,
+  youngBytes: 12 * MIB,
+  oldBytes: 24 * MIB,
+  servesRequests: true,
+};
 /**
  * A small node keeps its memtables and its cache full, so they leave no room for peaks of garbage.
  * It collects twice as often.
  */
-const SMALL_NODE: Policy = { youngBytes: 6 * MIB, oldBytes: 12 * MIB, servesRequests: true };
+const SMALL_NODE: Policy = { ...MAIN_THREAD, youngBytes: 6 * MIB, oldBytes: 12 * MIB };
 const SMALL_NODE_BYTES = 128 * MIB;
-const JOB_THREAD: Policy = { youngBytes: 4 * MIB, oldBytes: 8 * MIB, servesRequests: false };
+const JOB_THREAD: Policy = {
+  semiSpaceBytes: 2 * MIB,
+  youngBytes: 4 * MIB,
+  oldBytes: 8 * MIB,
+  servesRequests: false,
+};
 
 let governor: HeapGovernor | undefined;
 let uncheckedBytes = 0;
 
 /** Starts the governor. Call it once on the main thread of a node, before other threads start. */
-export function governMainHeap(memoryBytes = Number.POSITIVE_INFINITY): void {
+export function governMainHeap(memoryBytes = SMALL_NODE_BYTES): void {
   // The heap is small, so by default V8 would leave so little headroom that it marked ten times a
   // second.
   setFlagsFromString('--heap-growing-percent=300');
   // The minimum semi-space size is set for threads that start later, whose young generation cannot
   // grow while this thread's is capped.
-  setFlagsFromString('--min-semi-space-size=2');
+  setFlagsFromString(`--min-semi-space-size=${JOB_THREAD.semiSpaceBytes / MIB}`);
   // Buffers are freed by the collection itself, so that their size is exact after it.
   setFlagsFromString('--no-concurrent-array-buffer-sweeping');
   setFlagsFromString('--expose-gc');
-  governor ??= new HeapGovernor(memoryBytes < SMALL_NODE_BYTES ? SMALL_NODE : MAIN_THREAD);
+  governor ??= new HeapGovernor(choosePolicy(memoryBytes));
+}
+
+/** Returns the part of `--memory` that the heap of the main thread takes. */
+export function chargedHeapBytes(memoryBytes = SMALL_NODE_BYTES): number {
+  return Math.max(0, garbageBytesOf(choosePolicy(memoryBytes)) - garbageBytesOf(MAIN_THREAD));
+}
+
+function choosePolicy(memoryBytes: number): Policy {
+  if (memoryBytes < SMALL_NODE_BYTES) return SMALL_NODE;
+  const factorMax = 1 + (HEAP_SHARE_MAX * memoryBytes) / garbageBytesOf(MAIN_THREAD);
+  const factor = HEAP_FACTORS.find((each) => each <= factorMax) ?? 1;
+  return {
+    semiSpaceBytes: factor * MAIN_THREAD.semiSpaceBytes,
+    youngBytes: factor * MAIN_THREAD.youngBytes,
+    oldBytes: factor * MAIN_THREAD.oldBytes,
+    servesRequests: true,
+  };
+}
+
+function garbageBytesOf({ oldBytes, semiSpaceBytes, youngBytes }: Policy): number {
+  return 2 * semiSpaceBytes + youngBytes + oldBytes;
 }
 
 /** Starts the governor on the background job thread. It has no effect without governMainHeap(). */
@@ -144,7 +183,7 @@ class HeapGovernor {
 
   #limitYoungGeneration(semiSpaceBytes: number): void {
     // The reported size is a power of two minus the page headers.
-    const mayGrow = semiSpaceBytes < 0.75 * SEMI_SPACE_BYTES;
+    const mayGrow = semiSpaceBytes < 0.75 * this.#policy.semiSpaceBytes;
     if (mayGrow === this.#mayYoungGrow) return;
     this.#mayYoungGrow = mayGrow;
     setFlagsFromString(`--semi-space-growth-factor=${mayGrow ? 2 : 1}`);

@@ -2,6 +2,7 @@ import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { at, put, scanAll, TestServer, textAt } from '../../test/support/storage/test-engine.ts';
 import { hasCode } from '../base/errors.ts';
+import { chargedHeapBytes } from '../host/heap-governor.ts';
 import { ChangeView, type Engine, KeySpan, StoredSpan } from './engine.ts';
 import { segmentName } from './log/log-format.ts';
 import { DELAY_MS_MAX, pressureOf } from './log-structured-engine.ts';
@@ -177,6 +178,31 @@ test('the job thread counts against the budget, unless the budget is small', asy
     reservedMib.push(Number(engine.stats().memoryByPart.jobs) / MIB);
   }
   deepEqual(reservedMib, [0, 16, 28]);
+});
+
+test('the heap and the hot pages grow with the budget, and stay inside it', async () => {
+  const MIB = 1024 * 1024;
+  const sizesMib: number[][] = [];
+  for (const memoryBytes of [128 * MIB, 384 * MIB, 1024 * MIB]) {
+    const heapBytes = chargedHeapBytes(memoryBytes);
+    const { memory } = await new TestServer().restart({
+      memoryBytes,
+      heapBytes,
+      jobThreadBytes: 28 * MIB,
+    });
+    memory.setUsage('page-cache', memory.hotPagesBytesMax);
+    const { heap, memtables } = memory.usage();
+    sizesMib.push(
+      [memtables, heap, memory.hotPagesBytesMax].map((bytes) => Math.round(Number(bytes) / MIB)),
+    );
+    memory.setUsage('tables', memoryBytes / 3);
+    equal(memory.hotPagesBytesMax, memoryBytes / 64);
+  }
+  deepEqual(sizesMib, [
+    [85, 0, 2],
+    [204, 52, 34],
+    [527, 156, 141],
+  ]);
 });
 
 test('the memory for a write larger than a memtable is freed by its flush', async () => {

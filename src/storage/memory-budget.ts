@@ -1,8 +1,8 @@
 // The memory budget of a node (`--memory`). Every component whose size grows with the data reports
-// its usage here, and so does the thread that runs the jobs. The block cache gets the remainder:
+// its usage here, and so do the heaps of the threads. The block cache gets the remainder:
 //
-//   ┌──────────── memtables ────────────┬ jobs ┬ tables ┬ other indexes ┬── block cache ──┐
-//   └───────────────────────────────────┴──────┴────────┴───────────────┴──◄ shrinks ─────┘
+//   ┌─────── memtables ───────┬ heap ┬ jobs ┬ tables ┬ other indexes ┬ hot pages ┬ block cache ┐
+//   └─────────────────────────┴──────┴──────┴────────┴───────────────┴───────────┴─◄ shrinks ──┘
 //
 // The budget never rejects an allocation, because each component limits its own size. Only the
 // filters and indexes of tables cannot, so the budget logs a warning when they leave no room for
@@ -10,6 +10,8 @@
 
 import type { Log } from '../host/host.ts';
 import type { BlockCache } from './sstable/block-cache.ts';
+
+const MIB = 1024 * 1024;
 
 /**
  * Fraction of the budget that each index outside the engine may use. Four such indexes leave a
@@ -22,7 +24,14 @@ const INDEX_SHARE = 1 / 16;
  * node would have no block cache.
  */
 const JOBS_SHARE_MAX = 1 / 4;
-const SMALL_BUDGET_BYTES = 64 * 1024 * 1024;
+const SMALL_BUDGET_BYTES = 64 * MIB;
+
+/** The hot pages of collections always get this fraction of the budget. */
+const HOT_PAGES_SHARE_MIN = 1 / 64;
+/** They share the free memory beyond this size equally with the block cache. */
+const SMALL_CACHE_BYTES = 32 * MIB;
+/** Hot pages are objects on the heap, so more of them would prolong each full collection. */
+const HOT_PAGES_BYTES_MAX = 256 * MIB;
 
 export class MemoryBudget {
   readonly totalBytes: number;
@@ -39,6 +48,13 @@ export class MemoryBudget {
   /** The maximum size of each in-memory index that is kept outside the engine. */
   get indexBytesMax(): number {
     return Math.floor(this.totalBytes * INDEX_SHARE);
+  }
+
+  /** The maximum size of the part `page-cache`. It shrinks when filters and indexes grow. */
+  get hotPagesBytesMax(): number {
+    const freeBytes = this.totalBytes - this.#usedBytes + (this.#usage.get('page-cache') ?? 0);
+    const sharedBytes = Math.min((freeBytes - SMALL_CACHE_BYTES) / 2, HOT_PAGES_BYTES_MAX);
+    return Math.floor(Math.max(this.totalBytes * HOT_PAGES_SHARE_MIN, sharedBytes));
   }
 
   /**

@@ -51,6 +51,7 @@ const DEFAULTS = {
   segmentBytesMax: 64 * MIB,
   batchBytesTarget: MIB,
   memoryBytes: 384 * MIB,
+  heapBytes: 0,
   sealedMax: 3,
   scrubPeriodMs: 7 * 86_400_000,
   releasedWaitMs: 30_000,
@@ -77,6 +78,8 @@ export interface EngineOptions {
   readonly memoryBytes?: number;
   /** Memory of the thread that runs the jobs, which counts against `memoryBytes`. Defaults to 0. */
   readonly jobThreadBytes?: number;
+  /** Memory that the memtables leave to the heap of the main thread. Defaults to 0. */
+  readonly heapBytes?: number;
   /** Size at which a memtable is flushed; derived from `memoryBytes` by default. */
   readonly memtableBytesMax?: number;
   /**
@@ -149,6 +152,7 @@ export async function openEngine(
       const identity = claimed ?? (await nextIncarnation(host, before as StoredIdentity));
       const scrubProgress = await readScrubProgress(host.disk);
       const memory = new MemoryBudget(limits.memoryBytes, cache);
+      memory.setUsage('heap', limits.heapBytes);
       memory.reserveForJobs(options.jobThreadBytes ?? 0);
       const parts = { lock, identity, memtables, log, tables, cache, space, scrubProgress };
       return new LogStructuredEngine(host, { ...parts, memory }, limits);
@@ -188,9 +192,9 @@ async function replayLog(
  * if unknown.
  */
 function limitsOf(options: EngineOptions, diskBytes = Number.POSITIVE_INFINITY) {
-  const { memoryBytes, sealedMax } = { ...DEFAULTS, ...options };
+  const { heapBytes, memoryBytes, sealedMax } = { ...DEFAULTS, ...options };
   const onDisk = sizeLimitsOn(diskBytes);
-  const memtableBytes = Math.round((memoryBytes * MEMTABLES_SHARE) / (1 + sealedMax));
+  const memtableBytes = Math.round((memoryBytes * MEMTABLES_SHARE - heapBytes) / (1 + sealedMax));
   const limits = {
     ...DEFAULTS,
     segmentBytesMax: Math.min(DEFAULTS.segmentBytesMax, onDisk.segmentBytesMax),

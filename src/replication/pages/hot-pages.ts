@@ -20,8 +20,8 @@ import type { KeyAt } from '../../protocol/addressing.ts';
 import type { MemoryBudget } from '../../storage/engine.ts';
 import { bytesOfPage } from './anchor.ts';
 
-/** The fraction of the memory budget for each of the two generations. */
-const GENERATION_SHARE = 1 / 128;
+/** The growth of the cache is reported to the memory budget in steps of this size. */
+const REPORT_STEP_BYTES = 1024 * 1024;
 /** The memory of an entry's objects, name and key. */
 const ENTRY_BYTES = 512;
 
@@ -45,7 +45,7 @@ interface Entry {
 }
 
 interface PageCacheDependencies {
-  readonly engine: { readonly memory: Pick<MemoryBudget, 'totalBytes' | 'setUsage'> };
+  readonly engine: { readonly memory: Pick<MemoryBudget, 'hotPagesBytesMax' | 'setUsage'> };
   readonly view: { readonly epoch: number };
   readonly watermarks: { keyspaceWatermarkOf(keyspace: KeyspaceNumber): VersionVector };
 }
@@ -57,6 +57,7 @@ export class PageCache {
   /** The buffers that the young generation keeps alive. Most pages are views of a larger buffer. */
   #buffers = new WeakSet<ArrayBufferLike>();
   #youngBytes = 0;
+  #reportedBytes = 0;
   #epoch = 0;
 
   constructor(dependencies: PageCacheDependencies) {
@@ -89,7 +90,7 @@ export class PageCache {
     const { at, object } = entry.page;
     const value = bytesOfPage(object);
     const { memory } = this.#dependencies.engine;
-    const bytesMax = GENERATION_SHARE * memory.totalBytes;
+    const bytesMax = memory.hotPagesBytesMax / 2;
     // No command reads a freed page, and an oversized page would displace all others.
     if (value === undefined || value.buffer.byteLength > bytesMax / 2) {
       this.#young.delete(name);
@@ -100,9 +101,16 @@ export class PageCache {
     if (this.#youngBytes > bytesMax) {
       this.#beginGeneration();
       this.#count(value, at.key);
-      memory.setUsage('page-cache', Math.ceil(2 * bytesMax));
+      this.#report(2 * bytesMax);
+    } else if (this.#youngBytes > this.#reportedBytes + REPORT_STEP_BYTES) {
+      this.#report(this.#youngBytes);
     }
     this.#young.set(name, entry);
+  }
+
+  #report(bytes: number): void {
+    this.#reportedBytes = bytes;
+    this.#dependencies.engine.memory.setUsage('page-cache', bytes);
   }
 
   #count(value: Buffer, key: Buffer): void {

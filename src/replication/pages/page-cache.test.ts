@@ -7,8 +7,7 @@ import { contextUpTo, LOG } from '../../causality/position.ts';
 import { type CachedPage, PageCache } from './hot-pages.ts';
 
 const KIB = 1024;
-const MEMORY_BYTES = 32 * KIB * KIB;
-const CACHE_BYTES = MEMORY_BYTES / 64;
+const CACHE_BYTES = 512 * KIB;
 const at = { keyspace: 0 as KeyspaceNumber, slot: 0 as Slot, key: Buffer.alloc(21) };
 
 /** Returns a page of 1 KiB that is a view of a buffer of `bufferBytes`. */
@@ -23,7 +22,7 @@ function openCache() {
   const state = { epoch: 1, flushed: 0, reportedBytes: 0 };
   const setUsage = (_: string, bytes: number) => void (state.reportedBytes = bytes);
   const pages = new PageCache({
-    engine: { memory: { totalBytes: MEMORY_BYTES, setUsage } },
+    engine: { memory: { hotPagesBytesMax: CACHE_BYTES, setUsage } },
     view: state,
     watermarks: { keyspaceWatermarkOf: () => contextUpTo(state.flushed) },
   }).open();
