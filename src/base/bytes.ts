@@ -10,6 +10,8 @@ import { KvorumError } from './errors.ts';
 const EMPTY = Buffer.alloc(0);
 
 export const VARINT_BYTES_MAX = 8;
+/** The number of values that the first four bytes of a varint can hold. */
+const VARINT_HALF = 2 ** 28;
 
 /**
  * Stores a varint at `at` and returns its end offset. The caller must ensure that there is room.
@@ -17,11 +19,14 @@ export const VARINT_BYTES_MAX = 8;
 export function storeVarint(bytes: Buffer, at: number, value: number): number {
   assert(value >= 0 && value <= Number.MAX_SAFE_INTEGER, 'a varint is between 0 and 2^53 - 1');
   let end = at;
-  let rest = value;
-  while (rest >= 0x80) {
-    bytes[end++] = (rest % 0x80) | 0x80;
-    rest = rest < 0x8000_0000 ? rest >>> 7 : Math.floor(rest / 0x80);
+  // The value is split into two small integers, because dividing a double seven times is slow.
+  const high = Math.floor(value / VARINT_HALF);
+  let rest = (value - high * VARINT_HALF) | 0;
+  if (high > 0) {
+    for (let shift = 0; shift < 28; shift += 7) bytes[end++] = (rest >>> shift) | 0x80;
+    rest = high | 0;
   }
+  for (; rest >= 0x80; rest >>>= 7) bytes[end++] = rest | 0x80;
   bytes[end++] = rest;
   return end;
 }
@@ -146,6 +151,11 @@ export class ByteWriter {
     return bytes;
   }
 
+  /** Copies a range of the content to offset `at` of `target`, which must have room. */
+  copyTo(target: Buffer, at: number, from: number, to: number): void {
+    this.#buffer.copy(target, at, from, to);
+  }
+
   #ensureCapacity(bytes: number): void {
     const needed = this.#length + bytes;
     if (needed <= this.#buffer.length) return;
@@ -239,16 +249,26 @@ export class ByteReader {
     return this.#bytes.readUInt32BE(this.#take(4));
   }
 
+  /** V8 inlines such a short method, and then need not allocate a large result on the heap. */
   varint(): number {
+    const low = this.#halfVarint();
+    return low >= 0 ? low : ~low + this.#upperHalfVarint() * VARINT_HALF;
+  }
+
+  /** Reads up to four bytes of a varint. Returns the complement of their value if more follow. */
+  #halfVarint(): number {
     let value = 0;
-    for (let scale = 1; scale <= 2 ** 49; scale *= 0x80) {
+    for (let shift = 0; shift < 28; shift += 7) {
       const byte = this.u8();
-      value += (byte & 0x7f) * scale;
-      if (byte < 0x80) {
-        if (value > Number.MAX_SAFE_INTEGER) break;
-        return value;
-      }
+      value |= (byte & 0x7f) << shift;
+      if (byte < 0x80) return value;
     }
+    return ~value;
+  }
+
+  #upperHalfVarint(): number {
+    const high = this.#halfVarint();
+    if (high >= 0 && high < 2 ** 25) return high;
     throw badBytes(`a varint at offset ${this.#at} is longer than 53 bits`);
   }
 

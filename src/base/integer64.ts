@@ -37,6 +37,6 @@ export function parseShortInteger(word: Buffer): number | undefined {
   return value;
 }
 
-export function isInteger64(value: bigint): boolean {
-  return value >= INT64_MIN && value <= INT64_MAX;
+export function isInteger64(value: number | bigint): boolean {
+  return Number.isSafeInteger(value) || (value >= INT64_MIN && value <= INT64_MAX);
 }

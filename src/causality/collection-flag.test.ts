@@ -20,7 +20,9 @@ function write(node: number, time: number, text: string, effect?: bigint): Store
 
 test('a head keeps its flag when it is encoded, and the fast path leaves it alone', () => {
   const bytes = encodeObject(write(1, 5, 'head'));
-  assert.deepEqual(decodeObject(bytes), write(1, 5, 'head'));
+  const { context, siblings } = write(1, 5, 'head');
+  const head = { ...siblings[0], origin: undefined, deleted: undefined, counter: undefined };
+  assert.deepEqual(decodeObject(bytes), { context, siblings: [head] });
   assert.equal(new PlainObject().read(bytes, 0, bytes.length), false);
 });
 

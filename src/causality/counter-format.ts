@@ -26,16 +26,20 @@
 
 import { assert } from '../base/assert.ts';
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
+import { type ExactInteger, narrowInteger } from '../base/exact-integer.ts';
+import { NO_ORDER } from './counter.ts';
 import { actorOf, INCARNATION_MAX, incarnationOf, NODE_NUMBER_MAX, nodeNumberOf } from './dot.ts';
+import { NO_NODE, NO_ORIGIN } from './origin.ts';
 import { readOrigin, writeOrigin } from './origin-format.ts';
 import type { Counter, CounterOrder, Share, Sibling } from './stored-object.ts';
 
 const SHARE_BYTES_MIN = 6;
 const OVERWRITE_OFFSET = NODE_NUMBER_MAX + 1;
-/** Maximum size of a `number`. A sum of 64-bit integers never needs this many bits. */
-const NUMBER_BITS_MAX = 126n;
+/** Maximum weight of a byte of a `number`. A sum of 64-bit integers never gets this large. */
+const NUMBER_SCALE_MAX = 2 ** 125;
 
-export function writeCounter(w: ByteWriter, { time, origin, counter }: Sibling): void {
+export function writeCounter(w: ByteWriter, sibling: Sibling): void {
+  const { time, origin, counter } = sibling;
   if (counter === undefined) {
     w.varint(0);
     return;
@@ -43,10 +47,8 @@ export function writeCounter(w: ByteWriter, { time, origin, counter }: Sibling):
   const { baseTime, hasBase, expiryTime, order, shares } = counter;
   assert(!origin === !order, 'a counter has origins if and only if its sibling has an origin');
   w.varint(2 * shares.length + (hasBase ? 2 : 1));
-  for (const each of [baseTime, expiryTime]) {
-    if (origin === undefined) w.varint(each === 0 ? 0 : time - each + 1);
-    else writeNumber(w, BigInt(time - each));
-  }
+  writeTime(w, baseTime, sibling);
+  writeTime(w, expiryTime, sibling);
   if (order !== undefined) {
     w.varint(order.baseNode + (order.isOverwrite ? OVERWRITE_OFFSET : 0));
     writeOrigin(w, order.expiryOrigin, time);
@@ -68,13 +70,15 @@ export function writeCounter(w: ByteWriter, { time, origin, counter }: Sibling):
   }
 }
 
-/**
- * Reads the counter state and returns the sibling with that state attached. Throws BAD_BYTES if the
- * input is malformed.
- */
-export function readCounter(r: ByteReader, sibling: Sibling): Sibling {
+function writeTime(w: ByteWriter, time: number, sibling: Sibling): void {
+  if (sibling.origin === undefined) w.varint(time === 0 ? 0 : sibling.time - time + 1);
+  else writeNumber(w, sibling.time - time);
+}
+
+/** Reads the counter state of a sibling. Throws BAD_BYTES if the input is malformed. */
+export function readCounter(r: ByteReader, sibling: Sibling): Counter | undefined {
   const head = r.varint();
-  if (head === 0) return sibling;
+  if (head === 0) return undefined;
   const hasBase = head % 2 === 0;
   const count = (head - (hasBase ? 2 : 1)) / 2;
   if (count * SHARE_BYTES_MIN > r.left)
@@ -82,22 +86,20 @@ export function readCounter(r: ByteReader, sibling: Sibling): Sibling {
   const baseTime = readTime(r, sibling);
   const expiryTime = readTime(r, sibling);
   const order = sibling.origin && readOrder(r, sibling.time);
-  const shares: Share[] = [];
+  const shares = new Array<Share>(count);
   for (let i = 0; i < count; i++) {
-    const share = readShare(r);
+    const share = readShare(r, sibling);
     if (i > 0 && shares[i - 1]!.actor >= share.actor) throw badBytes('shares are not ascending');
-    const hasOrigin = sibling.origin === undefined ? 0 : r.u8();
-    if (hasOrigin > 1) throw badBytes(`a share has the unknown flag ${hasOrigin}`);
-    shares.push(hasOrigin === 0 ? share : { ...share, origin: readOrigin(r, sibling.time) });
+    shares[i] = share;
   }
-  const counter: Counter = { baseTime, hasBase, expiryTime, shares };
-  return { ...sibling, counter: order ? { ...counter, order } : counter };
+  return { baseTime, hasBase, expiryTime, order, shares };
 }
 
 function readOrder(r: ByteReader, siblingTime: number): CounterOrder {
   const marked = r.varint();
   const expiryOrigin = readOrigin(r, siblingTime);
   const expiryNode = r.varint();
+  if (marked === NO_NODE && expiryOrigin === NO_ORIGIN && expiryNode === NO_NODE) return NO_ORDER;
   const isOverwrite = marked >= OVERWRITE_OFFSET;
   const baseNode = isOverwrite ? marked - OVERWRITE_OFFSET : marked;
   if (Math.max(baseNode, expiryNode) > NODE_NUMBER_MAX)
@@ -117,7 +119,7 @@ function readTime(r: ByteReader, { time: siblingTime, origin }: Sibling): number
   return distance < 0 ? 0 : siblingTime - distance;
 }
 
-function readShare(r: ByteReader): Share {
+function readShare(r: ByteReader, sibling: Sibling): Share {
   const node = r.varint();
   const incarnation = r.varint();
   if (node > NODE_NUMBER_MAX || incarnation > INCARNATION_MAX)
@@ -130,28 +132,46 @@ function readShare(r: ByteReader): Share {
   if (from === 0 || last > Number.MAX_SAFE_INTEGER || seen > last) {
     throw badBytes('a share has an invalid dot range');
   }
-  const seenSum = unseen === 0 ? 0n : readNumber(r);
-  return { actor: actorOf(node, incarnation), from, last, sum, seen, seenSum };
+  const seenSum = unseen === 0 ? 0 : readNumber(r);
+  const hasOrigin = sibling.origin === undefined ? 0 : r.u8();
+  if (hasOrigin > 1) throw badBytes(`a share has the unknown flag ${hasOrigin}`);
+  const origin = hasOrigin === 0 ? undefined : readOrigin(r, sibling.time);
+  return { actor: actorOf(node, incarnation), from, last, sum, seen, seenSum, origin };
 }
 
-function writeNumber(w: ByteWriter, value: bigint): void {
-  // Arithmetic on bigints allocates, and nearly all sums fit into a number.
-  const small = Number(value);
-  if (Math.abs(small) < 2 ** 51) {
-    w.varint(small < 0 ? -2 * small - 1 : 2 * small);
+/** The first byte has the sign and six bits, so that a safe integer never has to be doubled. */
+function writeNumber(w: ByteWriter, value: ExactInteger): void {
+  if (typeof value === 'bigint') {
+    writeLargeNumber(w, value);
     return;
   }
+  const sign = value < 0 ? 1 : 0;
+  const magnitude = Math.abs(value) - sign;
+  const rest = Math.floor(magnitude / 0x40);
+  w.u8(((magnitude - rest * 0x40) << 1) | sign | (rest > 0 ? 0x80 : 0));
+  if (rest > 0) w.varint(rest);
+}
+
+function writeLargeNumber(w: ByteWriter, value: bigint): void {
   let rest = value < 0n ? -2n * value - 1n : 2n * value;
   for (; rest >= 0x80n; rest >>= 7n) w.u8(Number(rest & 0x7fn) | 0x80);
   w.u8(Number(rest));
 }
 
-function readNumber(r: ByteReader): bigint {
-  let value = 0n;
-  for (let shift = 0n; shift <= NUMBER_BITS_MAX; shift += 7n) {
-    const byte = r.u8();
-    value |= BigInt(byte & 0x7f) << shift;
-    if (byte < 0x80) return (value & 1n) === 0n ? value >> 1n : -((value + 1n) >> 1n);
+function readNumber(r: ByteReader): ExactInteger {
+  let byte = r.u8();
+  const isNegative = (byte & 1) === 1;
+  let magnitude = (byte & 0x7f) >> 1;
+  /** The bits that a number may be unable to hold. */
+  let excess: bigint | undefined;
+  for (let scale = 0x40; byte >= 0x80; scale *= 0x80) {
+    if (scale > NUMBER_SCALE_MAX) throw badBytes('a varint in a counter is too long');
+    byte = r.u8();
+    const part = (byte & 0x7f) * scale;
+    if (magnitude + part < Number.MAX_SAFE_INTEGER) magnitude += part;
+    else excess = (excess ?? 0n) + BigInt(part);
   }
-  throw badBytes('a varint in a counter is too long');
+  if (excess === undefined) return isNegative ? -1 - magnitude : magnitude;
+  const large = excess + BigInt(magnitude);
+  return narrowInteger(isNegative ? -1n - large : large);
 }

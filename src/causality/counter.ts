@@ -35,7 +35,7 @@
 // Weber, Bieniusa, Poetzsch-Heffter: "The problem with embedded CRDT counters and a solution"
 // (PaPoC 2016).
 
-import { parseShortInteger } from '../base/integer64.ts';
+import { addIntegers, type ExactInteger, parseExactInteger } from '../base/exact-integer.ts';
 import { compareDots, type Dot, nodeNumberOf } from './dot.ts';
 import type { HybridTime } from './hybrid-clock.ts';
 import {
@@ -53,9 +53,10 @@ import { covers, descends, mergeVectors, type VersionVector } from './version-ve
 
 /** Maximum length of a value that is parsed as an integer. No counter sum is longer. */
 export const INTEGER_BYTES_MAX = 40;
-const INTEGER = /^(0|-?[1-9]\d*)$/;
+const NO_SHARES: readonly Share[] = [];
 const NO_VALUE = Buffer.alloc(0);
-const NO_ORDER: CounterOrder = {
+/** The order of a counter that has only been incremented. */
+export const NO_ORDER: CounterOrder = {
   baseNode: NO_NODE,
   isOverwrite: false,
   expiryOrigin: NO_ORIGIN,
@@ -65,7 +66,11 @@ const NO_ORDER: CounterOrder = {
 /**
  * The effect of a write on the previous value: replace it, change only its expiry, or add to it.
  */
-export type Effect = 'replace' | 'expire' | bigint;
+export type Effect = 'replace' | 'expire' | ExactInteger;
+
+export function isIncrement(effect: Effect | undefined): effect is ExactInteger {
+  return typeof effect === 'number' || typeof effect === 'bigint';
+}
 
 export interface CountedWrite {
   readonly dot: Dot;
@@ -90,54 +95,83 @@ export function counterAfter(
   before: Sibling | undefined,
   write: CountedWrite,
 ): Counter | undefined {
-  const table = tableAfter(before, write);
-  if (table === undefined || write.origin === undefined) return table;
-  const node = nodeNumberOf(write.dot.actor);
-  const old = before === undefined ? NO_ORDER : counterOrderOf(before);
-  const { isText = false } = write;
-  const isCounting = () => table.shares.some((share) => shareCounts(share, baseOriginOf(before!)));
+  const { effect, time } = write;
+  if (isIncrement(effect)) return counterAfterIncrement(before, write, effect);
+  if (before?.counter === undefined) return undefined;
+  const known = before.counter;
+  const isReplaced = effect === 'replace';
   // If no increment counts, an expiry change rewrites the value, as it does without a table.
-  const isRewritten = write.effect === 'expire' && (isText || !isCounting());
-  const isNewBase = write.effect === 'replace' || isRewritten;
-  const [baseTime, baseNode] = isNewBase ? [write.time, node] : [table.baseTime, old.baseNode];
-  const own = { expiryOrigin: write.origin, expiryNode: isText ? NO_NODE : node };
-  const { expiryOrigin, expiryNode } = table.expiryTime === write.time ? own : old;
-  const isOverwrite = old.isOverwrite || write.isOverwrite === true;
-  return { ...table, baseTime, order: { baseNode, isOverwrite, expiryOrigin, expiryNode } };
+  const isNewBase =
+    isReplaced || (write.origin !== undefined && (write.isText === true || !isCounting(before)));
+  return {
+    baseTime: isNewBase ? time : known.baseTime,
+    hasBase: isReplaced || known.hasBase,
+    expiryTime: time,
+    order: orderAfter(before, write, isNewBase ? 'base-and-expiry' : 'expiry'),
+    shares: isReplaced ? known.shares.map(asSeen) : known.shares,
+  };
 }
 
-function tableAfter(before: Sibling | undefined, write: CountedWrite): Counter | undefined {
-  const { time, expiresAt, effect, expired } = write;
+function counterAfterIncrement(
+  before: Sibling | undefined,
+  write: CountedWrite,
+  increment: ExactInteger,
+): Counter {
+  const { expired, time } = write;
   const known = before?.counter;
-  if (typeof effect !== 'bigint') {
-    if (known === undefined) return undefined;
-    if (effect === 'expire') return { ...known, expiryTime: time };
-    return { baseTime: time, hasBase: true, expiryTime: time, shares: known.shares.map(asSeen) };
-  }
-  const old = known ?? {
-    baseTime: before?.time ?? 0,
-    hasBase: before !== undefined,
-    expiryTime: before?.time ?? 0,
-    shares: [],
-  };
-  const { baseTime, expiryTime } = old;
+  let baseTime = known?.baseTime ?? before?.time ?? 0;
+  let expiryTime = known?.expiryTime ?? before?.time ?? 0;
+  let shares = known?.shares ?? NO_SHARES;
+  const hadValue = before !== undefined && !before.isTombstone && expired === undefined;
   if (expired !== undefined) {
     // No write records the expiry of a value when it happens, so the next write records it. A stub
     // has lost the time of its expiry, and its end must still be ordered after its base.
-    const goneTime = Math.max(baseTime + 1, Math.min(expired, time));
-    const shares = withAdded(old.shares.map(asSeen), { ...write, effect }, NO_ORIGIN);
-    return { baseTime: goneTime, hasBase: false, expiryTime: time, shares };
+    baseTime = Math.max(baseTime + 1, Math.min(expired, time));
+    expiryTime = time;
+    shares = shares.map(asSeen);
+  } else if (!hadValue && write.expiresAt !== 0) {
+    // Without an expiry the time stays, because another node that concurrently starts the counter
+    // may have set an expiry.
+    expiryTime = time;
   }
-  const base = before === undefined ? NO_ORIGIN : baseOriginOf(before);
-  const shares = withAdded(old.shares, { ...write, effect }, base);
-  if (before !== undefined && !before.isTombstone) return { ...old, shares };
-  // Advance `expiryTime` only if this write sets an expiry, because another node that concurrently
-  // starts the counter may have set one.
-  return { baseTime, hasBase: false, expiryTime: expiresAt === 0 ? expiryTime : time, shares };
+  return {
+    baseTime,
+    hasBase: hadValue && (known?.hasBase ?? true),
+    expiryTime,
+    order: orderAfter(before, write, expiryTime === time ? 'expiry' : 'shares'),
+    shares: withAdded(shares, write, increment, before ? baseOriginOf(before) : NO_ORIGIN),
+  };
+}
+
+/** Returns the order of a counter in which the write has changed the given components. */
+function orderAfter(
+  before: Sibling | undefined,
+  { dot, isOverwrite = false, isText, origin }: CountedWrite,
+  changed: 'shares' | 'expiry' | 'base-and-expiry',
+): CounterOrder | undefined {
+  if (origin === undefined) return undefined;
+  const old = before === undefined ? NO_ORDER : counterOrderOf(before);
+  if (changed === 'shares') return old;
+  const node = nodeNumberOf(dot.actor);
+  return {
+    baseNode: changed === 'expiry' ? old.baseNode : node,
+    isOverwrite: old.isOverwrite || isOverwrite,
+    expiryOrigin: origin,
+    expiryNode: isText ? NO_NODE : node,
+  };
+}
+
+/** Whether any increment adds to the value of the sibling. */
+function isCounting(sibling: Sibling): boolean {
+  const base = baseOriginOf(sibling);
+  for (const share of sibling.counter?.shares ?? NO_SHARES) {
+    if (shareCounts(share, base)) return true;
+  }
+  return false;
 }
 
 function asSeen({ actor, from, last, sum }: Share): Share {
-  return { actor, from, last, sum, seen: last, seenSum: sum };
+  return { actor, from, last, sum, seen: last, seenSum: sum, origin: undefined };
 }
 
 /**
@@ -146,15 +180,28 @@ function asSeen({ actor, from, last, sum }: Share): Share {
  */
 function withAdded(
   shares: readonly Share[],
-  { dot: { actor, counter }, origin, effect }: CountedWrite & { readonly effect: bigint },
+  { dot: { actor, counter }, origin }: CountedWrite,
+  increment: ExactInteger,
   base: Origin,
 ): Share[] {
-  const own = shares.find((share) => share.actor === actor);
-  const others = shares.filter((share) => share !== own);
-  const start = own ?? { actor, from: counter, last: 0, sum: 0n, seen: 0, seenSum: 0n };
-  const { from, sum, seen, seenSum } = shareCounts(start, base) ? start : asSeen(start);
-  const next = { actor, from, last: counter, sum: sum + effect, seen, seenSum };
-  return [...others, origin === undefined ? next : { ...next, origin }].sort(byActor);
+  let index = 0;
+  while (index < shares.length && shares[index]!.actor < actor) index++;
+  const own = shares[index];
+  if (own === undefined || own.actor !== actor) {
+    const first = {
+      actor,
+      from: counter,
+      last: counter,
+      sum: increment,
+      seen: 0,
+      seenSum: 0,
+      origin,
+    };
+    return shares.toSpliced(index, 0, first);
+  }
+  const { from, seen, seenSum } = shareCounts(own, base) ? own : asSeen(own);
+  const sum = addIntegers(own.sum, increment);
+  return shares.with(index, { actor, from, last: counter, sum, seen, seenSum, origin });
 }
 
 /**
@@ -197,8 +244,9 @@ function impliedOrigin(sibling: Sibling, time = sibling.time): Origin {
  */
 export function newestOriginIn(sibling: Sibling): Origin {
   if (sibling.origin === undefined) return originOf(sibling);
+  if (sibling.counter === undefined) return sibling.origin;
   let newest = laterOrigin(sibling.origin, counterOrderOf(sibling).expiryOrigin);
-  for (const { origin } of sibling.counter?.shares ?? []) {
+  for (const { origin } of sibling.counter.shares) {
     if (origin !== undefined) newest = laterOrigin(newest, origin);
   }
   return newest;
@@ -361,20 +409,16 @@ function baseOf(sibling: Sibling, shares: readonly Share[]) {
   const { isTombstone, value, counter } = sibling;
   if (isTombstone || counter?.hasBase === false) return undefined;
   const number = parseIntegerValue(value);
-  return number === undefined ? value : number - sumOf(shares, baseOriginOf(sibling));
+  return number === undefined ? value : BigInt(number) - sumOf(shares, baseOriginOf(sibling));
 }
 
-export function parseIntegerValue(value: Buffer): bigint | undefined {
-  if (value.length > INTEGER_BYTES_MAX) return undefined;
-  const short = parseShortInteger(value);
-  if (short !== undefined) return BigInt(short);
-  const text = value.toString('latin1');
-  return INTEGER.test(text) ? BigInt(text) : undefined;
+export function parseIntegerValue(value: Buffer): ExactInteger | undefined {
+  return parseExactInteger(value, INTEGER_BYTES_MAX);
 }
 
 function sumOf(shares: readonly Share[], base: Origin): bigint {
   return shares.reduce((sum, share) => {
-    return shareCounts(share, base) ? sum + share.sum - share.seenSum : sum;
+    return shareCounts(share, base) ? sum + BigInt(share.sum) - BigInt(share.seenSum) : sum;
   }, 0n);
 }
 
@@ -467,8 +511,8 @@ function mergeShares(a: Share, b: Share): Share {
   if (a.from !== b.from) return a.from > b.from ? a : b;
   const { last, sum, origin } = a.last >= b.last ? a : b;
   const { seen, seenSum } = a.seen >= b.seen ? a : b;
-  const share = { actor: a.actor, from: a.from, last, sum, seen, seenSum };
-  return origin === undefined || seen === last ? share : { ...share, origin };
+  const { actor, from } = a;
+  return { actor, from, last, sum, seen, seenSum, origin: seen === last ? undefined : origin };
 }
 
 function buildSibling(parts: Components): Sibling {
@@ -481,22 +525,22 @@ function buildSibling(parts: Components): Sibling {
     expiryOrigin,
     expiryNode: hadTable ? NO_NODE : expiryNode,
   };
-  const table = { baseTime, hasBase: base !== undefined, expiryTime, shares };
-  const facts = {
+  const origin = needsOrigins(parts) ? baseOrigin : undefined;
+  const hasBase = base !== undefined;
+  const isTombstone = !hasBase && !shares.some((share) => shareCounts(share, baseOrigin));
+  const isText = Buffer.isBuffer(base);
+  const value = isText ? base : Buffer.from(String((base ?? 0n) + sumOf(shares, baseOrigin)));
+  return {
     dot,
     time,
-    counter: table,
-    ...(deleted && { deleted }),
-    ...(needsOrigins(parts) && { origin: baseOrigin, counter: { ...table, order } }),
+    expiresAt: isTombstone ? 0 : parts.expiresAt,
+    isTombstone,
+    value: isTombstone ? NO_VALUE : value,
+    origin,
+    deleted,
+    isCollection: isText && parts.isCollection ? true : undefined,
+    counter: { baseTime, hasBase, expiryTime, order: origin && order, shares },
   };
-  if (base === undefined && !shares.some((share) => shareCounts(share, baseOrigin))) {
-    return { ...facts, expiresAt: 0, isTombstone: true, value: NO_VALUE };
-  }
-  const number = typeof base === 'bigint' ? base : 0n;
-  const sum = number + sumOf(shares, baseOrigin);
-  const value = Buffer.isBuffer(base) ? base : Buffer.from(String(sum));
-  const kind = Buffer.isBuffer(base) && parts.isCollection && { isCollection: true as const };
-  return { ...facts, ...kind, expiresAt: parts.expiresAt, isTombstone: false, value };
 }
 
 /**

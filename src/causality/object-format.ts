@@ -43,8 +43,8 @@ import { readCounter, writeCounter } from './counter-format.ts';
 import { compareDots, type Dot } from './dot.ts';
 import type { HybridTime } from './hybrid-clock.ts';
 import { readOrigin, writeOrigin } from './origin-format.ts';
-import type { ObjectVersion } from './siblings.ts';
-import type { Sibling, SiblingFacts, StoredObject } from './stored-object.ts';
+import { type ObjectVersion, versionOf } from './siblings.ts';
+import type { Sibling, SiblingFacts, StoredObject, Versioned } from './stored-object.ts';
 import { readVector, type VersionVector, writeVector } from './version-vector.ts';
 
 export const FORMAT = 1;
@@ -61,26 +61,31 @@ export const TIME_HIGH_MAX = 2 ** 21 - 1;
 
 // Everything except the values is written here first, to learn the exact size to allocate.
 const scratch = new ByteWriter(1024);
+/** The lengths of the values of the object that is being read. */
+const valueLengths: number[] = [];
+const NO_VALUE = Buffer.alloc(0);
+
+/** A sibling whose value and counter have yet to be read. */
+type UnfinishedSibling = { -readonly [Field in keyof Sibling]: Sibling[Field] };
 
 export function encodeObject(object: StoredObject): Buffer {
   scratch.clear();
   writeMetadata(scratch, object);
-  const front = scratch.view();
-  let size = front.length;
+  const valuesFrom = scratch.length;
+  writeCounters(scratch, object);
+  let size = scratch.length;
   for (const sibling of object.siblings) size += sibling.value.length;
   // Allocates from the buffer pool, which takes 0.07 µs versus 1 µs for separate memory
   // (allocUnsafeSlow).
   const bytes = Buffer.allocUnsafe(size);
-  bytes.set(front, 0);
-  let at = front.length;
+  scratch.copyTo(bytes, 0, 0, valuesFrom);
+  let at = valuesFrom;
   for (const { value } of object.siblings) {
     bytes.set(value, at);
     at += value.length;
   }
-  if (!hasCounter(object)) return bytes;
-  scratch.clear();
-  for (const sibling of object.siblings) writeCounter(scratch, sibling);
-  return Buffer.concat([bytes, scratch.view()]);
+  scratch.copyTo(bytes, at, valuesFrom, scratch.length);
+  return bytes;
 }
 
 /**
@@ -97,6 +102,10 @@ export function decodeObject(bytes: Buffer): StoredObject {
 export function writeObject(w: ByteWriter, object: StoredObject): void {
   writeMetadata(w, object);
   for (const { value } of object.siblings) w.raw(value);
+  writeCounters(w, object);
+}
+
+function writeCounters(w: ByteWriter, object: StoredObject): void {
   if (hasCounter(object)) for (const sibling of object.siblings) writeCounter(w, sibling);
 }
 
@@ -105,19 +114,17 @@ export function writeObject(w: ByteWriter, object: StoredObject): void {
  * malformed.
  */
 export function readObject(r: ByteReader): StoredObject {
-  const format = r.u8();
-  const { context, siblings: facts } = readAfterFormat(r, format);
-  const lengths: number[] = [];
-  for (const { isTombstone } of facts) lengths.push(isTombstone ? 0 : r.varint());
-  const siblings: Sibling[] = [];
-  for (let i = 0; i < facts.length; i++) {
-    const { dot, time, expiresAt, isTombstone } = facts[i]!;
-    const value = r.raw(lengths[i]!);
-    const isPlain = format < ORIGIN_FORMAT;
-    siblings.push(isPlain ? { dot, time, expiresAt, isTombstone, value } : { ...facts[i]!, value });
+  const format = readFormat(r);
+  const object = readAfterFormat(r, format);
+  const { siblings } = object;
+  for (let i = 0; i < siblings.length; i++) {
+    valueLengths[i] = siblings[i]!.isTombstone ? 0 : r.varint();
   }
-  if (!isCountedFormat(format)) return { context, siblings };
-  return { context, siblings: siblings.map((sibling) => readCounter(r, sibling)) };
+  for (let i = 0; i < siblings.length; i++) siblings[i]!.value = r.raw(valueLengths[i]!);
+  if (isCountedFormat(format)) {
+    for (const sibling of siblings) sibling.counter = readCounter(r, sibling);
+  }
+  return object;
 }
 
 export function writeVersion(w: ByteWriter, version: ObjectVersion): void {
@@ -162,26 +169,37 @@ export function flagsMaxOf(format: number): number {
 
 /** Reads a version, or the version at the start of an object. Throws BAD_BYTES. */
 export function readVersion(r: ByteReader): ObjectVersion {
-  return readAfterFormat(r, r.u8());
+  return versionOf(readAfterFormat(r, readFormat(r)));
 }
 
-function readAfterFormat(r: ByteReader, format: number): ObjectVersion {
+/** Reads only the context at the start of a version or an object. Throws BAD_BYTES. */
+export function readContext(r: ByteReader): VersionVector {
+  readFormat(r);
+  return readVector(r);
+}
+
+function readFormat(r: ByteReader): number {
+  const format = r.u8();
   if (format < FORMAT || format > COUNTED_ORIGIN_FORMAT) {
     throw badBytes(
       `an object has format ${format}; expected ${FORMAT} to ${COUNTED_ORIGIN_FORMAT}`,
     );
   }
+  return format;
+}
+
+function readAfterFormat(r: ByteReader, format: number): Versioned<UnfinishedSibling> {
   const context = readVector(r);
   const count = r.varint();
   if (count * SIBLING_BYTES_MIN > r.left)
     throw badBytes(`${count} siblings in ${r.left} bytes cannot fit`);
-  const siblings: SiblingFacts[] = [];
+  const siblings = new Array<UnfinishedSibling>(count);
   for (let i = 0; i < count; i++) {
     const facts = readFacts(r, context, format);
     if (i > 0 && compareDots(siblings[i - 1]!.dot, facts.dot) >= 0) {
       throw badBytes('the siblings of an object are not in ascending order');
     }
-    siblings.push(facts);
+    siblings[i] = facts;
   }
   const version = { context, siblings };
   if (format >= ORIGIN_FORMAT && !needsFlags(version)) {
@@ -212,7 +230,7 @@ function writeFacts(w: ByteWriter, context: VersionVector, sibling: SiblingFacts
   if (deleted) writeOrigin(w, deleted, time);
 }
 
-function readFacts(r: ByteReader, context: VersionVector, format: number): SiblingFacts {
+function readFacts(r: ByteReader, context: VersionVector, format: number): UnfinishedSibling {
   const flags = r.u8();
   const mayBeCollection = format >= ORIGIN_FORMAT && (flags & TOMBSTONE) === 0;
   if (flags > flagsMaxOf(format) + (mayBeCollection ? COLLECTION : 0))
@@ -222,13 +240,18 @@ function readFacts(r: ByteReader, context: VersionVector, format: number): Sibli
   const expires = (flags & EXPIRES) !== 0;
   const expiresAt = expires ? r.varint() : 0;
   if (expires && expiresAt === 0) throw badBytes('a sibling expires at 0');
-  const facts = { dot, time, expiresAt, isTombstone: (flags & TOMBSTONE) !== 0 };
-  if (flags < DERIVED) return facts;
+  const isTombstone = (flags & TOMBSTONE) !== 0;
+  if (format === FORMAT) return { dot, time, expiresAt, isTombstone, value: NO_VALUE };
   return {
-    ...facts,
-    ...((flags & DERIVED) !== 0 && { origin: readOrigin(r, time) }),
-    ...((flags & BLIND_DELETE) !== 0 && { deleted: readOrigin(r, time) }),
-    ...((flags & COLLECTION) !== 0 && { isCollection: true as const }),
+    dot,
+    time,
+    expiresAt,
+    isTombstone,
+    value: NO_VALUE,
+    origin: (flags & DERIVED) === 0 ? undefined : readOrigin(r, time),
+    deleted: (flags & BLIND_DELETE) === 0 ? undefined : readOrigin(r, time),
+    isCollection: (flags & COLLECTION) === 0 ? undefined : true,
+    counter: undefined,
   };
 }
 

@@ -8,7 +8,7 @@ import { assert } from '../base/assert.ts';
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { NODE_NUMBER_MAX } from './dot.ts';
 import type { HybridTime } from './hybrid-clock.ts';
-import type { Origin } from './origin.ts';
+import { NO_NODE, NO_ORIGIN, type Origin } from './origin.ts';
 
 export function writeOrigin(w: ByteWriter, { time, node }: Origin, siblingTime: HybridTime): void {
   assert(time <= siblingTime, 'an origin is not later than its sibling');
@@ -25,5 +25,6 @@ export function readOrigin(r: ByteReader, siblingTime: HybridTime): Origin {
   const node = r.varint();
   if (distance > siblingTime) throw badBytes('an origin is before 1970');
   if (node > NODE_NUMBER_MAX) throw badBytes(`an origin has the invalid node number ${node}`);
+  if (distance === siblingTime && node === NO_NODE) return NO_ORIGIN;
   return { time: siblingTime - distance, node };
 }

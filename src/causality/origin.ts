@@ -79,5 +79,5 @@ export function originAfter(time: HybridTime): Origin {
  */
 export function derivedOrigin(inherited: Origin, time: HybridTime, nowMs: number): Origin {
   const windowStart = Math.min(time, fromMillis(nowMs)) - fromMillis(RACE_WINDOW_MS);
-  return laterOrigin(inherited, { time: Math.max(0, windowStart), node: NO_NODE });
+  return inherited.time >= windowStart ? inherited : { time: windowStart, node: NO_NODE };
 }

@@ -82,8 +82,12 @@ export function closed(
  * incarnation of a node and incarnations with a sibling are always kept, even beyond ACTORS_MAX.
  */
 export function trimmed(context: VersionVector, siblings: readonly HasDot[]): VersionVector {
+  const isShort = cutOf(context) === 0 && context.length <= ACTORS_MAX;
+  return isShort ? context : cutContext(context, siblings);
+}
+
+function cutContext(context: VersionVector, siblings: readonly HasDot[]): VersionVector {
   const cutBefore = cutOf(context);
-  if (cutBefore === 0 && context.length <= ACTORS_MAX) return context;
   const whole = withSiblingDots(context, siblings);
   const entries = whole.filter(({ actor }) => actor !== CUT_ACTOR);
   const old = entries.filter((entry, i) => {

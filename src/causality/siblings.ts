@@ -53,13 +53,13 @@ export function writeSibling(
 ): StoredObject {
   const known = mergeVectors(object.context, seen);
   assert(!covers(known, sibling.dot), 'the dot of a write is fresh');
-  const siblings: Sibling[] = [];
+  const siblings = [sibling];
   let time = sibling.time;
   for (const other of object.siblings) {
     if (other.time >= time) time = other.time + 1;
     if (!covers(seen, other.dot)) siblings.push(other);
   }
-  siblings.push(time === sibling.time ? sibling : { ...sibling, time });
+  if (time !== sibling.time) siblings[0] = { ...sibling, time };
   if (siblings.length > 1) siblings.sort(byDot);
   return { context: trimmed(withDot(known, sibling.dot), siblings), siblings };
 }
@@ -83,10 +83,14 @@ export function mergeObjects<S extends SiblingFacts>(
   const context = trimmed(mergeVectors(a.context, b.context), siblings);
   if (siblings === a.siblings && context === a.context) return a;
   if (siblings.length === b.siblings.length && descends(b.context, context)) {
-    if (siblings.every((sibling, i) => compareDots(sibling.dot, b.siblings[i]!.dot) === 0))
-      return b;
+    if (haveSameDots(siblings, b.siblings)) return b;
   }
   return { context, siblings };
+}
+
+function haveSameDots(a: readonly SiblingFacts[], b: readonly SiblingFacts[]): boolean {
+  for (let i = 0; i < a.length; i++) if (byDot(a[i]!, b[i]!) !== 0) return false;
+  return true;
 }
 
 function hasValues<S extends SiblingFacts>(
@@ -139,16 +143,30 @@ export function keepLatest<S extends SiblingFacts>(object: Versioned<S>): Versio
  */
 export function latestOf<S extends SiblingFacts>(object: Versioned<S>): S | undefined {
   let latest = object.siblings[0];
-  for (const sibling of object.siblings) {
+  for (let i = 1; i < object.siblings.length; i++) {
+    const sibling = object.siblings[i]!;
     if (newestFirst(sibling, latest!) < 0) latest = sibling;
   }
   return latest;
 }
 
 /** Returns the siblings that are neither deleted nor expired at `nowMs`, newest first. */
-export function liveSiblings<S extends SiblingFacts>(object: Versioned<S>, nowMs: number): S[] {
-  const live = object.siblings.filter((sibling) => isLive(sibling, nowMs));
+export function liveSiblings<S extends SiblingFacts>(
+  { siblings }: Versioned<S>,
+  nowMs: number,
+): readonly S[] {
+  if (siblings.length === 1 && isLive(siblings[0]!, nowMs)) return siblings;
+  const live: S[] = [];
+  for (const sibling of siblings) if (isLive(sibling, nowMs)) live.push(sibling);
   return live.length > 1 ? live.sort(newestFirst) : live;
+}
+
+/** Returns the sibling that clients take for the value of the key. */
+export function newestLive<S extends SiblingFacts>(
+  object: Versioned<S>,
+  nowMs: number,
+): S | undefined {
+  return liveSiblings(object, nowMs)[0];
 }
 
 /** Whether the sibling is neither deleted nor expired. */
@@ -158,8 +176,13 @@ export function isLive(sibling: SiblingFacts, nowMs: number): boolean {
 
 /** Returns the object without its values, so that the values can be garbage-collected. */
 export function versionOf(object: StoredObject): ObjectVersion {
-  const siblings = object.siblings.map(({ value: _, counter: __, ...facts }) => facts);
-  return { context: object.context, siblings };
+  return { context: object.context, siblings: object.siblings.map(factsOf) };
+}
+
+function factsOf(sibling: Sibling): SiblingFacts {
+  const { dot, time, expiresAt, isTombstone, origin, deleted, isCollection } = sibling;
+  if (!origin && !deleted && !isCollection) return { dot, time, expiresAt, isTombstone };
+  return { dot, time, expiresAt, isTombstone, origin, deleted, isCollection };
 }
 
 /**

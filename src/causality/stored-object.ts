@@ -1,5 +1,6 @@
 // The value of a key as a replica stores it: siblings and their causal context.
 
+import type { ExactInteger } from '../base/exact-integer.ts';
 import type { Actor } from './dot.ts';
 import type { HybridTime } from './hybrid-clock.ts';
 import type { Ordered, Origin } from './origin.ts';
@@ -75,14 +76,14 @@ export interface Share {
   readonly from: number;
   readonly last: number;
   /** The sum of the actor's increments from dot `from` through dot `last`. */
-  readonly sum: bigint;
+  readonly sum: ExactInteger;
   /**
    * The last dot whose increment is excluded from the value because a later base had seen it; 0 if
    * none.
    */
   readonly seen: number;
   /** The sum of the increments up to and including dot `seen`. */
-  readonly seenSum: bigint;
+  readonly seenSum: ExactInteger;
   /** The origin of the last increment. Undefined once a base has seen the whole share. */
   readonly origin?: Origin | undefined;
 }

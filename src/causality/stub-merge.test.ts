@@ -43,7 +43,8 @@ function run(known: StoredObject, step: Write, forcedOrder?: WriteOrder): Stored
   const { command, node, atMs, untilMs, incarnation = 1, flagsOverwrite = true } = step;
   const nowMs = START_MS + atMs;
   const [old] = liveSiblings(known, nowMs);
-  const number = old === undefined ? 0n : parseIntegerValue(old.value);
+  const parsed = old === undefined ? 0 : parseIntegerValue(old.value);
+  const number = parsed === undefined ? undefined : BigInt(parsed);
   if (command === 'incr' && number === undefined) return known;
   const isTombstone = command === 'del' || command === 'getdel';
   if (old === undefined && (command === 'expire' || isTombstone)) return known;

@@ -7,6 +7,7 @@ import {
   counterAfter,
   type Effect,
   hasCounter,
+  isIncrement,
   newestOriginIn,
   parseIntegerValue,
   shareCounts,
@@ -22,7 +23,7 @@ import {
   originAfter,
 } from './origin.ts';
 import { latestOf } from './siblings.ts';
-import type { Sibling, StoredObject } from './stored-object.ts';
+import type { Counter, Sibling, StoredObject } from './stored-object.ts';
 import { covers, type VersionVector } from './version-vector.ts';
 
 /**
@@ -58,33 +59,36 @@ export function successorOf(
   options: SuccessorOptions,
 ): Sibling {
   const { order, effect = 'replace', keepsLatest, mayCount, purgedTime, nowMs } = options;
-  const isCounted = keepsLatest && (hasCounter(known) || (mayCount && typeof effect === 'bigint'));
+  const isCounted = keepsLatest && (hasCounter(known) || (mayCount && isIncrement(effect)));
   if (order === 'blind' && !isCounted) return write;
   const before = latestOf(known);
   const inherited = before === undefined ? originAfter(purgedTime) : newestOriginIn(before);
-  const { baseTime = 0, expiryTime = 0 } = before?.counter ?? {};
-  const newestTime = Math.max(before?.time ?? 0, baseTime, expiryTime);
-  const time = Math.max(write.time, inherited.time, newestTime + 1);
+  const time = Math.max(write.time, inherited.time, (before ? newestTimeIn(before) : 0) + 1);
   // An expiry change carries the old value with it, so it must not win over any later SET.
   const derived = effect === 'expire' ? inherited : derivedOrigin(inherited, time, nowMs);
   const repeated = order === 'repeated' ? { time: write.time, node: NODE_NUMBER_MAX } : undefined;
-  const origin = order === 'derived' ? derived : repeated && laterOrigin(derived, repeated);
-  const deleted = order === 'blind-delete' && before ? baseOriginOf(before) : undefined;
-  const sibling = deleted === undefined ? { ...write, time } : { ...write, time, deleted };
-  if (!isCounted) return origin === undefined ? sibling : { ...sibling, origin };
-  const previousExpiryMs = before?.expiresAt ?? 0;
-  const expired = hasExpired(previousExpiryMs, nowMs) ? fromMillis(previousExpiryMs) : undefined;
-  const { dot, expiresAt } = write;
-  const isText = !write.isTombstone && parseIntegerValue(write.value) === undefined;
-  const isOverwrite = effect === 'replace' && !write.isTombstone;
-  const counted = { dot, time, origin, expiresAt, isText, isOverwrite, effect, expired };
-  const counter = counterAfter(before, counted);
-  if (origin === undefined) return { ...sibling, counter };
-  if (effect === 'replace') return { ...sibling, counter, origin };
-  // The counter's base is unchanged, so keep the sibling's metadata about the base too.
-  const baseOrigin = before === undefined ? NO_ORIGIN : baseOriginOf(before);
-  const baseMetadata = { origin: baseOrigin, ...(before?.deleted && { deleted: before.deleted }) };
-  return { ...sibling, counter, ...baseMetadata };
+  let origin = order === 'derived' ? derived : repeated && laterOrigin(derived, repeated);
+  let deleted = order === 'blind-delete' && before ? baseOriginOf(before) : undefined;
+  let counter: Counter | undefined;
+  const { dot, expiresAt, isCollection, isTombstone, value } = write;
+  if (isCounted) {
+    const previousExpiryMs = before?.expiresAt ?? 0;
+    const expired = hasExpired(previousExpiryMs, nowMs) ? fromMillis(previousExpiryMs) : undefined;
+    const isText = !isTombstone && parseIntegerValue(value) === undefined;
+    const isOverwrite = effect === 'replace' && !isTombstone;
+    const counted = { dot, time, origin, expiresAt, isText, isOverwrite, effect, expired };
+    counter = counterAfter(before, counted);
+    if (origin !== undefined && effect !== 'replace') {
+      // The counter's base is unchanged, so keep the sibling's metadata about the base too.
+      origin = before === undefined ? NO_ORIGIN : baseOriginOf(before);
+      deleted = before?.deleted;
+    }
+  }
+  return { dot, time, expiresAt, isTombstone, value, origin, deleted, isCollection, counter };
+}
+
+function newestTimeIn({ counter, time }: Sibling): HybridTime {
+  return counter === undefined ? time : Math.max(time, counter.baseTime, counter.expiryTime);
 }
 
 /**

@@ -149,9 +149,10 @@ export function isSameNode(a: Dot, b: Dot): boolean {
 /** Returns the vector extended to cover `dot`, and therefore all earlier writes of its actor. */
 export function withDot(vector: VersionVector, dot: Dot): VersionVector {
   if (vector.length === 0) return [dot];
-  const [only] = vector as [VectorEntry];
-  if (vector.length === 1 && only.actor === dot.actor && !only.isClosed) {
-    return only.counter >= dot.counter ? vector : [dot];
+  for (let i = 0; i < vector.length; i++) {
+    const entry = vector[i]!;
+    if (entry.actor !== dot.actor || entry.isClosed) continue;
+    return entry.counter >= dot.counter ? vector : vector.with(i, dot);
   }
   return mergeVectors(vector, [dot]);
 }
@@ -172,17 +173,18 @@ export function readVector(r: ByteReader): VersionVector {
   if (count > ENTRY_COUNT_MAX || count * ENTRY_BYTES_MIN > r.left) {
     throw badBytes(`a version vector claims ${count} entries, with ${r.left} bytes left`);
   }
-  const vector: VectorEntry[] = [];
+  // An array that grows by push() takes room for 17 elements.
+  const vector = new Array<VectorEntry>(count);
   for (let i = 0; i < count; i++) {
     const entry = readEntry(r);
-    const before = vector.at(-1);
+    const before = i === 0 ? undefined : vector[i - 1];
     if (before !== undefined && entry.actor <= before.actor) {
       throw badBytes('the actors of a version vector are not ascending');
     }
     if (before !== undefined && entry.isClosed && isSameNode(before, entry)) {
       throw badBytes('a version vector has an entry that a closed entry already covers');
     }
-    vector.push(entry);
+    vector[i] = entry;
   }
   return vector;
 }

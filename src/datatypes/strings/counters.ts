@@ -1,25 +1,48 @@
 // Implements INCR, DECR, INCRBY, DECRBY and INCRBYFLOAT.
 
-import { integer64, isInteger64 } from '../../base/integer64.ts';
-import type { EditResult, ValueBefore } from './edited.ts';
+import { addIntegers, type ExactInteger, parseExactInteger } from '../../base/exact-integer.ts';
+import { isInteger64 } from '../../base/integer64.ts';
+import type { EditResult, NextValue, ValueBefore } from './edited.ts';
 import { errorResult, malformedResult, NOT_AN_INTEGER, stringValueResult } from './edited.ts';
 import { formatLongDouble, parseLongDouble, sumOf } from './long-double.ts';
 
+/** The length of the smallest 64-bit integer. */
+const INTEGER_BYTES_MAX = 20;
 const OVERFLOW = errorResult('ERR increment or decrement would overflow');
 const NOT_A_FLOAT = 'ERR value is not a valid float';
 const INFINITE = errorResult('ERR increment would produce NaN or Infinity');
 
 /** Adds an integer to the value. The only argument is the increment. */
-export function addInteger([by]: readonly Buffer[], before: ValueBefore | undefined): EditResult {
-  const added = integer64(by);
+export function addInteger(words: readonly Buffer[], before: ValueBefore | undefined): EditResult {
+  const added = parseOperand(words[0]);
   if (added === undefined) return malformedResult(NOT_AN_INTEGER);
-  const old = before === undefined ? 0n : integer64(before.value);
+  const old = before === undefined ? 0 : parseOperand(before.value);
   if (old === undefined) return errorResult(NOT_AN_INTEGER);
-  const sum = old + added;
-  if (!isInteger64(sum)) return OVERFLOW;
-  const text = String(sum);
-  const make = () => Buffer.from(text, 'latin1');
-  return { answer: sum, next: { length: text.length, make, effect: added } };
+  const sum = addIntegers(old, added);
+  return isInteger64(sum) ? { answer: sum, next: new Sum(sum, added) } : OVERFLOW;
+}
+
+function parseOperand(word: Buffer | undefined): ExactInteger | undefined {
+  const value = word && parseExactInteger(word, INTEGER_BYTES_MAX);
+  return value !== undefined && isInteger64(value) ? value : undefined;
+}
+
+class Sum implements NextValue {
+  readonly effect: ExactInteger;
+  readonly #sum: ExactInteger;
+
+  constructor(sum: ExactInteger, increment: ExactInteger) {
+    this.#sum = sum;
+    this.effect = increment;
+  }
+
+  get length(): number {
+    return String(this.#sum).length;
+  }
+
+  make(): Buffer {
+    return Buffer.from(String(this.#sum), 'latin1');
+  }
 }
 
 /** Adds a floating-point number to the value. The only argument is the increment. */

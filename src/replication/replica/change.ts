@@ -4,7 +4,7 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { type Effect, isSeen } from '../../causality/counter.ts';
-import { liveSiblings } from '../../causality/siblings.ts';
+import { newestLive } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
 import { descends, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
@@ -70,7 +70,7 @@ function isConditionMet(
   previous: LiveValue | undefined,
 ): boolean {
   if (previous?.isCollection && returnPrevious && !replacesAnyType) return false;
-  if (before !== undefined && known.siblings.some(({ time }) => time > before)) return false;
+  if (before !== undefined && hasSiblingAfter(known, before)) return false;
   switch (condition) {
     case undefined:
       return true;
@@ -81,6 +81,10 @@ function isConditionMet(
     case 'unchanged':
       return isUnchanged(known, context);
   }
+}
+
+function hasSiblingAfter({ siblings }: StoredObject, time: number): boolean {
+  return siblings.some((sibling) => sibling.time > time);
 }
 
 /**
@@ -144,7 +148,7 @@ export function decide(
   request: WriteRequest,
   nowMs: number,
 ): Decision {
-  const previous = liveSiblings(known, nowMs)[0];
+  const previous = newestLive(known, nowMs);
   if (!isConditionMet(request, known, previous)) return { kind: 'condition-failed', previous };
 
   const seen = request.context ?? known.context;

@@ -62,14 +62,13 @@ export function nextObject(
 ): NextObject {
   const { author, mayCount, nowMs, order = 'blind', purgedTime } = options;
   const { effect, expiresAt, isTombstone, value } = decision;
-  const kept = effect === 'expire' ? rewriteOlderSiblings(known, decision, options) : known;
+  const rewritesOthers = effect === 'expire' && known.siblings.length > 1;
+  const kept = rewritesOthers ? rewriteOlderSiblings(known, decision, options) : known;
   const dot = author.nextDot();
   const time = author.nextTime();
   const isCollection =
     effect === 'expire' ? decision.previous?.isCollection : decision.isCollection;
-  const plain: Sibling = isCollection
-    ? { dot, time, expiresAt, isTombstone, value, isCollection }
-    : { dot, time, expiresAt, isTombstone, value };
+  const plain = { dot, time, expiresAt, isTombstone, value, isCollection };
   const keepsLatest = keyspace.conflictRule === 'latest';
   const successor = { order, effect, mayCount, keepsLatest, purgedTime, nowMs };
   const sibling = successorOf(known, plain, successor);
@@ -102,7 +101,6 @@ function rewriteOlderSiblings(
   { seen, expiresAt }: DecidedWrite,
   { author, nowMs, order }: NextObjectOptions,
 ): StoredObject {
-  if (known.siblings.length < 2) return known;
   const [, ...others] = liveSiblings(known, nowMs);
   const replaced = others.filter(({ dot }) => covers(seen, dot)).reverse();
   return replaced.reduce((object, old) => {
