@@ -23,8 +23,6 @@ export class FakePeer {
   readonly number: number;
   /** The replies that the fake node has received. */
   readonly replies: Reply[] = [];
-  /** For each reply, whether its frame had disk states. */
-  readonly hadDiskStates: boolean[] = [];
   readonly #cluster: SimCluster;
   readonly #opening: Promise<Endpoint>;
 
@@ -48,12 +46,10 @@ export class FakePeer {
 
   #handleFrame(frame: Buffer): void {
     const r = new ByteReader(frame);
-    const { diskStates } = readHeader(r);
+    readHeader(r);
     while (r.left > 0) {
       const message = readMessage(r);
-      if (message.kind !== 'reply') continue;
-      this.replies.push(message.reply);
-      this.hadDiskStates.push(diskStates !== undefined);
+      if (message.kind === 'reply') this.replies.push(message.reply);
     }
   }
 }

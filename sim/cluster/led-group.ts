@@ -71,7 +71,7 @@ export function requestsIn(frame: Buffer): Request[] {
 
 /**
  * Erases the disk states from all frames, so that no node learns of a rollback from its peers, as
- * in a cluster that still has nodes of release 13e39e46.
+ * if all its witnesses had been restored too.
  */
 export function hideRollbacks({ network }: SimWorld): void {
   network.onFrame = (_from, _to, frame) => {

@@ -40,16 +40,10 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
     becomes: 'false',
   },
   {
-    name: 'RESTORE stores expiring fields before the upgrade',
-    file: 'src/commands/keys/dump.ts',
-    text: '!environment.node.isUpgraded && parts.some(expiryOf)',
-    becomes: 'false',
-  },
-  {
     name: 'an earlier release joins an upgraded cluster',
     file: 'src/node/transport/remote-peers.ts',
-    text: "if (capabilities.has('redis-8-commands')) return undefined;",
-    becomes: 'if (true) return undefined;',
+    text: 'capabilities.isSupportedRelease ?',
+    becomes: 'true ?',
   },
   {
     name: 'a write without a majority finds a hash whose last field has expired',

@@ -132,7 +132,7 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a node with an outdated topology gets votes',
-    file: 'src/node/transport/remote-peers.ts',
+    file: 'src/node/transport/topology-checks.ts',
     text: "if (isFarBehind && request.kind === 'log-vote') return OTHER_TOPOLOGY;",
     becomes: '',
   },

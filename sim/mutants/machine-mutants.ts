@@ -28,12 +28,6 @@ export const MACHINE_MUTANTS: readonly Mutant[] = [
     becomes: 'return verdicts.includes(true);',
   },
   {
-    name: 'a machine adds a process beside a node of release 13e39e46',
-    file: 'src/node/control/member-changes.ts',
-    text: 'if (!isMember && !isFirstProcess(newcomer))',
-    becomes: 'if (false)',
-  },
-  {
     name: 'a reservation to stop covers only one process of a machine',
     file: 'src/node/control/stop-advice.ts',
     text: '[...holders].flatMap((member) => map.processesOf(member))',

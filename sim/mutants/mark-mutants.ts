@@ -89,12 +89,6 @@ export const MARK_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
-    name: 'a leader takes every member to mark keys',
-    file: 'src/replication/leader/group.ts',
-    text: "peers.supports(member, 'key-marks') === true",
-    becomes: 'true',
-  },
-  {
     name: 'marks count towards a W above a majority',
     file: 'src/replication/leader/execution/required-copies.ts',
     text: 'group.majority - others.length >= share.needed',

@@ -51,12 +51,6 @@ export const RACE_MUTANTS: readonly Mutant[] = [
     becomes: 'return share !== null ? [] :',
   },
   {
-    name: 'an overwrite is marked although a member cannot read the mark',
-    file: SUCCESSOR,
-    text: 'options.mayMarkOverwrite === true &&',
-    becomes: '',
-  },
-  {
     name: 'a write from before a keyspace became linearizable can replace a linearizable write',
     file: 'src/protocol/keyspace.ts',
     text: 'keyspace.isLinearizable ? mergeLinearizable(a, b) :',

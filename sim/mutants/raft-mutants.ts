@@ -155,12 +155,6 @@ const APPLY_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
-    name: 'a member that marks no keys counts before it has applied the entry',
-    file: VISIBILITY,
-    text: 'view.marksKeys(member) ?',
-    becomes: 'true ?',
-  },
-  {
     name: 'a member marks only the entries that it knows to be committed',
     file: VISIBILITY,
     text: 'markedEntriesOf({ applied, log }: Raft): LogEntry[] {\n  return log.entries.filter(',

@@ -203,28 +203,10 @@ const MUTANTS: readonly Mutant[] = [
     becomes: 'nowUs',
   },
   {
-    name: 'a newer command runs although a member is not upgraded',
-    file: 'src/node/control/member-changes.ts',
-    text: "this.#peers.allSupport('redis-8-commands')",
-    becomes: 'true',
-  },
-  {
     name: 'a join makes the cluster count as not upgraded',
     file: 'src/node/control/member-changes.ts',
-    text: 'this.#map.topology.isUpgraded ?? ',
-    becomes: '',
-  },
-  {
-    name: 'a script calls a newer command although a member is not upgraded',
-    file: 'src/commands/scripts/script-commands.ts',
-    text: 'checkUpgraded(call) ?? ',
-    becomes: '',
-  },
-  {
-    name: 'a restarted node forgets that a member which is down is upgraded',
-    file: 'src/protocol/capabilities.ts',
-    text: "  'redis-8-commands',\n]",
-    becomes: ']',
+    text: '{ ...next, isUpgraded: true }',
+    becomes: 'next',
   },
   {
     name: 'all nodes count client ids from 1',

@@ -27,7 +27,7 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a request that arrives twice is carried out twice',
-    file: 'src/node/transport/remote-peers.ts',
+    file: 'src/node/transport/request-deduplicator.ts',
     text: 'if (this.#later.has(name) || this.#earlier.has(name)) return false;',
     becomes: '',
   },
@@ -100,7 +100,7 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a node flushes a keyspace without the members that it does not know yet',
-    file: 'src/node/transport/remote-peers.ts',
+    file: 'src/node/transport/topology-checks.ts',
     text: "if (request.kind === 'begin-flush' && epoch < map.epoch) return OTHER_TOPOLOGY;",
     becomes: '',
   },

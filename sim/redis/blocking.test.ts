@@ -2,11 +2,10 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { RemotePeers } from '../../src/node/transport/remote-peers.ts';
+import { Forwarding } from '../../src/replication/leader/routing/forwarding.ts';
+import { waitOf } from '../../src/replication/leader/routing/proposal.ts';
 import type { ReplyError, Value } from './redis-client.ts';
 import { QueueScenario } from './test-queue-scenario.ts';
-
-type Asked = Parameters<RemotePeers['supports']>;
 
 const s = await QueueScenario.start();
 const { world } = s;
@@ -25,11 +24,16 @@ test('waiters of all nodes are served in their order, also after a long wait', a
 });
 
 test('a waiter keeps its place between two of its proposals', async ({ mock }) => {
-  // A waiter is not held on a leader of release 13e39e46.
-  const { supports } = RemotePeers.prototype;
-  mock.method(RemotePeers.prototype, 'supports', function (this: RemotePeers, ...args: Asked) {
-    return args[1] !== 'held-waits' && supports.apply(this, args);
-  });
+  // A waiter that passes a relay is not held.
+  const { send } = Forwarding.prototype;
+  mock.method(
+    Forwarding.prototype,
+    'send',
+    function (this: Forwarding, ...args: Parameters<typeof send>) {
+      for (const proposal of args[2]) Object.assign(waitOf(proposal) ?? {}, { isHeld: false });
+      return send.apply(this, args);
+    },
+  );
   const first = await s.block('n2', 'BLPOP place 0');
   await world.runFor(500);
   const second = await s.block('n1', 'BLPOP place 0');

@@ -1,10 +1,9 @@
 // The expiry of hash fields in a cluster: on time for every kind of command, without a read, after
 // restarts, and with clocks that disagree. field-expiry.long.test.ts adds random faults.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeValue } from '../../src/datatypes/envelope.ts';
-import { MemberChanges } from '../../src/node/control/member-changes.ts';
 import type { Word } from './redis-client.ts';
 import { PageScenario } from './test-page-scenario.ts';
 
@@ -198,7 +197,7 @@ test('an expired field stays away when the clocks step back', async () => {
   deepEqual(await scenario.send('n3', 'HKEYS', 'h'), ['new0', 'late0']);
 });
 
-test('DUMP and RESTORE keep expiries, and need all nodes to be upgraded for that', async (t) => {
+test('DUMP and RESTORE keep expiries', async () => {
   const scenario = await PageScenario.begin();
   await scenario.sendAll('n1', [
     ...[['HSET', 'h', 'stays', 1], setFields('h', 900_000, 'late'), setFields('h', 500, 'early')],
@@ -213,14 +212,4 @@ test('DUMP and RESTORE keep expiries, and need all nodes to be upgraded for that
     times,
   );
   equal(await scenario.send('n2', 'OBJECT', 'ENCODING', 'copy'), 'listpackex');
-
-  t.mock.getter(MemberChanges.prototype, 'isUpgraded', () => false);
-  const restore = ['RESTORE', 'other', 0, dump];
-  for (const words of [setFields('other', 900, 'f'), ['HEXPIRE', 'h', 9, 'FIELDS', 1, 'stays']]) {
-    match(await scenario.errorOf('n1', ...words), /NOT_UPGRADED/);
-  }
-  match(await scenario.errorOf('n1', ...restore), /NOT_UPGRADED/);
-  ok((await scenario.send('n1', 'EXISTS', 'other')) === 0);
-  // An export must get the expiries through a node that doubts the upgrade.
-  deepEqual(await scenario.send('n1', 'HPEXPIRETIME', 'h', 'FIELDS', 2, 'stays', 'late0'), times);
 });

@@ -1,6 +1,6 @@
 // Tests large collections through failures, flushes, moves and backups.
 
-import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
+import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { type CopyPosition, type RestoreExtent, withCollections } from '../../src/node/store.ts';
@@ -162,34 +162,12 @@ test('a backup keeps the expiries of fields', async () => {
   const read = ['HPEXPIRETIME', 'large', 'FIELDS', 2, 'late', MEMBERS[0] as string];
   const other = await PageScenario.begin(1);
   const parts = await backUp(scenario, async () => undefined);
-  const node = other.cluster.node('n1') as Node;
-  Object.defineProperty(node, 'isUpgraded', { value: false, configurable: true });
-  await rejects(restore(other, parts, 'missing'), { code: 'NOT_UPGRADED' });
-  Reflect.deleteProperty(node, 'isUpgraded');
   equal(await restore(other, parts, 'missing'), 1);
   deepEqual(await other.send('n1', ...read), await scenario.send('n1', ...read));
   await other.world.runFor(25_000);
   const { all, freed } = await other.pagesOn('n1');
   equal(all - freed, 1, 'only the anchor is left');
   deepEqual(await other.send('n1', 'HKEYS', 'large'), ['late']);
-});
-
-test('a stream with released entries or producers is restored only after the upgrade', async () => {
-  const scenario = await PageScenario.begin(2);
-  const other = await PageScenario.begin(1);
-  Object.defineProperty(other.cluster.node('n1'), 'isUpgraded', { value: false });
-  const copy = async () => restore(other, await backUp(scenario, async () => undefined), 'all');
-  const earlier = [
-    ...['DEL small', 'XADD small 1-0 a b', 'XGROUP CREATE small g 0'],
-    ...['XREADGROUP GROUP g c STREAMS small >', 'XINFO STREAM small'],
-  ];
-  for (const line of ['XNACK small g FAIL IDS 1 1-0', 'XADD small IDMP producer message * a b']) {
-    for (const each of earlier) await scenario.send('n1', ...each.split(' '));
-    await copy();
-    await scenario.send('n1', ...line.split(' '));
-    await rejects(copy(), { code: 'NOT_UPGRADED' }, line);
-  }
-  equal(await other.send('n1', 'XLEN', 'small'), 1);
 });
 
 /** Fetches the slots in the same way as `kvorum backup`. */

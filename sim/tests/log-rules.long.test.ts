@@ -224,7 +224,7 @@ test('a migration waits for the unsettled entries of its groups', async () => {
   ok(await world.settle(cluster.join('n4')));
   await world.runUntil(() => cluster.topology.placement.moving !== undefined, 60_000);
   await world.runFor(8_000);
-  // Marks would hold up the next stage too, but members of release 13e39e46 have none.
+  // Marks would hold up the next stage too, so only the reported epochs show the barrier.
   const { health } = node('n4').metrics();
   for (const name of ['n1', 'n2', 'n3']) {
     ok((health.get(name)?.epoch as number) < cluster.topology.epoch, `${name} reports the epoch`);

@@ -4,13 +4,10 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { ByteReader } from '../../src/base/bytes.ts';
 import { ReplyError } from '../../src/client/reply-parser.ts';
 import type { Node } from '../../src/node/node.ts';
-import { CAPABILITIES, CAPABILITY_BYTES } from '../../src/protocol/capabilities.ts';
 import { DEFAULT_KEYSPACE, PRESETS } from '../../src/protocol/keyspace.ts';
 import type { Reply, Request } from '../../src/protocol/messages.ts';
-import { readHeader } from '../../src/protocol/wire.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { withLibraries } from '../../src/topology/steps.ts';
 import { nodeNumberOf } from '../../src/topology/topology.ts';
@@ -430,18 +427,8 @@ async function countRoundTrips({ edit, world }: Awaited<ReturnType<typeof startL
   return Math.round((world.nowMs - fromMs) / 100);
 }
 
-test('the reply waits for the apply on members of release 13e39e46', async () => {
-  const fixture = await startLedGroup();
-  const old = new Set(['n2']);
-  const bit = CAPABILITIES['key-marks'];
-  fixture.world.network.onFrame = (from, _to, frame) => {
-    if (!old.has(from)) return;
-    const { bits } = readHeader(new ByteReader(frame)).capabilities;
-    frame[frame.indexOf(bits.subarray(0, CAPABILITY_BYTES)) + (bit >> 3)]! &= ~(1 << (bit & 7));
-  };
-  equal(await countRoundTrips(fixture), 2);
-  old.add('n3');
-  equal(await countRoundTrips(fixture), 3);
+test('the reply leaves at the commit if W is a majority', async () => {
+  equal(await countRoundTrips(await startLedGroup()), 2);
 });
 
 test('the reply waits for the apply if W is above a majority', async () => {

@@ -194,7 +194,7 @@ export class Node implements Store {
 
   /** Each component receives only fully constructed components. Nothing runs before open(). */
   constructor(host: Host, options: NodeOptions, { map, identity, loaded, settings }: LoadedState) {
-    const { clock, engine, log, random, rollback } = loaded;
+    const { clock, engine, random, rollback } = loaded;
     this.#host = host;
     this.#map = map;
     this.#identity = identity;
@@ -203,31 +203,15 @@ export class Node implements Store {
     const stalls = new WriteStalls(loaded);
     const replica = new Replica(loaded);
     const peers = new RemotePeers({ ...loaded, map, identity, replica });
-    this.foreignClusters = new ForeignClusters({
-      map,
-      identity,
-      clock,
-      log,
-      engine,
-      onRejoin: options.onRejoin,
-      requestTopology: (address) => peers.requestForeignTopology(address),
-    });
     this.servers = options.servers ?? new ServerLink();
-    const bytesMax = options.gatherBytesMax ?? GATHER_BYTES_MAX;
-    this.partitioning = new Partitioner({
-      map,
-      clock,
-      log,
-      peers,
-      sizes: new KeyspaceSizes({ map, clock, engine, servers: this.servers, bytesMax }),
-      change: (to) => this.changeTopology(to),
-    });
+    this.partitioning = this.#createPartitioner(loaded, options.gatherBytesMax);
     const traffic = new SlotTraffic();
     const contacts = new FirstContacts(loaded, peers);
     const services = { replica, peers, contacts, admission, stalls, traffic };
     const context: ReplicationContext = { ...loaded, ...services, partitioning: this.partitioning };
     this.#context = context;
     this.#peers = peers;
+    this.foreignClusters = this.#createForeignClusters(options);
     this.#gets = new RequestMeter(context, 'read', { ...NO_GETS });
     this.#writes = new RequestMeter(context, 'write', { ...NO_WRITES });
     this.#merger = new Merger(host);
@@ -243,17 +227,7 @@ export class Node implements Store {
     });
     this.#rounds = new RoundMember(context, (at) => replicatedLog.appliedIn(at));
     this.#corruptionRepairer = new CorruptionRepairer(context, this.#rounds);
-    const { comparison } = this.repairScheduler;
-    this.#follower = new TopologyFollower({
-      map,
-      host,
-      context,
-      rounds: this.#rounds,
-      onSwap: { before: () => this.plain.renew(), after: () => this.#followTopology() },
-      handedOver: () => comparison.handOver.handedOver(),
-      onSettled: () => comparison.handOver.settle(),
-      passBarriers: () => replicatedLog.passBarriers(),
-    });
+    this.#follower = this.#createFollower();
     this.servers.open({ map, peers, replica, ended: loaded.expiring.ended });
     this.limits = new SizeLimits(context, {
       coordinator: this.#coordinator,
@@ -271,21 +245,7 @@ export class Node implements Store {
     const flushes = new FlushMember(context);
     this.#snapshotMember = this.#createSnapshotMember(flushes);
     this.#cursors = new SavedCursors(context);
-    this.#responder = new Responder(context, {
-      cursors: this.#cursors,
-      reservations,
-      servers: this.servers,
-      limits: this.limits,
-      coordinator: this.#coordinator,
-      log: replicatedLog,
-      forwarded: this.plain.forwarded,
-      comparison,
-      rounds: this.#rounds,
-      flushes,
-      snapshots: this.#snapshotMember,
-      topologies: this.#follower,
-      voter,
-    });
+    this.#responder = this.#createResponder(voter, reservations, flushes);
     const requestWithin = (budgetMs: number) => {
       return requestSender(map.self, this.#responder, peers, budgetMs);
     };
@@ -299,7 +259,8 @@ export class Node implements Store {
       follower: this.#follower,
       servers: this.servers,
     });
-    ({ proposer: this.proposer, members: this.members } = this.#control);
+    this.proposer = this.#control.proposer;
+    this.members = this.#control.members;
     this.keyspaceChanges = this.#createKeyspaceChanges();
     this.firstDecision = new FirstDecision(context, map, this.#control.controller);
     this.#keyspaceEraser = this.#createKeyspaceEraser();
@@ -316,13 +277,76 @@ export class Node implements Store {
     this.#tombstoneCollector = new TombstoneCollector(context, {
       sendRequest: this.#sendRequest,
       member: this.#rounds,
-      snapshots: comparison.snapshots,
+      snapshots: this.repairScheduler.comparison.snapshots,
       restMs: options.purgePauseMs ?? PURGE_PAUSE_MS,
     });
     this.#sweeper = new Sweeper(context, runOnPages);
     startExpiryHorizon(context, map.time, options.expiryGraceMs);
     rollback.onRollback = () => this.#distrustDirectory(voter);
     this.#gossip = this.#createGossipAgent();
+  }
+
+  #createForeignClusters({ onRejoin }: NodeOptions): ForeignClusters {
+    const { clock, engine, log } = this.#context;
+    return new ForeignClusters({
+      map: this.#map,
+      identity: this.#identity,
+      clock,
+      log,
+      engine,
+      onRejoin,
+      requestTopology: (address) => this.#peers.requestForeignTopology(address),
+    });
+  }
+
+  #createPartitioner(
+    { clock, engine, log }: ReplicaContext,
+    bytesMax = GATHER_BYTES_MAX,
+  ): Partitioner {
+    const map = this.#map;
+    return new Partitioner({
+      map,
+      clock,
+      log,
+      sizes: new KeyspaceSizes({ map, clock, engine, servers: this.servers, bytesMax }),
+      change: (to) => this.changeTopology(to),
+    });
+  }
+
+  #createFollower(): TopologyFollower {
+    const { comparison } = this.repairScheduler;
+    return new TopologyFollower({
+      map: this.#map,
+      host: this.#host,
+      context: this.#context,
+      rounds: this.#rounds,
+      onSwap: { before: () => this.plain.renew(), after: () => this.#followTopology() },
+      handedOver: () => comparison.handOver.handedOver(),
+      onSettled: () => comparison.handOver.settle(),
+      passBarriers: () => this.#coordinator.log.passBarriers(),
+    });
+  }
+
+  #createResponder(
+    voter: Acceptor,
+    reservations: StopReservations,
+    flushes: FlushMember,
+  ): Responder {
+    return new Responder(this.#context, {
+      cursors: this.#cursors,
+      reservations,
+      servers: this.servers,
+      limits: this.limits,
+      coordinator: this.#coordinator,
+      log: this.#coordinator.log,
+      forwarded: this.plain.forwarded,
+      comparison: this.repairScheduler.comparison,
+      rounds: this.#rounds,
+      flushes,
+      snapshots: this.#snapshotMember,
+      topologies: this.#follower,
+      voter,
+    });
   }
 
   #createGossipAgent(): GossipAgent {

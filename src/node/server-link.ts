@@ -13,7 +13,6 @@ import type { NodeId } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import { sleep } from '../host/host.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
-import type { Capability } from '../protocol/capabilities.ts';
 import type { Peers } from '../protocol/cluster-view.ts';
 import type { FieldExpiryListener } from '../protocol/execution.ts';
 import type {
@@ -53,8 +52,6 @@ interface Peer {
 }
 
 interface BroadcastOptions {
-  /** Restricts the request to the nodes that are known to have this capability. */
-  readonly capability?: Capability;
   /** The time limit. A node that goes down is not awaited beyond the default limit. */
   readonly budgetMs?: number;
 }
@@ -249,11 +246,9 @@ export class ServerLink {
    */
   broadcast(
     call: Buffer,
-    { capability, budgetMs = RESPONSE_TIMEOUT_MS }: BroadcastOptions = {},
+    { budgetMs = RESPONSE_TIMEOUT_MS }: BroadcastOptions = {},
   ): Promise<readonly Buffer[]> | undefined {
-    const members = this.#reachable().filter((member) => {
-      return capability === undefined || this.#node?.peers.supports(member, capability) === true;
-    });
+    const members = this.#reachable();
     if (this.#node === undefined || members.length === 0) return undefined;
     const { map, peers } = this.#node;
     return new Promise((resolve) => {

@@ -11,28 +11,6 @@
  * a row in docs/internals/wire-protocol.md. A number is never reused.
  */
 export const CAPABILITIES = {
-  /** Frame headers with disk states (disk-state.ts). */
-  'disk-states': 16,
-  /** Waiters that a leader holds under a lease (replication/leader/blocking/wait-leases.ts). */
-  'held-waits': 19,
-  /** Single commands (commands/transactions/single-command.ts). */
-  'single-commands': 21,
-  /** Commands that a leader may defer (log-commands.ts). */
-  'deferred-commands': 23,
-  /** Counters whose base is marked as an overwrite (causality/counter-format.ts). */
-  'counter-overwrites': 31,
-  /** Plain requests wait for the keys of logged, unapplied entries (raft/visibility.ts). */
-  'key-marks': 32,
-  /** The commands and stored formats that need upgraded nodes (commands/upgrade-check.ts). */
-  'redis-8-commands': 33,
-  /** The request for a member's backlog (node/control/stop-reservations.ts). */
-  backlogs: 34,
-  /** Requests that wait while their keyspace is gathered (node/control/partitioner.ts). */
-  gathering: 35,
-  /** The exchange with the autoscaler (node/control/scale-exchange.ts). */
-  'scale-notices': 36,
-  /** Receipts with the positions of their entries (replication/leader/routing/copy-count.ts). */
-  'entry-ranges': 37,
   /** Snapshots of the cluster (snapshot-messages.ts). */
   snapshots: 38,
   /** Listings in the order of keys, and their cursors (listing-messages.ts). */
@@ -44,11 +22,11 @@ export const CAPABILITIES = {
 export type Capability = keyof typeof CAPABILITIES;
 
 /**
- * The capabilities of release 13e39e46, the oldest that can share a cluster with this release:
- * numbers 0 to 12, 14, 15, 24 to 26, 28 and 30. Every frame announces them, because that release
- * checks for them. Frames without them are rejected, so no other code checks for them.
+ * The capabilities of release 0a0594dd, the oldest that can share a cluster with this release:
+ * numbers 0 to 12, 14 to 16, 19, 21, 23 to 26, 28 and 30 to 37. Every frame announces them, because
+ * that release checks for them. Frames without them are rejected, so no other code checks for them.
  */
-const REQUIRED_BITS = Buffer.of(0xff, 0xdf, 0x00, 0x57);
+const REQUIRED_BITS = Buffer.of(0xff, 0xdf, 0xa9, 0xd7, 0x3f);
 
 /** Length of an encoded set: enough bytes for the capabilities of this release. */
 export const CAPABILITY_BYTES = (Math.max(...Object.values(CAPABILITIES)) >> 3) + 1;
@@ -94,16 +72,6 @@ export class CapabilitySet {
 
 /** Everything that this release supports. */
 export const OWN_CAPABILITIES = CapabilitySet.of(Object.keys(CAPABILITIES) as Capability[]);
-
-/**
- * What a member supports if it has ever reported a disk state. These are the capabilities that a
- * node needs to know of while the member has been down since the node started.
- */
-export const IMPLIED_BY_DISK_STATE = CapabilitySet.of([
-  'disk-states',
-  'counter-overwrites',
-  'redis-8-commands',
-]);
 
 /**
  * Combines the support of several members: false if any value is false, otherwise undefined if any

@@ -58,7 +58,7 @@ export interface Load {
 
 /**
  * Expires the due fields of a hash, and frees some of its expired fields. The result is the index
- * in FIELD_EXPIRIES. Such a hash exists only if all members have been upgraded.
+ * in FIELD_EXPIRIES.
  */
 export interface Expire {
   readonly kind: 'expire';

@@ -21,7 +21,7 @@ import {
   combineSupport,
   OWN_CAPABILITIES,
 } from './capabilities.ts';
-import { type DiskStates, setDiskStates } from './disk-state.ts';
+import { type DiskStates, reserveDiskStates, setDiskStates } from './disk-state.ts';
 import {
   FRAME_HEADER_BYTES_MAX,
   type FrameHeader,
@@ -63,16 +63,15 @@ const MESSAGES: readonly Message[] = [
 
 const NAMES = Object.keys(CAPABILITIES) as Capability[];
 
-/** The capabilities of a node of release 13e39e46. */
-const WITHOUT_DISK_STATES = CapabilitySet.of([]);
 const DISK_STATES: DiskStates = {
   sender: { run: 2 ** 48 - 1, sequence: 2 ** 40 + 3 },
   receiver: { run: 32_774_400_123, sequence: 258 },
 };
 
-function written(messages: readonly Message[], receiver = OWN_CAPABILITIES): Buffer {
+function written(messages: readonly Message[], hasDiskStates = true): Buffer {
   const w = new ByteWriter();
-  const at = writeHeader(w, HEADER, receiver);
+  writeHeader(w, HEADER);
+  const at = hasDiskStates ? reserveDiskStates(w) : undefined;
   for (const message of messages) writeMessage(w, message);
   setTime(w, HEADER.time);
   if (at !== undefined) setDiskStates(w.view(), at, DISK_STATES);
@@ -107,12 +106,10 @@ function namesIn(capabilities: CapabilitySet): Capability[] {
 test('any set of capabilities survives a frame, in any epoch', () => {
   const epochs = fc.oneof(fc.nat(2 ** 22), fc.constantFrom(127, 128, 16_384, 2 ** 21, 2 ** 40));
   const property = fc.property(fc.subarray(NAMES), epochs, (names, epoch) => {
-    for (const receiver of [undefined, OWN_CAPABILITIES]) {
-      const w = new ByteWriter();
-      writeHeader(w, { ...HEADER, epoch, capabilities: CapabilitySet.of(names) }, receiver);
-      const { header, messages } = read(w.copy());
-      deepEqual([header.epoch, namesIn(header.capabilities), messages], [epoch, names, []]);
-    }
+    const w = new ByteWriter();
+    writeHeader(w, { ...HEADER, epoch, capabilities: CapabilitySet.of(names) });
+    const { header, messages } = read(w.copy());
+    deepEqual([header.epoch, namesIn(header.capabilities), messages], [epoch, names, []]);
   });
   fc.assert(property, casesOf(200));
 });
@@ -120,7 +117,7 @@ test('any set of capabilities survives a frame, in any epoch', () => {
 test('unknown capabilities are ignored, and missing bytes mean no support', () => {
   const namesOf = (hex: string) => namesIn(read(frameEndingIn(14, hex)).header.capabilities);
   deepEqual(namesOf(`0340${'ff'.repeat(64)}`), NAMES);
-  deepEqual(namesOf(`0340000001${'00'.repeat(60)}ff`), ['disk-states']);
+  deepEqual(namesOf(`03400000000040${'00'.repeat(58)}ff`), ['snapshots']);
   deepEqual(namesOf('0300'), []);
 });
 
@@ -141,29 +138,11 @@ test('one member without a capability outweighs members whose support is unknown
   equal(combineSupport([undefined, false, true]), false);
 });
 
-/** A frame without messages, as release 13e39e46 writes it for a node that it does not know. */
-const FORMAT_13_FRAME = frameEndingIn(
-  13,
-  '838080808000' +
-    '0500000000ffffffff000000000004ffdf0057' +
-    `0500000000ffffffff000000000010${'a7'.repeat(16)}`,
-);
-
-test('a format 13 frame of release 13e39e46 has its capabilities and its UUID', () => {
-  const frame = Buffer.concat([
-    FORMAT_13_FRAME,
-    Buffer.from(MESSAGES.map(bytesOf).join(''), 'hex'),
-  ]);
-  const header = { ...HEADER, capabilities: WITHOUT_DISK_STATES };
-  deepEqual(read(frame), { header, messages: MESSAGES });
-  ok(header.capabilities.isSupportedRelease);
-});
-
-test('the headers of older releases are read, but their releases are not supported', () => {
-  for (const epoch of ['03', '838080808000']) {
-    const { header } = read(frameEndingIn(13, epoch));
-    deepEqual([header.epoch, header.capabilities.isSupportedRelease], [3, false]);
-  }
+test('releases before 0a0594dd are recognized by their format or their capabilities', () => {
+  throws(() => read(frameEndingIn(13, '03')), { message: /upgrade all nodes to 0a0594dd first/ });
+  const capabilitiesOf = (hex: string) => read(frameEndingIn(14, hex)).header.capabilities;
+  equal(capabilitiesOf('0304ffdf0057').isSupportedRelease, false);
+  equal(capabilitiesOf('0305ffdfa9d73f').isSupportedRelease, true);
 });
 
 test('a frame contains its header and its messages in order', () => {
@@ -171,15 +150,15 @@ test('a frame contains its header and its messages in order', () => {
   deepEqual(read(written(MESSAGES)), { header, messages: MESSAGES });
 });
 
-test('a frame has no disk states if its receiver does not support them', () => {
-  deepEqual(read(written(MESSAGES, WITHOUT_DISK_STATES)), { header: HEADER, messages: MESSAGES });
+test('the disk states of a frame are optional', () => {
+  deepEqual(read(written(MESSAGES, false)), { header: HEADER, messages: MESSAGES });
 });
 
 test('the example frame matches docs/internals/wire-protocol.md', () => {
   const counted: Message = { kind: 'reply', requestId: 258, reply: { kind: 'count', count: 5 } };
   const w = new ByteWriter();
   const capabilities = CapabilitySet.decode(Buffer.of(0x3f));
-  writeHeader(w, { ...HEADER, capabilities, clusterUuid: undefined }, WITHOUT_DISK_STATES);
+  writeHeader(w, { ...HEADER, capabilities, clusterUuid: undefined });
   setTime(w, HEADER.time);
   writeMessage(w, counted);
   const documented = '0e 000d18c2e2800005 fedcba98 00000007 03 01 3f 02 00000102 06 05';
@@ -263,7 +242,6 @@ test('only copies to be stored can be relayed', () => {
 
 test('a mutated frame is decoded or rejected with BAD_BYTES', () => {
   const frames = MESSAGES.map((message) => written([message])).concat(written(MESSAGES));
-  frames.push(FORMAT_13_FRAME);
   const property = fc.property(mutants(frames), (bytes) => {
     readOrExpectedError(() => read(bytes), ['BAD_BYTES']);
   });
@@ -276,7 +254,7 @@ test('an outbox puts all messages into one frame, then starts another', () => {
     for (const message of MESSAGES.slice(0, count + 1)) {
       const w = new ByteWriter();
       writeMessage(w, message);
-      outbox.add(w, OWN_CAPABILITIES);
+      outbox.add(w);
     }
     return Buffer.from(outbox.take(HEADER.time, DISK_STATES));
   });
@@ -288,11 +266,9 @@ test('an outbox puts all messages into one frame, then starts another', () => {
 });
 
 test('no header and no frame exceeds its maximum size', () => {
-  const lengths = [undefined, OWN_CAPABILITIES].map((receiver) => {
-    const w = new ByteWriter();
-    writeHeader(w, { ...HEADER, epoch: Number.MAX_SAFE_INTEGER }, receiver);
-    return w.length;
-  });
-  equal(Math.max(...lengths), FRAME_HEADER_BYTES_MAX);
+  const w = new ByteWriter();
+  writeHeader(w, { ...HEADER, epoch: Number.MAX_SAFE_INTEGER });
+  reserveDiskStates(w);
+  equal(w.length, FRAME_HEADER_BYTES_MAX);
   equal(MESSAGE_BYTES_MAX + 64 * 1024 + FRAME_HEADER_BYTES_MAX, FRAME_BYTES_MAX);
 });

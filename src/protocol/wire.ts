@@ -6,7 +6,7 @@
 //   frame    u8 format = 14 │ u64 hybrid time │ u32 cluster tag │ u32 sender's node number
 //            varint epoch │ bytes capabilities (protocol/capabilities.ts)
 //            u8 6 │ 16 bytes cluster UUID, both only if the sender has one
-//            disk states (disk-state.ts), only if the receiver supports them │ message*
+//            disk states (disk-state.ts), optional │ message*
 //   message  u8 direction: 1 request, 2 reply │ u32 request id │ message-codec.ts
 //            u8 direction: 3 gossip │ u32 exchange │ membership/gossip-message.ts
 //            u8 direction: 4 relay │ u32 request id │ varint count │ u32 node number* │ request
@@ -15,26 +15,13 @@
 // The receiver of a `relay` executes the request and forwards it, as `relayed`, to the members that
 // the relay lists. Each of them replies to the requester directly. Only copies to be stored are
 // relayed.
-//
-// Format 13 is read but never written. Release 13e39e46 uses it for gossip digests, and for nodes
-// that it has not heard from. After the node number, its header continues:
-//
-//   varint epoch │ FORMAT_13_MARK │ bytes capabilities
-//   FORMAT_13_MARK │ bytes cluster UUID, both only if the sender has one
-//
-// Older releases end the header after the epoch, and so have no capabilities.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { type ClusterId, UUID_BYTES } from '../base/ids.ts';
 import type { HybridTime } from '../causality/hybrid-clock.ts';
 import { type GossipMessage, readGossip, writeGossip } from '../membership/gossip-message.ts';
 import { CAPABILITY_BYTES, CapabilitySet, OWN_CAPABILITIES } from './capabilities.ts';
-import {
-  DISK_STATES_BYTES,
-  type DiskStates,
-  readDiskStates,
-  reserveDiskStates,
-} from './disk-state.ts';
+import { DISK_STATES_BYTES, type DiskStates, readDiskStates } from './disk-state.ts';
 import { readMany } from './field-codec.ts';
 import {
   BATCH_REPLIES,
@@ -47,8 +34,6 @@ import {
 import type { RelayableRequest, Reply, Request } from './messages.ts';
 
 const WIRE_FORMAT = 14;
-const FORMAT_13 = 13;
-const FORMAT_13_MARK = Buffer.from('0500000000ffffffff0000000000', 'hex');
 const TIME_OFFSET = 1;
 const REQUEST = 1;
 const REPLY = 2;
@@ -64,6 +49,11 @@ const DIRECTIONS = {
   relay: RELAY,
   relayed: RELAYED,
 } as const;
+
+/** Why a frame is refused that has an earlier format, or lacks a required capability. */
+export const OLD_RELEASE =
+  'the sender runs a release before 0a0594dd, which is too old to share a cluster with this ' +
+  'node: stop all nodes and start them with this release, or upgrade all nodes to 0a0594dd first';
 
 export const FRAME_HEADER_BYTES_MAX = 27 + CAPABILITY_BYTES + UUID_BYTES + DISK_STATES_BYTES;
 
@@ -114,16 +104,8 @@ export function clusterTagOf(id: ClusterId): number {
   return Number.parseInt(id.slice(0, 8), 16);
 }
 
-/**
- * Starts a frame. Its time is set when it is sent. Without the capabilities of the `receiver`,
- * every supported release can read the frame. Returns the offset of the disk states, which are also
- * set when the frame is sent, or undefined if the frame has none.
- */
-export function writeHeader(
-  w: ByteWriter,
-  senderIdentity: SenderIdentity,
-  receiver?: CapabilitySet,
-): number | undefined {
+/** Starts a frame. Disk states may follow. They and the time are set when the frame is sent. */
+export function writeHeader(w: ByteWriter, senderIdentity: SenderIdentity): void {
   w.u8(WIRE_FORMAT);
   w.u32(0);
   w.u32(0);
@@ -136,7 +118,6 @@ export function writeHeader(
     w.raw(UUID_MARK);
     w.raw(clusterUuid);
   }
-  return receiver?.has('disk-states') ? reserveDiskStates(w) : undefined;
 }
 
 /** Sets the time of the frame that begins at the start of `w`. */
@@ -170,32 +151,20 @@ export function writeMessage(w: ByteWriter, message: Message): void {
 /** Reads a frame header. Throws BAD_BYTES. */
 export function readHeader(r: ByteReader): FrameHeader {
   const format = r.u8();
-  if (format !== WIRE_FORMAT && format !== FORMAT_13) {
-    throw badBytes(
-      `unsupported wire format ${format}; this node supports ${FORMAT_13} and ${WIRE_FORMAT}`,
-    );
+  if (format !== WIRE_FORMAT) {
+    const why = `unsupported wire format ${format}; this node supports ${WIRE_FORMAT}`;
+    throw badBytes(format < WIRE_FORMAT ? `${why}; ${OLD_RELEASE}` : why);
   }
   const time = r.u32() * 2 ** 32 + r.u32();
   if (time > Number.MAX_SAFE_INTEGER) throw badBytes('a hybrid time has more than 53 bits');
   const clusterTag = r.u32();
   const sender = r.u32();
   const epoch = r.varint();
-  if (format === FORMAT_13) return { time, clusterTag, sender, epoch, ...readFormat13(r) };
   const capabilities = CapabilitySet.decode(r.bytes());
   const clusterUuid = r.skipIfNext(UUID_MARK) ? r.raw(UUID_BYTES) : undefined;
   const diskStates = readDiskStates(r);
   const header = { time, clusterTag, sender, epoch, capabilities, clusterUuid };
   return diskStates === undefined ? header : Object.assign(header, { diskStates });
-}
-
-function readFormat13(r: ByteReader): Pick<FrameHeader, 'capabilities' | 'clusterUuid'> {
-  const readField = () => (r.skipIfNext(FORMAT_13_MARK) ? r.bytes() : undefined);
-  const capabilities = CapabilitySet.decode(readField() ?? Buffer.alloc(0));
-  const clusterUuid = readField();
-  if (clusterUuid !== undefined && clusterUuid.length !== UUID_BYTES) {
-    throw badBytes(`a cluster UUID has ${UUID_BYTES} bytes, not ${clusterUuid.length}`);
-  }
-  return { capabilities, clusterUuid };
 }
 
 /**

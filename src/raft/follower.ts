@@ -50,7 +50,7 @@ function store(step: Step, request: AppendRequest): 'matched' | 'mismatched' | '
   // What follows the sent entries in this log may be from another leader.
   const matched = entries.at(-1)?.position ?? previous;
   raft.settled = Math.max(raft.settled, Math.min(request.settled, matched));
-  // A new leader of release 13e39e46 may send a settled position above its committed position.
+  // A settled entry is committed, whichever committed position the leader has announced.
   raft.committed = Math.max(raft.committed, raft.settled, Math.min(request.committed, matched));
   if (next.base > raft.applied) {
     raft.applied = next.base;

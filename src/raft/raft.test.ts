@@ -270,8 +270,6 @@ test('a leader forgets what a member with a lost disk has confirmed', () => {
   deepEqual([s.at(A).committed, s.at(A).leader?.applied], [position, position - 1]);
 });
 
-// A member of release 13e39e46 keeps the settled position of a request that its disk has refused,
-// but not the committed position. As a leader, it then sends both.
 test('a follower takes a settled entry for committed', () => {
   const s = startLed();
   const position = s.propose(A);

@@ -159,9 +159,8 @@ export interface AgreedTopology {
   /** The source code of the function libraries (FUNCTION LOAD), one character per byte. */
   readonly libraries?: readonly string[] | undefined;
   /**
-   * Set if all members were upgraded when the members changed. It speaks for the members from which
-   * a node has had no frame yet, so that a join does not interrupt the commands that need that, and
-   * so that a new member of an earlier release is refused.
+   * Set by every change of the members. Only release 0a0594dd reads it: without it, that release
+   * rejects the commands of Redis 8 until it has had a frame from each new member.
    */
   readonly isUpgraded?: true | undefined;
   /** The choices that the homes follow. A keyspace without a choice is partitioned. */

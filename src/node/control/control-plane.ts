@@ -52,7 +52,7 @@ export class ControlPlane {
 
   constructor(options: NodeOptions, dependencies: ControlPlaneDependencies) {
     const { context, map, identity, voter, follower, reservations, requestWithin } = dependencies;
-    const { clock, engine, log, peers, random, requestMs, traffic } = context;
+    const { clock, engine, log, random, requestMs, traffic } = context;
     this.#map = map;
     this.proposer = new Proposer({
       clock,
@@ -89,7 +89,7 @@ export class ControlPlane {
       addresses && new AddressUpdater({ map, clock, log, controller, addresses, host });
     this.#moves = new MoveProgress(map, clock, engine);
     const progress = this.#moves;
-    this.members = new MemberChanges({ map, identity, reservations, controller, progress, peers });
+    this.members = new MemberChanges({ map, identity, reservations, controller, progress });
     if (scaling !== undefined) {
       const exchange = new ScaleExchange({ clock, servers: dependencies.servers, traffic });
       this.#scaler = new Scaler({ map, clock, log, controller, exchange, options: scaling });

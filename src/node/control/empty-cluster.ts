@@ -26,7 +26,7 @@ export function createEmptyClusterCheck(
   return async () => {
     if (hasKeys(dependencies)) return false;
     const request = Buffer.of(EMPTY_REQUEST);
-    const options = { capability: 'gathering', budgetMs: RESPONSE_TIMEOUT_MS } as const;
+    const options = { budgetMs: RESPONSE_TIMEOUT_MS };
     const responses = (await servers.broadcast(request, options)) ?? [];
     return responses.filter(([isEmpty]) => isEmpty === 1).length === servers.others.length;
   };

@@ -67,7 +67,6 @@ export class KeyspaceSizes {
     const [own, responses = []] = await Promise.all([
       this.#measureLocally(keyspace),
       this.#dependencies.servers.broadcast(Buffer.of(SIZE_REQUEST, keyspace), {
-        capability: 'gathering',
         budgetMs: SCAN_MS_MAX,
       }),
     ]);

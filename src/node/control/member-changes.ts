@@ -13,7 +13,6 @@ import { isFirstProcess, machineOf } from '../../base/process-names.ts';
 import { UNKNOWN_DISK_ID } from '../../consensus/acceptor.ts';
 import { quorumOf } from '../../consensus/proposer.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { Peers } from '../../protocol/cluster-view.ts';
 import { findKeyspace } from '../../protocol/keyspace.ts';
 import { checkReplicationFactors, type KeyspaceCopies } from '../../topology/keyspace-copies.ts';
 import { refuseAgainstConfiguration, withChoice, withCopysets } from '../../topology/partitions.ts';
@@ -115,7 +114,6 @@ interface MemberChangesDependencies {
   readonly reservations: StopReservations;
   readonly controller: Controller;
   readonly progress: MoveProgress;
-  readonly peers: Pick<Peers, 'allSupport' | 'supports'>;
 }
 
 export class MemberChanges {
@@ -124,21 +122,14 @@ export class MemberChanges {
   readonly #controller: Controller;
   readonly #progress: MoveProgress;
   readonly #reservations: StopReservations;
-  readonly #peers: MemberChangesDependencies['peers'];
 
   constructor(dependencies: MemberChangesDependencies) {
-    const { map, identity, reservations, controller, progress, peers } = dependencies;
+    const { map, identity, reservations, controller, progress } = dependencies;
     this.#map = map;
     this.#identity = identity;
     this.#controller = controller;
     this.#progress = progress;
     this.#reservations = reservations;
-    this.#peers = peers;
-  }
-
-  /** Whether all members have the commands and stored formats of this release. */
-  get isUpgraded(): boolean {
-    return this.#map.topology.isUpgraded ?? this.#peers.allSupport('redis-8-commands') ?? false;
   }
 
   report(): TopologyReport {
@@ -205,7 +196,6 @@ export class MemberChanges {
     const id = clusterId === undefined ? (known?.id ?? newcomer.id) : newcomer.id;
     const member = { ...newcomer, id };
     const isMember = known !== undefined && isPresent(known);
-    if (!isMember && !isFirstProcess(newcomer)) this.#requireUpgradedMembers(newcomer.name);
     if (isMember) {
       if (isSame(known, withKnownPlacement(topology, member))) return this.#unchanged();
       if (this.#map.isAlive(index) && known.peerAddress !== member.peerAddress) {
@@ -458,9 +448,7 @@ export class MemberChanges {
       voters = decidersOf(latest, next);
       checkPlacementPossible(next, configured);
       if (!isConfirmed) refuseCopyLoss(this.#map.topology, next);
-      return next.members !== latest.members && this.isUpgraded
-        ? { ...next, isUpgraded: true }
-        : next;
+      return next.members !== latest.members ? { ...next, isUpgraded: true } : next;
     });
     if (outcome.kind === 'decided') {
       return { kind: 'decided', topology: encodeTopology(outcome.topology) };
@@ -469,30 +457,6 @@ export class MemberChanges {
     const needed = isFirst ? voters.length : Math.floor(voters.length / 2) + 1;
     const names = voters.map(({ member }) => this.#nameOf(member));
     return { kind: 'no-majority', voters: names, needed };
-  }
-
-  /**
-   * Rejects a new process unless all members are upgraded. Release 13e39e46 takes each process for
-   * a machine: it would give each a vote, and let each leave or stop on its own.
-   */
-  #requireUpgradedMembers(name: string): void {
-    if (this.isUpgraded) return;
-    const listNames = (support: false | undefined) => {
-      return this.#map.present
-        .filter((member) => this.#peers.supports(member, 'redis-8-commands') === support)
-        .map((member) => this.#nameOf(member))
-        .join(', ');
-    };
-    const machine = machineOf(name);
-    const earlier = listNames(false);
-    if (earlier !== '') {
-      const why = `${machine} cannot add processes while an earlier release runs on ${earlier}`;
-      const fix = `Start ${machine} without --processes, and add that when all nodes are upgraded.`;
-      throw new KvorumError('BAD_OPTION', why, fix);
-    }
-    const unknown = listNames(undefined);
-    const why = `${machine} adds processes only when it knows the release of ${unknown}`;
-    throw new KvorumError('NO_ANSWER', why, 'Start all members.');
   }
 
   /** Returns the outcome of a change that is already in effect. */

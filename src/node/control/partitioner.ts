@@ -12,7 +12,6 @@
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Clock, Log } from '../../host/host.ts';
-import type { Peers } from '../../protocol/cluster-view.ts';
 import { type Keyspace, refuseDropped } from '../../protocol/keyspace.ts';
 import type { Partitioning } from '../../protocol/partitioning.ts';
 import { findRecord } from '../../topology/keyspace-records.ts';
@@ -41,7 +40,6 @@ interface PartitionerDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly log: Log;
-  readonly peers: Pick<Peers, 'allSupport'>;
   readonly sizes: KeyspaceSizes;
   /** See Controller.change(). */
   change(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome>;
@@ -105,14 +103,14 @@ export class Partitioner implements Partitioning {
   }
 
   mayWait(keyspace: KeyspaceNumber): boolean {
-    return !this.#verdictOf(keyspace).isFinal && this.#isSupported === true;
+    return !this.#verdictOf(keyspace).isFinal;
   }
 
   gather(keyspace: KeyspaceNumber): KvorumError | 'waiting' | undefined {
     const { map } = this.#dependencies;
     refuseDropped(map.keyspace(keyspace));
     const { isChoosing, isFinal, needsSize, refusal } = this.#verdictOf(keyspace);
-    if (refusal === undefined || isFinal || this.#isSupported === false) {
+    if (refusal === undefined || isFinal) {
       this.#waits.delete(keyspace);
       return refusal;
     }
@@ -134,10 +132,6 @@ export class Partitioner implements Partitioning {
     if (known !== undefined && known.since === since) return nowMs < known.endMs;
     this.#waits.set(keyspace, { since, endMs: nowMs + GATHER_WAIT_MS });
     return true;
-  }
-
-  get #isSupported(): boolean | undefined {
-    return this.#dependencies.peers.allSupport('gathering');
   }
 
   /** Returns the current measurement, or starts a measurement that gathers a small keyspace. */

@@ -105,7 +105,7 @@ export class ScaleExchange {
     );
     const request = Buffer.concat([Buffer.of(SCALE_REQUEST), json]);
     const own = traffic.takeReport();
-    const replies = (await servers.broadcast(request, { capability: 'scale-notices' })) ?? [];
+    const replies = (await servers.broadcast(request)) ?? [];
     // A node without autoscaling replies with nothing.
     const responses = replies
       .filter(({ length }) => length > 0)

@@ -118,12 +118,10 @@ export class StopReservations {
     return advice;
   }
 
-  /** Resolves with false if a reply is missing. Members of release 13e39e46 are not asked. */
+  /** Resolves with false if a reply is missing. */
   async #readBacklogs(backlogs: Map<MemberIndex, Backlog>): Promise<boolean> {
     const { map, peers } = this.#dependencies;
-    const asked = map.present.filter((member) => {
-      return member !== map.self && map.isAlive(member) && peers.supports(member, 'backlogs');
-    });
+    const asked = map.present.filter((member) => member !== map.self && map.isAlive(member));
     const replies = asked.map(async (member) => {
       const reply = await callPeer(peers, member, { kind: 'read-backlog' }, REPLY_TIMEOUT_MS);
       if (reply.kind === 'backlog') backlogs.set(member, reply);

@@ -4,8 +4,7 @@
 import { ByteWriter } from '../../base/bytes.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { FRAME_BYTES_MAX } from '../../host/host.ts';
-import type { CapabilitySet } from '../../protocol/capabilities.ts';
-import { type DiskStates, setDiskStates } from '../../protocol/disk-state.ts';
+import { type DiskStates, reserveDiskStates, setDiskStates } from '../../protocol/disk-state.ts';
 import {
   FRAME_HEADER_BYTES_MAX,
   type SenderIdentity,
@@ -24,8 +23,8 @@ export const MESSAGE_BYTES_MAX = FRAME_BYTES_MAX - FULL_BYTES - FRAME_HEADER_BYT
 export class Outbox {
   readonly #sender: SenderIdentity;
   #frame = new ByteWriter(1024);
-  /** The offset of the disk states in the frame, if it has them. */
-  #diskStatesAt: number | undefined;
+  /** The offset of the disk states in the frame. */
+  #diskStatesAt = 0;
 
   constructor(sender: SenderIdentity) {
     this.#sender = sender;
@@ -39,10 +38,12 @@ export class Outbox {
     return this.#frame.length >= FULL_BYTES;
   }
 
-  /** Copies the content of `message` into the frame. `receiver` is as for writeHeader(). */
-  add(message: ByteWriter, receiver?: CapabilitySet): void {
-    if (this.#frame.length === 0)
-      this.#diskStatesAt = writeHeader(this.#frame, this.#sender, receiver);
+  /** Copies the content of `message` into the frame. */
+  add(message: ByteWriter): void {
+    if (this.#frame.length === 0) {
+      writeHeader(this.#frame, this.#sender);
+      this.#diskStatesAt = reserveDiskStates(this.#frame);
+    }
     this.#frame.append(message);
   }
 
@@ -50,7 +51,7 @@ export class Outbox {
   take(time: HybridTime, diskStates: DiskStates): Buffer {
     setTime(this.#frame, time);
     const frame = this.#frame.view();
-    if (this.#diskStatesAt !== undefined) setDiskStates(frame, this.#diskStatesAt, diskStates);
+    setDiskStates(frame, this.#diskStatesAt, diskStates);
     if (frame.length > REUSED_BUFFER_BYTES_MAX) this.#frame = new ByteWriter(1024);
     else this.#frame.clear();
     return frame;

@@ -21,16 +21,16 @@ import {
   type Capability,
   type CapabilitySet,
   combineSupport,
-  IMPLIED_BY_DISK_STATE,
 } from '../../protocol/capabilities.ts';
 import type { PeerCall, PeerResponse, Peers, RelayableCall } from '../../protocol/cluster-view.ts';
-import { setDiskStates } from '../../protocol/disk-state.ts';
+import { reserveDiskStates, setDiskStates } from '../../protocol/disk-state.ts';
 import { COPIES_MAX } from '../../protocol/keyspace.ts';
 import type { Reply, Request } from '../../protocol/messages.ts';
 import {
   type FrameHeader,
   isBatchAt,
   type Message,
+  OLD_RELEASE,
   type Relay,
   readHeader,
   readMessage,
@@ -39,10 +39,9 @@ import {
   writeHeader,
   writeMessage,
 } from '../../protocol/wire.ts';
-import { isStray, slotNotHeldError } from '../../replication/fast-path/batch-responder.ts';
 import type { Replica } from '../../replication/replica/replica.ts';
 import type { RollbackDetector } from '../../replication/replica/rollback-detector.ts';
-import { type Responder, refusal } from '../../replication/responder.ts';
+import type { Responder } from '../../replication/responder.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { TopologyFollower } from '../control/topology-follower.ts';
@@ -52,7 +51,9 @@ import type { ForeignClusters } from '../identity/foreign-clusters.ts';
 import { LateWrites } from './late-writes.ts';
 import { MESSAGE_BYTES_MAX, Outbox } from './outbox.ts';
 import { isWaitingFor, type PendingRequest, PendingRequests } from './pending-requests.ts';
+import { RequestDeduplicator } from './request-deduplicator.ts';
 import { SilentPeers } from './silent-peers.ts';
+import { checkLinearizable, checkTopology, isForOtherKeyspace } from './topology-checks.ts';
 import { UnknownMembers } from './unknown-members.ts';
 
 const SWEEP_INTERVAL_MS = 20;
@@ -78,12 +79,6 @@ const OTHER_CLUSTER =
 
 const NO_MEMBER = 'the sender is not in the list of members';
 const LOST = 'the sender was declared lost';
-const OLD_RELEASE =
-  'the sender runs a release before 13e39e46, which is too old to share a cluster with this ' +
-  'node: stop all nodes and start them with this release, or upgrade all nodes to 13e39e46 first';
-const PREVIOUS_RELEASE =
-  'the sender runs release 13e39e46, which cannot read the data of this upgraded cluster: ' +
-  'restart the sender with this release';
 
 export interface RemotePeersDependencies {
   readonly map: ClusterMap;
@@ -249,9 +244,7 @@ export class RemotePeers implements Peers, Receiver {
 
   supports(member: MemberIndex, capability: Capability): boolean | undefined {
     if (member === this.#dependencies.map.self) return true;
-    const known = this.#capabilities[member];
-    if (known !== undefined) return known.has(capability);
-    return this.#capabilitiesOf(member)?.has(capability) || undefined;
+    return this.#capabilities[member]?.has(capability);
   }
 
   allSupport(capability: Capability): boolean | undefined {
@@ -296,8 +289,7 @@ export class RemotePeers implements Peers, Receiver {
     const nowMs = this.#dependencies.clock.monotonicMs();
     if (message.kind === 'digest')
       this.#silentPeers.beforeGossip(this.#endpoint, to, address, nowMs);
-    // Every supported release must be able to read a digest, because the member may have restarted
-    // with another release.
+    // Disk states are left to the response, which keeps a digest small.
     const receiver = message.kind === 'digest' ? undefined : to;
     const frame = this.#frameOf({ kind: 'gossip', requestId: exchange, gossip: message }, receiver);
     this.counters.gossipBytesSent += frame.length;
@@ -318,30 +310,19 @@ export class RemotePeers implements Peers, Receiver {
 
   /**
    * Returns a frame with only this message, valid until the next message is written. Without a
-   * `receiver`, every supported release can read the frame.
+   * `receiver`, the frame has no disk states.
    */
   #frameOf(message: Message, receiver?: MemberIndex): Buffer {
     const { replica, rollback } = this.#dependencies;
     const w = this.#message;
     w.clear();
-    const capabilities = receiver === undefined ? undefined : this.#capabilitiesOf(receiver);
-    const at = writeHeader(w, this.#sender, capabilities);
+    writeHeader(w, this.#sender);
+    const at = receiver === undefined ? 0 : reserveDiskStates(w);
     setTime(w, replica.time);
     writeMessage(w, message);
     const frame = w.view();
-    if (receiver !== undefined && at !== undefined)
-      setDiskStates(frame, at, rollback.statesFor(receiver));
+    if (receiver !== undefined) setDiskStates(frame, at, rollback.statesFor(receiver));
     return frame;
-  }
-
-  /**
-   * Returns the capabilities in the member's latest frame. Before its first frame, a stored disk
-   * state shows which capabilities it has at least.
-   */
-  #capabilitiesOf(member: MemberIndex): CapabilitySet | undefined {
-    const known = this.#capabilities[member];
-    if (known !== undefined) return known;
-    return this.#dependencies.rollback.stateOf(member).run > 0 ? IMPLIED_BY_DISK_STATE : undefined;
   }
 
   /**
@@ -425,7 +406,7 @@ export class RemotePeers implements Peers, Receiver {
     // A frame from this node itself was meant for a node that previously had this address.
     if (isSameCluster && member === map.self) return undefined;
     const isLost = member !== undefined && map.isLost(member);
-    const obstacle = this.#obstacleOf(member, capabilities);
+    const obstacle = capabilities.isSupportedRelease ? undefined : OLD_RELEASE;
     const isOld = obstacle !== undefined;
     if (isSameCluster && member !== undefined && !isLost && !isOld) return member;
     this.counters.framesRefused += 1;
@@ -434,21 +415,6 @@ export class RemotePeers implements Peers, Receiver {
     const why = isLost ? LOST : (obstacle ?? (isSameCluster ? NO_MEMBER : OTHER_CLUSTER));
     log.warn('frame of a stranger refused', { ...this.#nameOf(from), sender, why });
     return undefined;
-  }
-
-  /**
-   * Returns why a node with these capabilities cannot take part. In an upgraded cluster, it would
-   * hold and lead keys whose formats it cannot read, and make the others count as not upgraded. A
-   * member that has left holds no keys, and must be able to learn that it has left.
-   */
-  #obstacleOf(member: MemberIndex | undefined, capabilities: CapabilitySet): string | undefined {
-    if (!capabilities.isSupportedRelease) return OLD_RELEASE;
-    if (capabilities.has('redis-8-commands')) return undefined;
-    const { map } = this.#dependencies;
-    if (member !== undefined && !map.isPresent(member)) return undefined;
-    return map.topology.isUpgraded || this.allSupport('redis-8-commands')
-      ? PREVIOUS_RELEASE
-      : undefined;
   }
 
   /** Identifies the sender in the log. */
@@ -472,7 +438,7 @@ export class RemotePeers implements Peers, Receiver {
     const { map } = this.#dependencies;
     const { request } = message;
     if (message.kind === 'relay' && !map.isOutdated(member, epoch)) {
-      if (!this.#isForOtherKeyspace(request, epoch)) this.#relay(message, sender);
+      if (!isForOtherKeyspace(map, request, epoch)) this.#relay(message, sender);
     }
     const isWrite = 'sentMs' in request;
     const arrival = isWrite ? this.#lateWrites.judge(request) : undefined;
@@ -480,9 +446,9 @@ export class RemotePeers implements Peers, Receiver {
     // The reply to a relayed request goes to the original requester, not to the delegate.
     const requester = message.kind === 'relayed' ? map.memberNumbered(message.requester) : member;
     const refused =
-      this.#checkTopology(member, request, epoch) ??
+      checkTopology(map, member, request, epoch) ??
       arrival?.refusal ??
-      this.#checkLinearizable(requester, request);
+      checkLinearizable(map, requester, request);
     if (isWrite && !this.#deduplicator.isFirst(sender, requestId)) return;
     if (requester === undefined || requester === map.self) return;
     const reply = (response: Reply) => this.#reply(requester, requestId, response);
@@ -548,73 +514,6 @@ export class RemotePeers implements Peers, Receiver {
     this.#handlers?.gossip.receive(member, exchange, message);
   }
 
-  /**
-   * Returns the rejection for a request from a member with a different topology, if one is needed.
-   * A copy of a slot that has moved away from this node is rejected, because nobody would remove it
-   * again. From a node with a later topology it is accepted, because this node is about to hold the
-   * slot.
-   *
-   * Requests from a member that was unreachable while slots moved are rejected until it has the new
-   * topology.
-   *
-   * This node does not coordinate for a member that is more than one epoch ahead, and does not
-   * serve reads of a slot that it has given up to a member that is more than one epoch behind. A
-   * node with an empty disk may look for slots where they were long ago, and would find no keys in
-   * them. A batch of reads is then rejected as a whole, and its keys are read one by one. Key
-   * listings and counts are rejected too, and so are votes for such a member.
-   *
-   * A digest comparison with a member that has another topology is rejected, because each side
-   * would omit slots that only the other considers shared, and a node rebuilding them would
-   * consider them complete.
-   *
-   * A flush from a member with an earlier topology is rejected, because it may omit newer members.
-   *
-   * No request passes between nodes that disagree on which keyspace a number stands for.
-   */
-  #checkTopology(member: MemberIndex, request: Request, epoch: number): Reply | undefined {
-    const { map } = this.#dependencies;
-    if (map.isOutdated(member, epoch) && !SLOT_INDEPENDENT.has(request.kind))
-      return refusal(slotNotHeldError());
-    if (this.#isForOtherKeyspace(request, epoch)) return OTHER_TOPOLOGY;
-    if (request.kind === 'compare-digests' && epoch !== map.epoch) return OTHER_TOPOLOGY;
-    if (request.kind === 'begin-flush' && epoch < map.epoch) return OTHER_TOPOLOGY;
-    if (COORDINATED_REQUESTS.has(request.kind) && epoch > map.epoch + 1) return OTHER_TOPOLOGY;
-    const isFarBehind = epoch < map.epoch - 1;
-    if (isFarBehind && MULTI_KEY_READS.has(request.kind)) return OTHER_TOPOLOGY;
-    if (isFarBehind && request.kind === 'log-vote') return OTHER_TOPOLOGY;
-    const isRead = request.kind === 'read-version' || request.kind === 'read-object';
-    const isCopy = request.kind === 'store-copy';
-    if ((isCopy && epoch <= map.epoch) || (isRead && isFarBehind)) {
-      // The responder rejects requests for a keyspace that only the sender has.
-      const keyspace = map.topology.keyspaces.find(({ number }) => number === request.keyspace);
-      if (keyspace && isStray(map, keyspace, request.slot)) return refusal(slotNotHeldError());
-    }
-    return undefined;
-  }
-
-  #isForOtherKeyspace(request: Request, epoch: number): boolean {
-    const { map } = this.#dependencies;
-    if (epoch === map.epoch || !('keyspace' in request)) return false;
-    return map.isOtherKeyspace(request.keyspace, epoch);
-  }
-
-  /**
-   * Rejects writes to a linearizable keyspace from a node on which the keyspace is not
-   * linearizable.
-   */
-  #checkLinearizable(requester: MemberIndex | undefined, request: Request): Reply | undefined {
-    const { map } = this.#dependencies;
-    if (!EVENTUAL_WRITES.has(request.kind) || !('keyspace' in request)) return undefined;
-    if (requester === undefined || !map.fingerprints.isWeakerOn(requester, request.keyspace))
-      return undefined;
-    // The log orders the writes of any member, and must not wait for a digest after a start.
-    if (request.kind.startsWith('log-') && !map.fingerprints.hasHeardFrom(requester))
-      return undefined;
-    const why = `keyspace ${request.keyspace} is linearizable here, but not on the requesting node`;
-    const fix = 'Run kvorum keyspace alter on a node with the right definition.';
-    return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix };
-  }
-
   #reply(member: MemberIndex, requestId: number, reply: Reply): void {
     this.#message.clear();
     writeMessage(this.#message, { kind: 'reply', requestId, reply });
@@ -626,7 +525,7 @@ export class RemotePeers implements Peers, Receiver {
   #enqueue(member: MemberIndex): void {
     const outbox = this.#outboxes[member] ?? this.#outboxTo(member);
     if (outbox.isEmpty) this.#tickEnd.add(member);
-    outbox.add(this.#message, this.#capabilitiesOf(member));
+    outbox.add(this.#message);
     if (outbox.isFull) this.#flush(member);
   }
 
@@ -715,82 +614,18 @@ export class RemotePeers implements Peers, Receiver {
   }
 }
 
-/** Requests that do not concern slots, and so are accepted from any member. */
-const SLOT_INDEPENDENT: ReadonlySet<Request['kind']> = new Set([
-  ...(['exchange-topology', 'prepare', 'accept', 'read-birth', 'ask-server'] as const),
-  'read-clock',
-  'log-state',
-  'log-renew',
-  'reserve-stop',
-  'read-backlog',
-  'exchange-usage',
-]);
-
-const COORDINATED_REQUESTS: ReadonlySet<Request['kind']> = new Set([
-  ...(['coordinate-get', 'coordinate-write', 'coordinate-many'] as const),
-]);
-
-/** Reads of many keys, whose slots this node may have given up. */
-const MULTI_KEY_READS: ReadonlySet<Request['kind']> = new Set([
-  ...(['compare-many', 'read-many', 'list-slots', 'scan-keys', 'count-keys'] as const),
-]);
-
-/** Requests that a node must not send if only the receiver takes the keyspace for linearizable. */
-const EVENTUAL_WRITES: ReadonlySet<Request['kind']> = new Set([
-  ...(['store-copy', 'store-many', 'store-hint'] as const),
-  ...(['store-hints', 'open-purge', 'begin-flush'] as const),
-  ...(['log-vote', 'log-append', 'log-check', 'log-execute'] as const),
-]);
-
 const BATCHES: ReadonlySet<Request['kind']> = new Set([
-  ...(['store-many', 'compare-many'] as const),
-  ...(['coordinate-many', 'read-many', 'store-hints'] as const),
+  'store-many',
+  'compare-many',
+  'coordinate-many',
+  'read-many',
+  'store-hints',
 ]);
 
 const LOST_UNSENT: PeerResponse = { kind: 'lost', wasSent: false };
-
-const OTHER_TOPOLOGY: Reply = {
-  kind: 'refused',
-  code: 'NOT_ENOUGH_REPLICAS',
-  why: 'the two nodes see different topologies',
-  fix: 'Send it again.',
-};
 
 function tooLarge(bytes: number): Reply {
   const why = `a message of ${bytes} bytes exceeds the limit of the other node`;
   const fix = 'Request less at a time, or split the value over several keys.';
   return { kind: 'refused', code: 'VALUE_TOO_LARGE', why, fix };
-}
-
-/**
- * Minimum number of remembered ids. Duplicates arrive within milliseconds; this many writes take
- * longer.
- */
-const REMEMBERED_MIN = 32_768;
-
-/**
- * Remembers recent request ids, so that a write whose frame the network delivers twice is executed
- * once. Ids start at a random number each time a node starts, so a restarted node does not repeat
- * old ids.
- */
-export class RequestDeduplicator {
-  /**
-   * Two generations of request ids; each entry encodes the sender and the id in one number. When
-   * the later set is full, it replaces the earlier set, because repeatedly removing the first
-   * element of a Set gets ever slower.
-   */
-  #later = new Set<number>();
-  #earlier = new Set<number>();
-
-  /** Whether request `id` (32 bits) from `sender` has arrived for the first time. */
-  isFirst(sender: number, id: number): boolean {
-    const name = sender * 2 ** 32 + id;
-    if (this.#later.has(name) || this.#earlier.has(name)) return false;
-    if (this.#later.size === REMEMBERED_MIN) {
-      this.#earlier = this.#later;
-      this.#later = new Set();
-    }
-    this.#later.add(name);
-    return true;
-  }
 }

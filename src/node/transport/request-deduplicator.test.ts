@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RequestDeduplicator } from './remote-peers.ts';
+import { RequestDeduplicator } from './request-deduplicator.ts';
 
 const SENDER = 1;
 
