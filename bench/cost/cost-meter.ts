@@ -85,18 +85,16 @@ export class CostMeter {
     const count = this.#countOf(kind);
     for (let attempt = 1; ; attempt++) {
       const roles = await this.findRoles();
-      const before = await this.#readTotals(roles);
+      const peerBytesBefore = await this.#readPeerBytes();
+      const endOnLeader = await startCounting(roles.leader);
+      const endOnFollower = await startCounting(roles.follower);
       let problem = await this.send(kind, roles);
-      const after = await this.#readTotals(roles);
+      const leader = await endOnLeader(count);
+      const follower = await endOnFollower(count);
+      const peerBytes = ((await this.#readPeerBytes()) - peerBytesBefore) / count;
       if ((await this.findRoles()).leader !== roles.leader) problem = 'the leader changed';
-      if (after.peerBytes <= before.peerBytes) problem = 'a connection between nodes closed';
-      if (problem === undefined) {
-        return {
-          leader: average(before.leader, after.leader, count),
-          follower: average(before.follower, after.follower, count),
-          peerBytes: (after.peerBytes - before.peerBytes) / count,
-        };
-      }
+      if (peerBytes <= 0) problem = 'a connection between nodes closed';
+      if (problem === undefined) return { leader, follower, peerBytes };
       if (attempt === ATTEMPTS_MAX) throw new Error(`${attempt} measurements failed: ${problem}`);
     }
   }
@@ -144,14 +142,10 @@ export class CostMeter {
     await writeAll({ ports: [leader.node.port] }, { ...dataSet, pipeline: 16 });
   }
 
-  async #readTotals({ leader, follower }: Record<Role, NodeInspector>): Promise<Cost> {
-    let peerBytes = 0;
-    for (const inspector of this.#inspectors) peerBytes += await inspector.readPeerBytes();
-    return {
-      leader: await readNodeTotals(leader),
-      follower: await readNodeTotals(follower),
-      peerBytes,
-    };
+  async #readPeerBytes(): Promise<number> {
+    let bytes = 0;
+    for (const inspector of this.#inspectors) bytes += await inspector.readPeerBytes();
+    return bytes;
   }
 }
 
@@ -160,16 +154,19 @@ async function isLeader({ node }: NodeInspector): Promise<boolean> {
   return /^kvorum_groups_led\S* [1-9]/m.test(await response.text());
 }
 
-async function readNodeTotals(inspector: NodeInspector): Promise<NodeCost> {
-  const heapBytes = await inspector.readHeapBytes();
-  const { main, others } = threadMs([inspector.node.pid as number]);
-  return { heapBytes, mainThreadUs: 1_000 * main, otherThreadsUs: 1_000 * others };
-}
-
-function average(before: NodeCost, after: NodeCost, count: number): NodeCost {
-  return {
-    heapBytes: (after.heapBytes - before.heapBytes) / count,
-    mainThreadUs: (after.mainThreadUs - before.mainThreadUs) / count,
-    otherThreadsUs: (after.otherThreadsUs - before.otherThreadsUs) / count,
+/** Returns the function that ends the counting, and divides by the number of operations. */
+async function startCounting(
+  inspector: NodeInspector,
+): Promise<(count: number) => Promise<NodeCost>> {
+  const pids = [inspector.node.pid as number];
+  await inspector.startHeapCount();
+  const before = threadMs(pids);
+  return async (count) => {
+    const after = threadMs(pids);
+    return {
+      heapBytes: (await inspector.endHeapCount()) / count,
+      mainThreadUs: (1_000 * (after.main - before.main)) / count,
+      otherThreadsUs: (1_000 * (after.others - before.others)) / count,
+    };
   };
 }

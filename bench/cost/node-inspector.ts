@@ -38,9 +38,13 @@ export class NodeInspector {
     };
   }
 
-  /** Returns the bytes that the main thread has ever allocated on its heap. */
-  readHeapBytes(): Promise<number> {
-    return this.#count("process.getBuiltinModule('v8').getHeapStatistics().total_allocated_bytes");
+  /** Starts to count the bytes that the main thread allocates on its heap. */
+  async startHeapCount(): Promise<void> {
+    await this.#count(`globalThis.endHeapCount = (${countHeapBytes})(), 0`);
+  }
+
+  endHeapCount(): Promise<number> {
+    return this.#count('endHeapCount()');
   }
 
   /** Returns the bytes, in both directions, of the connections that other nodes have opened. */
@@ -86,4 +90,23 @@ export class NodeInspector {
     this.#socket.send(JSON.stringify({ id, method, params }));
     return call.promise as Promise<Result>;
   }
+}
+
+/**
+ * Runs in the node, and returns the function that ends the count: the growth of the heap plus what
+ * the collections have freed. V8's `total_allocated_bytes` would be too high, because each query of
+ * the heap governor adds up to 1.5 MB to it.
+ */
+function countHeapBytes(): () => number {
+  const { GCProfiler, getHeapStatistics } = process.getBuiltinModule('v8');
+  const profiler = new GCProfiler();
+  profiler.start();
+  const startBytes = getHeapStatistics().used_heap_size;
+  return () => {
+    let bytes = getHeapStatistics().used_heap_size - startBytes;
+    for (const { beforeGC, afterGC } of profiler.stop().statistics) {
+      bytes += beforeGC.heapStatistics.usedHeapSize - afterGC.heapStatistics.usedHeapSize;
+    }
+    return bytes;
+  };
 }

@@ -23,10 +23,10 @@ import { runInNewContext } from 'node:vm';
 const MIB = 1024 * 1024;
 
 /**
- * Traffic between two heap checks. A check takes 5 µs, a small fraction of the work for this many
- * bytes.
+ * Number of heap checks while traffic fills the allowance for young buffers. A check takes 2 µs, a
+ * small fraction of the work for the bytes in between.
  */
-const CHECK_BYTES = 256 * 1024;
+const CHECKS_PER_ALLOWANCE = 48;
 /** Interval of the timer that catches garbage that no socket or file traffic accounts for. */
 const CHECK_INTERVAL_MS = 100;
 
@@ -137,12 +137,14 @@ export function governJobHeap(): void {
  */
 export function noteTraffic(bytes: number): void {
   uncheckedBytes += bytes;
-  if (uncheckedBytes < CHECK_BYTES) return;
+  if (governor === undefined || uncheckedBytes < governor.checkBytes) return;
   uncheckedBytes = 0;
-  governor?.check();
+  governor.check();
 }
 
 class HeapGovernor {
+  /** Traffic between two checks. */
+  readonly checkBytes: number;
   readonly #policy: Policy;
   readonly #collect = runInNewContext('gc') as Collect;
   // V8 also collects on its own, so the two fields below are the lowest sizes seen since a
@@ -153,9 +155,12 @@ class HeapGovernor {
   #liveBytes = Number.POSITIVE_INFINITY;
   #nextMarkingMs = 0;
   #mayYoungGrow = true;
+  #totals = getHeapStatistics();
+  #spaces = measureSpaces();
 
   constructor(policy: Policy) {
     this.#policy = policy;
+    this.checkBytes = policy.youngBytes / CHECKS_PER_ALLOWANCE;
     setInterval(() => this.check(), CHECK_INTERVAL_MS).unref();
     new PerformanceObserver((list) => {
       if (list.getEntries().some(isFullCollection)) this.#liveBytes = Number.POSITIVE_INFINITY;
@@ -164,8 +169,9 @@ class HeapGovernor {
 
   check(): void {
     const { youngBytes, oldBytes, servesRequests } = this.#policy;
-    const bufferBytes = getHeapStatistics().external_memory;
-    const heap = measureHeap();
+    this.#measure();
+    const bufferBytes = this.#totals.external_memory;
+    const heap = this.#spaces;
     if (servesRequests) this.#limitYoungGeneration(heap.semiSpaceBytes);
     this.#survivingBytes = Math.min(this.#survivingBytes, bufferBytes);
     const retainedBytes = this.#survivingBytes + heap.oldBytes;
@@ -179,6 +185,17 @@ class HeapGovernor {
     const fill = (retainedBytes - this.#liveBytes) / Math.max(oldBytes, heap.oldBytes / 3);
     if (fill > (servesRequests ? OVERDUE_FACTOR : 1)) this.#collectAll();
     else if (fill > 1) this.#startMarking();
+  }
+
+  /**
+   * The spaces take much longer to query than the totals, and hardly change between collections.
+   */
+  #measure(): void {
+    const totals = getHeapStatistics();
+    const wasCollected = totals.used_heap_size < this.#totals.used_heap_size;
+    const wasResized = totals.total_heap_size !== this.#totals.total_heap_size;
+    if (wasCollected || wasResized) this.#spaces = measureSpaces();
+    this.#totals = totals;
   }
 
   #limitYoungGeneration(semiSpaceBytes: number): void {
@@ -219,7 +236,7 @@ function isFullCollection(entry: object): boolean {
   return detail?.kind === constants.NODE_PERFORMANCE_GC_MAJOR;
 }
 
-function measureHeap(): { readonly semiSpaceBytes: number; readonly oldBytes: number } {
+function measureSpaces(): { readonly semiSpaceBytes: number; readonly oldBytes: number } {
   let semiSpaceBytes = 0;
   let oldBytes = 0;
   for (const space of getHeapSpaceStatistics()) {
