@@ -5,7 +5,7 @@ import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { WriteOutcome, WriteRequest } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
-import { BatchedRequests } from '../../src/replication/fast-path/batched-requests.ts';
+import { getBatched, writeBatched } from '../../src/replication/fast-path/batched-requests.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { isLinearizable, type Operation } from '../models/linear-history.ts';
 import type { History } from '../oracles/history.ts';
@@ -130,12 +130,10 @@ export class LinearClients {
       operation.found = found === undefined ? undefined : Number(found);
       if (outcome === 'ok') operation.ended = ++this.#moments;
     };
-    const batched = new BatchedRequests(node.plain, keyspace);
     if (operation.kind === 'read') {
       const read = await this.#withTimeout(async () => {
-        const plain = kind === 'plain read' ? batched.get(key) : undefined;
-        if (plain !== undefined) this.batched += 1;
-        return plain ?? node.get({ keyspace, key });
+        if (kind !== 'plain read') return node.get({ keyspace, key });
+        return this.#countBatched(node, () => getBatched(node, { keyspace, key }));
       });
       if (read?.kind === 'found') end('ok', read.values[0]?.value);
       else end(read?.kind === 'missing' ? 'ok' : 'failed');
@@ -151,13 +149,20 @@ export class LinearClients {
       ...(kind === 'add' ? { condition: 'absent' } : {}),
     };
     const outcome = await this.#withTimeout(async () => {
-      const plain = kind === 'plain write' ? batched.put(key, value) : undefined;
-      if (plain !== undefined) this.batched += 1;
-      return plain ?? node.write(request);
+      if (kind !== 'plain write') return node.write(request);
+      const change = { kind: 'put', value, expiresAt: 'default' } as const;
+      return this.#countBatched(node, () => writeBatched(node, { keyspace, key, change }));
     });
     if (record !== undefined) history?.recordOutcome(record, outcome, this.#world.nowMs);
     this.#recordWriteOutcome(operation, outcome, end);
     return operation;
+  }
+
+  #countBatched<Result>({ plain }: Node, send: () => Result): Result {
+    const before = plain.counters.batched.local;
+    const result = send();
+    this.batched += plain.counters.batched.local - before;
+    return result;
   }
 
   #recordWriteOutcome(

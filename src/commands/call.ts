@@ -17,7 +17,14 @@ import type { EncodingLimits } from '../datatypes/encoding-limits.ts';
 import type { Clock, Random } from '../host/host.ts';
 import type { Execution, Rewind } from '../protocol/execution.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
-import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../protocol/request.ts';
+import type {
+  GetOutcome,
+  GetRequest,
+  KeyList,
+  KeyRequests,
+  WriteOutcome,
+  WriteRequest,
+} from '../protocol/request.ts';
 import type { SizeLimit } from '../protocol/size-limit.ts';
 import type { KeyAccesses } from '../protocol/usage-messages.ts';
 import type { Found } from './command-index.ts';
@@ -51,6 +58,11 @@ export interface Keys {
   nowMs(): number;
   get(request: GetRequest): MaybePromise<GetOutcome>;
   write(request: WriteRequest): MaybePromise<WriteOutcome>;
+  /**
+   * Returns the means to send requests for `keys` in batches with the requests of other clients, or
+   * undefined if they must go to the leader. Absent in a transaction.
+   */
+  batch?(keyspace: KeyspaceNumber, keys: KeyList): KeyRequests | undefined;
   /**
    * Whether a request that was rejected with OVERLOADED may be sent again. Absent in a transaction,
    * which was admitted as a whole.

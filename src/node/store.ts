@@ -85,6 +85,7 @@ export type {
   FoundCopy,
   GetOutcome,
   GetRequest,
+  KeyList,
   KeyPage,
   KeyPosition,
   ListRequest,
@@ -116,7 +117,11 @@ export {
 export type { KeyAccesses } from '../protocol/usage-messages.ts';
 export type { SettingsFile } from '../replication/eviction/limit-settings.ts';
 export { type LimitStatus, NO_LIMITS } from '../replication/eviction/size-limits.ts';
-export { BatchedRequests } from '../replication/fast-path/batched-requests.ts';
+export {
+  BatchedRequests,
+  getBatched,
+  writeBatched,
+} from '../replication/fast-path/batched-requests.ts';
 export type { KeyStatistics } from '../replication/listing/key-counts.ts';
 export {
   isOnPage,

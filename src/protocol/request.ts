@@ -254,6 +254,8 @@ export interface PreparedReplies {
   readonly isForwarded: boolean;
   /** Maximum value size for the fast path. A larger value must be read with a GetRequest. */
   readonly valueBytesMax: number;
+  /** Whether the request belongs to a command that has requests for other keys in flight. */
+  readonly isFurtherKey?: boolean;
   /**
    * The three expect methods record a speculative result and return its number. They copy their
    * arguments: only the receipt remains valid after the call, and it is complete once the result is
@@ -274,6 +276,11 @@ export interface PreparedReplies {
    * will load the key and repeat the request, which then does not count as unbatched.
    */
   waitForKey?(): boolean;
+  /**
+   * Called instead of correct() for a read that must run unbatched, and whose value may be large.
+   * The client then sends a GetRequest when it has room. Without this method, the store does.
+   */
+  takeBack?(response: number): void;
   /** Confirms that the speculative result is correct. Never called from within get() or put(). */
   confirm(response: number): void;
   /**
@@ -377,3 +384,29 @@ export type KeyPage =
       readonly next: KeyPosition | undefined;
     }
   | NoResponse;
+
+export type KeyOutcome = GetOutcome | WriteOutcome | Failure;
+
+/**
+ * The keys of a command, and the receiver of their outcomes. Keys are named by their indexes, so
+ * that a key costs neither a promise nor a closure.
+ */
+export interface KeyList {
+  readonly count: number;
+  keyAt(index: number): Buffer;
+  /** Whether the command still needs the outcome of a read that has had to wait. */
+  isWanted(index: number): boolean;
+  /**
+   * Called once for each request, possibly before read() or write() returns. The outcome is
+   * undefined if the read was not wanted. It must neither throw nor start a request.
+   */
+  onOutcome(index: number, outcome: KeyOutcome | undefined): void;
+}
+
+/** Runs requests without options, in no particular order. Errors are reported as outcomes. */
+export interface KeyRequests {
+  /** Whether the caller should wait for an outcome before it starts another request. */
+  readonly isFull: boolean;
+  read(index: number): void;
+  write(index: number, change: Change): void;
+}

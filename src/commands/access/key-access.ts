@@ -58,10 +58,16 @@ export class KeyAccess {
     const call = this.#call;
     if (call.isTracked) call.effects.beforeRead(call, key);
     return thenOrNow(call.keys.get({ keyspace: call.keyspace, key, ...options }), (outcome) => {
-      call.effects.afterRead(call, key, newestOf(outcome));
-      if (this.#putEvent === undefined) recordHitOrMiss(call, key, outcome.kind);
+      this.recordRead(key, outcome);
       return toResult(outcome);
     });
+  }
+
+  /** Reports the effects of a finished read. */
+  recordRead(key: Buffer, outcome: GetOutcome): void {
+    const call = this.#call;
+    call.effects.afterRead(call, key, newestOf(outcome));
+    if (this.#putEvent === undefined) recordHitOrMiss(call, key, outcome.kind);
   }
 
   write(key: Buffer, change: Change, options?: WriteOptions): MaybePromise<WriteOutcome> {
@@ -100,13 +106,20 @@ export class KeyAccess {
       if (options?.returnPrevious && as !== 'none' && !isFailedWrite(outcome)) {
         recordHitOrMiss(call, key, outcome.previous === undefined ? 'missing' : 'found');
       }
-      if (outcome.kind !== 'ok') return toResult(outcome);
-      effects.afterWrite(call, key, outcome);
-      if (effects.events.isOn && as !== 'none') {
-        publishWrite(effects.events, { keyspace, key, change, as }, outcome);
-      }
+      this.recordWrite(key, change, outcome);
       return toResult(outcome);
     });
+  }
+
+  /** Reports the effects of a finished write. */
+  recordWrite(key: Buffer, change: Change, outcome: WriteOutcome): void {
+    if (outcome.kind !== 'ok') return;
+    const { effects, keyspace } = this.#call;
+    const as = this.#putEvent;
+    effects.afterWrite(this.#call, key, outcome);
+    if (effects.events.isOn && as !== 'none') {
+      publishWrite(effects.events, { keyspace, key, change, as }, outcome);
+    }
   }
 }
 

@@ -1,122 +1,179 @@
-// Sends single reads and writes in the same batches as other clients' fast-path requests, for
-// callers that need an outcome per request. Each request costs a promise, but still only a tenth as
-// much as an unbatched request.
+// Sends the reads and writes of one command in the same batches as the fast-path requests of other
+// clients, and reports an outcome for each key. A batched request costs no promise.
+//
+// A request that no batch serves goes to the coordinator. Batches limit the size of their values,
+// but the coordinator does not, so only a few such reads run at once until their sizes are known.
 
 import { ByteReader, ByteSpan } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { readVector, type VersionVector } from '../../causality/version-vector.ts';
+import type { KeyList, KeyOutcome, KeyRequests } from '../../protocol/request.ts';
 import {
   BATCHED_VALUE_BYTES_MAX,
   type Change,
-  type Failure,
   type FastPathRequests,
   FastPathValue,
   type FoundCopy,
   type GetOutcome,
+  type GetRequest,
   type PreparedReplies,
   type Receipt,
   SMALL_PART_BYTES_MAX,
   type WriteOutcome,
   type WriteReceipt,
+  type WriteRequest,
 } from '../../protocol/request.ts';
 
-interface PendingRequest {
-  readonly expected: GetOutcome | WriteOutcome;
-  readonly promise: PromiseWithResolvers<GetOutcome | WriteOutcome>;
+/** The part of Store that runs requests. */
+export interface RequestTarget {
+  readonly plain: FastPathRequests;
+  get(request: GetRequest): MaybePromise<GetOutcome>;
+  write(request: WriteRequest): MaybePromise<WriteOutcome>;
 }
+
+/** A command starts no further read while its unconfirmed copies have this size. */
+const COPIED_BYTES_MAX = 1024 * 1024;
+/** Number of unbatched reads that run at once while their values are large or of unknown size. */
+const UNBATCHED_READS_MIN = 4;
+/** More unbatched reads run at once if their values are expected to fit into this size. */
+const UNBATCHED_BYTES_MAX = 4 * 1024 * 1024;
 
 /** Reusable spans for the arguments of the current request. No callee retains them. */
 const keySpan = new ByteSpan();
 const valueSpan = new FastPathValue();
 
-export class BatchedRequests implements PreparedReplies {
+/** The number of a prepared reply is the index of its key. */
+export class BatchedRequests implements KeyRequests, PreparedReplies {
   readonly mayForward = true;
   readonly isForwarded = false;
   /** A batch copies the value for each request, while unbatched reads of a key share its value. */
   readonly valueBytesMax = 64 * 1024;
-  readonly #fastPath: FastPathRequests;
-  readonly keyspace: KeyspaceNumber;
-  readonly #waiting = new Map<number, PendingRequest>();
-  #count = 0;
-  /** The outcome of the most recent request. */
-  #last: MaybePromise<GetOutcome | WriteOutcome> | undefined;
+  readonly #target: RequestTarget;
+  readonly #keyspace: KeyspaceNumber;
+  readonly #keys: KeyList;
+  /** The outcomes that wait for confirmation, by index. */
+  readonly #expected: (KeyOutcome | undefined)[];
+  #copiedBytes = 0;
+  /** Number of requests without an outcome. */
+  #openCount = 0;
+  /** The request that is being offered to the fast path, and whether it needs no confirmation. */
+  #index = 0;
+  #isFinal = false;
+  /** The indexes of the reads that wait for their turn at the coordinator. */
+  #waitingReads: number[] | undefined;
+  #unbatchedReadCount = 0;
+  #unbatchedReadsMax = UNBATCHED_READS_MIN;
 
-  constructor(plain: FastPathRequests, keyspace: KeyspaceNumber) {
-    this.#fastPath = plain;
-    this.keyspace = keyspace;
+  constructor(target: RequestTarget, keyspace: KeyspaceNumber, keys: KeyList) {
+    this.#target = target;
+    this.#keyspace = keyspace;
+    this.#keys = keys;
+    this.#expected = new Array(keys.count);
   }
 
-  /**
-   * Reads a key in a batch. Returns undefined if no batch accepts the request. Throws and rejects
-   * like Coordinator.get.
-   */
-  get(key: Buffer): MaybePromise<GetOutcome> | undefined {
-    if (key.length > SMALL_PART_BYTES_MAX) return undefined;
-    keySpan.pointAt(key);
-    if (!this.#fastPath.get(this.keyspace, keySpan, this)) return undefined;
-    return this.#last as MaybePromise<GetOutcome>;
+  get isFull(): boolean {
+    return this.#copiedBytes >= COPIED_BYTES_MAX;
   }
 
-  /**
-   * Writes a value in a batch, with the default expiry unless `expiresAt` is given. Returns
-   * undefined if no batch accepts the request.
-   */
-  put(key: Buffer, value: Buffer, expiresAt = 0): Promise<WriteOutcome> | undefined {
-    if (key.length > SMALL_PART_BYTES_MAX || value.length > BATCHED_VALUE_BYTES_MAX)
-      return undefined;
-    keySpan.pointAt(key);
-    valueSpan.pointAt(value);
-    valueSpan.expiresAt = expiresAt;
-    if (!this.#fastPath.put(this.keyspace, keySpan, valueSpan, this)) return undefined;
-    return this.#last as Promise<WriteOutcome>;
+  get isFurtherKey(): boolean {
+    return this.#openCount > 1;
   }
 
-  /** Deletes a key in a batch. Returns undefined if no batch accepts the request. */
-  delete(key: Buffer): Promise<WriteOutcome> | undefined {
-    if (key.length > SMALL_PART_BYTES_MAX) return undefined;
-    keySpan.pointAt(key);
-    if (!this.#fastPath.delete(this.keyspace, keySpan, this)) return undefined;
-    return this.#last as Promise<WriteOutcome>;
+  read(index: number): void {
+    this.#openCount += 1;
+    if (!this.#offer(index, undefined)) this.takeBack(index);
   }
 
-  /** Reads in a batch, or falls back to `unbatched`. */
-  getOr(key: Buffer, unbatched: () => MaybePromise<GetOutcome>): MaybePromise<GetOutcome> {
-    return this.get(key) ?? unbatched();
-  }
-
-  /**
-   * Applies an unconditional change in a batch, or falls back to `unbatched`. Batches support only
-   * puts and deletes.
-   */
-  writeOr(
-    key: Buffer,
-    change: Change,
-    unbatched: () => MaybePromise<WriteOutcome>,
-  ): MaybePromise<WriteOutcome> {
-    let attempt: () => Promise<WriteOutcome> | undefined;
-    if (change.kind === 'delete') attempt = () => this.delete(key);
-    else if (change.kind !== 'put' || change.expiresAt === 'keep' || change.expiresAt === 0) {
-      return unbatched();
-    } else {
-      const expiresAt = change.expiresAt === 'default' ? 0 : change.expiresAt;
-      attempt = () => this.put(key, change.value, expiresAt);
+  write(index: number, change: Change): void {
+    this.#openCount += 1;
+    if (!isBatchable(change)) {
+      this.#runUnbatched(index, change);
+      return;
     }
-    return attempt() ?? this.#retryAfterLoad(key, attempt, unbatched);
+    if (this.#offer(index, change)) return;
+    const loading = this.#target.plain.load(this.#keyspace, keySpan);
+    if (loading === undefined) this.#runUnbatched(index, change);
+    else void this.#writeAfter(loading, index, change);
   }
 
-  #retryAfterLoad<Outcome>(
-    key: Buffer,
-    attempt: () => MaybePromise<Outcome> | undefined,
-    unbatched: () => MaybePromise<Outcome>,
-  ): MaybePromise<Outcome> {
-    keySpan.pointAt(key);
-    const loading = this.#fastPath.load(this.keyspace, keySpan);
-    return loading === undefined ? unbatched() : loading.then(() => attempt() ?? unbatched());
+  async #writeAfter(loading: Promise<void>, index: number, change: Change): Promise<void> {
+    await loading;
+    if (!this.#offer(index, change)) this.#runUnbatched(index, change);
+  }
+
+  /** Offers a write, or without `change` a read, to the fast path. Returns false if it declines. */
+  #offer(index: number, change: Change | undefined): boolean {
+    keySpan.pointAt(this.#keys.keyAt(index));
+    if (keySpan.length > SMALL_PART_BYTES_MAX) return false;
+    this.#index = index;
+    this.#isFinal = false;
+    try {
+      if (!this.#start(change)) return false;
+    } catch (error) {
+      this.correct(index, { kind: 'failed', error });
+      return true;
+    }
+    if (this.#isFinal) this.confirm(index);
+    return true;
+  }
+
+  #start(change: Change | undefined): boolean {
+    const { plain } = this.#target;
+    if (change === undefined) return plain.get(this.#keyspace, keySpan, this);
+    if (change.kind !== 'put') return plain.delete(this.#keyspace, keySpan, this);
+    valueSpan.pointAt(change.value);
+    valueSpan.expiresAt = typeof change.expiresAt === 'number' ? change.expiresAt : 0;
+    return plain.put(this.#keyspace, keySpan, valueSpan, this);
+  }
+
+  takeBack(index: number): void {
+    (this.#waitingReads ??= []).push(index);
+    this.#startWaitingReads();
+  }
+
+  #startWaitingReads(): void {
+    while (this.#unbatchedReadCount < this.#unbatchedReadsMax) {
+      const index = this.#waitingReads?.shift();
+      if (index === undefined) return;
+      if (this.#keys.isWanted(index)) this.#runUnbatched(index, undefined);
+      else this.correct(index, undefined);
+    }
+  }
+
+  #runUnbatched(index: number, change: Change | undefined): void {
+    const keyspace = this.#keyspace;
+    const key = this.#keys.keyAt(index);
+    let outcome: MaybePromise<KeyOutcome>;
+    try {
+      if (change === undefined) outcome = this.#target.get({ keyspace, key });
+      else outcome = this.#target.write({ keyspace, key, change });
+    } catch (error) {
+      outcome = { kind: 'failed', error };
+    }
+    if (!(outcome instanceof Promise)) {
+      this.correct(index, outcome);
+      return;
+    }
+    if (change === undefined) this.#unbatchedReadCount += 1;
+    const end = (each: KeyOutcome) => {
+      this.correct(index, each);
+      if (change === undefined) this.#endUnbatchedRead(valueBytesOf(each));
+    };
+    outcome.then(end, (error) => end({ kind: 'failed', error }));
+  }
+
+  #endUnbatchedRead(bytes: number): void {
+    const fitting = Math.floor(UNBATCHED_BYTES_MAX / (bytes + 1));
+    const allowed = Math.min(fitting, 2 * this.#unbatchedReadsMax);
+    this.#unbatchedReadsMax = Math.max(UNBATCHED_READS_MIN, allowed);
+    this.#unbatchedReadCount -= 1;
+    this.#startWaitingReads();
   }
 
   expectValue(copy: FoundCopy, receipt: Receipt, isFinal: boolean): number {
+    this.#copiedBytes += copy.value.length;
     return this.#expect(foundOutcome(copy, receipt), isFinal);
   }
 
@@ -124,45 +181,101 @@ export class BatchedRequests implements PreparedReplies {
     return this.#expect(missingOutcome(known, receipt), isFinal);
   }
 
-  expectWritten(receipt: WriteReceipt, { actor, counter }: Dot, context: ByteSpan): number {
+  expectWritten(receipt: WriteReceipt, { actor, counter }: Dot, known: ByteSpan): number {
     const dot = { actor, counter };
-    const known = { dot, context: vectorOf(context), previous: undefined };
-    return this.#expect({ kind: 'ok', ...known, receipt }, false);
+    const context = vectorOf(known);
+    return this.#expect({ kind: 'ok', dot, context, previous: undefined, receipt }, false);
   }
 
-  confirm(reply: number): void {
-    const { expected, promise } = this.#removePending(reply);
-    promise.resolve(expected);
+  confirm(index: number): void {
+    this.correct(index, this.#expected[index]);
   }
 
-  correct(reply: number, outcome: GetOutcome | WriteOutcome | Failure): void {
-    const { promise } = this.#removePending(reply);
-    if (outcome.kind === 'failed') promise.reject(outcome.error);
-    else promise.resolve(outcome);
+  correct(index: number, outcome: KeyOutcome | undefined): void {
+    this.#copiedBytes -= valueBytesOf(this.#expected[index]);
+    this.#expected[index] = undefined;
+    this.#openCount -= 1;
+    this.#keys.onOutcome(index, outcome);
   }
 
-  #expect(expected: GetOutcome | WriteOutcome, isFinal: boolean): number {
-    this.#count += 1;
-    this.#last = expected;
-    if (isFinal) return this.#count;
-    const promise = Promise.withResolvers<GetOutcome | WriteOutcome>();
-    this.#waiting.set(this.#count, { expected, promise });
-    this.#last = promise.promise;
-    return this.#count;
+  #expect(expected: KeyOutcome, isFinal: boolean): number {
+    this.#expected[this.#index] = expected;
+    this.#isFinal = isFinal;
+    return this.#index;
+  }
+}
+
+/** Like Store.get(), but in a batch unless the request has options. */
+export function getBatched(target: RequestTarget, request: GetRequest): MaybePromise<GetOutcome> {
+  if ((request.r ?? request.after) !== undefined) return target.get(request);
+  const single = new SingleKey(request.key);
+  new BatchedRequests(target, request.keyspace, single).read(0);
+  return single.result() as MaybePromise<GetOutcome>;
+}
+
+/** Like Store.write(), but in a batch unless the request has options. */
+export function writeBatched(
+  target: RequestTarget,
+  request: WriteRequest,
+): MaybePromise<WriteOutcome> {
+  const { change, condition, context, returnPrevious, w } = request;
+  const hasOptions = (condition ?? context ?? returnPrevious ?? w) !== undefined;
+  if (hasOptions || !isBatchable(change)) return target.write(request);
+  const single = new SingleKey(request.key);
+  new BatchedRequests(target, request.keyspace, single).write(0, change);
+  return single.result() as MaybePromise<WriteOutcome>;
+}
+
+/** A list of one key, whose outcome becomes the result of a call. */
+class SingleKey implements KeyList {
+  readonly count = 1;
+  readonly #key: Buffer;
+  #outcome: KeyOutcome | undefined;
+  #completion: PromiseWithResolvers<KeyOutcome> | undefined;
+
+  constructor(key: Buffer) {
+    this.#key = key;
   }
 
-  #removePending(reply: number): PendingRequest {
-    const waiting = this.#waiting.get(reply) as PendingRequest;
-    this.#waiting.delete(reply);
-    return waiting;
+  keyAt(): Buffer {
+    return this.#key;
   }
+
+  isWanted(): boolean {
+    return true;
+  }
+
+  onOutcome(_: number, outcome: KeyOutcome): void {
+    this.#outcome = outcome;
+    if (outcome.kind === 'failed') this.#completion?.reject(outcome.error);
+    else this.#completion?.resolve(outcome);
+  }
+
+  /** Returns the outcome. Throws or rejects if the request has failed. */
+  result(): MaybePromise<KeyOutcome> {
+    if (this.#outcome?.kind === 'failed') throw this.#outcome.error;
+    if (this.#outcome !== undefined) return this.#outcome;
+    this.#completion = Promise.withResolvers();
+    return this.#completion.promise;
+  }
+}
+
+/** A batched put without an expiry gets the keyspace's default, so it cannot say "never". */
+function isBatchable(change: Change): boolean {
+  if (change.kind !== 'put') return change.kind === 'delete';
+  const { expiresAt, value } = change;
+  return expiresAt !== 'keep' && expiresAt !== 0 && value.length <= BATCHED_VALUE_BYTES_MAX;
+}
+
+function valueBytesOf(outcome: KeyOutcome | undefined): number {
+  return outcome?.kind === 'found' ? (outcome.values[0]?.value.length ?? 0) : 0;
 }
 
 /** Copies the result of a fast-path read that has found a value. */
 export function foundOutcome(copy: FoundCopy, receipt: Receipt): GetOutcome {
-  const { value, expiresAt, dot, time } = copy;
-  const bytes = copy.isValueStable ? value.view() : Buffer.from(value.view());
-  const found = { value: bytes, expiresAt, dot, time };
+  const { expiresAt, dot, time } = copy;
+  const value = copy.isValueStable ? copy.value.view() : copyOf(copy.value);
+  const found = { value, expiresAt, dot, time };
   return { kind: 'found', values: [found], context: vectorOf(copy.context), receipt };
 }
 
@@ -170,6 +283,13 @@ export function missingOutcome(context: VersionVector | ByteSpan, receipt: Recei
   return { kind: 'missing', context: vectorOf(context), receipt };
 }
 
+function copyOf(span: ByteSpan): Buffer {
+  const copy = Buffer.allocUnsafe(span.length);
+  span.copyTo(copy, 0);
+  return copy;
+}
+
 function vectorOf(context: VersionVector | ByteSpan): VersionVector {
-  return context instanceof ByteSpan ? readVector(new ByteReader(context.view())) : context;
+  if (!(context instanceof ByteSpan)) return context;
+  return readVector(new ByteReader(context.bytes, context.from));
 }

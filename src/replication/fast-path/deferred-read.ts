@@ -94,7 +94,12 @@ export class DeferredRead implements PreparedReplies, PendingWrite {
     this.#state = 'unbatched';
     this.#dependencies.coordinator.ownDisk.delete(this);
     this.#dependencies.counters.unbatched.key += 1;
-    void this.#readIndividually();
+    if (this.#replies.takeBack === undefined) {
+      void this.#readIndividually();
+      return;
+    }
+    this.#dependencies.meters.gets.end('forwarded', 1, 0, this.#startMs);
+    this.#replies.takeBack(this.#number);
   }
 
   expectValue(found: FoundCopy, receipt: Receipt, isFinal: boolean): number {

@@ -88,10 +88,12 @@ export class FastPath implements FastPathRequests {
 
   get(keyspace: KeyspaceNumber, span: ByteSpan, replies: PreparedReplies): boolean {
     const rules = this.#sets.rulesOf(keyspace);
-    const declineReason = this.#declineReason(rules, 'read');
+    const declineReason = this.#declineReason(rules, 'read', replies.isFurtherKey);
     if (declineReason !== undefined) return this.#decline(declineReason);
     const key = this.#locate(keyspace, span);
     if (rules.keyspace.isLinearizable) {
+      // The log does not limit the size of values, so a command paces its other reads itself.
+      if (replies.isFurtherKey) return false;
       return this.#countLogged(this.logged.get(rules.keyspace, key, replies));
     }
     const set = this.#setForClient(rules, key, replies);
@@ -167,11 +169,15 @@ export class FastPath implements FastPathRequests {
   }
 
   /** Returns why no request of this kind can currently be batched, or undefined if it can be. */
-  #declineReason(rules: Rules, kind: 'read' | 'write'): UnbatchedReason | undefined {
+  #declineReason(
+    rules: Rules,
+    kind: 'read' | 'write',
+    isAdmitted = false,
+  ): UnbatchedReason | undefined {
     const { admission, view } = this.#context;
     const isServed = kind === 'read' ? rules.hasReads : rules.w !== undefined;
     if (!isServed || view.isOverruled(rules.keyspace.number)) return 'keyspace';
-    return admission.isFull(kind) ? 'overload' : undefined;
+    return !isAdmitted && admission.isFull(kind) ? 'overload' : undefined;
   }
 
   /** Returns the key's replica set, or undefined if another node should coordinate the request. */

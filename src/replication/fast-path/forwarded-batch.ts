@@ -240,8 +240,18 @@ export class ForwardedBatch implements PeerCall, PendingRead {
       if (state === 'ended' || state === 'alone') continue;
       const mayReroute = state === 'batched' && mode !== 'alone';
       if (mayReroute && this.options.reroute(this, request, reader.key)) request.state = 'hedged';
+      else if (mode === 'alone' && request.replies.takeBack !== undefined) this.#giveBack(request);
       else if (mode !== 'hedge') this.#prepareRetry(request, reader)();
     }
+  }
+
+  /** Leaves a read to its client, because its value may have been too large for the response. */
+  #giveBack(request: ForwardedRequest): void {
+    const { counters, meters } = this.#dependencies;
+    request.state = 'ended';
+    counters.unbatched.forwarding += 1;
+    meters.gets.end('forwarded', 1, 0, request.startMs);
+    request.replies.takeBack?.(request.reply);
   }
 
   /** Retries the pending requests unbatched, sequentially within each per-client queue. */

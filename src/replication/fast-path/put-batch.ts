@@ -66,7 +66,8 @@ export interface BatchMeter<Kind> {
   begin(bytes: number): void;
   /**
    * Records that `count` requests with `bytes` in total have finished. Requests that another node
-   * has `forwarded` appear only in the metrics of that node.
+   * has `forwarded` appear only in the metrics of that node. The same kind ends a request that
+   * is counted elsewhere on this node.
    */
   end(kind: Kind | 'error' | 'forwarded', count: number, bytes: number, startMs: number): void;
 }

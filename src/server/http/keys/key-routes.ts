@@ -17,15 +17,16 @@ import { text } from '../../../api/schema.ts';
 import { publishWrite } from '../../../commands/keyspace-events.ts';
 import { typeOfValue } from '../../../datatypes/envelope.ts';
 import {
-  BatchedRequests,
   type Change,
   encodeContext,
+  getBatched,
   type LiveValue,
   type MergeReport,
   type Receipt,
   type Store,
   type VersionVector,
   type WriteOutcome,
+  writeBatched,
 } from '../../../node/store.ts';
 import { dataCenterCounts } from '../../explanation-text.ts';
 import { DEFAULT_RESP_LIMITS } from '../../resp/protocol/limits.ts';
@@ -175,10 +176,7 @@ async function read(call: KeyCall<{ r?: string }>): Promise<FastifyReply> {
   const r = parseLevelParameter('r', query.r);
   const after = parseReadContext(request.headers, at.keyspace);
   store.limits.touch(at.keyspace.number, { bytes: at.key, from: 0, length: at.key.length });
-  const isPlain = r === undefined && after === undefined;
-  const keyed = { keyspace: at.keyspace.number, key: at.key };
-  const alone = () => store.get({ ...keyed, r, after });
-  const outcome = await (isPlain ? fastPathFor(store, at).getOr(at.key, alone) : alone());
+  const outcome = await getBatched(store, { keyspace: at.keyspace.number, key: at.key, r, after });
   if (outcome.kind === 'no-answer') throw readFailed(outcome);
   const tag = setContextHeaders(reply, at, outcome.context);
   // Only a response with siblings depends on Accept, but caches need the header on every
@@ -248,12 +246,9 @@ async function write(call: KeyCall<{ w?: string }>, change: Change): Promise<Fas
   const seen = parseWriteGuard(request.headers, at.keyspace);
   const w = parseLevelParameter('w', query.w);
   const keyed = { keyspace: at.keyspace.number, key: at.key };
-  const { context, condition } = seen;
-  const isPlain = w === undefined && context === undefined && condition === undefined;
-  const alone = () => store.write({ ...keyed, change, w, ...seen });
   const run = (refusal?: Error) => {
     if (refusal !== undefined) throw refusal;
-    return isPlain ? fastPathFor(store, at).writeOr(at.key, change, alone) : alone();
+    return writeBatched(store, { ...keyed, change, w, ...seen });
   };
   const outcome = await (change.kind === 'put'
     ? store.limits.withRoom(keyed.keyspace, change.value.length, run)
@@ -263,11 +258,6 @@ async function write(call: KeyCall<{ w?: string }>, change: Change): Promise<Fas
   setContextHeaders(reply, at, outcome.context);
   reply.header('x-kvorum-receipt', formatReceipt(store, outcome.receipt));
   return reply.send();
-}
-
-/** Returns the API for fast-path requests, which are batched with the requests of other clients. */
-function fastPathFor(store: Store, { keyspace }: KeyAddress): BatchedRequests {
-  return new BatchedRequests(store.plain, keyspace.number);
 }
 
 function failure(outcome: Exclude<WriteOutcome, { kind: 'ok' }>, change: Change): Problem {

@@ -3,6 +3,7 @@
 // Effects happen at once.
 
 import type { Denial } from '../../../access/rights.ts';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import type { Call, Keys } from '../../../commands/call.ts';
 import {
@@ -19,11 +20,14 @@ import {
   type CommandStream,
   type GetOutcome,
   type GetRequest,
+  getBatched,
+  type KeyList,
   type LiveValue,
   type WriteOk,
   type WriteOutcome,
   type WriteReceipt,
   type WriteRequest,
+  writeBatched,
 } from '../../../node/store.ts';
 import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 import { logDenial } from '../session/client-rights.ts';
@@ -68,7 +72,6 @@ class ClientKeys implements Keys, Effects {
   readonly events: EventSink;
   readonly hits: HitCounts;
   readonly #received: ReceivedCommand;
-  #batched: BatchedRequests | undefined;
   /** The command's write with the fewest replicas, because WAIT must hold for all its keys. */
   #leastReplicated: WriteReceipt | undefined;
 
@@ -91,17 +94,14 @@ class ClientKeys implements Keys, Effects {
     const { store, ticket } = this.#received;
     if (ticket !== undefined)
       return this.#send(ticket, (stream) => store.get({ ...request, stream }));
-    if (request.r !== undefined || request.after !== undefined) return store.get(request);
-    return this.#batchOf(request).getOr(request.key, () => store.get(request));
+    return getBatched(store, request);
   }
 
   write(request: WriteRequest): MaybePromise<WriteOutcome> {
     const { store, ticket } = this.#received;
     if (ticket !== undefined)
       return this.#send(ticket, (stream) => store.write({ ...request, stream }));
-    const { change, condition, context, key, returnPrevious, w } = request;
-    if ((condition ?? context ?? returnPrevious ?? w) !== undefined) return store.write(request);
-    return this.#batchOf(request).writeOr(key, change, () => store.write(request));
+    return writeBatched(store, request);
   }
 
   runAtomically({ args, command, isTracked, keyspace }: Call): Promise<Reply> {
@@ -109,11 +109,9 @@ class ClientKeys implements Keys, Effects {
     return runOnLeader({ ...clientCall(received, isTracked), keyspace });
   }
 
-  #batchOf({ keyspace }: GetRequest | WriteRequest): BatchedRequests {
-    if (this.#batched?.keyspace !== keyspace) {
-      this.#batched = new BatchedRequests(this.#received.store.plain, keyspace);
-    }
-    return this.#batched;
+  batch(keyspace: KeyspaceNumber, keys: KeyList): BatchedRequests | undefined {
+    const { store, ticket } = this.#received;
+    return ticket === undefined ? new BatchedRequests(store, keyspace, keys) : undefined;
   }
 
   /**
@@ -144,7 +142,8 @@ class ClientKeys implements Keys, Effects {
   afterWrite({ keyspace }: AccessingCall, key: Buffer, { dot, previous, receipt }: WriteOk): void {
     const { server, session } = this.#received;
     if (previous !== undefined) this.#recordSize(previous);
-    if (receipt.nodes.length <= (this.#leastReplicated ?? receipt).nodes.length) {
+    const least = this.#leastReplicated ?? receipt;
+    if (receipt === least || receipt.nodes.length <= least.nodes.length) {
       this.#leastReplicated = receipt;
     }
     recordWrite(session, receipt);
