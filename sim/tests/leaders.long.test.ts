@@ -1,4 +1,4 @@
-// Directed tests of slot leaders in a linearizable keyspace. Each test plays one specific sequence
+// Directed tests of the leaders in a linearizable keyspace. Each test plays one specific sequence
 // of events.
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';

@@ -260,13 +260,39 @@ export function hasSubcommands(command: string, { categories }: CommandCatalog):
 
 /** The ACL categories of Redis, in its order. Some have no commands in Kvorum. */
 export const CATEGORIES: readonly string[] = [
-  ...['keyspace', 'read', 'write', 'set', 'sortedset', 'list', 'hash', 'string', 'bitmap'],
-  ...['hyperloglog', 'geo', 'stream', 'pubsub', 'admin', 'fast', 'slow', 'blocking'],
-  ...['dangerous', 'connection', 'transaction', 'scripting'],
+  'keyspace',
+  'read',
+  'write',
+  'set',
+  'sortedset',
+  'list',
+  'hash',
+  'string',
+  'bitmap',
+  'hyperloglog',
+  'geo',
+  'stream',
+  'pubsub',
+  'admin',
+  'fast',
+  'slow',
+  'blocking',
+  'dangerous',
+  'connection',
+  'transaction',
+  'scripting',
 ];
 
 /** The categories of the additional data types of Redis 8, and of Redis and Valkey modules. */
 const MISSING_CATEGORIES: readonly string[] = [
-  ...['array', 'vectorset', 'json', 'search', 'timeseries'],
-  ...['bloom', 'cuckoo', 'cms', 'topk', 'tdigest'],
+  'array',
+  'vectorset',
+  'json',
+  'search',
+  'timeseries',
+  'bloom',
+  'cuckoo',
+  'cms',
+  'topk',
+  'tdigest',
 ];

@@ -96,12 +96,13 @@ export function readCounter(r: ByteReader, sibling: Sibling): Counter | undefine
 }
 
 function readOrder(r: ByteReader, siblingTime: number): CounterOrder {
-  const marked = r.varint();
+  const nodeField = r.varint();
   const expiryOrigin = readOrigin(r, siblingTime);
   const expiryNode = r.varint();
-  if (marked === NO_NODE && expiryOrigin === NO_ORIGIN && expiryNode === NO_NODE) return NO_ORDER;
-  const isOverwrite = marked >= OVERWRITE_OFFSET;
-  const baseNode = isOverwrite ? marked - OVERWRITE_OFFSET : marked;
+  if (nodeField === NO_NODE && expiryOrigin === NO_ORIGIN && expiryNode === NO_NODE)
+    return NO_ORDER;
+  const isOverwrite = nodeField >= OVERWRITE_OFFSET;
+  const baseNode = isOverwrite ? nodeField - OVERWRITE_OFFSET : nodeField;
   if (Math.max(baseNode, expiryNode) > NODE_NUMBER_MAX)
     throw badBytes('a counter has an invalid node number');
   return { baseNode, isOverwrite, expiryOrigin, expiryNode };

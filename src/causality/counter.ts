@@ -80,7 +80,7 @@ export interface CountedWrite {
   readonly expiresAt: number;
   /** Whether the written value is not an integer. False for a tombstone. */
   readonly isText?: boolean;
-  /** Whether the write marks its value as an overwrite (see CounterOrder). */
+  /** Whether the write stores its value as an overwrite (see CounterOrder). */
   readonly isOverwrite?: boolean;
   readonly effect: Effect;
   /** The hybrid time at which the previous value expired; undefined if it has not expired. */

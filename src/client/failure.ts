@@ -11,13 +11,21 @@ export type Failure =
 
 /** Error words that mean: the request was not executed, and a retry may succeed. */
 const TRANSIENT_WORDS = new Set([
-  ...['LOADING', 'CLUSTERDOWN', 'TRYAGAIN', 'NOREPLICAS', 'MISCONF', 'MOVED'],
+  'LOADING',
+  'CLUSTERDOWN',
+  'TRYAGAIN',
+  'NOREPLICAS',
+  'MISCONF',
+  'MOVED',
 ]);
 const NODE_REJECTION = /^MOVED \d+ \S+$|^LOADING Kvorum|\[[A-Z_]+\]$/;
 /** Error codes that a retry cannot fix, even though nothing was sent yet. */
 const PERMANENT_CODES = new Set<ErrorCode>([
-  ...(['BAD_OPTION', 'CLOSED', 'NO_SUCH_KEYSPACE'] as const),
-  ...(['LOGIN_REFUSED', 'NOT_PERMITTED'] as const),
+  'BAD_OPTION',
+  'CLOSED',
+  'NO_SUCH_KEYSPACE',
+  'LOGIN_REFUSED',
+  'NOT_PERMITTED',
 ]);
 const INDETERMINATE_FIX = 'Read the key back before you write it again.';
 

@@ -140,7 +140,12 @@ const IN_FLIGHT_MAX = 256;
 const SCAN_COUNT = 1_000;
 
 const CONNECT_OPTIONS: readonly (keyof ConnectOptions)[] = [
-  ...(['nodes', 'user', 'password', 'keyspace', 'timeoutMs', 'tls'] as const),
+  'nodes',
+  'user',
+  'password',
+  'keyspace',
+  'timeoutMs',
+  'tls',
 ];
 const READ_OPTIONS: readonly (keyof ReadOptions)[] = ['after', 'r', 'signal'];
 const WRITE_OPTIONS: readonly (keyof WriteOptions)[] = ['context', 'condition', 'w', 'signal'];

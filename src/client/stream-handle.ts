@@ -177,10 +177,15 @@ export class StreamHandle<T> extends CodecHandle<T> {
     options: GroupReadOptions,
   ): Promise<StreamEntry<T>[]> {
     const words = (waitMs: number) => [
-      ...['XREADGROUP', 'GROUP', group, checkText('the name of a consumer', consumer)],
+      'XREADGROUP',
+      'GROUP',
+      group,
+      checkText('the name of a consumer', consumer),
       ...countWords(options.count ?? GROUP_ENTRIES),
       ...(waitMs === 0 ? [] : ['BLOCK', waitMs]),
-      ...['STREAMS', this.keyBytes, after],
+      'STREAMS',
+      this.keyBytes,
+      after,
     ];
     return (await this.take(options, { words, parse: this.#parseRead }, ['count'])) ?? [];
   }

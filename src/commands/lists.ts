@@ -209,7 +209,8 @@ function* findPositions(open: () => List | undefined, args: readonly Buffer[]): 
   let searched = 0;
   let count: number | undefined;
   for (let at = 3; at < args.length; at += 2) {
-    const [option, word = failSyntax()] = [optionOf(args[at]), args[at + 1]];
+    const option = optionOf(args[at]);
+    const word = args[at + 1] ?? failSyntax();
     if (option === 'rank') rank = parseRank(word);
     else if (option === 'count') count = parseAtLeast(word, 0, "COUNT can't be negative");
     else if (option === 'maxlen') searched = parseAtLeast(word, 0, "MAXLEN can't be negative");

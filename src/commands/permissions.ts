@@ -33,8 +33,14 @@ const CHANNEL_COMMANDS = ['publish', 'spublish', 'subscribe', 'psubscribe', 'ssu
 
 /** Commands that use the selected keyspace although they name no key. */
 const KEYSPACE_COMMANDS = new Set([
-  ...['scan', 'keys', 'randomkey', 'dbsize', 'flushdb', 'kv.scan'],
-  ...['cluster|countkeysinslot', 'cluster|getkeysinslot'],
+  'scan',
+  'keys',
+  'randomkey',
+  'dbsize',
+  'flushdb',
+  'kv.scan',
+  'cluster|countkeysinslot',
+  'cluster|getkeysinslot',
 ]);
 
 /** Returns the error for a command that its caller may not run, or undefined if it is allowed. */

@@ -430,7 +430,9 @@ function differencesBetween(
 
 const LOCATION_FIELDS = ['host', 'rack', 'dataCenter'] as const;
 const LISTED_FIELDS = [
-  ...(['clientAddress', 'httpAddress', 'peerAddress'] as const),
+  'clientAddress',
+  'httpAddress',
+  'peerAddress',
   ...LOCATION_FIELDS,
   'capacity' as const,
 ];

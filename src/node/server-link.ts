@@ -62,7 +62,7 @@ type KindHandler = (call: Buffer) => MaybePromise<Buffer>;
 interface DatabaseUsers extends ClientCommands {
   /** Called whenever the keyspaces or the closing may have changed. */
   follow(): void;
-  /** Whether no command runs in a closed keyspace. */
+  /** Whether the keyspaces that SWAPDB has closed have finished all their running commands. */
   isDrained(): boolean;
 }
 

@@ -119,8 +119,19 @@ export interface ForwardedCommand {
 
 const COMMANDS = ['get', 'write', 'transaction', 'barrier', 'pages'] as const;
 const RESULTS = [
-  ...(['found', 'missing', 'ok', 'condition-failed', 'executed', 'passed', 'failed'] as const),
-  ...(['refused', 'late', 'skipped', 'unknown', 'waited', 'deferred'] as const),
+  'found',
+  'missing',
+  'ok',
+  'condition-failed',
+  'executed',
+  'passed',
+  'failed',
+  'refused',
+  'late',
+  'skipped',
+  'unknown',
+  'waited',
+  'deferred',
 ] as const;
 /**
  * Release 0a0594dd sends 0 until it has heard from the receiver, and accepts `deferred` then too.

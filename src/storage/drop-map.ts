@@ -166,7 +166,8 @@ export class DropMap {
       let end = first;
       while (end < runs.length && (runs[end] as DroppedRange).from < run.to) end += 1;
       const covered = runs.slice(first, end);
-      const [head = run, tail = run] = [covered[0], covered.at(-1)];
+      const head = covered[0] ?? run;
+      const tail = covered.at(-1) ?? run;
       const parts = [{ ...head, to: run.from }, run, { ...tail, from: run.to }];
       runs.splice(first, end - first, ...parts.filter(({ from, to }) => from < to));
     }

@@ -122,7 +122,8 @@ function parseChoice(each: unknown): PartitionChoice {
   }
   return {
     keyspace: requireInteger(json.keyspace, 'the number of a keyspace') as KeyspaceNumber,
-    ...({ partition, by } as const),
+    partition,
+    by,
     atMs: requireInteger(json.atMs, 'a time'),
   };
 }

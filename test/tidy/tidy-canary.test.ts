@@ -8,6 +8,7 @@ import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
 import { guaranteeFindings } from './guarantee-rules.ts';
 import { layerFindings, undeclaredPackages } from './layer-rules.ts';
 import { referenceFindings } from './package-rules.ts';
+import { plainFormFindings } from './plain-form-rules.ts';
 import { banFindings, machineFindings, purityFindings } from './purity-rules.ts';
 import { reachabilityFindings } from './reachability.ts';
 import * as sizes from './size-rules.ts';
@@ -39,6 +40,19 @@ canary('references', (files) => referenceFindings(files, PACKED), [
   ['src/a.ts', "fix('Try examples/b.toml');", true],
   ['src/a.ts', '// See docs/b.md.', false],
   ['deploy/a.service', 'Documentation=file:///opt/kvorum/docs/b.md', true],
+]);
+
+canary('plain forms', plainFormFindings, [
+  ['src/a.ts', "const a = [...['b', ']'], c];", true],
+  ['src/a.ts', 'const a = [\n  ...([b[0], c] as const),\n];', true],
+  ['src/a.ts', 'const a = { b, ...{ c, d } };', true],
+  ['src/a.ts', 'const [a, b = 1] = [\n  c[0],\n  d,\n];', true],
+  ['src/a.ts', 'if (c) [a.x, a.y] = [c, d];', true],
+  ['src/a.ts', 'const a = [...[b, c].map(f), ...(d ? [e] : [])];', false],
+  ['src/a.ts', 'const [a, b] = [c, d].sort();', false],
+  ['src/a.ts', 'const a: [b, c] = [d, e];\nf[0] = [d, e];', false],
+  ['src/a.ts', 'function f(...[a, b]: Pair) {}', false],
+  ['src/a.test.ts', 'const [a, b] = [c, d];', false],
 ]);
 
 test('guarantees', () => {

@@ -13,6 +13,7 @@ import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
 import { guaranteeFindings } from './guarantee-rules.ts';
 import { layerFindings, undeclaredPackages } from './layer-rules.ts';
 import { isPacked, referenceFindings } from './package-rules.ts';
+import { plainFormFindings } from './plain-form-rules.ts';
 import { banFindings, machineFindings, purityFindings } from './purity-rules.ts';
 import { reachabilityFindings } from './reachability.ts';
 import * as sizes from './size-rules.ts';
@@ -67,6 +68,8 @@ test('pure files perform no I/O', () => expectNone(purityFindings(files)));
 test('the core uses only the host interface', () => expectNone(machineFindings(files)));
 
 test('no banned construct is used', () => expectNone(banFindings(files)));
+
+test('literals and declarations are written plainly', () => expectNone(plainFormFindings(files)));
 
 test('only test/support/tools.ts skips tests', () => expectNone(skipFindings(files)));
 

@@ -265,7 +265,13 @@ function startFlags(
   { flags }: DevOptions,
 ): string[] {
   return [
-    ...['--node-id', name, '--data', directory, '--cluster-name', DEV_CLUSTER_NAME, ...membership],
+    '--node-id',
+    name,
+    '--data',
+    directory,
+    '--cluster-name',
+    DEV_CLUSTER_NAME,
+    ...membership,
     ...Object.entries(flags).flatMap(([flag, value]) =>
       value === undefined ? [] : [`--${flag}`, value],
     ),
@@ -293,7 +299,12 @@ function joinFlags(node: DevNode, nodes: readonly DevNode[]): string[] {
   const { clientAddress, dataCenter, httpAddress, peerAddress } = node;
   const others = nodes.filter(({ name }) => name !== node.name).map((each) => each.httpAddress);
   return [
-    ...['--listen', clientAddress, '--http', httpAddress, '--peer', peerAddress],
+    '--listen',
+    clientAddress,
+    '--http',
+    httpAddress,
+    '--peer',
+    peerAddress,
     ...(dataCenter === undefined ? [] : ['--dc', dataCenter]),
     ...(others.length === 0 ? [] : ['--join', others.join(',')]),
   ];

@@ -118,9 +118,10 @@ function parseOptions(call: Call, command: 'sort' | 'sort_ro'): SortOptions {
     if (at >= args.length) throwReply(SYNTAX_ERROR);
     if (option === 'asc' || option === 'desc') options.isDescending = option === 'desc';
     else if (option === 'alpha') options.isAlphabetic = true;
-    else if (option === 'limit')
-      [options.offset, options.count] = [parseInteger(operand), parseInteger(args[at])];
-    else if (option === 'store' && command === 'sort') options.target = operand;
+    else if (option === 'limit') {
+      options.offset = parseInteger(operand);
+      options.count = parseInteger(args[at]);
+    } else if (option === 'store' && command === 'sort') options.target = operand;
     else if (option === 'by' || option === 'get') {
       if (option === 'get') options.gets.push(operand);
       else options.by = operand;

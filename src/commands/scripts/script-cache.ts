@@ -41,7 +41,11 @@ const SHEBANG_BYTES_MAX = 1_024;
 const LONG_TEXT_BYTES = 512 * 1024;
 /** The function flags, in the order in which FUNCTION LIST shows them. */
 export const FUNCTION_FLAGS = [
-  ...['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'],
+  'no-writes',
+  'allow-oom',
+  'allow-stale',
+  'no-cluster',
+  'allow-cross-slot-keys',
 ];
 const FLAGS = [
   ...FUNCTION_FLAGS,

@@ -186,7 +186,8 @@ function setId(call: Call, keys: CollectionKeys): Reply {
   let entriesAdded: bigint | undefined;
   let maxDeletedId = MIN_ID;
   for (let at = 3; at < args.length; at += 2) {
-    const [option, word = failSyntax()] = [optionOf(args[at]), args[at + 1]];
+    const option = optionOf(args[at]);
+    const word = args[at + 1] ?? failSyntax();
     if (option === 'entriesadded') entriesAdded = parseBigInteger(word);
     else maxDeletedId = option === 'maxdeletedid' ? parseStrictId(word) : failSyntax();
     if ((entriesAdded ?? 0n) < 0n) fail('entries_added must be positive');

@@ -1,4 +1,4 @@
-// INCR and related commands. The leader of the slot performs the addition
+// INCR and related commands. The leader performs the addition
 // (datatypes/strings/counters.ts), so no client has to retry because of a concurrent increment.
 
 import { INT64_MIN, integer64 } from '../../base/integer64.ts';

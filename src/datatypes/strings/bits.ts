@@ -103,11 +103,9 @@ export class BitOperation {
 
   /** Returns the result, which is as long as the longest operand. No operand may follow. */
   finish(): Buffer {
-    const [operator, aside, combined = Buffer.alloc(0)] = [
-      this.#operator,
-      this.#aside,
-      this.#combined,
-    ];
+    const operator = this.#operator;
+    const aside = this.#aside;
+    const combined = this.#combined ?? Buffer.alloc(0);
     if (operator === 'not') return combineBits('xor', Buffer.alloc(combined.length, 255), combined);
     if (operator === 'one') return combineBits('xor', combined, aside);
     if (!singlesOutFirst(operator)) return combined;

@@ -2,7 +2,7 @@
 // APPEND, SETBIT. The write's coordinator applies it under the key lock, so each operation takes
 // effect exactly once, and no client has to retry because of a concurrent writer.
 //
-// An `Edit` consists of a name and arguments, so that it can be sent to the slot leader. It is a
+// An `Edit` consists of a name and arguments, so that it can be sent to the leader. It is a
 // pure function: the node that received the client's command applies it again to the previous
 // value, which the write's outcome contains anyway, to compute the reply.
 

@@ -79,8 +79,14 @@ function sumUpTo240(input: Buffer, start: bigint): bigint {
 function sumOfStripes(input: Buffer): bigint {
   const view = viewOf(input);
   const lanes = BigUint64Array.of(
-    ...[PRIME32_3, PRIME64_1, PRIME64_2, PRIME64_3],
-    ...[PRIME64_4, PRIME32_2, PRIME64_5, PRIME32_1],
+    PRIME32_3,
+    PRIME64_1,
+    PRIME64_2,
+    PRIME64_3,
+    PRIME64_4,
+    PRIME32_2,
+    PRIME64_5,
+    PRIME32_1,
   );
   // The last stripe ends with the input, and so may overlap the stripe before it.
   for (let stripe = 0; (stripe + 1) * STRIPE_BYTES < input.length; stripe++) {

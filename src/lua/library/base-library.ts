@@ -39,7 +39,13 @@ import type { Members } from './library-table.ts';
 
 const UINT64_MAX = 2n ** 64n - 1n;
 const COLLECTOR_OPTIONS = [
-  ...['stop', 'restart', 'collect', 'count', 'step', 'setpause', 'setstepmul'],
+  'stop',
+  'restart',
+  'collect',
+  'count',
+  'step',
+  'setpause',
+  'setstepmul',
 ] as const;
 
 /**

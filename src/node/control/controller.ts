@@ -135,7 +135,7 @@ export class Controller {
     if (hasWork(topology) || hasChoices || this.#isVoteMissing()) this.#scheduleRound();
   }
 
-  /** Has this node appointed as a voter again, after its acceptor has replaced its disk id. */
+  /** Requests that the cluster restores the vote of this node, whose acceptor has a new disk id. */
   reclaimVote(): void {
     this.#diskId = undefined;
     this.follow();

@@ -569,6 +569,11 @@ export class ReplicatedLog {
 
 /** Errors of the group's disks. A request that meets them is not wrong, and may be retried. */
 const NODE_FAILURES: readonly KvorumError['code'][] = [
-  ...(['CLOSED', 'CORRUPTION', 'DISK_FULL', 'IO_ERROR', 'LOG_POISONED', 'OVERLOADED'] as const),
+  'CLOSED',
+  'CORRUPTION',
+  'DISK_FULL',
+  'IO_ERROR',
+  'LOG_POISONED',
+  'OVERLOADED',
   'NOT_ENOUGH_REPLICAS',
 ];

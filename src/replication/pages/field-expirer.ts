@@ -3,11 +3,11 @@
 // schedule, so that they can take over at once.
 //
 // Each write of a head with expiring fields puts its key and its next time into the index of its
-// slot. The index is bounded, and empty after a start. So the engine stores a mark for each slot
+// slot. The index is bounded, and empty after a start. So the engine stores a flag for each slot
 // with such a head, and a slot is scanned when a key that is missing from its index may be due.
 // Later scans read only the segments with such keys (replica/expiry-schedule.ts).
 //
-//   mark   key u8 16 │ u8 keyspace      value empty      in the purge keyspace
+//   flag   key u8 16 │ u8 keyspace      value empty      in the purge keyspace
 //
 // Invariant: for each such head, the index lists its key, or `unindexedFromMs` is no later than its
 // next time. The index may also list keys that have been overwritten.
@@ -31,7 +31,7 @@ import type { IndexMemory } from '../replica/dying-keys.ts';
 import { ExpirySchedule } from '../replica/expiry-schedule.ts';
 import { expiringHeadOf, hasExpiringHead } from './expiring-head.ts';
 
-const MARK = 16;
+const FLAG = 16;
 const NEVER = Number.POSITIVE_INFINITY;
 /** The interval of the checks, as in Redis. */
 const TICK_MS = 100;
@@ -43,7 +43,7 @@ const WORKERS_MAX = 64;
 const PAUSE_FACTOR = 4;
 const NO_BYTES = Buffer.alloc(0);
 
-interface MarkedSlot extends SlotAt {
+interface FlaggedSlot extends SlotAt {
   readonly index: SlotIndex;
   /** The times of the keys that are missing from the index, once the slot has been scanned. */
   schedule?: ExpirySchedule;
@@ -54,7 +54,7 @@ interface MarkedSlot extends SlotAt {
 export class FieldExpirer {
   readonly #context: BaseContext;
   /** By numberOf() a slot. */
-  readonly #slots = new Map<number, MarkedSlot>();
+  readonly #slots = new Map<number, FlaggedSlot>();
   readonly #memory: IndexMemory = { bytes: 0, ampleBytes: 0 };
   readonly #key = new ByteSpan();
   /** Undefined before start() and after close(). */
@@ -67,15 +67,15 @@ export class FieldExpirer {
     this.#context = context;
   }
 
-  /** Takes note of an entry of the purge keyspace, if it is a mark. */
+  /** Takes note of an entry of the purge keyspace, if it is a flag. */
   load({ key, slot }: Entry): void {
-    if (key[0] !== MARK) return;
-    this.#mark({ keyspace: key[1] as KeyspaceNumber, slot }).index.unindexedFromMs = 0;
+    if (key[0] !== FLAG) return;
+    this.#flag({ keyspace: key[1] as KeyspaceNumber, slot }).index.unindexedFromMs = 0;
   }
 
-  /** Returns the records of all marks, so that they can be rewritten. */
+  /** Returns the records of all flags, so that they can be rewritten. */
   records(): Put[] {
-    return [...this.#slots.values()].map(markPut);
+    return [...this.#slots.values()].map(flagPut);
   }
 
   start(submit: RunOnPages, onExpiry: FieldExpiryListener): void {
@@ -93,16 +93,16 @@ export class FieldExpirer {
     this.#leader?.onExpiry(at, expiry);
   }
 
-  /** Returns the mark that must be written together with an object, if any. */
-  missingMark(at: SlotAt, object: StoredObject): Put | undefined {
-    return hasExpiringHead(object) && !this.#slots.has(numberOf(at)) ? markPut(at) : undefined;
+  /** Returns the flag that must be written together with an object, if any. */
+  missingFlag(at: SlotAt, object: StoredObject): Put | undefined {
+    return hasExpiringHead(object) && !this.#slots.has(numberOf(at)) ? flagPut(at) : undefined;
   }
 
   /** Records a change of a key that was or has become a collection. */
   noteHead(at: KeyAt, before: StoredObject, after: StoredObject): void {
     const isExpiring = hasExpiringHead(after);
     if (!isExpiring && !hasExpiringHead(before)) return;
-    const slot = this.#slots.get(numberOf(at)) ?? (isExpiring ? this.#mark(at) : undefined);
+    const slot = this.#slots.get(numberOf(at)) ?? (isExpiring ? this.#flag(at) : undefined);
     if (slot === undefined) return;
     slot.writes += 1;
     // A key without expiring fields leaves the index at the next check.
@@ -110,11 +110,11 @@ export class FieldExpirer {
     this.#add(slot, at.key, dueMs === NEVER ? 0 : dueMs);
   }
 
-  #mark({ keyspace, slot }: SlotAt): MarkedSlot {
-    const marked = { keyspace, slot, index: new SlotIndex(this.#memory), writes: 0 };
-    this.#slots.set(numberOf(marked), marked);
+  #flag({ keyspace, slot }: SlotAt): FlaggedSlot {
+    const flagged = { keyspace, slot, index: new SlotIndex(this.#memory), writes: 0 };
+    this.#slots.set(numberOf(flagged), flagged);
     this.#checkLater();
-    return marked;
+    return flagged;
   }
 
   #dueMsOf(object: StoredObject): number {
@@ -124,14 +124,14 @@ export class FieldExpirer {
   }
 
   /** Keys that are due later leave half of the memory free, so that each scan makes progress. */
-  #add(slot: MarkedSlot, key: Buffer, dueMs: number): void {
+  #add(slot: FlaggedSlot, key: Buffer, dueMs: number): void {
     const { engine, view } = this.#context;
     const bytesMax = engine.memory.indexBytesMax / (dueMs <= view.wallMs() ? 1 : 2);
     this.#key.pointAt(key);
     if (!slot.index.keys.add(this.#key, dueMs, bytesMax)) this.#leaveToScan(slot, key, dueMs);
   }
 
-  #leaveToScan({ index, schedule }: MarkedSlot, key: Buffer, dueMs: number): void {
+  #leaveToScan({ index, schedule }: FlaggedSlot, key: Buffer, dueMs: number): void {
     schedule?.note(key, dueMs);
     index.unindexedFromMs = Math.min(index.unindexedFromMs, dueMs);
   }
@@ -148,14 +148,14 @@ export class FieldExpirer {
   async #check(): Promise<void> {
     const { engine, view } = this.#context;
     const nowMs = view.wallMs();
-    const due: MarkedSlot[] = [];
-    const unindexed: MarkedSlot[] = [];
+    const due: FlaggedSlot[] = [];
+    const unindexed: FlaggedSlot[] = [];
     for (const slot of this.#slots.values()) {
       const { keys, unindexedFromMs } = slot.index;
       if (keys.firstMs <= nowMs) due.push(slot);
       if (this.#isScanning) continue;
       if (unindexedFromMs <= nowMs) unindexed.push(slot);
-      else if (Math.min(keys.firstMs, unindexedFromMs) === NEVER) this.#unmark(slot);
+      else if (Math.min(keys.firstMs, unindexedFromMs) === NEVER) this.#removeFlag(slot);
     }
     const work = due.flatMap((slot) => {
       return Array.from(slot.index.keys.takeDead(nowMs), (key) => ({ slot, key }));
@@ -165,9 +165,9 @@ export class FieldExpirer {
     engine.memory.setUsage('expiring-hashes', this.#memory.bytes);
   }
 
-  #unmark(slot: MarkedSlot): void {
+  #removeFlag(slot: FlaggedSlot): void {
     try {
-      this.#context.engine.write([{ ...markKey(slot), kind: 'removal', growth: -1 }], 0, 'drop');
+      this.#context.engine.write([{ ...flagKey(slot), kind: 'removal', growth: -1 }], 0, 'drop');
     } catch (error) {
       // The next check tries again.
       if (error instanceof KvorumError) return;
@@ -178,7 +178,7 @@ export class FieldExpirer {
   }
 
   /** Expires the fields of a key that has left the index, and puts it back if it needs that. */
-  async #visit(slot: MarkedSlot, key: Buffer): Promise<void> {
+  async #visit(slot: FlaggedSlot, key: Buffer): Promise<void> {
     const { engine, log, view } = this.#context;
     if (this.#leader === undefined) return;
     const at = { keyspace: slot.keyspace, slot: slot.slot, key };
@@ -211,7 +211,7 @@ export class FieldExpirer {
     return FIELD_EXPIRIES[result as number] !== 'unchanged';
   }
 
-  async #scanAll(slots: readonly MarkedSlot[]): Promise<void> {
+  async #scanAll(slots: readonly FlaggedSlot[]): Promise<void> {
     const { clock, log, view } = this.#context;
     this.#isScanning = true;
     for (const slot of slots) {
@@ -230,7 +230,7 @@ export class FieldExpirer {
     this.#isScanning = false;
   }
 
-  async #scan(slot: MarkedSlot): Promise<void> {
+  async #scan(slot: FlaggedSlot): Promise<void> {
     const nowMs = this.#context.view.wallMs();
     const schedule = (slot.schedule ??= new ExpirySchedule(this.#context, slot, PAUSE_FACTOR));
     let { writes } = slot;
@@ -248,12 +248,12 @@ export class FieldExpirer {
   }
 }
 
-function markKey({ keyspace, slot }: SlotAt): EngineKey {
-  return { keyspace: PURGE_KEYSPACE, slot, key: Buffer.of(MARK, keyspace) };
+function flagKey({ keyspace, slot }: SlotAt): EngineKey {
+  return { keyspace: PURGE_KEYSPACE, slot, key: Buffer.of(FLAG, keyspace) };
 }
 
-function markPut(at: SlotAt): Put {
-  return { ...markKey(at), kind: 'put', value: NO_BYTES, growth: 1 };
+function flagPut(at: SlotAt): Put {
+  return { ...flagKey(at), kind: 'put', value: NO_BYTES, growth: 1 };
 }
 
 function numberOf({ keyspace, slot }: SlotAt): number {

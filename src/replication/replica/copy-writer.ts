@@ -1,5 +1,5 @@
 // Writes a changed object to the storage engine. The local copy, its hints and the slot's dead-data
-// mark go into one batch, so that a power failure loses all of them or none. The counters of hints,
+// flag go into one batch, so that a power failure loses all of them or none. The counters of hints,
 // dead slots and expiring keys are updated only here.
 
 import { printable } from '../../base/byte-text.ts';
@@ -87,10 +87,10 @@ export class CopyWriter {
   #changesOf(at: KeyAt, step: ObjectChange): readonly Change[] {
     const { dead, digestSeed, fieldExpirer } = this.#context;
     const put = putOf(digestSeed, at, step);
-    const fieldMark = fieldExpirer.missingMark(at, step.after);
-    const puts = fieldMark === undefined ? [put] : [put, fieldMark];
+    const fieldFlag = fieldExpirer.missingFlag(at, step.after);
+    const puts = fieldFlag === undefined ? [put] : [put, fieldFlag];
     const neverDies = deadFrom(step.after) === Number.POSITIVE_INFINITY;
-    return neverDies ? puts : [...puts, ...dead.missingMark(at)];
+    return neverDies ? puts : [...puts, ...dead.missingFlag(at)];
   }
 
   #note(at: KeyAt, { before, after }: ObjectChange): void {

@@ -1,5 +1,5 @@
 // Tracks the slots on this node that contain tombstones or expiring values ("dead" or "dying"
-// keys). The engine stores a mark for each such slot (purge-watermarks.ts). In memory, each slot
+// keys). The engine stores a flag for each such slot (purge-watermarks.ts). In memory, each slot
 // has an index of these keys (dying-keys.ts), so that purging reads only dead keys.
 //
 // The index is bounded, and empty after startup. For keys that are missing from the index, a slot
@@ -20,7 +20,7 @@ import { type Engine, KeySpan } from '../../storage/engine.ts';
 import type { Put } from '../../storage/engine-key.ts';
 import type { BaseContext } from './base-context.ts';
 import { DyingKeys, type IndexMemory } from './dying-keys.ts';
-import { markPut, markRemoval } from './purge-watermarks.ts';
+import { flagPut, flagRemoval } from './purge-watermarks.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const BLOCK_SLOTS = 128;
@@ -39,7 +39,7 @@ export class SlotIndex {
 export class DeadSlot implements SlotAt {
   readonly keyspace: KeyspaceNumber;
   readonly slot: Slot;
-  /** The time at which the slot's mark was written, in Unix milliseconds. */
+  /** The time at which the slot's flag was written, in Unix milliseconds. */
   readonly sinceMs: number;
   index: SlotIndex;
   /** Whether dead keys are being erased. Those keys are missing from the index meanwhile. */
@@ -72,11 +72,11 @@ export class DeadSlot implements SlotAt {
   }
 }
 
-/** The marked slots of a keyspace. */
+/** The flagged slots of a keyspace. */
 class SlotTable {
   readonly slots = new Array<DeadSlot | undefined>(SLOT_COUNT).fill(undefined);
   /**
-   * For each slot, the monotonic time of its next check; Infinity if it has no mark. Scanning this
+   * For each slot, the monotonic time of its next check; Infinity if it has no flag. Scanning this
    * array takes microseconds, whereas scanning all DeadSlot objects takes milliseconds.
    */
   readonly checkMs = new Float64Array(SLOT_COUNT).fill(NEVER);
@@ -150,7 +150,7 @@ export class DeadSlots {
     return this.#memory.bytes > CROWDED_SHARE * this.#bytesMax;
   }
 
-  /** Returns the marked slots in ascending order. */
+  /** Returns the flagged slots in ascending order. */
   all(): DeadSlot[] {
     return this.toCheck(Number.MAX_VALUE);
   }
@@ -185,7 +185,7 @@ export class DeadSlots {
   }
 
   /**
-   * Loads a mark that was written before this process started. The slot may already contain dead
+   * Loads a flag that was written before this process started. The slot may already contain dead
    * data.
    */
   load(at: SlotAt, sinceMs: number): void {
@@ -193,11 +193,11 @@ export class DeadSlots {
   }
 
   /**
-   * Returns the slot's mark if it is not stored yet, to be written together with a dead or expiring
+   * Returns the slot's flag if it is not stored yet, to be written together with a dead or expiring
    * object.
    */
-  missingMark(at: SlotAt): readonly Put[] {
-    return this.at(at) !== undefined ? NONE : [markPut(at, this.#clock.wallMs())];
+  missingFlag(at: SlotAt): readonly Put[] {
+    return this.at(at) !== undefined ? NONE : [flagPut(at, this.#clock.wallMs())];
   }
 
   /** Whether an object that dies at the wall-clock time `fromMs` is already dead. */
@@ -207,7 +207,7 @@ export class DeadSlots {
 
   /**
    * Records that an object that dies at the wall-clock time `fromMs` was written, together with its
-   * slot's mark.
+   * slot's flag.
    */
   note(at: KeyAt | KeySpan, fromMs: number): void {
     const slot = this.at(at) ?? this.#add(at, this.#clock.wallMs());
@@ -253,16 +253,16 @@ export class DeadSlots {
     if (this.at(slot) !== slot) found.keys.clear();
   }
 
-  /** Returns the records of all marks, so that they can be rewritten. */
+  /** Returns the records of all flags, so that they can be rewritten. */
   records(): Put[] {
-    return this.all().map((slot) => markPut(slot, slot.sinceMs));
+    return this.all().map((slot) => flagPut(slot, slot.sinceMs));
   }
 
-  /** Removes the mark of a slot that has nothing to purge. Throws the errors of Engine.write. */
+  /** Removes the flag of a slot that has nothing to purge. Throws the errors of Engine.write. */
   clear(at: SlotAt): void {
     const slot = this.at(at);
     if (slot === undefined) return;
-    this.#engine.write([markRemoval(slot)], 0, 'drop');
+    this.#engine.write([flagRemoval(slot)], 0, 'drop');
     slot.index.keys.clear();
     this.checkAt(slot, NEVER);
     const table = this.#tables[slot.keyspace] as SlotTable;

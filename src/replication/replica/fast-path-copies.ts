@@ -269,9 +269,9 @@ export class FastPathCopies implements FoundCopy {
     const before = known === this.#watermark ? undefined : known;
     const { expiresAt, isTombstone } = after;
     const dies = isTombstone || expiresAt !== 0;
-    // Replica must write the first dead or expiring object of a slot, because the slot's mark is
+    // Replica must write the first dead or expiring object of a slot, because the slot's flag is
     // written with it.
-    if (dies && dead.missingMark(key).length > 0) return 0;
+    if (dies && dead.missingFlag(key).length > 0) return 0;
     const change = this.#change;
     change.kind = VALUE;
     const wasLive = before !== undefined && !before.isTombstone;

@@ -337,18 +337,18 @@ export function deadFrom({ siblings }: ObjectVersion): number {
 //                         key: 01 | u8 keyspace   value: varint sinceMs  the slot has dead data
 //   keyspace 255, slot 0; key: 02 | u8 keyspace   value: vector          watermark of all slots
 //
-// The second record type, the mark, is written in the same batch as a slot's first tombstone or
+// The second record type, the flag, is written in the same batch as a slot's first tombstone or
 // expiring value. After a restart, the node therefore knows which slots to examine without reading
-// any key. The mark is removed when the slot has had no such data for a while.
+// any key. The flag is removed when the slot has had no such data for a while.
 const WATERMARK = 0;
-const MARK = 1;
+const FLAG = 1;
 const KEYSPACE_WATERMARK = 2;
 /** The record type used by rebuild-state.ts, which shares this keyspace, as does consensus/. */
 export const REBUILT = 3;
 
 export type PurgeRecord =
   | (SlotAt & { readonly kind: 'watermark'; readonly watermark: VersionVector })
-  | (SlotAt & { readonly kind: 'mark'; readonly sinceMs: number })
+  | (SlotAt & { readonly kind: 'flag'; readonly sinceMs: number })
   | (SlotAt & { readonly kind: 'keyspace-watermark'; readonly watermark: VersionVector });
 
 export function watermarkPut(at: SlotAt, watermark: VersionVector, isFirst: boolean): Put {
@@ -381,17 +381,17 @@ export function watermarkRemoval(at: SlotAt): Removal {
 }
 
 /**
- * Builds the record that marks a slot as having dead data. `sinceMs` is the wall clock of this node
+ * Builds the record that flags a slot as having dead data. `sinceMs` is the wall clock of this node
  * in milliseconds since 1970.
  */
-export function markPut(at: SlotAt, sinceMs: number): Put {
+export function flagPut(at: SlotAt, sinceMs: number): Put {
   const w = new ByteWriter(8);
   w.varint(sinceMs);
-  return { ...keyOf(MARK, at), kind: 'put', value: w.view(), growth: 1 };
+  return { ...keyOf(FLAG, at), kind: 'put', value: w.view(), growth: 1 };
 }
 
-export function markRemoval(at: SlotAt): Removal {
-  return { ...keyOf(MARK, at), kind: 'removal', growth: -1 };
+export function flagRemoval(at: SlotAt): Removal {
+  return { ...keyOf(FLAG, at), kind: 'removal', growth: -1 };
 }
 
 /** Decodes a purge record. Returns undefined for other record types. Throws BAD_BYTES. */
@@ -406,7 +406,7 @@ export function readPurgeRecord({ slot, key, value }: Entry): PurgeRecord | unde
   if (kind === KEYSPACE_WATERMARK) {
     return { kind: 'keyspace-watermark', keyspace, slot, watermark: readVector(v) };
   }
-  return { kind: 'mark', keyspace, slot, sinceMs: v.varint() };
+  return { kind: 'flag', keyspace, slot, sinceMs: v.varint() };
 }
 
 function keyOf(kind: number, { keyspace, slot }: SlotAt): EngineKey {

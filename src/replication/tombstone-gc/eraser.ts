@@ -66,12 +66,12 @@ export class Eraser {
     const { dead, log } = this.#context;
     const sets = { progressed: new Set<DeadSlot>(), blocked: new Set<DeadSlot>() };
     const pass: ErasePass = { nowMs, keys: 0, pending: [], ...sets, failure: undefined };
-    const marked = slots.flatMap((at) => dead.at(at) ?? []).sort((a, b) => a.slot - b.slot);
-    for (const slot of marked) {
+    const flagged = slots.flatMap((at) => dead.at(at) ?? []).sort((a, b) => a.slot - b.slot);
+    for (const slot of flagged) {
       slot.isErasing = true;
       slot.outsiders = EMPTY_VECTOR;
     }
-    for (const slot of marked) {
+    for (const slot of flagged) {
       if (swept.has(slot.slot)) continue;
       for (const key of slot.index.keys.takeDead(nowMs)) {
         this.#counters.keysRead += 1;
@@ -80,10 +80,10 @@ export class Eraser {
     }
     await this.#sweepAll(
       pass,
-      marked.filter(({ slot }) => swept.has(slot)),
+      flagged.filter(({ slot }) => swept.has(slot)),
     );
     await Promise.all(pass.pending);
-    for (const slot of marked) {
+    for (const slot of flagged) {
       slot.isErasing = false;
       dead.checkAt(slot, 0);
       slot.tries = pass.blocked.has(slot) && !pass.progressed.has(slot) ? slot.tries + 1 : 0;
@@ -144,7 +144,7 @@ export class Eraser {
   #eraseKey(pass: ErasePass, slot: DeadSlot, key: Buffer): boolean {
     const { dead, replica } = this.#context;
     const at = { keyspace: slot.keyspace, slot: slot.slot, key };
-    // If the slot was dropped meanwhile, its mark and the key are both gone.
+    // If the slot was dropped meanwhile, its flag and the key are both gone.
     const keep = (fromMs: number) => dead.at(slot) === slot && dead.note(at, fromMs);
     const count = (isErased: boolean) => {
       if (!isErased) return;

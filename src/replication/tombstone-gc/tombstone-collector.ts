@@ -59,12 +59,12 @@ const CROWDED_INTERVAL_SHARE = 1 / 5;
  */
 const DOUBLINGS_MAX = 4;
 /**
- * A slot keeps its mark for this many purge intervals after its last dead key, because a write that
- * needs a new mark is slower than other writes.
+ * A slot keeps its flag for this many purge intervals after its last dead key, because a write that
+ * needs a new flag is slower than other writes.
  */
-const MARK_INTERVALS = 12;
-/** Maximum number of marks that one check removes. */
-const MARK_REMOVALS_MAX = 1_024;
+const FLAG_INTERVALS = 12;
+/** Maximum number of flags that one check removes. */
+const FLAG_REMOVALS_MAX = 1_024;
 /**
  * Number of purge intervals until the next check of a slot that cannot be purged yet, and the
  * maximum for any slot.
@@ -211,7 +211,7 @@ export class TombstoneCollector {
   }
 
   /**
-   * Groups the due slots into rounds and marks them as tried. Throws the errors of Engine.write.
+   * Groups the due slots into rounds and records them as tried. Throws the errors of Engine.write.
    */
   #dueRounds(): DueSlotGroup[] {
     const { clock, engine, view } = this.#context;
@@ -261,7 +261,7 @@ export class TombstoneCollector {
   }
 
   /**
-   * Returns the slots that are due, and removes marks that are no longer needed. Throws the errors
+   * Returns the slots that are due, and removes flags that are no longer needed. Throws the errors
    * of Engine.write.
    */
   #dueSlots(state: CheckState): DeadSlot[] {
@@ -285,9 +285,9 @@ export class TombstoneCollector {
         );
         continue;
       }
-      const unusedMs = slot.triedMs + MARK_INTERVALS * this.#options.restMs;
+      const unusedMs = slot.triedMs + FLAG_INTERVALS * this.#options.restMs;
       if (nowMs < unusedMs) dead.checkAt(slot, unusedMs);
-      else if (removals++ < MARK_REMOVALS_MAX) dead.clear(slot);
+      else if (removals++ < FLAG_REMOVALS_MAX) dead.clear(slot);
     }
     return due;
   }
@@ -376,7 +376,7 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
     const record = readPurgeRecord(entry);
     if (record === undefined) for (const owner of [fieldExpirer, logs, rollback]) owner.load(entry);
     else if (record.kind === 'watermark') watermarks.load(record, record.watermark);
-    else if (record.kind === 'mark') dead.load(record, record.sinceMs);
+    else if (record.kind === 'flag') dead.load(record, record.sinceMs);
     else watermarks.loadKeyspace(record.keyspace, record.watermark);
   }
   const expiring = new ExpiringKeys(context, dead);

@@ -63,8 +63,15 @@ const NO_SUCH_SAMPLE = error(
  * Redis that Kvorum does not have.
  */
 const WITHOUT_EFFECT = [
-  ...['reload', 'loadaof', 'jmap', 'change-repl-id', 'dict-resizing', 'pause-cron'],
-  ...['quicklist-packed-threshold', 'set-active-expire', 'set-disable-deny-scripts'],
+  'reload',
+  'loadaof',
+  'jmap',
+  'change-repl-id',
+  'dict-resizing',
+  'pause-cron',
+  'quicklist-packed-threshold',
+  'set-active-expire',
+  'set-disable-deny-scripts',
 ];
 
 const SUBCOMMANDS = new Map<string, Subcommand>([

@@ -78,7 +78,8 @@ export const DURABILITY_COMMANDS = [
  * writes of the connection. The other nodes are counted for the last write, as by WAIT.
  */
 function awaitSyncs(call: ClientCall): MaybePromise<Reply> {
-  const [local, replicas = -1n] = [integer64(call.args[1]), integer64(call.args[2])];
+  const local = integer64(call.args[1]);
+  const replicas = integer64(call.args[2]) ?? -1n;
   if (local === undefined) return NOT_AN_INTEGER;
   if (local !== 0n && local !== 1n) {
     return error('ERR value is out of range, value must between 0 and 1');
