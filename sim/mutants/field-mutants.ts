@@ -24,7 +24,7 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
   {
     name: 'the slots with expiring fields are not marked on disk',
     file: 'src/replication/replica/copy-writer.ts',
-    text: 'fieldMark === undefined ? [put] : [put, fieldMark]',
+    text: 'fieldFlag === undefined ? [put] : [put, fieldFlag]',
     becomes: '[put]',
   },
   {

@@ -435,7 +435,7 @@ const LISTED_FIELDS = [
   'peerAddress',
   ...LOCATION_FIELDS,
   'capacity' as const,
-];
+] as const;
 
 /**
  * Returns the host names accepted in HTTP requests: this machine's, the members' and the configured

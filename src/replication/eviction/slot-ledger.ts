@@ -118,7 +118,7 @@ export class SlotLedger {
   /** Whether the slot holds expired keys, or has had an unreported change. */
   isDue(slot: Slot, nowMs: number): boolean {
     const dueAt = this.#dueAt[slot] as number;
-    // Only the slot leader needs to know which keys have expired.
+    // Only the first live primary needs to know which keys have expired.
     return dueAt === 0 || (dueAt <= nowMs && this.isLed(slot));
   }
 

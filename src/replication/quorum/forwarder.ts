@@ -4,8 +4,8 @@
 // uncertain attempt, on the condition that nothing has been written since
 // (docs/concepts/guarantees.md).
 //
-// A write that depends on the old value must be decided by one node, the slot leader. It goes
-// to the next primary only if the leader is down or cannot write at all, never because the leader
+// Without a majority, the first live primary decides a write that depends on the old value. It goes
+// to the next primary only if the first is down or cannot write at all, never because the first
 // is busy or late: both nodes would then decide such writes, and grant one lock twice.
 
 import { type ErrorCode, formatErrorWithFix, KvorumError } from '../../base/errors.ts';

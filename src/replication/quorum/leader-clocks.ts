@@ -1,4 +1,4 @@
-// Estimates the monotonic clocks of slot leaders. A forwarded write carries the time, on the
+// Estimates the monotonic clocks of the leaders. A forwarded write carries the time, on the
 // leader's clock, at which its client began to wait. The leader therefore knows how much time is
 // left, regardless of wall clocks and network delay. It must not begin a write whose client has
 // already been told that the outcome is unknown.

@@ -60,7 +60,7 @@ export class RequestPlacement {
     return this.mayCoordinate(located) && !located.holders.some((each) => view.isUnknown(each));
   }
 
-  /** Whether the outcome depends on the old value and another primary is the leader of the slot. */
+  /** Whether the outcome depends on the old value and another node is the first live primary. */
   belongsToLeader(request: WriteRequest, located: LocatedKey): boolean {
     if (!needsRead(request) || !this.isPrimary(located)) return false;
     const { view } = this.#context;

@@ -1,4 +1,4 @@
-// Reports expired keys. The leader of a slot reports each key once, and only while there is a
+// Reports expired keys. The first live primary reports each key once, and only while there is a
 // listener. Nothing is written when a key expires, so expiry has to be polled. For each slot, this
 // file tracks when the next key expires, and then reads the keys that the slot's index lists for
 // that time (dead-slots.ts). If the index is incomplete, as after startup, it reads the
@@ -179,7 +179,7 @@ export class ExpiryNotifier {
     for (const slot of this.#slots.values()) {
       if (slot.nextMs > view.wallMs()) continue;
       if (this.#copyListener !== undefined || this.#leads(slot)) await this.#read(slot);
-      // The slot's leader reports the expiries, so this node skips them.
+      // The first live primary reports the expiries, so this node skips them.
       else slot.reportedUntilMs = view.wallMs();
       if (!this.#isOn) return;
     }
