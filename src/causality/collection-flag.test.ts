@@ -24,6 +24,9 @@ test('a head keeps its flag when it is encoded, and the fast path leaves it alon
   const head = { ...siblings[0], origin: undefined, deleted: undefined, counter: undefined };
   assert.deepEqual(decodeObject(bytes), { context, siblings: [head] });
   assert.equal(new PlainObject().read(bytes, 0, bytes.length), false);
+  const copy = new PlainObject();
+  assert.ok(copy.readAnyType(bytes, 0, bytes.length) && copy.isCollection);
+  assert.equal(bytes.toString('latin1', copy.valueFrom), 'head');
 });
 
 test('the flag follows the value through a merge with a counter', () => {

@@ -55,7 +55,7 @@ export const TOMBSTONE = 1;
 export const EXPIRES = 2;
 export const DERIVED = 4;
 export const BLIND_DELETE = 8;
-const COLLECTION = 16;
+export const COLLECTION = 16;
 export const SIBLING_BYTES_MIN = 10;
 export const TIME_HIGH_MAX = 2 ** 21 - 1;
 

@@ -18,6 +18,7 @@ import {
 import type { HybridTime } from './hybrid-clock.ts';
 import {
   BLIND_DELETE,
+  COLLECTION,
   COUNTED_FORMAT,
   COUNTED_ORIGIN_FORMAT,
   DERIVED,
@@ -77,6 +78,8 @@ export class PlainObject {
   time: HybridTime = 0;
   expiresAt = 0;
   isTombstone = false;
+  /** Whether the value is the head of a collection, which only readAnyType() accepts. */
+  isCollection = false;
   /** Whether a counter table follows the value. */
   isCounted = false;
   /** Whether the sibling stores an origin (origin.ts). */
@@ -120,6 +123,11 @@ export class PlainObject {
    * a collection or malformed. The fields are then meaningless.
    */
   read(bytes: Buffer, from: number, length: number): boolean {
+    return this.readAnyType(bytes, from, length) && !this.isCollection;
+  }
+
+  /** Like read(), but also accepts the head of a collection. */
+  readAnyType(bytes: Buffer, from: number, length: number): boolean {
     if (this.bytes !== bytes) this.bytes = bytes;
     this.from = from;
     this.length = length;
@@ -224,7 +232,9 @@ export class PlainObject {
     const { bytes } = this;
     const at = this.#at;
     if (end - at < 1 + SIBLING_BYTES_MIN || bytes[at] !== 1) return false;
-    const flags = bytes[at + 1] as number;
+    let flags = bytes[at + 1] as number;
+    this.isCollection = this.hasOrigins && (flags & (COLLECTION | TOMBSTONE)) === COLLECTION;
+    if (this.isCollection) flags -= COLLECTION;
     const index = bytes[at + 2] as number;
     if (flags > flagsMaxOf(bytes[this.from] as number) || index >= this.entryCount) return false;
     this.#at = at + 3;
@@ -272,7 +282,7 @@ export class PlainObject {
       this.originTime = this.time - distance;
       this.originNode = node;
     }
-    return count > 0;
+    return count > 0 || this.isCollection;
   }
 
   #readValueLength(end: number): boolean {

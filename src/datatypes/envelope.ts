@@ -92,6 +92,16 @@ export function fieldExpiriesOf({ value, isCollection }: Value): FieldExpiries |
   return expiriesOfHead(value, idEnd + 1);
 }
 
+/**
+ * Returns the id of the collection whose value is in `bytes` from `from` on, or undefined if it has
+ * expiring fields. This decodes nothing else. Throws BAD_BYTES.
+ */
+export function idUnlessFieldsExpire(bytes: Buffer, from: number): CollectionId | undefined {
+  const r = new ByteReader(bytes, from + 1);
+  const id = r.varint();
+  return expiriesOfHead(bytes, r.at) === undefined ? id : undefined;
+}
+
 /** Whether a value is a hash whose last field has expired, so that its key counts as missing. */
 export function hasOnlyExpiredFields(live: Value, nowMs: number): boolean {
   const expiries = fieldExpiriesOf(live);

@@ -62,8 +62,7 @@ interface SlotKey {
 export function pageAt(at: SlotKey): PageAt | undefined {
   if (!isPage(at)) return undefined;
   const { key, slot } = at;
-  const id = key.readUIntBE(ID_AT, 3) * 2 ** 32 + key.readUInt32BE(ID_AT + 3);
-  return { slot, id, page: key.readUIntBE(NUMBER_AT, NUMBER_BYTES) };
+  return { slot, id: idAt(key, 0), page: key.readUIntBE(NUMBER_AT, NUMBER_BYTES) };
 }
 
 export function isPage({ slot, key }: SlotKey): boolean {
@@ -73,6 +72,16 @@ export function isPage({ slot, key }: SlotKey): boolean {
 /** Like isPage(), without allocating. */
 export function isPageSpan(key: ByteSpan & { readonly slot: Slot }): boolean {
   return key.length === KEY_BYTES && hasPrefix(key.slot, key.bytes, key.from);
+}
+
+/** Returns the id of the collection if the key of a page, at `from` in `bytes`, names an anchor. */
+export function anchoredIdAt(bytes: Buffer, from: number): CollectionId | undefined {
+  if (bytes.readUIntBE(from + NUMBER_AT, NUMBER_BYTES) !== ANCHOR) return undefined;
+  return idAt(bytes, from);
+}
+
+function idAt(bytes: Buffer, from: number): CollectionId {
+  return bytes.readUIntBE(from + ID_AT, 3) * 2 ** 32 + bytes.readUInt32BE(from + ID_AT + 3);
 }
 
 export function hashOfPage(key: Buffer): number {

@@ -11,12 +11,12 @@ import { ACTORS_WARNING_THRESHOLD } from '../../causality/pruning.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { cutOf } from '../../causality/version-vector.ts';
-import type { CollectionId } from '../../datatypes/envelope.ts';
+import { type CollectionId, idUnlessFieldsExpire, NO_PAGES } from '../../datatypes/envelope.ts';
 import type { Log } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import { digestChange, digestOf } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { ANCHOR, isPage, type PageAt, pageAt } from '../../protocol/page-keys.ts';
+import { anchoredIdAt, isPage } from '../../protocol/page-keys.ts';
 import type { KeySpan, Written } from '../../storage/engine.ts';
 import type { Change, Growth, Put, Removal, SpaceUse } from '../../storage/engine-key.ts';
 import { type Hint, hintPut, hintRemoval, type NeededHint } from './hint-store.ts';
@@ -41,7 +41,7 @@ export interface SizeListener {
 
 /** Is notified of the changes that may leave pages unused (pages/sweeper.ts). */
 export interface PageListener {
-  /** Reports a change of a key that was or has become a collection. */
+  /** Reports a change of a key that was or has become a collection; see needsDecoded(). */
   noteHead(at: KeyAt, before: StoredObject, after: StoredObject): void;
   /** Reports a written page. `anchorOf` is the id of its collection if the page is an anchor. */
   notePage(at: SlotAt, anchorOf: CollectionId | undefined): void;
@@ -103,7 +103,7 @@ export class CopyWriter {
 
   #notify(at: KeyAt, before: StoredObject, after: StoredObject): void {
     if (isPage(at)) {
-      if (after.siblings.length > 0) this.notePage(at);
+      if (after.siblings.length > 0) this.pages?.notePage(at, anchoredIdAt(at.key, 0));
       return;
     }
     this.sizes?.noteObject(at, before, after);
@@ -112,9 +112,18 @@ export class CopyWriter {
     this.#context.fieldExpirer.noteHead(at, before, after);
   }
 
-  notePage(at: KeyAt): void {
-    const { id, page } = pageAt(at) as PageAt;
-    this.pages?.notePage(at, page === ANCHOR ? id : undefined);
+  /**
+   * Whether a listener needs the decoded objects of a change. Most writes of a collection keep its
+   * pages, and so concern neither the sweeper nor the expiry of fields.
+   */
+  needsDecoded(before: PlainObject | undefined, after: PlainObject): boolean {
+    if (!before?.isCollection && !after.isCollection) return false;
+    const oldId = idOfCopy(before);
+    const newId = idOfCopy(after);
+    if (oldId === undefined || newId === undefined || this.sizes !== undefined) return true;
+    const abandonsPages = oldId !== NO_PAGES && oldId !== newId;
+    const hasExpiringPages = newId !== NO_PAGES && after.expiresAt !== 0;
+    return abandonsPages || hasExpiringPages;
   }
 
   /** Writes only hints, for a copy that is already stored. */
@@ -156,6 +165,12 @@ export class CopyWriter {
     for (const { hint } of missing) hints.recordStored(hint);
     return written;
   }
+}
+
+/** Returns undefined for a hash with expiring fields, and for a head that has lost its bytes. */
+function idOfCopy(copy: PlainObject | undefined): CollectionId | undefined {
+  if (!copy?.isCollection) return NO_PAGES;
+  return copy.valueLength === 0 ? undefined : idUnlessFieldsExpire(copy.bytes, copy.valueFrom);
 }
 
 /** Whether the hint still has to be written. */

@@ -1,7 +1,8 @@
 // Reads and writes local copies for fast-path requests (fast-path/fast-path.ts), directly on the
 // encoded bytes and without allocating an object per key. It handles the common cases: copies with
 // one sibling, and absent keys. A write to any other in-memory copy is decoded and applied by
-// Replica, but is still part of its batch.
+// Replica, but is still part of its batch. The log applies its entries through merge(), which also
+// accepts the heads of collections.
 
 import { ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -82,6 +83,11 @@ export class FastPathCopies implements FoundCopy {
    * fast-path format. The copy of a large value lacks the bytes of the value; see addValue().
    */
   peek(key: KeySpan): 'found' | 'absent' | 'other' {
+    const peeked = this.#peekAnyType(key);
+    return peeked === 'found' && this.copy.isCollection ? 'other' : peeked;
+  }
+
+  #peekAnyType(key: KeySpan): 'found' | 'absent' | 'other' {
     const found = this.#found;
     const peeked = this.#context.engine.peekPrefix(key, found);
     this.sequence = 0;
@@ -90,7 +96,7 @@ export class FastPathCopies implements FoundCopy {
     if (peeked === 'on-disk') return 'other';
     this.sequence = found.sequence;
     const { copy } = this;
-    return copy.read(found.bytes, found.from, found.length + found.omittedBytes)
+    return copy.readAnyType(found.bytes, found.from, found.length + found.omittedBytes)
       ? 'found'
       : 'other';
   }
@@ -159,6 +165,7 @@ export class FastPathCopies implements FoundCopy {
     const { actor } = this.#context;
     const before = this.#plainCopyOf(key);
     if (before === null) return this.isOnDisk ? ON_DISK : 0;
+    if (before?.isCollection) return 0;
     if (before?.isCounted && keyspace.conflictRule !== 'latest') return 0;
     const put = this.written;
     put.actor = actor.current;
@@ -218,13 +225,15 @@ export class FastPathCopies implements FoundCopy {
     const replica = this.#replica;
     const incoming = this.#incoming;
     this.durable = undefined;
-    if (!incoming.read(object.bytes, object.from, object.length)) return 0;
+    if (!incoming.readAnyType(object.bytes, object.from, object.length)) return 0;
     if (!replica.isFree(key) || !this.#context.actor.knowsAllOf(incoming)) return 0;
     const before = this.#plainCopyOf(key);
     if (before === null) return this.isOnDisk ? ON_DISK : 0;
     if (before !== undefined && !isReplacedBy(before, incoming)) return 0;
     // A repeated merge must need no room, or an entry larger than the memtables would never apply.
     if (before === this.copy && haveSameVersion(before, incoming)) return 0;
+    if (before?.isCollection && this.isValueOmitted) return 0;
+    if (replica.needsDecoded(before, incoming)) return 0;
     replica.observeCopy(this.#context.view.keyspace(key.keyspace), incoming.time);
     return this.#store(key, before, incoming);
   }
@@ -253,7 +262,7 @@ export class FastPathCopies implements FoundCopy {
    * format.
    */
   #plainCopyOf(key: KeySpan): PlainObject | undefined | null {
-    const peeked = this.peek(key);
+    const peeked = this.#peekAnyType(key);
     if (peeked !== 'absent') return peeked === 'found' ? this.copy : null;
     const absent = this.#context.watermarks.objectAt(key);
     if (absent === EMPTY_OBJECT) return undefined;

@@ -32,7 +32,7 @@ import type { Clock } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
-import { isPage, isPageSpan } from '../../protocol/page-keys.ts';
+import { anchoredIdAt, isPage, isPageSpan } from '../../protocol/page-keys.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
 import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
 import type { SpaceUse, Stored } from '../../storage/engine-key.ts';
@@ -237,11 +237,16 @@ export class Replica {
     this.#writer.pages = listener;
   }
 
+  /** Whether a change must go through this class, because noteWritten() would not suffice. */
+  needsDecoded(before: PlainObject | undefined, after: PlainObject): boolean {
+    return this.#writer.needsDecoded(before, after);
+  }
+
   /** Records a write that did not go through this class. */
   noteWritten(at: KeySpan, before: PlainObject | undefined, written: PlainObject): void {
     this.#writtenSlots.note(at);
     if (isPageSpan(at)) {
-      this.#writer.notePage({ keyspace: at.keyspace, slot: at.slot, key: at.view() });
+      this.#writer.pages?.notePage(at, anchoredIdAt(at.bytes, at.from));
       return;
     }
     if (this.listeners.hasSlot(at)) this.listeners.notify(at, at.view());

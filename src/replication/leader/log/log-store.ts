@@ -220,7 +220,7 @@ function headerPut(id: GroupId, { term, base, baseEpoch, lost }: LogState, isFir
 }
 
 function entryPut(id: GroupId, cell: number, entry: LogEntry, isFirst: boolean): Put {
-  const w = new ByteWriter(entry.items.length + 32);
+  const w = new ByteWriter(entry.items.length + (entry.replies?.length ?? 0) + 32);
   writeEntry(w, entry);
   return putOf(keyOf(ENTRY, id, cell), w, isFirst);
 }
