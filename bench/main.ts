@@ -163,7 +163,7 @@ function help(): string {
   return [
     'npm run bench -- [NAME …] [options]; NAME --help lists the options of a benchmark',
     '--program FILE measures the nodes of another build, such as dist/program/kvorum.js',
-    '\nThe parts of the standard run, which takes about 15 minutes and runs if no name is given.',
+    '\nThe parts of the standard run, which takes about 17 minutes and runs if no name is given.',
     '--write puts their results into docs/reference/benchmarks.md, README.md and its chart.',
     ...list(STANDARD),
     '\nOther benchmarks:',

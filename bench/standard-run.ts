@@ -20,7 +20,7 @@ import { scan } from './parts/scan.ts';
  * its time on two cores. `large-data` is last, because the disk stays busy with its deleted files.
  */
 const SECONDS_MAX = new Map<ClusterBenchmark, number>([
-  [inMemory, 360],
+  [inMemory, 540],
   [jobs, 120],
   [linearizable, 150],
   [nodes, 240],

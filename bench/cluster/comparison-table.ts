@@ -15,7 +15,8 @@ export type Results = ReadonlyMap<string, readonly Measurement[]>;
 export function ratioTable(conditions: string, results: Results): string[] {
   const all = [...results.values()];
   const systems = (all[0] ?? []).map(({ system }) => system);
-  const differInSize = systems.length > 1 && systems.every((each) => each instanceof KvorumSystem);
+  const sizes = new Set(systems.map(({ servers }) => servers.length));
+  const differInSize = sizes.size > 1 && systems.every((each) => each instanceof KvorumSystem);
   const names = systems.map(({ name, servers }) =>
     differInSize ? `${servers.length} nodes` : name,
   );

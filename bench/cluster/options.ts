@@ -7,7 +7,7 @@ import { UsageError } from '../usage-error.ts';
 
 const DESCRIPTIONS = {
   only: 'the workloads to run',
-  systems: 'Kvorum clusters by their number of nodes, and valkey or kvrocks',
+  systems: 'Kvorum clusters by their number of nodes, valkey, kvrocks, or another kvorum.js',
   nodes: 'the number of nodes',
   processes: 'the number of processes that is compared with one process',
   keys: 'the number of keys',

@@ -1,6 +1,7 @@
 // The systems that the cluster benchmarks measure: Kvorum clusters, and Valkey and Kvrocks in a
 // configuration of comparable durability.
 
+import { existsSync } from 'node:fs';
 import type { RespValue } from '../../src/client/reply-parser.ts';
 import { RespConnection } from '../../src/client/resp-connection.ts';
 import {
@@ -106,16 +107,17 @@ export class KvorumSystem extends System {
       await cluster.stop();
       throw error;
     }
-    return new KvorumSystem(cluster, connectTo === 'all');
+    return new KvorumSystem(cluster, connectTo === 'all', setup.program !== undefined);
   }
 
-  private constructor(cluster: RunningCluster, connectsToAll: boolean) {
+  private constructor(cluster: RunningCluster, connectsToAll: boolean, isOtherBuild: boolean) {
     super();
     this.#cluster = cluster;
     this.#connectsToAll = connectsToAll;
     this.#liveCount = cluster.nodes.length;
     const count = this.#liveCount;
-    this.name = count === USUAL_NODES ? 'Kvorum' : `Kvorum, ${count} node${count === 1 ? '' : 's'}`;
+    const build = isOtherBuild ? 'other build' : 'Kvorum';
+    this.name = count === USUAL_NODES ? build : `${build}, ${count} node${count === 1 ? '' : 's'}`;
   }
 
   get servers(): RunningCluster['nodes'] {
@@ -192,7 +194,9 @@ export class RivalSystem extends System {
 
 /** Validates --systems, and returns a function for each system that starts it. */
 export function systemStarters(options: Options): (() => Promise<System>)[] {
-  return [...new Set(options.text('systems').toLowerCase().split(','))].map((name) => {
+  return [...new Set(options.text('systems').split(','))].map((text) => {
+    if (/\.[jt]s$/.test(text)) return otherBuildStarter(text, options);
+    const name = text.toLowerCase();
     if (/^[1-9]\d?$/.test(name)) return () => KvorumSystem.start({ nodes: Number(name) }, options);
     if (name === 'kvrocks') return kvrocksStarter(options);
     if (name !== 'valkey' || !options.declares('valkey')) {
@@ -204,6 +208,12 @@ export function systemStarters(options: Options): (() => Promise<System>)[] {
     const alternatives = 'Or pass --valkey PATH, or measure only Kvorum with --systems 3.';
     throw new UsageError(`Valkey 9 was not found. ${INSTALL_VALKEY} ${alternatives}`);
   });
+}
+
+function otherBuildStarter(program: string, options: Options): () => Promise<System> {
+  if (!existsSync(program))
+    throw new UsageError(`--systems names "${program}", which does not exist`);
+  return () => KvorumSystem.start({ nodes: USUAL_NODES, program }, options);
 }
 
 /** Half of --memory is the block cache of Kvrocks, whose write buffers are additional. */

@@ -1,16 +1,18 @@
 // The commands whose cost is counted, each with its data set. All choices come from a seeded
 // generator, so every run sends the same commands.
 
-import type { RespValue } from '../../src/client/reply-parser.ts';
 import { command, type Request } from '../load/request.ts';
 import {
   hasLength,
   isCount,
   isFlag,
+  isInteger,
   isOk,
   isValue,
+  readSession,
   request,
   VALUE,
+  writeSession,
 } from '../workloads/short-commands.ts';
 
 /** Returns a random integer below `count`. */
@@ -45,7 +47,7 @@ const STRINGS: DataSet = {
 
 const SMALL_HASHES: DataSet = {
   count: SESSIONS,
-  write: (id) => request(['HSET', `session:${id}`, 'user', `${id}`, 'cart', VALUE], isInteger),
+  write: (id) => writeSession(`${id}`),
 };
 
 const LARGE_HASHES: DataSet = {
@@ -118,7 +120,7 @@ export const COMMAND_KINDS = {
   hgetall: {
     count: 24_000,
     dataSet: SMALL_HASHES,
-    create: (choose) => request(['HGETALL', `session:${choose(SESSIONS)}`], hasLength(4)),
+    create: (choose) => readSession(`${choose(SESSIONS)}`),
   },
   hset: {
     count: 8_000,
@@ -142,10 +144,6 @@ export const COMMAND_KINDS = {
 } satisfies Record<string, CommandKind>;
 
 export type KindName = keyof typeof COMMAND_KINDS;
-
-function isInteger(reply: RespValue): boolean {
-  return typeof reply === 'number';
-}
 
 function repeat(count: number, wordsOf: (index: number) => string[]): string[] {
   return Array.from({ length: count }, (_, index) => wordsOf(index)).flat();

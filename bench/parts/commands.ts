@@ -7,6 +7,7 @@ import type { Measurement, Trial } from '../cluster/measurement.ts';
 import { LOAD_DEFAULTS } from '../cluster/options.ts';
 import {
   createKeyIds,
+  prepareKeys,
   SHORT_COMMANDS,
   type ShortCommand,
   type ShortCommandName,
@@ -32,7 +33,7 @@ export const inMemory: ClusterBenchmark = {
     only: NAMES.join(),
     systems: '3,valkey',
     ...COMMAND_DEFAULTS,
-    'warm-seconds': '20',
+    'warm-seconds': '40',
     valkey: 'auto',
   },
   async measure(run) {
@@ -59,7 +60,10 @@ async function measureSystems(run: BenchmarkRun): Promise<Results> {
   const commands = selectCommands(run);
   const ids = createKeyIds(run.options.integer('keys'));
   const systems = await run.startSystems();
-  for (const system of systems) await writePlainKeys(system, ids);
+  for (const system of systems) {
+    await writePlainKeys(system, ids);
+    for (const command of commands) await prepareKeys(system, command, ids);
+  }
   return await compareCommands(run, commands, (command) => {
     return systems.map((each) =>
       run.createTrial(each, shortWorkload(command, ids), command.pipeline),

@@ -9,7 +9,12 @@ import { runClosedLoop } from '../load/closed-loop.ts';
 import { LoadFigures } from '../load/load-figures.ts';
 import { runOpenLoop } from '../load/open-loop.ts';
 import type { Workload } from '../load/request.ts';
-import { createKeyIds, shortWorkload, writePlainKeys } from '../workloads/short-commands.ts';
+import {
+  createKeyIds,
+  prepareKeys,
+  shortWorkload,
+  writePlainKeys,
+} from '../workloads/short-commands.ts';
 import { COMMAND_DEFAULTS, selectCommands } from './commands.ts';
 
 const QUANTILES = [0.5, 0.99, 0.999];
@@ -36,6 +41,7 @@ export const latency: ClusterBenchmark = {
     const systems = await run.startSystems();
     for (const system of systems) {
       await writePlainKeys(system, ids);
+      for (const command of commands) await prepareKeys(system, command, ids);
       await run.warmUp(
         commands.map((each) => run.createTrial(system, shortWorkload(each, ids), 1)),
       );

@@ -9,8 +9,10 @@ import { writeAll } from './records.ts';
 export interface ShortCommand {
   readonly label: string;
   readonly pipeline: number;
-  /** Returns an operation. The keys of plain commands and counters end with `id`. */
-  create(id: string): Request;
+  /** Returns an operation. The keys of plain commands and counters end with `id`, one of `ids`. */
+  create(id: string, ids: readonly string[]): Request;
+  /** Returns the write of the key that the operation reads, unless that is a plain key. */
+  prepare?(id: string): Request;
 }
 
 export const VALUE = 'v'.repeat(100);
@@ -18,9 +20,13 @@ const RATE_LIMITER =
   "local n = redis.call('INCR', KEYS[1]) " +
   "if n == 1 then redis.call('PEXPIRE', KEYS[1], 60000) end return n";
 
+const READS = new Set(['GET', 'MGET', 'HGETALL', 'EXISTS', 'TTL']);
+const MGET_KEYS = 20;
+
 type Check = (reply: RespValue) => boolean;
 
 export const isOk: Check = (reply) => reply === 'OK';
+export const isInteger: Check = (reply) => typeof reply === 'number';
 export const isCount: Check = (reply) => typeof reply === 'number' && reply >= 1;
 export const isFlag: Check = (reply) => reply === 0 || reply === 1;
 export const isValue: Check = (reply) => String(reply) === VALUE;
@@ -36,7 +42,7 @@ export function request(words: readonly string[], check: Check, next?: Request):
   const [name = ''] = words;
   return {
     text: command(...words),
-    isWrite: name !== 'GET',
+    isWrite: !READS.has(name),
     verify(reply) {
       if (!check(reply)) throw wrongReply(name, reply, 'a valid reply');
       return next;
@@ -51,6 +57,18 @@ const limitRate = () => request(['EVAL', RATE_LIMITER, '1', `limit:${anyOf(1_000
 /** A field that gets its own value again changes no page, so each write has another value. */
 const newValue = () => anyOf(1e9).padStart(VALUE.length, 'x');
 const setField = () => request(['HSET', `hash:${anyOf(100)}`, anyOf(100), newValue()], isFlag);
+
+export const writeSession = (id: string) =>
+  request(['HSET', `session:${id}`, 'user', id, 'cart', VALUE], isInteger);
+export const readSession = (id: string) => request(['HGETALL', `session:${id}`], hasLength(4));
+
+function getMany(_: string, ids: readonly string[]): Request {
+  const keys = Array.from(
+    { length: MGET_KEYS },
+    () => `plain:${ids[Math.floor(Math.random() * ids.length)]}`,
+  );
+  return request(['MGET', ...keys], hasLength(MGET_KEYS));
+}
 
 function setExpiringField(): Request {
   const field = ['FIELDS', '1', anyOf(100), newValue()];
@@ -80,6 +98,11 @@ function transaction(id: string): Request {
 export const SHORT_COMMANDS = {
   set16: { label: '`SET`, P=16', pipeline: 16, create: set },
   get16: { label: '`GET`, P=16', pipeline: 16, create: get },
+  incr16: { label: '`INCR`, P=16', pipeline: 16, create: increment },
+  hset16: { label: '`HSET`, P=16', pipeline: 16, create: setField },
+  zadd16: { label: '`ZADD`, P=16', pipeline: 16, create: setScore },
+  hgetall16: { label: '`HGETALL`, P=16', pipeline: 16, create: readSession, prepare: writeSession },
+  mget: { label: `\`MGET\`, ${MGET_KEYS} keys`, pipeline: 1, create: getMany },
   set: { label: '`SET`', pipeline: 1, create: set },
   get: { label: '`GET`', pipeline: 1, create: get },
   incr: { label: '`INCR`', pipeline: 1, create: increment },
@@ -102,10 +125,20 @@ export function createKeyIds(count: number): string[] {
 /** Returns a workload that uses the ids in turn. */
 export function shortWorkload({ create }: ShortCommand, ids: readonly string[]): Workload {
   let count = 0;
-  return () => create(ids[count++ % ids.length] as string);
+  return () => create(ids[count++ % ids.length] as string, ids);
 }
 
-/** Writes the keys that GET reads. */
+/** Writes the keys that a command reads in addition to the plain keys. */
+export async function prepareKeys(
+  endpoint: Endpoint,
+  { prepare }: ShortCommand,
+  ids: readonly string[],
+): Promise<void> {
+  if (prepare === undefined) return;
+  await writeAll(endpoint, { count: ids.length, write: (index) => prepare(ids[index] as string) });
+}
+
+/** Writes the keys that GET and MGET read. */
 export function writePlainKeys(endpoint: Endpoint, ids: readonly string[]): Promise<void> {
   return writeAll(endpoint, { count: ids.length, write: (index) => set(ids[index] as string) });
 }
