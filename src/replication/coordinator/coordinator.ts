@@ -49,7 +49,7 @@ import { StoreBatches } from '../quorum/store-batches.ts';
 import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { CoordinatedWrites } from './coordinated-writes.ts';
-import { editByTrial } from './edit-by-trial.ts';
+import { editByTrial } from './old-node-edits.ts';
 
 /** Delay before retrying a request that no node accepted. */
 const RETRY_DELAY_MS = 20;

@@ -7,7 +7,7 @@ import type { Edit } from '../../datatypes/strings/edit.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { WriteReceipt, WriteRequest } from '../../protocol/request.ts';
 import { decide } from '../replica/change.ts';
-import { editByTrial, type Trial } from './edit-by-trial.ts';
+import { editByTrial, type Trial } from './old-node-edits.ts';
 
 const KEY = { keyspace: 0 as KeyspaceNumber, key: Buffer.from('n') };
 const ADD: Edit = { kind: 'edit', name: 'add', words: [Buffer.from('1')] };
