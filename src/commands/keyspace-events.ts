@@ -2,8 +2,9 @@
 // notify-keyspace-events.
 
 import type { KeyspaceNumber } from '../base/ids.ts';
+import { parseReplacement } from '../datatypes/strings/comparisons.ts';
 import type { FieldExpiry } from '../protocol/execution.ts';
-import type { Change, WriteOk } from '../protocol/request.ts';
+import type { Change, PutExpiry, WriteOk } from '../protocol/request.ts';
 
 /** Maps each event that Kvorum's commands can cause to the letter of its class. */
 const CLASS_OF = {
@@ -141,17 +142,19 @@ function isRemoval(change: Change): boolean {
 function eventsOf(change: Change, as: EventName | undefined): readonly EventName[] {
   switch (change.kind) {
     case 'put':
-      if (as !== undefined) return [as];
-      return typeof change.expiresAt === 'number' && change.expiresAt > 0
-        ? ['set', 'expire']
-        : ['set'];
+      return as === undefined ? eventsOfSet(change.expiresAt) : [as];
     case 'delete':
       return ['del'];
     case 'expire':
       return [change.expiresAt === 0 ? 'persist' : 'expire'];
     case 'edit':
+      if (change.name === 'set-if') return eventsOfSet(parseReplacement(change.words)?.expiresAt);
       return [change.name === 'expiry' ? eventOfExpiry(change.words) : EVENT_OF_EDIT[change.name]];
   }
+}
+
+function eventsOfSet(expiresAt: PutExpiry | undefined): readonly EventName[] {
+  return typeof expiresAt === 'number' && expiresAt > 0 ? ['set', 'expire'] : ['set'];
 }
 
 const EVENT_OF_EDIT = {

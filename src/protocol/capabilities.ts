@@ -15,6 +15,10 @@ export const CAPABILITIES = {
   snapshots: 38,
   /** Listings in the order of keys, and their cursors (listing-messages.ts). */
   'ordered-listings': 40,
+  /**
+   * Direct writes with every edit, in every keyspace (replication/coordinator/old-node-edits.ts).
+   */
+  'direct-edits': 45,
   /** The comparison of a slot in ranges of keys (range-messages.ts). */
   'key-ranges': 46,
 } as const;

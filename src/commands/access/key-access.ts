@@ -1,7 +1,7 @@
 // Reads and writes the keys of a command, and reports the effects: hits and misses, tracked reads,
 // acknowledged writes and keyspace events.
 
-import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { type Edit, evaluateEdit, validateEdit } from '../../datatypes/strings/edit.ts';
 import type {
   Change,
@@ -57,17 +57,27 @@ export class KeyAccess {
   ): MaybePromise<Result> {
     const call = this.#call;
     if (call.isTracked) call.effects.beforeRead(call, key);
-    return thenOrNow(call.keys.get({ keyspace: call.keyspace, key, ...options }), (outcome) => {
-      this.recordRead(key, outcome);
-      return toResult(outcome);
-    });
+    const { keyspace } = call;
+    const outcome = call.keys.get(options ? { keyspace, key, ...options } : { keyspace, key });
+    if (outcome instanceof Promise) return this.#awaitRead(key, outcome, toResult);
+    return toResult(this.recordRead(key, outcome));
   }
 
-  /** Reports the effects of a finished read. */
-  recordRead(key: Buffer, outcome: GetOutcome): void {
+  /** A closure in readThen() itself would cost an allocation even if nothing has to wait. */
+  #awaitRead<Result>(
+    key: Buffer,
+    reading: Promise<GetOutcome>,
+    toResult: (outcome: GetOutcome) => Result,
+  ): Promise<Result> {
+    return reading.then((outcome) => toResult(this.recordRead(key, outcome)));
+  }
+
+  /** Reports the effects of a finished read, and returns its outcome. */
+  recordRead(key: Buffer, outcome: GetOutcome): GetOutcome {
     const call = this.#call;
     call.effects.afterRead(call, key, newestOf(outcome));
     if (this.#putEvent === undefined) recordHitOrMiss(call, key, outcome.kind);
+    return outcome;
   }
 
   write(key: Buffer, change: Change, options?: WriteOptions): MaybePromise<WriteOutcome> {
@@ -77,38 +87,44 @@ export class KeyAccess {
   /** Applies a read-modify-write to a key and returns its reply. */
   edit(key: Buffer, name: Edit['name'], words: readonly Buffer[]): MaybePromise<Reply> {
     const edit: Edit = { kind: 'edit', name, words };
-    const refusal = validateEdit(edit);
-    if (refusal !== undefined) return refusal;
-    return this.writeThen(key, edit, (outcome) => {
-      return isFailedWrite(outcome)
-        ? writeFailedReply(outcome)
-        : evaluateEdit(edit, outcome.previous).answer;
-    });
+    // Invalid arguments are not sent to another node.
+    const refusal = this.#call.transaction === undefined ? validateEdit(edit) : undefined;
+    return refusal ?? this.writeThen(key, edit, editReply);
   }
 
   /** Writes a key and returns the result of applying `toResult` to the outcome. */
-  writeThen<Result>(
+  writeThen<Result, Written extends Change>(
     key: Buffer,
-    change: Change,
-    toResult: (outcome: WriteOutcome) => Result,
+    change: Written,
+    toResult: (outcome: WriteOutcome, change: Written) => Result,
     options?: WriteOptions,
   ): MaybePromise<Result> {
-    const call = this.#call;
-    const { effects, keyspace } = call;
-    const as = this.#putEvent;
-    const request = { keyspace, key, change, ...options };
+    const { effects, keys, keyspace } = this.#call;
+    const request = options ? { keyspace, key, change, ...options } : { keyspace, key, change };
     // Only the previous value shows whether the key is new.
-    const needsPrevious = change.kind !== 'delete' && effects.events.wants('new');
-    const fullRequest =
-      needsPrevious && !options?.returnPrevious ? { ...request, ...ANY_PREVIOUS } : request;
-    return thenOrNow(call.keys.write(fullRequest), (outcome) => {
-      // RENAME fetches the previous value of its target, but that does not count as a read.
-      if (options?.returnPrevious && as !== 'none' && !isFailedWrite(outcome)) {
-        recordHitOrMiss(call, key, outcome.previous === undefined ? 'missing' : 'found');
-      }
-      this.recordWrite(key, change, outcome);
-      return toResult(outcome);
-    });
+    const needsPrevious =
+      change.kind !== 'delete' && effects.events.wants('new') && !options?.returnPrevious;
+    const outcome = keys.write(needsPrevious ? { ...request, ...ANY_PREVIOUS } : request);
+    if (outcome instanceof Promise) return this.#awaitWrite(request, outcome, toResult);
+    return toResult(this.#finishWrite(request, outcome), change);
+  }
+
+  #awaitWrite<Result, Written extends Change>(
+    request: WriteRequest & { readonly change: Written },
+    writing: Promise<WriteOutcome>,
+    toResult: (outcome: WriteOutcome, change: Written) => Result,
+  ): Promise<Result> {
+    return writing.then((outcome) => toResult(this.#finishWrite(request, outcome), request.change));
+  }
+
+  #finishWrite({ change, key, returnPrevious }: WriteRequest, outcome: WriteOutcome): WriteOutcome {
+    const call = this.#call;
+    // RENAME fetches the previous value of its target, but that does not count as a read.
+    if (returnPrevious && this.#putEvent !== 'none' && !isFailedWrite(outcome)) {
+      recordHitOrMiss(call, key, outcome.previous === undefined ? 'missing' : 'found');
+    }
+    this.recordWrite(key, change, outcome);
+    return outcome;
   }
 
   /** Reports the effects of a finished write. */
@@ -121,6 +137,11 @@ export class KeyAccess {
       publishWrite(effects.events, { keyspace, key, change, as }, outcome);
     }
   }
+}
+
+export function editReply(outcome: WriteOutcome, edit: Edit): Reply {
+  if (isFailedWrite(outcome)) return writeFailedReply(outcome);
+  return evaluateEdit(edit, outcome.previous).answer;
 }
 
 /** Counts a read for INFO, and publishes a miss. */

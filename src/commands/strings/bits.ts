@@ -24,7 +24,6 @@ import {
   writeFailedReply,
 } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
-import { TOO_BUSY } from './compare-and-set.ts';
 import { isReversed, rangeOf, stringOf } from './ranges.ts';
 
 const FIELD_NOTES = 'The operations decide whether the key is read, written or both';
@@ -301,7 +300,7 @@ async function combineIntoSource(call: Call, others: BitOperation, count: number
     if (isFailedWrite(outcome)) return writeFailedReply(outcome);
     if (outcome.kind === 'ok') return value.length;
   } while (call.environment.clock.monotonicMs() < endMs);
-  return TOO_BUSY;
+  return error('TRYAGAIN the key changes too often: nothing was written');
 }
 
 function changeTo(value: Buffer): Change {

@@ -1,53 +1,28 @@
 // Writes that depend on the value of a key: SET with IFEQ, IFNE, IFDEQ or IFDNE, DELEX and DELIFEQ,
 // and DIGEST, whose reply stands for a value in a condition. With several siblings, the newest is
 // compared.
-//
-// SET … IFEQ is a read followed by a write on the condition that nothing was written in between,
-// and is retried otherwise. The other writes run on the leader, where nothing can come in between.
 
-import { xxh3 } from '../../datatypes/strings/xxh3.ts';
-import { consistentReadLevel, findKeyspaceByNumber } from '../../protocol/keyspace.ts';
-import type { PutExpiry } from '../../protocol/request.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import {
+  BAD_DIGEST,
+  type Comparison,
+  compare,
+  digestOf,
+  isComparison,
+} from '../../datatypes/strings/comparisons.ts';
+import type { Edit } from '../../datatypes/strings/edit.ts';
+import type { PutExpiry, WriteOutcome } from '../../protocol/request.ts';
 import { type CollectionKeys, onLeader, runAtomically } from '../access/collection-keys.ts';
-import { KeyAccess, newestOf, readErrorReply } from '../access/key-access.ts';
+import { editReply, KeyAccess, newestOf, readErrorReply } from '../access/key-access.ts';
 import { fail, optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
-import { isFailedWrite, readFailedReply, writeFailedReply } from '../replies/error-replies.ts';
-import { error, OK, type Reply } from '../replies/reply.ts';
+import { error, isError, OK, type Reply } from '../replies/reply.ts';
 
-/**
- * Maximum number of attempts. A retry can write only if another client wrote the same value again.
- */
-const ATTEMPTS_MAX = 100;
-export const TOO_BUSY = error('TRYAGAIN the key changes too often: nothing was written');
-const DIGEST_CHARACTERS = 16;
-const BAD_DIGEST = error(`ERR must be exactly ${DIGEST_CHARACTERS} hexadecimal characters`);
+export { isComparison };
+
 export const COMPARISONS_SYNTAX = 'IFEQ value | IFNE value | IFDEQ digest | IFDNE digest';
-
-/** Compares the value of a key, or the digest of that value, with an operand. */
-export interface Comparison {
-  readonly name: 'ifeq' | 'ifne' | 'ifdeq' | 'ifdne';
-  readonly operand: Buffer;
-}
-
-export function isComparison(option: string): option is Comparison['name'] {
-  return option === 'ifeq' || option === 'ifne' || option === 'ifdeq' || option === 'ifdne';
-}
-
-function digestOf(value: Buffer): string {
-  return xxh3(value).toString(16).padStart(DIGEST_CHARACTERS, '0');
-}
-
-/** A missing key differs from everything. As in Redis, only a digest that is used must be valid. */
-function evaluate({ name, operand }: Comparison, value: Buffer | undefined): boolean | Reply {
-  const wantsEqual = name === 'ifeq' || name === 'ifdeq';
-  if (value === undefined) return !wantsEqual;
-  if (name === 'ifeq' || name === 'ifne') return value.equals(operand) === wantsEqual;
-  if (operand.length !== DIGEST_CHARACTERS) return BAD_DIGEST;
-  return (digestOf(value) === operand.toString('latin1').toLowerCase()) === wantsEqual;
-}
 
 interface CompareAndSetOptions {
   readonly comparison: Comparison;
@@ -57,43 +32,28 @@ interface CompareAndSetOptions {
 }
 
 /** Runs SET with a comparison, with the same replies as SET … XX. */
-export async function compareAndSet(
+export function compareAndSet(
   call: Call,
   { comparison, expiresAt, returnPrevious }: CompareAndSetOptions,
-): Promise<Reply> {
-  // Most other writes leave IFNE true, so its retries could go on for ever on a busy key.
-  if (comparison.name !== 'ifeq' && call.transaction === undefined) return runAtomically(call);
+): MaybePromise<Reply> {
+  const { name, operand } = comparison;
+  // Only IFEQ works without a majority.
+  if (name !== 'ifeq' && call.transaction === undefined) return runAtomically(call);
   const [, key, value] = call.args as readonly [Buffer, Buffer, Buffer];
-  const keys = new KeyAccess(call);
-  const r = consistentReadLevel(
-    findKeyspaceByNumber(call.environment.node.keyspaces, call.keyspace),
-  );
-  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-    const read = await keys.read(key, { r });
-    if (read.kind === 'no-answer') return readFailedReply(read);
-    const previous = newestOf(read);
-    const reply = returnPrevious ? (previous?.value ?? null) : null;
-    const holds = readErrorReply(read) ?? evaluate(comparison, previous?.value);
-    if (holds !== true) return holds === false ? reply : holds;
-    // The copy that is written may be behind the read, so the write names the expiry that it keeps.
-    // That is no new expiry, and has no event.
-    const kept = expiresAt === 'keep' ? previous?.expiresAt : undefined;
-    const written = await (kept === undefined ? keys : new KeyAccess(call, 'none')).write(
-      key,
-      { kind: 'put', value, expiresAt: kept ?? expiresAt },
-      { condition: 'unchanged', context: read.context },
-    );
-    if (isFailedWrite(written)) return writeFailedReply(written);
-    if (written.kind !== 'ok') continue;
-    if (kept !== undefined) keys.publish('set', key);
-    return returnPrevious ? reply : OK;
-  }
-  return TOO_BUSY;
+  const words = [value, Buffer.from(String(expiresAt)), Buffer.from(name), operand];
+  const edit: Edit = { kind: 'edit', name: 'set-if', words };
+  const toReply = (outcome: WriteOutcome): Reply => {
+    const reply = outcome.kind === 'ok' ? OK : editReply(outcome, edit);
+    if (isError(reply)) return reply;
+    if (returnPrevious && 'previous' in outcome) return outcome.previous?.value ?? null;
+    return outcome.kind === 'ok' ? OK : null;
+  };
+  return new KeyAccess(call).writeThen(key, edit, toReply, { returnPrevious: true });
 }
 
-function deleteIf(keys: CollectionKeys, key: Buffer, holds: boolean | Reply): Reply {
-  if (holds !== true) return holds === false ? 0 : holds;
-  if (!keys.delete(key)) return 0;
+function deleteIf(keys: CollectionKeys, key: Buffer, holds: boolean | 'bad-digest'): Reply {
+  if (holds === 'bad-digest') return error(BAD_DIGEST);
+  if (!holds || !keys.delete(key)) return 0;
   keys.publish('del', key);
   return 1;
 }
@@ -110,7 +70,7 @@ function deleteConditionally({ args }: Call, keys: CollectionKeys): Reply {
   const value = keys.peekString(key)?.value;
   if (value === undefined) return 0;
   if (!isComparison(name)) fail('Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE');
-  return deleteIf(keys, key, evaluate({ name, operand }, value));
+  return deleteIf(keys, key, compare({ name, operand }, value));
 }
 
 const DELETES = {
@@ -139,7 +99,7 @@ export const COMPARISON_COMMANDS = commandGroup('string', [
     since: '9.0.0',
     run: onLeader(({ args }, keys) => {
       const [, key, operand] = args as readonly [Buffer, Buffer, Buffer];
-      return deleteIf(keys, key, evaluate({ name: 'ifeq', operand }, keys.peekString(key)?.value));
+      return deleteIf(keys, key, compare({ name: 'ifeq', operand }, keys.peekString(key)?.value));
     }),
   },
   {

@@ -6,6 +6,7 @@
 
 import { integer64 } from '../../base/integer64.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { type Comparison, isComparison } from '../../datatypes/strings/comparisons.ts';
 import type { Change, GetOutcome, PutExpiry, WriteOutcome } from '../../protocol/request.ts';
 import { holdsCollection, KeyAccess, readErrorReply } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
@@ -21,12 +22,7 @@ import {
   writeFailedReply,
 } from '../replies/error-replies.ts';
 import { error, OK, type Reply } from '../replies/reply.ts';
-import {
-  COMPARISONS_SYNTAX,
-  type Comparison,
-  compareAndSet,
-  isComparison,
-} from './compare-and-set.ts';
+import { COMPARISONS_SYNTAX, compareAndSet } from './compare-and-set.ts';
 
 const SET_NOTES = 'With GET, the previous value is returned, so the key is also read';
 export const EXPIRIES = 'EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds';
@@ -219,11 +215,13 @@ export function parseSetOptions(
     } else return SYNTAX;
   }
   const condition = rule === 'nx' ? 'absent' : rule === 'xx' ? 'present' : undefined;
-  const options = { kind: 'options', condition, comparison, returnPrevious } as const;
-  if (time === undefined) return { ...options, expiresAt: expiry === 'keep' ? 'keep' : 'default' };
-  const expiryAt = parseSetExpiry(time, UNITS.get(expiry) as ExpiryUnit, nowMs, command);
-  if (expiryAt.kind === 'refused') return expiryAt;
-  return { ...options, expiresAt: expiryAt.wallMs };
+  let expiresAt: PutExpiry = expiry === 'keep' ? 'keep' : 'default';
+  if (time !== undefined) {
+    const parsed = parseSetExpiry(time, UNITS.get(expiry) as ExpiryUnit, nowMs, command);
+    if (parsed.kind === 'refused') return parsed;
+    expiresAt = parsed.wallMs;
+  }
+  return { kind: 'options', expiresAt, condition, comparison, returnPrevious };
 }
 
 /**

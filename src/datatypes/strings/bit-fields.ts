@@ -7,6 +7,7 @@ import {
   EMPTY,
   malformedResult,
   NOT_AN_INTEGER,
+  patchedResult,
   replyOnlyResult,
   STRING_BYTES_MAX,
 } from './edited.ts';
@@ -55,11 +56,12 @@ export function editBitField(
 function applyOperations(words: readonly Buffer[], before: ValueBefore | undefined): EditResult {
   const operations = parseOperations(words);
   if (typeof operations === 'string') return malformedResult(ERRORS[operations]);
-  const value = new ChangedBytes(before?.value ?? EMPTY);
+  const old = before?.value ?? EMPTY;
+  const value = new ChangedBytes(old);
   const answer = operations.map((operation) => run(operation, value));
   return operations.every(({ kind }) => kind === 'get')
     ? replyOnlyResult(answer)
-    : { answer, next: { length: value.lengthFor(operations), make: () => value.make(operations) } };
+    : patchedResult(old, value.lengthFor(operations), answer, (bytes) => value.patch(bytes));
 }
 
 /**
@@ -89,11 +91,8 @@ class ChangedBytes {
     return ends.reduce((longest, end) => Math.max(longest, end), this.#old.length);
   }
 
-  make(operations: readonly Operation[]): Buffer {
-    const value = Buffer.alloc(this.lengthFor(operations));
-    this.#old.copy(value);
+  patch(value: Buffer): void {
     for (const [index, byte] of this.#changed) value[index] = byte;
-    return value;
   }
 }
 

@@ -1,13 +1,14 @@
-// An `Edit` is a read-modify-write, which computes a key's new value from its previous value: INCR,
-// APPEND, SETBIT. The write's coordinator applies it under the key lock, so each operation takes
-// effect exactly once, and no client has to retry because of a concurrent writer.
+// An `Edit` computes the new value of one string from its previous value: INCR, APPEND, SETBIT. The
+// handler of a command passes it to its keys, which apply it while nothing else writes the key: the
+// leader's batch, or without a majority the first live primary. So it is never retried.
 //
-// An `Edit` consists of a name and arguments, so that it can be sent to the leader. It is a
-// pure function: the node that received the client's command applies it again to the previous
-// value, which the write's outcome contains anyway, to compute the reply.
+// An `Edit` consists of a name and arguments, so that it can be sent to that primary. It is a pure
+// function: the handler applies it again to the previous value, which the write's outcome contains
+// anyway, to compute the reply.
 
 import { changeExpiry } from '../expiry.ts';
 import { editBitField } from './bit-fields.ts';
+import { setIf } from './comparisons.ts';
 import { addFloat, addInteger } from './counters.ts';
 import { type EditReply, type EditResult, NOT_A_STRING, type ValueBefore } from './edited.ts';
 import { appendBytes, setBit, setRange } from './ranges.ts';
@@ -35,6 +36,7 @@ const FUNCTIONS = {
   'set-bit': setBit,
   'bit-field': editBitField,
   expiry: changeExpiry,
+  'set-if': setIf,
 } as const satisfies Record<string, EditFunction>;
 
 export type EditName = keyof typeof FUNCTIONS;
@@ -42,8 +44,10 @@ export type EditName = keyof typeof FUNCTIONS;
 export const EDIT_NAMES = Object.keys(FUNCTIONS) as readonly EditName[];
 
 export function evaluateEdit({ name, words }: Edit, before: ValueBefore | undefined): EditResult {
-  if (before?.isCollection && name !== 'expiry') return NOT_A_STRING;
-  return FUNCTIONS[name](words, before);
+  if (!before?.isCollection || name === 'expiry') return FUNCTIONS[name](words, before);
+  // As in Redis, invalid arguments are reported before a wrong type.
+  const result = FUNCTIONS[name](words, undefined);
+  return result.isMalformed ? result : NOT_A_STRING;
 }
 
 /**

@@ -34,6 +34,22 @@ export function stringValueResult(text: string, answer: EditReply): EditResult {
   return { answer, next: { length: value.length, make: () => value } };
 }
 
+/** Returns a result that pads the old value with zeros to `length`, and then patches it. */
+export function patchedResult(
+  old: Buffer,
+  length: number,
+  answer: EditReply,
+  patch: (value: Buffer) => void,
+): EditResult {
+  const make = () => {
+    const value = Buffer.allocUnsafe(length);
+    value.fill(0, old.copy(value));
+    patch(value);
+    return value;
+  };
+  return { answer, next: { length, make, patch } };
+}
+
 /** The previous value, to which a read-modify-write is applied. */
 export interface ValueBefore {
   readonly value: Buffer;
@@ -64,10 +80,12 @@ export interface NextValue {
   /** Builds the new value. Only the coordinator of the write calls this function. */
   readonly make: () => Buffer;
   /**
-   * The new expiry. If undefined, the previous expiry is kept, or the keyspace default applies if
-   * there was no value.
+   * Set if most bytes stay. Turns the previous value, padded with zeros to `length`, into the new
+   * value in place.
    */
-  readonly expiresAt?: number;
+  readonly patch?: (value: Buffer) => void;
+  /** The new expiry, as for a put. By default `keep`. */
+  readonly expiresAt?: number | 'default' | 'keep';
   /**
    * The effect on the previous value, if the operation does not replace it (see
    * causality/counter.ts).

@@ -1,11 +1,12 @@
 // Implements APPEND, SETRANGE and SETBIT.
 
 import { integer64 } from '../../base/integer64.ts';
-import type { EditReply, EditResult, ValueBefore } from './edited.ts';
+import type { EditResult, ValueBefore } from './edited.ts';
 import {
   EMPTY,
   malformedResult,
   NOT_AN_INTEGER,
+  patchedResult,
   replyOnlyResult,
   STRING_BYTES_MAX,
   TOO_LONG,
@@ -20,7 +21,7 @@ export function appendBytes([tail = EMPTY]: readonly Buffer[], before?: ValueBef
   const old = before?.value ?? EMPTY;
   const length = old.length + tail.length;
   if (length > STRING_BYTES_MAX) return TOO_LONG;
-  return { answer: length, next: { length, make: () => Buffer.concat([old, tail], length) } };
+  return patchedResult(old, length, length, (value) => tail.copy(value, old.length));
 }
 
 /** Applies SETRANGE. The arguments are an offset and the bytes to write there. */
@@ -33,7 +34,7 @@ export function setRange([at, bytes = EMPTY]: readonly Buffer[], before?: ValueB
   if (offset + BigInt(bytes.length) > STRING_BYTES_MAX) return TOO_LONG;
   const from = Number(offset);
   const length = Math.max(old.length, from + bytes.length);
-  return modifiedResult(old, length, length, (value) => bytes.copy(value, from));
+  return patchedResult(old, length, length, (value) => bytes.copy(value, from));
 }
 
 /** Applies SETBIT. The arguments are a bit offset and 0 or 1. */
@@ -46,7 +47,7 @@ export function setBit([at, bit]: readonly Buffer[], before?: ValueBefore): Edit
   const index = Math.floor(offset / 8);
   const mask = 0x80 >> (offset % 8);
   const answer = ((old[index] ?? 0) & mask) === 0 ? 0 : 1;
-  return modifiedResult(old, Math.max(old.length, index + 1), answer, (value) => {
+  return patchedResult(old, Math.max(old.length, index + 1), answer, (value) => {
     const byte = value[index] as number;
     value[index] = wanted === 1n ? byte | mask : byte & ~mask;
   });
@@ -57,23 +58,4 @@ export function bitOffset(word: Buffer | undefined): number | undefined {
   const offset = integer64(word);
   const isInRange = offset !== undefined && offset >= 0n && offset / 8n < STRING_BYTES_MAX;
   return isInRange ? Number(offset) : undefined;
-}
-
-/**
- * Returns a result whose new value is the old value, zero-padded to `length` and then modified by
- * `change`.
- */
-export function modifiedResult(
-  old: Buffer,
-  length: number,
-  answer: EditReply,
-  change: (value: Buffer) => void,
-): EditResult {
-  const make = () => {
-    const value = Buffer.alloc(length);
-    old.copy(value);
-    change(value);
-    return value;
-  };
-  return { answer, next: { length, make } };
 }

@@ -32,8 +32,9 @@ import {
 } from '../quorum/replicated-write.ts';
 import type { RequestPlacement } from '../quorum/request-placement.ts';
 import type { StoreBatches } from '../quorum/store-batches.ts';
-import { isUnconditionalPut, needsRead } from '../replica/change.ts';
+import { isUnconditionalPut, needsRead, resolveEdit } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { KeyLocks } from '../replica/key-locks.ts';
 import type { LocallyAppliedWrite, Refusal, TooLate, VersionOptions } from '../replica/replica.ts';
 
 export interface CoordinatedWriteDependencies {
@@ -66,6 +67,8 @@ export class CoordinatedWrites {
   readonly #reader: QuorumReader;
   readonly #ownDisk: DeadlineSweep;
   readonly #stores: StoreBatches;
+  /** A merge function may run on another thread, for which the replica's own lock is too short. */
+  readonly #mergeLocks = new KeyLocks();
 
   constructor(context: ReplicationContext, dependencies: CoordinatedWriteDependencies) {
     const { ownDisk, reader } = dependencies;
@@ -101,8 +104,10 @@ export class CoordinatedWrites {
     const options = { need, deadlineMs, targets: NO_TARGETS };
     if (!needsRead(request)) return this.#put(request, located, options);
     const mayCount = request.change.kind === 'edit';
-    const outcome = this.#readAndWrite(request, located, { ...options, mayCount });
-    return request.change.kind === 'delete' ? outcome.then(asDeleteOutcome) : outcome;
+    const run = () => this.#readAndWrite(request, located, { ...options, mayCount });
+    const needsLock = located.keyspace.merge !== undefined && !isUnconditionalPut(request);
+    const outcome = needsLock ? this.#mergeLocks.take(located.at, run) : run();
+    return request.change.kind === 'delete' ? thenOrNow(outcome, asDeleteOutcome) : outcome;
   }
 
   /**
@@ -256,14 +261,32 @@ export class CoordinatedWrites {
     }
     const read = await this.#readIntoCopy(located, { need, deadlineMs });
     if (read.kind === 'no-answer') return { ...read, kind: 'not-applied' };
-    const usesValue = request.change.kind === 'expire' || request.returnPrevious === true;
-    if (!usesValue || !isMerged) return this.#writeAndReplicate(request, located, options);
-    const value = await this.#mergedValue(located, read.object);
-    if (value === undefined) return this.#writeAndReplicate(request, located, options);
+    const { kind } = request.change;
+    const usesValue = kind === 'edit' || kind === 'expire' || request.returnPrevious === true;
+    if (usesValue && isMerged) return this.#writeOverMerged(request, located, read.object, options);
+    return this.#writeAndReplicate(request, located, options);
+  }
+
+  /** Runs a write that uses the merged value of `object`, which no replica has stored. */
+  async #writeOverMerged(
+    request: WriteRequest,
+    located: LocatedKey,
+    object: StoredObject,
+    options: CoordinatedWriteOptions,
+  ): Promise<WriteOutcome> {
+    const value = await this.#mergedValue(located, object);
+    let plain: WriteRequest;
+    if (request.change.kind === 'edit') {
+      const nowMs = this.#context.view.wallMs();
+      const change = resolveEdit(located.keyspace, request.change, value, nowMs);
+      if (change === undefined) return { kind: 'condition-failed', previous: value };
+      // With `returnPrevious`, a put counts as a derived write.
+      plain = { ...request, change, returnPrevious: true };
+    } else if (value === undefined) return this.#writeAndReplicate(request, located, options);
+    else plain = asPutOf(request, value);
     // Writes that arrived after the read are not in the merged value, so they remain as siblings.
-    const { context = read.object.context } = request;
-    const merged = { ...asPutOf(request, value), context };
-    const outcome = await this.#writeAndReplicate(merged, located, options);
+    const { context = object.context } = request;
+    const outcome = await this.#writeAndReplicate({ ...plain, context }, located, options);
     const reportsPrevious = outcome.kind === 'ok' || outcome.kind === 'condition-failed';
     return reportsPrevious ? { ...outcome, previous: value } : outcome;
   }

@@ -19,6 +19,7 @@
 import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { rejectFutureIncarnations } from '../../causality/context.ts';
+import { COMPARED_BYTES_MAX } from '../../datatypes/strings/comparisons.ts';
 import type { Edit } from '../../datatypes/strings/edit.ts';
 import { sleep } from '../../host/host.ts';
 import type { Merger } from '../../merge/merger.ts';
@@ -35,13 +36,13 @@ import type {
   WriteRequest,
 } from '../../protocol/request.ts';
 import { ReplicatedLog, type Routing } from '../leader/replicated-log.ts';
-import { extraMs } from '../load/admission.ts';
+import { carriedBytesOf, extraMs } from '../load/admission.ts';
 import { visibleSiblings } from '../pages/expiring-head.ts';
 import { Forwarder, isRequestError } from '../quorum/forwarder.ts';
 import { type Hedger, noHedges } from '../quorum/hedger.ts';
 import { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive, type LocatedKey } from '../quorum/located-key.ts';
-import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
+import { mergedValues } from '../quorum/merged-values.ts';
 import { QuorumReader, type ReadResult } from '../quorum/quorum-reader.ts';
 import { DeadlineSweep } from '../quorum/replicated-write.ts';
 import { RequestPlacement } from '../quorum/request-placement.ts';
@@ -49,7 +50,7 @@ import { StoreBatches } from '../quorum/store-batches.ts';
 import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { CoordinatedWrites } from './coordinated-writes.ts';
-import { editByTrial } from './old-node-edits.ts';
+import { editOnOldNode } from './old-node-edits.ts';
 
 /** Delay before retrying a request that no node accepted. */
 const RETRY_DELAY_MS = 20;
@@ -175,6 +176,11 @@ export class Coordinator {
     const located = this.#placement.locate(request);
     const { clock } = this.#context;
     if (request.context !== undefined) rejectFutureIncarnations(request.context, clock.wallMs());
+    const { change } = request;
+    if (change.kind === 'edit' && change.name === 'set-if') {
+      const isTooLarge = carriedBytesOf(request) > COMPARED_BYTES_MAX;
+      if (isTooLarge || this.#mayHaveOldNodes) return this.#editOnOldNode(request, change, located);
+    }
     if (!isLogged(request, located.keyspace)) return this.#writeDirectly(request, located, endMs);
     const direct = () => this.#writeWithoutMajority(request);
     return this.#writeLogged(request, located, { direct });
@@ -237,8 +243,8 @@ export class Coordinator {
   ): MaybePromise<WriteOutcome> {
     const need = this.#placement.needOfWrite(request, located);
     const { change } = request;
-    if (change.kind === 'edit' && located.keyspace.merge !== undefined) {
-      return this.#editByTrial(request, change);
+    if (change.kind === 'edit' && located.keyspace.merge !== undefined && this.#mayHaveOldNodes) {
+      return this.#editOnOldNode(request, change, located);
     }
     if (
       !this.#placement.mayCoordinate(located) ||
@@ -260,15 +266,22 @@ export class Coordinator {
     }
   }
 
-  #editByTrial(request: WriteRequest, change: Edit): Promise<WriteOutcome> {
+  get #mayHaveOldNodes(): boolean {
+    return this.#context.peers.allSupport('direct-edits') !== true;
+  }
+
+  #editOnOldNode(
+    request: WriteRequest,
+    change: Edit,
+    { keyspace }: LocatedKey,
+  ): Promise<WriteOutcome> {
     const deadlineMs = this.#placement.deadline() + extraMs(request);
-    return editByTrial(request, change, {
+    return editOnOldNode(request, change, {
+      keyspace,
       get: async (each) => this.get(each),
       write: async (each) => this.write({ ...each, stream: undefined }),
       isPastDeadline: () => this.#context.clock.monotonicMs() >= deadlineMs,
-      throwUnmerged: (why) => {
-        throw mergeFailed(why);
-      },
+      nowMs: () => this.#context.view.wallMs(),
     });
   }
 

@@ -7,7 +7,7 @@ import type { Edit } from '../../datatypes/strings/edit.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { WriteReceipt, WriteRequest } from '../../protocol/request.ts';
 import { decide } from '../replica/change.ts';
-import { editByTrial, type Trial } from './old-node-edits.ts';
+import { editOnOldNode, type OldNodeAccess } from './old-node-edits.ts';
 
 const KEY = { keyspace: 0 as KeyspaceNumber, key: Buffer.from('n') };
 const ADD: Edit = { kind: 'edit', name: 'add', words: [Buffer.from('1')] };
@@ -20,7 +20,7 @@ const RECEIPT: WriteReceipt = {
 };
 
 /** A store with a single key that responds asynchronously, like a remote node. */
-function oneKey(): Trial & { readonly value: () => string | undefined } {
+function oneKey(): OldNodeAccess & { readonly value: () => string | undefined } {
   let object = EMPTY_OBJECT;
   let counter = 0;
   const write = async (request: WriteRequest) => {
@@ -43,31 +43,32 @@ function oneKey(): Trial & { readonly value: () => string | undefined } {
       return { kind: 'found', values, context, receipt: RECEIPT };
     },
     isPastDeadline: () => false,
-    throwUnmerged: (why) => assert.fail(why),
+    keyspace: DEFAULT_KEYSPACE,
+    nowMs: () => 1,
     value: () => liveSiblings(object, 1)[0]?.value.toString(),
   };
 }
 
 test('concurrent optimistic increments are each applied exactly once', async () => {
-  const trial = oneKey();
+  const access = oneKey();
   const outcomes = await Promise.all(
-    Array.from({ length: 30 }, () => editByTrial({ ...KEY, change: ADD }, ADD, trial)),
+    Array.from({ length: 30 }, () => editOnOldNode({ ...KEY, change: ADD }, ADD, access)),
   );
-  assert.equal(trial.value(), '30');
+  assert.equal(access.value(), '30');
   const before = outcomes.map((each) => each.kind === 'ok' && each.previous?.value.toString());
   assert.equal(new Set(before).size, 30, 'each client saw a different previous value');
 });
 
 test('a failed attempt returns the value, and a timeout reports not-applied', async () => {
-  const trial = oneKey();
-  await trial.write({ ...KEY, change: { kind: 'put', value: Buffer.from('x'), expiresAt: 0 } });
-  const refused = await editByTrial({ ...KEY, change: ADD }, ADD, trial);
+  const access = oneKey();
+  await access.write({ ...KEY, change: { kind: 'put', value: Buffer.from('x'), expiresAt: 0 } });
+  const refused = await editOnOldNode({ ...KEY, change: ADD }, ADD, access);
   assert.equal(refused.kind, 'condition-failed');
   assert.equal(refused.kind === 'condition-failed' && refused.previous?.value.toString(), 'x');
-  const late: Trial = {
-    ...trial,
+  const late: OldNodeAccess = {
+    ...access,
     get: async () => ({ kind: 'missing', context: [], receipt: RECEIPT }),
     isPastDeadline: () => true,
   };
-  assert.equal((await editByTrial({ ...KEY, change: ADD }, ADD, late)).kind, 'not-applied');
+  assert.equal((await editOnOldNode({ ...KEY, change: ADD }, ADD, late)).kind, 'not-applied');
 });

@@ -1,55 +1,45 @@
-// Applies a read-modify-write optimistically: reads the key, writes on the condition that it is
-// unchanged, and retries on a conflict. If fifty clients increment one key, only one succeeds per
-// round. This path is therefore used only in keyspaces with a merge function, where the leader
-// cannot apply the operation alone because a user module may compute the value.
+// An adapter for an upgrade from release 0a0594dd, whose nodes lack the capability `direct-edits`.
+// As the first live primary, such a node neither knows the edit `set-if`, nor applies an edit to
+// the result of a merge function. It gets the result of the edit as a conditional write instead,
+// which is repeated after a conflict. So does any node if the two values of a SET … IFEQ do not fit
+// into one message.
 
-import { type Edit, evaluateEdit } from '../../datatypes/strings/edit.ts';
+import type { Edit } from '../../datatypes/strings/edit.ts';
+import { consistentReadLevel, type Keyspace } from '../../protocol/keyspace.ts';
 import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../../protocol/request.ts';
+import { mergeFailed } from '../quorum/merged-values.ts';
+import { resolveEdit } from '../replica/change.ts';
 
-export interface Trial {
+export interface OldNodeAccess {
+  readonly keyspace: Keyspace;
   readonly get: (request: GetRequest) => Promise<GetOutcome>;
   readonly write: (request: WriteRequest) => Promise<WriteOutcome>;
-  /** Whether the deadline for another attempt has passed. */
+  readonly nowMs: () => number;
   readonly isPastDeadline: () => boolean;
-  /** Throws the client error for siblings that could not be merged. */
-  readonly throwUnmerged: (why: string) => never;
 }
 
-/** Runs the retry loop. Rejects with any error that `trial` raises. */
-export async function editByTrial(
-  request: WriteRequest,
+/** Rejects with MERGE_FAILED, VALUE_TOO_LARGE, and the errors of `access`. */
+export async function editOnOldNode(
+  { keyspace, key, home, w }: WriteRequest,
   edit: Edit,
-  trial: Trial,
+  access: OldNodeAccess,
 ): Promise<WriteOutcome> {
-  const { keyspace, key, home, w } = request;
-  for (let attempt = 0; ; attempt++) {
-    // Retries read a quorum, because a smaller read may not see the write that caused the conflict.
-    const r = attempt === 0 ? undefined : 'quorum';
-    const read = await trial.get({ keyspace, key, r, home });
-    if (read.kind === 'no-answer') {
+  // A smaller read may miss the write that makes a comparison true, or that caused a conflict.
+  const consistent = consistentReadLevel(access.keyspace);
+  for (let r = edit.name === 'set-if' ? consistent : undefined; ; r = consistent) {
+    const read = await access.get({ keyspace, key, r, home });
+    if (read.kind === 'no-answer')
       return { kind: 'not-applied', needed: read.needed, got: read.got };
-    }
     const isFound = read.kind === 'found';
-    if (isFound && read.merge?.kind === 'unmerged') trial.throwUnmerged(read.merge.why);
+    if (isFound && read.merge?.kind === 'unmerged') throw mergeFailed(read.merge.why);
     const previous = isFound ? read.values[0] : undefined;
-    const { next } = evaluateEdit(edit, previous);
-    if (next === undefined) return { kind: 'condition-failed', previous };
+    const change = resolveEdit(access.keyspace, edit, previous, access.nowMs());
+    if (change === undefined) return { kind: 'condition-failed', previous };
+    const { context } = read;
     const condition = 'unchanged';
-    const options = { keyspace, key, condition, context: read.context, home, w } as const;
-    const outcome = await trial.write(
-      next === 'deleted'
-        ? { ...options, change: { kind: 'delete' } }
-        : {
-            ...options,
-            change: {
-              kind: 'put',
-              value: next.make(),
-              expiresAt: next.expiresAt ?? previous?.expiresAt ?? 'default',
-            },
-          },
-    );
+    const outcome = await access.write({ keyspace, key, change, condition, context, home, w });
     if (outcome.kind === 'ok') return { ...outcome, previous };
     if (outcome.kind !== 'condition-failed') return outcome;
-    if (trial.isPastDeadline()) return { kind: 'not-applied', needed: 1, got: 0 };
+    if (access.isPastDeadline()) return { kind: 'not-applied', needed: 1, got: 0 };
   }
 }

@@ -10,7 +10,7 @@ import type { WriteOrder } from '../../causality/successor.ts';
 import { descends, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
 import { type Edit, evaluateEdit } from '../../datatypes/strings/edit.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { LiveValue, PutExpiry, WriteRequest } from '../../protocol/request.ts';
+import type { Change, LiveValue, PutExpiry, WriteRequest } from '../../protocol/request.ts';
 
 export type Decision =
   | {
@@ -157,7 +157,7 @@ export function decide(
     const expiresAt = putExpiry(change.expiresAt, previous, defaultExpiry(keyspace, nowMs));
     return { kind: 'write', seen, isTombstone: false, value: change.value, expiresAt, previous };
   }
-  if (change.kind === 'edit') return decideEdit(keyspace, { change, seen, previous, nowMs });
+  if (change.kind === 'edit') return decideEdit(keyspace, change, seen, previous, nowMs);
   if (previous === undefined) return { kind: 'condition-failed', previous };
   if (change.kind === 'delete') {
     return { kind: 'write', seen, isTombstone: true, value: NO_VALUE, expiresAt: 0, previous };
@@ -174,17 +174,10 @@ export function decide(
  */
 function decideEdit(
   keyspace: Keyspace,
-  {
-    change,
-    seen,
-    previous,
-    nowMs,
-  }: {
-    readonly change: Edit;
-    readonly seen: VersionVector;
-    readonly previous: LiveValue | undefined;
-    readonly nowMs: number;
-  },
+  change: Edit,
+  seen: VersionVector,
+  previous: LiveValue | undefined,
+  nowMs: number,
 ): Decision {
   const { next } = evaluateEdit(change, previous);
   if (next === undefined) return { kind: 'condition-failed', previous };
@@ -198,11 +191,26 @@ function decideEdit(
     const fix = 'Split it over several keys.';
     throw new KvorumError('VALUE_TOO_LARGE', `${message}${objectBytesMax}`, fix);
   }
-  const before = previous?.expiresAt ?? defaultExpiry(keyspace, nowMs);
-  const expiresAt = next.expiresAt ?? before;
+  const expiresAt = putExpiry(next.expiresAt ?? 'keep', previous, defaultExpiry(keyspace, nowMs));
   const value = next.make();
   const { effect } = next;
   return { kind: 'write', seen, isTombstone: false, value, expiresAt, previous, effect };
+}
+
+/**
+ * Returns the put or delete that has the result of an edit, for a replica that cannot apply the
+ * edit itself. Returns undefined if there is nothing to write. Throws like decide().
+ */
+export function resolveEdit(
+  keyspace: Keyspace,
+  edit: Edit,
+  previous: LiveValue | undefined,
+  nowMs: number,
+): Change | undefined {
+  const decision = decideEdit(keyspace, edit, EMPTY_VECTOR, previous, nowMs);
+  if (decision.kind !== 'write') return undefined;
+  const { expiresAt, isTombstone, value } = decision;
+  return isTombstone ? { kind: 'delete' } : { kind: 'put', value, expiresAt };
 }
 
 function defaultExpiry({ ttlMs }: Keyspace, nowMs: number): number {

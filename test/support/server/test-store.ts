@@ -413,7 +413,7 @@ function plainChange(change: Change, previous: LiveValue | undefined) {
   const { next } = evaluateEdit(change, previous);
   if (next === undefined) return undefined;
   if (next === 'deleted') return { kind: 'delete' } as const;
-  const expiresAt = next.expiresAt ?? previous?.expiresAt ?? 'default';
+  const expiresAt = next.expiresAt ?? 'keep';
   const isCollection = change.name === 'expiry' ? previous?.isCollection : undefined;
   return { kind: 'put', value: next.make(), expiresAt, isCollection } as const;
 }
