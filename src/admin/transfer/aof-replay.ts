@@ -3,7 +3,7 @@
 
 import { badOption } from '../../base/errors.ts';
 import { parseDumpedLibraries } from '../../rdb/dump.ts';
-import { findCollectionHandler } from './aof-collection-commands.ts';
+import { findCollectionHandler } from './aof-data-commands.ts';
 import { KEY_COMMANDS } from './aof-key-commands.ts';
 import { STRING_COMMANDS } from './aof-string-commands.ts';
 import { type Handler, LoggedCommand } from './logged-command.ts';
