@@ -1,6 +1,7 @@
 // Bit commands: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP, BITFIELD and BITFIELD_RO.
 
 import { integer64 } from '../../base/integer64.ts';
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import {
   BIT_OPERATORS,
   BitOperation,
@@ -9,7 +10,6 @@ import {
   singlesOutFirst,
 } from '../../datatypes/strings/bits.ts';
 import { evaluateEdit, validateEdit } from '../../datatypes/strings/edit.ts';
-import { consistentReadLevel, findKeyspaceByNumber } from '../../protocol/keyspace.ts';
 import type { Change, GetOutcome } from '../../protocol/request.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
@@ -17,6 +17,7 @@ import { optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
+import { combineInSteps, runOnOneLeader } from '../keys/separate-steps.ts';
 import {
   isFailedWrite,
   NOT_AN_INTEGER,
@@ -243,7 +244,7 @@ function findBit(call: Call): Reply | Promise<Reply> {
   });
 }
 
-async function combineValues(call: Call): Promise<Reply> {
+function combineValues(call: Call): MaybePromise<Reply> {
   const { args } = call;
   const operator = BIT_OPERATORS.find((each) => each === optionOf(args[1]));
   if (operator === undefined) return SYNTAX_ERROR;
@@ -255,52 +256,54 @@ async function combineValues(call: Call): Promise<Reply> {
     return error(`ERR BITOP ${name} must be called with at least two source keys.`);
   }
   const target = args[2] as Buffer;
-  const sources = args.slice(3).filter((key) => !key.equals(target));
+  const sources = args.slice(3);
   const operation = new BitOperation(operator);
-  let failure: Reply | undefined;
-  await new ManyKeys(call).read(sources, (outcome, key) => {
-    const value = stringOf(outcome);
-    if (Buffer.isBuffer(value)) operation.add(value, key === args[3]);
-    else failure ??= value;
-    return failure === undefined;
-  });
-  if (failure !== undefined) return failure;
-  const targetCount = args.length - 3 - sources.length;
-  if (targetCount > 0) return combineIntoSource(call, operation, targetCount);
-  const value = operation.finish();
-  return new KeyAccess(call).writeThen(target, changeTo(value), (outcome) => {
-    return isFailedWrite(outcome) ? writeFailedReply(outcome) : value.length;
+  if (call.transaction === undefined && sources.some((key) => key.equals(target))) {
+    return runOnOneLeader(call, () => combineIntoSource(call, operation));
+  }
+  return thenOrNow(addOperands(call, operation, sources), (failure) => {
+    if (failure !== undefined) return failure;
+    const value = operation.finish();
+    return new KeyAccess(call).writeThen(target, changeTo(value), (outcome) => {
+      return isFailedWrite(outcome) ? writeFailedReply(outcome) : value.length;
+    });
   });
 }
 
-/**
- * Runs a BITOP whose target is also a source. The target is written only if it is unchanged since
- * it was read. `others` has the other sources, and `count` tells how often the target is a source.
- */
-async function combineIntoSource(call: Call, others: BitOperation, count: number): Promise<Reply> {
-  const target = call.args[2] as Buffer;
-  const keys = new KeyAccess(call);
-  const r = consistentReadLevel(
-    findKeyspaceByNumber(call.environment.node.keyspaces, call.keyspace),
-  );
-  const endMs = call.environment.clock.monotonicMs() + call.environment.limits.silentWaitMsMax;
-  do {
-    const read = await keys.read(target, { r });
-    const old = stringOf(read);
-    if (!Buffer.isBuffer(old) || read.kind === 'no-answer') return old;
+/** Adds the values of the keys to the operation. Returns the error reply if a read fails. */
+function addOperands(
+  call: Call,
+  operation: BitOperation,
+  keys: readonly Buffer[],
+): MaybePromise<Reply | undefined> {
+  let failure: Reply | undefined;
+  // A script may pass the same buffer for several arguments.
+  let first = call.args[3];
+  const reading = new ManyKeys(call).read(keys, (outcome, key) => {
+    const value = stringOf(outcome);
+    if (Buffer.isBuffer(value)) operation.add(value, key === first);
+    else failure ??= value;
+    if (key === first) first = undefined;
+    return failure === undefined;
+  });
+  return thenOrNow(reading, () => failure);
+}
+
+/** Runs a BITOP whose target is also a source, without a leader. `others` has no operands yet. */
+async function combineIntoSource(call: Call, others: BitOperation): Promise<Reply> {
+  const [, , target, ...sources] = call.args as readonly [Buffer, Buffer, Buffer, ...Buffer[]];
+  const otherSources = sources.filter((key) => !key.equals(target));
+  const failure = await addOperands(call, others, otherSources);
+  if (failure !== undefined) return failure;
+  const count = sources.length - otherSources.length;
+  return combineInSteps(call, (old) => {
     const operation = others.copy();
     // After two occurrences, two more change nothing under any operator.
     for (let added = 0; added < Math.min(count, 2 + (count % 2)); added++) {
-      operation.add(old, added === 0 && target.equals(call.args[3] as Buffer));
+      operation.add(old, added === 0 && target.equals(sources[0] as Buffer));
     }
-    const value = operation.finish();
-    if (value.length === 0 && read.kind === 'missing') return 0;
-    const condition = { condition: 'unchanged', context: read.context } as const;
-    const outcome = await keys.write(target, changeTo(value), condition);
-    if (isFailedWrite(outcome)) return writeFailedReply(outcome);
-    if (outcome.kind === 'ok') return value.length;
-  } while (call.environment.clock.monotonicMs() < endMs);
-  return error('TRYAGAIN the key changes too often: nothing was written');
+    return changeTo(operation.finish());
+  });
 }
 
 function changeTo(value: Buffer): Change {

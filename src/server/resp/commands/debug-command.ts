@@ -2,8 +2,8 @@
 
 import type { Slot } from '../../../base/ids.ts';
 import { KeyAccess } from '../../../commands/access/key-access.ts';
+import { dumpKey } from '../../../commands/keys/dump.ts';
 import { encodingOf } from '../../../commands/keys/object.ts';
-import { dumpKey } from '../../../commands/keys/transfer.ts';
 import { readFailedReply } from '../../../commands/replies/error-replies.ts';
 import {
   error,

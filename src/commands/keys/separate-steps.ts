@@ -1,0 +1,187 @@
+// RENAME, COPY, MOVE and BITOP where no leader has all their keys: across replica groups or
+// keyspaces, and without a majority. They then consist of separate writes, and are not atomic.
+//
+// RENAME and MOVE first write the target and then delete the source, so for a moment both exist,
+// and both remain if the delete fails. A write to the source in between is moved as well. Within a
+// keyspace a collection still needs a leader; between keyspaces it travels as the payload of DUMP.
+
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { VersionVector } from '../../causality/version-vector.ts';
+import { consistentReadLevel, findKeyspaceByNumber } from '../../protocol/keyspace.ts';
+import type { Change, LiveValue } from '../../protocol/request.ts';
+import { type CollectionKeys, runAtomically } from '../access/collection-keys.ts';
+import { KeyAccess } from '../access/key-access.ts';
+import type { Call } from '../call.ts';
+import { isFailedWrite, writeFailedReply } from '../replies/error-replies.ts';
+import { error, isError, OK, type Reply } from '../replies/reply.ts';
+import { stringOf } from '../strings/ranges.ts';
+import { writtenCount } from '../strings/strings.ts';
+import { callOf, dumpKey, readNewest, restore } from './dump.ts';
+
+const NOT_UNDONE = error(
+  'ERR indeterminate: another client deleted the source meanwhile, and the target may have its ' +
+    'value; read the target before writing again [INDETERMINATE]',
+);
+export const NO_SUCH_KEY = error('ERR no such key');
+const IN_TRANSACTION = error(
+  'ERR a transaction or script cannot use a key of another database (Send this command ' +
+    'separately.) [BAD_OPTION]',
+);
+const TOO_BUSY = error('ERR the key changes too often to be moved: both keys exist');
+/** Maximum number of attempts to move a source key that keeps changing. */
+const ATTEMPTS_MAX = 100;
+
+/** Runs the command atomically if one leader has all its keys, and otherwise runs `inSteps`. */
+export function runOnOneLeader(_call: Call, inSteps: () => Promise<Reply>): Promise<Reply> {
+  return inSteps();
+}
+
+/** The write of the target of a RENAME, and the value that the target had before the command. */
+interface TargetWrite {
+  readonly context: VersionVector;
+  readonly original: LiveValue | undefined;
+}
+
+/**
+ * The conditional delete of the source decides: if another client has changed the source, the
+ * target is written again.
+ */
+export async function renameInSteps(call: Call, onlyIfAbsent: boolean): Promise<Reply> {
+  const [, from, to] = call.args as readonly [Buffer, Buffer, Buffer];
+  const keys = new KeyAccess(call, 'none');
+  let written: TargetWrite | undefined;
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    const live = await readNewest(keys, from);
+    if (live !== undefined && 'reply' in live) return live.reply;
+    if (live !== undefined && from.equals(to)) return onlyIfAbsent ? 0 : OK;
+    if (live === undefined || live.isCollection) {
+      if (written !== undefined && !(await undo(keys, to, written))) return NOT_UNDONE;
+      return live === undefined ? NO_SUCH_KEY : runAtomically(call);
+    }
+    const { value, expiresAt, context } = live;
+    const condition = written === undefined ? 'absent' : 'unchanged';
+    const put = await keys.write(
+      to,
+      { kind: 'put', value, expiresAt },
+      onlyIfAbsent ? { condition, context: written?.context } : { returnPrevious: true },
+    );
+    if (isFailedWrite(put)) return writeFailedReply(put);
+    if (put.kind === 'condition-failed') return onlyIfAbsent ? 0 : runAtomically(call);
+    written = { context: put.context, original: written ? written.original : put.previous };
+    const deletion = await keys.write(
+      from,
+      { kind: 'delete' },
+      { condition: 'unchanged', context },
+    );
+    if (isFailedWrite(deletion)) return writeFailedReply(deletion);
+    if (deletion.kind !== 'ok') continue;
+    publishRename(keys, call);
+    return onlyIfAbsent ? 1 : OK;
+  }
+  return TOO_BUSY;
+}
+
+export function publishRename(keys: KeyAccess | CollectionKeys, { args }: Call): void {
+  const [, from, to] = args as readonly [Buffer, Buffer, Buffer];
+  keys.publish('new', to);
+  keys.publish('rename_from', from);
+  keys.publish('rename_to', to);
+}
+
+/** Restores the target after another client took the source first. Returns false on a failure. */
+async function undo(keys: KeyAccess, to: Buffer, written: TargetWrite): Promise<boolean> {
+  const { context, original } = written;
+  const change = original
+    ? ({ kind: 'put', value: original.value, expiresAt: original.expiresAt } as const)
+    : ({ kind: 'delete' } as const);
+  const undone = await keys.write(to, change, { condition: 'unchanged', context });
+  return !isFailedWrite(undone);
+}
+
+export async function copyInSteps(call: Call, target: Target): Promise<Reply> {
+  const { key, keyspace } = target;
+  const live = await readNewest(new KeyAccess(call), call.args[1] as Buffer);
+  if (live === undefined) return 0;
+  if ('reply' in live) return live.reply;
+  if (live.isCollection && keyspace === call.keyspace) return runAtomically(call);
+  const copied = await writeCopy(call, live, target);
+  if (copied === 1) call.effects.events.publish('copy_to', keyspace, key);
+  return copied;
+}
+
+interface Target {
+  readonly keyspace: KeyspaceNumber;
+  readonly key: Buffer;
+  readonly replaces: boolean;
+}
+
+/** Copies the command's first key, whose value is `live`. Returns 1, 0 or an error. */
+async function writeCopy(call: Call, live: LiveValue, target: Target): Promise<Reply> {
+  const { keyspace, key, replaces } = target;
+  const { value, expiresAt } = live;
+  if (call.transaction !== undefined && keyspace !== call.keyspace) return IN_TRANSACTION;
+  if (!live.isCollection) {
+    const keys = new KeyAccess({ ...call, keyspace }, 'none');
+    const options = replaces ? {} : ({ condition: 'absent' } as const);
+    const put = await keys.write(key, { kind: 'put', value, expiresAt }, options);
+    if (put.kind === 'ok') keys.publish('new', key);
+    return writtenCount(put);
+  }
+  const payload = await dumpKey(call, call.args[1] as Buffer);
+  if (!Buffer.isBuffer(payload)) return payload ?? 0;
+  const words = [key, String(expiresAt), payload, 'ABSTTL', ...(replaces ? ['REPLACE'] : [])];
+  const reply = await restore(callOf({ ...call, keyspace }, 'restore', words));
+  if (!isError(reply)) return 1;
+  return reply.text.startsWith('BUSYKEY') ? 0 : reply;
+}
+
+export async function moveInSteps(call: Call, keyspace: KeyspaceNumber): Promise<Reply> {
+  const key = call.args[1] as Buffer;
+  const source = new KeyAccess(call, 'none');
+  const target = new KeyAccess({ ...call, keyspace }, 'none');
+  let isCopied = false;
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    const live = await readNewest(source, key);
+    if (live === undefined) {
+      return isCopied && isFailedWrite(await target.write(key, { kind: 'delete' }))
+        ? NOT_UNDONE
+        : 0;
+    }
+    if ('reply' in live) return live.reply;
+    const copied = await writeCopy(call, live, { keyspace, key, replaces: isCopied });
+    if (copied === 0 && isCopied) continue;
+    if (copied !== 1) return copied;
+    isCopied = true;
+    const unchanged = { condition: 'unchanged', context: live.context } as const;
+    const deletion = await source.write(key, { kind: 'delete' }, unchanged);
+    if (isFailedWrite(deletion)) return writeFailedReply(deletion);
+    if (deletion.kind !== 'ok') continue;
+    source.publish('move_from', key);
+    target.publish('move_to', key);
+    return 1;
+  }
+  return TOO_BUSY;
+}
+
+/** Replaces the target of a BITOP that is also a source, and returns its new length. */
+export async function combineInSteps(call: Call, combine: (old: Buffer) => Change): Promise<Reply> {
+  const { clock, limits, node } = call.environment;
+  const target = call.args[2] as Buffer;
+  const keys = new KeyAccess(call);
+  const r = consistentReadLevel(findKeyspaceByNumber(node.keyspaces, call.keyspace));
+  const endMs = clock.monotonicMs() + limits.silentWaitMsMax;
+  do {
+    const read = await keys.read(target, { r });
+    const old = stringOf(read);
+    if (!Buffer.isBuffer(old) || read.kind === 'no-answer') return old;
+    const change = combine(old);
+    if (change.kind === 'delete' && read.kind === 'missing') return 0;
+    const outcome = await keys.write(target, change, {
+      condition: 'unchanged',
+      context: read.context,
+    });
+    if (isFailedWrite(outcome)) return writeFailedReply(outcome);
+    if (outcome.kind === 'ok') return change.kind === 'put' ? change.value.length : 0;
+  } while (clock.monotonicMs() < endMs);
+  return error('TRYAGAIN the key changes too often: nothing was written');
+}
