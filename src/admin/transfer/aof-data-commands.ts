@@ -1,5 +1,5 @@
-// Replays the commands of an append-only file that write collections and HyperLogLogs. The commands
-// of Redis 7 run through Kvorum's own handlers, on the keys and pages of the staging area.
+// Replays the commands of an append-only file that write strings and collections. They run through
+// Kvorum's own handlers, on the keys and pages of the staging area.
 //
 // A key becomes unsupported when it gets a type or a feature that Kvorum does not have, or when it
 // is computed from such a key. Its content is unknown from then on. Redis deletes a collection with
@@ -13,14 +13,11 @@ import { DATA_COMMANDS } from '../../commands/data-commands.ts';
 import { keyUses } from '../../commands/permissions.ts';
 import { isError } from '../../commands/replies/reply.ts';
 import { type DetachedKeys, runDetached } from '../../commands/transactions/run-detached.ts';
-import { typeOfValue } from '../../datatypes/envelope.ts';
-import type { CollectionType } from '../../datatypes/head.ts';
-import type { Change } from '../../node/store.ts';
 import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
-import { stringValue } from './aof-string-commands.ts';
-import { OBSTACLES } from './entry.ts';
-import type { Handler, LoggedCommand } from './logged-command.ts';
-import type { ReplayedKeys } from './replayed-keys.ts';
+import { LONG_VALUE, OBSTACLES } from './entry.ts';
+import { type Handler, LoggedCommand } from './logged-command.ts';
+import type { ReplayedKeys, UnsupportedValue } from './replayed-keys.ts';
+import { applyWrite, certainValue } from './replayed-writes.ts';
 
 const COMMANDS = new CommandIndex(DATA_COMMANDS);
 const UNKNOWN_OPTION = 'collection that was changed with an unknown option';
@@ -51,17 +48,22 @@ const NEWER_COMMANDS = new Map<string, Handler>([
   ['xadd', addEntry],
 ]);
 
-/** Returns undefined for a command that writes no collection, or is unknown. */
-export function findCollectionHandler({ name, words }: LoggedCommand): Handler | undefined {
+/** Returns undefined for a command that writes no key, or is unknown. */
+export function findDataHandler({ name, words }: LoggedCommand): Handler | undefined {
   if (NEWER_COMMANDS.has(name)) return NEWER_COMMANDS.get(name);
   if (MODULE_COMMAND.test(name)) return marking(MODULE_VALUE, /\.(del|forget)$/.test(name));
   const found = COMMANDS.find(words);
-  if (found.kind !== 'command' || found.command.run?.isOnLeader !== true) return undefined;
+  if (found.kind !== 'command' || !mayWrite(found.command)) return undefined;
   return (command, keys) => {
     const { arity } = found.command;
     if (arity < 0 ? words.length < -arity : words.length !== arity) throw command.malformed();
     replay(found.command, words, keys);
   };
+}
+
+/** PFCOUNT is flagged as read-only, but stores its result. */
+function mayWrite({ flags, run }: Command): boolean {
+  return run?.isOnLeader === true || flags.includes('write');
 }
 
 function addEntry(command: LoggedCommand, keys: ReplayedKeys): void {
@@ -91,7 +93,7 @@ function recordMessage(args: readonly Buffer[], keys: ReplayedKeys): void {
   if (found.kind !== 'command' || words.length !== found.command.arity) return;
   const stream = keys.get(args[0] as Buffer);
   if (stream === undefined || 'misfit' in stream) return;
-  runDetached(found.command, words, detachedKeys(keys, Date.now()));
+  runDetached(found.command, words, detachedKeys(keys, found.command, words));
 }
 
 function replayAs([name, ...rest]: readonly [string, ...Buffer[]], keys: ReplayedKeys): void {
@@ -107,7 +109,8 @@ function replay(command: Command, words: readonly Buffer[], keys: ReplayedKeys):
   let misfit = UNKNOWN_OPTION;
   try {
     // The command has succeeded on the server, so an error here comes from an unknown option.
-    if (!isError(runDetached(command, words, detachedKeys(keys, timeOf(command, words))))) return;
+    if (!isError(runDetached(command, words, detachedKeys(keys, command, words)))) return;
+    if (command.run?.isOnLeader !== true) throw new LoggedCommand(words).malformed();
   } catch (error) {
     if (error instanceof UnknownContent) misfit = error.message;
     else if (error instanceof KvorumError && error.code === 'VALUE_TOO_LARGE')
@@ -116,7 +119,8 @@ function replay(command: Command, words: readonly Buffer[], keys: ReplayedKeys):
   }
   const mayBeEmpty = !command.flags.includes('denyoom') || command.keys.parts !== undefined;
   for (const { key, writes } of keyUses(command, words)) {
-    if (writes) markUnsupported(keys, key, { misfit, mayBeEmpty });
+    if (writes && command.name === 'bitop') keys.set(key, { misfit, expiresAt: 0 });
+    else if (writes) markUnsupported(keys, key, { misfit, mayBeEmpty });
   }
 }
 
@@ -125,53 +129,51 @@ function markUnsupported(
   key: Buffer,
   value: { misfit: string; mayBeEmpty?: boolean },
 ) {
-  const old = keys.get(key);
   // A collection that became empty in the meantime has lost its expiry.
-  const hasExpiry = old !== undefined && !('misfit' in old && old.mayBeEmpty);
-  keys.set(key, { ...value, expiresAt: hasExpiry ? old.expiresAt : 0 });
+  keys.set(key, { ...value, expiresAt: certainValue(keys, key)?.expiresAt ?? 0 });
 }
 
 /**
- * Returns the time at which a command is replayed. An absolute expiry of a field never counts as
+ * Returns the time at which a command is replayed. An absolute expiry never counts as
  * past, because a later command may have extended it. A relative expiry counts from now.
  */
 function timeOf({ name }: Command, words: readonly Buffer[]): number {
   const hasOption = (word: Buffer) => /^[ep]xat$/.test(optionOf(word));
-  const isAbsolute = /^h[gs]etex$/.test(name) ? words.some(hasOption) : /^hp?expireat$/.test(name);
+  const isAbsolute = /^(h?get|hset)ex$/.test(name)
+    ? words.slice(2).some(hasOption)
+    : /^h?p?expireat$/.test(name);
   return isAbsolute ? 0 : Date.now();
 }
 
-function detachedKeys(keys: ReplayedKeys, nowMs: number): DetachedKeys {
+function detachedKeys(
+  keys: ReplayedKeys,
+  command: Command,
+  words: readonly Buffer[],
+): DetachedKeys {
   return {
-    nowMs,
+    nowMs: timeOf(command, words),
     pagesOf: (id) => keys.staging.pagesOf(id),
     get(key) {
       const found = keys.get(key);
       if (found === undefined) return undefined;
-      if ('misfit' in found) throw new UnknownContent(found.misfit);
+      if ('misfit' in found) return readUnsupported(found, command, words);
       const { expiresAt } = found;
       return 'bytes' in found
         ? { value: found.bytes.view, expiresAt }
         : { value: found.envelope, expiresAt, isCollection: true };
     },
-    write: (key, change) => write(keys, key, change),
+    write: (request) => applyWrite(keys, request),
   };
 }
 
-function write(
-  keys: ReplayedKeys,
-  key: Buffer,
-  change: Extract<Change, { kind: 'put' | 'delete' }>,
-): boolean {
-  if (change.kind === 'delete') {
-    const existed = keys.get(key) !== undefined;
-    keys.delete(key);
-    return existed;
-  }
-  const { value, isCollection } = change;
-  const expiresAt = change.expiresAt === 'keep' ? (keys.get(key)?.expiresAt ?? 0) : 0;
-  if (isCollection)
-    keys.set(key, { type: typeOfValue(change) as CollectionType, envelope: value, expiresAt });
-  else keys.putEdited(key, stringValue(value, expiresAt));
-  return true;
+/** Returns what a command must have found in order to succeed, or throws UnknownContent. */
+function readUnsupported(
+  { expiresAt, misfit }: UnsupportedValue,
+  { name }: Command,
+  words: readonly Buffer[],
+): ReturnType<DetachedKeys['get']> {
+  if (name === 'msetnx' || (name === 'bitop' && misfit !== LONG_VALUE)) return undefined;
+  if (name !== 'msetex') throw new UnknownContent(misfit);
+  const options = words.slice(2 + 2 * Number(String(words[1])));
+  return options.map(optionOf).includes('xx') ? { value: Buffer.alloc(0), expiresAt } : undefined;
 }

@@ -1,33 +1,20 @@
-// Replays the commands of an append-only file that work on keys of any type, or on whole databases.
+// Replays the commands of an append-only file that work on whole databases, or that move whole
+// values. Kvorum's handlers cannot run them, because they also apply to values of unknown content.
 
 import { parseDumpedValue, typeOfDump } from '../../rdb/dump.ts';
 import { findOtherType, STRING_TYPE } from '../../rdb/rdb-types.ts';
-import { stringValue } from './aof-string-commands.ts';
 import { LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
-import type { Handler, LoggedCommand, TimeUnit } from './logged-command.ts';
+import type { Handler, LoggedCommand } from './logged-command.ts';
 import type { ReplayedKeys } from './replayed-keys.ts';
+import { stringValue } from './replayed-writes.ts';
 import { stageDump } from './staged-collections.ts';
 
-const deleteAll: Handler = ({ words }, keys) => {
-  for (const key of words.slice(1)) keys.delete(key);
-};
 /** Handles conditional deletes. The condition held, or the command would not have been logged. */
 const deleteFirst: Handler = ({ key }, keys) => keys.delete(key);
 
 export const KEY_COMMANDS: Readonly<Record<string, Handler>> = {
-  del: deleteAll,
-  unlink: deleteAll,
-  getdel: deleteFirst,
   delex: deleteFirst,
   delifeq: deleteFirst,
-  expire: expiring('ex'),
-  pexpire: expiring('px'),
-  expireat: expiring('exat'),
-  pexpireat: expiring('pxat'),
-  persist({ key }, keys) {
-    const value = keys.get(key);
-    if (value !== undefined) keys.putEdited(key, { ...value, expiresAt: 0 });
-  },
   rename: (command, keys) => move(keys, command.key, { key: command.bytes(2) }),
   renamenx: (command, keys) => move(keys, command.key, { key: command.bytes(2) }),
   move: (command, keys) => move(keys, command.key, { database: command.database(2) }),
@@ -59,18 +46,6 @@ export const KEY_COMMANDS: Readonly<Record<string, Handler>> = {
     }
   },
 };
-
-/**
- * Creates the handler for an EXPIRE variant. NX, XX, GT and LT need no check, because a logged
- * command's condition held.
- */
-function expiring(unit: TimeUnit): Handler {
-  return (command, keys) => {
-    const expiresAt = command.expiry(2, unit);
-    const value = keys.get(command.key);
-    if (value !== undefined) keys.putEdited(command.key, { ...value, expiresAt });
-  };
-}
 
 function move(keys: ReplayedKeys, from: Buffer, to: { key?: Buffer; database?: string }): void {
   const value = keys.get(from);

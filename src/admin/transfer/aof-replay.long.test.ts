@@ -196,6 +196,18 @@ describe('a log', () => {
     assert.deepEqual(listLog(...first, ...later), { '0:h': `hash ${JSON.stringify(fields)}@0` });
   });
 
+  it('keeps a string whose expiry was extended before it passed', () => {
+    const commands = ['SET a 1 PXAT 5', 'INCR a', 'PEXPIREAT a 7', 'GETEX a PXAT 8', 'APPEND a x'];
+    assert.deepEqual(listLog(...commands, 'PEXPIREAT a 9 GT'), { '0:a': '2x@9' });
+  });
+
+  it('replaces values of unknown content under the conditions that the server has checked', () => {
+    const unknown = ['ARDEL a 0', 'ARDEL b 0', 'ARDEL c 0', 'SETRANGE d 400000000 x'];
+    const writes = ['MSETNX a 1 e 1', 'MSETEX 2 b 2 e 2 XX', 'INCR c', 'SET d 4 IFNE x'];
+    const values = { '0:a': '1@0', '0:b': '2@0', '0:c': '1@0', '0:d': '4@0', '0:e': '2@0' };
+    assert.deepEqual(listLog(...unknown, ...writes), values);
+  });
+
   it('names the keys that it cannot compute, and what is derived from them', () => {
     assert.deepEqual(
       listLog(

@@ -3,17 +3,14 @@
 
 import { badOption } from '../../base/errors.ts';
 import { parseDumpedLibraries } from '../../rdb/dump.ts';
-import { findCollectionHandler } from './aof-data-commands.ts';
+import { findDataHandler } from './aof-data-commands.ts';
 import { KEY_COMMANDS } from './aof-key-commands.ts';
-import { STRING_COMMANDS } from './aof-string-commands.ts';
 import { type Handler, LoggedCommand } from './logged-command.ts';
 import { excerpt } from './omissions.ts';
 import { ReplayedKeys } from './replayed-keys.ts';
 import { LIBRARY_BYTES_MAX, type SourceContent } from './source-content.ts';
 
-const HANDLERS: ReadonlyMap<string, Handler> = new Map(
-  Object.entries({ ...STRING_COMMANDS, ...KEY_COMMANDS }),
-);
+const HANDLERS: ReadonlyMap<string, Handler> = new Map(Object.entries(KEY_COMMANDS));
 const WITHOUT_EFFECT = new Set(['ping', 'publish', 'spublish', 'script', 'replconf']);
 
 /**
@@ -78,7 +75,7 @@ export class AofReplay {
 
   #apply(command: LoggedCommand): void {
     const { name } = command;
-    const handler = HANDLERS.get(name) ?? findCollectionHandler(command);
+    const handler = HANDLERS.get(name) ?? findDataHandler(command);
     if (handler) handler(command, this.#keys);
     else if (name === 'function') this.#changeLibraries(command);
     else if (name.startsWith('ft.'))

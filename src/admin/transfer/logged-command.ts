@@ -12,8 +12,6 @@ export type Handler = (command: LoggedCommand, keys: ReplayedKeys) => void;
 
 const KEYWORD_BYTES_MAX = 64;
 
-export type TimeUnit = 'ex' | 'px' | 'exat' | 'pxat';
-
 export class LoggedCommand {
   /** The command name followed by its arguments. */
   readonly words: readonly Buffer[];
@@ -66,9 +64,9 @@ export class LoggedCommand {
    * Parses an expiry argument into an absolute time. Servers log absolute times; a relative time
    * counts from now, as when Redis loads the file.
    */
-  expiry(index: number, unit: TimeUnit): number {
-    const ms = Number(this.integer(index)) * (unit.startsWith('e') ? 1_000 : 1);
-    return clampExpiry(unit.endsWith('at') ? ms : Date.now() + ms);
+  expiry(index: number, unit: 'px' | 'pxat'): number {
+    const ms = Number(this.integer(index));
+    return clampExpiry(unit === 'pxat' ? ms : Date.now() + ms);
   }
 
   malformed(): KvorumError {

@@ -1,4 +1,4 @@
-// Runs a command on collections outside of a node, on keys that the caller stores. `kvorum import`
+// Runs a data command outside of a node, on keys that the caller stores. `kvorum import`
 // replays append-only files in this way, so that each command has only one implementation.
 
 import { assert } from '../../base/assert.ts';
@@ -6,7 +6,7 @@ import { DEFAULT_ENCODING_LIMITS } from '../../datatypes/encoding-limits.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';
 import { HeadCache } from '../../datatypes/head-cache.ts';
 import type { StoredPages } from '../../protocol/execution.ts';
-import type { Change, LiveValue, WriteRequest } from '../../protocol/request.ts';
+import type { GetRequest, LiveValue, WriteRequest } from '../../protocol/request.ts';
 import type { Call } from '../call.ts';
 import type { Command } from '../command.ts';
 import type { Reply } from '../replies/reply.ts';
@@ -17,22 +17,26 @@ export interface DetachedKeys {
   readonly nowMs: number;
   get(key: Buffer): Pick<LiveValue, 'value' | 'expiresAt' | 'isCollection'> | undefined;
   /** Returns whether the key has changed. */
-  write(key: Buffer, change: Extract<Change, { kind: 'put' | 'delete' }>): boolean;
+  write(request: WriteRequest): boolean;
   pagesOf(id: CollectionId): StoredPages;
 }
 
 const NO_EFFECTS = { eventClasses: '', monitoredAddress: '', slowerThanUs: -1, isNoLoop: false };
-/** What the handlers of collections use of an environment and a caller. */
+/** What the handlers use of an environment and a caller. */
 const ENVIRONMENT = {
   // With this clock no time slice ends, so no handler pauses.
   clock: { monotonicMs: () => 0 },
+  limits: { inFlightMax: 1 },
   settings: { encodingLimits: DEFAULT_ENCODING_LIMITS },
 };
 const CALLER = { protocol: 2, account: { rights: { mayReadAllKeys: () => true } } };
 
-/** The command must be one that always runs on the leader, and its arity must have been checked. */
+/**
+ * The command must need nothing but the keys of one keyspace, and its arity must have been checked.
+ * A write reports no previous value, so the reply only shows whether the command has failed.
+ */
 export function runDetached(command: Command, args: readonly Buffer[], keys: DetachedKeys): Reply {
-  assert(command.run?.isOnLeader === true, 'a detached command needs nothing but its keys');
+  assert(command.run !== undefined, 'a detached command has a handler');
   const execution = {
     nowMs: keys.nowMs,
     heads: new HeadCache(),
@@ -41,24 +45,31 @@ export function runDetached(command: Command, args: readonly Buffer[], keys: Det
       const value = keys.get(key);
       return value === undefined ? { kind: 'missing' } : { kind: 'found', values: [value] };
     },
-    write({ key, change }: WriteRequest) {
-      assert(change.kind === 'put' || change.kind === 'delete', 'a collection is put or deleted');
-      return { kind: keys.write(key, change) ? 'ok' : 'condition-failed' };
-    },
+    write: (request: WriteRequest) => ({ kind: keys.write(request) ? 'ok' : 'condition-failed' }),
   };
   const journal = new Journal(NO_EFFECTS);
   const transaction = {
-    keys: { onLeader: () => execution, prepare: () => undefined },
+    keys: {
+      nowMs: () => keys.nowMs,
+      get: ({ key }: GetRequest) => execution.get(key),
+      write: execution.write,
+      onLeader: () => execution,
+      prepare: () => undefined,
+    },
     journal,
     replySize: new ReplySize(),
     seed: 0,
   };
-  const call = { command, args, keyspace: 0, effects: journal, transaction };
   const reply = command.run({
-    ...call,
+    command,
+    args,
+    keyspace: 0,
+    keys: transaction.keys,
+    effects: journal,
+    transaction,
     caller: CALLER,
     environment: ENVIRONMENT,
   } as unknown as Call);
-  assert(!(reply instanceof Promise), 'a command on collections is synchronous');
+  assert(!(reply instanceof Promise), 'a detached command is synchronous');
   return reply;
 }
