@@ -6,7 +6,7 @@
 
 import { FIELD_EXPIRY_MAX, type Field } from '../datatypes/expiring-fields.ts';
 import { Hash } from '../datatypes/hashes.ts';
-import { collectRanges, type Steps, sumOverBatches } from '../datatypes/steps.ts';
+import { collectRanges, type Steps, stepsOf, sumOverBatches } from '../datatypes/steps.ts';
 import { type CollectionKeys, onLeader, throwReply } from './access/collection-keys.ts';
 import { fail, optionOf, parseAtLeast, parseInteger } from './arguments.ts';
 import type { Call, Transaction } from './call.ts';
@@ -150,7 +150,7 @@ function* visitFields(
       return field === undefined ? missing : visit(field, hash as Hash);
     });
   });
-  return yield* elementsReply(call, elementsOf('array', replies));
+  return yield* stepsOf(elementsReply(call, elementsOf('array', replies)));
 }
 
 /** Gives a field an expiry, and returns the event for that. A time in the past deletes it. */

@@ -2,7 +2,7 @@
 
 import { integer64, isInteger64 } from '../base/integer64.ts';
 import { Hash } from '../datatypes/hashes.ts';
-import { type Steps, sumOverBatches } from '../datatypes/steps.ts';
+import { afterSteps, applyInBatches, type MaybeSteps } from '../datatypes/steps.ts';
 import { formatLongDouble, parseLongDouble, sumOf } from '../datatypes/strings/long-double.ts';
 import type { Entry } from '../datatypes/tree/node.ts';
 import { type CollectionKeys, onLeader } from './access/collection-keys.ts';
@@ -13,7 +13,7 @@ import { scanElements } from './element-scan.ts';
 import { oneKey } from './key-specs.ts';
 import { sampleElements } from './random-elements.ts';
 import { elementsReply } from './replies/elements-reply.ts';
-import { OK, type Reply } from './replies/reply.ts';
+import { map, OK, type Reply } from './replies/reply.ts';
 
 type Args = readonly [name: Buffer, key: Buffer, field: Buffer, value: Buffer];
 
@@ -61,10 +61,12 @@ function readField(call: Call, keys: CollectionKeys): Buffer | undefined {
 
 /** Returns the handler of a command that lists all entries. */
 function listing(shape: 'array' | 'map', replyOf: (entry: Entry) => Reply) {
+  const empty = shape === 'map' ? map([]) : [];
   return onLeader((call, keys) => {
     const hash = readHash(call, keys);
-    const slice = (start: number, end: number) => hash?.slice(start, end).map(replyOf) ?? [];
-    return elementsReply(call, { shape, count: hash?.size ?? 0, slice });
+    if (hash === undefined) return empty;
+    const slice = (start: number, end: number) => hash.slice(start, end).map(replyOf);
+    return elementsReply(call, { shape, count: hash.size, slice });
   });
 }
 
@@ -75,16 +77,17 @@ function openForWriting({ args, environment }: Call, keys: CollectionKeys): Hash
   );
 }
 
-function* setFields(name: 'hset' | 'hmset', call: Call, keys: CollectionKeys): Steps<Reply> {
-  const { args } = call;
-  if (args.length % 2 === 1) fail(`wrong number of arguments for '${name}' command`);
-  const entries: Entry[] = [];
-  for (let at = 2; at < args.length; at += 2)
-    entries.push({ key: args[at]!, value: args[at + 1]! });
+/** Returns the number of new fields. */
+function setFields(call: Call, keys: CollectionKeys): MaybeSteps<number> {
+  const { args, command } = call;
+  if (args.length % 2 === 1) fail(`wrong number of arguments for '${command.name}' command`);
+  const entries = new Array<Entry>(args.length / 2 - 1);
+  for (let at = 0; at < entries.length; at++) {
+    entries[at] = { key: args[2 * at + 2]!, value: args[2 * at + 3]! };
+  }
   const hash = openForWriting(call, keys);
-  const added = yield* sumOverBatches(entries, (batch) => hash.setAll(batch));
   keys.publish('hset', args[1] as Buffer);
-  return name === 'hset' ? added : OK;
+  return applyInBatches(hash, hash.setAll, entries);
 }
 
 function setIfAbsent(call: Call, keys: CollectionKeys): Reply {
@@ -96,14 +99,12 @@ function setIfAbsent(call: Call, keys: CollectionKeys): Reply {
   return 1;
 }
 
-function* deleteFields({ args }: Call, keys: CollectionKeys): Steps<Reply> {
+function deleteFields({ args }: Call, keys: CollectionKeys): MaybeSteps<Reply> {
   const key = args[1] as Buffer;
   const collection = keys.update(key, 'hash');
   if (collection === undefined) return 0;
   const hash = new Hash(collection);
-  const deleted = yield* sumOverBatches(args.slice(2), (batch) => hash.deleteAll(batch));
-  if (deleted > 0) keys.publish('hdel', key);
-  return deleted;
+  return keys.publishIfAny('hdel', key, applyInBatches(hash, hash.deleteAll, args.slice(2)));
 }
 
 function addInteger(call: Call, keys: CollectionKeys): Reply {
@@ -137,6 +138,7 @@ function addFloat(call: Call, keys: CollectionKeys): Reply {
   return value;
 }
 
+const replyOk = () => OK;
 const fieldOf = ({ key }: Entry) => key;
 const valueIn = ({ value }: Entry) => value;
 
@@ -145,13 +147,13 @@ export const HASH_COMMANDS = commandGroup('hash', [
     ...SET_FIELDS,
     name: 'hset',
     summary: 'Sets fields of a hash, and returns how many are new.',
-    run: onLeader((call, keys) => setFields('hset', call, keys)),
+    run: onLeader(setFields),
   },
   {
     ...SET_FIELDS,
     name: 'hmset',
     summary: 'Sets fields of a hash.',
-    run: onLeader((call, keys) => setFields('hmset', call, keys)),
+    run: onLeader((call, keys) => afterSteps(setFields(call, keys), replyOk)),
   },
   {
     ...WRITE,

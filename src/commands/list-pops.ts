@@ -2,7 +2,7 @@
 
 import type { Collection } from '../datatypes/collection.ts';
 import type { ListEnd } from '../datatypes/lists.ts';
-import type { Steps } from '../datatypes/steps.ts';
+import { type Steps, stepsOf } from '../datatypes/steps.ts';
 import { block, blocking, NULL_ARRAY, updateOrWait } from './access/blocking.ts';
 import { type CollectionKeys, onLeader } from './access/collection-keys.ts';
 import {
@@ -57,11 +57,13 @@ function* popMany(call: Call, keys: CollectionKeys, { sources, end, count }: Pop
   const found = firstList(call, keys, sources);
   if (found === undefined) return undefined;
   const { key, list } = found;
-  const elements = yield* elementsReply(call, {
-    shape: 'array',
-    count: Math.min(count, list.length),
-    slice: (start, stop) => list.sliceFrom(end, start, stop),
-  });
+  const elements = yield* stepsOf(
+    elementsReply(call, {
+      shape: 'array',
+      count: Math.min(count, list.length),
+      slice: (start, stop) => list.sliceFrom(end, start, stop),
+    }),
+  );
   list.drop(end, count);
   if (count > 0) keys.publish(end === 'left' ? 'lpop' : 'rpop', key);
   return [key, elements] as const;

@@ -8,7 +8,7 @@ import {
   subtractSetsForStoring,
   uniteSets,
 } from '../datatypes/sets.ts';
-import { type Steps, sumOverBatches } from '../datatypes/steps.ts';
+import { applyInBatches, type Steps, stepsOf } from '../datatypes/steps.ts';
 import { type CollectionKeys, onLeader } from './access/collection-keys.ts';
 import { fail, failSyntax, optionOf, parseCount, parseKeyCount, parseLimit } from './arguments.ts';
 import type { Call } from './call.ts';
@@ -45,33 +45,31 @@ function updateSet(keys: CollectionKeys, key: Buffer): MemberSet | undefined {
   return collection && new MemberSet(collection);
 }
 
-function* addMembers(call: Call, keys: CollectionKeys, key: Buffer, members: readonly Buffer[]) {
-  const set = new MemberSet(
-    keys.updateOrCreate(key, 'set'),
-    call.environment.settings.encodingLimits,
-  );
-  const added = yield* sumOverBatches(members, (batch) => set.addAll(batch));
-  if (added > 0) keys.publish('sadd', key);
-  return added;
+function updateOrCreateSet({ environment }: Call, keys: CollectionKeys, key: Buffer): MemberSet {
+  return new MemberSet(keys.updateOrCreate(key, 'set'), environment.settings.encodingLimits);
 }
 
-function* removeMembers(keys: CollectionKeys, key: Buffer, members: readonly Buffer[]) {
+function addMembers(call: Call, keys: CollectionKeys, key: Buffer, members: readonly Buffer[]) {
+  const set = updateOrCreateSet(call, keys, key);
+  return keys.publishIfAny('sadd', key, applyInBatches(set, set.addAll, members));
+}
+
+function removeMembers(keys: CollectionKeys, key: Buffer, members: readonly Buffer[]) {
   const set = updateSet(keys, key);
-  const removed = set ? yield* sumOverBatches(members, (batch) => set.deleteAll(batch)) : 0;
-  if (removed > 0) keys.publish('srem', key);
-  return removed;
+  return set ? keys.publishIfAny('srem', key, applyInBatches(set, set.deleteAll, members)) : 0;
 }
 
-function* moveMember(call: Call, keys: CollectionKeys): Steps<Reply> {
+function moveMember(call: Call, keys: CollectionKeys): Reply {
   const [, from, to, member] = call.args as [Buffer, Buffer, Buffer, Buffer];
   const source = updateSet(keys, from);
   if (source === undefined) return 0;
   // The destination must have the right type even if nothing moves.
   updateSet(keys, to);
   if (from.equals(to)) return Number(source.has(member));
-  if ((yield* removeMembers(keys, from, [member])) === 0) return 0;
+  if (source.deleteAll([member]) === 0) return 0;
+  keys.publish('srem', from);
   keys.save(from);
-  yield* addMembers(call, keys, to, [member]);
+  keys.publishIfAny('sadd', to, updateOrCreateSet(call, keys, to).addAll([member]));
   return 1;
 }
 
@@ -85,7 +83,7 @@ function* popMembers(call: Call, keys: CollectionKeys): Steps<Reply> {
   if (popped.length > 0) keys.publish('spop', key);
   return args.length === 2
     ? (popped[0] ?? null)
-    : yield* elementsReply(call, elementsOf('set', popped));
+    : yield* stepsOf(elementsReply(call, elementsOf('set', popped)));
 }
 
 function countIntersection({ args }: Call, keys: CollectionKeys): Steps<Reply> {
@@ -109,7 +107,7 @@ function operationRows(
   const operateForStoring = name === 'sdiff' ? subtractSetsForStoring : operate;
   function* list(call: Call, keys: CollectionKeys): Steps<Reply> {
     const members = yield* operate(call.args.slice(1).map((each) => readSet(keys, each)));
-    return yield* elementsReply(call, elementsOf('set', members));
+    return yield* stepsOf(elementsReply(call, elementsOf('set', members)));
   }
   function* store({ args, environment }: Call, keys: CollectionKeys): Steps<Reply> {
     const key = args[1] as Buffer;

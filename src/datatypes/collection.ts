@@ -1,5 +1,6 @@
-// An open collection: the trees and the metadata of one head, while one command uses them. Changes
-// stay in this object until it is saved. The file of each type gives the trees their meaning.
+// An open collection: the trees and the metadata of one head, while one command uses them. A
+// changed collection must be saved or discarded. The file of each type gives the trees their
+// meaning.
 
 import {
   type CollectionType,
@@ -12,50 +13,58 @@ import {
 } from './head.ts';
 import { NO_BYTES } from './tree/node.ts';
 import { PageChanges } from './tree/page-changes.ts';
-import { PAGE_SIZES, type Pages } from './tree/pages.ts';
-import { EMPTY_ROOT, Tree } from './tree/tree.ts';
+import { PAGE_SIZES, type PageNumber, type PageSizes, type Pages } from './tree/pages.ts';
+import { Tree } from './tree/tree.ts';
+import { EMPTY_ROOT, type Root, type TreePages } from './tree/tree-editor.ts';
 
-const FIRST_ENCODINGS: Readonly<Record<CollectionType, Encoding>> = {
-  hash: 'listpack',
-  set: 'intset',
-  zset: 'listpack',
-  list: 'listpack',
-  stream: 'stream',
+const EMPTY_HEADS: Readonly<Record<CollectionType, Head>> = {
+  hash: emptyHead('hash', 'listpack'),
+  set: emptyHead('set', 'intset'),
+  zset: emptyHead('zset', 'listpack'),
+  list: emptyHead('list', 'listpack'),
+  stream: emptyHead('stream', 'stream'),
 };
 
-export class Collection {
-  readonly format: HeadFormat;
-  readonly type: CollectionType;
+export class Collection implements TreePages {
+  readonly sizes: PageSizes;
   encoding: Encoding;
   /** State of the type beside its trees, such as a stream's last id. Replace it to change it. */
   metadata: Buffer;
   /** Set while a hash has expiring fields, which are in two further trees. Replace it too. */
   expiries: FieldExpiries | undefined;
-  readonly #pages: PageChanges;
+  readonly #pages: Pages;
+  #changes: PageChanges | undefined;
   readonly #trees: Tree[];
   #saved: Head;
   #isTouched = false;
 
   constructor(head: Head, pages: Pages, sizes = PAGE_SIZES) {
-    this.format = head.format;
-    this.type = head.type;
+    const { roots } = head;
+    this.sizes = sizes;
     this.encoding = head.encoding;
     this.metadata = head.metadata;
     this.expiries = head.expiries;
     this.#saved = head;
-    this.#pages = new PageChanges(pages, sizes, head.nextPage);
-    this.#trees = head.roots.map((root) => new Tree(this.#pages, root));
+    this.#pages = pages;
+    this.#trees = new Array<Tree>(roots.length);
+    for (let at = 0; at < roots.length; at++) this.#trees[at] = new Tree(this, roots[at]!);
   }
 
   static create(type: CollectionType, pages: Pages, sizes = PAGE_SIZES): Collection {
-    const encoding = FIRST_ENCODINGS[type];
-    const head: Head = { format: 2, type, encoding, nextPage: 1, metadata: NO_BYTES, roots: [] };
-    return new Collection(head, pages, sizes);
+    return new Collection(EMPTY_HEADS[type], pages, sizes);
   }
 
   /** The head must not be modified afterwards. Throws BAD_BYTES. */
   static open(head: Buffer, pages: Pages, sizes = PAGE_SIZES): Collection {
     return new Collection(decodeHead(head), pages, sizes);
+  }
+
+  get format(): HeadFormat {
+    return this.#saved.format;
+  }
+
+  get type(): CollectionType {
+    return this.#saved.type;
   }
 
   /** The number of elements. They are in the first tree, except for expiring fields. */
@@ -65,9 +74,9 @@ export class Collection {
   }
 
   get averageElementBytes(): number {
-    const { bytes, count } = this.#trees[0]?.root ?? EMPTY_ROOT;
-    const expiring = this.expiries ? this.tree(1).root : EMPTY_ROOT;
-    return (bytes + expiring.bytes) / Math.max(1, count + expiring.count);
+    const { bytes, count } = this.#trees[0] ?? EMPTY_ROOT;
+    const expiring = this.expiries ? this.tree(1) : EMPTY_ROOT;
+    return Math.ceil((bytes + expiring.bytes) / Math.max(1, count + expiring.count));
   }
 
   /** Whether the key must be deleted. As in Redis, only a stream exists without elements. */
@@ -77,10 +86,21 @@ export class Collection {
 
   /** Whether anything has changed since the collection was created, opened or saved. */
   get isChanged(): boolean {
-    const { encoding, expiries, metadata, roots } = this.#saved;
-    if (this.expiries !== expiries) return true;
-    if (this.#isTouched || this.encoding !== encoding || this.metadata !== metadata) return true;
-    return this.#trees.some((tree, index) => tree.root !== (roots[index] ?? EMPTY_ROOT));
+    if (this.#isTouched || this.#changes !== undefined) return true;
+    const { encoding, expiries, metadata } = this.#saved;
+    return this.encoding !== encoding || this.expiries !== expiries || this.metadata !== metadata;
+  }
+
+  get changes(): PageChanges {
+    return (this.#changes ??= new PageChanges(this.#pages, this.#saved.nextPage));
+  }
+
+  read(page: PageNumber): Buffer {
+    return this.#changes?.get(page) ?? this.#pages.read(page);
+  }
+
+  prefetch(page: PageNumber): boolean {
+    return this.#changes?.get(page) !== undefined || this.#pages.prefetch(page);
   }
 
   /** Makes the collection count as changed, for a write that WATCH sees although it is a no-op. */
@@ -90,7 +110,7 @@ export class Collection {
 
   /** Returns one of the trees, which are numbered from 0. A tree that was never used is empty. */
   tree(index: number): Tree {
-    while (this.#trees.length <= index) this.#trees.push(new Tree(this.#pages, EMPTY_ROOT));
+    while (this.#trees.length <= index) this.#trees.push(new Tree(this, EMPTY_ROOT));
     return this.#trees[index]!;
   }
 
@@ -107,12 +127,25 @@ export class Collection {
   /** Passes the changed pages to storage, and returns the new head. The object stays usable. */
   savePages(): Head {
     const { format, type, encoding, expiries, metadata } = this;
-    const roots = this.#trees.map((tree) => tree.root);
-    this.#pages.save();
+    const trees = this.#trees;
+    const hasUnusedTrees = type === 'hash' && !expiries && trees.length > 1;
+    const roots = new Array<Root>(hasUnusedTrees ? 1 : trees.length);
+    for (let at = 0; at < roots.length; at++) roots[at] = trees[at]!.saveRoot();
+    const { nextPage } = this.#changes ?? this.#saved;
+    this.#changes?.save();
+    this.#changes = undefined;
     this.#isTouched = false;
-    const { nextPage } = this.#pages;
     this.#saved = { format, type, encoding, expiries, nextPage, metadata, roots };
-    const hasUnusedTrees = type === 'hash' && !expiries && roots.length > 1;
-    return hasUnusedTrees ? { ...this.#saved, roots: roots.slice(0, 1) } : this.#saved;
+    return this.#saved;
   }
+
+  /** Undoes the unsaved edits of nodes. A collection that had any is unusable afterwards. */
+  discard(): void {
+    this.#changes?.discard();
+  }
+}
+
+function emptyHead(type: CollectionType, encoding: Encoding): Head {
+  const metadata = NO_BYTES;
+  return { format: 2, type, encoding, expiries: undefined, nextPage: 1, metadata, roots: [] };
 }

@@ -7,13 +7,14 @@
 import type { Collection } from './collection.ts';
 import { finish, type Steps } from './steps.ts';
 import {
+  HASH_BYTES,
   HashedTree,
   PREFETCHED_NAMES_MIN,
   type ScanStep,
   withoutHash,
 } from './tree/hashed-tree.ts';
-import { type Entry, NO_BYTES } from './tree/node.ts';
-import type { Tree } from './tree/tree.ts';
+import { type Cell, type Entry, NO_BYTES } from './tree/node.ts';
+import { type CellReader, entryAt, type Tree } from './tree/tree.ts';
 
 const IS_HASHED = Buffer.from([1]);
 /** A sequence that needs pages is searched through all of them, so it has at most this length. */
@@ -33,47 +34,42 @@ export class Dictionary {
     return this.#tree.count;
   }
 
+  has(name: Buffer): boolean {
+    return this.#find(name) !== undefined;
+  }
+
   get(name: Buffer): Buffer | undefined {
-    const hashed = this.#asHashed();
-    return hashed ? hashed.get(name) : this.#tree.find(name)?.entry.value;
+    return this.#find(name)?.value();
   }
 
   /** Returns whether the name is new. */
   set(name: Buffer, value: Buffer): boolean {
-    const hashed = this.#asHashed();
-    if (hashed) return hashed.set(name, value) === undefined;
+    const key = this.#asHashed()?.keyOf(name);
+    if (key !== undefined) return this.#tree.put(this.#tree.seek(key), { key, value });
     const found = this.#tree.find(name);
     if (found === undefined) this.#tree.append([{ key: name, value }]);
-    else if (!found.entry.value.equals(value)) this.#tree.replaceAt(found.index, value);
+    else this.#tree.put(found, { key: name, value });
     if (!this.#tree.isInline && !this.#mayBePagedSequence(this.size)) {
       finish(this.#hash(this.slice()));
     }
     return found === undefined;
   }
 
-  /**
-   * Sets the entries in their order. `setOne` gets each of them until the encoding cannot change
-   * any more, and the rest is set in one pass over the pages.
-   */
-  setAll(entries: readonly Entry[], setOne: (entry: Entry) => void): void {
-    for (let at = 0; at < entries.length; at++) {
-      const isBatch = entries.length - at >= PREFETCHED_NAMES_MIN;
-      const isFinal = isBatch && this.#collection.encoding === 'hashtable';
-      const hashed = isFinal ? this.#asHashed() : undefined;
-      if (hashed !== undefined) {
-        hashed.setAll(entries.slice(at));
-        return;
-      }
-      setOne(entries[at]!);
-    }
+  /** Whether setAll() suits this many entries. It does not while the encoding may still change. */
+  takesBatch(count: number): boolean {
+    if (count < PREFETCHED_NAMES_MIN || this.#collection.encoding !== 'hashtable') return false;
+    return this.#asHashed() !== undefined;
+  }
+
+  /** Sets entries in one pass over the pages, after takesBatch() has agreed. */
+  setAll(entries: readonly Entry[]): void {
+    this.#asHashed()!.setAll(entries);
   }
 
   /** Returns whether the name existed. */
   delete(name: Buffer): boolean {
-    const hashed = this.#asHashed();
-    if (hashed) return hashed.delete(name) !== undefined;
-    const found = this.#tree.find(name);
-    if (found !== undefined) this.#tree.removeAt(found.index);
+    const found = this.#find(name);
+    if (found !== undefined) this.#tree.remove(found);
     return found !== undefined;
   }
 
@@ -94,8 +90,12 @@ export class Dictionary {
 
   /** Returns entries by their index, in an order that only insertions and deletions change. */
   slice(start = 0, end = this.size): Entry[] {
-    const entries = this.#tree.slice(start, end);
-    return this.#asHashed() ? entries.map(withoutHash) : entries;
+    return this.map(start, end, entryAt);
+  }
+
+  /** Like slice(), but returns what `read` takes from each entry. */
+  map<Item>(start: number, end: number, read: CellReader<Item>): Item[] {
+    return this.#tree.map(start, end, read, this.#collection.metadata.length > 0 ? HASH_BYTES : 0);
   }
 
   /** Returns the entries at the indexes. */
@@ -114,6 +114,13 @@ export class Dictionary {
     const hashed = names.length >= PREFETCHED_NAMES_MIN ? this.#asHashed() : undefined;
     if (hashed !== undefined && !this.#tree.isInline)
       for (const name of names) hashed.prefetch(name);
+  }
+
+  #find(name: Buffer): Cell | undefined {
+    const key = this.#asHashed()?.keyOf(name);
+    if (key === undefined) return this.#tree.find(name);
+    const cell = this.#tree.seek(key);
+    return cell.hasKey(key) ? cell : undefined;
   }
 
   #asHashed(): HashedTree | undefined {

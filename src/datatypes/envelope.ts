@@ -48,10 +48,20 @@ export function encodeEnvelope({ id, head }: Envelope): Buffer {
 
 /** Returns an envelope whose head is a view of `value`. Throws BAD_BYTES. */
 export function decodeEnvelope(value: Buffer): Envelope {
-  const r = new ByteReader(value);
-  const format = r.u8();
+  return { id: idOfValue(value), head: value.subarray(headOffsetOf(value)) };
+}
+
+/** Throws BAD_BYTES. */
+export function idOfValue(value: Buffer): CollectionId {
+  const format = value[0];
   if (format !== FORMAT) throw badBytes(`a collection has format ${format}; expected ${FORMAT}`);
-  return { id: r.varint(), head: r.rest() };
+  return new ByteReader(value, 1).varint();
+}
+
+function headOffsetOf(value: Buffer): number {
+  let idEnd = 1;
+  while (idEnd < value.length && value[idEnd]! >= 0x80) idEnd += 1;
+  return idEnd + 1;
 }
 
 /** Encodes a head directly into its envelope, so that its bytes are copied only once. */
@@ -64,8 +74,7 @@ export function encodeValue({ id, head }: DecodedValue): Buffer {
 
 /** Returns views of `value`. Throws BAD_BYTES. */
 export function decodeValue(value: Buffer): DecodedValue {
-  const { id, head } = decodeEnvelope(value);
-  return { id, head: decodeHead(head) };
+  return { id: idOfValue(value), head: decodeHead(value, headOffsetOf(value)) };
 }
 
 interface Value {
@@ -86,10 +95,7 @@ export function typeOfValue(live: Value): ValueType {
 
 /** Returns the expiries of a hash that has expiring fields. This decodes nothing else. */
 export function fieldExpiriesOf({ value, isCollection }: Value): FieldExpiries | undefined {
-  if (!isCollection) return undefined;
-  let idEnd = 1;
-  while (idEnd < value.length && value[idEnd]! >= 0x80) idEnd += 1;
-  return expiriesOfHead(value, idEnd + 1);
+  return isCollection ? expiriesOfHead(value, headOffsetOf(value)) : undefined;
 }
 
 /**

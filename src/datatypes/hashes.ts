@@ -74,7 +74,11 @@ export class Hash {
       expiring.prefetch(entries.map(({ key }) => key));
       for (const { key } of entries) expiring.delete(key);
     }
-    this.#fields.setAll(entries, ({ key, value }) => this.set(key, value));
+    let at = 0;
+    for (; at < entries.length && !this.#fields.takesBatch(entries.length - at); at++) {
+      this.set(entries[at]!.key, entries[at]!.value);
+    }
+    if (at < entries.length) this.#fields.setAll(entries.slice(at));
     if (entries.length > 0) this.#collection.touch();
     return this.size - before;
   }
@@ -87,7 +91,9 @@ export class Hash {
   /** Returns the number of fields that existed. */
   deleteAll(fields: readonly Buffer[]): number {
     this.prefetch(fields);
-    return fields.filter((field) => this.delete(field)).length;
+    let count = 0;
+    for (const field of fields) if (this.delete(field)) count += 1;
+    return count;
   }
 
   /** Returns the entries from index `start` to before `end`; by default all. */

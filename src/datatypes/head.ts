@@ -12,7 +12,7 @@
 import { ByteReader, badBytes, storeVarint } from '../base/bytes.ts';
 import { isLeaf, pagesOfPage, storeBytes, varintBytes } from './tree/node.ts';
 import type { PageNumber } from './tree/pages.ts';
-import type { Root } from './tree/tree.ts';
+import type { Root } from './tree/tree-editor.ts';
 
 export type HeadFormat = 1 | 2;
 /** The index in each of these lists is stored, so new names go to the end. */
@@ -75,23 +75,31 @@ export function encodeHead(decoded: Head, frontBytes = 0): Buffer {
   return head;
 }
 
-/** Returns views of the bytes. Throws BAD_BYTES, as do the other functions that read a head. */
-export function decodeHead(head: Buffer): Head {
-  const type = typeOfHead(head);
-  const expiries = expiriesOfHead(head);
-  const reader = new ByteReader(head, expiries ? FIXED_BYTES + EXPIRIES_BYTES : FIXED_BYTES);
-  const encoding = ENCODINGS[head[2] ?? -1];
-  if (encoding === undefined) throw badBytes(`a collection has the unknown encoding ${head[2]}`);
+/**
+ * Decodes the head that begins at the offset `from` into views of the bytes. Throws BAD_BYTES, as
+ * do the other functions that read a head.
+ */
+export function decodeHead(bytes: Buffer, from = 0): Head {
+  const type = typeOfHead(bytes, from);
+  const expiries = expiriesOfHead(bytes, from);
+  const encoding = ENCODINGS[bytes[from + 2] ?? -1];
+  if (encoding === undefined) {
+    throw badBytes(`a collection has the unknown encoding ${bytes[from + 2]}`);
+  }
+  const reader = new ByteReader(bytes, from + FIXED_BYTES + (expiries ? EXPIRIES_BYTES : 0));
   const nextPage = reader.varint();
   const metadata = reader.bytes();
-  const roots: Root[] = [];
-  while (reader.left > 0) {
-    const count = reader.varint();
-    const bytes = reader.varint();
-    roots.push({ node: reader.bytes(), count, bytes });
-  }
-  const format = (head[0]! - (expiries ? WITH_EXPIRIES : 0)) as HeadFormat;
+  // Most heads have one tree, and push() would reserve room for seventeen.
+  const roots = reader.left > 0 ? [readRoot(reader)] : [];
+  while (reader.left > 0) roots.push(readRoot(reader));
+  const format = (bytes[from]! - (expiries ? WITH_EXPIRIES : 0)) as HeadFormat;
   return { format, type, encoding, expiries, nextPage, metadata, roots };
+}
+
+function readRoot(reader: ByteReader): Root {
+  const count = reader.varint();
+  const bytes = reader.varint();
+  return { node: reader.bytes(), count, bytes };
 }
 
 /** Reads only the expiries of the head that begins at the offset `from`. */
@@ -111,12 +119,12 @@ export function countOfHead({ expiries, roots }: Head): number {
   return (roots[0]?.count ?? 0) + (expiries ? (roots[1]?.count ?? 0) - expiries.expiredCount : 0);
 }
 
-export function typeOfHead(head: Buffer): CollectionType {
-  if (!(head[0]! >= 1 && head[0]! <= 4)) {
-    throw badBytes(`a collection has the unknown format ${head[0]}`);
+export function typeOfHead(bytes: Buffer, from = 0): CollectionType {
+  if (!(bytes[from]! >= 1 && bytes[from]! <= 4)) {
+    throw badBytes(`a collection has the unknown format ${bytes[from]}`);
   }
-  const type = COLLECTION_TYPES[head[1] ?? -1];
-  if (type === undefined) throw badBytes(`a collection has the unknown type ${head[1]}`);
+  const type = COLLECTION_TYPES[bytes[from + 1] ?? -1];
+  if (type === undefined) throw badBytes(`a collection has the unknown type ${bytes[from + 1]}`);
   return type;
 }
 

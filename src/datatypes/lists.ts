@@ -5,8 +5,8 @@ import type { Collection } from './collection.ts';
 import { checkHeld } from './command-memory.ts';
 import type { EncodingLimits } from './encoding-limits.ts';
 import { STEP_ELEMENTS, type Steps } from './steps.ts';
-import { type Entry, NO_BYTES } from './tree/node.ts';
-import type { Tree } from './tree/tree.ts';
+import type { Entry } from './tree/node.ts';
+import { type Tree, valueAt, valueEntry } from './tree/tree.ts';
 
 export type ListEnd = 'left' | 'right';
 
@@ -40,7 +40,7 @@ export class List {
 
   /** Pushes the values one after the other, so on the left they end up in reverse order. */
   push(end: ListEnd, values: readonly Buffer[]): void {
-    const entries = values.map(entryOf);
+    const entries = values.map(valueEntry);
     if (end === 'left') this.#tree.insertAt(0, entries.reverse());
     else this.#tree.append(entries);
     this.#updateEncoding();
@@ -62,11 +62,8 @@ export class List {
   /** Returns the elements from `start` to before `stop`, both counted from one end. */
   sliceFrom(end: ListEnd, start: number, stop: number): Buffer[] {
     const { length } = this;
-    const entries =
-      end === 'left'
-        ? this.#tree.slice(start, stop)
-        : this.#tree.slice(length - stop, length - start).reverse();
-    return entries.map(({ value }) => value);
+    if (end === 'left') return this.#tree.map(start, stop, valueAt);
+    return this.#tree.map(length - stop, length - start, valueAt).reverse();
   }
 
   /** Removes up to `count` elements without reading them. */
@@ -93,7 +90,7 @@ export class List {
 
   /** Returns the elements from `first` to `last`, both included. */
   range(first: number, last: number): Buffer[] {
-    return this.#tree.slice(...this.span(first, last)).map(({ value }) => value);
+    return this.#tree.map(...this.span(first, last), valueAt);
   }
 
   /** Returns the indexes of what range() returns: from `start` to before `end`. */
@@ -118,7 +115,7 @@ export class List {
   ): Steps<boolean> {
     const [index] = yield* this.indexesOf(pivot, { from: 'left', count: 1 });
     if (index === undefined) return false;
-    this.#tree.insertAt(side === 'before' ? index : index + 1, [entryOf(value)]);
+    this.#tree.insertAt(side === 'before' ? index : index + 1, [valueEntry(value)]);
     this.#updateEncoding();
     return true;
   }
@@ -143,15 +140,15 @@ export class List {
   *indexesOf(value: Buffer, search: ListSearch): Steps<number[]> {
     const { length } = this;
     const { from, count, compared: searched = length } = search;
-    const entries =
+    const cells =
       from === 'left'
-        ? this.#tree.entries(0, searched)
-        : this.#tree.entriesReversed(length - searched, length);
+        ? this.#tree.cells(0, searched)
+        : this.#tree.cellsReversed(length - searched, length);
     const indexes: number[] = [];
     let distance = 0;
     let skipped = search.skipped ?? 0;
-    for (const { value: element } of entries) {
-      if (element.length === value.length && element.equals(value) && skipped-- <= 0) {
+    for (const cell of cells) {
+      if (cell.hasValue(value) && skipped-- <= 0) {
         if (indexes.push(from === 'left' ? distance : length - 1 - distance) >= count) break;
         checkHeld(indexes.length);
       }
@@ -172,12 +169,8 @@ export class List {
     const share = this.#collection.encoding === 'listpack' ? 1 : 1 / 2;
     const bytesMax = listSize < 0 ? 2_048 << Math.min(-listSize, 5) : COUNTED_LISTPACK_BYTES;
     const countMax = listSize < 0 ? Number.POSITIVE_INFINITY : Math.max(listSize, 1);
-    const bytes = LISTPACK_HEADER_BYTES + this.#tree.root.bytes;
+    const bytes = LISTPACK_HEADER_BYTES + this.#tree.bytes;
     const fits = this.length <= share * countMax && bytes <= share * bytesMax;
     this.#collection.encoding = fits ? 'listpack' : 'quicklist';
   }
-}
-
-function entryOf(value: Buffer): Entry {
-  return { key: NO_BYTES, value };
 }

@@ -13,6 +13,7 @@ import type { RandomIndexes } from './random-indexes.ts';
 import { collectRanges, forEachIndex, forEachRange, type Steps, sumOverBatches } from './steps.ts';
 import type { ScanStep } from './tree/hashed-tree.ts';
 import { type Entry, NO_BYTES } from './tree/node.ts';
+import { keyAt } from './tree/tree.ts';
 
 export class MemberSet {
   readonly #collection: Collection;
@@ -30,7 +31,7 @@ export class MemberSet {
   }
 
   has(member: Buffer): boolean {
-    return this.#members.get(member) !== undefined;
+    return this.#members.has(member);
   }
 
   hasEach(members: readonly Buffer[]): boolean[] {
@@ -45,15 +46,21 @@ export class MemberSet {
   /** Returns the number of new members. */
   addAll(members: readonly Buffer[]): number {
     const before = this.size;
-    this.#members.setAll(members.map(entryOf), ({ key }) => {
-      if (!this.#members.set(key, NO_BYTES)) return;
-      const wasIntset = this.#isIntset;
-      this.#adaptEncoding(key, this.size);
-      if (!wasIntset || this.#collection.encoding !== 'listpack' || this.size === 1) return;
-      const integers = this.slice().filter((member) => !member.equals(key));
-      this.#members.reorder([...integers.sort(compareIntegers), key].map(entryOf));
-    });
+    let at = 0;
+    while (at < members.length && !this.#members.takesBatch(members.length - at)) {
+      this.#add(members[at++]!);
+    }
+    if (at < members.length) this.#members.setAll(members.slice(at).map(entryOf));
     return this.size - before;
+  }
+
+  #add(member: Buffer): void {
+    if (!this.#members.set(member, NO_BYTES)) return;
+    const wasIntset = this.#isIntset;
+    this.#adaptEncoding(member, this.size);
+    if (!wasIntset || this.#collection.encoding !== 'listpack' || this.size === 1) return;
+    const integers = this.slice().filter((other) => !other.equals(member));
+    this.#members.reorder([...integers.sort(compareIntegers), member].map(entryOf));
   }
 
   /** Like addAll(), but the members keep their order, unless the set has only integers. */
@@ -71,7 +78,9 @@ export class MemberSet {
   /** Returns the number of members that existed. */
   deleteAll(members: readonly Buffer[]): number {
     this.#members.prefetch(members);
-    return members.filter((member) => this.#members.delete(member)).length;
+    const before = this.size;
+    for (const member of members) this.#members.delete(member);
+    return before - this.size;
   }
 
   /** Removes up to `count` random members and returns them. */
@@ -93,12 +102,12 @@ export class MemberSet {
    * Returns the members from index `start` to before `end`; by default all. Those of a small set of
    * integers are in ascending order, as in Redis.
    */
-  slice(start?: number, end?: number): Buffer[] {
+  slice(start = 0, end = this.size): Buffer[] {
     // A larger intset is not sorted as a whole, because commands read it in many slices.
     if (this.#isIntset && this.size <= DEFAULT_ENCODING_LIMITS.intsetEntries) {
-      return this.#inOrder(this.#members.slice().map(keyOf)).slice(start, end);
+      return this.#inOrder(this.#members.map(0, this.size, keyAt)).slice(start, end);
     }
-    return this.#inOrder(this.#members.slice(start, end).map(keyOf));
+    return this.#inOrder(this.#members.map(start, end, keyAt));
   }
 
   pick(indexes: readonly number[]): Buffer[] {

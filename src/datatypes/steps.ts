@@ -7,8 +7,33 @@ import { PAGE_NOT_LOADED } from './tree/pages.ts';
 
 export type Steps<Result> = Generator<void, Result, void>;
 
+/** The result itself if it takes a single step, because a generator costs more than such a step. */
+export type MaybeSteps<Result> = Result | Steps<Result>;
+
 /** A step handles this many elements, which takes a few milliseconds. */
 export const STEP_ELEMENTS = 1024;
+
+const GENERATOR_PROTOTYPE: object = Object.getPrototypeOf(stepsOf.prototype);
+
+export function isSteps<Result>(result: MaybeSteps<Result>): result is Steps<Result> {
+  return Object.prototype.isPrototypeOf.call(GENERATOR_PROTOTYPE, result as object);
+}
+
+export function* stepsOf<Result>(result: MaybeSteps<Result>): Steps<Result> {
+  return isSteps(result) ? yield* result : result;
+}
+
+/** Calls `act` with the result: immediately, or after its last step. */
+export function afterSteps<Result, Next>(
+  result: MaybeSteps<Result>,
+  act: (result: Result) => Next,
+): MaybeSteps<Next> {
+  return isSteps(result) ? actAfter(result, act) : act(result);
+}
+
+function* actAfter<Result, Next>(steps: Steps<Result>, act: (result: Result) => Next): Steps<Next> {
+  return act(yield* steps);
+}
 
 /** Runs all steps at once. */
 export function finish<Result>(steps: Steps<Result>): Result {
@@ -63,6 +88,16 @@ export function* sumOverBatches<Item>(
   let sum = 0;
   yield* forEachRange(items.length, (start, end) => (sum += count(items.slice(start, end))));
   return sum;
+}
+
+/** Like sumOverBatches(), for a method of `target`. */
+export function applyInBatches<Target, Item>(
+  target: Target,
+  method: (this: Target, batch: readonly Item[]) => number,
+  items: readonly Item[],
+): MaybeSteps<number> {
+  if (items.length <= STEP_ELEMENTS) return method.call(target, items);
+  return sumOverBatches(items, method.bind(target));
 }
 
 /** Concatenates what `itemsOf` returns for consecutive ranges of the indexes below `count`. */

@@ -9,7 +9,7 @@
 // is on disk. The log then repeats the run, so a handler catches nothing and changes only keys.
 
 import { assert } from '../../base/assert.ts';
-import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { Collection } from '../../datatypes/collection.ts';
 import {
   decodeEnvelope,
@@ -19,7 +19,8 @@ import {
   NO_PAGES,
 } from '../../datatypes/envelope.ts';
 import { type CollectionType, pagesOfHead } from '../../datatypes/head.ts';
-import type { Steps } from '../../datatypes/steps.ts';
+import { isSteps, type MaybeSteps, type Steps } from '../../datatypes/steps.ts';
+import { stableBytes } from '../../datatypes/tree/drafts.ts';
 import { pagesOfPage } from '../../datatypes/tree/node.ts';
 import type { Execution, StoredPages } from '../../protocol/execution.ts';
 import type { Change, LiveValue, PutExpiry } from '../../protocol/request.ts';
@@ -33,6 +34,7 @@ import { TimeSlices } from '../time-slices.ts';
 import { newestOf, readErrorReply, recordHitOrMiss } from './key-access.ts';
 
 export type CollectionHandler = (call: Call, keys: CollectionKeys) => Reply;
+type SteppedHandler = (call: Call, keys: CollectionKeys) => MaybeSteps<Reply>;
 
 /**
  * Thrown to end a command with an error reply. It is no Error, whose stack trace is slow to make.
@@ -49,38 +51,33 @@ class Refusal {
  * Returns the handler that runs `handler` on the leader. When `handler` returns, also with an error
  * reply, the collections that it has changed are saved, unless the reply is too large.
  */
-export function onLeader(
-  handler: (call: Call, keys: CollectionKeys) => Reply | Steps<Reply>,
-): Handler {
-  const runPrepared = (call: Call, transaction: Transaction): MaybePromise<Reply> => {
-    const keys = new CollectionKeys(call, transaction);
-    const save = (reply: Reply) => {
-      transaction.replySize.check(reply);
-      keys.saveAll();
-      return reply;
-    };
-    const undoEvents = transaction.journal.checkpoint();
-    const refuse = (thrown: unknown): Reply => {
-      if (thrown instanceof Refusal) return thrown.reply;
-      // A script may catch this error and go on.
-      if (thrown instanceof ReplyTooLarge) undoEvents();
-      throw thrown;
-    };
-    transaction.replySize.beginCommand();
-    try {
-      const result = handler(call, keys);
-      const saved = thenOrNow(isSteps(result) ? runSteps(call, result) : result, save);
-      return saved instanceof Promise ? saved.catch(refuse) : saved;
-    } catch (thrown) {
-      return refuse(thrown);
-    }
-  };
+export function onLeader(handler: SteppedHandler): Handler {
   const run = (call: Call): MaybePromise<Reply> => {
-    const { transaction } = call;
-    if (transaction === undefined) return runAtomically(call);
-    return thenOrNow(transaction.keys.prepare(call), () => runPrepared(call, transaction));
+    if (call.transaction === undefined) return runAtomically(call);
+    const loading = call.transaction.keys.prepare(call);
+    if (loading === undefined) return runHandler(handler, call);
+    return loading.then(runHandler.bind(undefined, handler, call));
   };
   return Object.assign(run, { isOnLeader: true });
+}
+
+function runHandler(handler: SteppedHandler, call: Call): MaybePromise<Reply> {
+  const keys = new CollectionKeys(call, call.transaction as Transaction);
+  try {
+    const result = handler(call, keys);
+    const reply = isSteps(result) ? runSteps(call, result) : result;
+    return reply instanceof Promise ? finishLater(keys, reply) : keys.finish(reply);
+  } catch (thrown) {
+    return keys.abort(thrown);
+  }
+}
+
+async function finishLater(keys: CollectionKeys, reply: Promise<Reply>): Promise<Reply> {
+  try {
+    return keys.finish(await reply);
+  } catch (thrown) {
+    return keys.abort(thrown);
+  }
 }
 
 /** Runs a command that is not a part of a transaction again, as a transaction of its own. */
@@ -89,21 +86,14 @@ export function runAtomically(call: Call): Promise<Reply> {
   return call.keys.runAtomically(call);
 }
 
-function isSteps(result: Reply | Steps<Reply>): result is Steps<Reply> {
-  return typeof result === 'object' && result !== null && 'throw' in result;
-}
-
-function runSteps({ environment }: Call, steps: Steps<Reply>): MaybePromise<Reply> {
-  let slices: TimeSlices | undefined;
-  const advance = (): MaybePromise<Reply> => {
-    for (;;) {
-      const step = steps.next();
-      if (step.done) return step.value;
-      const tick = (slices ??= new TimeSlices(environment.clock)).next();
-      if (tick !== undefined) return tick.then(advance);
-    }
-  };
-  return advance();
+function runSteps(call: Call, steps: Steps<Reply>, begun?: TimeSlices): MaybePromise<Reply> {
+  let slices = begun;
+  for (;;) {
+    const step = steps.next();
+    if (step.done) return step.value;
+    const tick = (slices ??= new TimeSlices(call.environment.clock)).next();
+    if (tick !== undefined) return tick.then(() => runSteps(call, steps, slices));
+  }
 }
 
 /** A collection that the command has opened. */
@@ -123,10 +113,14 @@ export class CollectionKeys {
   /** By key. Most commands have a single key, for which a map would cost more than it saves. */
   #first: Opened | undefined;
   #others: Map<string, Opened> | undefined;
+  readonly #undoEvents: (() => void) | undefined;
 
   constructor(call: Call, transaction: Transaction) {
     this.#call = call;
     this.#transaction = transaction;
+    const { journal, replySize } = transaction;
+    this.#undoEvents = journal.isOn ? journal.checkpoint() : undefined;
+    replySize.beginCommand();
   }
 
   /** This is not used for invalid arguments, which may name no key and so no leader. */
@@ -242,6 +236,19 @@ export class CollectionKeys {
     this.#call.effects.events.publish(event, this.#call.keyspace, key);
   }
 
+  /** Publishes an event if a count of changed elements is not 0, and returns the count. */
+  publishIfAny(event: EventName, key: Buffer, count: MaybeSteps<number>): MaybeSteps<number> {
+    if (isSteps(count)) return this.#publishAfter(event, key, count);
+    if (count > 0) this.publish(event, key);
+    return count;
+  }
+
+  *#publishAfter(event: EventName, key: Buffer, steps: Steps<number>): Steps<number> {
+    const count = yield* steps;
+    this.publishIfAny(event, key, count);
+    return count;
+  }
+
   #publishIfNew(key: Buffer): void {
     if (this.#call.effects.events.wants('new') && !this.peek(key)) this.publish('new', key);
   }
@@ -255,9 +262,24 @@ export class CollectionKeys {
     if (opened !== undefined) this.#save(opened);
   }
 
-  saveAll(): void {
+  /** Ends a command whose handler has returned, and saves its collections. */
+  finish(reply: Reply): Reply {
+    this.#transaction.replySize.check(reply);
     if (this.#first !== undefined) this.#save(this.#first);
     if (this.#others !== undefined) for (const opened of this.#others.values()) this.#save(opened);
+    return reply;
+  }
+
+  /**
+   * Ends a command that has thrown. Returns the reply of throwReply(), and throws anything else.
+   */
+  abort(thrown: unknown): Reply {
+    this.#first?.collection.discard();
+    for (const { collection } of this.#others?.values() ?? []) collection.discard();
+    if (thrown instanceof Refusal) return thrown.reply;
+    // A script may catch this error and go on.
+    if (thrown instanceof ReplyTooLarge) this.#undoEvents?.();
+    throw thrown;
   }
 
   #save(opened: Opened): void {
@@ -297,7 +319,7 @@ export class CollectionKeys {
     for (let level = pagesOfHead(head); level.length > 0; ) {
       for (const number of level) source.prefetch(number);
       level = level.flatMap((number) => {
-        const page = source.read(number);
+        const page = stableBytes(source.read(number));
         target.write(number, page);
         return pagesOfPage(page);
       });
@@ -339,7 +361,10 @@ export class CollectionKeys {
   }
 
   #forget(key: Buffer): void {
-    if (isOpenedAt(this.#first, key)) this.#first = undefined;
+    const opened = this.#find(key);
+    if (opened === undefined) return;
+    opened.collection.discard();
+    if (opened === this.#first) this.#first = undefined;
     else this.#others?.delete(key.toString('latin1'));
   }
 }

@@ -15,6 +15,7 @@ import {
   STEP_ELEMENTS,
   type Steps,
   sortInSteps,
+  stepsOf,
 } from '../../datatypes/steps.ts';
 import { slotOf } from '../../ring/slot.ts';
 import {
@@ -166,7 +167,7 @@ function* sort(call: Call, keys: CollectionKeys, options: SortOptions): Steps<Re
   if (target === undefined) {
     const slice = (start: number, end: number) =>
       results.slice(start, end).map((each) => each ?? null);
-    return yield* elementsReply(call, { shape: 'array', count, slice });
+    return yield* stepsOf(elementsReply(call, { shape: 'array', count, slice }));
   }
   if (count > 0) {
     checkHeldBytes(results.reduce((sum, each) => sum + (each?.length ?? 0), 0));

@@ -2,7 +2,7 @@
 // gigabytes on the leader, and again on the client's node. So a long reply is encoded step by step,
 // and travels as bytes. Only scripts and HTTP need its elements as values.
 
-import { STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
+import { type MaybeSteps, STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
 import { type Call, protocolOf, type Transaction } from '../call.ts';
 import { map, type Reply } from './reply.ts';
 import { RespWriter } from './resp-writer.ts';
@@ -23,20 +23,31 @@ const LINE_FEED = 0x0a;
 const STEP_BYTES = 4 * 1024 * 1024;
 
 /** Throws ReplyTooLarge. */
-export function* elementsReply(call: Call, elements: Elements): Steps<Reply> {
-  const { shape, count, slice } = elements;
+export function elementsReply(call: Call, elements: Elements): MaybeSteps<Reply> {
+  const { shape, count } = elements;
+  const { replySize } = call.transaction as Transaction;
+  const step = Math.min(STEP_ELEMENTS, Math.ceil(STEP_BYTES / (replySize.elementBytes + 1)));
+  if (count > step) {
+    const mayEncode = count > STEP_ELEMENTS && call.script === undefined && !call.caller.isHttp;
+    return (mayEncode ? encodeElements : collectElements)(call, elements, step);
+  }
+  const reply = shaped(shape, count > 0 ? elements.slice(0, count) : [], protocolOf(call));
+  replySize.add(reply);
+  return reply;
+}
+
+function* collectElements(
+  call: Call,
+  { shape, count, slice }: Elements,
+  step: number,
+): Steps<Reply> {
   const { replySize } = call.transaction as Transaction;
   const protocol = protocolOf(call);
-  const step = Math.min(STEP_ELEMENTS, Math.ceil(STEP_BYTES / (replySize.elementBytes + 1)));
-  if (count > STEP_ELEMENTS && call.script === undefined && !call.caller.isHttp) {
-    return yield* encodeElements(call, elements, step);
-  }
   const all: Reply[] = [];
   for (let start = 0; start < count; start += step) {
     if (start > 0) yield;
     const part = slice(start, Math.min(count, start + step));
     replySize.add(shaped(shape, part, protocol));
-    if (count <= step) return shaped(shape, part, protocol);
     all.push(...part);
   }
   return shaped(shape, all, protocol);
@@ -86,5 +97,12 @@ export function elementsOf(shape: Shape, items: readonly Reply[]): Elements {
 function shaped(shape: Shape, elements: readonly Reply[], protocol: 2 | 3): Reply {
   if (shape === 'set') return { kind: 'set', items: elements };
   if (shape === 'map') return map(elements as readonly (readonly [Reply, Reply])[]);
-  return shape === 'pairs' && protocol === 2 ? elements.flat() : elements;
+  return shape === 'pairs' && protocol === 2 ? flatten(elements) : elements;
+}
+
+/** Array.flat() is not optimized by V8. */
+function flatten(pairs: readonly Reply[]): Reply[] {
+  const items: Reply[] = [];
+  for (const pair of pairs as readonly (readonly [Reply, Reply])[]) items.push(pair[0], pair[1]);
+  return items;
 }

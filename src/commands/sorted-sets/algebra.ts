@@ -13,7 +13,7 @@ import {
 } from '../../datatypes/sorted-sets/algebra.ts';
 import { parseScore } from '../../datatypes/sorted-sets/score-text.ts';
 import { type Scored, SortedSet } from '../../datatypes/sorted-sets/sorted-sets.ts';
-import type { Steps } from '../../datatypes/steps.ts';
+import { type Steps, stepsOf } from '../../datatypes/steps.ts';
 import { type CollectionKeys, onLeader, throwWrongType } from '../access/collection-keys.ts';
 import { fail, failSyntax, optionOf, parseInteger, parseLimit } from '../arguments.ts';
 import type { Row } from '../command.ts';
@@ -112,7 +112,7 @@ function operationRows(
       run: onLeader(function* (call, keys) {
         const operation = prepare(call.args, keys, returning);
         const elements = yield* operate(operation.operands, operation.aggregate);
-        return yield* scoredReply(call, elements, operation.withScores);
+        return yield* stepsOf(scoredReply(call, elements, operation.withScores));
       }),
     },
     {

@@ -16,7 +16,7 @@ import {
   type Scored,
   type SortedSet,
 } from '../../datatypes/sorted-sets/sorted-sets.ts';
-import { forEachRange, type Steps, sortInSteps } from '../../datatypes/steps.ts';
+import { forEachRange, type Steps, sortInSteps, stepsOf } from '../../datatypes/steps.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
@@ -216,7 +216,7 @@ function searchHandler(form: SearchForm, mayStore: boolean) {
     if (target === undefined) {
       const slice = (start: number, end: number) =>
         found.slice(start, end).map((match) => matchReply(match, search));
-      return yield* elementsReply(call, { shape: 'array', count: found.length, slice });
+      return yield* stepsOf(elementsReply(call, { shape: 'array', count: found.length, slice }));
     }
     const stored = storesDistances
       ? found.map(({ member, distance }) => ({ member, score: distance }))

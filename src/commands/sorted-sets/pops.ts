@@ -1,7 +1,7 @@
 // ZPOPMIN, ZPOPMAX and ZMPOP, and the parts of them that their blocking forms use.
 
 import type { Scored } from '../../datatypes/sorted-sets/sorted-sets.ts';
-import { collectRanges, type Steps } from '../../datatypes/steps.ts';
+import { collectRanges, type Steps, stepsOf } from '../../datatypes/steps.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { failSyntax, optionOf, parseAtLeast, parseCount, parseKeyCount } from '../arguments.ts';
 import type { Call } from '../call.ts';
@@ -56,7 +56,10 @@ export function* popWithKey(
 ): Steps<Reply> {
   const popped = yield* popScored(keys, key, pop.end, pop.count);
   const slice = (start: number, end: number) => popped.slice(start, end).map(pairOf);
-  return [key, yield* elementsReply(call, { shape: 'array', count: popped.length, slice })];
+  return [
+    key,
+    yield* stepsOf(elementsReply(call, { shape: 'array', count: popped.length, slice })),
+  ];
 }
 
 function popRow(end: ScoreEnd): Row {
@@ -73,7 +76,9 @@ function popRow(end: ScoreEnd): Row {
       if (args.length > 3) failSyntax();
       const count = args.length === 2 ? 1 : parseCount(args[2]);
       const popped = yield* popScored(keys, args[1] as Buffer, end, count);
-      return args.length === 2 ? popped.flatMap(pairOf) : yield* scoredReply(call, popped, true);
+      return args.length === 2
+        ? popped.flatMap(pairOf)
+        : yield* stepsOf(scoredReply(call, popped, true));
     }),
   };
 }

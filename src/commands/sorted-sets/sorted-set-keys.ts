@@ -2,7 +2,7 @@
 
 import { formatScore } from '../../datatypes/sorted-sets/score-text.ts';
 import { memberOf, type Scored, SortedSet } from '../../datatypes/sorted-sets/sorted-sets.ts';
-import type { Steps } from '../../datatypes/steps.ts';
+import type { MaybeSteps, Steps } from '../../datatypes/steps.ts';
 import type { CollectionKeys } from '../access/collection-keys.ts';
 import type { Call } from '../call.ts';
 import { oneKey } from '../key-specs.ts';
@@ -80,7 +80,7 @@ export interface ScoredList {
 }
 
 /** Returns members, or members with scores: as pairs in RESP3, and in one array in RESP2. */
-export function scoredReply(call: Call, list: ScoredList, withScores: boolean): Steps<Reply> {
+export function scoredReply(call: Call, list: ScoredList, withScores: boolean): MaybeSteps<Reply> {
   return elementsReply(call, {
     shape: withScores ? 'pairs' : 'array',
     count: list.length,

@@ -4,11 +4,18 @@
 import { formatScore, parseScore } from '../../datatypes/sorted-sets/score-text.ts';
 import {
   type AddOptions,
+  type AddOutcome,
   memberOf,
   type Scored,
   SortedSet,
 } from '../../datatypes/sorted-sets/sorted-sets.ts';
-import { collectRanges, type Steps, sumOverBatches } from '../../datatypes/steps.ts';
+import {
+  applyInBatches,
+  collectRanges,
+  type MaybeSteps,
+  STEP_ELEMENTS,
+  type Steps,
+} from '../../datatypes/steps.ts';
 import { NULL_ARRAY } from '../access/blocking.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { fail, failSyntax, optionOf } from '../arguments.ts';
@@ -51,12 +58,11 @@ function flagOf(word: Buffer | undefined): string | undefined {
 function parseAddition(args: readonly Buffer[], flags: string[]): Addition {
   let at = 2;
   for (let flag = flagOf(args[at]); flag !== undefined; flag = flagOf(args[++at])) flags.push(flag);
-  const has = (flag: string) => flags.includes(flag);
-  const nx = has('nx');
-  const xx = has('xx');
-  const gt = has('gt');
-  const lt = has('lt');
-  const incr = has('incr');
+  const nx = flags.includes('nx');
+  const xx = flags.includes('xx');
+  const gt = flags.includes('gt');
+  const lt = flags.includes('lt');
+  const incr = flags.includes('incr');
   const left = args.length - at;
   if (left === 0 || left % 2 === 1) failSyntax();
   if (nx && xx) fail('XX and NX options at the same time are not compatible');
@@ -64,35 +70,50 @@ function parseAddition(args: readonly Buffer[], flags: string[]): Addition {
     fail('GT, LT, and/or NX options at the same time are not compatible');
   }
   if (incr && left > 2) fail('INCR option supports a single increment-element pair');
-  const elements: Scored[] = [];
-  for (; at < args.length; at += 2) {
+  const elements = new Array<Scored>(left / 2);
+  for (let index = 0; at < args.length; at += 2) {
     const score = parseScore(args[at] as Buffer);
     if (score === undefined) fail('value is not a valid float');
-    elements.push({ score, member: args[at + 1] as Buffer });
+    elements[index++] = { member: args[at + 1] as Buffer, score };
   }
   const only = nx ? 'new' : xx ? 'existing' : undefined;
   const direction = gt ? 'greater' : lt ? 'less' : undefined;
-  return { elements, only, direction, isIncrement: incr, countsChanges: has('ch') };
+  return { elements, only, direction, isIncrement: incr, countsChanges: flags.includes('ch') };
 }
 
 /** Adds members to the command's first key, and returns the reply of ZADD. */
-export function* addScored(
-  { args, environment }: Call,
-  keys: CollectionKeys,
-  addition: Addition,
-): Steps<Reply> {
-  const key = args[1] as Buffer;
-  const { elements, only, isIncrement, countsChanges } = addition;
+export function addScored(call: Call, keys: CollectionKeys, addition: Addition): MaybeSteps<Reply> {
+  const key = call.args[1] as Buffer;
+  const { elements, only, isIncrement } = addition;
   const collection =
     only === 'existing' ? keys.update(key, 'zset') : keys.updateOrCreate(key, 'zset');
   if (collection === undefined) return isIncrement ? null : 0;
-  const set = new SortedSet(collection, environment.settings.encodingLimits);
+  const set = new SortedSet(collection, call.environment.settings.encodingLimits);
+  const adding = { keys, key, addition };
+  if (elements.length > STEP_ELEMENTS) return addInSteps(set, adding);
+  return reportAddition(set.addAll(elements, addition), adding);
+}
+
+interface Adding {
+  readonly keys: CollectionKeys;
+  readonly key: Buffer;
+  readonly addition: Addition;
+}
+
+function* addInSteps(set: SortedSet, adding: Adding): Steps<Reply> {
+  const { addition } = adding;
+  const outcomes = yield* collectRanges(addition.elements.length, (start, end) => {
+    return set.addAll(addition.elements.slice(start, end), addition);
+  });
+  return reportAddition(outcomes, adding);
+}
+
+/** Publishes the event of an addition, and returns its reply. */
+function reportAddition(outcomes: readonly AddOutcome[], { keys, key, addition }: Adding): Reply {
+  const { isIncrement, countsChanges } = addition;
   let added = 0;
   let updated = 0;
   let score: number | undefined;
-  const outcomes = yield* collectRanges(elements.length, (start, end) => {
-    return set.addAll(elements.slice(start, end), addition);
-  });
   for (const outcome of outcomes) {
     if (outcome.kind === 'not-a-number') fail('resulting score is not a number (NaN)');
     if (outcome.kind === 'added') added += 1;
@@ -104,12 +125,11 @@ export function* addScored(
   return countsChanges ? added + updated : added;
 }
 
-function* removeMembers({ args }: Call, keys: CollectionKeys): Steps<Reply> {
+function removeMembers({ args }: Call, keys: CollectionKeys): MaybeSteps<Reply> {
   const key = args[1] as Buffer;
   const set = updateSortedSet(keys, key);
-  const removed = set ? yield* sumOverBatches(args.slice(2), (batch) => set.deleteAll(batch)) : 0;
-  if (removed > 0) keys.publish('zrem', key);
-  return removed;
+  if (set === undefined) return 0;
+  return keys.publishIfAny('zrem', key, applyInBatches(set, set.deleteAll, args.slice(2)));
 }
 
 function rankRow(name: string, from: 'lowest' | 'highest'): Row {

@@ -2,7 +2,7 @@
 // has added appear only for a stream that uses their feature, because some clients of Redis 7
 // reject unknown fields.
 
-import type { Steps } from '../../datatypes/steps.ts';
+import { type Steps, stepsOf } from '../../datatypes/steps.ts';
 import {
   ALL_IDS,
   type ConsumerGroup,
@@ -59,7 +59,7 @@ function* describeStream(stream: Stream, call: Call, keys: CollectionKeys): Step
   const range = { ...ALL_IDS, count: wanted < 0 ? LISTED_BY_DEFAULT : wanted || ALL_IDS.count };
   return map([
     ...fields,
-    ['entries', yield* elementsReply(call, entriesOf(stream, range))],
+    ['entries', yield* stepsOf(elementsReply(call, entriesOf(stream, range)))],
     ['groups', groupsOf(stream).map((group) => describeInFull(group, range))],
   ]);
 }

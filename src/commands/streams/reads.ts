@@ -1,7 +1,7 @@
 // XREAD and XREADGROUP, which read from several streams and may wait for new entries.
 
 import { commandLimits } from '../../datatypes/command-memory.ts';
-import { STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
+import { STEP_ELEMENTS, type Steps, stepsOf } from '../../datatypes/steps.ts';
 import {
   type Consumer,
   type ConsumerGroup,
@@ -133,7 +133,7 @@ function* read(call: Call, keys: CollectionKeys): Steps<Reply> {
   const found: [Buffer, Reply][] = [];
   for (const { after, key, stream } of sources) {
     const entries = stream && entriesOf(stream, { first: after + 1n, last: MAX_ID, count });
-    if (entries?.count) found.push([key, yield* elementsReply(call, entries)]);
+    if (entries?.count) found.push([key, yield* stepsOf(elementsReply(call, entries))]);
   }
   if (found.length > 0) return replyOf(keys, found);
   if (timeoutMs === undefined) return NULL_ARRAY;
@@ -172,7 +172,7 @@ function* readGroup(call: Call, keys: CollectionKeys): Steps<Reply> {
   for (const source of sources) {
     const entries = yield* deliver(keys, source, options);
     if (entries.length === 0 && source.after === undefined) continue;
-    found.push([source.key, yield* elementsReply(call, elementsOf('array', entries))]);
+    found.push([source.key, yield* stepsOf(elementsReply(call, elementsOf('array', entries)))]);
   }
   if (found.length > 0) return replyOf(keys, found);
   if (options.timeoutMs === undefined) return NULL_ARRAY;

@@ -15,8 +15,8 @@ import type { Collection } from '../collection.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from '../encoding-limits.ts';
 import { collectRanges, finish, type Steps } from '../steps.ts';
 import { HashedTree, PREFETCHED_NAMES_MIN, type ScanStep } from '../tree/hashed-tree.ts';
-import { type Entry, NO_BYTES, storeBytes } from '../tree/node.ts';
-import type { Tree } from '../tree/tree.ts';
+import { type Cell, type Entry, NO_BYTES, storeBytes } from '../tree/node.ts';
+import { keyAt, type Tree } from '../tree/tree.ts';
 
 export interface Scored {
   readonly member: Buffer;
@@ -73,8 +73,12 @@ export class SortedSet {
   }
 
   scoreOf(member: Buffer): number | undefined {
-    const key = this.#keyOf(member);
-    return key === undefined ? undefined : readScore(key);
+    if (!this.#hasIndex) {
+      const cell = this.#order.find(member, SCORE_BYTES);
+      return cell && readScore(cell.node, cell.keyFrom);
+    }
+    const key = this.#index.keyOf(member);
+    return this.#indexedScore(this.#index.tree.seek(key), key, member);
   }
 
   scoresOf(members: readonly Buffer[]): (number | undefined)[] {
@@ -83,8 +87,8 @@ export class SortedSet {
   }
 
   rankOf(member: Buffer): number | undefined {
-    const key = this.#keyOf(member);
-    return key === undefined ? undefined : this.#order.rank(key);
+    const score = this.scoreOf(member);
+    return score === undefined ? undefined : this.#order.rank(orderKey(score, member));
   }
 
   add(member: Buffer, score: number, options: AddOptions = {}): AddOutcome {
@@ -93,9 +97,11 @@ export class SortedSet {
 
   addAll(elements: readonly Scored[], options: AddOptions = {}): AddOutcome[] {
     const isBatch = elements.length >= PREFETCHED_NAMES_MIN && this.#hasIndex;
-    const outcomes =
-      (isBatch ? this.#addDistinct(elements, options) : undefined) ??
-      elements.map((element) => this.#add(element, options));
+    let outcomes = isBatch ? this.#addDistinct(elements, options) : undefined;
+    if (outcomes === undefined) {
+      outcomes = new Array<AddOutcome>(elements.length);
+      for (let at = 0; at < elements.length; at++) outcomes[at] = this.#add(elements[at]!, options);
+    }
     if (outcomes.some(isWritten)) this.#cleanIndex();
     return outcomes;
   }
@@ -117,10 +123,10 @@ export class SortedSet {
     this.#prefetch(members, true);
     const before = this.size;
     for (const member of members) {
-      const key = this.#keyOf(member);
-      if (key === undefined) continue;
-      this.#order.delete(key);
-      this.#index.delete(member);
+      const score = this.scoreOf(member);
+      if (score === undefined) continue;
+      this.#order.delete(orderKey(score, member));
+      if (this.#hasIndex) this.#index.delete(member);
     }
     if (this.size < before) this.#cleanIndex();
     return before - this.size;
@@ -130,7 +136,7 @@ export class SortedSet {
   removeRange({ start, end }: RankRange): void {
     if (start >= end) return;
     if (this.#hasIndex && end - start <= INDEX_EDITS_MAX) {
-      const members = this.slice(start, end).map(memberOf);
+      const members = this.#order.map(start, end, keyAt, SCORE_BYTES);
       this.#prefetch(members, false);
       for (const member of members) this.#index.delete(member);
     }
@@ -139,8 +145,8 @@ export class SortedSet {
   }
 
   /** Returns the elements from rank `start` to before `end`; by default all. */
-  slice(start?: number, end?: number): Scored[] {
-    return this.#order.slice(start, end).map(scoredOf);
+  slice(start = 0, end = this.size): Scored[] {
+    return this.#order.map(start, end, scoredAt);
   }
 
   pick(ranks: readonly number[]): Scored[] {
@@ -178,32 +184,34 @@ export class SortedSet {
     return this.#index.tree.count > this.size;
   }
 
-  /** Returns the member's key in the order. */
-  #keyOf(member: Buffer): Buffer | undefined {
-    if (!this.#hasIndex) return this.#order.find(member, SCORE_BYTES)?.entry.key;
-    return this.#keyFromIndex(member, this.#index.get(member), this.#hasStaleEntries);
+  /** Returns the score of a member, given its key in the index and the result of seeking that. */
+  #indexedScore(cell: Cell, key: Buffer, member: Buffer): number | undefined {
+    if (!cell.hasKey(key)) return undefined;
+    const score = readScore(cell.node, cell.valueFrom);
+    return this.#hasStaleEntries ? this.#confirm(member, score) : score;
   }
 
-  #keyFromIndex(member: Buffer, score: Buffer | undefined, mayBeStale: boolean) {
-    if (score === undefined) return undefined;
-    const key = joinKey(score, member);
-    return mayBeStale && this.#order.get(key) === undefined ? undefined : key;
+  /** Returns the score of an index entry, unless that entry is stale. */
+  #confirm(member: Buffer, score: number): number | undefined {
+    return this.#order.get(orderKey(score, member)) === undefined ? undefined : score;
   }
 
   #add(element: Scored, options: AddOptions): AddOutcome {
     const { member } = element;
     let newScore = options.isIncrement ? undefined : element.score;
     try {
-      const oldKey = this.#keyOf(member);
-      const outcome = decideAddition(oldKey, element.score, options);
+      // One descent of the index serves both the look-up and the update.
+      const key = this.#hasIndex ? this.#index.keyOf(member) : undefined;
+      const cell = key && this.#index.tree.seek(key);
+      const old = cell ? this.#indexedScore(cell, key, member) : this.scoreOf(member);
+      const outcome = decideAddition(old, element.score, options);
       if (!isWritten(outcome)) return outcome;
       newScore = outcome.score;
-      if (oldKey !== undefined) this.#order.delete(oldKey);
-      const key = orderKey(newScore, member);
-      this.#order.set(key, NO_BYTES);
-      if (this.#hasIndex) this.#index.set(member, key.subarray(0, SCORE_BYTES));
+      if (old !== undefined) this.#order.delete(orderKey(old, member));
+      this.#order.set(orderKey(newScore, member), NO_BYTES);
+      if (cell) this.#index.tree.put(cell, { key, value: sortableForm(newScore) });
       else if (!this.#order.isInline) this.#rebuildIndex();
-      if (oldKey === undefined) this.#adaptEncoding(member);
+      if (old === undefined) this.#adaptEncoding(member);
       return outcome;
     } catch (error) {
       // A page is not in memory, so the path to the member's new place is loaded along with it.
@@ -222,11 +230,12 @@ export class SortedSet {
     const mayBeStale = this.#hasStaleEntries;
     const update = (at: number, indexed: Buffer | undefined) => {
       const { member, score } = elements[at]!;
-      const oldKey = this.#keyFromIndex(member, indexed, mayBeStale);
-      const outcome = decideAddition(oldKey, score, options);
+      let old = indexed && readScore(indexed);
+      if (old !== undefined && mayBeStale) old = this.#confirm(member, old);
+      const outcome = decideAddition(old, score, options);
       outcomes[at] = outcome;
       if (!isWritten(outcome)) return undefined;
-      if (oldKey !== undefined) this.#order.delete(oldKey);
+      if (old !== undefined) this.#order.delete(orderKey(old, member));
       const key = orderKey(outcome.score, member);
       written.push({ member, score: outcome.score, key, value: NO_BYTES });
       return key.subarray(0, SCORE_BYTES);
@@ -257,7 +266,8 @@ export class SortedSet {
   #countBelowScore(score: number, orEqual: boolean): number {
     if (score === (orEqual ? Infinity : -Infinity)) return orEqual ? this.size : 0;
     const key = orderKey(score, NO_BYTES);
-    if (orEqual) key.writeBigUInt64BE(key.readBigUInt64BE() + 1n);
+    // The next score in sortable form is greater by one.
+    for (let at = SCORE_BYTES - 1, carry = orEqual; carry; at--) carry = ++key[at]! > 0xff;
     return this.#order.rank(key);
   }
 
@@ -316,16 +326,11 @@ export class SortedSet {
   }
 }
 
-/** Returns what ZADD does with a member whose key in the order is `oldKey`. */
-function decideAddition(
-  oldKey: Buffer | undefined,
-  given: number,
-  options: AddOptions,
-): AddOutcome {
+/** Returns what ZADD does with a member whose score is `old`. */
+function decideAddition(old: number | undefined, given: number, options: AddOptions): AddOutcome {
   const { only, direction, isIncrement } = options;
-  if (only === (oldKey === undefined ? 'existing' : 'new')) return { kind: 'skipped' };
-  if (oldKey === undefined) return { kind: 'added', score: given };
-  const old = readScore(oldKey);
+  if (only === (old === undefined ? 'existing' : 'new')) return { kind: 'skipped' };
+  if (old === undefined) return { kind: 'added', score: given };
   const score = isIncrement ? given + old : given;
   if (Number.isNaN(score)) return { kind: 'not-a-number' };
   if (direction === 'greater' ? score <= old : direction === 'less' && score >= old) {
@@ -356,27 +361,37 @@ function scoredOf({ key }: Entry): Scored {
   return { member: key.subarray(SCORE_BYTES), score: readScore(key) };
 }
 
-const scoreBytes = new DataView(new ArrayBuffer(SCORE_BYTES));
+function scoredAt(cell: Cell): Scored {
+  return { member: cell.key(SCORE_BYTES), score: readScore(cell.node, cell.keyFrom) };
+}
+
+const scoreView = new DataView(new ArrayBuffer(SCORE_BYTES));
+const scoreBytes = Buffer.from(scoreView.buffer);
 
 /**
  * The sortable form of a score is its IEEE 754 form with the sign bit inverted, or with all bits
- * inverted if it is negative. A negative zero is stored as zero.
+ * inverted if it is negative. A negative zero is stored as zero. The result is valid until the next
+ * conversion of a score.
  */
-function orderKey(score: number, member: Buffer): Buffer {
-  const key = Buffer.allocUnsafe(SCORE_BYTES + member.length);
-  scoreBytes.setFloat64(0, score === 0 ? 0 : score);
-  const mask = score < 0 ? 0xff : 0;
-  for (let at = 0; at < SCORE_BYTES; at++) key[at] = scoreBytes.getUint8(at) ^ mask;
-  if (mask === 0) key[0] = key[0]! | 0x80;
-  storeBytes(key, SCORE_BYTES, member);
-  return key;
+function sortableForm(score: number): Buffer {
+  scoreView.setFloat64(0, score === 0 ? 0 : score);
+  invertScore(score < 0);
+  return scoreBytes;
 }
 
-function readScore(key: Buffer): number {
-  const mask = key[0]! < 0x80 ? 0xff : 0;
-  for (let at = 0; at < SCORE_BYTES; at++) scoreBytes.setUint8(at, key[at]! ^ mask);
-  if (mask === 0) scoreBytes.setUint8(0, key[0]! & 0x7f);
-  return scoreBytes.getFloat64(0);
+function readScore(bytes: Buffer, from = 0): number {
+  for (let at = 0; at < SCORE_BYTES; at++) scoreBytes[at] = bytes[from + at]!;
+  invertScore(bytes[from]! < 0x80);
+  return scoreView.getFloat64(0);
+}
+
+function invertScore(isNegative: boolean): void {
+  if (isNegative) for (let at = 0; at < SCORE_BYTES; at++) scoreBytes[at]! ^= 0xff;
+  else scoreBytes[0]! ^= 0x80;
+}
+
+function orderKey(score: number, member: Buffer): Buffer {
+  return joinKey(sortableForm(score), member);
 }
 
 function joinKey(score: Buffer, member: Buffer): Buffer {

@@ -17,7 +17,8 @@ import type { EncodingLimits } from '../encoding-limits.ts';
 import type { Head } from '../head.ts';
 import type { Steps } from '../steps.ts';
 import { type Entry, NO_BYTES } from '../tree/node.ts';
-import { EMPTY_ROOT, type Tree } from '../tree/tree.ts';
+import type { Tree } from '../tree/tree.ts';
+import { EMPTY_ROOT } from '../tree/tree-editor.ts';
 import {
   ID_BYTES,
   idOfKey,
@@ -109,7 +110,7 @@ export class Stream {
 
   /** The size of all entries. */
   get bytes(): number {
-    return this.#entries.root.bytes;
+    return this.#entries.bytes;
   }
 
   get blockCount(): number {

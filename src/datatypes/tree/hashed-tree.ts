@@ -8,9 +8,9 @@ import type { Collection } from '../collection.ts';
 import { collectRanges, forEachRange, type Steps, sortInSteps } from '../steps.ts';
 import { NAME_HASHES, type NameHash } from './name-hash.ts';
 import { type Entry, storeBytes } from './node.ts';
-import type { Tree } from './tree.ts';
+import { entryAt, type Tree } from './tree.ts';
 
-const HASH_BYTES = 4;
+export const HASH_BYTES = 4;
 /** For fewer names, an occasional repeated run costs less than prefetching every time. */
 export const PREFETCHED_NAMES_MIN = 4;
 
@@ -31,12 +31,12 @@ export class HashedTree {
   }
 
   get(name: Buffer): Buffer | undefined {
-    return this.tree.get(this.#keyOf(name));
+    return this.tree.get(this.keyOf(name));
   }
 
   /** Returns the previous value. */
   set(name: Buffer, value: Buffer): Buffer | undefined {
-    return this.tree.set(this.#keyOf(name), value);
+    return this.tree.set(this.keyOf(name), value);
   }
 
   /** Sets many names. Of several entries with the same name, the last entry counts. */
@@ -78,7 +78,7 @@ export class HashedTree {
 
   /** Returns the previous value. */
   delete(name: Buffer): Buffer | undefined {
-    return this.tree.delete(this.#keyOf(name));
+    return this.tree.delete(this.keyOf(name));
   }
 
   /** Replaces the content with entries whose names are distinct. */
@@ -100,10 +100,10 @@ export class HashedTree {
     const first = Buffer.allocUnsafe(HASH_BYTES);
     first.writeUInt32BE(cursor);
     let lastHash = -1;
-    for (const entry of this.tree.entries(this.tree.rank(first))) {
-      const hash = entry.key.readUInt32BE(0);
+    for (const cell of this.tree.cells(this.tree.rank(first))) {
+      const hash = cell.node.readUInt32BE(cell.keyFrom);
       if (elements.length >= count && hash !== lastHash) return { cursor: hash, elements };
-      elements.push(withoutHash(entry));
+      elements.push(entryAt(cell, HASH_BYTES));
       lastHash = hash;
     }
     return { cursor: 0, elements };
@@ -111,10 +111,11 @@ export class HashedTree {
 
   /** Starts to load the pages of a name, and returns whether they can be read already. */
   prefetch(name: Buffer): boolean {
-    return this.tree.prefetchKey(this.#keyOf(name));
+    return this.tree.prefetchKey(this.keyOf(name));
   }
 
-  #keyOf(name: Buffer): Buffer {
+  /** Returns the key of a name in the tree. */
+  keyOf(name: Buffer): Buffer {
     return joinKey(this.#hashOf(name), name);
   }
 

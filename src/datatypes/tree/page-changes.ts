@@ -1,32 +1,37 @@
-// The pages of an open collection, with the changes that have not been saved yet. A command that
-// fails before it saves has therefore changed nothing. A page that it edits many times is
-// written once, or not at all if the edits cancel each other.
+// The changes of an open collection's pages that have not been saved yet. A command that fails
+// before it saves discards them. A page that it edits many times is written once, or not at all if
+// the edits cancel each other.
 
-import type { PageNumber, PageSizes, Pages } from './pages.ts';
+import { Drafts, type EditorId, isDraft, type NodeRange } from './drafts.ts';
+import type { PageNumber, Pages } from './pages.ts';
 
 export class PageChanges {
-  readonly sizes: PageSizes;
   nextPage: PageNumber;
   readonly #pages: Pages;
+  readonly #drafts: Drafts;
+  readonly #editor: EditorId;
   /** The first page number that storage has never seen. */
-  #firstUnsaved: PageNumber;
+  readonly #firstUnsaved: PageNumber;
   /** Maps a page to its new content, or to undefined if it is freed. */
   #changed: Map<PageNumber, Buffer | undefined> | undefined;
   #detached: PageNumber[] | undefined;
 
-  constructor(pages: Pages, sizes: PageSizes, nextPage: PageNumber) {
+  constructor(pages: Pages, nextPage: PageNumber) {
     this.#pages = pages;
-    this.sizes = sizes;
+    this.#drafts = pages.drafts ?? new Drafts();
+    this.#editor = this.#drafts.newEditor();
     this.nextPage = nextPage;
     this.#firstUnsaved = nextPage;
   }
 
-  read(page: PageNumber): Buffer {
-    return this.#changed?.get(page) ?? this.#pages.read(page);
+  /** Returns undefined unless the page has unsaved content. */
+  get(page: PageNumber): Buffer | undefined {
+    return this.#changed?.get(page);
   }
 
-  prefetch(page: PageNumber): boolean {
-    return this.#changed?.has(page) === true || this.#pages.prefetch(page);
+  /** See Drafts.openGap(). */
+  openGap(range: NodeRange, length: number): Buffer {
+    return this.#drafts.openGap(range, length, this.#editor);
   }
 
   add(node: Buffer): PageNumber {
@@ -34,12 +39,20 @@ export class PageChanges {
     return this.nextPage++;
   }
 
-  write(page: PageNumber, node: Buffer): void {
+  /** Returns the buffer that the page then has. An edit has turned `before` into `node`. */
+  write(page: PageNumber, node: Buffer, before?: Buffer): Buffer {
+    const isRepeated = this.#changed?.has(page) === true;
+    // Storage already has a draft that has been edited without a change of its length.
+    if (node === before && !isRepeated) return node;
     const changed = (this.#changed ??= new Map());
     // An element that moves within a subtree restores the counts in the pages above it.
-    const mayBeRestored = page < this.#firstUnsaved && changed.has(page);
-    if (mayBeRestored && node.equals(this.#pages.read(page))) changed.delete(page);
-    else changed.set(page, node);
+    const stored = isRepeated && page < this.#firstUnsaved ? this.#pages.read(page) : undefined;
+    if (stored !== undefined && isUnchanged(node, stored)) {
+      changed.delete(page);
+      return stored;
+    }
+    changed.set(page, node);
+    return node;
   }
 
   free(page: PageNumber): void {
@@ -53,14 +66,24 @@ export class PageChanges {
 
   /** Passes the changes to storage. Detached subtrees come last, since they may have new pages. */
   save(): void {
-    if (this.#changed === undefined && this.#detached === undefined) return;
-    for (const [page, node] of this.#changed ?? []) {
-      if (node === undefined) this.#pages.free(page);
-      else this.#pages.write(page, node);
-    }
-    for (const page of this.#detached ?? []) this.#pages.detach(page);
-    this.#changed = undefined;
-    this.#detached = undefined;
-    this.#firstUnsaved = this.nextPage;
+    const pages = this.#pages;
+    if (pages.drafts === undefined) this.#drafts.close();
+    this.#changed?.forEach(savePage, pages);
+    if (this.#detached !== undefined) for (const page of this.#detached) pages.detach(page);
   }
+
+  /** Restores the nodes that were edited in place. */
+  discard(): void {
+    this.#drafts.undoEditor(this.#editor);
+  }
+}
+
+function savePage(this: Pages, node: Buffer | undefined, page: PageNumber): void {
+  if (node === undefined) this.free(page);
+  else this.write(page, node);
+}
+
+/** A stored draft shares its memory with its later versions, and is logged in any case. */
+function isUnchanged(node: Buffer, stored: Buffer): boolean {
+  return node.length === stored.length && !isDraft(stored) && node.equals(stored);
 }

@@ -1,5 +1,6 @@
 // Decides where a node that has become too large is divided.
 
+import { stableBytes } from './drafts.ts';
 import { Cell, FIRST_CELL, isLeaf, NO_BYTES, offsetsOf, partOf } from './node.ts';
 
 /**
@@ -26,10 +27,15 @@ export function splitNode(node: Buffer, pageBytes: number, growth: Growth): Part
     growth,
   });
   if (cuts.length === 2) return [{ separator: NO_BYTES, node }];
-  return cuts.slice(0, -1).map((cut, index) => ({
-    separator: cut === 0 ? NO_BYTES : separatorOf(node, offsets[cut - 1]!),
-    node: partOf(node, offsets[cut]!, offsets[cuts[index + 1]!]!),
-  }));
+  const parts = new Array<Part>(cuts.length - 1);
+  for (let index = 0; index < parts.length; index++) {
+    const cut = cuts[index]!;
+    parts[index] = {
+      separator: cut === 0 ? NO_BYTES : separatorOf(node, offsets[cut - 1]!),
+      node: partOf(node, offsets[cut]!, offsets[cuts[index + 1]!]!),
+    };
+  }
+  return parts;
 }
 
 /** Returns the index of the first cell of each part, followed by the number of cells. */
@@ -59,11 +65,10 @@ function chooseCuts(
 function separatorOf(node: Buffer, from: number): Buffer {
   const cell = new Cell(node, from);
   cell.next();
-  const left = cell.key();
+  const { keyFrom, valueFrom } = cell;
   cell.next();
-  const right = cell.key();
-  if (!isLeaf(node)) return right;
-  let shared = 0;
-  while (shared < left.length && left[shared] === right[shared]) shared += 1;
-  return right.subarray(0, shared + 1);
+  if (!isLeaf(node)) return cell.key();
+  let end = cell.keyFrom;
+  for (let at = keyFrom; at < valueFrom && node[at] === node[end]; at++) end += 1;
+  return stableBytes(node, cell.keyFrom, Math.min(end + 1, cell.valueFrom));
 }

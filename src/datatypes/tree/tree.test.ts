@@ -114,8 +114,11 @@ test('a sequence agrees with an array', () => {
           tree.replaceAt(index, model[index].value);
         }
         const expected = model.slice(index, index + 30).map(text);
-        assert.deepEqual([...tree.entries(index, index + 30)].map(text), expected);
-        const reversed = [...tree.entriesReversed(index, index + 30)];
+        assert.deepEqual(
+          Array.from(tree.cells(index, index + 30), (cell) => cell.entry()).map(text),
+          expected,
+        );
+        const reversed = Array.from(tree.cellsReversed(index, index + 30), (cell) => cell.entry());
         assert.deepEqual(reversed.map(text), expected.reverse());
       });
     }
@@ -192,8 +195,8 @@ test('a scan or a batch on pages on disk is repeated only a few times', () => {
   const entries = numbered(3000).map(({ value }, i) => ({ key: keyOf(i), value }));
   const scans = [
     (tree: Tree) => tree.slice(),
-    (tree: Tree) => [...tree.entries()],
-    (tree: Tree) => [...tree.entriesReversed()],
+    (tree: Tree) => Array.from(tree.cells(), (cell) => cell.entry()),
+    (tree: Tree) => Array.from(tree.cellsReversed(), (cell) => cell.entry()),
     (tree: Tree) => {
       tree.setAll(entries.map(({ key }) => ({ key, value: key })));
       return entries;

@@ -9,7 +9,7 @@ import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import { hasExpired } from '../../base/expiry.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { isStub } from '../../causality/stub.ts';
-import { type CollectionId, decodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
+import { type CollectionId, idOfValue, NO_PAGES } from '../../datatypes/envelope.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import { readMany } from '../../protocol/field-codec.ts';
 
@@ -47,7 +47,7 @@ export function decodeAnchor(bytes: Buffer): Anchor {
 
 /** Returns the id of the pages that a sibling refers to, or NO_PAGES. */
 export function idOf(sibling: Sibling): CollectionId {
-  return sibling.isCollection && !isStub(sibling) ? decodeEnvelope(sibling.value).id : NO_PAGES;
+  return sibling.isCollection && !isStub(sibling) ? idOfValue(sibling.value) : NO_PAGES;
 }
 
 /** Returns the sibling that refers to the pages, unless it had expired at `erasableMs`. */

@@ -1,0 +1,228 @@
+// Lets the commands of a batch edit a node in place. The first edit of a stored node copies it into
+// a draft. Later edits change the draft, and record the bytes that they replace.
+//
+//   stored node ── first edit ──▶ draft ── close() ──▶ stored node
+//                                 ▲   │
+//                                 └───┘ edit, undo
+//
+// Three rules keep this safe:
+//
+// - A draft belongs to one run of a batch. So a repeated run finds the stored nodes unchanged, and
+//   nothing changes a node that has been logged.
+// - No view of a draft leaves its tree (stableBytes), so a later command cannot change a reply.
+// - An edit that changes the length returns another buffer over the same memory. The caller must
+//   replace the former buffer at once. That buffer is valid again when the edit is undone.
+
+import { assert } from '../../base/assert.ts';
+import { LOOP_BYTES_MAX } from '../../base/bytes.ts';
+
+/** A larger node is about to be split, or has a single element. */
+const DRAFT_BYTES_MAX = 2048;
+const SLAB_BYTES = 64 * 1024;
+/** Bounds the undo records of a long transaction. Its later commands copy the nodes they edit. */
+const EDITS_MAX = 4096;
+/** A copy of up to this size takes little more memory than a view. */
+const COPIED_BYTES_MAX = 256;
+const NO_BYTES: Buffer = Buffer.alloc(0);
+
+/** Identifies the edits of one open collection until it is saved. */
+export type EditorId = number;
+
+type BufferClass = new (memory: ArrayBufferLike, offset: number, length: number) => Buffer;
+
+/** Node.js derives its buffers from Uint8Array in the same way. */
+class Draft extends (Uint8Array as unknown as BufferClass) {
+  owner: Drafts | undefined;
+  /** The editor that has allocated the memory. Nothing needs the draft once that is undone. */
+  creator: EditorId = 0;
+  /** The size of the memory, or 0 while a buffer of another length stands for the node. */
+  capacity = 0;
+  /** A copy that replies may view. It is dropped when the draft changes. */
+  snapshot: Buffer | undefined;
+}
+Object.setPrototypeOf(Draft.prototype, Buffer.prototype);
+
+/** The bytes of a node that an edit replaces. */
+export interface NodeRange {
+  readonly node: Buffer;
+  readonly from: number;
+  readonly to: number;
+}
+
+interface Edit {
+  readonly editor: EditorId;
+  readonly before: Draft;
+  readonly after: Draft;
+  readonly from: number;
+  readonly to: number;
+  /** The offset of the replaced bytes in `Drafts.#replaced`. */
+  readonly replacedAt: number;
+}
+
+export class Drafts {
+  #isOpen = true;
+  #lastEditor: EditorId = 0;
+  /** The first `#editCount` edits can be undone. An edit that is undone out of turn is cleared. */
+  #edits: (Edit | undefined)[] = [];
+  #editCount = 0;
+  #replaced = NO_BYTES;
+  #replacedBytes = 0;
+
+  get isOpen(): boolean {
+    return this.#isOpen;
+  }
+
+  /** The argument with which undoTo() returns to the present state. */
+  get editCount(): number {
+    return this.#editCount;
+  }
+
+  newEditor(): EditorId {
+    return ++this.#lastEditor;
+  }
+
+  /** Returns the node with `length` bytes in place of the range. The caller must fill them. */
+  openGap(range: NodeRange, length: number, editor: EditorId): Buffer {
+    assert(this.#isOpen, 'a node is not edited after its batch has been logged');
+    const { node, from, to } = range;
+    const size = node.length - (to - from) + length;
+    if (size > DRAFT_BYTES_MAX) return copyAround(range, Buffer.allocUnsafe(size));
+    const isOwn = node instanceof Draft && node.owner === this;
+    assert(!isOwn || node.capacity > 0, 'an edit uses the latest buffer of a node');
+    if (isOwn && size <= node.capacity) {
+      const needsUndo = node.creator !== editor;
+      if (!needsUndo || this.#editCount < EDITS_MAX) {
+        const after = size === node.length ? node : resize(node, size);
+        if (needsUndo) this.#record(range, after, editor);
+        moveTail(node, to, after);
+        return after;
+      }
+    }
+    // Most nodes are edited once in a batch, so only a second copy gets room to grow.
+    const capacity = isOwn ? 2 * size : Math.max(size, node.length);
+    const draft = allocateDraft(size, Math.min(capacity, DRAFT_BYTES_MAX));
+    draft.owner = this;
+    draft.creator = editor;
+    return copyAround(range, draft);
+  }
+
+  /** Undoes all edits after the first `count`. */
+  undoTo(count: number): void {
+    while (this.#editCount > count) this.#undo(--this.#editCount);
+  }
+
+  /** Undoes the edits of a collection that is not saved. No other editor has touched its nodes. */
+  undoEditor(editor: EditorId): void {
+    for (let index = this.#editCount - 1; index >= 0; index--) {
+      if (this.#edits[index]?.editor === editor) this.#undo(index);
+    }
+  }
+
+  /** Gives up the ability to undo the edits so far. */
+  keepEdits(): void {
+    this.#editCount = 0;
+    this.#replacedBytes = 0;
+  }
+
+  /** Makes all drafts immutable. They still refer to this object, so it releases its memory. */
+  close(): void {
+    this.keepEdits();
+    this.#isOpen = false;
+    this.#edits.length = 0;
+    this.#replaced = NO_BYTES;
+  }
+
+  #record({ node, from, to }: NodeRange, after: Draft, editor: EditorId): void {
+    const replacedAt = this.#replacedBytes;
+    this.#replacedBytes += to - from;
+    if (this.#replacedBytes > this.#replaced.length) {
+      const larger = Buffer.allocUnsafe(COPIED_BYTES_MAX + 2 * this.#replacedBytes);
+      larger.set(this.#replaced);
+      this.#replaced = larger;
+    }
+    copyBytes(node, from, to, this.#replaced, replacedAt);
+    this.#edits[this.#editCount++] = { editor, before: node as Draft, after, from, to, replacedAt };
+  }
+
+  #undo(index: number): void {
+    const edit = this.#edits[index];
+    if (edit === undefined) return;
+    const { before, after, from, to, replacedAt } = edit;
+    assert(after.capacity > 0, 'the edits of a node are undone in reverse order');
+    moveTail(after, to + after.length - before.length, before);
+    copyBytes(this.#replaced, replacedAt, replacedAt + to - from, before, from);
+    this.#edits[index] = undefined;
+  }
+}
+
+/** Whether a later edit may change the bytes of a node. */
+export function isDraft(node: Buffer): boolean {
+  return node instanceof Draft && node.owner?.isOpen === true;
+}
+
+/** Returns bytes of a node that no later edit changes. */
+export function stableBytes(node: Buffer, from = 0, to = node.length): Buffer {
+  if (from === to) return NO_BYTES;
+  if (!isDraft(node)) return node.subarray(from, to);
+  if (to - from > COPIED_BYTES_MAX) {
+    return ((node as Draft).snapshot ??= Buffer.from(node)).subarray(from, to);
+  }
+  const copy = Buffer.allocUnsafe(to - from);
+  copyBytes(node, from, to, copy, 0);
+  return copy;
+}
+
+/** Returns uninitialized memory for a node that is not a draft. */
+export function allocateNode(size: number): Buffer {
+  return size > DRAFT_BYTES_MAX ? Buffer.allocUnsafe(size) : allocateDraft(size, size);
+}
+
+/** Copies the bytes from `from` to `to` of `source` to the offset `at` of `target`. */
+export function copyBytes(source: Buffer, from: number, to: number, target: Buffer, at: number) {
+  if (to - from > LOOP_BYTES_MAX) source.copy(target, at, from, to);
+  else for (let offset = from; offset < to; offset++) target[at + offset - from] = source[offset]!;
+}
+
+/** A hot page keeps its whole slab in memory, so nodes do not share the pool of Node.js. */
+let slab: ArrayBufferLike = NO_BYTES.buffer;
+let slabUsed = SLAB_BYTES;
+
+function allocateDraft(size: number, capacity: number): Draft {
+  if (slabUsed + capacity > SLAB_BYTES) {
+    slab = Buffer.allocUnsafeSlow(SLAB_BYTES).buffer;
+    slabUsed = 0;
+  }
+  const draft = new Draft(slab, slabUsed, size);
+  draft.capacity = capacity;
+  slabUsed += capacity;
+  return draft;
+}
+
+function resize(draft: Draft, size: number): Draft {
+  const resized = new Draft(draft.buffer, draft.byteOffset, size);
+  resized.creator = draft.creator;
+  resized.owner = draft.owner;
+  return resized;
+}
+
+/** Lets `next` take the place of a draft, whose bytes from `from` on move to the end of `next`. */
+function moveTail(draft: Draft, from: number, next: Draft): void {
+  draft.snapshot = undefined;
+  if (next === draft) return;
+  const growth = next.length - draft.length;
+  if (from < draft.length)
+    (growth > 0 ? next : draft).copyWithin(from + growth, from, draft.length);
+  next.capacity = draft.capacity;
+  draft.capacity = 0;
+}
+
+/** Copies the bytes before a range to the start of `target`, and the bytes after it to the end. */
+function copyAround({ node, from, to }: NodeRange, target: Buffer): Buffer {
+  if (target.length === node.length) {
+    target.set(node);
+  } else {
+    copyBytes(node, 0, from, target, 0);
+    copyBytes(node, to, node.length, target, to + target.length - node.length);
+  }
+  return target;
+}
