@@ -78,12 +78,11 @@ class Nodes {
     const live = liveSiblings(known, 1)[0];
     const dot = { actor: actorOf(node + 1, this.#incarnations[node]!), counter: ++this.#time };
     const time = this.#time;
-    const write = { dot, time, expiresAt: 0, effect, expired: undefined };
-    const counter = counterAfter(before, write);
     const sum = typeof effect === 'bigint' && String(BigInt(String(live?.value ?? '0')) + effect);
     const value = Buffer.from(sum === false ? (text ?? '') : sum);
     const isTombstone = sum === false && text === undefined;
-    const sibling: Sibling = { dot, time, expiresAt: 0, isTombstone, value, counter };
+    const write = { dot, time, expiresAt: 0, isTombstone, value };
+    const sibling: Sibling = { ...write, counter: counterAfter(before, write, effect) };
     const written = keepLatest(writeSibling(known, known.context, sibling));
     this.copies[node] = decodeObject(encodeObject(written));
     assert.deepEqual(encodeObject(this.copies[node]!), encodeObject(written));
@@ -205,9 +204,8 @@ function written(
 ): StoredObject {
   const { time, effect, text, expiresAt = 0, expired } = write;
   const dot = { actor: actorOf(node, 1), counter: time };
-  const counter = counterAfter(known.siblings[0], { dot, time, expiresAt, effect, expired });
-  const value = Buffer.from(text);
-  const sibling = { dot, time, expiresAt, isTombstone: false, value, counter };
+  const plain = { dot, time, expiresAt, isTombstone: false, value: Buffer.from(text) };
+  const sibling = { ...plain, counter: counterAfter(known.siblings[0], plain, effect, expired) };
   return keepLatest(writeSibling(known, known.context, sibling));
 }
 

@@ -72,52 +72,41 @@ export function isIncrement(effect: Effect | undefined): effect is ExactInteger 
   return typeof effect === 'number' || typeof effect === 'bigint';
 }
 
-export interface CountedWrite {
-  readonly dot: Dot;
-  readonly time: HybridTime;
-  /** The inherited origin of the write; undefined for a blind write. */
-  readonly origin?: Origin | undefined;
-  readonly expiresAt: number;
-  /** Whether the written value is not an integer. False for a tombstone. */
-  readonly isText?: boolean;
-  /** Whether the write stores its value as an overwrite (see CounterOrder). */
-  readonly isOverwrite?: boolean;
-  readonly effect: Effect;
-  /** The hybrid time at which the previous value expired; undefined if it has not expired. */
-  readonly expired: HybridTime | undefined;
-}
-
 /**
- * Returns the counter table of the sibling that the write creates. `before` is the sibling that it
- * replaces.
+ * Returns the counter table of the sibling `write`, whose origin is still that of the write itself.
+ * `before` is the sibling that it replaces, and `expired` the time at which that expired, if it
+ * has.
  */
 export function counterAfter(
   before: Sibling | undefined,
-  write: CountedWrite,
+  write: Sibling,
+  effect: Effect,
+  expired?: HybridTime,
 ): Counter | undefined {
-  const { effect, time } = write;
-  if (isIncrement(effect)) return counterAfterIncrement(before, write, effect);
+  if (isIncrement(effect)) return counterAfterIncrement(before, write, effect, expired);
   if (before?.counter === undefined) return undefined;
+  const { time } = write;
   const known = before.counter;
   const isReplaced = effect === 'replace';
   // If no increment counts, an expiry change rewrites the value, as it does without a table.
   const isNewBase =
-    isReplaced || (write.origin !== undefined && (write.isText === true || !isCounting(before)));
+    isReplaced || (write.origin !== undefined && (hasText(write) || !isCounting(before)));
   return {
     baseTime: isNewBase ? time : known.baseTime,
     hasBase: isReplaced || known.hasBase,
     expiryTime: time,
-    order: orderAfter(before, write, isNewBase ? 'base-and-expiry' : 'expiry'),
+    order: orderAfter(before, write, isReplaced ? 'value' : isNewBase ? 'base' : 'expiry'),
     shares: isReplaced ? known.shares.map(asSeen) : known.shares,
   };
 }
 
 function counterAfterIncrement(
   before: Sibling | undefined,
-  write: CountedWrite,
+  write: Sibling,
   increment: ExactInteger,
+  expired: HybridTime | undefined,
 ): Counter {
-  const { expired, time } = write;
+  const { time } = write;
   const known = before?.counter;
   let baseTime = known?.baseTime ?? before?.time ?? 0;
   let expiryTime = known?.expiryTime ?? before?.time ?? 0;
@@ -143,22 +132,30 @@ function counterAfterIncrement(
   };
 }
 
-/** Returns the order of a counter in which the write has changed the given components. */
+/**
+ * Returns the order of a counter after a write. `base`: the write has set the expiry, and written
+ * the same base again. `value`: it has set the expiry, and replaced or deleted the base.
+ */
 function orderAfter(
   before: Sibling | undefined,
-  { dot, isOverwrite = false, isText, origin }: CountedWrite,
-  changed: 'shares' | 'expiry' | 'base-and-expiry',
+  write: Sibling,
+  changed: 'shares' | 'expiry' | 'base' | 'value',
 ): CounterOrder | undefined {
+  const { dot, isTombstone, origin } = write;
   if (origin === undefined) return undefined;
   const old = before === undefined ? NO_ORDER : counterOrderOf(before);
   if (changed === 'shares') return old;
   const node = nodeNumberOf(dot.actor);
   return {
     baseNode: changed === 'expiry' ? old.baseNode : node,
-    isOverwrite: old.isOverwrite || isOverwrite,
+    isOverwrite: old.isOverwrite || (changed === 'value' && !isTombstone),
     expiryOrigin: origin,
-    expiryNode: isText ? NO_NODE : node,
+    expiryNode: hasText(write) ? NO_NODE : node,
   };
+}
+
+function hasText({ isTombstone, value }: Sibling): boolean {
+  return !isTombstone && parseIntegerValue(value) === undefined;
 }
 
 /** Whether any increment adds to the value of the sibling. */
@@ -180,7 +177,7 @@ function asSeen({ actor, from, last, sum }: Share): Share {
  */
 function withAdded(
   shares: readonly Share[],
-  { dot: { actor, counter }, origin }: CountedWrite,
+  { dot: { actor, counter }, origin }: Sibling,
   increment: ExactInteger,
   base: Origin,
 ): Share[] {

@@ -44,7 +44,7 @@ import { compareDots, type Dot } from './dot.ts';
 import type { HybridTime } from './hybrid-clock.ts';
 import { readOrigin, writeOrigin } from './origin-format.ts';
 import { type ObjectVersion, versionOf } from './siblings.ts';
-import type { Sibling, SiblingFacts, StoredObject, Versioned } from './stored-object.ts';
+import type { SiblingFacts, StoredObject, UnfinishedSibling, Versioned } from './stored-object.ts';
 import { readVector, type VersionVector, writeVector } from './version-vector.ts';
 
 export const FORMAT = 1;
@@ -64,9 +64,6 @@ const scratch = new ByteWriter(1024);
 /** The lengths of the values of the object that is being read. */
 const valueLengths: number[] = [];
 const NO_VALUE = Buffer.alloc(0);
-
-/** A sibling whose value and counter have yet to be read. */
-type UnfinishedSibling = { -readonly [Field in keyof Sibling]: Sibling[Field] };
 
 export function encodeObject(object: StoredObject): Buffer {
   scratch.clear();

@@ -23,6 +23,9 @@ export interface Sibling extends SiblingFacts {
   readonly counter?: Counter | undefined;
 }
 
+/** A sibling that is being decoded or written, and belongs to no object yet. */
+export type UnfinishedSibling = { -readonly [Field in keyof Sibling]: Sibling[Field] };
+
 export interface Versioned<S extends SiblingFacts> {
   readonly context: VersionVector;
   readonly siblings: readonly S[];

@@ -9,7 +9,6 @@ import {
   hasCounter,
   isIncrement,
   newestOriginIn,
-  parseIntegerValue,
   shareCounts,
 } from './counter.ts';
 import { NODE_NUMBER_MAX } from './dot.ts';
@@ -23,7 +22,7 @@ import {
   originAfter,
 } from './origin.ts';
 import { latestOf } from './siblings.ts';
-import type { Counter, Sibling, StoredObject } from './stored-object.ts';
+import type { Sibling, StoredObject, UnfinishedSibling } from './stored-object.ts';
 import { covers, type VersionVector } from './version-vector.ts';
 
 /**
@@ -50,12 +49,12 @@ export interface SuccessorOptions {
 }
 
 /**
- * Returns `write`, which already has its dot, time and value, with the origin and counter table
- * that make it the successor of `known`.
+ * Completes and returns `write`, which already has its dot, time and value. It gets the origin and
+ * the counter table that make it the successor of `known`.
  */
 export function successorOf(
   known: StoredObject,
-  write: Sibling,
+  write: UnfinishedSibling,
   options: SuccessorOptions,
 ): Sibling {
   const { order, effect = 'replace', keepsLatest, mayCount, purgedTime, nowMs } = options;
@@ -67,24 +66,19 @@ export function successorOf(
   // An expiry change carries the old value with it, so it must not win over any later SET.
   const derived = effect === 'expire' ? inherited : derivedOrigin(inherited, time, nowMs);
   const repeated = order === 'repeated' ? { time: write.time, node: NODE_NUMBER_MAX } : undefined;
-  let origin = order === 'derived' ? derived : repeated && laterOrigin(derived, repeated);
-  let deleted = order === 'blind-delete' && before ? baseOriginOf(before) : undefined;
-  let counter: Counter | undefined;
-  const { dot, expiresAt, isCollection, isTombstone, value } = write;
-  if (isCounted) {
-    const previousExpiryMs = before?.expiresAt ?? 0;
-    const expired = hasExpired(previousExpiryMs, nowMs) ? fromMillis(previousExpiryMs) : undefined;
-    const isText = !isTombstone && parseIntegerValue(value) === undefined;
-    const isOverwrite = effect === 'replace' && !isTombstone;
-    const counted = { dot, time, origin, expiresAt, isText, isOverwrite, effect, expired };
-    counter = counterAfter(before, counted);
-    if (origin !== undefined && effect !== 'replace') {
-      // The counter's base is unchanged, so keep the sibling's metadata about the base too.
-      origin = before === undefined ? NO_ORIGIN : baseOriginOf(before);
-      deleted = before?.deleted;
-    }
+  write.time = time;
+  write.origin = order === 'derived' ? derived : repeated && laterOrigin(derived, repeated);
+  write.deleted = order === 'blind-delete' && before ? baseOriginOf(before) : undefined;
+  if (!isCounted) return write;
+  const previousExpiryMs = before?.expiresAt ?? 0;
+  const expired = hasExpired(previousExpiryMs, nowMs) ? fromMillis(previousExpiryMs) : undefined;
+  write.counter = counterAfter(before, write, effect, expired);
+  if (write.origin !== undefined && effect !== 'replace') {
+    // The counter's base is unchanged, so keep the sibling's metadata about the base too.
+    write.origin = before === undefined ? NO_ORIGIN : baseOriginOf(before);
+    write.deleted = before?.deleted;
   }
-  return { dot, time, expiresAt, isTombstone, value, origin, deleted, isCollection, counter };
+  return write;
 }
 
 function newestTimeIn({ counter, time }: Sibling): HybridTime {

@@ -19,7 +19,7 @@ export function addInteger(words: readonly Buffer[], before: ValueBefore | undef
   const old = before === undefined ? 0 : parseOperand(before.value);
   if (old === undefined) return errorResult(NOT_AN_INTEGER);
   const sum = addIntegers(old, added);
-  return isInteger64(sum) ? { answer: sum, next: new Sum(sum, added) } : OVERFLOW;
+  return isInteger64(sum) ? new Sum(sum, added) : OVERFLOW;
 }
 
 function parseOperand(word: Buffer | undefined): ExactInteger | undefined {
@@ -27,21 +27,26 @@ function parseOperand(word: Buffer | undefined): ExactInteger | undefined {
   return value !== undefined && isInteger64(value) ? value : undefined;
 }
 
-class Sum implements NextValue {
+/** One object serves as the result and as its new value. */
+class Sum implements EditResult, NextValue {
   readonly effect: ExactInteger;
-  readonly #sum: ExactInteger;
+  readonly answer: ExactInteger;
 
   constructor(sum: ExactInteger, increment: ExactInteger) {
-    this.#sum = sum;
+    this.answer = sum;
     this.effect = increment;
   }
 
+  get next(): NextValue {
+    return this;
+  }
+
   get length(): number {
-    return String(this.#sum).length;
+    return String(this.answer).length;
   }
 
   make(): Buffer {
-    return Buffer.from(String(this.#sum), 'latin1');
+    return Buffer.from(String(this.answer), 'latin1');
   }
 }
 

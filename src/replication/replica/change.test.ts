@@ -65,8 +65,8 @@ for (const [name, writeRequest, expected] of table) {
 test('"unchanged" fails if the counter includes another node\'s increment', () => {
   const counted = (node: number, time: number, effect: bigint) => {
     const write = { dot: { actor: actorOf(node, 1), counter: 1 }, time, expiresAt: 0 };
-    const counter = counterAfter(undefined, { ...write, effect, expired: undefined });
-    const sibling = { ...write, isTombstone: false, value: Buffer.from(`${effect}`), counter };
+    const plain = { ...write, isTombstone: false, value: Buffer.from(String(effect)) };
+    const sibling = { ...plain, counter: counterAfter(undefined, plain, effect) };
     return writeSibling(EMPTY_OBJECT, [], sibling);
   };
   const seen = counted(1, 9, 5n);

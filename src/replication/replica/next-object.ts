@@ -68,10 +68,20 @@ export function nextObject(
   const time = author.nextTime();
   const isCollection =
     effect === 'expire' ? decision.previous?.isCollection : decision.isCollection;
-  const plain = { dot, time, expiresAt, isTombstone, value, isCollection };
+  const write = {
+    dot,
+    time,
+    expiresAt,
+    isTombstone,
+    value,
+    origin: undefined,
+    deleted: undefined,
+    isCollection,
+    counter: undefined,
+  };
   const keepsLatest = keyspace.conflictRule === 'latest';
   const successor = { order, effect, mayCount, keepsLatest, purgedTime, nowMs };
-  const sibling = successorOf(known, plain, successor);
+  const sibling = successorOf(known, write, successor);
   // With `latest`, the writer counts as having seen only this copy: keepLatest explains why. A
   // client's context must never cover logged writes that are still to come.
   const seen = keepsLatest
