@@ -53,7 +53,7 @@ const NEEDS_NO_STORE = ['hello', 'select', 'unwatch'];
  * Commands that do not update a key's access time. As in Redis, inspecting a key does not count as
  * using it. A new value has its own timestamp, and a script's commands touch their own keys.
  */
-const NOT_TOUCHING = new Set([
+export const NOT_TOUCHING: ReadonlySet<string> = new Set([
   'set',
   'setex',
   'psetex',

@@ -6,17 +6,9 @@ import type { Change, WriteOutcome } from '../protocol/request.ts';
 import { KeyAccess } from './access/key-access.ts';
 import { commandGroup, type Row } from './command.ts';
 import { oneKey } from './key-specs.ts';
-import {
-  isFailedWrite,
-  NOT_AN_INTEGER,
-  readFailedReply,
-  writeFailedReply,
-} from './replies/error-replies.ts';
+import { type PropertyName, readProperty } from './keys/key-properties.ts';
+import { isFailedWrite, NOT_AN_INTEGER, writeFailedReply } from './replies/error-replies.ts';
 import { error, errorWithBytes, type Reply } from './replies/reply.ts';
-
-const NEVER = 0;
-const NO_KEY = -2;
-const NO_EXPIRY = -1;
 
 const SECONDS: ExpiryUnit = { isSeconds: true, isAbsolute: false };
 const MILLISECONDS: ExpiryUnit = { isSeconds: false, isAbsolute: false };
@@ -53,7 +45,12 @@ function expireRow(name: string, time: string, unit: ExpiryUnit, since: string):
   };
 }
 
-function timeToLiveRow(name: string, resultText: string, unit: ExpiryUnit, since: string): Row {
+function timeToLiveRow(
+  name: PropertyName,
+  resultText: string,
+  unit: ExpiryUnit,
+  since: string,
+): Row {
   return {
     name,
     arity: 2,
@@ -64,16 +61,7 @@ function timeToLiveRow(name: string, resultText: string, unit: ExpiryUnit, since
     syntax: 'key',
     summary: `Returns ${resultText}; -1 if it never expires, -2 if it does not exist.`,
     since,
-    run(call) {
-      return new KeyAccess(call).readThen(call.args[1] as Buffer, (outcome): Reply => {
-        if (outcome.kind === 'no-answer') return readFailedReply(outcome);
-        if (outcome.kind === 'missing') return NO_KEY;
-        const expiresAt = outcome.values[0]?.expiresAt ?? NEVER;
-        if (expiresAt === NEVER) return NO_EXPIRY;
-        const ms = unit.isAbsolute ? expiresAt : Math.max(0, expiresAt - call.keys.nowMs());
-        return unit.isSeconds ? Math.floor((ms + 500) / 1000) : ms;
-      });
-    },
+    run: (call) => readProperty(call, name),
   };
 }
 

@@ -254,6 +254,8 @@ export interface PreparedReplies {
   readonly isForwarded: boolean;
   /** Maximum value size for the fast path. A larger value must be read with a GetRequest. */
   readonly valueBytesMax: number;
+  /** Whether expectValue() uses only the length of the value, whose bytes may then be absent. */
+  readonly ignoresValue?: boolean;
   /** Whether the request belongs to a command that has requests for other keys in flight. */
   readonly isFurtherKey?: boolean;
   /**

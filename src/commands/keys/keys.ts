@@ -2,15 +2,13 @@
 // with several keys processes them in parallel (many-keys.ts).
 
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import { typeOfValue } from '../../datatypes/envelope.ts';
-import type { LiveValue } from '../../protocol/request.ts';
-import { KeyAccess } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { allKeys, oneKey } from '../key-specs.ts';
 import { readFailedReply } from '../replies/error-replies.ts';
-import { type Reply, simple } from '../replies/reply.ts';
+import type { Reply } from '../replies/reply.ts';
+import { readProperty } from './key-properties.ts';
 
 const PER_KEY = 'O(N) for N keys';
 const SUM_ACROSS_SHARDS_TIPS = 'request_policy:multi_shard response_policy:agg_sum';
@@ -77,14 +75,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
     syntax: 'key',
     summary: 'Returns the type of a key, or "none" if it does not exist.',
     since: '1.0.0',
-    run(call) {
-      return new KeyAccess(call).readThen(call.args[1] as Buffer, (outcome) => {
-        if (outcome.kind === 'no-answer') return readFailedReply(outcome);
-        return simple(
-          outcome.kind === 'found' ? typeOfValue(outcome.values[0] as LiveValue) : 'none',
-        );
-      });
-    },
+    run: (call) => readProperty(call, 'type'),
   },
 ]);
 
@@ -102,6 +93,7 @@ export function deleteKeys(call: Call): MaybePromise<Reply> {
  * recorded by touchKeys().
  */
 export function countExisting(call: Call): MaybePromise<Reply> {
+  if (call.args.length === 2) return readProperty(call, 'exists');
   let count = 0;
   let refusal: Reply | undefined;
   const read = new ManyKeys(call).read(call.args.slice(1), (outcome) => {

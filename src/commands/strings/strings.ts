@@ -15,6 +15,7 @@ import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { type ExpiryTime, type ExpiryUnit, expiryTime, invalidExpireTime } from '../expiry.ts';
 import { allKeys, oneKey } from '../key-specs.ts';
+import { readProperty } from '../keys/key-properties.ts';
 import {
   isFailedWrite,
   SYNTAX_ERROR,
@@ -119,7 +120,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     summary: 'Returns the length of a value in bytes, or 0 if the key does not exist.',
     since: '2.2.0',
     run(call) {
-      return new KeyAccess(call).readThen(call.args[1] as Buffer, lengthReply);
+      return readProperty(call, 'strlen');
     },
   },
 ]);
@@ -143,12 +144,6 @@ export function valueReply(outcome: GetOutcome): Reply {
   const refusal = readErrorReply(outcome);
   if (refusal !== undefined) return refusal;
   return outcome.kind === 'found' ? newestValue(outcome.values) : null;
-}
-
-function lengthReply(outcome: GetOutcome): Reply {
-  const refusal = readErrorReply(outcome);
-  if (refusal !== undefined) return refusal;
-  return outcome.kind === 'found' ? (outcome.values[0]?.value.length ?? 0) : 0;
 }
 
 /** Builds the reply to SET, which is null if the condition (NX or XX) did not hold. */

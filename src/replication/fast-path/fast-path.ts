@@ -88,7 +88,7 @@ export class FastPath implements FastPathRequests {
 
   get(keyspace: KeyspaceNumber, span: ByteSpan, replies: PreparedReplies): boolean {
     const rules = this.#sets.rulesOf(keyspace);
-    const declineReason = this.#declineReason(rules, 'read', replies.isFurtherKey);
+    const declineReason = this.#declineReason(rules, 'read', replies);
     if (declineReason !== undefined) return this.#decline(declineReason);
     const key = this.#locate(keyspace, span);
     if (rules.keyspace.isLinearizable) {
@@ -112,7 +112,7 @@ export class FastPath implements FastPathRequests {
     replies: PreparedReplies,
   ): boolean {
     const rules = this.#sets.rulesOf(keyspace);
-    const declineReason = this.#declineReason(rules, 'write');
+    const declineReason = this.#declineReason(rules, 'write', replies);
     if (declineReason !== undefined) return this.#decline(declineReason);
     const { ttlMs } = rules.keyspace;
     if (ttlMs !== 0 && value.expiresAt === 0) value.expiresAt = this.#context.view.wallMs() + ttlMs;
@@ -135,7 +135,7 @@ export class FastPath implements FastPathRequests {
 
   delete(keyspace: KeyspaceNumber, span: ByteSpan, replies: PreparedReplies): boolean {
     const rules = this.#sets.rulesOf(keyspace);
-    const declineReason = this.#declineReason(rules, 'write');
+    const declineReason = this.#declineReason(rules, 'write', replies);
     if (declineReason !== undefined) return this.#decline(declineReason);
     const key = this.#locate(keyspace, span);
     return this.#countLogged(this.logged.write(rules.keyspace, key, DELETE, replies));
@@ -172,12 +172,12 @@ export class FastPath implements FastPathRequests {
   #declineReason(
     rules: Rules,
     kind: 'read' | 'write',
-    isAdmitted = false,
+    replies: PreparedReplies,
   ): UnbatchedReason | undefined {
     const { admission, view } = this.#context;
     const isServed = kind === 'read' ? rules.hasReads : rules.w !== undefined;
     if (!isServed || view.isOverruled(rules.keyspace.number)) return 'keyspace';
-    return !isAdmitted && admission.isFull(kind) ? 'overload' : undefined;
+    return admission.isFull(kind, replies.isFurtherKey) ? 'overload' : undefined;
   }
 
   /** Returns the key's replica set, or undefined if another node should coordinate the request. */

@@ -72,6 +72,8 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
    */
   readonly #responses: PreparedReplies[] = [];
   readonly #numbers: number[] = [];
+  /** The outcomes that replace prepared replies even if the replicas agree, by item index. */
+  #corrections: GetOutcome[] | undefined;
   #missing = 0;
   /**
    * Sequence number of the latest copy that was read. That copy must be durable before clients see
@@ -131,6 +133,11 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     if (isMissing && !replies.isForwarded) this.#missing += 1;
     this.#responses.push(replies);
     this.#numbers.push(number);
+  }
+
+  /** Sets the outcome of the item that add() registers next, whose reply is a placeholder. */
+  correctNext(outcome: GetOutcome): void {
+    (this.#corrections ??= [])[this.count] = outcome;
   }
 
   /** Sends the batch to other primaries. Called once. */
@@ -233,7 +240,10 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
       if (unbatched?.has(index)) continue;
       const replies = this.#responses[index] as PreparedReplies;
       if (replies.isForwarded) forwarded += 1;
-      replies.confirm(this.#numbers[index] as number);
+      const number = this.#numbers[index] as number;
+      const correction = this.#corrections?.[index];
+      if (correction === undefined) replies.confirm(number);
+      else replies.correct(number, correction);
     }
     const confirmedCount = count - (unbatched?.size ?? 0) - forwarded;
     // Usually few items differ, so counting exactly how many of them were missing keys is not

@@ -4,14 +4,21 @@
 // arrived (deferred-read.ts).
 
 import { KvorumError } from '../../base/errors.ts';
+import { decodeObject } from '../../causality/object-format.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
 import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/batch-items.ts';
 import type { PreparedReplies, Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
+import { visibleSiblings } from '../pages/expiring-head.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { DeferredRead, DISK_VALUE_BYTES_MAX, type LocalRead } from './deferred-read.ts';
 import { GetBatch, type GetBatchDependencies } from './get-batch.ts';
 import { LocalReads } from './local-reads.ts';
+import { lengthOfVersion } from './read-responder.ts';
 import type { ReplicaSet } from './replica-sets.ts';
+
+/** Maximum size of a copy that a batched read decodes, and holds until it is confirmed. */
+const HEAD_BYTES_MAX = 16 * 1024;
 
 export class PlainReads {
   readonly #dependencies: BatchDependencies;
@@ -30,20 +37,23 @@ export class PlainReads {
 
   /** Implements FastPathRequests.get() on a replica of the key. */
   get(set: ReplicaSet, key: KeySpan, replies: PreparedReplies): boolean {
-    const { context, copies, meters, openPuts, scheduler, sets } = this.#dependencies;
+    const { context, copies, openPuts, scheduler, sets } = this.#dependencies;
     const { r } = set;
     if (sets.readableOf(set).length < r - 1 || openPuts.isResumed(key)) return false;
     if (context.replica.marks.isMarked(key)) return false;
     this.#maybeSendEarly(set);
     const peeked = copies.peek(key);
-    if (peeked === 'other') return copies.isOnDisk && this.#defer(key, replies).awaitBlock();
+    if (peeked === 'other') {
+      if (copies.isOnDisk) return this.#defer(key, replies).awaitBlock();
+      return this.#getCollection(set, key, replies);
+    }
     const isKnown = peeked === 'found';
     if (isKnown) {
       if (openPuts.mayHaveLost(copies.copy)) return false;
       if (copies.copy.valueLength > replies.valueBytesMax) return false;
     }
     const isFound = isKnown && copies.loadValue();
-    if (isFound && copies.isValueOmitted) {
+    if (isFound && copies.isValueOmitted && !replies.ignoresValue) {
       const large = this.#readLargeValue(key, replies);
       if (large !== 'read') return large === 'deferred';
     }
@@ -52,19 +62,50 @@ export class PlainReads {
       this.#localReads.add(replies.isForwarded ? 'forwarded' : isFound ? 'found' : 'missing');
       return true;
     }
-    const batch = set.gets ?? this.#beginBatch(set, r - 1);
-    meters.gets.begin(0);
-    const { items } = batch;
-    const length = isKnown ? copies.copy.versionEnd - copies.copy.from : 0;
-    const at = items.begin(key, length);
-    const { buffer } = items;
-    const { bytes, from } = copies.copy;
-    for (let i = 0; i < length; i++) buffer[at + i] = bytes[from + i] as number;
-    items.end(at, at + length);
+    const batch = this.#addVersion(
+      set,
+      key,
+      isKnown ? copies.copy.versionEnd - copies.copy.from : 0,
+    );
     const number = this.#expect(key, isKnown, isFound, replies, batch.receipt, false);
     batch.add(copies.sequence, replies, number, !isFound);
-    if (items.length >= BATCH_BYTES_MAX) scheduler.close(set);
+    if (batch.items.length >= BATCH_BYTES_MAX) scheduler.close(set);
     return true;
+  }
+
+  /** Reads a copy that has to be decoded. Declines unless it is the head of a collection. */
+  #getCollection(set: ReplicaSet, key: KeySpan, replies: PreparedReplies): boolean {
+    const { context, copies, openPuts, scheduler } = this.#dependencies;
+    if (copies.isValueOmitted || copies.stored.length > HEAD_BYTES_MAX) return false;
+    // A pending put may have lost to this copy, and will then be repeated.
+    if (openPuts.mayBeOpen(key)) return false;
+    const bytes = Buffer.from(copies.stored.view());
+    const object = decodeHead(bytes);
+    if (object === undefined) return false;
+    const values = visibleSiblings(object, context.view.wallMs());
+    const batch = this.#addVersion(set, key, lengthOfVersion(bytes));
+    const { receipt } = batch;
+    const number = replies.expectMissing(object.context, receipt, false);
+    if (values.length > 0) {
+      batch.correctNext({ kind: 'found', values, context: object.context, receipt });
+    }
+    batch.add(copies.sequence, replies, number, values.length === 0);
+    if (batch.items.length >= BATCH_BYTES_MAX) scheduler.close(set);
+    return true;
+  }
+
+  /** Appends the first `length` bytes of the copy that was just found to the set's batch. */
+  #addVersion(set: ReplicaSet, key: KeySpan, length: number): GetBatch {
+    const { copies, meters } = this.#dependencies;
+    const batch = set.gets ?? this.#beginBatch(set, set.r - 1);
+    meters.gets.begin(0);
+    const { items } = batch;
+    const at = items.begin(key, length);
+    const { buffer } = items;
+    const { bytes, from } = copies.stored;
+    for (let i = 0; i < length; i++) buffer[at + i] = bytes[from + i] as number;
+    items.end(at, at + length);
+    return batch;
   }
 
   endTick(): void {
@@ -134,5 +175,17 @@ export class PlainReads {
     if (isFound) return replies.expectValue(copies, receipt, isFinal);
     const context = isKnown ? copies.context : watermarks.objectAt(key).context;
     return replies.expectMissing(context, receipt, isFinal);
+  }
+}
+
+/** Decodes an object. Returns undefined unless its only sibling is a collection. */
+function decodeHead(bytes: Buffer): StoredObject | undefined {
+  try {
+    const object = decodeObject(bytes);
+    return object.siblings.length === 1 && object.siblings[0]?.isCollection ? object : undefined;
+  } catch (error) {
+    // The coordinator reports the damage, unless other replicas can serve the read.
+    if (error instanceof KvorumError) return undefined;
+    throw error;
   }
 }

@@ -83,7 +83,7 @@ export function readVersionBytes(
   return thenOrNow(replica.whenKept(keyspace, { sequence: found.sequence }), () => prefix);
 }
 
-function lengthOfVersion(object: Buffer): number {
+export function lengthOfVersion(object: Buffer): number {
   const r = new ByteReader(object);
   readVersion(r);
   return r.at;

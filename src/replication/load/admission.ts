@@ -242,12 +242,14 @@ export class Admission implements Gate {
     this.#notifyIfFree();
   }
 
-  isFull(kind: 'read' | 'write'): boolean {
-    return (kind === 'write' && this.#writePause !== undefined) || this.#lacksPermit(kind);
+  /** A request that `cannotWait` is tested against the hard limit. */
+  isFull(kind: 'read' | 'write', cannotWait = false): boolean {
+    if (kind === 'write' && this.#writePause !== undefined) return true;
+    return this.#lacksPermit(kind, cannotWait ? HARD_LIMIT_FACTOR : 1);
   }
 
-  #lacksPermit(kind: 'read' | 'write'): boolean {
-    const limit = this.#limit.value;
+  #lacksPermit(kind: 'read' | 'write', limitFactor = 1): boolean {
+    const limit = this.#limit.value * limitFactor;
     const isShareUsed = this.#load >= limit * SHARES[kind];
     if (kind === 'read') return isShareUsed && this.#readLoad >= limit * READ_RESERVE;
     return isShareUsed || this.#bytes >= BYTES_MAX || this.#isSyncBehind();

@@ -101,6 +101,11 @@ export class FastPathCopies implements FoundCopy {
       : 'other';
   }
 
+  /** The bytes of the copy in memory that peek() has found, in any format. */
+  get stored(): ByteSpan {
+    return this.#found;
+  }
+
   /** Whether the copy found by peek() lacks the bytes of its value. */
   get isValueOmitted(): boolean {
     return this.#found.omittedBytes > 0;
@@ -241,15 +246,15 @@ export class FastPathCopies implements FoundCopy {
   /**
    * Compares the local copy with another node's version, which is empty if that node has no copy.
    * Returns the copy's sequence number if they are equal, 0 if neither node has a copy, ON_DISK if
-   * the copy must be read first, and DIFFERS if the versions differ or the copy is not in the
-   * fast-path format.
+   * the copy must be read first, and DIFFERS if the versions differ.
    */
   compare(key: KeySpan, version: ByteSpan): number {
     const peeked = this.peek(key);
     if (peeked === 'absent') return version.length === 0 ? 0 : DIFFERS;
-    if (peeked === 'other') return this.isOnDisk ? ON_DISK : DIFFERS;
-    const { bytes, from, versionEnd } = this.copy;
-    if (version.length !== versionEnd - from) return DIFFERS;
+    if (this.isOnDisk) return ON_DISK;
+    // An object begins with its version, and no version is a prefix of another version.
+    const { bytes, from, length } = this.#found;
+    if (version.length === 0 || version.length > length) return DIFFERS;
     for (let i = 0; i < version.length; i++) {
       if (bytes[from + i] !== version.bytes[version.from + i]) return DIFFERS;
     }

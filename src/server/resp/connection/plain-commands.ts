@@ -1,6 +1,7 @@
 // The fast path of a connection: `GET key`, `SET key value` (optionally with a TTL), SETEX, the
-// corresponding KV.GET and KV.PUT, and DEL and UNLINK with one key. Most requests have this form,
-// so they allocate no object, no view of the received bytes and no promise:
+// corresponding KV.GET and KV.PUT, DEL and UNLINK with one key, and the commands that return a
+// property of one key, such as EXISTS and TTL. Most requests have this form, so they allocate no
+// object, no view of the received bytes and no promise:
 //
 //   parser ──► store.plain ──► expected reply ──confirmed──► writer
 //
@@ -20,7 +21,14 @@
 // The store declines a key for which this node is not a primary if the client may need a MOVED.
 
 import { ByteSpan } from '../../../base/bytes.ts';
-import { countRead } from '../../../commands/access/key-access.ts';
+import { countRead, newestOf } from '../../../commands/access/key-access.ts';
+import { NOT_TOUCHING } from '../../../commands/command-keys.ts';
+import {
+  KEY_PROPERTIES,
+  type KeyProperty,
+  PROPERTY_NAMES,
+  propertyReply,
+} from '../../../commands/keys/key-properties.ts';
 import { replyOfFailure } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, isError, OK, type Reply } from '../../../commands/replies/reply.ts';
 import { COPIED_BYTES_MAX, RespWriter } from '../../../commands/replies/resp-writer.ts';
@@ -92,29 +100,37 @@ const OTHER = 16;
  * State flag: the command is KV.GET or KV.PUT, and the encoded reply is still missing its receipt.
  */
 const KV = 32;
-/** State flag: the command is SETEX. */
-const SETEX = 64;
 /** State flag: the command is DEL or UNLINK. */
-const DELETE = 128;
-const UNLINK = 256;
+const DELETE = 64;
 /** State flag: a read whose value comes from another node. */
-const REMOTE = 512;
+const REMOTE = 128;
+/** The bits above the flags hold the index of the command in COMMANDS. */
+const COMMAND_SHIFT = 8;
 
-interface Name {
+interface PlainCommand {
   readonly name: PlainName;
-  /** The bits of the state that identify the command, apart from WRITE. */
-  readonly kind: number;
+  /** The part of the state that all requests of the command share. */
+  readonly state: number;
+  readonly property: KeyProperty | undefined;
 }
 
-const NAMES: Readonly<Record<PlainName, Name>> = {
-  get: { name: 'get', kind: 0 },
-  set: { name: 'set', kind: 0 },
-  setex: { name: 'setex', kind: SETEX },
-  'kv.get': { name: 'kv.get', kind: KV },
-  'kv.put': { name: 'kv.put', kind: KV },
-  del: { name: 'del', kind: DELETE },
-  unlink: { name: 'unlink', kind: DELETE + UNLINK },
-};
+const ROWS: readonly (readonly [name: PlainName, flags: number, property?: KeyProperty])[] = [
+  ['get', 0],
+  ['set', WRITE],
+  ['setex', WRITE],
+  ['kv.get', KV],
+  ['kv.put', WRITE + KV],
+  ['del', WRITE + DELETE],
+  ['unlink', WRITE + DELETE],
+  ...PROPERTY_NAMES.map((name) => [name, 0, KEY_PROPERTIES[name]] as const),
+];
+const COMMANDS = ROWS.map(([name, flags, property], index): PlainCommand => {
+  return { name, state: flags + (index << COMMAND_SHIFT), property };
+});
+const COMMANDS_BY_NAME = new Map(COMMANDS.map((command) => [command.name, command]));
+
+/** A property of a larger value is read on the regular path, since a retry fetches the value. */
+const PROPERTY_VALUE_BYTES_MAX = 64 * 1024;
 
 /** The arguments of the current command. No command retains them, so all connections share them. */
 const key = new ByteSpan();
@@ -169,7 +185,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
   /** The receipts of the unreleased KV.GET and KV.PUT replies, in order. */
   readonly #receipts: Receipt[] = [];
   /** The current command. The next command usually has the same name. */
-  #command = NAMES.get;
+  #command = COMMANDS[0] as PlainCommand;
   #otherBytes = 0;
   /** Whether the store has just declined the current command because its key must be loaded. */
   #isKeyOnDisk = false;
@@ -326,16 +342,35 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     );
   }
 
+  get #isKv(): boolean {
+    return (this.#command.state & KV) !== 0;
+  }
+
+  get ignoresValue(): boolean {
+    return this.#command.property !== undefined;
+  }
+
+  /** Returns cluster time, for the properties of keys. */
+  nowMs(): number {
+    return this.#dependencies.store.wallMs();
+  }
+
   get valueBytesMax(): number {
-    return this.#command.kind === KV ? COPIED_BYTES_MAX : Number.POSITIVE_INFINITY;
+    if (this.ignoresValue) return PROPERTY_VALUE_BYTES_MAX;
+    return this.#isKv ? COPIED_BYTES_MAX : Number.POSITIVE_INFINITY;
   }
 
   expectValue(found: FoundCopy, receipt: Receipt, isFinal: boolean): number {
     const { value } = found;
     const state = isFinal ? FOUND : OPEN + FOUND;
-    if (this.#command.kind === KV) {
+    if (this.#isKv) {
       beginFound(this.#kvWriter(), this.#dependencies.session.keyspace, found, receipt);
       return this.#expectKv(state, receipt);
+    }
+    const { property } = this.#command;
+    if (property !== undefined) {
+      this.#replies.write(property.of(found, this));
+      return this.#expect(state);
     }
     if (value.length <= COPIED_BYTES_MAX) {
       this.#replies.writeSpan(value);
@@ -353,25 +388,25 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     isRemote = false,
   ): number {
     const state = (isFinal ? 0 : OPEN) + (isRemote ? REMOTE : 0);
-    if (this.#command.kind === KV) {
+    if (this.#isKv) {
       const writer = this.#kvWriter();
       beginMissing(writer, this.#dependencies.session.keyspace, context, receipt);
       return this.#expectKv(state, receipt);
     }
     this.#replies.protocol = this.#dependencies.session.protocol;
-    this.#replies.write(null);
+    this.#replies.write(this.#command.property?.missing ?? null);
     return this.#expect(state);
   }
 
   expectWritten(receipt: WriteReceipt, _: Dot, context: ByteSpan): number {
     this.#writeReceipts[this.#count] = receipt;
-    if (this.#command.kind === KV) {
+    if (this.#isKv) {
       const writer = this.#kvWriter();
       beginWritten(writer, this.#dependencies.session.keyspace, context, receipt);
-      return this.#expectKv(OPEN + WRITE, receipt);
+      return this.#expectKv(OPEN, receipt);
     }
     this.#replies.write(OK);
-    return this.#expect(OPEN + WRITE + this.#command.kind);
+    return this.#expect(OPEN);
   }
 
   confirm(reply: number): void {
@@ -381,9 +416,20 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
 
   correct(reply: number, outcome: GetOutcome | WriteOutcome | Failure): void {
     const at = reply - this.#first;
-    const isWrite = ((this.#states[at] as number) & WRITE) !== 0;
-    if (isWrite) this.#writeReceipts[at] = outcome.kind === 'ok' ? outcome.receipt : undefined;
-    this.#setOther(reply, this.#replyOf(outcome, this.#states[at] as number));
+    const state = this.#states[at] as number;
+    const corrected = this.#replyOf(outcome, state);
+    if ((state & WRITE) !== 0) {
+      this.#writeReceipts[at] = outcome.kind === 'ok' ? outcome.receipt : undefined;
+    } else if ((state & REMOTE) !== 0) {
+      const valueBytes = newestOf(outcome as GetOutcome)?.value.length ?? 0;
+      this.#unknownReads -= 1;
+      this.#unknownReadBytes = Math.max(
+        valueBytes,
+        bytesOf(corrected),
+        this.#unknownReadBytes >>> 1,
+      );
+    }
+    this.#setOther(reply, corrected);
     this.#finish(reply);
   }
 
@@ -409,10 +455,10 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
 
   #begin(name: PlainName): boolean {
     const { clock, session, server, store } = this.#dependencies;
-    const isGet = name === 'get' || name === 'kv.get';
+    if (this.#command.name !== name) this.#command = COMMANDS_BY_NAME.get(name) as PlainCommand;
+    const isGet = (this.#command.state & WRITE) === 0;
     // Only the regular path publishes keyspace events.
     if (server.events.isOn && (!isGet || server.events.wants('keymiss'))) return false;
-    if (this.#command.name !== name) this.#command = NAMES[name];
     if (session.clientDetector.isUndecided)
       session.clientDetector.record(slotOf(key.view()), server.ownSlots);
     const counts = callsOf(server.counters, this.#command);
@@ -424,7 +470,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     // key.
     if (this.#pendingDeletes > 0 && this.#hasRequest(key, OPEN + DELETE, OPEN + DELETE))
       return false;
-    const isDelete = (this.#command.kind & DELETE) !== 0;
+    const isDelete = (this.#command.state & DELETE) !== 0;
     if (isDelete) {
       if (this.#hasRequest(key, OPEN, OPEN)) return false;
       if (!store.plain.delete(session.keyspace, key, this)) return false;
@@ -443,7 +489,8 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
         this.#largeValueBytes += value.length;
       }
     }
-    if (limits.isOn && isGet && !session.isNoTouch) limits.touch(session.keyspace, key);
+    if (limits.isOn && !session.isNoTouch && !NOT_TOUCHING.has(name))
+      limits.touch(session.keyspace, key);
     this.#chunks[at] = key.bytes;
     this.#keyStarts[at] = key.from;
     this.#keyLengths[at] = key.length;
@@ -500,6 +547,8 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     }
     const read = outcome as GetOutcome;
     countRead(server.counters, read.kind);
+    const { property } = commandOfState(state);
+    if (property !== undefined) return propertyReply(property, read, this);
     return isKv ? readReply(store, session.keyspace, read) : valueReply(read);
   }
 
@@ -514,7 +563,8 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
   }
 
   /** Adds a reply that ends where `#replies` ends; returns its number. */
-  #expect(state: number): number {
+  #expect(flags: number): number {
+    const state = flags + this.#command.state;
     const at = this.#count++;
     this.#states[at] = state;
     this.#ends[at] = this.#replies.length;
@@ -530,7 +580,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
 
   #expectKv(state: number, receipt: Receipt): number {
     this.#receipts.push(receipt);
-    return this.#expect(state + KV);
+    return this.#expect(state);
   }
 
   #countRead(state: number): void {
@@ -560,11 +610,6 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     if (this.#largeValueBytes > 0) {
       this.#largeValueBytes -= this.#largeValues.get(reply) ?? 0;
       this.#largeValues.delete(reply);
-    }
-    if ((state & REMOTE) !== 0) {
-      const bytes = (state & OTHER) === 0 ? 0 : bytesOf(this.#others.get(reply) as Reply);
-      this.#unknownReads -= 1;
-      this.#unknownReadBytes = Math.max(bytes, this.#unknownReadBytes >>> 1);
     }
     if ((state & TIMED) !== 0) this.#countTime(reply);
     const leading = this.#leading;
@@ -675,12 +720,8 @@ function argumentsAround(chunk: Buffer, keyStart: number, limits: RespLimits): B
   return parser.next() ?? [];
 }
 
-function commandOfState(state: number): { readonly name: PlainName } {
-  const isWrite = (state & WRITE) !== 0;
-  if ((state & KV) !== 0) return isWrite ? NAMES['kv.put'] : NAMES['kv.get'];
-  if ((state & SETEX) !== 0) return NAMES.setex;
-  if ((state & DELETE) !== 0) return (state & UNLINK) === 0 ? NAMES.del : NAMES.unlink;
-  return isWrite ? NAMES.set : NAMES.get;
+function commandOfState(state: number): PlainCommand {
+  return COMMANDS[state >> COMMAND_SHIFT] as PlainCommand;
 }
 
 /**

@@ -21,6 +21,7 @@
 
 import { ByteSpan } from '../../../base/bytes.ts';
 import { isBlank, splitInlineWords } from '../../../base/inline-words.ts';
+import { PROPERTY_NAMES, type PropertyName } from '../../../commands/keys/key-properties.ts';
 import type { RespLimits } from './limits.ts';
 
 const LF = 0x0a;
@@ -54,19 +55,17 @@ const REFUSED: Buffer[] = [];
 const BLANK_LINE_BYTES_MAX = 32;
 
 /** The prefixes of fast-path requests. Clients may write the command name in upper case. */
-const GET = prefixOf('get', 2);
 const SET = prefixOf('set', 3);
 const SETEX = prefixOf('setex', 4);
-const KV_GET = prefixOf('kv.get', 2);
 const KV_PUT = prefixOf('kv.put', 3);
-const DEL = prefixOf('del', 2);
-const UNLINK = prefixOf('unlink', 2);
+const KEY_ONLY = (['get', 'kv.get', 'del', 'unlink', ...PROPERTY_NAMES] as const).map((name) =>
+  prefixOf(name, 2),
+);
 const SET_WITH_TTL = prefixOf('set', 5);
 const KV_PUT_WITH_TTL = prefixOf('kv.put', 5);
-/** Offsets within a prefix of the word count, the name length, and the first letter of the name. */
+/** Offsets within a prefix of the word count and the name length. */
 const WORD_COUNT_OFFSET = 1;
 const NAME_LENGTH_OFFSET = 5;
-const NAME_OFFSET = 8;
 /**
  * Maximum fast-path TTL: 31 years. A longer TTL may be a mistake and is left to the command
  * handler.
@@ -84,7 +83,15 @@ const LETTER_A = 0x61;
 const LOGIN_ARGUMENTS_MAX = 10;
 const LOGIN_BYTES_MAX = 16 * 1024;
 
-export type PlainName = 'get' | 'set' | 'setex' | 'kv.get' | 'kv.put' | 'del' | 'unlink';
+export type PlainName =
+  | 'get'
+  | 'set'
+  | 'setex'
+  | 'kv.get'
+  | 'kv.put'
+  | 'del'
+  | 'unlink'
+  | PropertyName;
 
 function prefixOf(name: PlainName, words: number) {
   return { name, head: Buffer.from(`*${words}\r\n$${name.length}\r\n${name}\r\n`) };
@@ -212,11 +219,12 @@ export class RespParser {
     const hasTtl = words === SET_WITH_TTL.head[WORD_COUNT_OFFSET];
     const isSetex = words === SETEX.head[WORD_COUNT_OFFSET];
     const isWrite = hasTtl || isSetex || words === SET.head[WORD_COUNT_OFFSET];
-    const isLong = this.#bytes[at + NAME_LENGTH_OFFSET] === KV_GET.head[NAME_LENGTH_OFFSET];
+    const isLong = this.#bytes[at + NAME_LENGTH_OFFSET] === KV_PUT.head[NAME_LENGTH_OFFSET];
     const put = isLong ? KV_PUT : isSetex ? SETEX : SET;
-    const plain = isWrite ? put : this.#commandWithoutValue(isLong);
+    const plain = isWrite ? put : this.#commandWithoutValue();
+    if (plain === undefined) return 'other';
     const head = hasTtl ? (isLong ? KV_PUT_WITH_TTL : SET_WITH_TTL).head : plain.head;
-    if (!this.#startsWith(head)) return 'other';
+    if (isWrite && !this.#startsWith(head)) return 'other';
     let end = at + head.length;
     end = end < this.#end ? this.#findBulk(end, key, limits.keyBytesMax) : INCOMPLETE;
     this.#plainTtlMs = 0;
@@ -229,12 +237,10 @@ export class RespParser {
     return plain.name;
   }
 
-  /** Returns the only two-word fast-path command that the unparsed bytes can begin with. */
-  #commandWithoutValue(isLong: boolean) {
-    const deletion = isLong ? UNLINK : DEL;
-    const letter = (this.#bytes[this.#from + NAME_OFFSET] ?? 0) | CAPITAL_BIT;
-    if (letter === deletion.head[NAME_OFFSET]) return deletion;
-    return isLong ? KV_GET : GET;
+  /** Returns the first two-word fast-path command that the unparsed bytes can begin with. */
+  #commandWithoutValue() {
+    for (const command of KEY_ONLY) if (this.#startsWith(command.head)) return command;
+    return undefined;
   }
 
   #incomplete(): 'incomplete' {

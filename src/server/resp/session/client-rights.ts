@@ -1,6 +1,7 @@
 // The permission checks that concern a connection: its subscriptions, and its fast-path requests.
 
 import type { ByteSpan } from '../../../base/bytes.ts';
+import { KEY_PROPERTIES } from '../../../commands/keys/key-properties.ts';
 import { channelUses } from '../../../commands/permissions.ts';
 import type { Denied } from '../../access/access-log.ts';
 import { LISTENING_COMMANDS, type Scope } from '../notify/channels.ts';
@@ -33,7 +34,8 @@ export function hasForbiddenSubscription(session: Session): boolean {
 
 /** Whether the connection's user may run a fast-path read or write on the key in `span`. */
 export function mayRunOnFastPath(session: Session, command: PlainName, span: ByteSpan): boolean {
-  const writes = command !== 'get' && command !== 'kv.get';
+  // A request that fails this test takes the regular path, which may ask for fewer rights.
+  const writes = command !== 'get' && command !== 'kv.get' && !(command in KEY_PROPERTIES);
   const keys = [{ key: span.view(), reads: !writes, writes }];
   const use = { command, keys, keyspaces: [session.database] };
   return session.account.rights.denial(use) === undefined;
