@@ -7,8 +7,8 @@ const FAST_PATH = 'src/replication/fast-path';
 export const FORWARD_MUTANTS: readonly Mutant[] = [
   {
     name: 'a forwarded request does not wait for the earlier write of its client',
-    file: `${FAST_PATH}/plain-forwarder.ts`,
-    text: '    queues.set(queueId, batch);\n',
+    file: 'src/server/resp/connection/plain-commands.ts',
+    text: "if (!this.#followRemoteWrite()) return 'loading';",
     becomes: '',
     nodes: 6,
   },
@@ -21,9 +21,9 @@ export const FORWARD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a forwarded put that may have arrived is sent again',
-    file: `${FAST_PATH}/forwarded-batch.ts`,
-    text: "if (reply.kind === 'lost') return reply.wasSent;",
-    becomes: "if (reply.kind === 'lost') return false;",
+    file: 'src/replication/quorum/retry-rules.ts',
+    text: "if (response.kind === 'lost') return response.wasSent;",
+    becomes: "if (response.kind === 'lost') return false;",
     nodes: 6,
   },
   {

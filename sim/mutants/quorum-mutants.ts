@@ -85,7 +85,7 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a put that may have been carried out is sent to another node',
-    file: 'src/replication/quorum/forwarder.ts',
+    file: 'src/replication/quorum/retry-rules.ts',
     text: "return change.kind === 'delete' || (change",
     becomes: "return change.kind !== 'expire' || (change",
     faultProfile: ['hasLossyNetwork', 'hasCrashes'],

@@ -118,8 +118,8 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'another primary decides what a busy leader has refused',
-    file: 'src/replication/quorum/forwarder.ts',
-    text: "if (error.code === 'OVERLOADED' && needsRead(request)) return unwritten;",
-    becomes: '',
+    file: 'src/replication/quorum/retry-rules.ts',
+    text: "return response.code !== 'OVERLOADED';",
+    becomes: 'return true;',
   },
 ];

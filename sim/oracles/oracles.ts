@@ -346,7 +346,7 @@ function mayBePurged(write: WriteRecord, object: StoredObject, history: History)
  *
  * A delete may leave a second tombstone: if a forwarded delete lost its coordinator, it was
  * repeated, and another node created the dot of the second attempt
- * (replication/quorum/forwarder.ts).
+ * (replication/quorum/retry-rules.ts).
  */
 function findWriteOf(writes: readonly WriteRecord[], sibling: Sibling): WriteRecord | undefined {
   const tried = writes.filter((write) => write.outcome !== 'not-applied');

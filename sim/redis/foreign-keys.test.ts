@@ -54,6 +54,31 @@ test('a node serves keys for which it is not a replica', async (t) => {
     assert.ok(foreign.length > 5 && counters.batched.forwarded - forwarded >= 4 * foreign.length);
   });
 
+  await t.test("in batches and in the client's order, even if frames are reordered", async (t) => {
+    const key = foreign[0] as string;
+    const holders = cluster.holders(`0/${key}`);
+    const written: string[] = [];
+    for (const name of holders) {
+      const { forwarded } = (cluster.node(name) as Node).plain;
+      const { put } = forwarded;
+      t.mock.method(forwarded, 'put', (...args: Parameters<typeof put>) => {
+        written.push(String(args[1].view()));
+        return put(...args);
+      });
+      world.network.setLink('n1', name, { delayMsMean: 3, reorderChance: 1 });
+    }
+    const alone = countUnbatched();
+    const values = Array.from({ length: 30 }, (_, i) => `v${i}`);
+    for (const value of values) {
+      void client.send('SET', key, value);
+      await world.runFor(0.5);
+    }
+    assert.deepEqual(await sendAll([['GET', key]]), ['v29']);
+    for (const name of holders) world.network.setLink('n1', name, {});
+    assert.deepEqual(written, values);
+    assert.equal(countUnbatched(), alone);
+  });
+
   await t.test('with MOVED for a client that routes by slots', async () => {
     const routing = cluster.connect('n1');
     await sendAll([['CLUSTER', 'SLOTS']], routing);

@@ -32,9 +32,10 @@ for (const size of [3, 6]) {
       return costs.get('n1')?.messages as number;
     };
     // The node reads the clocks of its peers, and the connection learns the size of its replies.
-    for (let i = 0; i < 3; i++) await send([...forKeys('TOUCH'), ...forKeys('GET')]);
+    for (const name of ['TOUCH', 'GET', 'GET']) await send(forKeys(name));
     const ofSets = await countMessages(forKeys('SET', 'v'), repeat(20, 'OK'));
     const ofGets = await countMessages(forKeys('GET'), repeat(20, 'v'));
+    ok(ofGets <= (size === 3 ? 1 : 7), `${ofGets} messages`);
 
     await t.test('many keys in one command cost as much as a pipeline', async () => {
       equal(await countMessages([['MSET', ...KEYS.flatMap((key) => [key, 'v'])]], ['OK']), ofSets);

@@ -7,6 +7,7 @@ import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { ForwardedBatch } from '../../src/replication/fast-path/forwarded-batch.ts';
 import { PutBatch } from '../../src/replication/fast-path/put-batch.ts';
 import { Forwarder, GRACE_MS } from '../../src/replication/quorum/forwarder.ts';
+import { LeaderClocks } from '../../src/replication/quorum/leader-clocks.ts';
 import { Replica } from '../../src/replication/replica/replica.ts';
 import { ValueFiles } from '../../src/storage/values/value-files.ts';
 import { PageScenario } from './test-page-scenario.ts';
@@ -81,11 +82,11 @@ async function setLargeValues(scenario: PageScenario, beforeSending?: () => void
 
 test('forwarded SETs of large values share batches', async (t) => {
   const scenario = await PageScenario.begin(6, { requestMs: REQUEST_MS });
-  const sent = t.mock.method(ForwardedBatch.prototype, 'send').mock;
+  const sent = t.mock.method(LeaderClocks.prototype, 'forward').mock;
   const forwarded = await setLargeValues(scenario, () => sent.resetCalls());
-  const batches = sent.calls.filter((call) => !(call.this as ForwardedBatch).options.isReadOnly);
+  const batches = sent.calls.filter((call) => call.arguments[1](0).kind === 'coordinate-many');
   ok(forwarded >= 15 && batches.length < forwarded, `${batches.length} for ${forwarded} writes`);
-  const budgetsMs = batches.map((call) => (call.this as ForwardedBatch).budgetMs);
+  const budgetsMs = batches.map((call) => call.arguments[2]);
   ok(Math.min(...budgetsMs) > REQUEST_MS + GRACE_MS, `timeouts of ${budgetsMs} ms`);
 });
 

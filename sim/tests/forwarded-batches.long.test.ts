@@ -151,28 +151,6 @@ test('requests for keys that a node does not replicate are batched', async (t) =
 
   const { key, coordinator } = await fixture.findForwarded();
 
-  await t.test("they keep the client's order even if frames are reordered", async () => {
-    const pipeline = new PlainPipeline(n1);
-    world.network.setLink('n1', coordinator, { delayMsMean: 3, reorderChance: 1 });
-    await fixture.assertBatched(async () => {
-      for (let i = 0; i < 30; i++) {
-        assert.ok(pipeline.put(LATEST, key, `v${i}`));
-        await world.runFor(0.5);
-      }
-      assert.ok(pipeline.get(LATEST, key));
-      await world.settle(pipeline.done());
-    });
-    world.network.setLink('n1', coordinator, {});
-    const counters = pipeline.replies
-      .slice(0, 30)
-      .map((response) => expectWritten(response).dot.counter);
-    assert.deepEqual(
-      counters,
-      counters.toSorted((a, b) => a - b),
-    );
-    assert.equal(resultOf(pipeline.replies[30] as PlainResponse), 'v29');
-  });
-
   await t.test('no request overtakes a put that the coordinator declines', async () => {
     const pipeline = new PlainPipeline(n1);
     const { forwarded } = (cluster.node(coordinator) as Node).plain;

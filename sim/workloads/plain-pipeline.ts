@@ -11,6 +11,7 @@ import {
   FastPathValue,
   type FoundCopy,
   type GetOutcome,
+  type OrderedBatch,
   type PreparedReplies,
   type Receipt,
   type VersionVector,
@@ -45,6 +46,10 @@ export class PlainPipeline implements PreparedReplies {
   readonly mayForward = true;
   readonly isForwarded = false;
   readonly valueBytesMax = Number.POSITIVE_INFINITY;
+  follows: OrderedBatch | undefined;
+  /** The open forwarded puts, by the index of their responses. */
+  readonly #forwarded = new Map<number, { name: string; batch: OrderedBatch }>();
+  #name = '';
   readonly #final: boolean[] = [];
   readonly #node: Node;
   readonly #onFinal: ((index: number, response: PlainResponse) => void) | undefined;
@@ -61,23 +66,29 @@ export class PlainPipeline implements PreparedReplies {
   }
 
   get(keyspace: KeyspaceNumber, key: string): boolean {
-    this.#keyspace = keyspace;
-    this.#key.pointAt(Buffer.from(`<${key}>`), 1, Buffer.byteLength(key));
+    if (!this.#select(keyspace, key)) return false;
     return this.#node.plain.get(keyspace, this.#key, this);
   }
 
   put(keyspace: KeyspaceNumber, key: string, value: string, expiresAt = 0): boolean {
     this.#value.expiresAt = expiresAt;
-    this.#keyspace = keyspace;
-    this.#key.pointAt(Buffer.from(`<${key}>`), 1, Buffer.byteLength(key));
+    if (!this.#select(keyspace, key)) return false;
     this.#value.pointAt(Buffer.from(`<${value}>`), 1, Buffer.byteLength(value));
     return this.#node.plain.put(keyspace, this.#key, this.#value, this);
   }
 
   delete(keyspace: KeyspaceNumber, key: string): boolean {
+    if (!this.#select(keyspace, key)) return false;
+    return this.#node.plain.delete(keyspace, this.#key, this);
+  }
+
+  /** Sets the key of the next request. Returns false if that must wait for a forwarded put. */
+  #select(keyspace: KeyspaceNumber, key: string): boolean {
     this.#keyspace = keyspace;
     this.#key.pointAt(Buffer.from(`<${key}>`), 1, Buffer.byteLength(key));
-    return this.#node.plain.delete(keyspace, this.#key, this);
+    this.#name = `${keyspace}/${key}`;
+    this.follows = this.#forwarded.values().find(({ name }) => name === this.#name)?.batch;
+    return this.follows?.hasRoom ?? true;
   }
 
   /** Resolves when every response of the pipeline is final. */
@@ -105,7 +116,13 @@ export class PlainPipeline implements PreparedReplies {
     });
   }
 
-  expectWritten(receipt: WriteReceipt, { actor, counter }: Dot, context: ByteSpan): number {
+  expectWritten(
+    receipt: WriteReceipt,
+    { actor, counter }: Dot,
+    context: ByteSpan,
+    batch?: OrderedBatch,
+  ): number {
+    if (batch !== undefined) this.#forwarded.set(this.replies.length, { name: this.#name, batch });
     const known = this.#metadata(context, receipt);
     return this.#expect({ kind: 'written', receipt, dot: { actor, counter }, known });
   }
@@ -132,6 +149,7 @@ export class PlainPipeline implements PreparedReplies {
   #finalize(response: number): void {
     if (this.#final[response] !== false) throw new Error(`response ${response} is already final`);
     this.#final[response] = true;
+    this.#forwarded.delete(response);
     this.#pendingCount -= 1;
     this.#onFinal?.(response, this.replies[response] as PlainResponse);
     if (this.#pendingCount === 0) this.#resolve?.();

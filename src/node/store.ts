@@ -92,6 +92,7 @@ export type {
   LiveValue,
   MergeReport,
   NoResponse,
+  OrderedBatch,
   PreparedReplies,
   PutExpiry,
   Receipt,

@@ -240,6 +240,14 @@ export class FastPathValue extends ByteSpan {
 }
 
 /**
+ * A batch of forwarded requests, which run in order. While a put in such a batch has no outcome,
+ * its client's next request for the key must join the batch, or wait if it has no room.
+ */
+export interface OrderedBatch {
+  readonly hasRoom: boolean;
+}
+
+/**
  * The speculative results of one client's fast-path requests, in order. A result is computed
  * immediately from the local copy, and becomes valid once the other replicas confirm it. The result
  * of a forwarded request is a placeholder, which is always corrected.
@@ -256,6 +264,8 @@ export interface PreparedReplies {
   readonly valueBytesMax: number;
   /** Whether expectValue() uses only the length of the value, whose bytes may then be absent. */
   readonly ignoresValue?: boolean;
+  /** The batch that the request must join. It must have room. */
+  readonly follows?: OrderedBatch | undefined;
   /** Whether the request belongs to a command that has requests for other keys in flight. */
   readonly isFurtherKey?: boolean;
   /**
@@ -271,8 +281,8 @@ export interface PreparedReplies {
     isFinal: boolean,
     isRemote?: boolean,
   ): number;
-  /** Records the speculative result of a write, with the write's `dot` and `context`. */
-  expectWritten(receipt: WriteReceipt, dot: Dot, context: ByteSpan): number;
+  /** Records the speculative result of a write. `batch` is set if the write is forwarded. */
+  expectWritten(receipt: WriteReceipt, dot: Dot, context: ByteSpan, batch?: OrderedBatch): number;
   /**
    * Called when put() is about to decline because the key is on disk. Returns whether the client
    * will load the key and repeat the request, which then does not count as unbatched.

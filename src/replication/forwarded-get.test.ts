@@ -7,8 +7,9 @@ import type { MemberIndex } from '../protocol/addressing.ts';
 import type { ClusterView, PeerResponse, RequestSender } from '../protocol/cluster-view.ts';
 import { fromAny } from '../protocol/quorum-requirement.ts';
 import type { GetRequest } from '../protocol/request.ts';
-import { ForwardedGet } from './quorum/forwarder.ts';
-import { Hedger, noHedges } from './quorum/hedger.ts';
+import { Forwarder } from './quorum/forwarder.ts';
+import { noHedges } from './quorum/hedger.ts';
+import { LeaderClocks } from './quorum/leader-clocks.ts';
 
 const REQUEST: GetRequest = { keyspace: 0 as KeyspaceNumber, key: Buffer.from('k') };
 const MISSING = { kind: 'got', outcome: { kind: 'missing' } } as unknown as PeerResponse;
@@ -126,10 +127,9 @@ for (const [what, behaviours, asked, kind, withinMs] of READS) {
       dataCenterOf: () => 'here',
     } as unknown as ClusterView;
     const context = testContext({ view, clock, peers });
-    const hedger = new Hedger(context, noHedges());
-    const task = { request: REQUEST, primaries: [0, 1], need: fromAny(2), budgetMs: 1_000 };
+    const forwarder = new Forwarder(context, noHedges(), new LeaderClocks(context));
     const fromMs = world.nowMs;
-    const read = new ForwardedGet(context, hedger, task).run();
+    const read = forwarder.get(fromAny(2), REQUEST, [0, 1]);
     const ended = read.then(
       (outcome) => outcome.kind,
       (error) => error.code,

@@ -38,14 +38,15 @@ import type {
 import { ReplicatedLog, type Routing } from '../leader/replicated-log.ts';
 import { carriedBytesOf, extraMs } from '../load/admission.ts';
 import { visibleSiblings } from '../pages/expiring-head.ts';
-import { Forwarder, isRequestError } from '../quorum/forwarder.ts';
-import { type Hedger, noHedges } from '../quorum/hedger.ts';
+import { Forwarder } from '../quorum/forwarder.ts';
+import { noHedges } from '../quorum/hedger.ts';
 import { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive, type LocatedKey } from '../quorum/located-key.ts';
 import { mergedValues } from '../quorum/merged-values.ts';
 import { QuorumReader, type ReadResult } from '../quorum/quorum-reader.ts';
 import { DeadlineSweep } from '../quorum/replicated-write.ts';
 import { RequestPlacement } from '../quorum/request-placement.ts';
+import { isRequestError } from '../quorum/retry-rules.ts';
 import { StoreBatches } from '../quorum/store-batches.ts';
 import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -60,7 +61,7 @@ export class Coordinator {
   readonly hedges = noHedges();
   readonly #context: ReplicationContext;
   readonly #merger: Merger;
-  readonly #forwarder: Forwarder;
+  readonly forwarder: Forwarder;
   readonly #placement: RequestPlacement;
   /** The clocks of other nodes, by which they time forwarded writes. */
   readonly leaderClocks: LeaderClocks;
@@ -74,7 +75,7 @@ export class Coordinator {
     this.#merger = merger;
     this.reader = new QuorumReader(context, this.hedges);
     this.leaderClocks = new LeaderClocks(context);
-    this.#forwarder = new Forwarder(context, this.hedges, this.leaderClocks);
+    this.forwarder = new Forwarder(context, this.hedges, this.leaderClocks);
     this.#placement = new RequestPlacement(context);
     this.log = new ReplicatedLog(context, { merger, clocks: this.leaderClocks });
     this.ownDisk = new DeadlineSweep(context.clock);
@@ -84,14 +85,10 @@ export class Coordinator {
     this.#writer = new CoordinatedWrites(context, dependencies);
   }
 
-  get forwardHedger(): Hedger {
-    return this.#forwarder.hedger;
-  }
-
   /** Call this when members have been added. */
   extend(): void {
     this.reader.hedger.extend();
-    this.#forwarder.extend();
+    this.forwarder.extend();
   }
 
   /**
@@ -109,7 +106,7 @@ export class Coordinator {
     }
     if (this.#placement.mayCoordinate(located)) return this.#getLocally(request, located, need);
     const near = localFirst(this.#context.view, this.#placement.coordinators(located));
-    const forwarded = this.#forwarder.get(need, { home: this.#placement.home, ...request }, near);
+    const forwarded = this.forwarder.get(need, { home: this.#placement.home, ...request }, near);
     return this.#retryIfMoved(forwarded, (untilMs) => this.get(request, untilMs), endMs);
   }
 
@@ -225,7 +222,7 @@ export class Coordinator {
     const mayOffer = needsRead(request) && this.#placement.isPrimary(located);
     if (fallback === undefined || !mayOffer) return await this.#writeDirectly(request, located);
     const offer = this.#placement.withHome(request);
-    const outcome = await this.#forwarder.write({ keyspace, need }, offer, [fallback]);
+    const outcome = await this.forwarder.write({ keyspace, need }, offer, [fallback]);
     const isDeclined = outcome.kind === 'not-applied' && outcome.why === undefined;
     if (!isDeclined || !view.isAlive(fallback)) return outcome;
     return await this.#writeDirectly(request, this.#placement.locate(request, true));
@@ -338,7 +335,7 @@ export class Coordinator {
     const candidates = this.#placement.coordinators(located);
     // Conditional writes must meet at the same node, so they keep the order of the preference list.
     const inOrder = needsRead(request) ? candidates : localFirst(view, candidates);
-    const outcome = await this.#forwarder.write(
+    const outcome = await this.forwarder.write(
       { keyspace, need },
       this.#placement.withHome(request),
       inOrder,
@@ -371,7 +368,7 @@ export class Coordinator {
     }
     const available = localFirst(view, this.#placement.coordinators(located));
     const others = available.filter((member) => member !== view.self);
-    const outcome = await this.#forwarder.write(
+    const outcome = await this.forwarder.write(
       { keyspace, need },
       this.#placement.withHome(request),
       others,

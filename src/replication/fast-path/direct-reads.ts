@@ -16,13 +16,13 @@ import { PlainObject } from '../../causality/plain-object.ts';
 import { readVector } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/batch-items.ts';
-import type { PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
+import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Request } from '../../protocol/messages.ts';
 import { addReadItem, EntryReader } from '../../protocol/read-items.ts';
 import type { GetOutcome, Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import { visibleSiblings } from '../pages/expiring-head.ts';
-import type { PendingRead } from '../quorum/hedger.ts';
+import type { ForwardedReads } from '../quorum/forwarder.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import type { ForwardedRequest } from './forwarded-batch.ts';
 import type { Rules } from './replica-sets.ts';
@@ -98,19 +98,16 @@ const copy = new PlainObject();
 const encodedContext = new ByteSpan();
 
 /** The reads of one tick that are sent to one member. */
-export class DirectBatch implements PeerCall, PendingRead {
+export class DirectBatch implements ForwardedReads {
   readonly startMs: number;
   readonly budgetMs: number;
-  request: Request;
-  slowAfterMs = 0;
-  lateAtMs = 0;
+  wasHedged = false;
   isFinished = false;
   readonly #dependencies: BatchDependencies;
   readonly #options: DirectBatchOptions;
   readonly #items = BatchItems.take();
   readonly #reads: DirectRead[] = [];
-  #sentMs: number | undefined;
-  #wasHedged = false;
+  #isSent = false;
 
   constructor(dependencies: BatchDependencies, options: DirectBatchOptions) {
     const { clock, requestMs } = dependencies.context;
@@ -118,11 +115,10 @@ export class DirectBatch implements PeerCall, PendingRead {
     this.#options = options;
     this.startMs = clock.monotonicMs();
     this.budgetMs = requestMs;
-    this.request = this.#createRequest();
   }
 
   get hasRoom(): boolean {
-    return this.#sentMs === undefined && this.#items.length < BATCH_BYTES_MAX;
+    return !this.#isSent && this.#items.length < BATCH_BYTES_MAX;
   }
 
   add(key: KeySpan, read: DirectRead): void {
@@ -132,28 +128,16 @@ export class DirectBatch implements PeerCall, PendingRead {
 
   /** Sends the batch. Must be called only once. */
   send(): void {
-    const { context, coordinator } = this.#dependencies;
     const { member, rules } = this.#options;
-    const hedger = coordinator.forwardHedger;
-    const nowMs = context.clock.monotonicMs();
-    this.#sentMs = nowMs;
-    this.request = this.#createRequest();
-    this.slowAfterMs = hedger.slowAfterMs(member);
-    this.lateAtMs = nowMs + hedger.times.hedgeAfterMs(member);
-    hedger.times.recordRequest(member, nowMs);
-    hedger.watch(member, this);
+    this.#isSent = true;
     rules.window.getsInFlight += this.#reads.length;
-    context.peers.sendRequest([member], this);
+    this.#dependencies.coordinator.forwarder.sendReads(member, this);
   }
 
-  onResponse(member: MemberIndex, reply: PeerResponse): void {
-    const { context, coordinator, scheduler } = this.#dependencies;
-    const { times } = coordinator.forwardHedger;
-    const tookMs = context.clock.monotonicMs() - (this.#sentMs as number);
+  onResponse(_: MemberIndex, reply: PeerResponse): void {
+    const { scheduler } = this.#dependencies;
     this.isFinished = true;
-    if (reply.kind === 'lost') times.recordLoss(member);
-    else times.recordResponse(member, tookMs, this.#wasHedged);
-    if (!this.#wasHedged) scheduler.endGets(this.#options.rules, this.#reads.length);
+    if (!this.wasHedged) scheduler.endGets(this.#options.rules, this.#reads.length);
     const agreed = new Uint8Array(this.#reads.length);
     try {
       if (reply.kind === 'read-copies') this.#addEntries(reply.entries, agreed);
@@ -169,15 +153,15 @@ export class DirectBatch implements PeerCall, PendingRead {
   }
 
   hedge(): boolean {
-    if (this.isFinished || this.#wasHedged) return false;
-    this.#wasHedged = true;
+    if (this.isFinished || this.wasHedged) return false;
+    this.wasHedged = true;
     // A member that hangs must not hold back the next batches.
     this.#dependencies.scheduler.endGets(this.#options.rules, this.#reads.length);
     this.#forwardAll(undefined);
     return true;
   }
 
-  #createRequest(): Request {
+  get request(): Request {
     const keyspace = this.#options.rules.keyspace.number;
     return { kind: 'read-many', keyspace, items: this.#items.view() };
   }

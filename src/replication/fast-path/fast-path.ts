@@ -11,9 +11,10 @@
 // coordinator's decisions: a batch only recognizes that the replicas agree, and any item that
 // differs becomes an individual request.
 //
-// A client that sends a put and then a get of the same key reads its own write, because both use
-// the same copy in that order. The caller is responsible for the opposite order, because a retried
-// get could see a later put.
+// The fast path has no queue for a client: a request starts at once or is declined. Puts of a key
+// and the gets behind them take effect in order if they use the local copy, or share a forwarded
+// batch. The caller keeps all other requests apart: a retried get could see a later put, and a
+// forwarded batch could overtake another.
 
 import type { ByteSpan } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
@@ -30,7 +31,7 @@ import type { LocalRequests } from './forward-responder.ts';
 import { KeyLoads } from './key-loads.ts';
 import { LoggedRequests } from './logged-requests.ts';
 import { PendingPuts } from './pending-puts.ts';
-import { PlainForwarder } from './plain-forwarder.ts';
+import { RemoteRequests } from './plain-forwarder.ts';
 import { PlainReads } from './plain-reads.ts';
 import { PlainWrites } from './plain-writes.ts';
 import { type ReplicaSet, ReplicaSets, type Rules } from './replica-sets.ts';
@@ -47,7 +48,7 @@ export class FastPath implements FastPathRequests {
   readonly #sets: ReplicaSets;
   readonly #reads: PlainReads;
   readonly #writes: PlainWrites;
-  readonly #forwarder: PlainForwarder;
+  readonly #remote: RemoteRequests;
   readonly #key = new KeySpan();
   /** Accepts the requests that another node has forwarded and admitted as a batch. */
   readonly forwarded: LocalRequests = {
@@ -82,7 +83,7 @@ export class FastPath implements FastPathRequests {
     this.#sets = sets;
     this.#reads = new PlainReads(dependencies, (key, replies) => this.#getLocally(key, replies));
     this.#writes = new PlainWrites(dependencies);
-    this.#forwarder = new PlainForwarder(dependencies);
+    this.#remote = new RemoteRequests(dependencies);
     this.logged = new LoggedRequests(dependencies);
   }
 
@@ -98,7 +99,7 @@ export class FastPath implements FastPathRequests {
     }
     const set = this.#setForClient(rules, key, replies);
     if (set === undefined) {
-      const isForwarded = replies.mayForward && this.#forwarder.get(rules, key, replies);
+      const isForwarded = replies.mayForward && this.#remote.get(rules, key, replies);
       return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
     }
     if (this.#reads.get(set, key, replies)) return this.#accept('local');
@@ -123,9 +124,8 @@ export class FastPath implements FastPathRequests {
     }
     const set = this.#setForClient(rules, key, replies);
     if (set === undefined) {
-      const isForwarded = replies.mayForward && this.#forwarder.put(rules, key, value, replies);
-      if (isForwarded) return this.#accept('forwarded');
-      return this.#decline(this.#forwarder.hasOpenWrite(key, replies) ? 'key' : 'replicas');
+      const isForwarded = replies.mayForward && this.#remote.put(rules, key, value, replies);
+      return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
     }
     const result = this.#writes.put(set, key, value, replies);
     if (result === 'started') return this.#accept('local');
@@ -184,7 +184,7 @@ export class FastPath implements FastPathRequests {
   #setForClient(rules: Rules, key: KeySpan, replies: PreparedReplies): ReplicaSet | undefined {
     const set = this.#sets.setOf(rules, key);
     if (set === undefined || this.#context.rebuild.isRebuilding(key)) return undefined;
-    return this.#forwarder.hasOpenWrite(key, replies) ? undefined : set;
+    return replies.follows === undefined ? set : undefined;
   }
 
   /** Starts a read that is already admitted, if this node can coordinate it. */

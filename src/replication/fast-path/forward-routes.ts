@@ -46,7 +46,7 @@ export class ForwardRoutes {
   constructor(dependencies: BatchDependencies) {
     this.#dependencies = dependencies;
     this.#context = dependencies.context;
-    this.#hedger = dependencies.coordinator.forwardHedger;
+    this.#hedger = dependencies.coordinator.forwarder.hedger;
   }
 
   /**
@@ -118,13 +118,6 @@ export class ForwardRoutes {
     const readers = { members, receipt: { nodes, fallbacks: [], durability, epoch: view.epoch } };
     this.#readers.set(rules, known.set(cacheKey, readers));
     return readers;
-  }
-
-  /** Whether the member is still a primary of the slot and accepts batches. */
-  isUsable({ keyspace }: Rules, slot: Slot, member: MemberIndex): boolean {
-    const { view } = this.#context;
-    if (!view.primaries(view.keyspace(keyspace.number, slot), slot).includes(member)) return false;
-    return this.#statusOf(member).writeRank !== UNUSABLE;
   }
 
   #statusOf(member: MemberIndex): MemberStatus {

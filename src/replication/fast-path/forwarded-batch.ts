@@ -1,15 +1,15 @@
 // A batch of fast-path requests sent in one message to a primary of their keys, which coordinates
 // them (forward-responder.ts).
 //
-// A request that was certainly not executed is retried unbatched, through this node's coordinator.
-// A put that may have arrived is never retried, because a second coordinator would give it a second
-// dot; its outcome is indeterminate. A batch of reads is hedged like a single read, with batches to
+// A request without a final outcome continues unbatched, through this node's coordinator, if
+// quorum/retry-rules.ts allows it. A batch of reads is hedged like a single read, with batches to
 // other primaries, and the first response to each read wins.
 
 import { KvorumError } from '../../base/errors.ts';
+import type { Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/batch-items.ts';
-import type { PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
+import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import { decodeOutcomes, readPutItem } from '../../protocol/forwarded-items.ts';
 import type { Request } from '../../protocol/messages.ts';
 import { noProgress } from '../../protocol/quorum-requirement.ts';
@@ -18,14 +18,15 @@ import {
   type Failure,
   FastPathValue,
   type GetOutcome,
+  type OrderedBatch,
   type PreparedReplies,
   SMALL_PART_BYTES_MAX,
   type WriteOutcome,
 } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import { transferMs } from '../load/admission.ts';
-import { GRACE_MS } from '../quorum/forwarder.ts';
-import type { PendingRead } from '../quorum/hedger.ts';
+import { type ForwardedReads, GRACE_MS } from '../quorum/forwarder.ts';
+import { isFinal, mayHaveRun } from '../quorum/retry-rules.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import type { Rules } from './replica-sets.ts';
 
@@ -39,8 +40,6 @@ export interface ForwardedRequest {
   readonly isWrite: boolean;
   /** Length of the value of a put. */
   readonly bytes: number;
-  /** Identifies the client and the slot, if the request must stay in order (plain-forwarder.ts). */
-  readonly queueId: number | undefined;
   /** The monotonic time at which the request's first batch was created. */
   readonly startMs: number;
   /**
@@ -60,94 +59,93 @@ export interface ForwardedBatchOptions {
    * primary.
    */
   reroute(batch: ForwardedBatch, request: ForwardedRequest, key: KeySpan): boolean;
-  /** Called when all requests of a batch that is not read-only have finished. */
-  onFinished(batch: ForwardedBatch): void;
 }
 
-export class ForwardedBatch implements PeerCall, PendingRead {
+export class ForwardedBatch implements ForwardedReads, OrderedBatch {
   readonly items = BatchItems.take();
   readonly requests: ForwardedRequest[] = [];
   readonly options: ForwardedBatchOptions;
   readonly startMs: number;
-  request: Request;
-  budgetMs = 0;
-  slowAfterMs: number | undefined;
-  lateAtMs = 0;
-  /**
-   * The batch that must follow this batch. It is sent when all requests of this batch have
-   * finished.
-   */
-  successor: ForwardedBatch | undefined;
-  isSent = false;
+  readonly budgetMs: number;
+  wasHedged = false;
   /** Whether the member has responded or the request was lost. */
   isFinished = false;
   readonly #dependencies: BatchDependencies;
   readonly #epoch: number;
+  #isSent = false;
+  /** The start of a read-only batch on the member's clock. */
   #sentMs = 0;
-  #wasHedged = false;
 
   constructor(dependencies: BatchDependencies, options: ForwardedBatchOptions) {
     this.#dependencies = dependencies;
     this.options = options;
     this.startMs = dependencies.context.clock.monotonicMs();
     this.#epoch = dependencies.context.view.epoch;
-    this.request = this.#createRequest(0);
+    this.budgetMs = dependencies.context.requestMs + GRACE_MS;
+  }
+
+  get request(): Request {
+    return this.#createRequest(this.#sentMs);
   }
 
   get hasRoom(): boolean {
     // Requests from different epochs are metered separately: see Admission.countEarlier().
     const isCurrent = this.#epoch === this.#dependencies.context.view.epoch;
-    return !this.isSent && isCurrent && this.items.length < BATCH_BYTES_MAX;
+    return !this.#isSent && isCurrent && this.items.length < BATCH_BYTES_MAX;
   }
 
   /** Sends the batch. Must be called only once. */
   send(): void {
-    const { context, coordinator } = this.#dependencies;
-    const { isReadOnly, member } = this.options;
-    const nowMs = context.clock.monotonicMs();
-    const sentMs = coordinator.leaderClocks.at(member, this.startMs);
-    this.isSent = true;
-    this.#sentMs = nowMs;
-    if (sentMs === undefined || nowMs - this.startMs >= context.requestMs) {
+    this.#isSent = true;
+    if (this.options.isReadOnly) this.#sendReads();
+    else void this.#sendWrites();
+  }
+
+  #sendReads(): void {
+    const { forwarder, leaderClocks } = this.#dependencies.coordinator;
+    const { member } = this.options;
+    const sentMs = leaderClocks.at(member, this.startMs);
+    if (sentMs === undefined) {
       queueMicrotask(() => this.onResponse(member, { kind: 'lost', wasSent: false }));
       return;
     }
-    this.request = this.#createRequest(sentMs);
-    this.budgetMs = this.startMs + context.requestMs + GRACE_MS - nowMs;
+    this.#sentMs = sentMs;
+    forwarder.sendReads(member, this);
+  }
+
+  async #sendWrites(): Promise<void> {
+    const { context, coordinator } = this.#dependencies;
+    const { member } = this.options;
+    let extraMs = 0;
     for (const { bytes } of this.requests) {
-      if (bytes > SMALL_PART_BYTES_MAX) this.budgetMs += transferMs(bytes);
+      if (bytes > SMALL_PART_BYTES_MAX) extraMs += transferMs(bytes);
     }
-    if (isReadOnly) {
-      const hedger = coordinator.forwardHedger;
-      this.slowAfterMs = hedger.slowAfterMs(member);
-      this.lateAtMs = nowMs + hedger.times.hedgeAfterMs(member);
-      hedger.times.recordRequest(member, nowMs);
-      hedger.watch(member, this);
-    }
-    context.peers.sendRequest([member], this);
+    const response = await coordinator.forwarder.sendWrites(member, {
+      waitedMs: context.clock.monotonicMs() - this.startMs,
+      extraMs,
+      createRequest: (sentMs) => this.#createRequest(sentMs),
+    });
+    this.onResponse(member, response);
   }
 
   onResponse(member: MemberIndex, reply: PeerResponse): void {
-    const { coordinator } = this.#dependencies;
     this.isFinished = true;
-    // The member has restarted, or the batch arrived too late.
-    if (reply.kind === 'clock') coordinator.leaderClocks.forget(member);
-    if (this.options.isReadOnly) this.#recordResponseTime(reply);
+    // The member has restarted, or the reads arrived too late.
+    if (reply.kind === 'clock') this.#dependencies.coordinator.leaderClocks.forget(member);
     const outcomes = this.#decodeOutcomes(reply);
-    const unfinished = outcomes === undefined ? this.requests.length : this.#endAll(outcomes);
-    if (unfinished === 0) this.#finish();
-    else if (this.options.isReadOnly) {
-      this.#retryReads(outcomes === undefined ? 'elsewhere' : 'alone');
-      this.#finish();
-    } else this.#retryInOrder(outcomes === undefined && mayBeExecuted(reply));
+    if (outcomes === undefined || this.#endAll(outcomes) > 0) {
+      if (this.options.isReadOnly) this.#retryReads(outcomes === undefined ? 'elsewhere' : 'alone');
+      else this.#retryInOrder(outcomes === undefined && mayHaveRun(reply, 'batch'));
+    }
+    this.items.release();
   }
 
   onSlow(): void {
-    if (!this.isFinished) this.#retryReads('elsewhere');
+    this.#retryReads('elsewhere');
   }
 
   hedge(): boolean {
-    this.#wasHedged = true;
+    this.wasHedged = true;
     this.#retryReads('hedge');
     return true;
   }
@@ -155,14 +153,6 @@ export class ForwardedBatch implements PeerCall, PendingRead {
   #createRequest(sentMs: number): Request {
     const keyspace = this.options.rules.keyspace.number;
     return { kind: 'coordinate-many', keyspace, sentMs, items: this.items.view() };
-  }
-
-  #recordResponseTime(reply: PeerResponse): void {
-    const { context, coordinator } = this.#dependencies;
-    const { times } = coordinator.forwardHedger;
-    const { member } = this.options;
-    if (reply.kind === 'lost') times.recordLoss(member);
-    else times.recordResponse(member, context.clock.monotonicMs() - this.#sentMs, this.#wasHedged);
   }
 
   /**
@@ -194,7 +184,7 @@ export class ForwardedBatch implements PeerCall, PendingRead {
       const request = requests[index] as ForwardedRequest;
       const outcome = outcomes[index];
       if (request.state === 'ended') continue;
-      if (outcome === undefined || outcome.kind === 'no-answer' || outcome.kind === 'not-applied') {
+      if (outcome === undefined || !isFinal(outcome)) {
         unfinished += 1;
         continue;
       }
@@ -254,9 +244,9 @@ export class ForwardedBatch implements PeerCall, PendingRead {
     request.replies.takeBack?.(request.reply);
   }
 
-  /** Retries the pending requests unbatched, sequentially within each per-client queue. */
-  async #retryInOrder(mayBeExecuted: boolean): Promise<void> {
-    const queues = new Map<number | undefined, Promise<void>>();
+  /** Retries the pending requests unbatched, and a client's requests for one slot in sequence. */
+  #retryInOrder(mayBeExecuted: boolean): void {
+    const lastRetries = new Map<PreparedReplies, Map<Slot, Promise<void>>>();
     const reader = this.#createItemReader();
     while (reader.next()) {
       const request = this.requests[reader.index] as ForwardedRequest;
@@ -266,10 +256,11 @@ export class ForwardedBatch implements PeerCall, PendingRead {
         continue;
       }
       const retry = this.#prepareRetry(request, reader);
-      queues.set(request.queueId, queues.get(request.queueId)?.then(retry) ?? retry());
+      const bySlot = lastRetries.get(request.replies) ?? new Map<Slot, Promise<void>>();
+      const { slot } = reader.key;
+      bySlot.set(slot, bySlot.get(slot)?.then(retry) ?? retry());
+      lastRetries.set(request.replies, bySlot);
     }
-    await Promise.all(queues.values());
-    this.#finish();
   }
 
   /**
@@ -301,23 +292,10 @@ export class ForwardedBatch implements PeerCall, PendingRead {
   #createItemReader(): ItemReader {
     return new ItemReader(this.options.rules.keyspace.number, this.items.view());
   }
-
-  #finish(): void {
-    this.items.release();
-    if (!this.options.isReadOnly) this.options.onFinished(this);
-  }
 }
 
 /** Decodes the change of a put into its own memory. */
 function decodeChange({ value }: ItemReader): Change {
   const put = readPutItem(value, new FastPathValue());
   return { kind: 'put', value: Buffer.from(put.view()), expiresAt: put.expiresAt };
-}
-
-/** Whether the member may have executed the requests of a batch that returned no outcomes. */
-function mayBeExecuted(reply: PeerResponse): boolean {
-  if (reply.kind === 'lost') return reply.wasSent;
-  // These rejections occur before the first request is executed.
-  if (reply.kind === 'refused') return !['NOT_ENOUGH_REPLICAS', 'OVERLOADED'].includes(reply.code);
-  return reply.kind !== 'clock';
 }

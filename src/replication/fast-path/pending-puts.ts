@@ -1,9 +1,11 @@
-// Tracks this node's fast-path puts that are still waiting for other replicas. A client may
-// pipeline several puts of one key, and the last put must win. So if a put leaves its batch,
-// because a replica knew of other writes or is unreachable, only the last pending put of that key
-// continues as an individual write, which may be repeated. That write replaces the earlier puts,
-// and they share its outcome. Until the outcome is known, batches accept no request for the key. A
-// put also shares the outcome of a later put that has overtaken it.
+// Makes it safe to retry fast-path requests while puts of their keys wait for other replicas. It
+// knows no clients and queues nothing: the local copy has already ordered these puts.
+//
+// A put leaves its batch if a replica knew of other writes or is unreachable. It may then be
+// repeated with a new dot, which would replace the later puts of its key. So only the last pending
+// put of the key continues as an individual write, and the earlier puts share its outcome. Until
+// that is known, batches accept no request for the key. A put also shares the outcome of a later
+// put that has overtaken it. Without these rules, each put of a hot key would need its own round.
 
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { compareDots, type Dot } from '../../causality/dot.ts';

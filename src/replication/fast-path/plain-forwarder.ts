@@ -1,42 +1,24 @@
-// Handles fast-path requests for keys of which this node has no usable copy. Writes are forwarded
-// to a primary. Reads query R primaries directly (direct-reads.ts) and are forwarded only if that
-// fails. Forwarded reads use separate batches, so that they do not wait for a disk sync.
+// Collects the fast-path requests for keys of which this node has no usable copy, in batches for
+// each peer. Writes go to a primary, which coordinates them (forwarded-batch.ts). Reads query R
+// primaries directly (direct-reads.ts), and go to a coordinator only if that fails. They have
+// batches of their own, so that they do not wait for a disk sync.
 //
-// Messages may be lost and their requests retried, so two batches are not ordered. The requests of
-// one client for one slot form a per-client queue. While a queue has a pending write, its later
-// requests join the batch of that write if the batch has not been sent yet, and otherwise join the
-// successor of that batch:
-//
-//   SET a 1 │ GET a ──► batch ─────────── all requests have ended ──┐
-//                  SET a 2 │ GET a ──► successor                    └──► sent
-//
-// The caller is responsible for ordering a write after a pending read of the same key
-// (fast-path.ts).
+// Two batches are not ordered, because messages may be lost and their requests retried. A client
+// that needs an order names the batch to join: see OrderedBatch.
 
+import { assert } from '../../base/assert.ts';
 import { ByteSpan } from '../../base/bytes.ts';
-import { SLOT_COUNT } from '../../base/ids.ts';
 import type { Actor } from '../../causality/dot.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { addGetItem, addPutItem } from '../../protocol/forwarded-items.ts';
-import {
-  type FastPathValue,
-  type PreparedReplies,
-  SMALL_PART_BYTES_MAX,
-  type WriteReceipt,
-} from '../../protocol/request.ts';
+import type { FastPathValue, PreparedReplies, WriteReceipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { DirectBatch, DirectRead, type Forward } from './direct-reads.ts';
 import { ForwardRoutes } from './forward-routes.ts';
 import { ForwardedBatch, type ForwardedRequest } from './forwarded-batch.ts';
 import type { Rules } from './replica-sets.ts';
-
-/**
- * Clients are numbered modulo this value, so that a queue id is a small integer. Clients may share
- * a queue.
- */
-const CLIENT_NUMBERS = 2 ** 16;
 
 /** Placeholders for the prepared reply. The actual outcome always replaces them. */
 export const NO_DOT = { actor: 0 as Actor, counter: 0 };
@@ -52,67 +34,45 @@ export const NO_RECEIPT: WriteReceipt = {
 
 /** The forwarded requests of one keyspace. */
 interface KeyspaceState {
-  /** The last batch of each queue that has a pending write. */
-  readonly queues: Map<number, ForwardedBatch>;
   /** The latest batch of each kind, indexed by member. */
   readonly direct: (DirectBatch | undefined)[];
   readonly reads: (ForwardedBatch | undefined)[];
   readonly writes: (ForwardedBatch | undefined)[];
 }
 
-export class PlainForwarder {
+export class RemoteRequests {
   readonly #dependencies: BatchDependencies;
   readonly #routes: ForwardRoutes;
   readonly #keyspaces: (KeyspaceState | undefined)[] = [];
-  readonly #clientNumbers = new WeakMap<PreparedReplies, number>();
-  #clientCount = 0;
 
   constructor(dependencies: BatchDependencies) {
     this.#dependencies = dependencies;
     this.#routes = new ForwardRoutes(dependencies);
   }
 
-  /** Whether a request must follow a forwarded write of its client, and so cannot run locally. */
-  hasOpenWrite(key: KeySpan, replies: PreparedReplies): boolean {
-    const queues = this.#keyspaces[key.keyspace]?.queues;
-    if (queues === undefined || queues.size === 0 || replies.isForwarded) return false;
-    return queues.has(this.#queueIdOf(key, replies));
-  }
-
   /** Implements FastPathRequests.get() by direct read or forwarding. */
   get(rules: Rules, key: KeySpan, replies: PreparedReplies): boolean {
-    const { queues } = this.#stateOf(rules);
-    const queueId = queues.size === 0 ? undefined : this.#queueIdOf(key, replies);
-    const last = queueId === undefined ? undefined : queues.get(queueId);
-    if (last === undefined && this.#readDirectly(rules, key, replies)) return true;
-    const batch =
-      last === undefined ? this.#route(rules, key, false) : this.#follow(rules, key, last);
+    const joined = batchToJoin(replies);
+    if (joined === undefined && this.#readDirectly(rules, key, replies)) return true;
+    const batch = joined ?? this.#route(rules, key, false);
     if (batch === undefined) return false;
-    const request = this.#beginRead(replies, queueId, batch.startMs);
+    const request = this.#beginRead(replies, batch.startMs);
     this.#addRead(batch, request, key);
-    if (last === undefined) this.#maybeProbe(rules, key, request);
+    if (joined === undefined) this.#maybeProbe(rules, key, request);
     return true;
   }
 
   /** Implements FastPathRequests.put() by forwarding. */
   put(rules: Rules, key: KeySpan, value: FastPathValue, replies: PreparedReplies): boolean {
-    const { queues } = this.#stateOf(rules);
-    const queueId = this.#queueIdOf(key, replies);
-    const last = queues.get(queueId);
-    // Large values in a chain of successors would use up their timeouts while they wait.
-    if (value.length > SMALL_PART_BYTES_MAX && last?.hasRoom === false) return false;
-    const batch =
-      last === undefined ? this.#route(rules, key, true) : this.#follow(rules, key, last);
+    const batch = batchToJoin(replies) ?? this.#route(rules, key, true);
     if (batch === undefined) return false;
-    queues.set(queueId, batch);
     addPutItem(batch.items, key, value);
     this.#dependencies.meters.puts.begin(value.length);
     batch.requests.push({
       replies,
-      reply: replies.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT),
+      reply: replies.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT, batch),
       isWrite: true,
       bytes: value.length,
-      queueId,
       startMs: batch.startMs,
       state: 'batched',
     });
@@ -127,7 +87,7 @@ export class PlainForwarder {
     let read: DirectRead | undefined;
     for (const member of readers.members) {
       const batch = this.#directBatchFor(rules, member);
-      read ??= new DirectRead(this.#beginRead(replies, undefined, batch.startMs), readers);
+      read ??= new DirectRead(this.#beginRead(replies, batch.startMs), readers);
       batch.add(key, read);
     }
     this.#maybeProbe(rules, key, (read as DirectRead).request);
@@ -148,14 +108,10 @@ export class PlainForwarder {
     return batch;
   }
 
-  #beginRead(
-    replies: PreparedReplies,
-    queueId: number | undefined,
-    startMs: number,
-  ): ForwardedRequest {
+  #beginRead(replies: PreparedReplies, startMs: number): ForwardedRequest {
     this.#dependencies.meters.gets.begin(0);
     const reply = replies.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false, true);
-    return { replies, reply, isWrite: false, bytes: 0, queueId, startMs, state: 'batched' };
+    return { replies, reply, isWrite: false, bytes: 0, startMs, state: 'batched' };
   }
 
   /**
@@ -168,21 +124,7 @@ export class PlainForwarder {
   };
 
   #stateOf({ keyspace }: Rules): KeyspaceState {
-    return (this.#keyspaces[keyspace.number] ??= {
-      queues: new Map(),
-      direct: [],
-      reads: [],
-      writes: [],
-    });
-  }
-
-  #queueIdOf({ slot }: KeySpan, replies: PreparedReplies): number {
-    let client = this.#clientNumbers.get(replies);
-    if (client === undefined) {
-      client = this.#clientCount++ % CLIENT_NUMBERS;
-      this.#clientNumbers.set(replies, client);
-    }
-    return client * SLOT_COUNT + slot;
+    return (this.#keyspaces[keyspace.number] ??= { direct: [], reads: [], writes: [] });
   }
 
   /**
@@ -196,48 +138,16 @@ export class PlainForwarder {
     return member === undefined ? undefined : this.#openBatchFor(rules, member, isWrite);
   }
 
-  /** The batch for a request that follows a write in `last`; undefined if the route has changed. */
-  #follow(rules: Rules, key: KeySpan, last: ForwardedBatch): ForwardedBatch | undefined {
-    const { member } = last.options;
-    if (!this.#routes.isUsable(rules, key.slot, member)) return undefined;
-    let batch = last;
-    while (!batch.hasRoom) batch = batch.successor ??= this.#createBatch(rules, member, false);
-    return batch;
-  }
-
   #openBatchFor(rules: Rules, member: MemberIndex, isWrite: boolean): ForwardedBatch {
     const state = this.#stateOf(rules);
-    return this.#openBatchAmong(isWrite ? state.writes : state.reads, rules, member, !isWrite);
-  }
-
-  #openBatchAmong(
-    batches: (ForwardedBatch | undefined)[],
-    rules: Rules,
-    member: MemberIndex,
-    isReadOnly: boolean,
-  ): ForwardedBatch {
+    const batches = isWrite ? state.writes : state.reads;
     const latest = batches[member];
     if (latest?.hasRoom) return latest;
-    const batch = this.#createBatch(rules, member, isReadOnly);
+    const options = { rules, member, isReadOnly: !isWrite, reroute: this.#reroute };
+    const batch = new ForwardedBatch(this.#dependencies, options);
     batches[member] = batch;
-    this.#sendLater(batch);
+    this.#dependencies.scheduler.forwardLater(rules.window, batch, !isWrite);
     return batch;
-  }
-
-  #createBatch(rules: Rules, member: MemberIndex, isReadOnly: boolean): ForwardedBatch {
-    const options = {
-      rules,
-      member,
-      isReadOnly,
-      reroute: this.#reroute,
-      onFinished: this.#handleFinished,
-    };
-    return new ForwardedBatch(this.#dependencies, options);
-  }
-
-  #sendLater(batch: ForwardedBatch): void {
-    const { isReadOnly, rules } = batch.options;
-    this.#dependencies.scheduler.forwardLater(rules.window, batch, isReadOnly);
   }
 
   /**
@@ -246,7 +156,8 @@ export class PlainForwarder {
   #maybeProbe(rules: Rules, key: KeySpan, request: ForwardedRequest): void {
     const { avoided } = this.#routes;
     if (avoided === undefined) return;
-    if (!this.#dependencies.coordinator.forwardHedger.maybeProbe(avoided, request.startMs)) return;
+    if (!this.#dependencies.coordinator.forwarder.hedger.maybeProbe(avoided, request.startMs))
+      return;
     this.#addRead(this.#openBatchFor(rules, avoided, false), request, key);
   }
 
@@ -261,12 +172,9 @@ export class PlainForwarder {
     if (member !== undefined) this.#addRead(this.#openBatchFor(rules, member, false), request, key);
     return member !== undefined;
   };
+}
 
-  readonly #handleFinished = (batch: ForwardedBatch): void => {
-    const { queues } = this.#stateOf(batch.options.rules);
-    for (const { queueId } of batch.requests) {
-      if (queueId !== undefined && queues.get(queueId) === batch) queues.delete(queueId);
-    }
-    if (batch.successor !== undefined) this.#sendLater(batch.successor);
-  };
+function batchToJoin({ follows }: PreparedReplies): ForwardedBatch | undefined {
+  assert(follows === undefined || follows.hasRoom, 'a request joins only a batch with room');
+  return follows as ForwardedBatch | undefined;
 }

@@ -1,15 +1,14 @@
-// Forwards a whole request to a primary of its key when this node is not a primary. A read may be
-// retried on another node. A write is retried only if it certainly never arrived, because a second
-// coordinator would give it a second dot. A delete or an expiry change is also retried after an
-// uncertain attempt, on the condition that nothing has been written since
-// (docs/concepts/guarantees.md).
+// Sends the requests for keys of which this node is not a primary to the nodes that are. Every such
+// message leaves through sendReads(), which times and hedges it, or through sendWrites(), which
+// dates it by the receiver's clock. A message holds a batch of fast-path requests
+// (fast-path/remote-requests.ts), or one request with any options.
 //
-// Without a majority, the first live primary decides a write that depends on the old value. It goes
-// to the next primary only if the first is down or cannot write at all, never because the first
-// is busy or late: both nodes would then decide such writes, and grant one lock twice.
+// get() and write() take one request from primary to primary, as far as retry-rules.ts allows. A
+// request that has failed in a batch continues there.
 
-import { type ErrorCode, formatErrorWithFix, KvorumError } from '../../base/errors.ts';
+import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import { tick } from '../../causality/hybrid-clock.ts';
+import type { Clock } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { areLocal, type PeerCall, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -27,6 +26,7 @@ import { needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { type HedgeCounters, Hedger, type PendingRead } from './hedger.ts';
 import type { LeaderClocks } from './leader-clocks.ts';
+import { isFinal, isRequestError, mayHaveRun, mayRepeat, mayTryNext } from './retry-rules.ts';
 
 export interface ForwardedOptions {
   readonly keyspace: Keyspace;
@@ -40,6 +40,30 @@ const NO_ANSWER = {
   code: 'NO_ANSWER',
   message: 'the node that coordinates the key did not respond',
 } as const;
+
+/** One or more reads that are sent in one message. */
+export interface ForwardedReads {
+  readonly request: Request;
+  readonly budgetMs: number;
+  /** Whether the reads need no further response. */
+  readonly isFinished: boolean;
+  /** Whether hedge() has sent them to another member. */
+  readonly wasHedged: boolean;
+  /** Sends the reads to another member, because a response is late. Returns false if it cannot. */
+  hedge(): boolean;
+  /** Called when a response is so late that the budget for hedges does not apply. */
+  onSlow(): void;
+  onResponse(member: MemberIndex, response: PeerResponse): void;
+}
+
+/** One or more writes that are sent in one message. */
+export interface ForwardedWrites {
+  /** How long their clients have waited already. */
+  readonly waitedMs: number;
+  /** The time that large values add to the timeout. */
+  readonly extraMs: number;
+  createRequest(sentMs: number): Request;
+}
 
 export class Forwarder {
   readonly #context: ReplicationContext;
@@ -58,6 +82,23 @@ export class Forwarder {
     this.hedger.extend();
   }
 
+  /** Sends reads to a member, and has them hedged if its response is late. */
+  sendReads(member: MemberIndex, reads: ForwardedReads): void {
+    const call = new TimedCall(this.#context.clock, this.hedger, member, reads);
+    this.hedger.times.recordRequest(member, call.sentMs);
+    this.hedger.watch(member, call);
+    this.#context.peers.sendRequest([member], call);
+  }
+
+  /** Sends writes to a member, which starts them only while their clients wait. Never rejects. */
+  sendWrites(member: MemberIndex, writes: ForwardedWrites): Promise<PeerResponse> {
+    const { waitedMs } = writes;
+    const leftMs = this.#context.requestMs - waitedMs;
+    if (leftMs <= 0) return Promise.resolve({ kind: 'lost', wasSent: false });
+    const build = (nowMs: number) => writes.createRequest(Math.floor(nowMs - waitedMs));
+    return this.#clocks.forward(member, build, leftMs + writes.extraMs + GRACE_MS);
+  }
+
   /** Forwards a read. Rejects if the request itself is invalid. */
   get(
     need: QuorumRequirement,
@@ -66,13 +107,10 @@ export class Forwarder {
   ): Promise<GetOutcome> {
     const budgetMs = this.#context.requestMs + GRACE_MS;
     const task = { request, primaries, need, budgetMs };
-    return new ForwardedGet(this.#context, this.hedger, task).run();
+    return new ForwardedGet(this.#context, this, task).run();
   }
 
-  /**
-   * Forwards a write. Tries the next primary if a primary reports that it wrote nothing, because a
-   * node that has just started may not see its peers yet. Rejects if the request itself is invalid.
-   */
+  /** Forwards a write. Rejects if the request itself is invalid. */
   async write(
     options: ForwardedOptions,
     request: WriteRequest,
@@ -83,30 +121,29 @@ export class Forwarder {
     const before = request.before ?? tick(replica.time, clock.wallMs());
     let unwritten: NotApplied = { kind: 'not-applied', ...noProgress(options.need) };
     const members = this.#candidates(request, primaries);
+    const writes: ForwardedWrites = {
+      waitedMs: 0,
+      extraMs: extraMs(request),
+      createRequest: (sentMs) => ({ kind: 'coordinate-write', sentMs, ...request }),
+    };
     for (const [index, member] of members.entries()) {
-      const response = await this.#send(member, request);
+      const response = await this.sendWrites(member, writes);
       const isLate = clock.monotonicMs() >= deadlineMs;
-      if (response.kind === 'lost' && response.wasSent) {
+      if (response.kind === 'wrote') {
+        if (isFinal(response.outcome)) return this.#localOutcome(response.outcome);
+        unwritten = response.outcome as NotApplied;
+      } else if (mayHaveRun(response, 'single')) {
         const isFinished = isLate || !mayRepeat(options.keyspace, request);
         const remaining = isFinished ? [] : members.slice(index + 1);
-        return this.retry(options, { ...request, before }, remaining);
-      }
-      if (response.kind === 'lost' && (isLate || (needsRead(request) && view.isAlive(member)))) {
-        return { ...unwritten, why: NO_ANSWER };
-      }
-      if (response.kind === 'refused' && response.code !== 'NOT_ENOUGH_REPLICAS') {
+        return this.#repeat(options, { ...request, before }, remaining);
+      } else if (response.kind === 'refused' && response.code !== 'NOT_ENOUGH_REPLICAS') {
         const error = errorOf(response);
         if (isRequestError(error.code)) throw error;
         unwritten = { ...unwritten, why: { code: error.code, message: formatErrorWithFix(error) } };
-        // The leader still executes the writes that it has accepted, so no other node may decide
-        // this write.
-        if (error.code === 'OVERLOADED' && needsRead(request)) return unwritten;
       }
-      if (response.kind !== 'wrote') continue;
-      if (response.outcome.kind !== 'not-applied') return this.#localOutcome(response.outcome);
-      unwritten = response.outcome;
-      // The leader has used up the timeout, so it is busy rather than down.
-      if (isLate && needsRead(request)) return unwritten;
+      if (!mayTryNext(request, { response, isLate, isAlive: view.isAlive(member) })) {
+        return response.kind === 'lost' ? { ...unwritten, why: NO_ANSWER } : unwritten;
+      }
     }
     return unwritten;
   }
@@ -115,7 +152,7 @@ export class Forwarder {
    * Retries a write that may have succeeded. The outcome is indeterminate unless the retry
    * succeeds.
    */
-  async retry(
+  async #repeat(
     options: ForwardedOptions,
     request: WriteRequest,
     members: readonly MemberIndex[],
@@ -137,31 +174,58 @@ export class Forwarder {
     return alive.toSorted((a, b) => Number(isUnfit(a)) - Number(isUnfit(b)));
   }
 
-  #send(member: MemberIndex, request: WriteRequest): Promise<PeerResponse> {
-    const budgetMs = this.#context.requestMs + extraMs(request) + GRACE_MS;
-    const build = (sentMs: number) => ({ kind: 'coordinate-write', sentMs, ...request }) as const;
-    return this.#clocks.forward(member, build, budgetMs);
-  }
-
   #localOutcome(outcome: RemoteWriteOutcome): WriteOutcome {
     if (outcome.kind !== 'ok') return outcome;
     return { ...outcome, receipt: { ...outcome.receipt, settled: Promise.resolve() } };
   }
 }
 
-/**
- * Whether two attempts leave the same state as one. A repeated put would leave two siblings, and so
- * would a repeated expiry in a keyspace that keeps siblings. Two tombstones are equivalent to one.
- */
-export function mayRepeat(
-  { conflictRule }: Keyspace,
-  { change, returnPrevious }: WriteRequest,
-): boolean {
-  if (returnPrevious) return false;
-  return change.kind === 'delete' || (change.kind === 'expire' && conflictRule === 'latest');
+/** A message with reads on its way to one member, whose response time it records. */
+class TimedCall implements PeerCall, PendingRead {
+  readonly request: Request;
+  readonly budgetMs: number;
+  readonly sentMs: number;
+  readonly slowAfterMs: number;
+  readonly lateAtMs: number;
+  readonly #clock: Clock;
+  readonly #hedger: Hedger;
+  readonly #reads: ForwardedReads;
+  #hasResponse = false;
+
+  constructor(clock: Clock, hedger: Hedger, member: MemberIndex, reads: ForwardedReads) {
+    this.request = reads.request;
+    this.budgetMs = reads.budgetMs;
+    this.sentMs = clock.monotonicMs();
+    this.slowAfterMs = hedger.slowAfterMs(member);
+    this.lateAtMs = this.sentMs + hedger.times.hedgeAfterMs(member);
+    this.#clock = clock;
+    this.#hedger = hedger;
+    this.#reads = reads;
+  }
+
+  get isFinished(): boolean {
+    return this.#hasResponse || this.#reads.isFinished;
+  }
+
+  hedge(): boolean {
+    return !this.#reads.wasHedged && this.#reads.hedge();
+  }
+
+  onSlow(): void {
+    if (!this.isFinished) this.#reads.onSlow();
+  }
+
+  onResponse(member: MemberIndex, response: PeerResponse): void {
+    const { times } = this.#hedger;
+    const tookMs = this.#clock.monotonicMs() - this.sentMs;
+    this.#hasResponse = true;
+    if (response.kind === 'lost') times.recordLoss(member);
+    else times.recordResponse(member, tookMs, this.#reads.wasHedged);
+    this.#reads.onResponse(member, response);
+  }
 }
 
-export interface ForwardedGetTask {
+interface ForwardedGetTask {
   readonly request: GetRequest;
   readonly primaries: readonly MemberIndex[];
   /** Quorum requirement to report if no node responds. */
@@ -174,18 +238,14 @@ export interface ForwardedGetTask {
  * The next primary is tried if the first is unreachable or rejects the read, or in parallel if the
  * first takes longer than usual (hedger.ts).
  */
-export class ForwardedGet implements PeerCall, PendingRead {
+class ForwardedGet implements ForwardedReads {
   readonly request: Request;
   readonly budgetMs: number;
-  slowAfterMs = 0;
-  lateAtMs = 0;
   readonly #context: ReplicationContext;
-  readonly #hedger: Hedger;
+  readonly #forwarder: Forwarder;
   /** Primaries that have not been contacted yet, in order of preference. */
   readonly #untried: MemberIndex[];
-  #first: MemberIndex | undefined;
   #hedge: MemberIndex | undefined;
-  #probed: MemberIndex | undefined;
   #sentMs = 0;
   /** Number of responses that may still arrive. */
   #outstanding = 0;
@@ -193,9 +253,9 @@ export class ForwardedGet implements PeerCall, PendingRead {
   /** The pending result. It is undefined before the read starts and after it has finished. */
   #completion: PromiseWithResolvers<GetOutcome> | undefined;
 
-  constructor(context: ReplicationContext, hedger: Hedger, task: ForwardedGetTask) {
+  constructor(context: ReplicationContext, forwarder: Forwarder, task: ForwardedGetTask) {
     this.#context = context;
-    this.#hedger = hedger;
+    this.#forwarder = forwarder;
     this.request = { kind: 'coordinate-get', ...task.request };
     this.budgetMs = task.budgetMs;
     this.#untried = task.primaries.filter((member) => context.view.isAlive(member));
@@ -206,27 +266,22 @@ export class ForwardedGet implements PeerCall, PendingRead {
     return this.#completion === undefined;
   }
 
+  get wasHedged(): boolean {
+    return this.#hedge !== undefined;
+  }
+
   /** Runs the read. Rejects if the request itself is invalid. */
   run(): Promise<GetOutcome> {
-    const hedger = this.#hedger;
     const completion = Promise.withResolvers<GetOutcome>();
     this.#completion = completion;
     this.#sentMs = this.#context.clock.monotonicMs();
-    this.#first = this.#sendToNext();
-    if (this.#first === undefined) {
-      this.#resolve();
-    } else {
-      this.lateAtMs = this.#sentMs + hedger.times.hedgeAfterMs(this.#first);
-      hedger.times.recordRequest(this.#first, this.#sentMs);
-      hedger.watch(this.#first, this);
-      this.#probe();
-    }
+    if (this.#sendToNext() === undefined) this.#resolve();
+    else this.#probe();
     return completion.promise;
   }
 
   onResponse(member: MemberIndex, response: PeerResponse): void {
     this.#outstanding -= 1;
-    this.#recordResponseTime(member, response);
     if (this.#completion === undefined) return;
     if (response.kind === 'refused' && isRequestError(response.code)) {
       this.#completion.reject(errorOf(response));
@@ -234,13 +289,13 @@ export class ForwardedGet implements PeerCall, PendingRead {
       return;
     }
     if (response.kind === 'got') this.#best = response.outcome;
-    if (this.#best.kind === 'no-answer') this.#sendToNext();
-    else if (member === this.#hedge) this.#hedger.counters.hedgeWins += 1;
-    if (this.#best.kind !== 'no-answer' || this.#outstanding === 0) this.#resolve();
+    if (!isFinal(this.#best)) this.#sendToNext();
+    else if (member === this.#hedge) this.#forwarder.hedger.counters.hedgeWins += 1;
+    if (isFinal(this.#best) || this.#outstanding === 0) this.#resolve();
   }
 
   onSlow(): void {
-    if (!this.isFinished) this.#sendToNext();
+    this.#sendToNext();
   }
 
   hedge(): boolean {
@@ -255,7 +310,7 @@ export class ForwardedGet implements PeerCall, PendingRead {
 
   /** Sends the read to the next primary, preferring members that have not been late recently. */
   #sendToNext(): MemberIndex | undefined {
-    const hedger = this.#hedger;
+    const { hedger } = this.#forwarder;
     const quick = this.#untried.findIndex((member) => !hedger.isLate(member, this.#sentMs));
     const [member] = this.#untried.splice(Math.max(0, quick), 1);
     if (member !== undefined) this.#send(member);
@@ -264,8 +319,7 @@ export class ForwardedGet implements PeerCall, PendingRead {
 
   #send(member: MemberIndex): void {
     this.#outstanding += 1;
-    this.slowAfterMs = this.#hedger.slowAfterMs(member);
-    this.#context.peers.sendRequest([member], this);
+    this.#forwarder.sendReads(member, this);
   }
 
   /**
@@ -273,44 +327,15 @@ export class ForwardedGet implements PeerCall, PendingRead {
    * does not wait for that member.
    */
   #probe(): void {
-    const hedger = this.#hedger;
+    const { hedger } = this.#forwarder;
     const { view } = this.#context;
     const index = this.#untried.findIndex((member) => {
       return areLocal(view, [member]) && hedger.maybeProbe(member, this.#sentMs);
     });
-    if (index < 0) return;
-    this.#probed = this.#untried.splice(index, 1)[0] as MemberIndex;
-    hedger.times.recordRequest(this.#probed, this.#sentMs);
-    this.#send(this.#probed);
-  }
-
-  #recordResponseTime(member: MemberIndex, response: PeerResponse): void {
-    if (member !== this.#first && member !== this.#probed) return;
-    const hedger = this.#hedger;
-    if (response.kind === 'lost') {
-      hedger.times.recordLoss(member);
-    } else {
-      const tookMs = this.#context.clock.monotonicMs() - this.#sentMs;
-      hedger.times.recordResponse(member, tookMs, this.#hedge !== undefined);
-    }
+    if (index >= 0) this.#send(this.#untried.splice(index, 1)[0] as MemberIndex);
   }
 }
 
-/** Errors that mean that the request itself is invalid, so every other node would reject it too. */
-const REQUEST_ERRORS: readonly ErrorCode[] = [
-  'BAD_CONTEXT',
-  'BAD_OPTION',
-  'LEVEL_IMPOSSIBLE',
-  'MERGE_FAILED',
-  'NO_SUCH_KEYSPACE',
-  'TOO_MANY_SIBLINGS',
-  'VALUE_TOO_LARGE',
-];
-
-export function isRequestError(code: ErrorCode): boolean {
-  return REQUEST_ERRORS.includes(code);
-}
-
-export function errorOf({ code, why, fix }: Refused): KvorumError {
+function errorOf({ code, why, fix }: Refused): KvorumError {
   return new KvorumError(code, why, fix);
 }

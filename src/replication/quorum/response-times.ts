@@ -69,7 +69,7 @@ export class ResponseTimes {
   }
 
   /**
-   * Records a response. Call it only for the members that a read contacted first. `wasHedged` is
+   * Records a response. `tookMs` counts from the request to this member. `wasHedged` is
    * true if the read was also sent to an additional member.
    */
   recordResponse(member: MemberIndex, tookMs: number, wasHedged: boolean): void {

@@ -16,7 +16,8 @@
 //
 // If the key of a write is on disk, the connection starts nothing more until that key is loaded, so
 // its requests need no other means to stay in order. The keys of the requests behind the write are
-// loaded at the same time.
+// loaded at the same time. The connection also pauses for a forwarded write of the request's key,
+// unless the request can still join the batch of that write.
 //
 // The store declines a key for which this node is not a primary if the client may need a MOVED.
 
@@ -41,6 +42,7 @@ import {
   FastPathValue,
   type FoundCopy,
   type GetOutcome,
+  type OrderedBatch,
   type PreparedReplies,
   type Receipt,
   SMALL_PART_BYTES_MAX,
@@ -102,7 +104,7 @@ const OTHER = 16;
 const KV = 32;
 /** State flag: the command is DEL or UNLINK. */
 const DELETE = 64;
-/** State flag: a read whose value comes from another node. */
+/** State flag: the outcome comes from another node, or from the disk. */
 const REMOTE = 128;
 /** The bits above the flags hold the index of the command in COMMANDS. */
 const COMMAND_SHIFT = 8;
@@ -151,6 +153,7 @@ interface TimedCall {
 
 export class PlainCommands implements PreparedReplies, FastPathReplies {
   readonly isForwarded = false;
+  follows: OrderedBatch | undefined;
   readonly #dependencies: PlainCommandsDependencies;
   readonly #limits: PlainLimits;
   readonly #loginLimits: PlainLimits;
@@ -169,6 +172,11 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
   readonly #keyStarts: number[] = [];
   readonly #keyLengths: number[] = [];
   readonly #writeReceipts: (WriteReceipt | undefined)[] = [];
+  /** The batch of each open write with the flag REMOTE. */
+  readonly #batches: (OrderedBatch | undefined)[] = [];
+  #remoteWrites = 0;
+  /** The number of the forwarded write for which the next command waits, or -1. */
+  #awaitedWrite = -1;
   #pendingCount = 0;
   #pendingReads = 0;
   #pendingDeletes = 0;
@@ -273,7 +281,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
 
   /** Whether the next command waits for its key. onProgress() is called when that ends. */
   get isLoading(): boolean {
-    return this.#isLoading;
+    return this.#isLoading || this.#awaitedWrite >= 0;
   }
 
   waitForKey(): boolean {
@@ -313,6 +321,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     if (found === 'incomplete' || found === 'other') return found;
     if (!session.account.mayAll && !mayRunOnFastPath(session, found, key)) return 'other';
     if (!this.#dependencies.allowsFastPath(key)) return 'other';
+    if (!this.#followRemoteWrite()) return 'loading';
     const ttlMs = parser.plainTtlMs;
     value.expiresAt = ttlMs === 0 ? 0 : this.#dependencies.store.wallMs() + ttlMs;
     const before = this.#count;
@@ -326,6 +335,16 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     }
     parser.skipPlain();
     return 'taken';
+  }
+
+  /** Sets `follows` for the current key. Returns false if its request must wait instead. */
+  #followRemoteWrite(): boolean {
+    const bits = OPEN + WRITE + REMOTE;
+    const at = this.#remoteWrites === 0 ? -1 : this.#findLast(key, bits, bits);
+    this.follows = at < 0 ? undefined : this.#batches[at];
+    if (this.follows === undefined || this.follows.hasRoom) return true;
+    this.#awaitedWrite = this.#first + at;
+    return false;
   }
 
   /**
@@ -398,15 +417,18 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     return this.#expect(state);
   }
 
-  expectWritten(receipt: WriteReceipt, _: Dot, context: ByteSpan): number {
+  expectWritten(receipt: WriteReceipt, _: Dot, context: ByteSpan, batch?: OrderedBatch): number {
+    const state = batch === undefined ? OPEN : OPEN + REMOTE;
+    if (batch !== undefined) this.#remoteWrites += 1;
+    this.#batches[this.#count] = batch;
     this.#writeReceipts[this.#count] = receipt;
     if (this.#isKv) {
       const writer = this.#kvWriter();
       beginWritten(writer, this.#dependencies.session.keyspace, context, receipt);
-      return this.#expectKv(OPEN, receipt);
+      return this.#expectKv(state, receipt);
     }
     this.#replies.write(OK);
-    return this.#expect(OPEN);
+    return this.#expect(state);
   }
 
   confirm(reply: number): void {
@@ -420,6 +442,8 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     const corrected = this.#replyOf(outcome, state);
     if ((state & WRITE) !== 0) {
       this.#writeReceipts[at] = outcome.kind === 'ok' ? outcome.receipt : undefined;
+      this.#batches[at] = undefined;
+      if ((state & REMOTE) !== 0 && --this.#remoteWrites === 0) this.follows = undefined;
     } else if ((state & REMOTE) !== 0) {
       const valueBytes = newestOf(outcome as GetOutcome)?.value.length ?? 0;
       this.#unknownReads -= 1;
@@ -554,12 +578,17 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
 
   /** Whether there is a request for `wanted` whose state has exactly `bits` among `mask`. */
   #hasRequest(wanted: ByteSpan, mask: number, bits: number): boolean {
-    for (let at = 0; at < this.#count; at++) {
+    return this.#findLast(wanted, mask, bits) >= 0;
+  }
+
+  /** Returns the index of the last such request, or -1. */
+  #findLast(wanted: ByteSpan, mask: number, bits: number): number {
+    for (let at = this.#count - 1; at >= 0; at--) {
       if (((this.#states[at] as number) & mask) !== bits) continue;
       if (this.#keyLengths[at] !== wanted.length) continue;
-      if (isKeyAt(wanted, this.#chunks[at] as Buffer, this.#keyStarts[at] as number)) return true;
+      if (isKeyAt(wanted, this.#chunks[at] as Buffer, this.#keyStarts[at] as number)) return at;
     }
-    return false;
+    return -1;
   }
 
   /** Adds a reply that ends where `#replies` ends; returns its number. */
@@ -574,7 +603,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     }
     this.#pendingCount += 1;
     if ((state & WRITE) === 0) this.#pendingReads += 1;
-    if ((state & REMOTE) !== 0) this.#unknownReads += 1;
+    if ((state & (WRITE + REMOTE)) === REMOTE) this.#unknownReads += 1;
     return this.#first + at;
   }
 
@@ -618,7 +647,9 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
       leading.reply = -1;
       leading.chunk = NO_CHUNK;
     }
-    if (((this.#states[0] as number) & OPEN) === 0) this.#dependencies.onProgress();
+    const isAwaited = reply === this.#awaitedWrite;
+    if (isAwaited) this.#awaitedWrite = -1;
+    if (isAwaited || ((this.#states[0] as number) & OPEN) === 0) this.#dependencies.onProgress();
   }
 
   #countTime(reply: number): void {
@@ -696,6 +727,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
       this.#states[at] = this.#states[from] as number;
       this.#ends[at] = (this.#ends[from] as number) - releasedBytes;
       this.#writeReceipts[at] = this.#writeReceipts[from];
+      this.#batches[at] = this.#batches[from];
       this.#chunks[at] = this.#chunks[from];
       this.#keyStarts[at] = this.#keyStarts[from] as number;
       this.#keyLengths[at] = this.#keyLengths[from] as number;
@@ -703,6 +735,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     // Clear the references, so that an idle connection does not retain its last chunk.
     for (let at = left; at < this.#count; at++) {
       this.#writeReceipts[at] = undefined;
+      this.#batches[at] = undefined;
       this.#chunks[at] = undefined;
     }
     this.#first += done;
