@@ -23,7 +23,7 @@ import { DISK_SLOW_MS } from '../quorum/hedger.ts';
 import type { PendingWrite } from '../quorum/replicated-write.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { foundOutcome, missingOutcome } from './batched-requests.ts';
-import { NO_RECEIPT } from './plain-forwarder.ts';
+import { NO_RECEIPT } from './remote-requests.ts';
 
 /**
  * Maximum size of a value that the fast path reads from disk. Larger values take the general path,

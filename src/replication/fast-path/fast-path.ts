@@ -3,7 +3,7 @@
 // batch, one frame to each peer, and almost no allocation per key.
 //
 //   this node is a primary   local copy ──► prepared reply ──► other replicas confirm or correct
-//   it is not                forwarded to a primary, which does the above (plain-forwarder.ts)
+//   it is not                forwarded to a primary, which does the above (remote-requests.ts)
 //   it needs a leader        passed to the replicated log (logged-requests.ts)
 //
 // A request that does not fit the fast path is declined and goes to the coordinator, for example if
@@ -31,9 +31,9 @@ import type { LocalRequests } from './forward-responder.ts';
 import { KeyLoads } from './key-loads.ts';
 import { LoggedRequests } from './logged-requests.ts';
 import { PendingPuts } from './pending-puts.ts';
-import { RemoteRequests } from './plain-forwarder.ts';
 import { PlainReads } from './plain-reads.ts';
 import { PlainWrites } from './plain-writes.ts';
+import { RemoteRequests } from './remote-requests.ts';
 import { type ReplicaSet, ReplicaSets, type Rules } from './replica-sets.ts';
 
 const DELETE = { kind: 'delete' } as const;

@@ -14,7 +14,7 @@ import type {
 } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
-import { NO_CONTEXT, NO_DOT, NO_RECEIPT } from './plain-forwarder.ts';
+import { NO_CONTEXT, NO_DOT, NO_RECEIPT } from './remote-requests.ts';
 
 export class LoggedRequests {
   readonly #dependencies: BatchDependencies;
