@@ -20,7 +20,7 @@ export function storeVarint(bytes: Buffer, at: number, value: number): number {
   assert(value >= 0 && value <= Number.MAX_SAFE_INTEGER, 'a varint is between 0 and 2^53 - 1');
   let end = at;
   // The value is split into two small integers, because dividing a double seven times is slow.
-  const high = Math.floor(value / VARINT_HALF);
+  const high = value < VARINT_HALF ? 0 : Math.floor(value / VARINT_HALF);
   let rest = (value - high * VARINT_HALF) | 0;
   if (high > 0) {
     for (let shift = 0; shift < 28; shift += 7) bytes[end++] = (rest >>> shift) | 0x80;
@@ -238,7 +238,10 @@ export class ByteReader {
   }
 
   u8(): number {
-    return this.#bytes[this.#take(1)] as number;
+    const byte = this.#bytes[this.#at];
+    if (byte === undefined) throw this.#truncated(1);
+    this.#at += 1;
+    return byte;
   }
 
   u16(): number {
@@ -317,14 +320,14 @@ export class ByteReader {
   }
 
   #take(length: number): number {
-    if (length > this.left) {
-      throw badBytes(
-        `expected ${length} bytes at offset ${this.#at}, but only ${this.left} remain`,
-      );
-    }
+    if (length > this.left) throw this.#truncated(length);
     const start = this.#at;
     this.#at += length;
     return start;
+  }
+
+  #truncated(length: number): KvorumError {
+    return badBytes(`expected ${length} bytes at offset ${this.#at}, but only ${this.left} remain`);
   }
 }
 

@@ -198,7 +198,9 @@ function withAdded(
   }
   const { from, seen, seenSum } = shareCounts(own, base) ? own : asSeen(own);
   const sum = addIntegers(own.sum, increment);
-  return shares.with(index, { actor, from, last: counter, sum, seen, seenSum, origin });
+  const next = shares.slice();
+  next[index] = { actor, from, last: counter, sum, seen, seenSum, origin };
+  return next;
 }
 
 /**

@@ -152,7 +152,11 @@ export function withDot(vector: VersionVector, dot: Dot): VersionVector {
   for (let i = 0; i < vector.length; i++) {
     const entry = vector[i]!;
     if (entry.actor !== dot.actor || entry.isClosed) continue;
-    return entry.counter >= dot.counter ? vector : vector.with(i, dot);
+    if (entry.counter >= dot.counter) return vector;
+    // Array.with() is several times slower.
+    const extended = vector.slice();
+    extended[i] = dot;
+    return extended;
   }
   return mergeVectors(vector, [dot]);
 }
