@@ -8,7 +8,12 @@ import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../src/base/maybe-promise.ts';
 import { type Host, sleep } from '../../src/host/host.ts';
 import type { Node } from '../../src/node/node.ts';
-import type { Execution } from '../../src/protocol/execution.ts';
+import type {
+  Execution,
+  SubmittedOutcome,
+  TransactionOutcome,
+  TransactionRequest,
+} from '../../src/protocol/execution.ts';
 import type { CommandStream } from '../../src/protocol/request.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 
@@ -27,6 +32,18 @@ export async function registerRunner(node: Node, _name?: string, host?: Host): P
   });
 }
 
+export async function submit(
+  node: Node,
+  request: Omit<TransactionRequest, 'onOutcome'>,
+): Promise<TransactionOutcome> {
+  const outcome = await new Promise<SubmittedOutcome>((onOutcome) => {
+    node.transactions.submit({ ...request, onOutcome });
+  });
+  if (outcome.kind === 'failed') throw outcome.error;
+  ok(outcome.kind !== 'direct');
+  return outcome;
+}
+
 export async function transact(
   node: Node,
   keyspace: KeyspaceNumber,
@@ -35,7 +52,7 @@ export async function transact(
 ): Promise<Transacted> {
   const slot = slotOf(Buffer.from(items.find((item) => typeof item === 'object')?.[0] ?? ''));
   const transaction = Buffer.from(JSON.stringify(items));
-  const outcome = await node.transactions.submit({ keyspace, slot, transaction, stream });
+  const outcome = await submit(node, { keyspace, slot, transaction, stream });
   const seen = outcome.kind === 'executed' ? JSON.parse(outcome.result.toString()) : [];
   return { kind: outcome.kind, seen };
 }

@@ -33,8 +33,8 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a pipelined command overtakes the commands of another replica group',
     file: 'src/replication/leader/routing/router.ts',
-    text: 'if (queue.isSequential && !isOneGroup && !areReads) {',
-    becomes: 'if (false) {',
+    text: ' && !isOneGroup && !areReads) break;',
+    becomes: ' && false) break;',
   },
   {
     name: 'a blocked client keeps waiting after its user has lost the key',
@@ -86,14 +86,14 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the commands behind a declined script overtake it',
-    file: 'src/server/resp/session/command-sequence.ts',
-    text: ' && (first as Entry).number > this.#serialUntil;',
-    becomes: ';',
+    file: 'src/replication/leader/routing/client-queue.ts',
+    text: ' || this.#isBehindDecline(proposal)',
+    becomes: '',
   },
   {
     name: 'a plain command does not wait for an open script',
     file: 'src/server/resp/connection/command-order.ts',
-    text: "return claim.effect === 'ordered' || this.#admittedTransactions === 0;",
+    text: "return claim === 'ordered' || this.#admittedTransactions === 0;",
     becomes: 'return true;',
   },
   {

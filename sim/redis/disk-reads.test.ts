@@ -409,7 +409,7 @@ test('a deferred command waits for a slow read in a batch of its own', async (t)
   await cold.evict('n1', 0);
   // The command is deferred as if its first run had met the locks of a large transaction.
   t.mock.method(KeyLocks.prototype, 'isLocked').mock.mockImplementationOnce(() => true);
-  const defer = t.mock.method(Proposal.prototype, 'defer').mock;
+  const defer = t.mock.method(Proposal.prototype, 'refuseAsLarge').mock;
   const disk = cold.disk('n1');
   const readsBefore = disk.readsOf('table');
   const order: string[] = [];

@@ -54,7 +54,7 @@ for (const node of ['n1', 'n2']) {
       if (promises >= COUNT) costly.push(`${command}: ${promises}`);
     }
     deepEqual(costly, []);
-    ok((await countPromises(client, 'SETBIT bits # 1')) >= COUNT, 'the general path is noticed');
+    ok((await countPromises(client, 'STRLEN plain#')) >= COUNT, 'promises are noticed');
     client.close();
   });
 }

@@ -4,7 +4,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { CommandStream } from '../../src/protocol/request.ts';
-import { DEFERRED_MS } from '../../src/replication/leader/routing/proposal.ts';
+import { LARGE_EXTRA_MS } from '../../src/replication/leader/routing/proposal.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
 import { KEY, requestsIn, startLedGroup } from '../cluster/led-group.ts';
 import { type Item, transact, waitForever } from '../cluster/test-transactions.ts';
@@ -224,7 +224,7 @@ test('a large transaction that its node has looked up and sent again runs once',
 
 test('a transaction that exceeds the time limit applies nothing, and frees its keys', async () => {
   const { world, run, read } = await begin();
-  const steps = Array.from({ length: 2 * (DEFERRED_MS / 1_000) }, () => [1_000, ['k'] as const]);
+  const steps = Array.from({ length: 2 * (LARGE_EXTRA_MS / 1_000) }, () => [1_000, ['k'] as const]);
   equal(await world.settle(run('n1', 'large', [['k', 'large'], ...steps.flat()])), 'not-applied');
   await world.runFor(1_000);
   equal(await read('n2', {}), '0');

@@ -15,7 +15,7 @@ import { FILLING, SWITCHING } from '../../src/topology/topology.ts';
 import { LATEST as keyspace, TINY_STORAGE } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { KEY as key, loseRequests, startLedGroup } from '../cluster/led-group.ts';
-import { type Item, registerRunner, transact } from '../cluster/test-transactions.ts';
+import { type Item, registerRunner, submit, transact } from '../cluster/test-transactions.ts';
 
 const LINEARIZABLE = { ...DEFAULT_KEYSPACE, isLinearizable: true, isSloppy: false };
 const GROUP = { keyspace, members: [0, 1, 2] };
@@ -351,7 +351,7 @@ test('the commands behind a refused command are refused too', async () => {
   node('n1').transactions.setRunner(undefined as never);
   const stream = {};
   const transaction = Buffer.from(JSON.stringify([[`${key}`, 'first']]));
-  const running = node('n2').transactions.submit({
+  const running = submit(node('n2'), {
     keyspace,
     slot: slotOf(key),
     transaction,

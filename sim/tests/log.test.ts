@@ -10,6 +10,7 @@ import { encodePayload } from '../../src/protocol/payload.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
 import { KEY as key, requestsIn, startLedGroup as started } from '../cluster/led-group.ts';
 import { started as startCluster } from '../cluster/led-slot.ts';
+import { submit } from '../cluster/test-transactions.ts';
 
 test('pipelined commands of all nodes run once each, in the order of their streams', async () => {
   const { world, cluster, edit, read } = await started(4);
@@ -212,6 +213,6 @@ test('a result that is longer than a frame reaches the node of its client', asyn
   const result = Buffer.alloc(25 * 1024 * 1024, 'result');
   node('n1').transactions.setRunner(() => result);
   const request = { keyspace, slot: 0 as Slot, transaction: Buffer.from('any') };
-  const outcome = await world.settle(node('n2').transactions.submit(request));
+  const outcome = await world.settle(submit(node('n2'), request));
   ok(outcome.kind === 'executed' && encodePayload(outcome.result).equals(result));
 });

@@ -8,6 +8,7 @@ import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { SlotSet } from '../base/slot-set.ts';
 import type { Node } from '../node/node.ts';
 import { ServerLink } from '../node/server-link.ts';
+import type { TransactionRequest } from '../node/store.ts';
 import {
   type ChangeLibraries,
   type ClusterInfo,
@@ -53,8 +54,11 @@ export class StartingStore implements Store {
   };
 
   readonly transactions: Store['transactions'] = {
-    submit: async (request) => await this.#requireNode().transactions.submit(request),
-    propose: (request) => this.#servingNode?.transactions.propose(request) ?? false,
+    submit: (request) => {
+      const node = this.#servingNode;
+      if (node === undefined) this.#rejectTransaction(request);
+      else node.transactions.submit(request);
+    },
     wait: (request) => this.#requireNode().transactions.wait(request),
     countCopies: (request) => this.#requireNode().transactions.countCopies(request),
     setRunner: (runner) => {
@@ -175,11 +179,21 @@ export class StartingStore implements Store {
   }
 
   #requireNode(): Node {
-    if (this.node?.foreignClusters.isSuspended) {
-      const fix = 'The request was not executed. Use another node; kvorum status shows the cause.';
-      throw new KvorumError('UNREACHABLE', 'this node is suspended', fix);
+    const node = this.#servingNode;
+    if (node === undefined) throw this.#unreachable();
+    return node;
+  }
+
+  #rejectTransaction(request: TransactionRequest): void {
+    const error = this.#unreachable();
+    void Promise.resolve().then(() => request.onOutcome({ kind: 'failed', error }));
+  }
+
+  #unreachable(): KvorumError {
+    if (this.#node === undefined) {
+      return new KvorumError('UNREACHABLE', 'this node is starting', 'Try again in a second.');
     }
-    if (this.node !== undefined) return this.node;
-    throw new KvorumError('UNREACHABLE', 'this node is starting', 'Try again in a second.');
+    const fix = 'The request was not executed. Use another node; kvorum status shows the cause.';
+    return new KvorumError('UNREACHABLE', 'this node is suspended', fix);
   }
 }

@@ -17,16 +17,13 @@ import { GOSSIP_PRESETS, type GossipPresetName } from '../membership/gossip-pres
 import { Merger } from '../merge/merger.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { callPeer, type Peers } from '../protocol/cluster-view.ts';
-import type {
-  TransactionOutcome,
-  TransactionRequest,
-  Transactions,
-} from '../protocol/execution.ts';
+import type { Transactions } from '../protocol/execution.ts';
 import { type Keyspace, refuseDropped } from '../protocol/keyspace.ts';
 import { Coordinator } from '../replication/coordinator/coordinator.ts';
 import type { LimitSettings } from '../replication/eviction/limit-settings.ts';
 import { SizeLimits } from '../replication/eviction/size-limits.ts';
 import { FastPath } from '../replication/fast-path/fast-path.ts';
+import { ClientTransactions } from '../replication/leader/routing/client-transactions.ts';
 import { countKeys, keyFigures } from '../replication/listing/key-counts.ts';
 import { listKeys } from '../replication/listing/key-listing.ts';
 import { pickKey } from '../replication/listing/random-key.ts';
@@ -381,10 +378,11 @@ export class Node implements Store {
 
   #createTransactions(): Transactions {
     const { log } = this.#coordinator;
+    const meters = { gets: this.#gets, puts: this.#writes };
+    const transactions = new ClientTransactions(this.#context, log, meters);
     return {
       setRunner: (runner) => log.setRunner(runner),
-      submit: (request) => this.#submit(request),
-      propose: (request) => this.plain.logged.propose(request),
+      submit: (request) => transactions.submit(request),
       wait: (request) => log.wait(request),
       countCopies: (request) => log.countCopies(request),
     };
@@ -595,12 +593,6 @@ export class Node implements Store {
       if (bytes === carried || request.stream) return this.#coordinator.write(request);
       return this.#growingEdits.run(bytes, () => this.#coordinator.write(request));
     });
-  }
-
-  /** Counts a transaction as one write. */
-  async #submit(request: TransactionRequest): Promise<TransactionOutcome> {
-    const submit = () => this.#coordinator.log.submit(request);
-    return await this.#writes.measure(request.transaction.length, submit);
   }
 
   /** Rejects a write before it is applied anywhere if its copies would not fit in a message. */

@@ -47,9 +47,8 @@ export {
 export {
   type Execution,
   type RunningWait,
-  type SingleCommandOutcome,
-  type SingleCommandRequest,
   type StoredPages,
+  type SubmittedOutcome,
   TRANSACTION_BYTES_MAX,
   type TransactionOutcome,
   type TransactionRequest,
@@ -123,6 +122,8 @@ export {
   getBatched,
   writeBatched,
 } from '../replication/fast-path/batched-requests.ts';
+export { ClientQueue } from '../replication/leader/routing/client-queue.ts';
+export { Proposal } from '../replication/leader/routing/proposal.ts';
 export type { KeyStatistics } from '../replication/listing/key-counts.ts';
 export {
   isOnPage,

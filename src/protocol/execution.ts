@@ -31,16 +31,8 @@ import type {
 export const TRANSACTION_BYTES_MAX = 21 * 1024 * 1024;
 
 export interface Transactions {
-  /**
-   * Runs a transaction atomically on the leader of its slot. Rejects with NO_SUCH_KEYSPACE,
-   * VALUE_TOO_LARGE, and any KvorumError that the runner throws; nothing was written then.
-   */
-  submit(request: TransactionRequest): Promise<TransactionOutcome>;
-  /**
-   * Like submit(), for a single command, and without a promise. Returns false, and does nothing, if
-   * this node is overloaded or a member has a release without single commands.
-   */
-  propose(request: SingleCommandRequest): boolean;
+  /** Runs a transaction atomically on the leader of its slot, and reports to the request. */
+  submit(request: TransactionRequest): void;
   /**
    * Runs a transaction now and after each write to one of the given keys, until it does not
    * decline. Transactions that wait for the same key run in the order in which they were blocked.
@@ -63,31 +55,39 @@ export interface CopyCountRequest {
   readonly isCancelled: () => boolean;
 }
 
-export interface TransactionRequest {
+/** How a command of any kind travels to its leader. */
+export interface ProposalRequest {
   readonly keyspace: KeyspaceNumber;
+  /** Time that the command may take in addition to the request timeout. */
+  readonly extraMs?: number | undefined;
+  /** The command's Proposal, if it has a place in a client queue. Otherwise the log makes one. */
+  readonly proposal?: object | undefined;
+  readonly stream?: CommandStream | undefined;
+  /** Whether the command is one read, which need not wait for the reads of other replica groups. */
+  readonly isSingleRead?: boolean | undefined;
+  /**
+   * This method runs the command without the log, if there is no majority when its turn comes. It
+   * never rejects. Undefined if the command must fail then.
+   */
+  readonly runDirectly?: (() => Promise<unknown>) | undefined;
+}
+
+/** A request must not change until its outcome is known. */
+export interface TransactionRequest extends ProposalRequest {
   /** The slot of the first key, which selects the leader. */
   readonly slot: Slot;
-  /** Must not change until the outcome is known. */
   readonly transaction: Payload;
-  /** Time that the transaction may take in addition to the request timeout. */
-  readonly extraMs?: number | undefined;
-  readonly stream?: CommandStream | undefined;
-  /** Whether the transaction is one command that cannot write; see CommandStream.isSequential. */
-  readonly isSingleRead?: boolean | undefined;
+  /** Called once, and never before submit() has returned. */
+  onOutcome(outcome: SubmittedOutcome): void;
+  /** Tells the metrics whether the read of a string has found no key. */
+  isMiss?(result: Payload): boolean;
 }
 
-export interface SingleCommandRequest extends TransactionRequest {
-  /**
-   * Runs the command without the log, if there is no majority when its turn comes. Never rejects.
-   * Undefined if the command must fail then.
-   */
-  readonly runDirectly: (() => Promise<unknown>) | undefined;
-  /** Called once, and never before propose() has returned. */
-  onOutcome(outcome: SingleCommandOutcome): void;
-}
-
-/** `direct`: runDirectly() has finished. `failed`: the error with which submit() would reject. */
-export type SingleCommandOutcome = TransactionOutcome | Failure | { readonly kind: 'direct' };
+/**
+ * `direct`: runDirectly() has finished. `failed`: nothing was written, because of OVERLOADED,
+ * NO_SUCH_KEYSPACE, VALUE_TOO_LARGE, or a KvorumError that the runner has thrown.
+ */
+export type SubmittedOutcome = TransactionOutcome | Failure | { readonly kind: 'direct' };
 
 export interface WaitRequest extends Pick<TransactionRequest, 'keyspace' | 'slot' | 'transaction'> {
   readonly keys: readonly WaitedKey[];
@@ -108,7 +108,7 @@ export interface WaitedKey {
 }
 
 export interface RunningWait {
-  /** Rejects like Transactions.submit. */
+  /** Rejects with the errors of a SubmittedOutcome. */
   readonly outcome: Promise<WaitOutcome>;
   /** Ends the wait early. The outcome is still `executed` if the leader was faster. */
   cancel(): void;
@@ -221,8 +221,7 @@ export interface Execution {
   savepoint?(isSlow: boolean): Rewind | undefined;
   /**
    * Undoes the transaction's writes, and marks it as one that the submitter will send again in
-   * another form. Its result is delivered. The commands of its stream that were submitted before
-   * that result arrived are not executed: their outcome is `not-applied` with `isSkipped`.
+   * another form. Its result is delivered. The later commands of its client queue are refused.
    */
   decline(): void;
 }

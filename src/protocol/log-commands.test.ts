@@ -56,9 +56,9 @@ const COMMANDS = (
 ).map((command, index) => {
   const termMax = index === 0 ? Number.POSITIVE_INFINITY : index - 1;
   const attempt = { sender: 2 ** 48, number: index + 1, ageMs: 3 };
-  const deferral = (['allowed', 'done'] as const)[index % 2]!;
+  const isLarge = index % 2 === 1;
   const home = index < 2 ? 'east' : '';
-  return { command, stream: index, leftMs: 3_000, termMax, home, deferral, attempt };
+  return { command, stream: index, leftMs: 3_000, termMax, home, isLarge, attempt };
 });
 
 const entries = {
@@ -80,8 +80,7 @@ const RESULTS: Result[] = [
     foundReplies: { completeMs: 900, members: [0, 2], results: [key] },
   },
   { kind: 'failed', error: new KvorumError('CROSS_SLOT', 'why', 'Fix it.') },
-  ...(['refused', 'late', 'skipped', 'unknown', 'waited'] as const).map((kind) => ({ kind })),
-  { kind: 'deferred' },
+  ...(['refused', 'late', 'large', 'unknown', 'waited'] as const).map((kind) => ({ kind })),
 ];
 
 test('commands and results round-trip', () => {
@@ -108,4 +107,8 @@ test('mutated commands and results decode or throw BAD_BYTES', () => {
     const decodes = (bytes: Buffer) => void readOrExpectedError(() => decode(bytes), ['BAD_BYTES']);
     fc.assert(fc.property(mutants([sample]), decodes), casesOf(1_000));
   }
+});
+
+test('a command that a leader of release 0a0594dd has skipped counts as refused', () => {
+  deepEqual(decodeResults(Buffer.from([1, 9])), [{ kind: 'refused' }]);
 });

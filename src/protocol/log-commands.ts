@@ -93,14 +93,10 @@ export type Result =
 
 /**
  * `refused`: the command was not executed, and may be sent again. `late`: it was not executed in
- * time. `skipped`: see NotApplied.isSkipped. `unknown`: it may or may not take effect. `waited`: it
- * has waited without effect. `deferred`: it was not executed, and should be sent again alone and
- * with more time.
+ * time. `unknown`: it may or may not take effect. `waited`: it has waited without effect. `large`:
+ * it was refused, and should be sent again alone and with more time.
  */
-type Unfinished = 'refused' | 'late' | 'skipped' | 'unknown' | 'waited' | 'deferred';
-
-/** `allowed`: the result may be `deferred`. `done`: the command has been deferred. */
-export type Deferral = (typeof DEFERRALS)[number];
+type Unfinished = 'refused' | 'late' | 'unknown' | 'waited' | 'large';
 
 export interface ForwardedCommand {
   readonly command: Command;
@@ -112,12 +108,14 @@ export interface ForwardedCommand {
   readonly termMax: number;
   /** The data center of the node that the client is connected to. */
   readonly home: string;
-  readonly deferral: Deferral;
+  /** Whether the command has had the result `large`. */
+  readonly isLarge: boolean;
   /** Identifies this transmission of the command, which left its first node `ageMs` earlier. */
   readonly attempt: { readonly sender: number; readonly number: number; readonly ageMs: number };
 }
 
 const COMMANDS = ['get', 'write', 'transaction', 'barrier', 'pages'] as const;
+/** Release 0a0594dd sends the second `refused` for the commands behind a declined transaction. */
 const RESULTS = [
   'found',
   'missing',
@@ -128,15 +126,15 @@ const RESULTS = [
   'failed',
   'refused',
   'late',
-  'skipped',
+  'refused',
   'unknown',
   'waited',
-  'deferred',
+  'large',
 ] as const;
-/**
- * Release 0a0594dd sends 0 until it has heard from the receiver, and accepts `deferred` then too.
- */
-const DEFERRALS = ['allowed', 'allowed', 'done'] as const;
+/** The flags of a command. Release 0a0594dd needs IS_ORDINARY before it replies `large`. */
+const HAS_HOME = 1;
+const IS_ORDINARY = 2;
+const IS_LARGE = 4;
 const HAS_RECEIPT = 1;
 const IS_DECLINED = 2;
 /** Precedes a receipt in place of 0, for the previous receipt, or 1, for a new receipt. */
@@ -147,7 +145,7 @@ export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
   const w = new ByteWriter(128 * commands.length);
   w.varint(commands.length);
   let lastHome = '';
-  for (const { command, stream, leftMs, termMax, home, deferral, attempt } of commands) {
+  for (const { command, stream, leftMs, termMax, home, isLarge, attempt } of commands) {
     w.varint(attempt.sender);
     w.varint(attempt.number);
     w.varint(attempt.ageMs);
@@ -155,7 +153,7 @@ export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
     w.varint(leftMs);
     w.varint(termMax === Number.POSITIVE_INFINITY ? 0 : termMax + 1);
     // Nearly all commands of a message have the same home.
-    w.u8(Number(home !== lastHome) | (DEFERRALS.lastIndexOf(deferral) << 1));
+    w.u8((home === lastHome ? 0 : HAS_HOME) | (isLarge ? IS_LARGE : IS_ORDINARY));
     if (home !== lastHome) w.text(home);
     lastHome = home;
     writeCommand(w, command);
@@ -173,10 +171,10 @@ export function decodeCommands(bytes: Buffer): ForwardedCommand[] {
     const leftMs = r.varint();
     const term = r.varint();
     const flags = r.u8();
-    if (flags & 1) home = r.text();
-    const deferral = oneOf(DEFERRALS, flags >> 1, 'deferral');
+    if (flags & HAS_HOME) home = r.text();
+    const isLarge = (flags & IS_LARGE) !== 0;
     const termMax = term === 0 ? Number.POSITIVE_INFINITY : term - 1;
-    return { stream, leftMs, termMax, home, deferral, attempt, command: readCommand(r) };
+    return { stream, leftMs, termMax, home, isLarge, attempt, command: readCommand(r) };
   });
   r.end();
   return commands;

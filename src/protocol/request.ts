@@ -20,13 +20,7 @@ import type { Progress } from './quorum-requirement.ts';
  * that use the same slot, or the same unpartitioned keyspace, in the order of their submission,
  * even if the caller does not wait for their outcomes.
  */
-export type CommandStream = object & {
-  /**
-   * Whether the order also holds across replica groups, except between single reads. That costs a
-   * commit each time that the group changes.
-   */
-  readonly isSequential?: boolean;
-};
+export type CommandStream = object;
 
 export interface GetRequest {
   readonly keyspace: KeyspaceNumber;
@@ -43,7 +37,7 @@ export interface GetRequest {
    * gives read-your-writes and monotonic reads.
    */
   readonly after?: VersionVector;
-  /** If set, the leader executes the read, after the earlier commands of the stream. */
+  /** In a linearizable keyspace, the read follows the earlier commands of this stream. */
   readonly stream?: CommandStream | undefined;
 }
 
@@ -80,8 +74,6 @@ export interface NoResponse extends Progress {
    * disk loss.
    */
   readonly isRebuilding?: true;
-  /** See NotApplied.isSkipped. */
-  readonly isSkipped?: true;
 }
 
 /** A sibling that is neither deleted nor expired. */
@@ -175,8 +167,6 @@ export interface NotApplied extends Progress {
    * write.
    */
   readonly why?: { readonly code: ErrorCode; readonly message: string };
-  /** Set if the only reason is that an earlier transaction of the stream was declined. */
-  readonly isSkipped?: true;
 }
 
 export interface WriteOk {

@@ -99,11 +99,6 @@ export class Coordinator {
     const located = this.#placement.locate(request);
     if (located.keyspace.isLinearizable) return this.#getLinearizable(request, located);
     const need = this.#placement.needOfRead(request, located);
-    if (request.stream !== undefined) {
-      const direct = () => this.get({ ...request, stream: undefined });
-      const isDirect = request.r !== undefined || request.after !== undefined;
-      return this.log.get(request, { slot: located.at.slot, direct, isDirect });
-    }
     if (this.#placement.mayCoordinate(located)) return this.#getLocally(request, located, need);
     const near = localFirst(this.#context.view, this.#placement.coordinators(located));
     const forwarded = this.forwarder.get(need, { home: this.#placement.home, ...request }, near);

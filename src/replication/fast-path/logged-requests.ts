@@ -1,9 +1,8 @@
-// Passes requests that need a leader to the replicated log, without a promise for each write:
-// single commands, and from the fast path the deletes and everything in linearizable keyspaces. The
-// log batches them itself, so their prepared replies are placeholders.
+// Passes the fast-path requests that need a leader to the replicated log, without a promise for
+// each write: the deletes, and everything in linearizable keyspaces. The log batches them itself,
+// so their prepared replies are placeholders.
 
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
-import type { SingleCommandOutcome, SingleCommandRequest } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type {
   Change,
@@ -23,28 +22,6 @@ export class LoggedRequests {
 
   constructor(dependencies: BatchDependencies) {
     this.#dependencies = dependencies;
-  }
-
-  /** Implements Transactions.propose(). */
-  propose(request: SingleCommandRequest): boolean {
-    const { context, coordinator, meters } = this.#dependencies;
-    const { admission, clock } = context;
-    if (admission.isFull('write')) return false;
-    const bytes = request.transaction.length;
-    const startMs = clock.monotonicMs();
-    const onOutcome = (outcome: SingleCommandOutcome) => {
-      this.#deliver(() => {
-        meters.puts.end(countedAs(request, outcome), 1, bytes, startMs);
-        request.onOutcome(outcome);
-      });
-    };
-    meters.puts.begin(bytes);
-    try {
-      coordinator.log.propose(request, onOutcome);
-    } catch (error) {
-      onOutcome({ kind: 'failed', error });
-    }
-    return true;
   }
 
   /** Implements FastPathRequests.get(). */
@@ -108,14 +85,4 @@ export class LoggedRequests {
       for (const each of due) each();
     });
   }
-}
-
-/** Returns the outcome under which the metrics count a single command. */
-function countedAs({ runDirectly }: SingleCommandRequest, outcome: SingleCommandOutcome) {
-  // The direct write has been counted as a request of its own.
-  if (outcome.kind === 'direct') return 'forwarded';
-  if (outcome.kind === 'failed') return 'error';
-  if (outcome.kind !== 'executed') return outcome.kind;
-  const isOnString = runDirectly !== undefined;
-  return isOnString && outcome.receipt === undefined ? 'condition-failed' : 'ok';
 }

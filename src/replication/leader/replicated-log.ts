@@ -12,16 +12,11 @@ import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
-import {
-  type CopyCountRequest,
-  type RunningWait,
-  type SingleCommandOutcome,
-  type SingleCommandRequest,
-  TRANSACTION_BYTES_MAX,
-  type TransactionOutcome,
-  type TransactionRequest,
-  type TransactionRunner,
-  type WaitRequest,
+import type {
+  CopyCountRequest,
+  RunningWait,
+  TransactionRunner,
+  WaitRequest,
 } from '../../protocol/execution.ts';
 import { refuseDropped } from '../../protocol/keyspace.ts';
 import type { Barrier, Command } from '../../protocol/log-commands.ts';
@@ -35,7 +30,6 @@ import {
   requirementOf,
 } from '../../protocol/quorum-requirement.ts';
 import type {
-  CommandStream,
   Failure,
   GetOutcome,
   GetRequest,
@@ -66,7 +60,7 @@ import { createLogCounters } from './log-counters.ts';
 import { countCopies, reportApplied } from './routing/copy-count.ts';
 import { Forwarding } from './routing/forwarding.ts';
 import { Leaders } from './routing/leaders.ts';
-import type { Proposal, ProposalOptions, ProposalResult } from './routing/proposal.ts';
+import type { Proposal, ProposalResult, RoutedRequest, Submitter } from './routing/proposal.ts';
 import { ReplyFinder } from './routing/reply-lookup.ts';
 import { Router } from './routing/router.ts';
 
@@ -93,18 +87,11 @@ export interface Routing<Outcome> {
   readonly lateMs?: number | undefined;
   /** Runs the request without the log. Undefined if it must fail while there is no majority. */
   readonly direct?: (() => MaybePromise<Outcome>) | undefined;
-  /** Whether `direct` must be used, after the earlier commands of the request's stream. */
-  readonly isDirect?: boolean | undefined;
 }
 
-type Submission = Pick<
-  ProposalOptions,
-  'command' | 'keyspace' | 'group' | 'runDirectly' | 'isDirect' | 'isSingleRead'
-> & {
-  readonly home?: string | undefined;
-  readonly extraMs?: number | undefined;
-  readonly stream?: CommandStream | undefined;
-};
+/** What the outcome of a failed command depends on. */
+type FailedCommand = Pick<Proposal, 'command' | 'keyspace'> & Pick<RoutedRequest, 'home'>;
+type FailedOutcome = Extract<WriteOutcome, { kind: 'not-applied' | 'indeterminate' }>;
 
 export class ReplicatedLog {
   readonly counters = createLogCounters();
@@ -124,7 +111,7 @@ export class ReplicatedLog {
     // The origin of this clock is random, and differs after each start.
     const replies = new RememberedReplies(context.clock, Math.floor(context.peers.clockMs()));
     const replyFinder = new ReplyFinder(context, (group, command) => {
-      return this.#run({ command, keyspace: group.id.keyspace, group });
+      return this.#run(command, { keyspace: group.id.keyspace, group });
     });
     const driver = new Driver(context, replies);
     const groups = new Groups(context.view, (id) => {
@@ -173,9 +160,7 @@ export class ReplicatedLog {
       groups,
       leaders,
       forwarding,
-      isAvailable: ({ command, options }, group) => {
-        return this.#shortage(group, command, options.home) === undefined;
-      },
+      isAvailable: ({ command, home }, group) => this.#shortage(group, command, home) === undefined,
     });
     this.#blocked = this.#createBlockedCommands(context, replies.sender);
     this.#context = context;
@@ -289,42 +274,17 @@ export class ReplicatedLog {
     this.#runner = runner;
   }
 
-  /** See Transactions.submit(). */
-  async submit(request: TransactionRequest): Promise<TransactionOutcome> {
-    const submission = this.#submissionOf(request, undefined);
-    const result = await this.#run(submission);
-    return result.kind === 'executed' ? result : this.#failureOf(submission, result);
-  }
-
-  /** Like submit(), but throws the errors of the request, and reports in the middle of a step. */
-  propose(request: SingleCommandRequest, onOutcome: (outcome: SingleCommandOutcome) => void): void {
-    const submission = this.#submissionOf(request, request.runDirectly);
-    this.#enqueue(submission, (result) => {
-      const isDone = result.kind === 'executed' || result.kind === 'direct';
-      onOutcome(isDone ? result : this.#outcomeOfFailure(submission, result));
-    });
-  }
-
-  #submissionOf(request: TransactionRequest, runDirectly: Submission['runDirectly']): Submission {
-    const { keyspace, slot, transaction, stream, isSingleRead } = request;
-    refuseDropped(this.#context.view.keyspace(keyspace));
-    this.#context.view.refuseOverruled(keyspace);
-    if (transaction.length > TRANSACTION_BYTES_MAX) {
-      const why = `a transaction or script has more than ${TRANSACTION_BYTES_MAX} bytes`;
-      throw new KvorumError('VALUE_TOO_LARGE', why, 'Nothing was written. Send less at a time.');
-    }
-    this.#context.traffic.note(keyspace, slot);
-    const command = { kind: 'transaction', slot, transaction } as const;
-    const moreMs = (request.extraMs ?? 0) + transferMs(transaction.length);
-    return { command, keyspace, stream, isSingleRead, runDirectly, extraMs: moreMs };
+  /** Every command of this node enters the log here. See Router.submit(). */
+  submit(command: Command, request: RoutedRequest, submitter: Submitter): Proposal {
+    return this.#router.submit(command, request, submitter);
   }
 
   /**
    * Returns the command's result. Rejects with a KvorumError; the command is then safe to repeat.
    */
   async runOnPages(keyspace: KeyspaceNumber, command: PageCommand): Promise<Buffer> {
-    const submission = { command, keyspace, extraMs: transferMs(sizeOfTask(command.task)) };
-    const result = await this.#run(submission);
+    const request = { keyspace, extraMs: transferMs(sizeOfTask(command.task)) };
+    const result = await this.#run(command, request);
     if (result.kind === 'executed') return encodePayload(result.result);
     if (result.kind === 'failed') throw result.error;
     const fix = 'Try again; "kvorum status" shows which nodes are down or slow.';
@@ -350,30 +310,26 @@ export class ReplicatedLog {
         const { promise, resolve } = Promise.withResolvers<ProposalResult>();
         const command = { kind: 'transaction', slot, transaction, wait } as const;
         return {
-          proposal: this.#enqueue({ command, keyspace, extraMs: ms }, resolve),
+          proposal: this.submit(command, { keyspace, extraMs: ms }, { onResult: resolve }),
           result: promise,
         };
       },
       outcomeOf: ({ keyspace, transaction, slot }, result) => {
         if (result.kind === 'executed') return result;
-        return this.#failureOf(
-          { command: { kind: 'transaction', slot, transaction }, keyspace },
-          result,
-        );
+        const command = { kind: 'transaction', slot, transaction } as const;
+        return throwIfFailed(this.failureOf({ command, keyspace }, result));
       },
     });
   }
 
-  /** Reads a key on its leader. Rejects like `routing.direct`. */
-  async get(request: GetRequest, routing: Routing<GetOutcome>): Promise<GetOutcome> {
-    const { keyspace, key, home, stream } = request;
-    const command = { kind: 'get', slot: routing.slot, key } as const;
-    const submission = { command, keyspace, home, stream, isSingleRead: true };
-    const result = await this.#route(submission, routing);
-    if (result.kind === 'found' || result.kind === 'missing' || result.kind === 'no-answer') {
-      return result;
-    }
-    const { kind: _, ...progress } = this.#failureOf(submission, result);
+  /** Reads a key on its leader. Rejects with errors in the request. */
+  async get(request: GetRequest, { slot }: Pick<SlotAt, 'slot'>): Promise<GetOutcome> {
+    const { keyspace, key, home } = request;
+    const command = { kind: 'get', slot, key } as const;
+    const result = await this.#run(command, request);
+    if (result.kind === 'found' || result.kind === 'missing') return result;
+    const failure = this.failureOf({ command, keyspace, home }, result);
+    const { kind: _, ...progress } = throwIfFailed(failure);
     return { kind: 'no-answer', ...progress };
   }
 
@@ -403,59 +359,27 @@ export class ReplicatedLog {
         return Promise.resolve().then(direct).then(onOutcome, fail);
       });
     const moreMs = extraMs(request) - lateMs;
-    const submission = { command, keyspace, home, stream, runDirectly, extraMs: moreMs };
-    this.#enqueue(submission, (result) => {
+    const onResult = (result: ProposalResult, proposal: Proposal) => {
       if (result.kind === 'ok' || result.kind === 'condition-failed') onOutcome(result);
-      else if (result.kind !== 'direct') onOutcome(this.#outcomeOfFailure(submission, result));
-    });
+      else if (result.kind !== 'direct') onOutcome(this.failureOf(proposal, result));
+    };
+    this.submit(command, { keyspace, home, stream, runDirectly, extraMs: moreMs }, { onResult });
   }
 
-  #route<Outcome>(submission: Submission, { direct, isDirect }: Routing<Outcome>) {
-    return new Promise<Outcome | ProposalResult>((resolve, reject) => {
-      const runDirectly =
-        direct &&
-        (() => {
-          this.counters.direct += Number(!isDirect);
-          return Promise.resolve().then(direct).then(resolve, reject);
-        });
-      this.#enqueue({ ...submission, runDirectly, isDirect }, resolve);
-    });
-  }
-
-  #run(submission: Submission): Promise<ProposalResult> {
-    return new Promise((resolve) => this.#enqueue(submission, resolve));
-  }
-
-  #enqueue(submission: Submission, onResult: ProposalOptions['onResult']): Proposal {
-    const { clock, requestMs, view } = this.#context;
-    const { command, keyspace, group, runDirectly, isDirect, isSingleRead, stream } = submission;
-    const deadlineMs = clock.monotonicMs() + requestMs + (submission.extraMs ?? 0);
-    const home = submission.home ?? view.dataCenterOf(view.self);
-    return this.#router.submit(
-      { command, keyspace, home, deadlineMs, group, runDirectly, isDirect, isSingleRead, onResult },
-      stream,
-    );
+  #run(command: Command, request: RoutedRequest): Promise<ProposalResult> {
+    return new Promise((onResult) => this.submit(command, request, { onResult }));
   }
 
   async #pass(group: Group, command: Barrier): Promise<number | undefined> {
-    const result = await this.#run({ command, keyspace: group.id.keyspace, group });
+    const result = await this.#run(command, { keyspace: group.id.keyspace, group });
     return result.kind === 'passed' ? result.position : undefined;
   }
 
-  /** Like #failureOf(), but returns the errors in the request. */
-  #outcomeOfFailure(submission: Submission, result: ProposalResult) {
-    try {
-      return this.#failureOf(submission, result);
-    } catch (error) {
-      return { kind: 'failed', error } as const;
-    }
-  }
-
-  /** Returns the outcome of a command that did not succeed. Throws errors in the request. */
-  #failureOf(
-    { command, home, keyspace }: Submission,
+  /** Returns the outcome of a command that did not succeed. */
+  failureOf(
+    { command, home, keyspace }: FailedCommand,
     result: ProposalResult,
-  ): Extract<WriteOutcome, { kind: 'not-applied' | 'indeterminate' }> {
+  ): FailedOutcome | Failure {
     const { view } = this.#context;
     const group = this.#groups.ofSlot(keyspace, 'slot' in command ? command.slot : (0 as Slot));
     const shortage = this.#shortage(group, command, home ?? view.dataCenterOf(view.self));
@@ -463,12 +387,11 @@ export class ReplicatedLog {
     const progress = shortage ?? { needed: group.majority, got: live };
     if (result.kind === 'unknown')
       return { kind: 'indeterminate', needed: progress.needed, got: 0 };
-    if (result.kind === 'skipped') return { kind: 'not-applied', ...progress, isSkipped: true };
     if (result.kind !== 'failed') {
       return { kind: 'not-applied', ...progress, ...(shortage ? {} : { why: NO_LEADER }) };
     }
     const { error } = result;
-    if (!NODE_FAILURES.includes(error.code)) throw error;
+    if (!NODE_FAILURES.includes(error.code)) return result;
     const why = { code: error.code, message: formatErrorWithFix(error) };
     return { kind: 'not-applied', ...progress, why };
   }
@@ -565,6 +488,11 @@ export class ReplicatedLog {
   endFlush(keyspace: KeyspaceNumber): void {
     this.#leaders.hold(keyspace, 0);
   }
+}
+
+function throwIfFailed(outcome: FailedOutcome | Failure): FailedOutcome {
+  if (outcome.kind === 'failed') throw outcome.error;
+  return outcome;
 }
 
 /** Errors of the group's disks. A request that meets them is not wrong, and may be retried. */

@@ -342,14 +342,19 @@ export class Admission implements Gate {
    * value that the request carries. Throws OVERLOADED.
    */
   enter(kind: RequestClass, bytes: number): void {
+    this.checkHardLimit(kind, bytes);
+    this.#addPermits(kind, 1);
+    this.#bytes += bytes;
+    if (kind === 'write') this.#countUnsynced(bytes);
+  }
+
+  /** Throws OVERLOADED if even a command that has already started must be rejected. */
+  checkHardLimit(kind: RequestClass, bytes: number): void {
     const permits = HARD_LIMIT_FACTOR * this.#limit.steady;
     const isReserved = kind === 'read' && this.#readsInFlight < permits * READ_RESERVE;
     const isShareUsed = !isReserved && this.#inFlight >= permits * SHARES[kind];
     const isTooMuch = bytes > 0 && this.#bytes >= BYTES_MAX;
     if (isShareUsed || isTooMuch) throw this.#recordRejection(kind);
-    this.#addPermits(kind, 1);
-    this.#bytes += bytes;
-    if (kind === 'write') this.#countUnsynced(bytes);
   }
 
   /** Releases a permit. The arguments must be the arguments of enter(). */
@@ -386,7 +391,7 @@ export class Admission implements Gate {
     this.leave(kind, bytes);
   }
 
-  /** Admits a request to a batch. Call it only if isFull() is false. */
+  /** Admits a request to a batch. Call it only if isFull() is false, or after checkHardLimit(). */
   enterBatch(kind: RequestClass, bytes: number): void {
     this.#addBatched(kind, 1);
     this.#bytes += bytes;

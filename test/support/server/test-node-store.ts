@@ -10,6 +10,7 @@ import type { SlotSet } from '../../../src/base/slot-set.ts';
 import { StartingStore } from '../../../src/daemon/starting-store.ts';
 import type { Clock, Host } from '../../../src/host/host.ts';
 import type { Node } from '../../../src/node/node.ts';
+import type { SubmittedOutcome } from '../../../src/node/store.ts';
 import {
   type ChangeLibraries,
   type GetOutcome,
@@ -61,23 +62,21 @@ export class NodeStore extends StartingStore {
     this.transactions.setRunner = (runner) => {
       setRunner((transaction, execution) => this.#holdWorldDuring(runner(transaction, execution)));
     };
-    this.transactions.submit = async (request) => {
-      const injected = this.nextWrites.shift() as TransactionOutcome | undefined;
-      return injected ?? (await this.#runNow((node) => node.transactions.submit(request)));
-    };
-    const { propose, wait } = this.transactions;
-    this.transactions.propose = (request) => {
-      if (this.nextWrites.length > 0) return false;
-      const { promise, resolve } = Promise.withResolvers<void>();
+    this.transactions.submit = (request) => {
       const onOutcome = request.onOutcome.bind(request);
-      request.onOutcome = (outcome) => {
-        resolve();
-        onOutcome(outcome);
+      const injected = this.nextWrites.shift() as TransactionOutcome | undefined;
+      const submit = (node: Node) => {
+        return new Promise<SubmittedOutcome>((resolve) => {
+          request.onOutcome = resolve;
+          node.transactions.submit(request);
+        });
       };
-      if (!propose(request)) return false;
-      void this.#run(() => promise);
-      return true;
+      void Promise.resolve(injected ?? this.#runNow(submit)).then((outcome) => {
+        request.onOutcome = onOutcome;
+        onOutcome(outcome);
+      });
     };
+    const { wait } = this.transactions;
     // Virtual time runs on, so a wait with a timeout ends at once.
     this.transactions.wait = (request) => {
       const { outcome, cancel } = wait(request);

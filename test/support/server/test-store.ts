@@ -140,14 +140,16 @@ export class TestStore implements Store, ClusterInfo {
     setRunner: (runner) => {
       this.#runner = runner;
     },
-    propose: () => false,
     countCopies: async ({ receipt }) => receipt.nodes.length,
     // Waiters are a part of the log, so sim/redis/ tests them.
     wait: () => ({ outcome: Promise.resolve({ kind: 'waited' }), cancel: () => undefined }),
     submit: (request) => {
       const outcome = this.#lastTransaction.then(() => this.#execute(request));
       this.#lastTransaction = Promise.allSettled([outcome]);
-      return outcome;
+      outcome.then(
+        (each) => request.onOutcome(each),
+        (error) => request.onOutcome({ kind: 'failed', error }),
+      );
     },
   };
 

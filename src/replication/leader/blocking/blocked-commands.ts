@@ -105,7 +105,7 @@ export class BlockedCommands {
     if (proposal === undefined) return;
     proposal.isCancelled = true;
     while (!proposal.isDone) {
-      if (proposal.state === 'pending') proposal.finish({ kind: 'waited' });
+      if (proposal.isUnsent) proposal.finish({ kind: 'waited' });
       const wait = { sender, ticket, ms: 0, isLast: true, keys: [] };
       await start({ ...request, transaction: NO_TRANSACTION }, wait).result;
       if (!proposal.isDone) await sleep(clock, CANCEL_AGAIN_MS);

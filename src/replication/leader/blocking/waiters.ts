@@ -105,7 +105,7 @@ export class Waiters {
     if (wait.isHeld) this.#hold(waiter);
     else {
       // The rest of the proposal's time is for the commit.
-      const waitMs = Math.max(0, proposal.options.deadlineMs - requestMs - clock.monotonicMs());
+      const waitMs = Math.max(0, proposal.deadlineMs - requestMs - clock.monotonicMs());
       waiter.timer = clock.after(waitMs, () => {
         if (wait.isLast) this.#dismiss(waiter);
         else this.#release(waiter);
@@ -190,14 +190,14 @@ export class Waiters {
   }
 
   #hold(waiter: Waiter): void {
-    const { attempt, lease } = waiter.proposal.options;
+    const { attempt, lease } = waiter.proposal;
     waiter.isHeld = true;
     waiter.proposal.suspendDeadline();
     if (attempt !== undefined) lease?.add(attempt, () => this.#release(waiter));
   }
 
   #unhold(waiter: Waiter): void {
-    const { attempt, lease } = waiter.proposal.options;
+    const { attempt, lease } = waiter.proposal;
     if (waiter.isHeld && attempt !== undefined) lease?.remove(attempt);
     waiter.isHeld = false;
   }
@@ -213,17 +213,16 @@ export class Waiters {
   /** Gives a held waiter a deadline for its run, or releases it if it must not run. */
   #prepare(waiter: Waiter): void {
     const { proposal } = waiter;
-    const { options } = proposal;
-    options.lease?.releaseIfRestarted();
+    proposal.lease?.releaseIfRestarted();
     // A reply look-up fences all earlier attempts of its node. A refusal would cost the place.
-    const isFenced = options.attempt && this.#dependencies.replies.isFenced(options.attempt);
+    const isFenced = proposal.attempt && this.#dependencies.replies.isFenced(proposal.attempt);
     if (isFenced || proposal.isDone) this.#release(waiter);
-    else options.deadlineMs = Math.max(options.deadlineMs, this.#deadlineOf(proposal));
+    else proposal.deadlineMs = Math.max(proposal.deadlineMs, this.#deadlineOf(proposal));
   }
 
-  #deadlineOf({ options }: Proposal): number {
+  #deadlineOf(proposal: Proposal): number {
     const { clock, requestMs } = this.#dependencies.context;
-    return options.lease?.endMs ?? clock.monotonicMs() + requestMs;
+    return proposal.lease?.endMs ?? clock.monotonicMs() + requestMs;
   }
 
   #reviewLater(): void {
@@ -267,7 +266,7 @@ export class Waiters {
     this.#expiresAt = Math.min(this.#expiresAt, line.expiresAt);
   }
 
-  #openLine(name: string, { options: { keyspace } }: Proposal): Line {
+  #openLine(name: string, { keyspace }: Proposal): Line {
     const key = Buffer.from(name, 'latin1');
     const at = { keyspace, slot: slotOf(key), key };
     const { listeners } = this.#dependencies.context.replica;

@@ -45,7 +45,7 @@ import type { HandOver } from '../log/hand-over.ts';
 import type { PendingCopies } from '../log/pending-copies.ts';
 import type { RememberedReplies } from '../log/remembered-replies.ts';
 import type { LogCounters } from '../log-counters.ts';
-import { type ClientQueue, type Proposal, waitOf } from '../routing/proposal.ts';
+import { type Proposal, waitOf } from '../routing/proposal.ts';
 import type { ReplyFinder } from '../routing/reply-lookup.ts';
 import type { SlowReads } from './batch-loads.ts';
 import { BatchReads, nameOfKey, type Overlay, type Written } from './batch-reads.ts';
@@ -237,7 +237,7 @@ export class Batch {
       if (group.leadership?.term !== term) return 'unconfirmed';
       if (apart !== undefined && this.proposals.length === 0) return 'interrupted';
       const writeSet = this.#newWriteSet();
-      const running = this.#runProposals(writeSet, [], new Set());
+      const running = this.#runProposals(writeSet, []);
       const executed = running instanceof Promise ? await running : running;
       if (this.#isInterrupted) return 'interrupted';
       if (this.#isOutranked()) return 'outranked';
@@ -355,7 +355,7 @@ export class Batch {
     // A reply look-up in another batch may have reported the large transaction as not executed.
     if (apart !== undefined && this.proposals.some((each) => this.#isFenced(each))) return false;
     const nowMs = this.#dependencies.context.clock.monotonicMs();
-    if (executed.some(({ proposal }) => proposal.isDone || proposal.options.deadlineMs <= nowMs))
+    if (executed.some(({ proposal }) => proposal.isDone || proposal.deadlineMs <= nowMs))
       return false;
     for (const slot of this.#slots) if (!this.#mayExecuteIn(slot)) return false;
     return !this.#isOutranked();
@@ -421,7 +421,6 @@ export class Batch {
   #runProposals(
     writeSet: WriteSet,
     executed: ExecutedProposal[],
-    declined: Set<ClientQueue>,
   ): MaybePromise<ExecutedProposal[]> {
     const { proposals } = this;
     const { waiters } = this.#setting;
@@ -469,9 +468,7 @@ export class Batch {
         if (wait !== undefined) continue;
         writeSet.beginCommand();
         this.#mayLeave = !isApart;
-        const running = declined.has(proposal.queue)
-          ? SKIPPED
-          : this.#runProposal(writeSet, proposal);
+        const running = this.#runProposal(writeSet, proposal);
         const note = (outcome: Result | undefined) => {
           // A blocked command is never set apart, and fails instead.
           const isPostponed =
@@ -488,7 +485,7 @@ export class Batch {
           const isDeclined = result.kind === 'executed' && result.isDeclined;
           if (waiter !== undefined && (isDeclined || writeSet.isIncomplete)) return;
           if (waiter !== undefined) wakeups.served.add(waiter);
-          if (isDeclined) declined.add(proposal.queue);
+          if (isDeclined) proposal.queue.refuseAfter(proposal);
           executed.push({ proposal, result, hasWritten: writeSet.hasWritten, slots });
           if (hasWaiters()) wakeups.signal(writeSet.writtenNames);
         };
@@ -504,7 +501,7 @@ export class Batch {
   #unlessLarge(proposal: Proposal, running: Promise<Result>): Promise<Result | undefined> {
     if (this.#setting.apart !== undefined || waitOf(proposal) !== undefined) return running;
     const { promise, reject, resolve } = Promise.withResolvers<Result | undefined>();
-    const ms = proposal.deferral === 'done' ? LARGE_MS.deferred : LARGE_MS.first;
+    const ms = proposal.isLarge ? LARGE_MS.deferred : LARGE_MS.first;
     const timer = this.#dependencies.context.clock.after(ms, () => {
       this.#isInterrupted = true;
       resolve(undefined);
@@ -519,7 +516,7 @@ export class Batch {
    */
   #yieldsToEarlier(writeSet: WriteSet, proposal: Proposal, earlier: readonly ExecutedProposal[]) {
     const isLarge = this.#obstacleOf(writeSet, proposal) === 'large';
-    const mayStart = proposal.deferral !== 'allowed' && waitOf(proposal) === undefined;
+    const mayStart = proposal.isLarge && waitOf(proposal) === undefined;
     if (!isLarge || !mayStart || earlier.length === 0) return false;
     this.#isInterrupted = true;
     return true;
@@ -527,7 +524,7 @@ export class Batch {
 
   #obstacleOf({ obstacle }: WriteSet, proposal: Proposal): Obstacle | 'slow' {
     // A refusal would cost a deferred proposal its additional time, so it waits in its own batch.
-    const waitsApart = obstacle === 'slow' && proposal.deferral === 'done' && !waitOf(proposal);
+    const waitsApart = obstacle === 'slow' && proposal.isLarge && !waitOf(proposal);
     return this.#isInterrupted || waitsApart ? 'large' : (obstacle as Obstacle | 'slow');
   }
 
@@ -575,7 +572,7 @@ export class Batch {
 
   /** Like #admit(). An element is not popped for a node that is down, where it would be lost. */
   #admitWaiter(proposal: Proposal, wakeups: Wakeups): boolean {
-    const { from } = proposal.options;
+    const { from } = proposal;
     if (from !== undefined && !this.#dependencies.context.view.isAlive(from)) proposal.refuse();
     if (this.#admit(proposal)) return true;
     this.#setting.waiters.remove(proposal);
@@ -586,21 +583,20 @@ export class Batch {
   /** Returns whether the proposal may be executed now. Otherwise it has been ended or refused. */
   #admit(proposal: Proposal): boolean {
     const { context, runner } = this.#dependencies;
-    const { command, queue, options } = proposal;
-    if (options.deadlineMs <= context.clock.monotonicMs()) proposal.finish({ kind: 'late' });
-    if (queue.isBehindDecline(proposal)) proposal.finish(SKIPPED);
+    const { command, queue } = proposal;
+    if (proposal.deadlineMs <= context.clock.monotonicMs()) proposal.finish({ kind: 'late' });
     if (proposal.isDone) return false;
     const isAdmitted =
       !queue.isBehindRefusal(proposal) &&
       !this.#isFenced(proposal) &&
-      this.#setting.term <= (options.termMax ?? Number.POSITIVE_INFINITY) &&
+      this.#setting.term <= (proposal.termMax ?? Number.POSITIVE_INFINITY) &&
       (command.kind !== 'transaction' || runner() !== undefined) &&
       (command.kind === 'barrier' ? this.#mayPass(command) : this.#mayExecuteIn(command.slot));
     if (!isAdmitted) proposal.refuse();
     return isAdmitted;
   }
 
-  #isFenced({ mayHaveWritten, options: { attempt } }: Proposal): boolean {
+  #isFenced({ mayHaveWritten, attempt }: Proposal): boolean {
     return attempt !== undefined && mayHaveWritten && this.#dependencies.replies.isFenced(attempt);
   }
 
@@ -626,7 +622,7 @@ export class Batch {
         const result = runPageTask(this.#dependencies.context, writeSet, command);
         return { kind: 'executed', result, receipt: undefined, isDeclined: false };
       }
-      const runsMax = proposal.deferral === 'done' ? LARGE_RUNS.deferred : LARGE_RUNS.first;
+      const runsMax = proposal.isLarge ? LARGE_RUNS.deferred : LARGE_RUNS.first;
       if (this.#runsAlone > runsMax && !waitOf(proposal)) writeSet.runApart();
       const running = this.#runTransaction(writeSet, proposal, command);
       return running instanceof Promise ? running.catch(fail) : running;
@@ -659,8 +655,7 @@ export class Batch {
     const { members } = this.#setting.group.id;
     const homes: string[] = [];
     const shares: QuorumRequirement[number][] = [];
-    for (const { options } of this.proposals) {
-      const { home } = options;
+    for (const { home } of this.proposals) {
       if (homes.includes(home)) continue;
       homes.push(home);
       const r = defaultRequirement(keyspace, 'R', home) ?? [];
@@ -685,5 +680,3 @@ export class Batch {
     return coverageOf(view, place, [only]);
   }
 }
-
-const SKIPPED: Result = { kind: 'skipped' };

@@ -4,7 +4,7 @@ import { ByteWriter } from '../../../base/bytes.ts';
 import { TRANSACTION_BYTES_MAX } from '../../../protocol/execution.ts';
 import { encodeResults, type ReplyLookup, type Result } from '../../../protocol/log-commands.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
-import type { ClientQueue, Proposal } from '../routing/proposal.ts';
+import type { Proposal, ProposalQueue } from '../routing/proposal.ts';
 
 /** The replies of one entry may have this size. Further writes are recorded as `unknown`. */
 const ENTRY_REPLY_BYTES_MAX = 8 * 1024 * 1024;
@@ -41,9 +41,9 @@ export function encodeReplies(
   write(marker, UNKNOWN);
   const room = Math.min(ENTRY_REPLY_BYTES_MAX, TRANSACTION_BYTES_MAX - itemBytes);
   // A read could be repeated, but would then see the later writes of its own connection.
-  const writingQueues = new Set<ClientQueue>();
+  const writingQueues = new Set<ProposalQueue>();
   for (const { hasWritten, proposal, result } of executed.toReversed()) {
-    const { attempt } = proposal.options;
+    const { attempt } = proposal;
     if (attempt === undefined || !(hasWritten || writingQueues.has(proposal.queue))) continue;
     writingQueues.add(proposal.queue);
     const results = encodeResults([result]);

@@ -34,7 +34,8 @@ import { type ApartEnd, LargeTransactions } from '../locking/large-transactions.
 import { LeaderLog } from '../log/leader-log.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
 import type { RunningTransaction } from '../log-counters.ts';
-import { ClientQueue, Proposal, waitOf } from '../routing/proposal.ts';
+import { copyOf } from '../routing/client-queue.ts';
+import { type Proposal, waitOf } from '../routing/proposal.ts';
 import {
   type Apart,
   Batch,
@@ -234,8 +235,8 @@ export class Executor implements Leadership, RoundMember {
   /**
    * Queues a copy of a waiting proposal. A batch does not execute the copy, but serves its keys.
    */
-  #wake({ options }: Proposal): void {
-    this.#queue.push(new Proposal({ ...options, onResult: () => undefined }, new ClientQueue()));
+  #wake(proposal: Proposal): void {
+    this.#queue.push(copyOf(proposal));
     this.#schedule();
   }
 
@@ -325,7 +326,7 @@ export class Executor implements Leadership, RoundMember {
       return waiting.map(({ proposal, result }) => ({ proposal, result, attempt: marker }));
     });
     const isOwn = (proposal: Proposal) =>
-      proposal.options.attempt === undefined && proposal.command.kind !== 'barrier';
+      proposal.attempt === undefined && proposal.command.kind !== 'barrier';
     const own = open.filter(({ proposal }) => isOwn(proposal));
     const isLookedUp = own.some(({ proposal }) => proposal.hasWritten);
     for (const { proposal } of open) if (!isLookedUp || !isOwn(proposal)) proposal.abandon();
@@ -586,11 +587,7 @@ export class Executor implements Leadership, RoundMember {
     batch.noteLogged(writeSet);
     counters.batches += 1;
     counters.commands += executed.length;
-    for (const { hasWritten, proposal, result } of executed) {
-      proposal.state = 'logged';
-      proposal.hasWritten = hasWritten;
-      if (result.kind === 'executed' && result.isDeclined) proposal.queue.decline(proposal);
-    }
+    for (const { hasWritten, proposal } of executed) proposal.markLogged(hasWritten);
     const position = lastOf(group.log);
     const { fieldExpiries } = writeSet;
     this.#logged.push({ batch, position, hasEntry, marker, waiting: executed, fieldExpiries });

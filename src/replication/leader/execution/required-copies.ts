@@ -17,7 +17,7 @@ import type { Proposal } from '../routing/proposal.ts';
 export function requiredCopiesOf(
   view: ClusterView,
   group: Group,
-  { command, options: { home, keyspace: number } }: Proposal,
+  { command, home, keyspace: number }: Proposal,
 ): QuorumRequirement | undefined {
   if (command.kind === 'barrier') return undefined;
   const keyspace = view.keyspace(number, command.slot);

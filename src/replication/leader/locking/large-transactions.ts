@@ -59,8 +59,8 @@ export class LargeTransactions {
   listRunning(): RunningTransaction[] {
     const nowMs = this.#dependencies.monotonicMs();
     const waiting = this.#parked.filter(({ isDone }) => !isDone).length;
-    return Array.from(this.#running, ([{ command, options }, sinceMs]) => {
-      return { keyspace: options.keyspace, command, runningMs: nowMs - sinceMs, waiting };
+    return Array.from(this.#running, ([{ command, keyspace }, sinceMs]) => {
+      return { keyspace, command, runningMs: nowMs - sinceMs, waiting };
     });
   }
 
@@ -68,7 +68,7 @@ export class LargeTransactions {
   hold(proposal: Proposal, obstacle: Obstacle): void {
     if (proposal.isDone) return;
     if (this.#isClosed) proposal.refuse();
-    else if (proposal.deferral === 'allowed') proposal.defer();
+    else if (!proposal.isLarge) proposal.refuseAsLarge();
     else {
       proposal.queue.refuseAfter(proposal);
       const mayStart = obstacle === 'large' && this.locks.holderCount < RUNNING_MAX;

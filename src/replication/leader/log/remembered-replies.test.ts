@@ -2,9 +2,11 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ByteWriter } from '../../../base/bytes.ts';
 import { nodeClock } from '../../../host/node-clock.ts';
+import type { Command } from '../../../protocol/log-commands.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
 import type { Group } from '../group.ts';
-import { ClientQueue, Proposal, type ProposalOptions } from '../routing/proposal.ts';
+import { ClientQueue } from '../routing/client-queue.ts';
+import { Proposal, type RoutedRequest } from '../routing/proposal.ts';
 import { ReplyFinder } from '../routing/reply-lookup.ts';
 import { RememberedReplies } from './remembered-replies.ts';
 
@@ -70,9 +72,14 @@ test('small replies do not keep the buffers in memory that were allocated betwee
 test('a reply look-up does not end a proposal again that has timed out', async () => {
   const results: string[] = [];
   const [late, open] = [0, Number.POSITIVE_INFINITY].map((deadlineMs) => {
-    const onResult: ProposalOptions['onResult'] = ({ kind }) => void results.push(kind);
-    const options = { command: { kind: 'write' }, deadlineMs, onResult } as ProposalOptions;
-    return new Proposal(options, new ClientQueue());
+    const proposal = new Proposal();
+    new ClientQueue('stream').add(proposal);
+    proposal.deadlineMs = deadlineMs;
+    proposal.submit({ kind: 'write' } as Command, {} as RoutedRequest, {
+      onResult: ({ kind }) => void results.push(kind),
+    });
+    proposal.markQueued();
+    return proposal;
   }) as [Proposal, Proposal];
   late.finish({ kind: 'unknown' });
   const context = { clock: nodeClock() } as ReplicationContext;

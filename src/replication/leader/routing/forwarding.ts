@@ -25,7 +25,7 @@ import type { Driver } from '../log/driver.ts';
 import type { PassBarrier } from '../log/hand-over.ts';
 import { type Attempt, DRIFT_FACTOR, type RememberedReplies } from '../log/remembered-replies.ts';
 import type { Leaders } from './leaders.ts';
-import { type ClientQueue, type Proposal, waitOf } from './proposal.ts';
+import { type Proposal, type ProposalQueue, waitOf } from './proposal.ts';
 import type { ReplyFinder } from './reply-lookup.ts';
 
 /** Results are sent in parts of this size. */
@@ -71,15 +71,15 @@ export class Forwarding {
     const { context, leaders, replyFinder, replies } = this.#dependencies;
     const { isLinearizable } = context.view.keyspace(group.id.keyspace);
     const termMax = isLinearizable ? group.term : Infinity;
-    for (const proposal of proposals) proposal.state = 'sent';
+    for (const proposal of proposals) proposal.markSent();
     const sent = proposals.map((proposal) => ({
       proposal,
-      attempt: proposal.options.attempt ?? replies.newAttempt(),
+      attempt: proposal.attempt ?? replies.newAttempt(),
     }));
     const response = await this.#request(group, member, sent, termMax);
     // A node that relays leaves the reply look-up to the client's node.
     const lookUp = async (lost: readonly SentProposal[]) => {
-      const own = lost.filter(({ proposal }) => proposal.options.attempt === undefined);
+      const own = lost.filter(({ proposal }) => proposal.attempt === undefined);
       const isNeeded =
         own.length === lost.length && own.some(({ proposal }) => proposal.mayHaveWritten);
       return isNeeded ? await replyFinder.lookUp(group, own) : lost.map(({ proposal }) => proposal);
@@ -90,7 +90,7 @@ export class Forwarding {
       for (let index = 0; index < results.length; index++) {
         const result = results[index] as Result;
         if (result.kind === 'refused') proposals[index]?.refuse();
-        else if (result.kind === 'deferred') proposals[index]?.defer();
+        else if (result.kind === 'large') proposals[index]?.refuseAsLarge();
         else if (result.kind !== 'unknown') proposals[index]?.finish(result);
       }
       const unknown = sent.filter((_, index) => results[index]?.kind === 'unknown');
@@ -116,26 +116,26 @@ export class Forwarding {
     let stream = 0;
     let longestMs = 0;
     let hops = 0;
-    let queue: ClientQueue | undefined;
+    let queue: ProposalQueue | undefined;
     // A waiter has a message of its own. It is not held through a relay, which has no lease for it.
     const waiter = sent[0] as SentProposal;
     const isHeld =
-      waitOf(waiter.proposal)?.isHeld === true && waiter.proposal.options.attempt === undefined;
+      waitOf(waiter.proposal)?.isHeld === true && waiter.proposal.attempt === undefined;
     const commands = encodeCommands(
       sent.map(({ proposal, attempt: first }) => {
-        const { deferral, queue: own, options } = proposal;
+        const { home, isLarge, queue: own } = proposal;
         const command = isHeld ? proposal.command : withoutHold(proposal.command);
         const ageMs = Math.ceil((sentMs - first.sentMs) * DRIFT_FACTOR);
         const attempt = { sender: first.sender, number: first.number, ageMs };
-        const leftMs = Math.max(0, Math.floor(options.deadlineMs - sentMs));
+        const leftMs = Math.max(0, Math.floor(proposal.deadlineMs - sentMs));
         if (own !== queue) stream += 1;
         queue = own;
         longestMs = Math.max(longestMs, leftMs);
-        hops = Math.max(hops, options.hops ?? 0);
+        hops = Math.max(hops, proposal.origin?.hops ?? 0);
         const ownMax =
-          options.termMax ??
+          proposal.termMax ??
           (command.kind === 'get' || command.kind === 'barrier' ? Infinity : termMax);
-        return { command, stream, leftMs, termMax: ownMax, home: options.home, deferral, attempt };
+        return { command, stream, leftMs, termMax: ownMax, home, isLarge, attempt };
       }),
     );
     const { keyspace, members } = group.id;
@@ -227,8 +227,8 @@ export class Forwarding {
   async #outlast(group: Group, termMax: number, proposals: readonly Proposal[]): Promise<void> {
     const { context, pass } = this.#dependencies;
     const { clock } = context;
-    const term = Math.max(termMax, ...proposals.map(({ options }) => options.termMax ?? 0));
-    const endMs = Math.max(...proposals.map(({ options }) => options.deadlineMs));
+    const term = Math.max(termMax, ...proposals.map((proposal) => proposal.termMax ?? 0));
+    const endMs = Math.max(...proposals.map((proposal) => proposal.deadlineMs));
     if (clock.monotonicMs() >= endMs) return;
     const { promise, resolve } = Promise.withResolvers<void>();
     const timer = clock.after(endMs - clock.monotonicMs(), resolve);

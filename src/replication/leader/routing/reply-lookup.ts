@@ -13,7 +13,7 @@ import type { ReplicationContext } from '../../replica/context.ts';
 import { hasCopies, requiredCopiesOf } from '../execution/required-copies.ts';
 import type { Group } from '../group.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
-import type { ClientQueue, Proposal, ProposalResult } from './proposal.ts';
+import type { Proposal, ProposalQueue, ProposalResult } from './proposal.ts';
 
 /** A proposal whose outcome depends on whether an attempt was committed. */
 export interface OpenProposal {
@@ -64,12 +64,12 @@ export class ReplyFinder {
     // popped.
     const isPatient = ({ command, state }: Proposal) =>
       command.kind === 'transaction' && state === 'sent';
-    if (proposals.every((proposal) => proposal.options.deadlineMs <= nowMs && !isPatient(proposal)))
+    if (proposals.every((proposal) => proposal.deadlineMs <= nowMs && !isPatient(proposal)))
       return proposals;
     for (const proposal of proposals) {
       proposal.hasWritten = proposal.mayHaveWritten;
       // In this state, the router ends a proposal at its deadline.
-      if (!proposal.isDone && !isPatient(proposal)) proposal.state = 'logged';
+      if (proposal.isOpen && !isPatient(proposal)) proposal.markLogged(proposal.hasWritten);
     }
     const shared = this.#shared.get(group) ?? this.#share(group);
     for (const { attempt } of open) if (attempt !== undefined) shared.attempts.add(attempt);
@@ -110,7 +110,7 @@ export class ReplyFinder {
   #conclude(group: Group, open: readonly OpenProposal[], findings: Findings): Proposal[] {
     const { completeSinceMs, found } = findings;
     /** The client queues in which a later proposal may have had an effect. */
-    const overtaken = new Set<ClientQueue>();
+    const overtaken = new Set<ProposalQueue>();
     const outcomes = open.toReversed().map(({ attempt, proposal, result }): Result => {
       const encoded = attempt && found.get(attempt);
       const wasExecuted = encoded !== undefined && encoded.length > 0;

@@ -1,6 +1,7 @@
 // Takes proposals from their client queues to the leaders of their groups, at the end of each
 // event-loop tick, and ends the proposals whose time is up.
 
+import { assert } from '../../../base/assert.ts';
 import { LinkedList } from '../../../base/linked-list.ts';
 import type { Timer } from '../../../host/host.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
@@ -9,14 +10,15 @@ import type { ExecuteRequest } from '../../../protocol/log-messages.ts';
 import type { Reply } from '../../../protocol/messages.ts';
 import { sizeOfTask } from '../../../protocol/page-commands.ts';
 import type { CommandStream } from '../../../protocol/request.ts';
-import { carriedBytesOf } from '../../load/admission.ts';
+import { carriedBytesOf, transferMs } from '../../load/admission.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
 import { Executor } from '../execution/executor.ts';
 import type { Group } from '../group.ts';
 import type { Groups } from '../groups.ts';
+import { ClientQueue, type QueueRouter } from './client-queue.ts';
 import type { Forwarding } from './forwarding.ts';
 import type { Destination, Leaders } from './leaders.ts';
-import { ClientQueue, type Deadlines, Proposal, type ProposalOptions, waitOf } from './proposal.ts';
+import { Proposal, type RoutedRequest, type Submitter, waitOf } from './proposal.ts';
 
 /** Pause before refused proposals leave again. */
 const RETRY_MS = 10;
@@ -45,13 +47,14 @@ interface Outgoing {
   bytes: number;
 }
 
-export class Router implements Deadlines {
+export class Router implements QueueRouter {
   readonly #dependencies: RouterDependencies;
-  readonly #queues = new WeakMap<CommandStream, ClientQueue>();
-  readonly #unfinished = new LinkedList<Proposal>();
-  #ready = new Set<ClientQueue>();
+  readonly #streams = new WeakMap<CommandStream, ClientQueue>();
+  /** The client queues that have open proposals with a deadline. */
+  readonly #watched = new LinkedList<ClientQueue>();
+  #ready: ClientQueue[] = [];
   /** The client queues that pause after a refusal. */
-  readonly #pausing = new Set<ClientQueue>();
+  readonly #pausing: ClientQueue[] = [];
   #sweeper: Timer | undefined;
 
   constructor(dependencies: RouterDependencies) {
@@ -60,20 +63,33 @@ export class Router implements Deadlines {
 
   /** Whether any command of this node or of another node waits here, except as a waiter. */
   get isBusy(): boolean {
-    return !this.#unfinished.isEmpty;
+    return !this.#watched.isEmpty || this.#ready.length + this.#pausing.length > 0;
   }
 
-  submit(options: ProposalOptions, stream: CommandStream | undefined): Proposal {
-    let queue = stream && this.#queues.get(stream);
-    if (queue === undefined) {
-      queue = new ClientQueue(this.#onReady);
-      queue.isSequential = stream?.isSequential === true;
-      if (stream !== undefined) this.#queues.set(stream, queue);
-    }
-    const proposal = new Proposal(options, queue);
-    this.watch(proposal);
-    if (!this.#pausing.has(queue)) this.#schedule(queue);
+  /** Submits a command of this node. The submitter is never called before this returns. */
+  submit(command: Command, request: RoutedRequest, submitter: Submitter): Proposal {
+    const { clock, requestMs, view } = this.#dependencies.context;
+    const proposal = request.proposal ?? new Proposal();
+    assert(proposal instanceof Proposal, 'the record of a command is a proposal');
+    if (request.proposal === undefined) this.#queueOf(request.stream).add(proposal);
+    const sendingMs = command.kind === 'transaction' ? transferMs(command.transaction.length) : 0;
+    proposal.home = request.home ?? view.dataCenterOf(view.self);
+    proposal.budgetMs = Math.floor(requestMs + sendingMs + (request.extraMs ?? 0));
+    proposal.activeSinceMs = clock.monotonicMs();
+    proposal.deadlineMs = proposal.activeSinceMs + proposal.budgetMs;
+    assert(proposal.queue instanceof ClientQueue, 'a proposal has a place before it is submitted');
+    proposal.queue.router = this;
+    proposal.submit(command, request, submitter);
     return proposal;
+  }
+
+  #queueOf(stream: CommandStream | undefined): ClientQueue {
+    let queue = stream && this.#streams.get(stream);
+    if (queue === undefined) {
+      queue = new ClientQueue('stream');
+      if (stream !== undefined) this.#streams.set(stream, queue);
+    }
+    return queue;
   }
 
   /** Executes or relays the commands that another node has forwarded. Throws BAD_BYTES. */
@@ -81,78 +97,81 @@ export class Router implements Deadlines {
     group: Group,
     request: ExecuteRequest,
     lateMs: number,
-    sender: MemberIndex,
+    from: MemberIndex,
   ): Promise<Reply> {
     const { context, forwarding } = this.#dependencies;
     const commands = decodeCommands(request.commands);
+    if (commands.length === 0) return Promise.resolve(forwarding.reply(group, []));
     const sentMs = context.clock.monotonicMs() - lateMs;
     const { promise, resolve } = Promise.withResolvers<Reply>();
-    const results: Result[] = new Array(commands.length);
-    let queue = new ClientQueue();
-    let lastStream = commands[0]?.stream;
-    let open = commands.length;
+    let openCount = commands.length;
+    const submitter: Submitter = {
+      onResult: () => {
+        if (--openCount > 0) return;
+        const results = proposals.map(({ finalResult }) => finalResult as Result);
+        resolve(forwarding.reply(group, results));
+      },
+    };
+    let queue: ClientQueue;
+    let lastStream: number | undefined;
     const proposals = commands.map(
-      ({ attempt: sent, command, deferral, home, leftMs, stream, termMax }, index) => {
-        if (stream !== lastStream) queue = new ClientQueue();
+      ({ attempt, command, home, isLarge, leftMs, stream, termMax }) => {
+        if (stream !== lastStream) queue = new ClientQueue('forwarded');
         lastStream = stream;
-        const onResult = (result: Result) => {
-          results[index] = result;
-          open -= 1;
-          if (open === 0) resolve(forwarding.reply(group, results));
-        };
-        const options = {
-          command,
-          keyspace: request.keyspace,
-          home,
-          deadlineMs: sentMs + leftMs,
+        queue.router = this;
+        const proposal = new Proposal();
+        queue.add(proposal);
+        proposal.submit(command, request, submitter);
+        proposal.home = home;
+        proposal.deadlineMs = sentMs + leftMs;
+        proposal.isLarge = isLarge;
+        proposal.origin = {
+          from,
           hops: request.hops + 1,
+          attempt: {
+            sender: attempt.sender,
+            number: attempt.number,
+            sentMs: sentMs - attempt.ageMs,
+          },
+          lease: waitOf(proposal)?.isHeld ? forwarding.leaseOf(from) : undefined,
           termMax,
-          attempt: { sender: sent.sender, number: sent.number, sentMs: sentMs - sent.ageMs },
-          from: sender,
-          lease:
-            command.kind === 'transaction' && command.wait?.isHeld
-              ? forwarding.leaseOf(sender)
-              : undefined,
-          onResult,
         };
-        const proposal = new Proposal(options as ProposalOptions, queue);
-        proposal.deferral = deferral;
-        queue.open(proposal);
-        this.watch(proposal);
+        proposal.markQueued();
         return proposal;
       },
     );
-    if (proposals.length === 0) resolve(forwarding.reply(group, results));
-    else this.#send(group, proposals, sender);
+    this.#send(group, proposals, from);
     return promise;
   }
 
-  readonly #onReady = (queue: ClientQueue, isRetry: boolean): void => {
-    if (!isRetry) {
-      this.#schedule(queue);
-      return;
+  schedule(queue: ClientQueue, isRetry: boolean): void {
+    const { clock } = this.#dependencies.context;
+    if (isRetry && queue.scheduling !== 'pausing') {
+      queue.scheduling = 'pausing';
+      if (this.#pausing.push(queue) === 1) clock.after(RETRY_MS, this.#endPause);
+    } else if (queue.scheduling === 'none') {
+      queue.scheduling = 'ready';
+      if (this.#ready.push(queue) === 1) clock.atTickEnd(this.#dispatch);
     }
-    if (this.#pausing.size === 0) {
-      this.#dependencies.context.clock.after(RETRY_MS, () => {
-        for (const each of this.#pausing) this.#schedule(each);
-        this.#pausing.clear();
-      });
-    }
-    this.#pausing.add(queue);
-  };
-
-  #schedule(queue: ClientQueue): void {
-    if (this.#ready.size === 0) this.#dependencies.context.clock.atTickEnd(this.#dispatch);
-    this.#ready.add(queue);
   }
+
+  readonly #endPause = (): void => {
+    for (const queue of this.#pausing.splice(0)) {
+      queue.scheduling = 'none';
+      this.schedule(queue, false);
+    }
+  };
 
   readonly #dispatch = (): void => {
     const queues = this.#ready;
-    this.#ready = new Set();
+    this.#ready = [];
     const messages = new Map<Group, Outgoing>();
+    const nowMs = this.#dependencies.context.clock.monotonicMs();
     let takenBytes = 0;
     for (const queue of queues) {
-      if (!this.#pausing.has(queue)) takenBytes += this.#takeFrom(queue, messages);
+      if (queue.scheduling !== 'ready') continue;
+      queue.scheduling = 'none';
+      takenBytes += this.#takeWindow(queue, messages, nowMs);
       if (takenBytes < MESSAGE_BYTES) continue;
       for (const [group, { bytes, proposals }] of messages) {
         if (bytes < MESSAGE_BYTES) continue;
@@ -164,72 +183,55 @@ export class Router implements Deadlines {
   };
 
   /**
-   * Adds the proposals that may leave the client queue to the messages for their groups. Returns
-   * their size.
+   * Takes a window, the proposals that leave a client queue together, and adds them to the messages
+   * for their groups. Returns their size. A window waits until the previous window has ended,
+   * unless both go to the same local executor.
    */
-  #takeFrom(queue: ClientQueue, messages: Map<Group, Outgoing>): number {
-    const { context, isAvailable, leaders } = this.#dependencies;
-    const { waiting } = queue;
+  #takeWindow(queue: ClientQueue, messages: Map<Group, Outgoing>, nowMs: number): number {
+    const { isAvailable, leaders } = this.#dependencies;
     const isFollowing = !queue.isIdle;
-    const isHeld = queue.heldSinceMs !== undefined || queue.deferredSinceMs !== undefined;
-    if (!isFollowing && isHeld) queue.resume(context.clock.monotonicMs());
     let firstGroup: Group | undefined;
     let isOneGroup = true;
     let areReads = true;
-    let count = 0;
     let bytes = 0;
-    for (const proposal of waiting) {
-      if (queue.isBehindDecline(proposal)) proposal.finish({ kind: 'skipped' });
-      if (proposal.isDone) {
-        count += 1;
-        continue;
-      }
-      const isDeferred = proposal.deferral === 'done';
-      if (queue.deferredSinceMs !== undefined || (isDeferred && !queue.isIdle)) break;
+    for (let proposal = queue.peek(nowMs); proposal !== undefined; proposal = queue.peek(nowMs)) {
       const group = this.#groupOf(proposal);
       firstGroup ??= group;
       isOneGroup &&= group === firstGroup;
-      areReads &&= proposal.options.isSingleRead === true;
-      if (queue.isSequential && !isOneGroup && !areReads) {
-        queue.heldSinceMs ??= context.clock.monotonicMs();
-        break;
-      }
+      areReads &&= proposal.request.isSingleRead === true;
+      // No leader orders the commands of two groups.
+      if (queue.kind === 'connection' && !isOneGroup && !areReads) break;
       const executor = leaders.executorOf(group);
-      const isLogged = !proposal.options.isDirect && isAvailable(proposal, group);
-      const mayJoin =
-        isLogged && executor !== undefined && executor === queue.executor && !queue.hasRefusal;
-      if (isFollowing ? !mayJoin : !queue.isIdle && (!isLogged || bytes >= MESSAGE_BYTES)) break;
-      count += 1;
-      if (!isLogged && proposal.options.runDirectly === undefined) {
-        proposal.finish({ kind: 'refused' });
+      const isSameExecutor = executor !== undefined && executor === queue.executor;
+      if (isFollowing ? !isSameExecutor : bytes >= MESSAGE_BYTES) break;
+      if (!isAvailable(proposal, group)) {
+        if (queue.isIdle) this.#runWithoutLog(proposal);
+        if (!queue.isIdle) break;
+        firstGroup = undefined;
         continue;
       }
-      queue.executor =
-        isLogged && (queue.isIdle || queue.executor === executor) ? executor : undefined;
-      queue.open(proposal);
-      if (!isLogged) {
-        this.#runDirectly(proposal);
-        break;
-      }
-      if (isDeferred) queue.deferredSinceMs = context.clock.monotonicMs();
-      const message = messages.get(group) ?? { proposals: [], bytes: 0 };
-      messages.set(group, message);
-      message.proposals.push(proposal);
-      message.bytes += sizeOf(proposal.command);
-      bytes += sizeOf(proposal.command);
+      queue.executor = queue.isIdle || isSameExecutor ? executor : undefined;
+      proposal.markQueued();
+      bytes += addToMessage(messages, group, proposal);
     }
-    queue.waiting = waiting.slice(count);
     return bytes;
   }
 
-  #groupOf({ command, options }: Proposal): Group {
-    if (command.kind === 'barrier') return options.group as Group;
-    return this.#dependencies.groups.ofSlot(options.keyspace, command.slot);
+  #groupOf({ command, request }: Proposal): Group {
+    if (command.kind === 'barrier') return request.group as Group;
+    return this.#dependencies.groups.ofSlot(request.keyspace, command.slot);
   }
 
-  #runDirectly(proposal: Proposal): void {
-    proposal.state = 'sent';
-    void proposal.options.runDirectly?.().then(() => proposal.finish({ kind: 'direct' }));
+  /** Lets the submitter run the command, or ends the proposal if the command needs the log. */
+  #runWithoutLog(proposal: Proposal): void {
+    const { request } = proposal;
+    if (request.runDirectly === undefined) {
+      proposal.finish({ kind: 'refused' });
+      return;
+    }
+    proposal.markQueued();
+    proposal.markSent();
+    void request.runDirectly().then(() => proposal.finish({ kind: 'direct' }));
   }
 
   #send(group: Group, proposals: readonly Proposal[], sender?: MemberIndex): void {
@@ -247,18 +249,18 @@ export class Router implements Deadlines {
     all: readonly Proposal[],
     sender?: MemberIndex,
   ): void {
-    const proposals = all.filter((proposal) => !proposal.isDone);
+    const proposals = all.some(isDone) ? all.filter((proposal) => !proposal.isDone) : all;
     if (proposals.length === 0) return;
     if (destination instanceof Executor) {
       destination.enqueue(proposals);
       return;
     }
-    const mayRelay = (proposals[0]?.options.hops ?? 0) < HOPS_MAX && destination !== sender;
+    const mayRelay = (proposals[0]?.origin?.hops ?? 0) < HOPS_MAX && destination !== sender;
     if (destination !== undefined && mayRelay) {
       for (const { queue } of proposals) queue.executor = undefined;
       // The results of a message return together, so each proposal that waits has its own.
       const { forwarding } = this.#dependencies;
-      const mayWait = (proposal: Proposal) => waitOf(proposal) || proposal.deferral === 'done';
+      const mayWait = (proposal: Proposal) => waitOf(proposal) || proposal.isLarge;
       for (const proposal of proposals)
         if (mayWait(proposal)) void forwarding.send(group, destination, [proposal]);
       const others = proposals.filter((proposal) => !mayWait(proposal));
@@ -266,30 +268,38 @@ export class Router implements Deadlines {
     } else for (const proposal of proposals) proposal.refuse();
   }
 
-  watch(proposal: Proposal): void {
-    proposal.link ??= this.#unfinished.add(proposal);
-    proposal.deadlines = this;
-    this.#sweeper ??= this.#dependencies.context.clock.after(SWEEP_MS, () => this.#sweep());
+  watch(queue: ClientQueue): void {
+    queue.link ??= this.#watched.add(queue);
+    this.#sweeper ??= this.#dependencies.context.clock.after(SWEEP_MS, this.#sweep);
   }
 
-  unwatch(proposal: Proposal): void {
-    if (proposal.link !== undefined) this.#unfinished.remove(proposal.link);
-    proposal.link = undefined;
+  unwatch(queue: ClientQueue): void {
+    if (queue.link !== undefined) this.#watched.remove(queue.link);
+    queue.link = undefined;
   }
 
-  #sweep(): void {
-    const { context } = this.#dependencies;
-    const nowMs = context.clock.monotonicMs();
-    for (const proposal of this.#unfinished.toArray()) {
-      if (proposal.options.deadlineMs > nowMs || proposal.state === 'sent') continue;
-      if (!proposal.isOpen && proposal.queue.deferredSinceMs !== undefined) continue;
-      proposal.finish({
-        kind: proposal.state === 'logged' && proposal.hasWritten ? 'unknown' : 'late',
-      });
-    }
-    const isIdle = this.#unfinished.isEmpty;
-    this.#sweeper = isIdle ? undefined : context.clock.after(SWEEP_MS, () => this.#sweep());
+  readonly #sweep = (): void => {
+    const { clock } = this.#dependencies.context;
+    const nowMs = clock.monotonicMs();
+    for (const queue of this.#watched.toArray()) queue.expire(nowMs);
+    this.#sweeper = this.#watched.isEmpty ? undefined : clock.after(SWEEP_MS, this.#sweep);
+  };
+}
+
+function isDone(proposal: Proposal): boolean {
+  return proposal.isDone;
+}
+
+/** Returns the size of the proposal. */
+function addToMessage(messages: Map<Group, Outgoing>, group: Group, proposal: Proposal): number {
+  const bytes = sizeOf(proposal.command);
+  const message = messages.get(group);
+  if (message === undefined) messages.set(group, { proposals: [proposal], bytes });
+  else {
+    message.proposals.push(proposal);
+    message.bytes += bytes;
   }
+  return bytes;
 }
 
 /** Returns the approximate size of the encoded command. */

@@ -1,46 +1,52 @@
 import { strict as assert } from 'node:assert';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { type Claim, CommandOrder, type ScheduledCommand } from './command-order.ts';
+import { type Claim, ClientCommand } from './client-command.ts';
+import { CommandOrder } from './command-order.ts';
 
-/**
- * Parses a claim: `r a` reads key a, `w a` writes it, and `o a` is an ordered command on it. `b` is
- * a barrier, `p` a transaction, `f` a free command, `m` a message and `q` a queued command.
- */
-function claimOf(text: string): Claim {
-  const [kind, ...keys] = text.split(' ');
-  if (kind === 'b') return { kind: 'barrier' };
-  if (kind === 'f') return { kind: 'free' };
-  if (kind === 'm') return { kind: 'message' };
-  if (kind === 'p') return { kind: 'transaction' };
-  if (kind === 'q') return { kind: 'queued' };
-  const effect = kind === 'r' ? 'read' : kind === 'o' ? 'ordered' : 'write';
-  return { kind: 'keyed', effect, keys: keys.map((key) => Buffer.from(key)) };
+const CLAIMS: Record<string, Claim> = {
+  r: 'read',
+  w: 'write',
+  o: 'ordered',
+  b: 'barrier',
+  p: 'transaction',
+  f: 'free',
+  m: 'message',
+  q: 'queued',
+};
+
+/** Parses the letter of a claim, and the keys after it: `r a` reads key a. */
+function commandOf(text: string, arrival: number): ClientCommand {
+  const [letter = '', ...keys] = text.split(' ');
+  const command = new ClientCommand({ onReply: () => undefined }, undefined, []);
+  command.arrival = arrival;
+  command.claim = CLAIMS[letter] as Claim;
+  command.keys = keys.map((key) => Buffer.from(key));
+  return command;
 }
 
 /** Drives the arrival and completion of commands, and records the order in which they start. */
 class Driver {
-  readonly order = new CommandOrder<number>(0x9e3779b9);
-  readonly running: ScheduledCommand<number>[] = [];
+  readonly order = new CommandOrder(0x9e3779b9);
+  readonly running: ClientCommand[] = [];
   readonly started: number[] = [];
   #count = 0;
 
   arrive(text: string): void {
-    const scheduled = this.order.arrive(this.#count++, claimOf(text));
-    if (scheduled.mayStart) this.#start(scheduled);
+    const command = commandOf(text, this.#count++);
+    if (this.order.arrive(command)) this.#start(command);
   }
 
   end(number: number): void {
-    const at = this.running.findIndex((scheduled) => scheduled.item === number);
+    const at = this.running.findIndex((command) => command.arrival === number);
     assert.ok(at >= 0, `command ${number} is running`);
-    const [scheduled] = this.running.splice(at, 1);
-    for (const ready of this.order.finish(scheduled as ScheduledCommand<number>))
-      this.#start(ready);
+    const [command] = this.running.splice(at, 1);
+    for (const ready of this.order.finish(command as ClientCommand)) this.#start(ready);
   }
 
-  #start(scheduled: ScheduledCommand<number>): void {
-    this.running.push(scheduled);
-    this.started.push(scheduled.item);
+  #start(command: ClientCommand): void {
+    this.running.push(command);
+    this.started.push(command.arrival);
   }
 }
 
@@ -91,7 +97,7 @@ describe('CommandOrder', () => {
       let choiceIndex = 0;
       const endOne = () => {
         const at = (choices[choiceIndex++ % (choices.length || 1)] ?? 0) % driver.running.length;
-        driver.end((driver.running[at] as ScheduledCommand<number>).item);
+        driver.end((driver.running[at] as ClientCommand).arrival);
       };
       commands.forEach((text, i) => {
         driver.arrive(text);
@@ -122,7 +128,7 @@ function conflict(one: string, other: string): boolean {
 }
 
 function assertNoConflict(driver: Driver, commands: readonly string[]): void {
-  const texts = driver.running.map((scheduled) => commands[scheduled.item] as string);
+  const texts = driver.running.map((command) => commands[command.arrival] as string);
   texts.forEach((one, i) => {
     for (const other of texts.slice(i + 1)) assert.ok(!conflict(one, other), `${one} | ${other}`);
   });

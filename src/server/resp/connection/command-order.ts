@@ -5,11 +5,11 @@
 //   key a:  [SET] → [GET GET] → [INCR] → …    one group runs; the next starts when it is done
 //   key b:  [GET]                             groups of other keys run at the same time
 //
-// - keyed: starts when its group is the first on each of its keys. Consecutive reads share a group;
-//   each write has its own. Two in-flight writes to a key could be reordered, because the first may
-//   be retried or written by another node.
-// - ordered (INCR): keyed, but consecutive commands share a group, because they go to the leader
-//   one behind the other (session/command-sequence.ts).
+// - read, write: starts when its group is the first on each of its keys. Consecutive reads share a
+//   group; each write has its own. Two in-flight writes to a key could be reordered, because the
+//   first may be retried or written by another node.
+// - ordered (INCR): likewise, but consecutive commands share a group. Each gets a place in the
+//   connection's client queue, from which the router takes them to the leader in their order.
 // - transaction (MULTI, EXEC, EVAL): may use any key, and goes to the leader in the same way. It
 //   waits for all earlier commands that do not, and all later commands that do not wait for it.
 // - barrier (SCAN, SELECT, AUTH): waits until all earlier commands have finished; all later
@@ -19,60 +19,26 @@
 // - message (PUBLISH): free, but waits until the earlier keyed commands have finished, so that a
 //   subscriber finds their writes, and gets their events first.
 //
-// A command can also be blocked by something outside this order, namely earlier requests on the
-// fast path. It keeps its position, and does not start before unblock() is called.
+// A command can also wait for earlier requests on the fast path. It keeps its position, and does
+// not start before noteFastPathEnd() is called.
 
 import { keyHash } from '../../../commands/command-keys.ts';
+import { ClientQueue } from '../../../node/store.ts';
+import type { Claim, ClientCommand, Effect, KeyGroup } from './client-command.ts';
 import { KeyGroups } from './key-groups.ts';
 
-export type Claim =
-  | { readonly kind: 'keyed'; readonly effect: Effect; readonly keys: readonly Buffer[] }
-  | { readonly kind: 'barrier' }
-  | { readonly kind: 'transaction' }
-  | { readonly kind: 'free' }
-  | { readonly kind: 'message' }
-  | { readonly kind: 'queued' };
-
-export type Effect = 'read' | 'write' | 'ordered';
-
-/** A command that has arrived and has not yet finished. */
-export interface ScheduledCommand<Item> {
-  readonly item: Item;
-  readonly claim: Claim;
-  groups: readonly KeyGroup<Item>[];
-  /** Whether arrive() allowed the command to start immediately. */
-  mayStart: boolean;
-  isBlocked: boolean;
-  /**
-   * Number of the command's keys on which another group runs first, plus 1 while it is blocked. 0
-   * if the command may start or has started.
-   */
-  waitsFor: number;
-}
-
-interface KeyGroup<Item> {
-  readonly hash: number;
-  readonly effect: Effect;
-  /** Number of unfinished commands. Invariant: more than 0 while the group is reachable. */
-  unfinished: number;
-  /**
-   * Commands that wait until this group is the first of its key; undefined once the group is the
-   * first.
-   */
-  waiting: ScheduledCommand<Item>[] | undefined;
-  latest: ScheduledCommand<Item>;
-  next: KeyGroup<Item> | undefined;
-  /** The next group in the same bucket of KeyGroups. */
-  nextInBucket: KeyGroup<Item> | undefined;
+export function isKeyed(claim: Claim): claim is Effect {
+  return claim === 'ordered' || claim === 'read' || claim === 'write';
 }
 
 const NOTHING: readonly never[] = [];
 
-export class CommandOrder<Item> {
+export class CommandOrder {
+  readonly #queue = new ClientQueue('connection');
   /** The last command group of each key. Only the first group of a key runs. */
-  readonly #lastGroups: KeyGroups<KeyGroup<Item>>;
+  readonly #lastGroups: KeyGroups<KeyGroup>;
   /** Commands that wait behind a barrier or a free command, and are in no group yet. */
-  #held: ScheduledCommand<Item>[] = [];
+  #held: ClientCommand[] = [];
   #unfinished = 0;
   #waiting = 0;
   /** Number of admitted commands that are neither ordered nor transactions. */
@@ -111,50 +77,56 @@ export class CommandOrder<Item> {
   }
 
   /**
-   * Registers a command. If it may not start at once, a later finish() or unblock() returns it.
+   * Registers a command, and returns whether it may start at once. Otherwise a later finish() or
+   * noteFastPathEnd() returns it.
    */
-  arrive(item: Item, claim: Claim, isBlocked = false): ScheduledCommand<Item> {
-    const scheduled: ScheduledCommand<Item> = {
-      item,
-      claim,
-      groups: NOTHING,
-      mayStart: false,
-      isBlocked,
-      waitsFor: 0,
-    };
-    if (claim.kind === 'transaction') this.#transactions++;
-    if (this.#held.length > 0 || !this.#isAdmissible(scheduled)) this.#held.push(scheduled);
-    else scheduled.mayStart = this.#admit(scheduled);
-    return scheduled;
+  arrive(command: ClientCommand): boolean {
+    const { claim } = command;
+    if (claim === 'transaction') this.#transactions++;
+    if (claim === 'transaction' || claim === 'ordered') this.#queue.reserve(command);
+    if (this.#held.length === 0 && this.#isAdmissible(command)) return this.#admit(command);
+    this.#held.push(command);
+    return false;
   }
 
   /** Finishes a started command and returns the commands that may start now, in order. */
-  finish(scheduled: ScheduledCommand<Item>): readonly ScheduledCommand<Item>[] {
-    let ready: readonly ScheduledCommand<Item>[] = NOTHING;
-    this.#count(scheduled.claim, -1);
-    if (scheduled.claim.kind === 'transaction') this.#transactions--;
-    if (scheduled.claim.kind === 'barrier') this.#isBarrierRunning = false;
-    for (const group of scheduled.groups) {
-      if (--group.unfinished === 0) ready = this.#promoteNextGroup(group, ready);
-    }
+  finish(command: ClientCommand): readonly ClientCommand[] {
+    const { claim, groups } = command;
+    let ready: readonly ClientCommand[] = NOTHING;
+    this.releasePlace(command);
+    this.#count(claim, -1);
+    if (claim === 'transaction') this.#transactions--;
+    if (claim === 'barrier') this.#isBarrierRunning = false;
+    command.groups = undefined;
+    if (Array.isArray(groups)) for (const group of groups) ready = this.#leave(group, ready);
+    else if (groups !== undefined) ready = this.#leave(groups, ready);
     return this.#held.length === 0 ? ready : [...ready, ...this.#admitHeld()];
   }
 
-  /** Removes the block of a command; returns the commands that may start now, in order. */
-  unblock(scheduled: ScheduledCommand<Item>): readonly ScheduledCommand<Item>[] {
-    scheduled.isBlocked = false;
-    // A held command has not yet counted its block in `waitsFor`.
-    if (scheduled.waitsFor === 0) return this.#admitHeld();
-    if (--scheduled.waitsFor > 0) return NOTHING;
-    this.#waiting--;
-    return [scheduled, ...this.#admitHeld()];
+  /** See ClientQueue.close(). Afterwards releasePlace() takes the place of finish(). */
+  close(): void {
+    this.#queue.close();
   }
 
-  #admitHeld(): ScheduledCommand<Item>[] {
-    const ready: ScheduledCommand<Item>[] = [];
+  releasePlace(command: ClientCommand): void {
+    if (command.isReserved) this.#queue.release(command);
+  }
+
+  /** Ends a command's wait for the fast path; returns the commands that may start now, in order. */
+  noteFastPathEnd(command: ClientCommand): readonly ClientCommand[] {
+    command.isBehindFastPath = false;
+    // A held command has not yet counted this wait in `waitsFor`.
+    if (command.waitsFor === 0) return this.#admitHeld();
+    if (--command.waitsFor > 0) return NOTHING;
+    this.#waiting--;
+    return [command, ...this.#admitHeld()];
+  }
+
+  #admitHeld(): ClientCommand[] {
+    const ready: ClientCommand[] = [];
     let admitted = 0;
     for (; admitted < this.#held.length; admitted++) {
-      const first = this.#held[admitted] as ScheduledCommand<Item>;
+      const first = this.#held[admitted] as ClientCommand;
       if (!this.#isAdmissible(first)) break;
       if (this.#admit(first)) ready.push(first);
     }
@@ -162,71 +134,69 @@ export class CommandOrder<Item> {
     return ready;
   }
 
-  #isAdmissible({ claim, isBlocked }: ScheduledCommand<Item>): boolean {
+  #isAdmissible({ claim, isBehindFastPath }: ClientCommand): boolean {
     if (this.#isBarrierRunning) return false;
-    if (claim.kind === 'keyed')
-      return claim.effect === 'ordered' || this.#admittedTransactions === 0;
-    if (isBlocked || this.#waiting > 0) return false;
-    if (claim.kind === 'transaction') return this.#unordered === 0;
-    if (claim.kind === 'free') return this.#admittedTransactions === 0;
-    if (claim.kind === 'message') return this.#admittedTransactions + this.#keyed === 0;
-    return claim.kind === 'queued' || this.#unfinished === 0;
+    if (isKeyed(claim)) return claim === 'ordered' || this.#admittedTransactions === 0;
+    if (isBehindFastPath || this.#waiting > 0) return false;
+    if (claim === 'transaction') return this.#unordered === 0;
+    if (claim === 'free') return this.#admittedTransactions === 0;
+    if (claim === 'message') return this.#admittedTransactions + this.#keyed === 0;
+    return claim === 'queued' || this.#unfinished === 0;
   }
 
   #count(claim: Claim, change: 1 | -1): void {
     this.#unfinished += change;
-    if (claim.kind === 'keyed') this.#keyed += change;
-    if (claim.kind === 'transaction') this.#admittedTransactions += change;
-    else if (claim.kind !== 'keyed' || claim.effect !== 'ordered') this.#unordered += change;
+    if (isKeyed(claim)) this.#keyed += change;
+    if (claim === 'transaction') this.#admittedTransactions += change;
+    else if (claim !== 'ordered') this.#unordered += change;
   }
 
   /** Adds the command to its groups and returns whether it may start now. */
-  #admit(scheduled: ScheduledCommand<Item>): boolean {
-    this.#count(scheduled.claim, 1);
-    if (scheduled.claim.kind === 'barrier') this.#isBarrierRunning = true;
-    if (scheduled.claim.kind !== 'keyed') return true;
-    const { keys, effect } = scheduled.claim;
-    if (keys.length === 1) {
-      const group = this.#join(scheduled, keyHash(keys[0] as Buffer), effect);
-      scheduled.groups = group === undefined ? NOTHING : [group];
-    } else {
-      const joined = keys.map((key) => this.#join(scheduled, keyHash(key), effect));
-      scheduled.groups = joined.filter((group) => group !== undefined);
-    }
-    if (scheduled.isBlocked) scheduled.waitsFor++;
-    if (scheduled.waitsFor > 0) this.#waiting++;
-    return scheduled.waitsFor === 0;
+  #admit(command: ClientCommand): boolean {
+    this.#count(command.claim, 1);
+    if (command.claim === 'barrier') this.#isBarrierRunning = true;
+    if (!isKeyed(command.claim)) return true;
+    const { keys } = command;
+    command.groups =
+      keys.length === 1 ? this.#join(command, keys[0] as Buffer) : this.#joinAll(command);
+    if (command.isBehindFastPath) command.waitsFor++;
+    if (command.waitsFor > 0) this.#waiting++;
+    return command.waitsFor === 0;
+  }
+
+  #joinAll(command: ClientCommand): KeyGroup[] {
+    return command.keys
+      .map((key) => this.#join(command, key))
+      .filter((group) => group !== undefined);
   }
 
   /** Adds the command to a group of the key. Returns undefined if it is already in that group. */
-  #join(
-    scheduled: ScheduledCommand<Item>,
-    hash: number,
-    effect: Effect,
-  ): KeyGroup<Item> | undefined {
+  #join(command: ClientCommand, key: Buffer): KeyGroup | undefined {
+    const hash = keyHash(key);
+    const effect = command.claim as Effect;
     const last = this.#lastGroups.find(hash);
-    if (last?.latest === scheduled) return undefined;
+    if (last?.latest === command) return undefined;
     let group = last;
     if (group === undefined || group.effect !== effect || effect === 'write') {
-      group = this.#newGroup(scheduled, hash, effect, last);
+      group = this.#newGroup(command, hash, effect, last);
     }
     group.unfinished++;
-    group.latest = scheduled;
+    group.latest = command;
     if (group.waiting !== undefined) {
-      group.waiting.push(scheduled);
-      scheduled.waitsFor++;
+      group.waiting.push(command);
+      command.waitsFor++;
     }
     return group;
   }
 
   #newGroup(
-    latest: ScheduledCommand<Item>,
+    latest: ClientCommand,
     hash: number,
     effect: Effect,
-    last: KeyGroup<Item> | undefined,
-  ): KeyGroup<Item> {
+    last: KeyGroup | undefined,
+  ): KeyGroup {
     const waiting = last === undefined ? undefined : [];
-    const group: KeyGroup<Item> = {
+    const group: KeyGroup = {
       hash,
       effect,
       unfinished: 0,
@@ -243,21 +213,21 @@ export class CommandOrder<Item> {
     return group;
   }
 
-  /** Called when the first group of a key is done: the next group becomes the first. */
-  #promoteNextGroup(
-    group: KeyGroup<Item>,
-    before: readonly ScheduledCommand<Item>[],
-  ): readonly ScheduledCommand<Item>[] {
+  /**
+   * Removes a command from the first group of a key. After its last command, the next group runs.
+   */
+  #leave(group: KeyGroup, before: readonly ClientCommand[]): readonly ClientCommand[] {
+    if (--group.unfinished > 0) return before;
     const next = group.next;
     if (next === undefined) {
       this.#lastGroups.remove(group);
       return before;
     }
     const ready = [...before];
-    for (const scheduled of next.waiting ?? []) {
-      if (--scheduled.waitsFor > 0) continue;
+    for (const command of next.waiting ?? []) {
+      if (--command.waitsFor > 0) continue;
       this.#waiting--;
-      ready.push(scheduled);
+      ready.push(command);
     }
     next.waiting = undefined;
     return ready;

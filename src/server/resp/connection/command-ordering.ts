@@ -1,9 +1,10 @@
-// Tells which commands can keep their order by going to the leader one behind the other
-// (session/command-sequence.ts), instead of waiting for the replies to earlier commands. Apart from
-// transactions, such a command makes exactly one request for one key.
+// Classifies commands for the order of their connection (command-order.ts). Some commands can keep
+// their order by going to the leader one behind the other, instead of waiting for earlier replies.
 
+import { isBarrier, isMessage } from '../../../commands/command-keys.ts';
 import { isComparison } from '../../../commands/strings/compare-and-set.ts';
 import type { ServerCommand } from '../session/client-call.ts';
+import type { Claim } from './client-command.ts';
 
 /**
  * `leader`: the command goes to the leader anyway. `optional`: it needs no leader, but takes that
@@ -22,6 +23,11 @@ const ORDERINGS = new Map<string, Ordering>([
 /** With these options, SET depends on the previous value. */
 const DEPENDENT_OPTIONS = ['nx', 'xx', 'get', 'keepttl'];
 const OPTION_BYTES_MAX = 7;
+/**
+ * A command with more arguments than this waits for all earlier commands, because checking each of
+ * its keys would cost too much.
+ */
+const MANY_ARGUMENTS = 4_096;
 
 function each(ordering: Ordering, names: string): (readonly [string, Ordering])[] {
   return names.split(' ').map((name) => [name, ordering]);
@@ -47,4 +53,14 @@ function orderingOfSet(args: readonly Buffer[]): Ordering | undefined {
   });
   if (options.some(isComparison)) return undefined;
   return options.some((option) => DEPENDENT_OPTIONS.includes(option)) ? 'leader' : 'optional';
+}
+
+/** Returns the claim of a command that does not keep its order by going to the leader. */
+export function claimWithoutLeader(command: ServerCommand, args: readonly Buffer[]): Claim {
+  if (isBarrier(command)) return 'barrier';
+  // A sharded channel is in the position of a key, but messages need not wait for each other.
+  if (isMessage(command)) return 'message';
+  if (command.keys.first === 0 || command.docs.group === 'pubsub') return 'free';
+  if (args.length > MANY_ARGUMENTS) return 'barrier';
+  return command.flags.includes('readonly') ? 'read' : 'write';
 }

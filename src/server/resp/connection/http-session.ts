@@ -11,7 +11,8 @@ import type { Clock } from '../../../host/host.ts';
 import type { Account } from '../../access/access-control.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
 import { newSession, type Session } from '../session/session.ts';
-import { Pipeline, type PipelineDependencies, type ReplySink } from './pipeline.ts';
+import type { ReplySink } from './ordered-replies.ts';
+import { Pipeline, type PipelineDependencies } from './pipeline.ts';
 
 export interface HttpSessionOptions {
   readonly account: Account;

@@ -65,7 +65,7 @@ import {
 } from '../session/counters.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import { recordWrite, type Session } from '../session/session.ts';
-import type { Effect } from './command-order.ts';
+import type { Effect } from './client-command.ts';
 import type { FastPathReplies } from './fast-path-replies.ts';
 import { beginFound, beginMissing, beginWritten, type ReceiptEncoder } from './kv-replies.ts';
 

@@ -2,14 +2,14 @@
 // SLOWLOG and MONITOR. Commands that are rejected or only queued do not pass through here, and the
 // commands that run in a transaction are recorded in its journal instead.
 
-import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { sampleKeys, touchKeys } from '../../../commands/command-keys.ts';
 import { monitorLine } from '../../../commands/logged-words.ts';
 import { isError, type Reply } from '../../../commands/replies/reply.ts';
 import { routeCommand } from '../routing/route-command.ts';
-import { type OnReply, sendSingleCommand } from '../routing/single-command.ts';
-import type { ClientCall } from '../session/client-call.ts';
+import { type ClientCall, SENT } from '../session/client-call.ts';
 import { callsOf, countError, countTime, isNextTimed } from '../session/counters.ts';
+import type { ClientCommand } from './client-command.ts';
 
 /**
  * MONITOR shows these commands after they have run, as in Redis: SELECT in its new database, EXEC
@@ -19,48 +19,56 @@ const SHOWN_AFTERWARDS = new Set(['select', 'exec', 'reset']);
 
 /**
  * Runs and records a command. Errors of the handler propagate unchanged. `isQueued` is set if the
- * reply is a part of the reply to EXEC.
+ * reply is a part of the reply to EXEC. With a `receiver` the result may be SENT, and recordReply()
+ * must then follow.
  */
-export function runRecorded(call: ClientCall, isQueued = false): MaybePromise<Reply> {
+export function runRecorded(
+  call: ClientCall,
+  isQueued = false,
+  receiver?: ClientCommand,
+): MaybePromise<Reply> {
   const { command, server } = call;
-  const isShownFirst = !server.diagnostics.hasMonitors || !SHOWN_AFTERWARDS.has(command.name);
-  if (isShownFirst) showToMonitors(call);
+  if (server.diagnostics.hasMonitors && !SHOWN_AFTERWARDS.has(command.name)) showToMonitors(call);
   recordKeys(call);
   const fromMs = server.clock.monotonicMs();
-  const finish = (reply?: Reply) => {
-    recordEnd(call, fromMs, reply);
-    // The pipeline counts the errors that it sends.
-    if (isQueued && reply !== undefined && isError(reply) && !reply.isCounted) {
-      countError(server.counters, reply.text, 1);
-    }
-    if (!isShownFirst) showToMonitors(call);
-  };
-  let reply: Reply | Promise<Reply> | undefined;
+  if (receiver !== undefined) {
+    receiver.call = call;
+    receiver.sinceMs = fromMs;
+  }
+  let reply: MaybePromise<Reply> | undefined;
   try {
-    reply = routeCommand(call);
-    return reply;
+    reply = routeCommand(call, receiver);
   } finally {
     // As in Redis, INFO does not include itself, and CONFIG RESETSTAT is the first call.
     callsOf(server.counters, command).calls += 1;
-    if (reply instanceof Promise) reply.then(finish, () => finish());
-    else finish(reply);
+    if (reply !== SENT) recordReply(call, fromMs, reply);
   }
+  return isQueued ? countQueuedError(call, reply) : reply;
 }
 
-/** Like runRecorded(), on the short path: see sendSingleCommand(). */
-export function sendRecorded(call: ClientCall, onReply: OnReply): boolean {
-  const fromMs = call.server.clock.monotonicMs();
-  const isSent = sendSingleCommand(call, (reply) => {
-    if (reply instanceof Promise) {
-      const finish = (each?: Reply) => recordEnd(call, fromMs, each);
-      reply.then(finish, () => finish());
-    } else recordEnd(call, fromMs, reply);
-    onReply(reply);
+/** Records the end of a call. `reply` is undefined if the handler has thrown. */
+export function recordReply(
+  call: ClientCall,
+  fromMs: number,
+  reply: MaybePromise<Reply> | undefined,
+): void {
+  if (reply instanceof Promise) recordLater(call, fromMs, reply);
+  else recordEnd(call, fromMs, reply);
+}
+
+function recordLater(call: ClientCall, fromMs: number, reply: Promise<Reply>): void {
+  reply.then(
+    (each) => recordEnd(call, fromMs, each),
+    () => recordEnd(call, fromMs, undefined),
+  );
+}
+
+/** The pipeline counts only the errors that are whole replies. */
+function countQueuedError({ server }: ClientCall, reply: MaybePromise<Reply>): MaybePromise<Reply> {
+  return thenOrNow(reply, (each) => {
+    if (isError(each) && !each.isCounted) countError(server.counters, each.text, 1);
+    return each;
   });
-  if (!isSent) return false;
-  recordKeys(call);
-  callsOf(call.server.counters, call.command).calls += 1;
-  return true;
 }
 
 function recordKeys(call: ClientCall): void {
@@ -71,7 +79,6 @@ function recordKeys(call: ClientCall): void {
   touchKeys(call);
 }
 
-/** `reply` is undefined if the handler has thrown. */
 function recordEnd(call: ClientCall, fromMs: number, reply: Reply | undefined): void {
   const { args, command, server, session } = call;
   const { clock, counters, diagnostics } = server;
@@ -83,11 +90,12 @@ function recordEnd(call: ClientCall, fromMs: number, reply: Reply | undefined): 
   diagnostics.slowLog.offer(args, tookMs, session);
   // WAIT is slow by request.
   if (!command.name.startsWith('wait')) diagnostics.latency.offer(command.flags, tookMs);
+  if (diagnostics.hasMonitors && SHOWN_AFTERWARDS.has(command.name)) showToMonitors(call);
 }
 
 function showToMonitors({ args, command, server, session }: ClientCall): void {
   const { diagnostics, clock } = server;
-  if (!diagnostics.hasMonitors || command.flags.includes('admin')) return;
+  if (command.flags.includes('admin')) return;
   diagnostics.show(
     monitorLine(args, `${session.database} ${session.remoteAddress}`, clock.wallUs()),
   );

@@ -33,11 +33,11 @@ import {
   type OpenTransaction,
   recordRejection,
 } from '../session/open-transaction.ts';
-import { countsAsWrite } from '../session/paused-writes.ts';
+import { pauseOf } from '../session/paused-writes.ts';
 import { findSelected } from '../session/selected-keyspace.ts';
 import type { Session } from '../session/session.ts';
-import { SENT } from './pending-command.ts';
-import { runRecorded, sendRecorded } from './recorded-call.ts';
+import type { ClientCommand } from './client-command.ts';
+import { runRecorded } from './recorded-call.ts';
 
 /** Commands that run immediately even after MULTI. MULTI and WATCH then return their own errors. */
 const RUNS_IN_TRANSACTION = new Set(['exec', 'discard', 'multi', 'watch', 'reset', 'quit']);
@@ -49,18 +49,31 @@ const SECOND_KEYSPACE = error(
 
 /**
  * Executes and counts a command. The result rejects only if the store does. It is SENT if the reply
- * will be passed to `received.onReply`.
+ * will be passed to `received.record`.
  */
 export function runCommand(received: ReceivedCommand): MaybePromise<Reply> {
+  return runAfterPause(received) ?? checkAndRun(received, received.record);
+}
+
+/** Returns undefined if the command need not wait for the end of CLIENT PAUSE. */
+function runAfterPause(received: ReceivedCommand): Promise<Reply> | undefined {
+  if (!received.server.diagnostics.hasPause) return undefined;
+  const pauseEnd = pauseOf(received.command, received);
+  return pauseEnd && runAfter(pauseEnd, received);
+}
+
+async function runAfter(pauseEnd: Promise<void>, received: ReceivedCommand): Promise<Reply> {
+  await pauseEnd;
+  // Skip the command if the client has disconnected meanwhile, or a subscription would never end.
+  if (received.session.isClosed) return null;
+  return await (runAfterPause(received) ?? checkAndRun(received, undefined));
+}
+
+function checkAndRun(
+  received: ReceivedCommand,
+  receiver: ClientCommand | undefined,
+): MaybePromise<Reply> {
   const { command, server, session, store } = received;
-  const pauseEnd = server.diagnostics.pauseOf(command, session, () =>
-    countsAsWrite(command, received),
-  );
-  if (pauseEnd !== undefined) {
-    // Skip the command if the client has disconnected meanwhile, or a subscription would never end.
-    const paused = { ...received, onReply: undefined };
-    return pauseEnd.then(() => (session.isClosed ? null : runCommand(paused)));
-  }
   const call = clientCall(received);
   if (session.clientDetector.isUndecided) {
     for (const key of sampleKeys(call)) session.clientDetector.record(slotOf(key), server.ownSlots);
@@ -70,17 +83,23 @@ export function runCommand(received: ReceivedCommand): MaybePromise<Reply> {
     if (isError(earlyReply)) callsOf(server.counters, command).rejected += 1;
     return earlyReply;
   }
-  if (received.onReply !== undefined && sendRecorded(call, received.onReply)) return SENT;
   const isTracked = session.tracking && isNextTracked(session.tracking, command.name);
-  if (store.limits.isOn && addsData(command)) return runWithRoom(call);
-  return runRecorded(isTracked && tracksReads(command) ? clientCall(received, true) : call);
+  if (!store.limits.isOn || !addsData(command)) {
+    const isTrackedRead = isTracked && tracksReads(command);
+    return runRecorded(isTrackedRead ? clientCall(received, true) : call, false, receiver);
+  }
+  // A blocking command only moves an element, and would hold its room while it waits.
+  const bytes = command.flags.includes('blocking') ? 0 : bytesOf(call.args);
+  if (receiver === undefined || !store.limits.tryReserve(call.keyspace, bytes)) {
+    return runWithRoom(call, bytes);
+  }
+  receiver.roomBytes = bytes;
+  return runRecorded(call, false, receiver);
 }
 
 /** Runs a write once eviction has made room for it, or rejects it. */
-function runWithRoom(call: ClientCall): MaybePromise<Reply> {
+function runWithRoom(call: ClientCall, bytes: number): MaybePromise<Reply> {
   const { command } = call;
-  // A blocking command only moves an element, and would hold its room while it waits.
-  const bytes = command.flags.includes('blocking') ? 0 : bytesOf(call.args);
   return call.store.limits.withRoom(call.session.keyspace, bytes, (refusal) => {
     const rejection = refusal === undefined ? recheckPermission(call) : replyOfRefusal(refusal);
     if (rejection === undefined) return runRecorded(call);

@@ -50,7 +50,9 @@ const ARGUMENT_OVERHEAD_BYTES = 150;
  * without room for them the value would be copied once more.
  */
 const CHUNK_BYTES = 64 * 1024;
-const REFUSED: Buffer[] = [];
+const NO_ARGUMENTS: Buffer[] = [];
+/** The array of a longer command grows as its arguments arrive, whatever count it declares. */
+const PRESIZED_ARGUMENTS_MAX = 64;
 /** Longer blank lines are parsed as inline commands without words. */
 const BLANK_LINE_BYTES_MAX = 32;
 
@@ -121,7 +123,9 @@ export class RespParser {
    * Number of bytes after `#from` that contain no line end, so that they are searched only once.
    */
   #searchedBytes = 0;
-  #args: Buffer[] = [];
+  /** The arguments of the current command, of which `#argumentCount` have arrived. */
+  #args = NO_ARGUMENTS;
+  #argumentCount = 0;
   /** Number of arguments of the current command that are still missing; 0 between two commands. */
   #argumentsLeft = 0;
   /** Length of the argument whose body comes next; -1 if its length line comes first. */
@@ -166,7 +170,7 @@ export class RespParser {
     if (!this.hasPartialCommand) return 0;
     const unparsed = this.#isOwnBuffer ? this.#bytes.length : this.#end - this.#from;
     const parsed = this.#commandBytes - Math.max(0, this.#bulkLength);
-    return parsed + ARGUMENT_OVERHEAD_BYTES * this.#args.length + unparsed;
+    return parsed + ARGUMENT_OVERHEAD_BYTES * this.#argumentCount + unparsed;
   }
 
   /** Returns the memory used by the command that next() returned last. */
@@ -179,7 +183,7 @@ export class RespParser {
    */
   refuse(text: string): void {
     this.#refusalText ??= text;
-    this.#args = [];
+    this.#dropArguments();
   }
 
   /** Returns and clears the error for a command that next() returned without arguments. */
@@ -370,10 +374,15 @@ export class RespParser {
       const isRead = this.#refusalText === undefined ? this.#readBody() : this.#skipBody();
       if (!isRead) return this.#needMore();
     }
-    if (this.#refusalText !== undefined) return REFUSED;
+    if (this.#refusalText !== undefined) return NO_ARGUMENTS;
     const args = this.#args;
-    this.#args = [];
+    this.#dropArguments();
     return args;
+  }
+
+  #dropArguments(): void {
+    this.#args = NO_ARGUMENTS;
+    this.#argumentCount = 0;
   }
 
   #needMore(): undefined {
@@ -390,7 +399,7 @@ export class RespParser {
   #fail(why: string): false {
     this.#error = `ERR Protocol error: ${why}`;
     this.#bytes = EMPTY;
-    this.#args = [];
+    this.#dropArguments();
     this.#from = this.#end = this.#argumentsLeft = 0;
     return false;
   }
@@ -443,9 +452,11 @@ export class RespParser {
     if (this.#bytes[stop] !== CR || this.#bytes[stop + 1] !== LF) {
       return this.#fail('invalid bulk length');
     }
-    const args = this.#args;
-    if (args.length === 0) args.push(this.#names.name(this.#bytes, start, stop));
-    else args.push(this.#bytes.subarray(start, stop));
+    const index = this.#argumentCount++;
+    if (index === 0) {
+      this.#args = new Array(Math.min(this.#argumentsLeft, PRESIZED_ARGUMENTS_MAX));
+      this.#args[0] = this.#names.name(this.#bytes, start, stop);
+    } else this.#args[index] = this.#bytes.subarray(start, stop);
     this.#from = stop + 2;
     this.#bulkLength = -1;
     this.#argumentsLeft--;

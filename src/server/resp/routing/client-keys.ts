@@ -4,7 +4,7 @@
 
 import type { Denial } from '../../../access/rights.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Call, Keys } from '../../../commands/call.ts';
 import {
   type AccessingCall,
@@ -17,7 +17,6 @@ import type { EventSink } from '../../../commands/keyspace-events.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import {
   BatchedRequests,
-  type CommandStream,
   type GetOutcome,
   type GetRequest,
   getBatched,
@@ -29,9 +28,9 @@ import {
   type WriteRequest,
   writeBatched,
 } from '../../../node/store.ts';
+import type { ClientCommand } from '../connection/client-command.ts';
 import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 import { logDenial } from '../session/client-rights.ts';
-import type { Ticket } from '../session/command-sequence.ts';
 import { keyspaceOf } from '../session/open-transaction.ts';
 import { recordWrite } from '../session/session.ts';
 import { runOnLeader } from './run-atomically.ts';
@@ -39,16 +38,15 @@ import { runOnLeader } from './run-atomically.ts';
 /** A command as its connection has received it. */
 export interface ReceivedCommand
   extends Pick<ClientCall, 'command' | 'args' | 'session' | 'store' | 'server'> {
-  readonly ticket?: Ticket | undefined;
-  /** Set if the command may take the short path (single-command.ts), and then gets its reply. */
-  readonly onReply?: ((reply: MaybePromise<Reply>) => void) | undefined;
+  /** Set if a pipeline runs the command. */
+  readonly record?: ClientCommand | undefined;
   /** Records the largest value that was read, so that the pipeline can limit its concurrency. */
   readonly usage?: { valueBytes: number } | undefined;
 }
 
 /** Returns the call of a command, in the keyspace that its connection has at this moment. */
 export function clientCall(received: ReceivedCommand, isTracked = false): ClientCall {
-  const { args, command, server, session, store, ticket } = received;
+  const { args, command, record, server, session, store } = received;
   const keys = new ClientKeys(received);
   return {
     command,
@@ -64,7 +62,7 @@ export function clientCall(received: ReceivedCommand, isTracked = false): Client
     session,
     store,
     server,
-    ticket,
+    proposal: record?.isReserved ? record : undefined,
   };
 }
 
@@ -81,9 +79,8 @@ class ClientKeys implements Keys, Effects {
     this.hits = received.server.counters;
   }
 
-  /** With a ticket, a retry would come after the later commands of the connection. */
   get mayRetry(): boolean {
-    return this.#received.ticket === undefined;
+    return true;
   }
 
   nowMs(): number {
@@ -91,17 +88,11 @@ class ClientKeys implements Keys, Effects {
   }
 
   get(request: GetRequest): MaybePromise<GetOutcome> {
-    const { store, ticket } = this.#received;
-    if (ticket !== undefined)
-      return this.#send(ticket, (stream) => store.get({ ...request, stream }));
-    return getBatched(store, request);
+    return getBatched(this.#received.store, request);
   }
 
   write(request: WriteRequest): MaybePromise<WriteOutcome> {
-    const { store, ticket } = this.#received;
-    if (ticket !== undefined)
-      return this.#send(ticket, (stream) => store.write({ ...request, stream }));
-    return writeBatched(store, request);
+    return writeBatched(this.#received.store, request);
   }
 
   runAtomically({ args, command, isTracked, keyspace }: Call): Promise<Reply> {
@@ -109,21 +100,8 @@ class ClientKeys implements Keys, Effects {
     return runOnLeader({ ...clientCall(received, isTracked), keyspace });
   }
 
-  batch(keyspace: KeyspaceNumber, keys: KeyList): BatchedRequests | undefined {
-    const { store, ticket } = this.#received;
-    return ticket === undefined ? new BatchedRequests(store, keyspace, keys) : undefined;
-  }
-
-  /**
-   * Delays the outcome so that its events follow those of the connection's earlier transactions.
-   */
-  #send<Outcome extends GetOutcome | WriteOutcome>(
-    ticket: Ticket,
-    request: (stream: CommandStream) => MaybePromise<Outcome>,
-  ): MaybePromise<Outcome> {
-    const sending = ticket.send(request);
-    if (!this.events.isOn) return sending;
-    return thenOrNow(sending, (outcome) => thenOrNow(ticket.whenFirst(), () => outcome));
+  batch(keyspace: KeyspaceNumber, keys: KeyList): BatchedRequests {
+    return new BatchedRequests(this.#received.store, keyspace, keys);
   }
 
   beforeRead({ keyspace }: AccessingCall, key: Buffer): void {

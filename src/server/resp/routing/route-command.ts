@@ -18,14 +18,18 @@ import {
   type ScriptCall,
 } from '../../../commands/scripts/script-cache.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
-import type { ClientCall } from '../session/client-call.ts';
+import type { ClientCall, ReplyReceiver } from '../session/client-call.ts';
 import { runBlocking } from './blocking-commands.ts';
 import { listOfCall, runAtomically, runOnLeader } from './run-atomically.ts';
+import { runSingleCommand } from './single-command.ts';
 
 /** Runs a command that has passed all checks. */
-export function routeCommand(call: ClientCall): MaybePromise<Reply> {
+export function routeCommand(call: ClientCall, receiver?: ReplyReceiver): MaybePromise<Reply> {
   const { run } = call.command;
   if (run === undefined) return null;
+  const isSingle =
+    call.command.keys.first > 0 && !run.resolveScript && call.command.name !== 'msetnx';
+  if (call.proposal !== undefined && isSingle) return runSingleCommand(call, receiver);
   if (run.isOnLeader) return run.mayBlock?.(call.args) ? runBlocking(call) : runOnLeader(call);
   if (run.resolveScript === undefined) return run(call);
   return thenOrNow(run.resolveScript(call), (found) => {

@@ -14,6 +14,7 @@
 // A transaction across slots waits on this node while its keyspace is gathered
 // (protocol/partitioning.ts). If only its run shows that it spans slots, that run is undone first.
 
+import { assert } from '../../../base/assert.ts';
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
@@ -50,9 +51,9 @@ import {
 } from '../../../commands/transactions/transaction-codec.ts';
 import { sleep } from '../../../host/host.ts';
 import {
-  type CommandStream,
   findKeyspaceByNumber,
   type Keyspace,
+  type SubmittedOutcome,
   TRANSACTION_BYTES_MAX,
   type WaitOutcome,
   type WaitRequest,
@@ -165,8 +166,10 @@ export function extraMsOfCommand({ categories }: ServerCommand): number {
 }
 
 /** Returns the time that a command gets for the commands that are pipelined before it. */
-export function extraMsOfPipeline({ server, ticket }: ClientCall): number {
-  return Math.min(ticket?.countEarlier() ?? 0, server.limits.inFlightMax) * MS_PER_EARLIER_COMMAND;
+export function extraMsOfPipeline({ server, proposal }: ClientCall): number {
+  return (
+    Math.min(proposal?.countEarlier() ?? 0, server.limits.inFlightMax) * MS_PER_EARLIER_COMMAND
+  );
 }
 
 /** Returns the list that consists of the command of `call`. */
@@ -357,7 +360,7 @@ class AtomicRun {
   }
 
   async #submit(message: TransactionMessage, bytes: Buffer): Promise<Attempt> {
-    const { store, ticket } = this.#call;
+    const { store } = this.#call;
     const mayWait = message.kind === 'commands' && message.flags.mayWait;
     // A script may wait for a thread as long as it may then run.
     const extraMs =
@@ -369,19 +372,21 @@ class AtomicRun {
     const { slot } = message;
     const { blocking, isReadOnly, script, multi } = this.#work;
     const isSingleRead = isReadOnly && script === undefined && multi === undefined;
-    const submit = (stream?: CommandStream) => {
-      const request = { keyspace, slot, transaction: bytes, extraMs, stream, isSingleRead };
-      return store.transactions.submit(request);
-    };
+    const proposal = message.kind === 'commit' ? undefined : this.#call.proposal;
+    const request = { keyspace, slot, transaction: bytes, extraMs, proposal, isSingleRead };
     const outcome = await (typeof blocking === 'function'
       ? blocking({ keyspace, slot, transaction: bytes, isReadOnly })
-      : (ticket?.send(submit) ?? submit()));
+      : new Promise<SubmittedOutcome>((onOutcome) =>
+          store.transactions.submit({ ...request, onOutcome }),
+        ));
+    if (outcome.kind === 'failed') throw outcome.error;
+    assert(outcome.kind !== 'direct', 'a transaction needs the log');
     if (outcome.kind === 'waited') return { kind: 'failed', reply: WAITED };
     if (outcome.kind !== 'executed') return { kind: 'failed', reply: this.#failureReply(outcome) };
     this.#receipt = outcome.receipt;
     const result = decodeResult(outcome.result);
     // The later commands of the connection must be held back at once.
-    if (result.kind === 'declined' || result.kind === 'across-slots') await ticket?.runAlone();
+    if (result.kind === 'declined' || result.kind === 'across-slots') await proposal?.whenFirst();
     return result;
   }
 
@@ -396,8 +401,8 @@ class AtomicRun {
    * nodes.
    */
   async #runHereAlone(): Promise<Attempt> {
-    const { server, ticket } = this.#call;
-    await ticket?.runAlone();
+    const { server, proposal } = this.#call;
+    await proposal?.whenFirst();
     const queue = `${this.#keyspace.number}:${this.#slot}`;
     return await server.work.enqueue(queue, () => this.#runHere(true));
   }
@@ -407,7 +412,7 @@ class AtomicRun {
    * of commands without declared keys, which is declined as soon as it has found its slot.
    */
   async #runHere(isFinal = false): Promise<Attempt> {
-    const { server, store, ticket } = this.#call;
+    const { server, store, proposal } = this.#call;
     const { commands, script, multi } = this.#work;
     let isAcrossSlots = false;
     const keys = new StagedKeys({
@@ -422,7 +427,7 @@ class AtomicRun {
       onFirstSlot: (slot) => {
         this.#slot = slot;
         if (!isFinal && this.#suitsLeader) throw DECLINED;
-        return ticket?.runAlone();
+        return proposal?.whenFirst();
       },
     });
     this.#trackedKeys = undefined;
@@ -520,7 +525,7 @@ class AtomicRun {
   async #finish({ reply, journal }: Extract<Attempt, { kind: 'done' }>): Promise<Reply> {
     const call = this.#call;
     // The messages of a connection are published in the order of its commands.
-    const earlier = call.ticket?.whenFirst();
+    const earlier = call.proposal?.whenFirst();
     if (earlier !== undefined) await earlier;
     if (this.#receipt !== undefined) recordWrite(call.session, this.#receipt);
     const replaying = replayJournal(call, journal, {

@@ -41,7 +41,7 @@ export function runForScript(
 ): MaybePromise<Reply> {
   const command = call.command as ServerCommand;
   if (!isMessage(command)) {
-    return command.run?.({ ...call, command, server, session, store, ticket: undefined }) ?? null;
+    return command.run?.({ ...call, command, server, session, store, proposal: undefined }) ?? null;
   }
   // The message is sent when the script commits. The reply is the number of subscribers.
   const { journal, subscriptions } = call.transaction as Transaction;

@@ -2,10 +2,11 @@
 // its `Call`. The server's own commands, such as CLIENT and INFO, also see the connection and the
 // node.
 
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Call } from '../../../commands/call.ts';
 import { type Command, commandGroup, type Row } from '../../../commands/command.ts';
-import type { Store } from '../../../node/store.ts';
-import type { Ticket } from './command-sequence.ts';
+import type { Reply } from '../../../commands/replies/reply.ts';
+import type { Proposal, Store } from '../../../node/store.ts';
 import type { RespServerInfo } from './server-state.ts';
 import type { Session } from './session.ts';
 
@@ -14,9 +15,21 @@ export interface ClientCall extends Call {
   readonly session: Session;
   readonly store: Store;
   readonly server: RespServerInfo;
-  /** Set if earlier commands of the connection may still be on their way to the leader. */
-  readonly ticket: Ticket | undefined;
+  /**
+   * The command's record, if it has a place in the client queue of its connection. Earlier commands
+   * may then still be on their way, so the command must use its keys on the leader.
+   */
+  readonly proposal: Proposal | undefined;
 }
+
+/** Takes the reply of a command that runs on the leader, which saves a promise. */
+export interface ReplyReceiver {
+  /** Called once, after the start of the command has returned SENT. */
+  onReply(reply: MaybePromise<Reply>): void;
+}
+
+/** Stands for a reply that a ReplyReceiver will get. */
+export const SENT: Reply = { kind: 'silence' };
 
 export type ServerCommand = Command<ClientCall>;
 export type ServerRow = Row<ClientCall>;

@@ -36,10 +36,10 @@ interface Server {
   readonly tracking: Tracking;
 }
 
+/** See ClientCommand. */
 interface CommandState {
-  readonly command: CommandSpec | undefined;
-  readonly isStarted: boolean;
-  readonly isSettled: boolean;
+  readonly spec: CommandSpec | undefined;
+  readonly stage: 'arrived' | 'running' | 'answered' | 'finished';
 }
 
 export interface SessionCommands {
@@ -141,10 +141,10 @@ export class DatabaseGate {
 
   hasUnfinishedWrites(): boolean {
     for (const { list } of this.#sessions.values()) {
-      for (const { command, isSettled } of list()) {
-        if (command === undefined || isSettled) continue;
-        if (command.flags.includes('blocking')) break;
-        if (command.flags.includes('write')) return true;
+      for (const { spec, stage } of list()) {
+        if (spec === undefined || stage === 'answered' || stage === 'finished') continue;
+        if (spec.flags.includes('blocking')) break;
+        if (spec.flags.includes('write')) return true;
       }
     }
     return false;
@@ -152,9 +152,9 @@ export class DatabaseGate {
 
   findCompoundWrite(): string | undefined {
     for (const { list } of this.#sessions.values()) {
-      for (const { command, isSettled, isStarted } of list()) {
-        const isRunning = command !== undefined && isStarted && !isSettled;
-        if (isRunning && COMPOUND_WRITES.has(command.name)) return command.name;
+      for (const { spec, stage } of list()) {
+        const isRunning = spec !== undefined && stage === 'running';
+        if (isRunning && COMPOUND_WRITES.has(spec.name)) return spec.name;
       }
     }
     return undefined;

@@ -123,6 +123,10 @@ export class Diagnostics {
     return this.hasMonitors || this.#pause !== undefined || this.slowLog.isExhaustive;
   }
 
+  get hasPause(): boolean {
+    return this.#pause !== undefined;
+  }
+
   get hasMonitors(): boolean {
     return this.#watchers.size > 0 || this.relayLine !== undefined;
   }

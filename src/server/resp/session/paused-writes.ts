@@ -11,6 +11,11 @@ type PausedCall = Pick<ClientCall, 'args' | 'server' | 'session' | 'store'>;
 
 const REPLICATED = ['publish', 'spublish', 'pfcount'];
 
+/** Returns a promise if the command must wait for the end of CLIENT PAUSE. */
+export function pauseOf(command: CommandSpec, call: PausedCall): Promise<void> | undefined {
+  return call.server.diagnostics.pauseOf(command, call.session, () => countsAsWrite(command, call));
+}
+
 /** For EXEC, the result concerns the queued commands. */
 export function countsAsWrite(command: CommandSpec, call: PausedCall): boolean {
   const { transaction } = call.session;
