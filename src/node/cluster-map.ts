@@ -224,9 +224,8 @@ export class ClusterMap implements ClusterView {
   refuseOverruled(number: KeyspaceNumber): void {
     if (!this.isOverruled(number)) return;
     const { name } = this.keyspace(number);
-    const nameOf = (member: MemberIndex) => this.nameOf(member);
-    const others = this.fingerprints.linearizableOn(number).map(nameOf).join(', ');
-    const self = nameOf(this.self);
+    const others = this.fingerprints.linearizableOn(number).map(this.nameOf, this).join(', ');
+    const self = this.nameOf(this.self);
     const where = `on ${others}, but not on ${self}, which therefore rejects requests for it`;
     const why = `keyspace ${number} ("${name}") is linearizable ${where}`;
     const fix = 'Run kvorum keyspace alter on a node with the right definition.';

@@ -125,6 +125,7 @@ test('a command is suspended, and keeps its time, while an earlier command prepa
   deepEqual(client.take(), []);
   equal(behind.isSuspended, true);
   client.submit(slow);
+  slow.deadlineMs = 11 * BUDGET_MS;
   deepEqual(client.take(10 * BUDGET_MS), [1, 2]);
   equal(behind.isSuspended, false);
 });

@@ -73,6 +73,7 @@ export class ClientQueue implements ProposalQueue {
   /** Gives a proposal the last place, until it is done. */
   add(proposal: Proposal): void {
     assert(proposal.number === 0, 'a proposal has one place');
+    if (this.#first === undefined) this.#progress = 'none';
     proposal.queue = this;
     proposal.number = ++this.#lastNumber;
     if (this.#last === undefined) this.#first = proposal;
@@ -93,10 +94,6 @@ export class ClientQueue implements ProposalQueue {
     if (!proposal.isDone) proposal.withdraw();
     proposal.isReserved = false;
     const hasDelayed = proposal.finalResult === undefined || proposal.number <= this.#aloneUntil;
-    if (hasDelayed && proposal === this.#first) {
-      if (proposal.finalResult === undefined || this.#progress === 'none')
-        this.#progress = 'advanced';
-    }
     this.#removeDone();
     if (hasDelayed) this.#schedule();
   }
@@ -127,6 +124,8 @@ export class ClientQueue implements ProposalQueue {
         this.#suspendWaiting();
         break;
       }
+      if (proposal.isSuspended && this.#progress !== 'stalled') this.#advancedMs = nowMs;
+      proposal.setSuspended(false);
       const advancedMs = this.#advancedMs;
       if (advancedMs !== undefined) {
         proposal.deadlineMs = Math.max(proposal.deadlineMs, advancedMs + proposal.budgetMs);
@@ -184,7 +183,6 @@ export class ClientQueue implements ProposalQueue {
   // A proposal reports its transitions through the following methods.
 
   noteSubmitted(proposal: Proposal): void {
-    if (proposal === this.#first) this.#progress = proposal.next ? 'advanced' : 'none';
     if (proposal.number <= this.#aloneUntil) this.#cursor = this.#first;
     this.#schedule();
   }

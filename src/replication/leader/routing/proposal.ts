@@ -208,7 +208,6 @@ export class Proposal {
   markQueued(): void {
     assert(this.#state === 'waiting', 'a proposal leaves its client queue once at a time');
     this.#state = 'queued';
-    this.setSuspended(false);
     this.queue.noteOpened(this);
   }
 

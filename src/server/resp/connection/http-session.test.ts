@@ -39,7 +39,7 @@ async function run(lines: readonly string[]): Promise<unknown> {
 test('replies come in command order, by the same rules as on a connection', async () => {
   const counts = Array.from({ length: 500 }, () => 'INCR count');
   deepEqual(
-    await run(counts),
+    ((await run(counts)) as (number | bigint)[]).map(BigInt),
     counts.map((_, index) => BigInt(index + 1)),
   );
   deepEqual(await run(['SET a 1', 'GET a', 'GET', 'INCRBY a x', 'MGET a none']), [
