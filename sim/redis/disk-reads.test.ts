@@ -142,6 +142,17 @@ for (const [cache, memoryShare] of [
     const missing = await cold.measure('n1', getsOf(keysOf('missing', 12)));
     deepEqual(missing, { replies: Array(12).fill('null'), blocks: 0, values: 0, left: 0 });
 
+    const own = large.filter((key) => cold.cluster.holders(`0/${key}`).includes('n1'));
+    const lengths = await cold.measure(
+      'n1',
+      own.map((key) => ['STRLEN', key]),
+    );
+    deepEqual(
+      lengths.replies,
+      own.map(() => `${LARGE_BYTES}`),
+    );
+    deepEqual([lengths.values, lengths.left], [0, 0], 'a replica reads no value for its length');
+
     // The leader reads each value, and the follower that checks it reads none.
     const scripts = counted.map((key) => ['EVAL', 'return #redis.call("GET", KEYS[1])', 1, key]);
     const checked = await cold.measure('n1', scripts);

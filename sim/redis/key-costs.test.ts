@@ -91,3 +91,14 @@ for (const size of [3, 6]) {
     });
   });
 }
+
+test('a batched read does not trust a collection that other replicas have replaced', async () => {
+  const s = await CostScenario.start(3);
+  await s.send('n2', 'HSET', 'k', 'f', 'v');
+  await s.world.runFor(1_000);
+  equal(await s.send('n1', 'TYPE', 'k'), 'hash');
+  s.world.network.setLink('n2', 'n1', { delayMsMin: 500 });
+  await s.send('n2', 'SET', 'k', 'v');
+  equal(await s.send('n1', 'TYPE', 'k'), 'string');
+  equal(s.cluster.node('n1')?.plain.counters.unbatched.replies, 1);
+});

@@ -68,6 +68,18 @@ test('a pipeline of SETs loads its keys together, and stays in order and in batc
   ok(waits.callCount() >= 3 && waits.callCount() <= KEYS.length, `${waits.callCount()} waits`);
 });
 
+test('an MSET stays in batches, and reads one block for each key and replica', async (t) => {
+  const scenario = await beginColdKeys();
+  const { merges, writes } = mockUnbatched(t);
+  const cachedBlocks = t.mock.method(BlockCache.prototype, 'put').mock;
+  equal(await scenario.send('n1', 'MSET', ...KEYS.flatMap((key) => [key, key])), 'OK');
+  await scenario.world.runFor(10);
+  deepEqual([writes.callCount(), merges.callCount()], [0, 0]);
+  equal(scenario.cluster.node('n1')?.plain.counters.unbatched.key, 0);
+  equal(cachedBlocks.callCount(), 3 * KEYS.length);
+  deepEqual(await scenario.send('n1', 'MGET', ...KEYS), KEYS);
+});
+
 test('a slow read delays only its own SET, which a replica confirms after storing it', async () => {
   const scenario = await beginColdKeys();
   const { cluster, world } = scenario;

@@ -61,6 +61,8 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
   /** The request that is being offered to the fast path, and whether it needs no confirmation. */
   #index = 0;
   #isFinal = false;
+  /** Whether that request is the first attempt of a write. It waits for the disk only once. */
+  #mayWaitForKey = false;
   /** The indexes of the reads that wait for their turn at the coordinator. */
   #waitingReads: number[] | undefined;
   #unbatchedReadCount = 0;
@@ -92,10 +94,17 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
       this.#runUnbatched(index, change);
       return;
     }
-    if (this.#offer(index, change)) return;
+    this.#mayWaitForKey = true;
+    const isAccepted = this.#offer(index, change);
+    this.#mayWaitForKey = false;
+    if (isAccepted) return;
     const loading = this.#target.plain.load(this.#keyspace, keySpan);
     if (loading === undefined) this.#runUnbatched(index, change);
     else void this.#writeAfter(loading, index, change);
+  }
+
+  waitForKey(): boolean {
+    return this.#mayWaitForKey;
   }
 
   async #writeAfter(loading: Promise<void>, index: number, change: Change): Promise<void> {
