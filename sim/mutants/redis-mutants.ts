@@ -138,8 +138,8 @@ const MUTANTS: readonly Mutant[] = [
     name: 'a refused write has its keyspace event',
     oracle: /^false event:/,
     file: 'src/commands/access/key-access.ts',
-    text: "if (outcome.kind !== 'ok') return toResult(outcome);",
-    becomes: "if (outcome.kind !== 'ok') return this.publish('set', key) ?? toResult(outcome);",
+    text: "if (outcome.kind !== 'ok') return;",
+    becomes: "if (outcome.kind !== 'ok') return this.publish('set', key);",
   },
   {
     name: 'keyspace events stay on the node of the writer',

@@ -29,7 +29,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     name: 'plain writes go on while a snapshot is taken',
     file: 'src/replication/load/admission.ts',
     text: "(kind === 'write' && this.#writePause !== undefined)",
-    becomes: 'false',
+    becomes: '(false)',
   },
   {
     name: 'a snapshot does not wait until a majority has applied the log',
