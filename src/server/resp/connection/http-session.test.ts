@@ -39,15 +39,15 @@ async function run(lines: readonly string[]): Promise<unknown> {
 test('replies come in command order, by the same rules as on a connection', async () => {
   const counts = Array.from({ length: 500 }, () => 'INCR count');
   deepEqual(
-    ((await run(counts)) as (number | bigint)[]).map(BigInt),
-    counts.map((_, index) => BigInt(index + 1)),
+    await run(counts),
+    counts.map((_, index) => index + 1),
   );
   deepEqual(await run(['SET a 1', 'GET a', 'GET', 'INCRBY a x', 'MGET a none']), [
     ...['+OK', '1', "-ERR wrong number of arguments for 'get' command"],
     ...['-ERR value is not an integer or out of range', ['1', null]],
   ]);
   deepEqual(await run(['MULTI', 'INCR a', 'GET a', 'EXEC']), [
-    ...['+OK', '+QUEUED', '+QUEUED', [2n, '2']],
+    ...['+OK', '+QUEUED', '+QUEUED', [2, '2']],
   ]);
 });
 
