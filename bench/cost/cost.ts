@@ -15,7 +15,8 @@ export const USAGE = `[KIND …] [options]
   KIND              ${NAMES.join(', ')}; all by default
                     mget and mset have 20 keys, exec has two counters, and list is LPUSH with RPOP
   --top 10          the number of functions, files and folders listed; 0 takes no profiles
-  --cpu             also lists where the main thread spends its time
+  --cpu             also lists where the main thread spends its time; a busy machine
+                    overstates the share of system calls
   --profile leader  the node that is profiled: leader or follower
   --connect leader  the node to which the clients connect: leader or follower
   --pipeline 16     the number of operations that a connection sends at once

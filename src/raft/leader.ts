@@ -12,7 +12,18 @@ import type { AppendReply, AppendRequest, LogEntry } from '../protocol/log-messa
 import { entriesAfter, epochOf, lastOf, withEntry } from './log-state.ts';
 import { isMajority, majorityOf } from './majority.ts';
 import { applyCommitted, changeLog, liveOthersOf, stepDown } from './member.ts';
-import type { Backlog, Follower, Leader, Pace, Raft, Send, Step, Synced, View } from './state.ts';
+import type {
+  Backlog,
+  Follower,
+  Leader,
+  Pace,
+  Progress,
+  Raft,
+  Send,
+  Step,
+  Synced,
+  View,
+} from './state.ts';
 import { isTrusted } from './trust.ts';
 import { shownBy } from './visibility.ts';
 
@@ -146,22 +157,39 @@ function followerOf({ leader }: Raft, member: MemberIndex): Follower | undefined
 /** Moves the committed and visible positions as far as the members' progress allows. */
 export function advance(step: Step): void {
   const { actions, raft, view } = step;
-  const { id, leader, log } = raft;
+  const { leader, log } = raft;
   if (leader === undefined) return;
   const last = log.entries.findLast(({ position }) => {
     return position <= raft.committed || isCommittable(step, leader, position);
   });
   raft.committed = Math.max(raft.committed, last?.position ?? 0);
-  const members = [leader.own, ...leader.followers];
-  const reachedByMajority = (positions: number[]) => {
-    const position = positions.sort((a, b) => b - a)[majorityOf(id.members, view) - 1] as number;
-    return Math.min(position, raft.committed);
-  };
-  const shown = reachedByMajority(members.map(shownBy));
-  leader.visible = Math.max(leader.visible, shown);
-  leader.applied = Math.max(leader.applied, reachedByMajority(members.map((each) => each.applied)));
+  leader.visible = Math.max(leader.visible, reachedByMajority(step, leader, shownBy));
+  leader.applied = Math.max(leader.applied, reachedByMajority(step, leader, appliedBy));
   if (!view.expectsEntry || leader.visible < raft.committed) announce(step);
   actions.push({ kind: 'progress' });
+}
+
+/** Returns the highest committed position that a majority has reached. */
+function reachedByMajority(
+  { raft, view }: Step,
+  { followers, own }: Leader,
+  positionOf: (member: Progress) => number,
+): number {
+  const majority = majorityOf(raft.id.members, view);
+  const members = [own, ...followers];
+  // For a few members, counting is much cheaper than sorting.
+  let highest = 0;
+  for (const member of members) {
+    const position = positionOf(member);
+    let count = 0;
+    for (const other of members) if (positionOf(other) >= position) count += 1;
+    if (count >= majority) highest = Math.max(highest, position);
+  }
+  return Math.min(highest, raft.committed);
+}
+
+function appliedBy({ applied }: Progress): number {
+  return applied;
 }
 
 function isCommittable({ raft, view }: Step, leader: Leader, position: number): boolean {

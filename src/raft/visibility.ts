@@ -30,7 +30,9 @@ export function shownBy({ applied, matched }: Progress): number {
 
 /** Returns the members that have durably applied the entry at `position`. */
 export function membersWith({ followers, own }: Leader, position: number): MemberIndex[] {
-  return [own, ...followers].filter((each) => each.applied >= position).map((each) => each.member);
+  const members = own.applied >= position ? [own.member] : [];
+  for (const { applied, member } of followers) if (applied >= position) members.push(member);
+  return members;
 }
 
 /**
