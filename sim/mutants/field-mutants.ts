@@ -6,13 +6,13 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
   {
     name: 'a transaction reads a hash without expiring its fields',
     file: 'src/replication/leader/execution/transaction-execution.ts',
-    text: "expireFields(this.#writeSet, { slot, key }, 'transaction');",
+    text: "expireFields(this.#keys, { slot, key }, 'transaction');",
     becomes: "'unchanged';",
   },
   {
     name: 'a write finds a hash whose last field has expired',
-    file: 'src/replication/leader/execution/write-set.ts',
-    text: '(hash && hasOnlyExpiredFields(hash, this.nowMs))',
+    file: 'src/replication/leader/execution/batch-keys.ts',
+    text: '(hash && hasOnlyExpiredFields(hash, this.writeSet.nowMs))',
     becomes: '(hash && false)',
   },
   {

@@ -4,7 +4,6 @@
 import type { Mutant } from './mutant.ts';
 
 const CHECK = 'src/replication/leader/execution/check.ts';
-const WRITE_SET = 'src/replication/leader/execution/write-set.ts';
 const EXECUTOR = 'src/replication/leader/execution/executor.ts';
 const FORWARDING = 'src/replication/leader/routing/forwarding.ts';
 const HAND_OVER = 'src/replication/leader/log/hand-over.ts';
@@ -41,19 +40,19 @@ const EXECUTION: readonly Mutant[] = [
   {
     name: 'a leader does not have its reads checked',
     file: READS,
-    text: 'if (!isTrusted || !this.#isOwnWrite(at, object)) this.#unchecked.push(read);',
+    text: 'if (!isTrusted || !this.isOwnWrite(record)) this.#unchecked.push(record);',
     becomes: '',
   },
   {
     name: 'a read does not ask whether its node still leads',
     file: BATCH,
-    text: 'if (reads.hasUnchecked || !(this.#isConfirmed || hasEntry)) {',
+    text: 'if (reads.hasUnchecked || this.#mustConfirmTerm(run)) {',
     becomes: 'if (reads.hasUnchecked) {',
   },
   {
     name: 'a check ignores that a follower has promised a later term',
     file: CHECK,
-    text: 'if (reply.term > this.#term) {',
+    text: 'if (reply.term > term) {',
     becomes: 'if (false) {',
   },
   {
@@ -66,26 +65,26 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a read does not wait for the write that it shows',
-    file: EXECUTOR,
-    text: 'this.#logged.push({ batch, position,',
-    becomes: 'this.#logged.push({ batch, position: hasEntry ? position : 0,',
+    file: 'src/replication/leader/execution/logged-batches.ts',
+    text: 'this.#batches.push({\n      position,',
+    becomes: "this.#batches[hasEntry ? 'push' : 'unshift']({ position: hasEntry ? position : 0,",
   },
   {
     name: 'a logged write is ordered by the present time',
-    file: WRITE_SET,
+    file: 'src/replication/leader/execution/batch-keys.ts',
     text: 'order: hasOrder ? order : undefined,',
     becomes: 'order: undefined,',
   },
   {
     name: 'a conditional write loses to the version that its client has read',
-    file: WRITE_SET,
+    file: 'src/replication/leader/execution/batch-keys.ts',
     text: "isBehind ? 'blind' : ",
     becomes: '',
   },
   {
     name: 'a leader that cannot apply its entries goes on leading',
-    file: EXECUTOR,
-    text: '!isApplyStuck && ',
+    file: 'src/replication/leader/execution/disk-health.ts',
+    text: 'isApplyStuck || ',
     becomes: '',
   },
   {
@@ -96,8 +95,8 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a leader does not notice that a read which it went on without hangs',
-    file: EXECUTOR,
-    text: 'isBatchStuck ||= this.#slowReads.waitingSinceMs < limitMs;',
+    file: 'src/replication/leader/execution/disk-health.ts',
+    text: 'slowReads.waitingSinceMs < limitMs || ',
     becomes: '',
   },
   {
@@ -109,12 +108,12 @@ const EXECUTION: readonly Mutant[] = [
   {
     name: 'a leader writes below the timestamps that it finds in its data',
     file: READS,
-    text: 'positionIn(object.context), time);',
-    becomes: 'positionIn(object.context));',
+    text: 'latestOf(object)?.time ?? 0',
+    becomes: '0',
   },
   {
     name: 'an expiry that a client has seen is not logged',
-    file: WRITE_SET,
+    file: 'src/replication/leader/execution/batch-keys.ts',
     text: 'if (latest.dot.actor === LOG && (isAlive || latest.isTombstone)) return object;',
     becomes: 'if (latest.dot.actor === LOG) return object;',
   },
@@ -144,7 +143,7 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a command overtakes a refused command of its connection',
-    file: BATCH,
+    file: 'src/replication/leader/execution/batch-admission.ts',
     text: '!queue.isBehindRefusal(proposal) &&',
     becomes: '',
   },
@@ -180,7 +179,7 @@ const SURROUNDINGS: readonly Mutant[] = [
   {
     name: 'a group stops while the other side of a migration is unreachable',
     file: EXECUTOR,
-    text: 'this.#leaderLog.repeatFailedCopies();',
+    text: 'this.leader.log.repeatFailedCopies();',
     becomes: '',
   },
   {
@@ -191,15 +190,15 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'a barrier does not wait for objects that were logged again',
-    file: EXECUTOR,
-    text: 'copies.isCopiedUpTo(position)',
+    file: 'src/replication/leader/execution/logged-batches.ts',
+    text: 'log.copies.isCopiedUpTo(position)',
     becomes: 'true',
   },
   {
     name: 'a slot accepts writes although its other side stores nothing',
-    file: BATCH,
-    text: 'if (copies.isEmpty) return undefined;',
-    becomes: 'if (copies) return undefined;',
+    file: 'src/replication/leader/execution/batch-run.ts',
+    text: 'if (copies.isEmpty) return result;',
+    becomes: 'if (copies) return result;',
   },
   {
     name: 'a slot that is being rebuilt fails the commands of other slots',
@@ -233,7 +232,7 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'a receipt lists a follower that has skipped the write',
-    file: EXECUTOR,
+    file: 'src/replication/leader/execution/logged-batches.ts',
     text: 'if (previous > position) this.#skipped[follower] = previous;',
     becomes: '',
   },

@@ -91,8 +91,8 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'marks count towards a W above a majority',
     file: 'src/replication/leader/execution/required-copies.ts',
-    text: 'group.majority - others.length >= share.needed',
-    becomes: 'true',
+    text: 'group.majority - otherCount < share.needed',
+    becomes: 'false',
   },
   {
     name: 'a comparison outlasts its topology behind a mark',

@@ -3,7 +3,6 @@
 
 import type { Mutant } from './mutant.ts';
 
-const WRITE_SET = 'src/replication/leader/execution/write-set.ts';
 const CACHE = 'src/replication/pages/hot-pages.ts';
 const FLUSHED = 'src/replication/pages/flushed-heads.ts';
 const SWEEP = 'src/replication/pages/sweep.ts';
@@ -14,8 +13,8 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a leader does not have the pages of earlier terms checked',
     file: 'src/replication/leader/execution/batch-reads.ts',
-    text: 'if (!isTrusted || !this.#isOwnWrite(at, object))',
-    becomes: 'if (!isPage(at) && (!isTrusted || !this.#isOwnWrite(at, object)))',
+    text: 'if (!isTrusted || !this.isOwnWrite(record))',
+    becomes: 'if (!record.isPage && (!isTrusted || !this.isOwnWrite(record)))',
   },
   {
     name: 'a leader uses the cached pages of an earlier leadership',
@@ -73,7 +72,7 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'pages are freed although only the leader has the write that replaced their head',
     file: SWEEP,
-    text: 'else writeSet.replicate(slot, key);',
+    text: 'else keys.replicate(slot, key);',
     becomes: '',
   },
   {
@@ -102,14 +101,14 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a full disk rejects pops',
-    file: WRITE_SET,
+    file: 'src/replication/leader/execution/batch-keys.ts',
     text: 'return sizeOfValue(write) > sizeOfValue(previous);',
     becomes: 'return true;',
   },
   {
     name: 'the last entry with the new pages of a large result is not logged',
-    file: WRITE_SET,
-    text: '    }\n    yield names;\n  }',
-    becomes: '    }\n  }',
+    file: 'src/replication/leader/locking/large-entry.ts',
+    text: '  }\n  yield pages;\n}',
+    becomes: '  }\n}',
   },
 ];

@@ -9,7 +9,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'an entry does not carry the replies to forwarded writes',
     file: `${LOG}/execution/entry-replies.ts`,
-    text: 'if (hasWritten) write(attempt, fits ? results : UNKNOWN);',
+    text: 'if (hasWritten) writeReply(w, attempt, fits ? results : UNKNOWN);',
     becomes: 'if (hasWritten) continue;',
   },
   {
@@ -27,13 +27,13 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a deposed leader repeats commands that were committed',
     file: `${LOG}/execution/entry-replies.ts`,
-    text: 'write(marker, UNKNOWN);',
+    text: 'writeReply(w, marker, UNKNOWN);',
     becomes: '',
   },
   {
     name: 'an element is popped for the waiter of a node that is down',
-    file: `${LOG}/execution/batch.ts`,
-    text: '!this.#dependencies.context.view.isAlive(from)',
+    file: `${LOG}/execution/batch-admission.ts`,
+    text: '!this.#leader.context.view.isAlive(from)',
     becomes: 'false',
   },
   {
@@ -137,7 +137,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'no waiter is ever served',
     oracle: /^asleep:/,
-    file: `${LOG}/blocking/waiters.ts`,
+    file: `${LOG}/blocking/wakeups.ts`,
     text: 'if (this.#waiters.has(key)) this.keys.add(key);',
     becomes: 'void key;',
   },

@@ -9,6 +9,7 @@ import type { KeyspaceNumber, Slot } from '../../src/base/ids.ts';
 import { PAGE_NOT_LOADED } from '../../src/datatypes/tree/pages.ts';
 import type { Node } from '../../src/node/node.ts';
 import { Coordinator } from '../../src/replication/coordinator/coordinator.ts';
+import { BatchKeys } from '../../src/replication/leader/execution/batch-keys.ts';
 import { WriteSet } from '../../src/replication/leader/execution/write-set.ts';
 import { KeyLocks } from '../../src/replication/leader/locking/key-locks.ts';
 import { Proposal } from '../../src/replication/leader/routing/proposal.ts';
@@ -360,7 +361,7 @@ test('no command takes the element of a blocked command that waits for a slow re
   await world.runFor(10);
   const disk = cold.disk('n1');
   const readsBefore = disk.readsOf('table');
-  disk.setPace({ readMs: 500 });
+  disk.setPace({ readMs: 300 });
   send('RPUSH', 'queue', 'first', 'second');
   await world.runUntil(() => disk.readsOf('table') > readsBefore);
   disk.setPace({ readMs: 0.1 });
@@ -375,13 +376,13 @@ const RUN_APART = `redis.call('LCS', KEYS[1], KEYS[1]) redis.call('LLEN', KEYS[1
 
 test('a large transaction keeps no earlier versions of a key that it writes often', async (t) => {
   const cold = await ColdCluster.start(1);
-  const renumber = t.mock.method(WriteSet.prototype, 'renumber').mock;
+  const puts = t.mock.method(WriteSet.prototype, 'put').mock;
   const script = `${RUN_APART} for i = 1, 100 do redis.call('APPEND', KEYS[1], 'x') end`;
   await cold.send('n1', [['EVAL', script, 1, 'text']]);
   deepEqual(await cold.send('n1', [['STRLEN', 'text']]), ['100']);
-  // Each name stands for a version that an undo would restore.
-  const names = renumber.calls.map((call) => (call.this as WriteSet).writtenNames);
-  deepEqual(names, [['text']]);
+  // Each step keeps a version that an undo would restore.
+  const { isLarge, undo } = puts.calls.at(-1)!.this as WriteSet;
+  deepEqual({ isLarge, steps: undo.length }, { isLarge: true, steps: 1 });
 });
 
 for (const { name, keys, warmKeys } of [
@@ -398,12 +399,12 @@ for (const { name, keys, warmKeys } of [
     await cold.evict('n1', 0);
     await cold.write('n1', warmKeys, 1);
     // The read of one key misses a page, as the expiry of a field may, while {k}z is loading.
-    const { get } = WriteSet.prototype;
+    const { get } = BatchKeys.prototype;
     let missCount = 0;
-    t.mock.method(WriteSet.prototype, 'get', function (this: WriteSet, slot: Slot, key: Buffer) {
+    t.mock.method(BatchKeys.prototype, 'get', function (this: BatchKeys, slot: Slot, key: Buffer) {
       const outcome = get.call(this, slot, key);
-      if (`${key}` !== '{k}miss' || this.isIncomplete || missCount++ > 0) return outcome;
-      this.isIncomplete = true;
+      if (`${key}` !== '{k}miss' || this.writeSet.isIncomplete || missCount++ > 0) return outcome;
+      this.writeSet.isIncomplete = true;
       throw PAGE_NOT_LOADED;
     });
     const script = `${RUN_APART} redis.call('${name}', unpack(ARGV)) return #ARGV`;

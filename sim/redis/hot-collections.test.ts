@@ -5,9 +5,10 @@ import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { HeadCache } from '../../src/datatypes/head-cache.ts';
 import { ItemReader } from '../../src/protocol/batch-items.ts';
-import { isPage, isPageSpan } from '../../src/protocol/page-keys.ts';
+import { isPageSpan } from '../../src/protocol/page-keys.ts';
 import { BatchReads } from '../../src/replication/leader/execution/batch-reads.ts';
 import { WriteSet } from '../../src/replication/leader/execution/write-set.ts';
+import { BatchPages } from '../../src/replication/pages/batch-pages.ts';
 import { ReplyError } from './redis-client.ts';
 import { membersFrom, PageScenario } from './test-page-scenario.ts';
 import { QueueScenario } from './test-queue-scenario.ts';
@@ -35,7 +36,7 @@ test('a batch decodes a head once, and logs the head and a page once', async (t)
   }
   const decoded = {
     heads: lookUps.calls.filter(({ result }) => result === undefined).length,
-    pages: reads.calls.filter(({ arguments: [, slot, key] }) => isPage({ slot, key })).length,
+    pages: reads.calls.filter(({ arguments: [record] }) => record.isPage).length,
   };
   const batches = entries.callCount();
   ok(batches > 0 && batches <= 10, `${batches} batches`);
@@ -63,7 +64,7 @@ test('commands in separate batches take hot pages from the cache', async (t) => 
   await s.send('n1', 'ZADD', 'z', ...members.flatMap((member) => [0, member]));
   await s.send('n1', 'RPUSH', 'l', ...members);
   await s.send('n1', 'XADD', 'x', '*', 'field', 'v'.repeat(3_000));
-  const uses = t.mock.method(BatchReads.prototype, 'readPage').mock;
+  const uses = t.mock.method(BatchPages.prototype, 'read').mock;
   const reads = t.mock.method(BatchReads.prototype, 'read').mock;
   for (const member of members.slice(0, 3)) {
     for (const command of [
@@ -80,7 +81,7 @@ test('commands in separate batches take hot pages from the cache', async (t) => 
       ok(uses.callCount() > before, `${command} uses no page`);
     }
   }
-  equal(reads.calls.filter(({ arguments: [, slot, key] }) => isPage({ slot, key })).length, 0);
+  equal(reads.calls.filter(({ arguments: [record] }) => record.isPage).length, 0);
 });
 
 test('the pages of an aborted script do not reach the cache', async () => {

@@ -48,7 +48,7 @@ import { countAlive } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { BlockedCommands } from './blocking/blocked-commands.ts';
 import { BatchRounds } from './execution/batch-rounds.ts';
-import { respondToCheck } from './execution/check.ts';
+import { respondToCheck } from './execution/check-responder.ts';
 import { Group } from './group.ts';
 import { Groups } from './groups.ts';
 import { Driver } from './log/driver.ts';

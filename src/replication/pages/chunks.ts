@@ -17,7 +17,7 @@ import {
 } from '../../protocol/collection-chunks.ts';
 import type { Copy, Load } from '../../protocol/page-commands.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
-import type { WriteSet } from '../leader/execution/write-set.ts';
+import type { BatchKeys } from '../leader/execution/batch-keys.ts';
 import { bytesOfPage, decodeAnchor, encodeAnchor, idOf } from './anchor.ts';
 import type { Freeze } from './freezes.ts';
 import { PAGE_MISSING } from './write-set-pages.ts';
@@ -31,24 +31,26 @@ const LINGER_MS = 3_000;
  * Reads a chunk from the state before the write set. A cursor whose freeze has ended yields
  * nothing.
  */
-export function copyChunk(writeSet: WriteSet, slot: Slot, { cursor }: Copy): Buffer {
+export function copyChunk(keys: BatchKeys, slot: Slot, { cursor }: Copy): Buffer {
   const { key, token } = cursor;
   const isFirst = cursor.unread.length === 0;
-  const object = isFirst ? writeSet.objectBefore(slot, key) : EMPTY_OBJECT;
-  const [live] = writeSet.isFlushed(slot, object) ? [] : liveSiblings(object, writeSet.nowMs);
-  const known = writeSet.freezes.withToken(token);
-  const begun = live && { token, slot, id: idOf(live), position: writeSet.start, value: live };
+  const object = isFirst ? keys.objectBefore(slot, key) : EMPTY_OBJECT;
+  const [live] = keys.pages.isFlushed(slot, object)
+    ? []
+    : liveSiblings(object, keys.writeSet.nowMs);
+  const known = keys.pages.freezes.withToken(token);
+  const begun = live && { token, slot, id: idOf(live), position: keys.writeSet.start, value: live };
   const freeze = isFirst ? begun : known;
   if (!isFirst && freeze === undefined) return Buffer.alloc(0);
   const roots = live?.isCollection ? pagesOfHead(decodeEnvelope(live.value).head) : [];
   const unread = isFirst ? roots : [...cursor.unread];
-  const pages = freeze === undefined ? [] : readPages(writeSet, freeze, unread);
+  const pages = freeze === undefined ? [] : readPages(keys, freeze, unread);
   const isLast = unread.length === 0;
   if (freeze !== undefined && !(isFirst && isLast)) {
-    writeSet.freezes.keep(freeze, isLast ? LINGER_MS : PATIENCE_MS);
+    keys.pages.freezes.keep(freeze, isLast ? LINGER_MS : PATIENCE_MS);
     // The earlier commands of the batch must keep the pages that they overwrite, too.
     const isNew = known?.id !== freeze.id || known.position !== freeze.position;
-    if (isNew && writeSet.writes.size > 0) writeSet.isIncomplete = true;
+    if (isNew && !keys.writeSet.isEmpty) keys.writeSet.isIncomplete = true;
   }
   const w = new ByteWriter();
   w.bytes(isLast ? Buffer.alloc(0) : encodeCursor({ key, token, unread }));
@@ -57,19 +59,19 @@ export function copyChunk(writeSet: WriteSet, slot: Slot, { cursor }: Copy): Buf
 }
 
 /** Reads pages depth first, which keeps `unread` short. */
-function readPages(writeSet: WriteSet, freeze: Freeze, unread: PageNumber[]) {
+function readPages(keys: BatchKeys, freeze: Freeze, unread: PageNumber[]) {
   const { id, position, slot, token } = freeze;
   const pages: [PageNumber, Buffer][] = [];
   for (let bytes = 0; bytes < CHUNK_BYTES && unread.length > 0; ) {
     const page = unread.pop() as PageNumber;
-    const current = writeSet.pageBefore({ slot, id, page });
+    const current = keys.pages.objectBefore({ slot, id, page });
     const isUnchanged = current.siblings.some(({ dot }) => dot.counter <= position);
     const found = bytesOfPage(
-      isUnchanged ? current : writeSet.pageBefore({ slot, id: token, page }),
+      isUnchanged ? current : keys.pages.objectBefore({ slot, id: token, page }),
     );
     if (found === undefined) throw PAGE_MISSING;
     for (const child of pagesOfPage(found)) {
-      writeSet.prefetchPage({ slot, id, page: child });
+      keys.pages.prefetch({ slot, id, page: child });
       unread.push(child);
     }
     pages.push([page, found]);
@@ -82,36 +84,29 @@ function readPages(writeSet: WriteSet, freeze: Freeze, unread: PageNumber[]) {
  * Writes the pages of a chunk under a new id, and after the last chunk the head. Returns whether it
  * has written the key. A repeated chunk changes nothing.
  */
-export function loadChunk(
-  writeSet: WriteSet,
-  slot: Slot,
-  { chunk, keepsValue, time }: Load,
-): boolean {
+export function loadChunk(keys: BatchKeys, slot: Slot, { chunk, keepsValue, time }: Load): boolean {
   const { isFirst, isLast, key, pages, token, value } = chunk;
-  const { isLinearizable, number: keyspace } = writeSet.keyspace;
-  const present = writeSet.objectOf(slot, key);
+  const { isLinearizable, number: keyspace } = keys.writeSet.keyspace;
+  const present = keys.objectOf(slot, key);
   const isKept =
-    (keepsValue && liveSiblings(present, writeSet.nowMs).length > 0) ||
+    (keepsValue && liveSiblings(present, keys.writeSet.nowMs).length > 0) ||
     (!isLinearizable && present.siblings.some((sibling) => sibling.time > time));
   if (isKept) return false;
   const id = isFirst && pages.length === 0 ? NO_PAGES : ((token + time) % TOKEN_COUNT) + 1;
   if (id !== NO_PAGES) {
-    const anchor = writeSet.readPage({ slot, id, page: ANCHOR });
+    const anchor = keys.pages.read({ slot, id, page: ANCHOR });
     if (anchor === undefined && !isFirst) throw interrupted();
     if (anchor !== undefined && decodeAnchor(anchor).keptUntilMs === 0) return false;
-    writeSet.checkSpace();
-    const keptUntilMs = isLast ? 0 : Math.ceil(writeSet.nowMs) + PATIENCE_MS;
-    writeSet.writePage(
-      { slot, id, page: ANCHOR },
-      encodeAnchor({ key, keptUntilMs, detached: [] }),
-    );
-    for (const [page, bytes] of pages) writeSet.writePage({ slot, id, page }, bytes);
+    keys.writeSet.checkSpace();
+    const keptUntilMs = isLast ? 0 : Math.ceil(keys.writeSet.nowMs) + PATIENCE_MS;
+    keys.pages.write({ slot, id, page: ANCHOR }, encodeAnchor({ key, keptUntilMs, detached: [] }));
+    for (const [page, bytes] of pages) keys.pages.write({ slot, id, page }, bytes);
   }
   if (value === undefined) return false;
   const { expiresAt, isCollection } = value;
   const bytes = isCollection ? encodeEnvelope({ ...decodeEnvelope(value.value), id }) : value.value;
   const change = { kind: 'put', value: bytes, expiresAt, isCollection } as const;
-  writeSet.write(slot, { keyspace, key, change }, 'command');
+  keys.write(slot, { keyspace, key, change }, 'command');
   return true;
 }
 

@@ -7,7 +7,7 @@ import { Collection } from '../../datatypes/collection.ts';
 import { decodeValue, encodeValue, hasOnlyExpiredFields } from '../../datatypes/envelope.ts';
 import { ExpiringFields } from '../../datatypes/expiring-fields.ts';
 import type { FieldExpiry } from '../../protocol/execution.ts';
-import type { WriteSet } from '../leader/execution/write-set.ts';
+import type { BatchKeys } from '../leader/execution/batch-keys.ts';
 import { expiringHeadOf } from './expiring-head.ts';
 import { WriteSetPages } from './write-set-pages.ts';
 
@@ -18,32 +18,32 @@ import { WriteSetPages } from './write-set-pages.ts';
 const FREED_FIELDS_MAX = { transaction: 16, background: 512 } as const;
 
 export function expireFields(
-  writeSet: WriteSet,
+  keys: BatchKeys,
   at: { readonly slot: Slot; readonly key: Buffer },
   cause: keyof typeof FREED_FIELDS_MAX,
 ): FieldExpiry {
   const { key, slot } = at;
-  const { nowMs } = writeSet;
-  const object = writeSet.objectOf(slot, key);
+  const { nowMs } = keys.writeSet;
+  const object = keys.objectOf(slot, key);
   const head = expiringHeadOf(object, nowMs);
   if (head === undefined) return 'unchanged';
   const { expiredCount, nextMs } = head.expiries;
   const isDue = nextMs <= nowMs || (cause === 'background' && expiredCount > 0);
-  if (!isDue || writeSet.isFlushed(slot, object)) return 'unchanged';
+  if (!isDue || keys.pages.isFlushed(slot, object)) return 'unchanged';
   if (hasOnlyExpiredFields(head.sibling, nowMs)) {
-    writeSet.replace(slot, key, undefined, 'derived');
-    writeSet.noteFieldExpiry(slot, key, 'deleted');
+    keys.replace(slot, key, undefined, 'derived');
+    keys.noteFieldExpiry(slot, key, 'deleted');
     return 'deleted';
   }
   const decoded = decodeValue(head.sibling.value);
-  const pages = new WriteSetPages(writeSet, at, decoded.id);
+  const pages = new WriteSetPages(keys.pages, at, decoded.id);
   const collection = new Collection(decoded.head, pages);
   const fields = new ExpiringFields(collection);
   const hasExpired = fields.expire(nowMs);
   fields.free(FREED_FIELDS_MAX[cause]);
   const saved = collection.savePages();
   const value = encodeValue({ id: pages.id, head: saved });
-  writeSet.shrink(slot, key, { ...head.sibling, value });
-  if (hasExpired) writeSet.noteFieldExpiry(slot, key, 'expired');
+  keys.shrink(slot, key, { ...head.sibling, value });
+  if (hasExpired) keys.noteFieldExpiry(slot, key, 'expired');
   return hasExpired ? 'expired' : 'freed';
 }

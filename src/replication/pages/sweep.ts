@@ -5,7 +5,7 @@ import type { Slot } from '../../base/ids.ts';
 import { isLive } from '../../causality/siblings.ts';
 import type { Sweep, SweepState } from '../../protocol/page-commands.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
-import type { WriteSet } from '../leader/execution/write-set.ts';
+import type { BatchKeys } from '../leader/execution/batch-keys.ts';
 import { decodeAnchor, headOf } from './anchor.ts';
 import { WriteSetPages } from './write-set-pages.ts';
 
@@ -14,34 +14,34 @@ const DETACHED_PER_STEP = 512;
 
 /** Executes one step. Heads that had expired at `erasableMs` have expired on all good clocks. */
 export function sweep(
-  writeSet: WriteSet,
+  keys: BatchKeys,
   slot: Slot,
   { id, pages }: Sweep,
   erasableMs: number,
 ): SweepState {
-  const { freezes } = writeSet;
+  const { freezes } = keys.pages;
   if (freezes.of(slot, id).length > 0 || freezes.withToken(id) !== undefined) return 'needed';
-  const anchor = writeSet.readPage({ slot, id, page: ANCHOR });
+  const anchor = keys.pages.read({ slot, id, page: ANCHOR });
   if (anchor !== undefined) {
     const { key, keptUntilMs } = decodeAnchor(anchor);
-    const object = writeSet.objectOf(slot, key);
+    const object = keys.objectOf(slot, key);
     if (headOf(object, id, erasableMs) !== undefined) {
-      const hasMore = new WriteSetPages(writeSet, { slot, key }, id).freeDetached(
+      const hasMore = new WriteSetPages(keys.pages, { slot, key }, id).freeDetached(
         DETACHED_PER_STEP,
       );
       return hasMore ? 'trimming' : 'needed';
     }
-    if (writeSet.nowMs < keptUntilMs) return 'needed';
+    if (keys.writeSet.nowMs < keptUntilMs) return 'needed';
     // Whatever has replaced the head may be on this node only, and a later leader may have a slower
     // clock. So the entry that gives up the pages also settles the key.
     const { siblings } = object;
     const isExpired =
       siblings.some(({ isCollection }) => isCollection) &&
       !siblings.some((sibling) => isLive(sibling, erasableMs));
-    if (isExpired) writeSet.replace(slot, key, undefined, 'derived');
-    else writeSet.replicate(slot, key);
-    writeSet.writePage({ slot, id, page: ANCHOR }, undefined);
+    if (isExpired) keys.replace(slot, key, undefined, 'derived');
+    else keys.replicate(slot, key);
+    keys.pages.write({ slot, id, page: ANCHOR }, undefined);
   }
-  for (const page of pages) writeSet.writePage({ slot, id, page }, undefined);
+  for (const page of pages) keys.pages.write({ slot, id, page }, undefined);
   return 'freed';
 }

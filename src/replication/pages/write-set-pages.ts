@@ -8,8 +8,8 @@ import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import type { StoredPages } from '../../protocol/execution.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
 import { slotOf } from '../../ring/slot.ts';
-import type { WriteSet } from '../leader/execution/write-set.ts';
 import { type Anchor, decodeAnchor, encodeAnchor } from './anchor.ts';
+import type { BatchPages } from './batch-pages.ts';
 
 /** A command frees this many detached pages itself, and leaves further pages to the sweeper. */
 const FREED_AT_ONCE_MAX = 64;
@@ -26,38 +26,38 @@ export const PAGE_MISSING = new KvorumError(
 
 export class WriteSetPages implements StoredPages {
   id: CollectionId;
-  readonly #writeSet: WriteSet;
+  readonly #pages: BatchPages;
   readonly #slot: Slot;
   readonly #key: Buffer;
   #freedCount = 0;
 
-  constructor(writeSet: WriteSet, { slot, key }: { slot: Slot; key: Buffer }, id: CollectionId) {
+  constructor(pages: BatchPages, { slot, key }: { slot: Slot; key: Buffer }, id: CollectionId) {
     this.id = id;
-    this.#writeSet = writeSet;
+    this.#pages = pages;
     this.#slot = slot;
     this.#key = key;
   }
 
   read(page: PageNumber): Buffer {
-    const bytes = this.#writeSet.readPage({ slot: this.#slot, id: this.id, page });
-    if (bytes === undefined) throw (this.#writeSet.failure ??= PAGE_MISSING);
+    const bytes = this.#pages.read({ slot: this.#slot, id: this.id, page });
+    if (bytes === undefined) throw (this.#pages.writeSet.failure ??= PAGE_MISSING);
     return bytes;
   }
 
   prefetch(page: PageNumber): boolean {
-    return this.#writeSet.prefetchPage({ slot: this.#slot, id: this.id, page });
+    return this.#pages.prefetch({ slot: this.#slot, id: this.id, page });
   }
 
   write(page: PageNumber, bytes: Buffer): void {
     if (this.id === NO_PAGES) {
-      this.id = this.#writeSet.newCollectionId();
+      this.id = this.#pages.newCollectionId();
       this.#putAnchor({ key: this.#key, keptUntilMs: 0, detached: [] });
     }
-    this.#writeSet.writePage({ slot: this.#slot, id: this.id, page }, bytes);
+    this.#pages.write({ slot: this.#slot, id: this.id, page }, bytes);
   }
 
   free(page: PageNumber): void {
-    this.#writeSet.writePage({ slot: this.#slot, id: this.id, page }, undefined);
+    this.#pages.write({ slot: this.#slot, id: this.id, page }, undefined);
   }
 
   detach(page: PageNumber): void {
@@ -105,6 +105,6 @@ export class WriteSetPages implements StoredPages {
   }
 
   #putAnchor(anchor: Anchor): void {
-    this.#writeSet.writePage({ slot: this.#slot, id: this.id, page: ANCHOR }, encodeAnchor(anchor));
+    this.#pages.write({ slot: this.#slot, id: this.id, page: ANCHOR }, encodeAnchor(anchor));
   }
 }

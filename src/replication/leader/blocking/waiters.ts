@@ -19,7 +19,7 @@ import type { KeyAt } from '../../../protocol/addressing.ts';
 import type { Wait } from '../../../protocol/log-commands.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
-import { readCopy } from '../execution/check.ts';
+import { readCopy } from '../execution/local-copies.ts';
 import type { RememberedReplies } from '../log/remembered-replies.ts';
 import { type Proposal, waitOf } from '../routing/proposal.ts';
 
@@ -324,39 +324,6 @@ export class Waiters {
     this.#leave(waiter);
     if (waiter.proposal.isDone) for (const key of waiter.needs.keys()) this.wakeKey(key);
     else waiter.proposal.finish({ kind: 'waited' });
-  }
-}
-
-/**
- * The waiters that one run of a batch serves. It changes nothing, because the run may be repeated.
- */
-export class Wakeups {
-  /** The keys whose waiters may be ready, in the order in which they were written. */
-  readonly keys = new Set<string>();
-  /** The proposals that do not wait any more. */
-  readonly served = new Set<Proposal>();
-  readonly #waiters: Waiters;
-  #proposals: Generator<Proposal, void> | undefined;
-
-  constructor(waiters: Waiters) {
-    this.#waiters = waiters;
-  }
-
-  signal(keys: Iterable<string>): void {
-    for (const key of keys) if (this.#waiters.has(key)) this.keys.add(key);
-  }
-
-  /** Returns the next proposal to run, or undefined if all signalled keys are served. */
-  next(): Proposal | undefined {
-    if (this.keys.size === 0) return undefined;
-    for (const key of this.keys) {
-      this.#proposals ??= this.#waiters.proposalsOf(key, this.served);
-      const { value: proposal } = this.#proposals.next();
-      if (proposal !== undefined) return proposal;
-      this.#proposals = undefined;
-      this.keys.delete(key);
-    }
-    return undefined;
   }
 }
 

@@ -11,21 +11,15 @@
 
 import type { Clock } from '../../../host/host.ts';
 import type { KeyAt } from '../../../protocol/addressing.ts';
-import { KeySpan, StoredSpan } from '../../../storage/engine.ts';
-import type { Stored } from '../../../storage/engine-key.ts';
+import { KeySpan } from '../../../storage/engine.ts';
 import { KeyLoads } from '../../fast-path/key-loads.ts';
 import { DISK_SLOW_MS } from '../../quorum/hedger.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
-import { readCopy } from './check.ts';
+import { type Copy, peekCopy, readCopy } from './local-copies.ts';
 
 /** Maximum number of reads that one batch has in progress. */
 const READS_AT_ONCE = 64;
-/** A larger copy is read with Engine.get(), whose callers share it. */
-const PEEKED_BYTES_MAX = 64 * 1024;
 const key = new KeySpan();
-const found = new StoredSpan();
-
-export type Copy = Stored | undefined | 'unreadable';
 
 export interface CopyRequest {
   readonly at: KeyAt;
@@ -56,7 +50,8 @@ export class SlowReads {
 
   /** The monotonic time since which the oldest read is in progress, or Infinity. */
   get waitingSinceMs(): number {
-    return this.#pending.values().next().value ?? Number.POSITIVE_INFINITY;
+    if (this.#pending.size === 0) return Number.POSITIVE_INFINITY;
+    return this.#pending.values().next().value as number;
   }
 
   /** Whether a command must wait for the key's read, or behind a blocked command of the key. */
@@ -161,10 +156,7 @@ export class BatchLoads<Request extends CopyRequest> {
   }
 
   #peek({ at }: Request): Copy | 'on-disk' {
-    const peeked = this.#context.engine.peek(key.of(at), found);
-    if (peeked === 'absent') return undefined;
-    if (peeked === 'on-disk' || found.length > PEEKED_BYTES_MAX) return 'on-disk';
-    return { value: Buffer.from(found.view()), sequence: found.sequence };
+    return peekCopy(this.#context, at, at.key);
   }
 
   #start(request: Request): Copy | 'loading' {

@@ -64,9 +64,9 @@ export class BatchPacer {
     this.#seriesBatches = Math.min(Math.max(batches, 0), SERIES_BATCHES_MAX);
   }
 
-  noteBatch({ hasLoaded, left, runMs }: Batch): void {
+  noteBatch({ left, reads, runMs }: Batch): void {
     const { clock } = this.#context;
-    this.#wasLarge = hasLoaded || left.length > 0 || runMs >= LARGE_BATCH_MS;
+    this.#wasLarge = reads.hasLoaded || left.length > 0 || runMs >= LARGE_BATCH_MS;
     const passedMs = clock.monotonicMs() - this.#sinceMs;
     if (passedMs < PERIOD_MS) return;
     const busyMs = clock.busyMs() - this.#busyBeforeMs;

@@ -1,12 +1,11 @@
 // The keys that one batch of the executor has read, as they were before the batch. Each key is read
 // once: from the local copy, from the entries that are logged but not applied yet, and from what
 // the check (check.ts) has found. A batch that runs again therefore sees the same objects, or newer
-// ones that a follower has reported, and needs no second check for them. Pages that this leader has
-// written come from the page cache (pages/hot-pages.ts) if they are there.
+// ones that a follower has reported, and needs no second check for them.
 
+import { assert } from '../../../base/assert.ts';
 import { ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
-import type { Slot } from '../../../base/ids.ts';
 import { hasCounter } from '../../../causality/counter.ts';
 import { isSameDot } from '../../../causality/dot.ts';
 import { decodeObject } from '../../../causality/object-format.ts';
@@ -15,89 +14,31 @@ import { EMPTY_OBJECT, latestOf } from '../../../causality/siblings.ts';
 import type { StoredObject } from '../../../causality/stored-object.ts';
 import { writeVector } from '../../../causality/version-vector.ts';
 import { commandLimits } from '../../../datatypes/command-memory.ts';
-import type { CollectionId } from '../../../datatypes/envelope.ts';
 import { HeadCache } from '../../../datatypes/head-cache.ts';
-import type { PageNumber } from '../../../datatypes/tree/pages.ts';
 import type { KeyAt } from '../../../protocol/addressing.ts';
 import { ItemReader } from '../../../protocol/batch-items.ts';
 import { type Keyspace, mergeCopies } from '../../../protocol/keyspace.ts';
-import { isPage, type PageAt, pageAt, pageKey } from '../../../protocol/page-keys.ts';
-import type { LeaderPages } from '../../pages/hot-pages.ts';
-import type { MergedValues } from '../../quorum/merged-values.ts';
+import { pageAt } from '../../../protocol/page-keys.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
-import { writeItem } from '../log/items.ts';
-import { BatchLoads, type Copy, type SlowReads } from './batch-loads.ts';
+import { BatchLoads, type CopyRequest, type SlowReads } from './batch-loads.ts';
+import { type BatchRecord, nameOfKey, nameOfPage } from './batch-record.ts';
+import { type Copy, peekCopy } from './local-copies.ts';
+import type { LoggedObject, Overlay } from './overlay.ts';
 
 /** A part of a check takes no further key once it has this size. */
 const PART_BYTES = 1024 * 1024;
+const NO_ITEMS: readonly Buffer[] = [Buffer.alloc(0)];
 
-/** A key with the object that a batch has written. */
-export interface Written {
-  readonly at: KeyAt;
-  readonly object: StoredObject;
-  /** Undefined if the key has been written several times, and is encoded only at the end. */
-  readonly encoded: Buffer | undefined;
-  /** At least the size of the encoded object. */
-  readonly bytes: number;
-  /** Whether this is a page of a collection that the same large transaction has created. */
-  readonly isNew: boolean;
-  /** The write set's number of checkpoints at the time of the write. */
-  checkpoint: number;
+interface Load extends CopyRequest {
+  readonly record: BatchRecord;
+  /** An entry may leave the overlay while an older copy is being read, so it is looked up first. */
+  readonly logged: LoggedObject | undefined;
 }
 
-/** The writes of one batch, by nameOfKey(). */
-export type Writes = ReadonlyMap<string, Written>;
-
-/** The writes of one entry, with their final positions. */
-export type LoggedWrites = Pick<Writes, 'get'>;
-
-/** The writes of the entries that are not applied yet, the newest first. It never changes. */
-export type Overlay = readonly { readonly position: number; readonly writes: LoggedWrites }[];
-
-export interface KeyRead {
-  readonly at: KeyAt;
-  readonly name: string;
-  /** Undefined while the copy is being read from disk. */
-  object: StoredObject | undefined;
-  /** Approximate size of the encoded object. */
-  bytes: number;
-  /** The result of the keyspace's merge function for `object`, once that is known. */
-  merged: MergedValues | undefined;
-}
-
-interface LocalRead extends KeyRead {
-  /** The overlay when the read began. An entry may leave it while an older copy is being read. */
-  readonly overlay: Overlay;
-}
-
-export function nameOfKey(key: Buffer): string {
-  return key.toString('latin1');
-}
-
-/** Each character holds 16 bits of a number, which is far cheaper than decimal digits. */
-function makePageName(slot: Slot, id: CollectionId, page: PageNumber): string {
-  return String.fromCharCode(
-    0x100,
-    slot,
-    id,
-    id / 2 ** 16,
-    id / 2 ** 32,
-    id / 2 ** 48,
-    page,
-    page / 2 ** 16,
-    page / 2 ** 32,
-  );
-}
-
-interface PageNames {
-  readonly slot: Slot;
-  readonly byPage: Map<PageNumber, string>;
-}
-
-interface ReadSetting {
+interface ReadOptions {
   readonly keyspace: Keyspace;
   readonly term: number;
-  readonly pages: LeaderPages;
+  readonly overlay: Overlay;
   /** See LoadOptions. */
   readonly slowReads: SlowReads | undefined;
 }
@@ -114,209 +55,182 @@ export class BatchReads {
   bytes = 0;
   /** The latest expiry time that had already passed when its key was read. */
   passedExpiryMs = 0;
+  /** Whether the batch has waited for keys on disk. */
+  hasLoaded = false;
   readonly heads = new HeadCache();
-  readonly #context: ReplicationContext;
-  readonly #keyspace: Keyspace;
-  readonly #term: number;
-  readonly #pages: LeaderPages;
-  readonly #overlay: () => Overlay;
-  readonly #keys = new Map<string, KeyRead>();
-  /** Making and hashing a name costs more than the rest of an access to a page. */
-  readonly #pageNames = new Map<CollectionId, PageNames>();
-  #unchecked: KeyRead[] = [];
-  readonly #loads: BatchLoads<LocalRead>;
-  /** The monotonic time since which the batch has waited in waitForDisk(). */
+  readonly records = new Map<string, BatchRecord>();
+  readonly context: ReplicationContext;
+  readonly keyspace: Keyspace;
+  readonly #options: ReadOptions;
+  #unchecked: BatchRecord[] = [];
+  /** Undefined until the batch has to wait for a read. */
+  #loads: BatchLoads<Load> | undefined;
+  /** The monotonic time since which the batch has waited in whenDurable(). */
   #syncingSinceMs = Number.POSITIVE_INFINITY;
 
-  /** `overlay` returns the present overlay, because a large transaction outlasts other batches. */
-  constructor(
-    context: ReplicationContext,
-    { keyspace, term, pages, slowReads }: ReadSetting,
-    overlay: () => Overlay,
-  ) {
-    this.#context = context;
-    this.#keyspace = keyspace;
-    this.#term = term;
-    this.#pages = pages;
-    this.#overlay = overlay;
-    // A key that is dropped is read again if the next run needs it.
-    const onDropped = ({ name }: LocalRead) => void this.#keys.delete(name);
-    const onCopy = (read: LocalRead, copy: Copy) => {
-      if (this.bytes <= commandLimits().heldBytesMax) this.#complete(read, copy);
-      else onDropped(read);
-    };
-    this.#loads = new BatchLoads(context, { slowReads, onCopy, onDropped });
+  constructor(context: ReplicationContext, options: ReadOptions) {
+    this.context = context;
+    this.keyspace = options.keyspace;
+    this.#options = options;
   }
 
   /** The monotonic time since which the batch has waited for the disk without progress. */
   get waitingSinceMs(): number {
-    return Math.min(this.#loads.waitingSinceMs, this.#syncingSinceMs);
+    return Math.min(this.#loads?.waitingSinceMs ?? Number.POSITIVE_INFINITY, this.#syncingSinceMs);
   }
 
   get hasUnchecked(): boolean {
     return this.#unchecked.length > 0;
   }
 
-  get isFetching(): boolean {
-    return this.#loads.isPending;
+  get isLoading(): boolean {
+    return this.#loads?.isPending === true;
   }
 
-  /** No key has the name of a page, because its first character is not a byte. */
-  nameOfPage({ slot, id, page }: PageAt): string {
-    let names = this.#pageNames.get(id);
-    if (names?.slot !== slot) this.#pageNames.set(id, (names = { slot, byPage: new Map() }));
-    let name = names.byPage.get(page);
-    if (name === undefined) names.byPage.set(page, (name = makePageName(slot, id, page)));
-    return name;
+  /** Whether a crash of this node cannot undo a plain write that the batch has read. */
+  get isDurable(): boolean {
+    if (this.keyspace.durability !== 'fsync') return true;
+    return this.sequence <= this.context.engine.durableSequence();
   }
 
-  /** Returns the key. If it has no object yet, load() completes it. */
-  read(name: string, slot: Slot, key: Buffer): KeyRead {
-    const known = this.#keys.get(name);
-    if (known !== undefined) return known;
-    const at = { keyspace: this.#keyspace.number, slot, key: Buffer.from(key) };
-    const overlay = this.#overlay();
-    const read: LocalRead = { at, name, object: undefined, bytes: 0, merged: undefined, overlay };
-    this.#keys.set(name, read);
-    const copy = this.#loads.read(read);
-    if (copy !== 'loading') this.#complete(read, copy);
-    return read;
+  /** Begins to read a record. If its copy is on disk, load() completes it. */
+  read(record: BatchRecord, key: Buffer): void {
+    assert(record.state === 'unread', 'a batch reads a key once');
+    const { name } = record;
+    const logged = this.#options.overlay.find(name);
+    const peeked = peekCopy(this.context, record, key);
+    record.state = 'loading';
+    const copy =
+      peeked === 'on-disk'
+        ? this.#openLoads().read({ at: record.at, name, record, logged })
+        : peeked;
+    if (copy !== 'loading') this.#complete(record, copy, logged);
   }
 
-  /** Like read(), for a page that the batch has not begun to read. */
-  readPage(name: string, page: PageAt): KeyRead {
-    const cached = this.#pages.get(name);
-    if (cached !== undefined) {
-      const { at, bytes, object } = cached;
-      const read: KeyRead = { at, name, object, bytes, merged: undefined };
-      this.#keys.set(name, read);
-      this.#count(read, object);
-      return read;
-    }
-    const read = this.read(name, page.slot, pageKey(page));
-    const { at, bytes, object } = read;
-    // A page that arrives later from the disk is left out, because an entry may have replaced it.
-    if (object !== undefined && this.isTrusted && this.#isOwnWrite(at, object)) {
-      this.#pages.set(name, { at, object, bytes });
-    }
-    return read;
-  }
-
-  /** Returns the key if the batch has begun to read it. */
-  find(name: string): KeyRead | undefined {
-    return this.#keys.get(name);
-  }
-
-  /** Forgets the keys. A large transaction has many, and is kept until all members apply it. */
-  release(): void {
-    this.#keys.clear();
+  /** Completes a record with an object that needs no check. */
+  adopt(record: BatchRecord, object: StoredObject, bytes: number): void {
+    assert(record.state !== 'read', 'only a check changes what a batch has read');
+    record.state = 'read';
+    record.readBytes = bytes;
+    this.bytes += record.keyLength + bytes;
+    this.#notePosition(positionIn(this.context.watermarks.watermarkOf(record)));
+    this.#set(record, object);
   }
 
   /** Makes load() wait for the promise, which must not reject. */
   waitFor(work: Promise<unknown>): void {
-    this.#loads.waitFor(work);
+    this.#openLoads().waitFor(work);
   }
 
-  async waitForDisk<Result>(work: Promise<Result>): Promise<Result> {
-    this.#syncingSinceMs = this.#context.clock.monotonicMs();
-    const result = await work;
+  /** Resolves when `isDurable` holds, or with false if the disk has failed. */
+  async whenDurable(): Promise<boolean> {
+    const { clock, engine } = this.context;
+    this.#syncingSinceMs = clock.monotonicMs();
+    const isDurable = await engine.whenDurable(this.sequence).then(
+      () => true,
+      () => false,
+    );
     this.#syncingSinceMs = Number.POSITIVE_INFINITY;
-    return result;
+    return isDurable;
   }
 
   /**
-   * Resolves when each key has its object or has been forgotten, because its read is slow or the
+   * Resolves when no record is loading. A record is unread again if its read is slow, or if the
    * objects have grown beyond `bytesMax`.
    */
   load(bytesMax: number): Promise<void> {
-    return this.#loads.finish(() => this.bytes <= bytesMax);
+    this.hasLoaded = true;
+    return this.#openLoads().finish(() => this.bytes <= bytesMax);
   }
 
-  #complete(read: LocalRead, found: Copy): void {
-    const { rebuild, replica } = this.#context;
-    const { at, name, overlay } = read;
-    const stored = found === 'unreadable' ? undefined : found;
-    let object = found === 'unreadable' ? EMPTY_OBJECT : replica.objectOf(at, stored?.value);
-    const isTrusted = found !== 'unreadable' && !rebuild.isRebuilding(at);
+  #openLoads(): BatchLoads<Load> {
+    this.#loads ??= new BatchLoads<Load>(this.context, {
+      slowReads: this.#options.slowReads,
+      onCopy: ({ logged, record }, copy) => {
+        if (this.bytes <= commandLimits().heldBytesMax) this.#complete(record, copy, logged);
+        else record.state = 'unread';
+      },
+      onDropped: ({ record }) => {
+        record.state = 'unread';
+      },
+    });
+    return this.#loads;
+  }
+
+  #complete(record: BatchRecord, copy: Copy, logged: LoggedObject | undefined): void {
+    const { rebuild, replica } = this.context;
+    const isUnreadable = copy === 'unreadable';
+    const stored = isUnreadable ? undefined : copy;
+    let object = isUnreadable ? EMPTY_OBJECT : replica.objectOf(record, stored?.value);
+    const isTrusted = !isUnreadable && !rebuild.isRebuilding(record);
     this.isTrusted &&= isTrusted;
-    this.hasUnreadable ||= found === 'unreadable';
-    const isPlain = object.siblings.some(({ dot }) => dot.actor !== LOG);
-    if (isPlain) this.sequence = Math.max(this.sequence, stored?.sequence ?? 0);
-    read.bytes = stored?.value.length ?? 0;
-    let logged: Written | undefined;
-    for (const { writes } of overlay) logged ??= writes.get(name);
+    this.hasUnreadable ||= isUnreadable;
+    if (hasPlainWrite(object)) this.sequence = Math.max(this.sequence, stored?.sequence ?? 0);
     if (logged !== undefined) {
-      object = mergeCopies(this.#keyspace, logged.object, object);
-      read.bytes = Math.max(read.bytes, logged.bytes);
+      object = mergeCopies(this.keyspace, logged.object, object);
     }
-    this.#count(read, object);
-    if (!isTrusted || !this.#isOwnWrite(at, object)) this.#unchecked.push(read);
+    this.adopt(record, object, Math.max(stored?.value.length ?? 0, logged?.bytes ?? 0));
+    if (!isTrusted || !this.isOwnWrite(record)) this.#unchecked.push(record);
   }
 
-  /** Gives a key its first object, and counts its size and its positions. */
-  #count(read: KeyRead, object: StoredObject): void {
-    const watermark = this.#context.watermarks.watermarkOf(read.at);
-    this.bytes += read.at.key.length + read.bytes;
-    this.highestPosition = Math.max(this.highestPosition, positionIn(watermark));
-    this.#set(read, object);
-  }
-
-  #set(read: KeyRead, object: StoredObject): void {
-    read.object = object;
-    read.merged = undefined;
+  #set(record: BatchRecord, object: StoredObject): void {
+    record.object = object;
     for (const { expiresAt } of object.siblings) {
-      const hasPassed = expiresAt > this.passedExpiryMs && expiresAt <= this.#context.view.wallMs();
+      const hasPassed = expiresAt > this.passedExpiryMs && expiresAt <= this.context.view.wallMs();
       if (hasPassed) this.passedExpiryMs = expiresAt;
     }
+    this.#notePosition(positionIn(object.context));
     // In a linearizable keyspace, a later write must also get a greater timestamp.
-    const time = this.#keyspace.isLinearizable ? (latestOf(object)?.time ?? 0) : 0;
-    this.highestPosition = Math.max(this.highestPosition, positionIn(object.context), time);
+    if (this.keyspace.isLinearizable) this.#notePosition(latestOf(object)?.time ?? 0);
   }
 
-  /** Whether this leader wrote the object, and is the only one who can have replaced it. */
-  #isOwnWrite(at: KeyAt, { siblings }: StoredObject): boolean {
-    const sibling = siblings[0];
-    if (sibling?.dot.actor !== LOG || !(this.#keyspace.isLinearizable || isPage(at))) return false;
-    return termOf(sibling.dot.counter) === this.#term;
+  #notePosition(position: number): void {
+    if (position > this.highestPosition) this.highestPosition = position;
+  }
+
+  /** Whether this leader wrote the record's object, and nobody else can have replaced it. */
+  isOwnWrite({ isPage, object }: BatchRecord): boolean {
+    const sibling = object?.siblings[0];
+    if (sibling?.dot.actor !== LOG || !(this.keyspace.isLinearizable || isPage)) return false;
+    return termOf(sibling.dot.counter) === this.#options.term;
   }
 
   /** Returns the items of a check for the keys that were read since the last call. */
-  takeUnchecked(): Buffer[] {
+  takeUnchecked(): readonly Buffer[] {
+    if (!this.hasUnchecked) return NO_ITEMS;
     const parts: Buffer[] = [];
-    const context = new ByteWriter(128);
     let w = new ByteWriter(64 * Math.min(this.#unchecked.length, 1024));
-    for (const { at, object = EMPTY_OBJECT } of this.#unchecked) {
+    for (const record of this.#unchecked) {
       if (w.length >= PART_BYTES) {
         parts.push(w.view());
         w = new ByteWriter();
       }
-      context.clear();
-      writeVector(context, object.context);
-      writeItem(w, at.slot, at.key, context.view());
+      record.writeItem(w, (record.object as StoredObject).context, writeVector);
     }
     this.#unchecked = [];
-    return [...parts, w.view()];
+    parts.push(w.view());
+    return parts;
   }
 
   /** Merges the objects that followers have reported. Returns whether any value has changed. */
   learn(newer: readonly Buffer[]): boolean {
     let hasChanged = false;
     for (const items of newer) {
-      for (const reader = new ItemReader(this.#keyspace.number, items); reader.next(); ) {
+      for (const reader = new ItemReader(this.keyspace.number, items); reader.next(); ) {
         const key = reader.key.view();
         const page = pageAt({ slot: reader.key.slot, key });
-        const read = this.#keys.get(page === undefined ? nameOfKey(key) : this.nameOfPage(page));
-        if (read?.object === undefined) continue;
+        const record = this.records.get(page === undefined ? nameOfKey(key) : nameOfPage(page));
+        if (record?.object === undefined) continue;
         const encoded = reader.value.view();
         const theirs = decodeObject(encoded);
-        const object = mergeCopies(this.#keyspace, read.object, theirs);
-        this.highestPosition = Math.max(this.highestPosition, positionIn(theirs.context));
-        if (haveSameValues(read.object, object)) continue;
+        const object = mergeCopies(this.keyspace, record.object, theirs);
+        this.#notePosition(positionIn(theirs.context));
+        if (haveSameValues(record.object, object)) continue;
         hasChanged = true;
         this.bytes += encoded.length;
-        read.bytes = Math.max(read.bytes, encoded.length);
-        this.#set(read, object);
-        void this.#repair(read.at, encoded);
+        record.readBytes = Math.max(record.readBytes, encoded.length);
+        this.#set(record, object);
+        void this.#repair(record.at, encoded);
       }
     }
     return hasChanged;
@@ -325,11 +239,16 @@ export class BatchReads {
   /** Updates the local copy, so that the next batch need not run twice. That may fail. */
   async #repair(at: KeyAt, encoded: Buffer): Promise<void> {
     try {
-      await this.#context.replica.merge(this.#keyspace, at, encoded);
+      await this.context.replica.merge(this.keyspace, at, encoded);
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
     }
   }
+}
+
+function hasPlainWrite({ siblings }: StoredObject): boolean {
+  for (const { dot } of siblings) if (dot.actor !== LOG) return true;
+  return false;
 }
 
 /** Whether a merge has at most extended the context, as a follower's later watermark does. */

@@ -12,46 +12,46 @@ const ENTRY_REPLY_BYTES_MAX = 8 * 1024 * 1024;
 const READ_REPLY_BYTES_MAX = 4_096;
 const UNKNOWN = encodeResults([{ kind: 'unknown' }]);
 
-interface Executed {
-  readonly proposal: Proposal;
-  readonly result: Result;
-  readonly hasWritten: boolean;
-}
-
 /**
- * Returns the replies of an entry whose items have `itemBytes`. The
- * leader keeps the results of its own clients, so the entry needs only `marker` for all of them.
+ * Returns the replies of an entry whose items have `itemBytes`. The leader keeps the results of its
+ * own clients, so the entry needs only `marker` for all of them.
  */
 export function encodeReplies(
-  executed: readonly Executed[],
+  executed: readonly Proposal[],
   { itemBytes, marker }: { readonly itemBytes: number; readonly marker: Attempt },
 ): Buffer {
   const w = new ByteWriter(32);
-  const lookups = executed.flatMap(({ proposal }) => lookupOf(proposal) ?? []);
+  writeFences(w, executed);
+  writeReply(w, marker, UNKNOWN);
+  const room = Math.min(ENTRY_REPLY_BYTES_MAX, TRANSACTION_BYTES_MAX - itemBytes);
+  // A read could be repeated, but would then see the later writes of its own connection.
+  let writingQueues: Set<ProposalQueue> | undefined;
+  for (let index = executed.length - 1; index >= 0; index--) {
+    const { attempt, hasWritten, queue, result } = executed[index] as Proposal;
+    if (attempt === undefined || !(hasWritten || writingQueues?.has(queue))) continue;
+    (writingQueues ??= new Set()).add(queue);
+    const results = encodeResults([result as Result]);
+    const fits = w.length + results.length <= room;
+    if (hasWritten) writeReply(w, attempt, fits ? results : UNKNOWN);
+    else if (fits && results.length <= READ_REPLY_BYTES_MAX) writeReply(w, attempt, results);
+  }
+  return w.view();
+}
+
+function writeFences(w: ByteWriter, executed: readonly Proposal[]): void {
+  const lookups = executed.filter(lookupOf);
   w.varint(lookups.length);
-  for (const { numbers, sender } of lookups) {
+  for (const proposal of lookups) {
+    const { numbers, sender } = lookupOf(proposal) as ReplyLookup;
     w.varint(sender);
     w.varint(highestOf(numbers));
   }
-  const write = ({ number, sender }: Attempt, results: Buffer) => {
-    w.varint(sender);
-    w.varint(number);
-    w.bytes(results);
-  };
-  write(marker, UNKNOWN);
-  const room = Math.min(ENTRY_REPLY_BYTES_MAX, TRANSACTION_BYTES_MAX - itemBytes);
-  // A read could be repeated, but would then see the later writes of its own connection.
-  const writingQueues = new Set<ProposalQueue>();
-  for (const { hasWritten, proposal, result } of executed.toReversed()) {
-    const { attempt } = proposal;
-    if (attempt === undefined || !(hasWritten || writingQueues.has(proposal.queue))) continue;
-    writingQueues.add(proposal.queue);
-    const results = encodeResults([result]);
-    const fits = w.length + results.length <= room;
-    if (hasWritten) write(attempt, fits ? results : UNKNOWN);
-    else if (fits && results.length <= READ_REPLY_BYTES_MAX) write(attempt, results);
-  }
-  return w.view();
+}
+
+function writeReply(w: ByteWriter, { number, sender }: Attempt, results: Buffer): void {
+  w.varint(sender);
+  w.varint(number);
+  w.bytes(results);
 }
 
 export function lookupOf({ command }: Proposal): ReplyLookup | undefined {

@@ -18,19 +18,15 @@ import type { Sibling } from '../../../causality/stored-object.ts';
 import { covers, readVector, type VersionVector } from '../../../causality/version-vector.ts';
 import { oneOf, readMany } from '../../../protocol/field-codec.ts';
 import { bytesWithCrc, CLOSING_BRACE, slotOf } from '../../../ring/slot.ts';
-import { nameOfKey } from './batch-reads.ts';
-import type { WriteSet } from './write-set.ts';
+import type { BatchKeys } from './batch-keys.ts';
 
 const FORMAT = 1;
 const KEY_PREFIX = '\0kvorum:intent:';
 
 /** Returns the stored intent of a slot, if there is one. Throws if any of its keys is locked. */
-export function findIntent(writeSet: WriteSet, slot: Slot): Sibling | undefined {
-  // No intent is written any more, so the absence of an intent needs no lock.
-  const latest = latestOf(writeSet.peek(slot, intentKeyOf(slot)));
+export function findIntent(batchKeys: BatchKeys, slot: Slot): Sibling | undefined {
+  const latest = latestOf(batchKeys.objectOf(slot, intentKeyOf(slot)));
   if (latest === undefined || !isLive(latest, 0)) return undefined;
-  writeSet.claim(nameOfKey(intentKeyOf(slot)));
-  for (const { key } of decodeIntent(latest.value).items) writeSet.claim(nameOfKey(key));
   return latest;
 }
 
@@ -38,8 +34,8 @@ export function findIntent(writeSet: WriteSet, slot: Slot): Sibling | undefined 
  * Writes what the slot's transaction has not written yet, and deletes its intent. A transaction
  * that has not begun is dropped if another write came first. `watermark` is that of the slot.
  */
-export function finishIntent(writeSet: WriteSet, slot: Slot, watermark: VersionVector): void {
-  const intent = findIntent(writeSet, slot);
+export function finishIntent(batchKeys: BatchKeys, slot: Slot, watermark: VersionVector): void {
+  const intent = findIntent(batchKeys, slot);
   if (intent === undefined) return;
   // A purged intent means that all replicas had the same keys, and is about to be erased.
   const { time, items } = covers(watermark, intent.dot) ? NO_INTENT : decodeIntent(intent.value);
@@ -48,7 +44,7 @@ export function finishIntent(writeSet: WriteSet, slot: Slot, watermark: VersionV
   const keys = items
     .filter(({ change }) => change !== 'none')
     .map((item) => {
-      const object = writeSet.objectOf(slot, item.key);
+      const object = batchKeys.objectOf(slot, item.key);
       const isDone = covers(object.context, next) || latestOf(object)?.time === time;
       const isUntouched = object.siblings.every((sibling) => isSeen(sibling, item.context));
       return { ...item, isDone, isOpen: !isDone && isUntouched };
@@ -58,10 +54,10 @@ export function finishIntent(writeSet: WriteSet, slot: Slot, watermark: VersionV
     isMarked || keys.some(({ isDone }) => isDone) || keys.every(({ isOpen }) => isOpen);
   for (const { key, put, isDone, isOpen } of mayFinish ? keys : []) {
     // A lost leader may return with the same write, which must not replace what follows this one.
-    if (isOpen) writeSet.replace(slot, key, put, 'repeated');
-    else if (isDone) writeSet.replicate(slot, key);
+    if (isOpen) batchKeys.replace(slot, key, put, 'repeated');
+    else if (isDone) batchKeys.replicate(slot, key);
   }
-  writeSet.replace(slot, intentKeyOf(slot), undefined, 'blind');
+  batchKeys.replace(slot, intentKeyOf(slot), undefined, 'blind');
 }
 
 /** A key of the transaction. */

@@ -43,10 +43,12 @@ export function requiredCopiesOf(
 
 /** Whether every majority of the group meets the requirement, as it does with the default W. */
 export function isMetByMajority(view: ClusterView, need: QuorumRequirement, group: Group): boolean {
-  return need.every((share) => {
-    const others = group.id.members.filter((member) => !countsTowardShare(share, view, member));
-    return group.majority - others.length >= share.needed;
-  });
+  const { members } = group.id;
+  for (const share of need) {
+    const otherCount = members.length - countInShare(view, share, members);
+    if (group.majority - otherCount < share.needed) return false;
+  }
+  return true;
 }
 
 export function hasCopies(
@@ -54,8 +56,16 @@ export function hasCopies(
   need: QuorumRequirement,
   members: readonly MemberIndex[],
 ): boolean {
-  return need.every((share) => {
-    const count = members.filter((member) => countsTowardShare(share, view, member)).length;
-    return count >= share.needed;
-  });
+  for (const share of need) if (countInShare(view, share, members) < share.needed) return false;
+  return true;
+}
+
+function countInShare(
+  view: ClusterView,
+  share: QuorumRequirement[number],
+  members: readonly MemberIndex[],
+): number {
+  let count = 0;
+  for (const member of members) if (countsTowardShare(share, view, member)) count += 1;
+  return count;
 }

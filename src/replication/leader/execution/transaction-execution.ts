@@ -1,5 +1,5 @@
-// A write set as one run of a transaction sees it (protocol/execution.ts). It admits each slot that
-// the transaction uses beyond its first.
+// A run of a batch as its transactions see it (protocol/execution.ts), one after the other. It
+// admits each slot that a transaction uses beyond its first.
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
@@ -13,6 +13,7 @@ import type {
   FieldExpiryListener,
   Rewind,
   StoredPages,
+  TransactionRunner,
 } from '../../../protocol/execution.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
 import type { Result } from '../../../protocol/log-commands.ts';
@@ -20,25 +21,41 @@ import type { Payload } from '../../../protocol/payload.ts';
 import type { WriteRequest } from '../../../protocol/request.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { expireFields } from '../../pages/expire-fields.ts';
+import { hasExpiringHead } from '../../pages/expiring-head.ts';
 import { WriteSetPages } from '../../pages/write-set-pages.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
-import { type BatchReads, nameOfKey } from './batch-reads.ts';
-import type { WriteSet } from './write-set.ts';
+import type { Proposal } from '../routing/proposal.ts';
+import type { BatchAdmission } from './batch-admission.ts';
+import type { BatchKeys } from './batch-keys.ts';
+import { nameOfKey } from './batch-record.ts';
+import type { LeaderState } from './leader-state.ts';
+import type { KeyGuard, WriteSet } from './write-set.ts';
+
+/**
+ * The first runs of a large transaction load the paths of all its commands together. After this
+ * many runs, it repeats only the command that misses a page (Execution.savepoint).
+ */
+const RUNS_BEFORE_SAVEPOINTS = 6;
 
 type Partitioning = ReplicationContext['partitioning'];
 
-/** What the transactions of one batch share. */
-export interface TransactionSetting {
-  readonly partitioning: Partitioning;
-  readonly reads: BatchReads;
-  /** Whether this is a large transaction that has run too often to be repeated for a load. */
-  isOftenRepeated(): boolean;
-  /** Whether the group executes the commands of the slot. */
-  mayUse(slot: Slot): boolean;
-  /** Records that the write set uses a slot. */
-  enter(slot: Slot): void;
-  /** See Apart.awaitBatch(). Resolves at once in an ordinary batch. */
-  awaitBatch(): Promise<void>;
+/** Isolates a batch from the batches that run beside it. The guards are in locking/. */
+export interface BatchGuard extends KeyGuard {
+  /** Whether no other batch has invalidated the write set since its run. */
+  mayLog(writeSet: WriteSet): boolean;
+  /** For a large transaction: resolves when the ordinary batch that is running has ended. */
+  awaitRunningBatch?(): Promise<void>;
+}
+
+/** What a run needs from its batch. */
+export interface RunningBatch {
+  readonly leader: LeaderState;
+  readonly guard: BatchGuard;
+  readonly admission: BatchAdmission;
+  readonly proposals: readonly Proposal[];
+  /** The number of runs that have begun, and of the runs with a single proposal. */
+  readonly runs: number;
+  readonly runsAlone: number;
 }
 
 interface SlotKey {
@@ -49,26 +66,45 @@ interface SlotKey {
 export class TransactionExecution implements Execution {
   readonly keyspace: Keyspace;
   readonly nowMs: number;
-  readonly laterCommandCount: number;
+  /** The slots that the run has used. A slot may occur several times. */
+  readonly slots: Slot[] = [];
+  readonly #batch: RunningBatch;
+  readonly #keys: BatchKeys;
+  readonly #writeSet: WriteSet;
+  /** The slots that transactions have used beyond their first. */
+  #otherSlots: Set<Slot> | undefined;
+
+  /** This and the following fields belong to the current command. */
+  laterCommandCount = 0;
   hasRefusedSlot = false;
   onKey: Execution['onKey'];
-  readonly #setting: TransactionSetting;
-  readonly #writeSet: WriteSet;
-  readonly #home: Slot;
+  #home: Slot | undefined;
   #isDeclined = false;
   #admission: ReturnType<Partitioning['admit']> | 'unasked' = 'unasked';
 
-  constructor(
-    setting: TransactionSetting,
-    writeSet: WriteSet,
-    { home, laterCommandCount }: { home: Slot; laterCommandCount: number },
-  ) {
-    this.laterCommandCount = laterCommandCount;
-    this.keyspace = writeSet.keyspace;
-    this.nowMs = writeSet.nowMs;
-    this.#setting = setting;
-    this.#writeSet = writeSet;
+  constructor(batch: RunningBatch, keys: BatchKeys) {
+    this.keyspace = keys.writeSet.keyspace;
+    this.nowMs = keys.writeSet.nowMs;
+    this.#batch = batch;
+    this.#keys = keys;
+    this.#writeSet = keys.writeSet;
+  }
+
+  /** Begins a command whose slot is admitted. */
+  begin(proposal: Proposal, home: Slot): void {
+    if (home !== this.#home) this.slots.push(home);
+    this.laterCommandCount = proposal.queue.countOpenAfter(proposal);
+    this.hasRefusedSlot = false;
+    this.onKey = undefined;
     this.#home = home;
+    this.#isDeclined = false;
+    this.#admission = 'unasked';
+  }
+
+  /** Throws or rejects with the errors of the runner, and with the write set's failure. */
+  run(runner: TransactionRunner, transaction: Payload): MaybePromise<Result> {
+    const result = runner(transaction, this);
+    return result instanceof Promise ? result.then(this.#finish) : this.#finish(result);
   }
 
   get isIncomplete(): boolean {
@@ -76,7 +112,7 @@ export class TransactionExecution implements Execution {
   }
 
   get heads(): HeadCache {
-    return this.#setting.reads.heads;
+    return this.#writeSet.reads.heads;
   }
 
   set onFieldExpiry(listener: FieldExpiryListener | undefined) {
@@ -85,34 +121,34 @@ export class TransactionExecution implements Execution {
 
   get(key: Buffer) {
     const slot = this.#enter(key);
-    expireFields(this.#writeSet, { slot, key }, 'transaction');
-    return this.#writeSet.get(slot, key);
+    if (hasExpiringHead(this.#keys.objectOf(slot, key))) {
+      expireFields(this.#keys, { slot, key }, 'transaction');
+    }
+    return this.#keys.get(slot, key);
   }
 
   hadKey(key: Buffer): boolean {
-    const object = this.#writeSet.objectBefore(this.#enter(key), key);
+    const object = this.#keys.objectBefore(this.#enter(key), key);
     return liveSiblings(object, this.nowMs).length > 0;
   }
 
   write(request: WriteRequest, isAlone = false) {
-    return this.#writeSet.write(
-      this.#enter(request.key),
-      request,
-      isAlone ? 'command' : 'transaction',
-    );
+    return this.#keys.write(this.#enter(request.key), request, isAlone ? 'command' : 'transaction');
   }
 
   pagesOf(key: Buffer, id: CollectionId): StoredPages {
-    return new WriteSetPages(this.#writeSet, { slot: this.#enter(key), key }, id);
+    return new WriteSetPages(this.#keys.pages, { slot: this.#enter(key), key }, id);
   }
 
   refusalOf(slot: Slot): KvorumError | undefined {
     if (slot === this.#home) return undefined;
     if (this.#admission === 'unasked') {
-      this.#admission = this.#setting.partitioning.admit(this.keyspace.number);
+      this.#admission = this.#writeSet.context.partitioning.admit(this.keyspace.number);
     }
     const refusal = this.#admission instanceof KvorumError ? this.#admission : undefined;
-    if (refusal === undefined && this.#setting.mayUse(slot)) return undefined;
+    const isUsed = this.#otherSlots?.has(slot);
+    if (refusal === undefined && (isUsed || this.#batch.admission.mayExecuteIn(slot)))
+      return undefined;
     this.hasRefusedSlot = true;
     return refusal ?? slotsMoving(this.keyspace);
   }
@@ -129,12 +165,12 @@ export class TransactionExecution implements Execution {
   }
 
   runApart(): void {
-    this.#writeSet.runApart();
+    this.#writeSet.requireLarge();
   }
 
   awaitRunningCommands(): Promise<void> {
     this.runApart();
-    return this.#setting.awaitBatch();
+    return this.#batch.guard.awaitRunningBatch!();
   }
 
   checkpoint(): () => void {
@@ -143,52 +179,64 @@ export class TransactionExecution implements Execution {
 
   savepoint(isSlow: boolean): Rewind | undefined {
     const writeSet = this.#writeSet;
-    if (!(isSlow || this.#setting.isOftenRepeated())) return undefined;
+    const isOftenRepeated = writeSet.isLarge && this.#batch.runs > RUNS_BEFORE_SAVEPOINTS;
+    if (!isSlow && !isOftenRepeated) return undefined;
     writeSet.setSavepoint();
     if (writeSet.isIncomplete || writeSet.failure !== undefined) return undefined;
-    const { hasRefusedSlot } = this;
-    return () => {
-      if (!writeSet.rewind()) return undefined;
-      this.hasRefusedSlot = hasRefusedSlot;
-      return this.#setting.reads.load(commandLimits().heldBytesMax);
-    };
+    return this.#rewind.bind(this, this.hasRefusedSlot);
+  }
+
+  #rewind(hasRefusedSlot: boolean): Promise<void> | undefined {
+    if (!this.#writeSet.rewind()) return undefined;
+    this.hasRefusedSlot = hasRefusedSlot;
+    return this.#writeSet.reads.load(commandLimits().heldBytesMax);
   }
 
   decline(): void {
     this.#isDeclined = true;
   }
 
-  /** Ends the run with the bytes that the runner has returned. Throws the write set's failure. */
-  finish(result: Payload): MaybePromise<Result> {
+  readonly #finish = (result: Payload): MaybePromise<Result> => {
     const writeSet = this.#writeSet;
     const isDeclined = this.#isDeclined;
     if (writeSet.failure !== undefined) throw writeSet.failure;
-    if (isDeclined) writeSet.undoTo(0);
-    const receipt = writeSet.hasWritten ? writeSet.writeReceipt : undefined;
+    if (isDeclined) writeSet.undoCommand();
+    const receipt = writeSet.hasWritten ? this.#keys.writeReceipt : undefined;
     const executed = { kind: 'executed', result, receipt, isDeclined } as const;
     // The first request across slots waits until the cluster has recorded its consequence.
-    return this.#admission instanceof Promise ? this.#admission.then(() => executed) : executed;
-  }
+    return this.#admission instanceof Promise ? resultAfter(this.#admission, executed) : executed;
+  };
 
   #enter(key: Buffer): Slot {
     const slot = slotOf(key);
-    const refusal = this.refusalOf(slot);
-    if (refusal !== undefined) throw refusal;
-    this.#setting.enter(slot);
+    if (slot !== this.#home) this.#enterOther(slot);
     this.onKey?.(key);
     return slot;
   }
 
+  #enterOther(slot: Slot): void {
+    const refusal = this.refusalOf(slot);
+    if (refusal !== undefined) throw refusal;
+    this.#otherSlots ??= new Set();
+    if (!this.#otherSlots.has(slot)) this.slots.push(slot);
+    this.#otherSlots.add(slot);
+  }
+
   /** Loads keys, and then what the keyspace's merge function makes of them. */
   #load(keys: readonly SlotKey[]): Promise<void> | undefined {
-    const { reads } = this.#setting;
+    const { reads } = this.#writeSet;
     const { heldBytesMax } = commandLimits();
     const missing = keys.filter(({ slot, key }) => {
-      return reads.bytes <= heldBytesMax && !this.#writeSet.prefetch(slot, key);
+      return reads.bytes <= heldBytesMax && !this.#keys.prefetch(slot, key);
     });
     if (missing.length === 0) return undefined;
     return reads.load(heldBytesMax).then(() => this.#load(missing));
   }
+}
+
+async function resultAfter(admission: Promise<unknown>, result: Result): Promise<Result> {
+  await admission;
+  return result;
 }
 
 function slotsMoving({ name }: Keyspace): KvorumError {

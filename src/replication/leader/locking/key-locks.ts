@@ -8,55 +8,65 @@
 // Source: wound-wait in Rosenkrantz, Stearns, Lewis: "System Level Concurrency Control for
 // Distributed Database Systems" (TODS 1978).
 
-/** The locks of one transaction, by nameOfKey() and BatchReads.nameOfPage(). */
-export type LockSet = Set<string>;
+import { assert } from '../../../base/assert.ts';
+
+/** A transaction as the lock table knows it. Only the table changes it. */
+export interface LockHolder {
+  /** An older transaction has a lower number. */
+  readonly number: number;
+  /** The names (BatchRecord.name) that it has locked. It holds them only while it is open. */
+  readonly names: string[];
+  /** `lost`: its locks were taken away in favour of an older transaction. */
+  state: 'open' | 'lost' | 'released';
+}
 
 export class KeyLocks {
-  /** The oldest first. */
-  #sets: LockSet[] = [];
+  /** The number of open holders. */
+  holderCount = 0;
+  readonly #holders = new Map<string, LockHolder>();
+  #lastNumber = 0;
 
-  /** The number of transactions that may hold locks. */
-  get holderCount(): number {
-    return this.#sets.length;
+  open(): LockHolder {
+    this.holderCount += 1;
+    this.#lastNumber += 1;
+    return { number: this.#lastNumber, names: [], state: 'open' };
   }
 
-  open(): LockSet {
-    const set: LockSet = new Set();
-    this.#sets.push(set);
-    return set;
-  }
-
-  /** Whether the set has neither been released nor lost to an older transaction. */
-  isOpen(set: LockSet): boolean {
-    return this.#sets.includes(set);
-  }
-
-  release(set: LockSet): void {
-    this.#sets = this.#sets.filter((each) => each !== set);
-  }
-
-  releaseAll(): void {
-    this.#sets = [];
+  holderOf(name: string): LockHolder | undefined {
+    return this.#holders.get(name);
   }
 
   isLocked(name: string): boolean {
-    for (const set of this.#sets) if (set.has(name)) return true;
-    return false;
+    return this.holderCount > 0 && this.#holders.has(name);
   }
 
-  isAnyLocked(names: Iterable<string>): boolean {
-    if (this.#sets.length > 0) for (const name of names) if (this.isLocked(name)) return true;
-    return false;
+  /** Locks a name. Returns false if the holder is not open, or has lost its locks over this one. */
+  acquire(holder: LockHolder, name: string): boolean {
+    if (holder.state !== 'open') return false;
+    const other = this.#holders.get(name);
+    if (other === holder) return true;
+    if (other !== undefined) {
+      const younger = other.number < holder.number ? holder : other;
+      this.#unlock(younger);
+      younger.state = 'lost';
+      if (younger === holder) return false;
+    }
+    this.#holders.set(name, holder);
+    holder.names.push(name);
+    return true;
   }
 
-  /** Adds a lock to the set. Returns false if the set is no longer open. */
-  acquire(set: LockSet, name: string): boolean {
-    const age = this.#sets.indexOf(set);
-    if (age < 0 || set.has(name)) return age >= 0;
-    const holder = this.#sets.find((each) => each.has(name));
-    const isYounger = holder !== undefined && this.#sets.indexOf(holder) < age;
-    if (holder !== undefined) this.release(isYounger ? set : holder);
-    if (!isYounger) set.add(name);
-    return !isYounger;
+  release(holder: LockHolder): void {
+    assert(holder.state !== 'released', 'locks are released once');
+    if (holder.state === 'open') this.#unlock(holder);
+    holder.state = 'released';
+  }
+
+  #unlock({ names, state }: LockHolder): void {
+    assert(state === 'open', 'only an open holder has locks');
+    this.holderCount -= 1;
+    if (names.length === this.#holders.size) this.#holders.clear();
+    else for (const name of names) this.#holders.delete(name);
+    assert(this.holderCount > 0 || this.#holders.size === 0, 'each lock has a holder');
   }
 }

@@ -5,8 +5,8 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { sleep, type Timer } from '../../../host/host.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { localFirst } from '../../../protocol/cluster-view.ts';
-import type { BatchDependencies } from '../execution/batch.ts';
 import { Executor } from '../execution/executor.ts';
+import type { BatchDependencies } from '../execution/leader-state.ts';
 import { type Group, LOYALTY_MS } from '../group.ts';
 import type { Recovery } from '../log/recovery.ts';
 

@@ -3,24 +3,13 @@
 // of their own, between the entries of other batches. If the transaction's own entry never follows,
 // the sweeper frees them. Until then their locks keep it away.
 
-import { hasCode, KvorumError } from '../../base/errors.ts';
-import { type Clock, sleep } from '../../host/host.ts';
-import { lastOf } from '../../raft/log-state.ts';
-import type { WriteSet } from '../leader/execution/write-set.ts';
-import type { Group } from '../leader/group.ts';
-import type { LeaderLog } from '../leader/log/leader-log.ts';
+import { hasCode, KvorumError } from '../../../base/errors.ts';
+import { sleep } from '../../../host/host.ts';
+import { lastOf } from '../../../raft/log-state.ts';
+import type { Batch } from '../execution/batch.ts';
+import { encodeAhead, newPagesOf } from './large-entry.ts';
 
 const POLL_MS = 2;
-
-export interface LogAheadDependencies {
-  readonly clock: Clock;
-  readonly group: Group;
-  readonly log: LeaderLog;
-  /** Whether the transaction may still be logged. */
-  isValid(): boolean;
-  /** Calls `work` while no batch runs, unless the leadership ends first. */
-  betweenBatches(work: () => void): Promise<void>;
-}
 
 /**
  * Logs the write set's new pages, each entry when a majority has applied the previous entry.
@@ -28,28 +17,30 @@ export interface LogAheadDependencies {
  * Engine.write.
  */
 export async function logAhead(
-  { betweenBatches, clock, group, isValid, log }: LogAheadDependencies,
-  writeSet: WriteSet,
+  batch: Batch,
+  betweenBatches: (work: () => void) => Promise<void>,
 ): Promise<boolean> {
-  for (const pages of writeSet.newPages()) {
+  const { context, group, log } = batch.leader;
+  const { writeSet } = batch.run;
+  for (const pages of newPagesOf(writeSet)) {
     let position = Number.POSITIVE_INFINITY;
     const append = () => {
       // The batch before may have passed a barrier, after which a moved slot gets no entry.
-      if (!isValid()) return;
+      if (!batch.isValid()) return;
       const next = lastOf(group.log) + 1;
       try {
-        log.append({ position: next, items: writeSet.encodeAhead(pages, next) }, 'data');
+        log.append({ position: next, items: encodeAhead(writeSet, pages, next) }, 'data');
         position = next;
       } catch (error) {
         if (!(error instanceof KvorumError && hasCode(error, 'OVERLOADED'))) throw error;
       }
     };
     while (Math.min(log.visible, group.raft.applied) < position) {
-      if (!isValid()) return false;
+      if (!batch.isValid()) return false;
       if (position === Number.POSITIVE_INFINITY) await betweenBatches(append);
-      await sleep(clock, POLL_MS);
+      await sleep(context.clock, POLL_MS);
     }
-    writeSet.forget(pages);
+    for (const page of pages) writeSet.forget(page);
   }
   return true;
 }

@@ -1,0 +1,61 @@
+// What the batches of a leader share: the parts of its node, and the state of its term.
+
+import type { Merger } from '../../../merge/merger.ts';
+import type { TransactionRunner } from '../../../protocol/execution.ts';
+import { lastOf } from '../../../raft/log-state.ts';
+import type { Freezes } from '../../pages/freezes.ts';
+import type { LeaderPages, PageCache } from '../../pages/hot-pages.ts';
+import type { ReplicationContext } from '../../replica/context.ts';
+import type { Waiters } from '../blocking/waiters.ts';
+import type { Group } from '../group.ts';
+import type { Groups } from '../groups.ts';
+import type { LargeTransactions } from '../locking/large-transactions.ts';
+import type { Driver } from '../log/driver.ts';
+import type { HandOver } from '../log/hand-over.ts';
+import type { LeaderLog } from '../log/leader-log.ts';
+import type { RememberedReplies } from '../log/remembered-replies.ts';
+import type { LogCounters } from '../log-counters.ts';
+import type { ReplyFinder } from '../routing/reply-lookup.ts';
+import type { SlowReads } from './batch-loads.ts';
+import type { BatchRounds } from './batch-rounds.ts';
+import type { Checker } from './check.ts';
+import type { Overlay } from './overlay.ts';
+import type { CollectionIds } from './write-set.ts';
+
+export interface BatchDependencies {
+  readonly context: ReplicationContext;
+  readonly counters: LogCounters;
+  readonly driver: Driver;
+  readonly merger: Merger;
+  readonly groups: Groups;
+  readonly handOver: HandOver;
+  readonly pageCache: PageCache;
+  readonly replies: RememberedReplies;
+  readonly replyFinder: ReplyFinder;
+  readonly rounds: BatchRounds;
+  /** Undefined until a server has registered its runner. */
+  readonly runner: () => TransactionRunner | undefined;
+}
+
+export interface LeaderState extends BatchDependencies {
+  readonly group: Group;
+  readonly term: number;
+  readonly checker: Checker;
+  readonly freezes: Freezes;
+  readonly hotPages: LeaderPages;
+  readonly ids: CollectionIds;
+  readonly large: LargeTransactions;
+  readonly log: LeaderLog;
+  readonly overlay: Overlay;
+  readonly slowReads: SlowReads;
+  readonly waiters: Waiters;
+}
+
+export function isLeading({ group, term }: LeaderState): boolean {
+  return group.leadership?.term === term;
+}
+
+/** Returns the last position that an entry or the id of a collection has taken. */
+export function lastUsedPositionOf({ group, ids }: LeaderState): number {
+  return Math.max(lastOf(group.log), ids.last);
+}

@@ -1,0 +1,49 @@
+// Reads this node's copy of a key for a batch or a check. An unreadable copy is not a missing key.
+
+import { KvorumError } from '../../../base/errors.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
+import { KeySpan, StoredSpan } from '../../../storage/engine.ts';
+import type { Stored } from '../../../storage/engine-key.ts';
+import type { ReplicationContext } from '../../replica/context.ts';
+
+/** A larger copy is read with Engine.get(), whose callers share it. */
+const PEEKED_BYTES_MAX = 64 * 1024;
+const wanted = new KeySpan();
+const found = new StoredSpan();
+
+export type Copy = Stored | undefined | 'unreadable';
+
+/** Returns a small copy that is in memory. */
+export function peekCopy(
+  { engine }: Pick<ReplicationContext, 'engine'>,
+  { keyspace, slot }: SlotAt,
+  key: Buffer,
+): Copy | 'on-disk' {
+  wanted.keyspace = keyspace;
+  wanted.slot = slot;
+  wanted.pointAt(key);
+  const peeked = engine.peek(wanted, found);
+  if (peeked === 'absent') return undefined;
+  if (peeked === 'on-disk' || found.length > PEEKED_BYTES_MAX) return 'on-disk';
+  const value = Buffer.allocUnsafe(found.length);
+  found.copyTo(value, 0);
+  return { value, sequence: found.sequence };
+}
+
+export function readCopy(
+  { engine }: Pick<ReplicationContext, 'engine'>,
+  at: KeyAt,
+): MaybePromise<Copy> {
+  try {
+    const stored = engine.get(at);
+    return stored instanceof Promise ? stored.catch(unreadable) : stored;
+  } catch (error) {
+    return unreadable(error);
+  }
+}
+
+function unreadable(error: unknown): 'unreadable' {
+  if (!(error instanceof KvorumError)) throw error;
+  return 'unreadable';
+}
