@@ -35,8 +35,8 @@ export const KEYSPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a leader that has missed a swap checks the rights to the other database',
-    file: 'src/commands/transactions/executor.ts',
-    text: 'database !== (message.database ?? keyspace)',
-    becomes: 'false',
+    file: 'src/commands/permissions.ts',
+    text: 'transaction?.database ?? ',
+    becomes: '',
   },
 ];

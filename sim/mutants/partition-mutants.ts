@@ -23,20 +23,20 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a transaction that is refused a slot keeps its writes and runs again',
-    file: 'src/commands/transactions/executor.ts',
-    text: "execution.decline();\n    return encodeResult({ kind: 'across-slots' });",
-    becomes: "return encodeResult({ kind: 'across-slots' });",
+    file: 'src/commands/transactions/transaction-runner.ts',
+    text: "execution.decline();\n    return new TransactionResult('across-slots');",
+    becomes: "return new TransactionResult('across-slots');",
   },
   {
     name: 'a request runs after its client has given up waiting for the keyspace',
-    file: 'src/server/resp/routing/run-atomically.ts',
-    text: 'if (this.#isAbandoned) throw STILL_MOVING;',
+    file: 'src/server/resp/routing/gathering.ts',
+    text: 'if (isAbandoned) throw STILL_MOVING;',
     becomes: '',
   },
   {
     name: 'a transaction that has waited for its keyspace runs commands that its user has lost',
-    file: 'src/server/resp/routing/run-atomically.ts',
-    text: ' ?? this.#work.multi?.recheck();',
+    file: 'src/server/resp/routing/gathering.ts',
+    text: ' ?? work.multi?.recheck();',
     becomes: ';',
   },
   {

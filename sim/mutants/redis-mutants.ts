@@ -3,8 +3,8 @@
 
 import type { Mutant } from './mutant.ts';
 
-const LEADER = 'src/commands/transactions/executor.ts';
-const ATOMIC = 'src/server/resp/routing/run-atomically.ts';
+const LEADER = 'src/commands/transactions/transaction-runner.ts';
+const ATOMIC = 'src/server/resp/routing/leader-call.ts';
 const PUBSUB = 'src/server/resp/commands/pubsub-commands.ts';
 const NEWS = 'src/server/resp/notify/write-notifier.ts';
 const TRACKING = 'src/server/resp/notify/tracking.ts';
@@ -15,20 +15,14 @@ const MUTANTS: readonly Mutant[] = [
     name: 'EXEC ignores that a watched key has changed',
     oracle: /^not exactly once:/,
     file: LEADER,
-    text: "if (hasChanged) return { kind: 'changed' };",
-    becomes: '',
-  },
-  {
-    name: 'a script that has lost a conflict is not run again, and succeeds',
-    file: ATOMIC,
-    text: "if (committed?.kind === 'changed') return { kind: 'conflict' };",
+    text: 'if (hasChanged) throw CHANGED;',
     becomes: '',
   },
   {
     name: 'a slow script on a busy key never gets the leader',
     file: ATOMIC,
-    text: 'mayWait: this.#conflictCount >= CONFLICTS_MAX,',
-    becomes: 'mayWait: false,',
+    text: 'if (this.#declineCount > 0) this.#message.flags |= FLAG.mayWait;',
+    becomes: '',
   },
   {
     name: 'a pipelined command overtakes the commands of another replica group',
@@ -97,15 +91,13 @@ const MUTANTS: readonly Mutant[] = [
     becomes: 'return true;',
   },
   {
-    name: 'a transaction undoes its last write',
+    name: 'a transaction undoes its first write',
     oracle: /^torn:/,
     file: 'src/commands/transactions/run-commands.ts',
-    text: 'const collect = (reply: Reply) =>',
+    text: 'const reply = runQueued(runLoaded, call, scope.replySize);',
     becomes:
-      'let undo; const collect = (reply: Reply) => {\n' +
-      '  if (replies.length === 2) undo = scope.transaction.keys.checkpoint(); else undo?.();\n' +
-      '  return keep(reply);\n' +
-      '}; const keep = (reply: Reply) =>',
+      'if (this.#replies.length === 3) scope.keys.onLeader().undo();\n' +
+      'const reply = runQueued(runLoaded, call, scope.replySize);',
   },
   {
     name: 'a script publishes its messages before its writes are committed',
@@ -180,7 +172,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the large replies of a pipeline are produced together',
-    file: 'src/commands/transactions/run-commands.ts',
+    file: LEADER,
     text: 'fitsTimes(1 + laterCommandCount)',
     becomes: 'fitsTimes(1)',
   },

@@ -15,6 +15,8 @@ const EVERYDAY = [
   ...['DEL lock#', 'GETDEL counter#', 'HSET hash f# v', 'HGET hash f#', 'HINCRBY hash n 1'],
   ...['LPUSH {l}ist v', 'LMOVE {l}ist {l}2 LEFT RIGHT', 'RPOP {l}2', 'SADD set m#', 'SPOP set'],
   ...['ZADD zset # m#', 'ZSCORE zset m#', 'ZPOPMIN zset', 'XADD stream * f v', 'XLEN stream'],
+  "EVAL return(redis.call('INCR',KEYS[1])) 1 counter#",
+  'MULTI;INCR counter#;HSET hash f# v;EXEC',
 ];
 
 const COUNT = 256;
@@ -31,8 +33,11 @@ function isCalledForCommands(): boolean {
 /** Counts the promises that those layers make on all nodes while a pipeline runs. */
 async function countPromises(client: RedisClient, command: string): Promise<number> {
   const commands = Array.from({ length: COUNT }, (_, at) => {
-    return command.replaceAll('#', String(at)).split(' ');
-  });
+    return command
+      .replaceAll('#', String(at))
+      .split(';')
+      .map((each) => each.split(' '));
+  }).flat();
   let promises = 0;
   const replies = client.sendTogether(commands);
   const stop = promiseHooks.onInit(() => {
@@ -54,7 +59,11 @@ for (const node of ['n1', 'n2']) {
       if (promises >= COUNT) costly.push(`${command}: ${promises}`);
     }
     deepEqual(costly, []);
-    ok((await countPromises(client, 'STRLEN plain#')) >= COUNT, 'promises are noticed');
+    await s.send(client, 'CONFIG', 'SET', 'notify-keyspace-events', 'KA');
+    const withEvents = await countPromises(client, 'INCR counter#');
+    await s.send(client, 'CONFIG', 'SET', 'notify-keyspace-events', '');
+    ok(withEvents < COUNT, `${withEvents} promises with keyspace events`);
+    ok((await countPromises(client, 'LCS plain# other')) >= COUNT, 'promises are noticed');
     client.close();
   });
 }

@@ -2,6 +2,7 @@
 // as through the leader.
 
 import { deepEqual, equal, match, notDeepEqual, ok } from 'node:assert/strict';
+import { hash } from 'node:crypto';
 import { test } from 'node:test';
 import { SimWorld } from '../world/sim-host.ts';
 import type { RedisClient, ReplyError, Value, Word } from './redis-client.ts';
@@ -13,7 +14,7 @@ const clients = cluster.names.map((name) => cluster.connect(name));
 const [first, second] = clients as [RedisClient, RedisClient];
 
 const APPEND = "return redis.call('APPEND', KEYS[1], ARGV[1])";
-/** The leader declines this script, because INFO describes the client's node. */
+/** The leader declines this script, because INFO may ask other nodes. */
 const DECLINED_APPEND = `redis.call('INFO', 'server') ${APPEND}`;
 
 function pipeline(client: RedisClient, commands: readonly (readonly Word[])[]): Promise<Value[]> {
@@ -260,6 +261,38 @@ test('a script does not time out while it waits behind others of its pipeline', 
   );
   world.network.setQuality({});
   deepEqual(replies, counts);
+});
+
+test('a script may derive its first key from the time', async () => {
+  const script = `local key = table.concat(redis.call('TIME'), '.')
+    redis.call('INCR', key) return key`;
+  for (const client of clients) {
+    const key = await send(client, 'EVAL', script, 0);
+    equal(await send(first, 'GET', String(key)), '1');
+  }
+});
+
+test('a leader fetches a script that only another node knows', async () => {
+  for (const client of clients) {
+    const script = `return KEYS[1] and redis.call('INCR', KEYS[1]) -- ${client.node}`;
+    equal(await send(client, 'EVAL', script, 0), null);
+    equal(await send(client, 'EVALSHA', hash('sha1', script), 1, `fetched:${client.node}`), 1);
+  }
+});
+
+test('the words of a transaction may be larger than a frame', async () => {
+  const value = 'x'.repeat(1_000_000);
+  const leader = cluster.names.find((name) => cluster.node(name)?.metrics().groupsLed);
+  for (const name of [leader, cluster.names.find((each) => each !== leader)]) {
+    const writes = Array.from({ length: 26 }, (_, index) => [
+      'SETNX',
+      `${name}:large`,
+      index + value,
+    ]);
+    const commands = [['MULTI'], ...writes, ['EXEC'], ['GETRANGE', `${name}:large`, 0, 1]];
+    const replies = await pipeline(cluster.connect(name as string), commands);
+    deepEqual(replies.slice(-2), [[1, ...Array(25).fill(0)], '0x']);
+  }
 });
 
 test('without a majority, transactions are refused, and nothing is written', async () => {

@@ -3,9 +3,9 @@
 //
 //                           keys                           effects
 //   outside a transaction   quorum reads and writes        happen at once
-//   in a transaction        the leader's view, or a copy   are recorded in a journal
+//   in a transaction        the leader's view              are recorded in a journal
 //
-// A transaction is an EXEC, a script, or a single command that needs the leader, such as HSET.
+// A transaction is an EXEC, a script, or a single command on the leader, such as INCR or HSET.
 
 import type { Rights } from '../access/rights.ts';
 import type { User } from '../access/user.ts';
@@ -116,6 +116,8 @@ export interface Environment {
     /** The source code of the function libraries. */
     readonly libraries: readonly string[];
     readonly limits: AccessStatistics;
+    /** Returns cluster time in milliseconds since 1970. */
+    wallMs(): number;
   };
 }
 
@@ -134,12 +136,16 @@ export interface ScriptState {
 }
 
 export interface Transaction {
+  /** The slot that has selected the leader; undefined in a trial run. */
+  readonly slot: Slot | undefined;
+  /** The number by which the client knows the keyspace. The leader may have missed a SWAPDB. */
+  readonly database: number;
   readonly keys: TransactionKeys;
   readonly journal: Journal;
   readonly replySize: ReplySize;
   /**
    * Whether a command may use a worker thread or other nodes. If not, it throws DECLINED instead,
-   * because it would hold up its batch or its keys meanwhile.
+   * because it would hold up its batch meanwhile.
    */
   readonly mayWait: boolean;
   /** Whether `maxmemory` was reached when the client's node received the transaction. */
@@ -154,24 +160,18 @@ export interface Transaction {
   /** For a single blocking command: whether it runs for the first time, or as a waiter. */
   readonly blocking: 'first' | 'waiting' | undefined;
   /** Runs a command that is not a data command, such as INFO or PUBLISH for a script. */
-  readonly runServerCommand: (call: Call) => MaybePromise<Reply>;
+  runServerCommand(call: Call): MaybePromise<Reply>;
 }
 
 /** The keys of one keyspace, with the writes that the transaction has made so far. */
 export interface TransactionKeys extends Keys {
-  /** Whether the run is on the leader and will be repeated; see Execution.isIncomplete. */
-  readonly isIncomplete?: boolean;
-  /** Defined on the leader; see Execution.hadKey(). Call get() for the key first. */
-  hadKey?(key: Buffer): boolean;
+  /** Whether the run will be repeated; see Execution.isIncomplete. */
+  readonly isIncomplete: boolean;
   /** Returns the reason why the transaction cannot use the slot, if any. May throw DECLINED. */
   refusalOf(slot: Slot): KvorumError | undefined;
-  /** Returns a function that undoes the writes made after this call. */
-  checkpoint(): () => void;
-  /** Defined on the leader; see Execution.savepoint(). */
-  savepoint?(): Rewind | undefined;
-  /**
-   * Returns the leader's view of the keys, which collections need. Elsewhere it throws DECLINED.
-   */
+  /** See Execution.savepoint(). */
+  savepoint(): Rewind | undefined;
+  /** Returns the leader's view of the keys. In a trial run it throws DECLINED. */
   onLeader(): Execution;
   /** Loads the keys of a command before it uses onLeader(), if a repetition would be slow. */
   prepare(call: Call): Promise<void> | undefined;
@@ -216,8 +216,8 @@ export function takeSeed(transaction: Transaction): number {
   return seed;
 }
 
-/** Thrown to abandon a run of a transaction that should run on another node. */
-export const DECLINED = new Error('the transaction must run on another node');
+/** Thrown to abandon a run of a transaction that the client's node must submit in another form. */
+export const DECLINED = new Error('the transaction must be submitted again');
 
 /** Throws DECLINED if the command is about to wait while it holds up the leader. */
 export function declineUnlessMayWait({ transaction }: Call): void {

@@ -1,5 +1,8 @@
 // Finds the keys among a command's arguments, and classifies commands by how they use keys.
 
+import type { Slot } from '../base/ids.ts';
+import { parseShortInteger } from '../base/integer64.ts';
+import { slotOf } from '../ring/slot.ts';
 import type { Call } from './call.ts';
 import type { CommandSpec, KeySpec } from './command-spec.ts';
 
@@ -115,7 +118,8 @@ function countedKeys(
   { first, step }: KeySpec,
   countAt: number,
 ): readonly Buffer[] {
-  const count = Number((args[countAt] as Buffer).toString('latin1'));
+  const word = args[countAt] as Buffer;
+  const count = parseShortInteger(word) ?? Number(word.toString('latin1'));
   const end = countAt + 1 + count * step;
   const words = count > 0 && end <= args.length ? args.slice(countAt + 1, end) : NONE;
   const counted = step === 1 ? words : words.filter((_, at) => at % step === 0);
@@ -138,6 +142,16 @@ function findStreamOption(args: readonly Buffer[], name: string): number | undef
   return undefined;
 }
 
+/** Returns the slot of the keys, or undefined unless they have exactly one. */
+export function commonSlot(keys: readonly Buffer[]): Slot | undefined {
+  if (keys.length === 0) return undefined;
+  const slot = slotOf(keys[0] as Buffer);
+  for (let at = 1; at < keys.length; at++) {
+    if (slotOf(keys[at] as Buffer) !== slot) return undefined;
+  }
+  return slot;
+}
+
 /** Whether the command must run alone. */
 export function isBarrier(command: CommandSpec): boolean {
   return BARRIERS.has(command.name);
@@ -146,6 +160,13 @@ export function isBarrier(command: CommandSpec): boolean {
 /** Whether the command runs a script or a function. */
 export function isScript({ docs, keys }: CommandSpec): boolean {
   return keys.first !== 0 && docs.group === 'scripting';
+}
+
+/** Whether the call names one key, and can run without a leader, as INCR or DEL can. */
+export function isOnOneString(command: CommandSpec, args: readonly Buffer[]): boolean {
+  const { keys, run } = command;
+  if (run?.isOnLeader || keys.first !== 1 || keys.countAt !== undefined) return false;
+  return (keys.last === 1 || args.length === 2) && usesKeys(command);
 }
 
 /** Whether the command may change keys. Scripts do not have the flag `write`. */

@@ -15,12 +15,18 @@ export interface Command<Context = Call> extends CommandSpec {
 
 /**
  * Executes a command whose arity has been checked. `args[0]` is the name as the client typed it;
- * for a subcommand, `args[1]` is the subcommand's name.
+ * for a subcommand, `args[1]` is the subcommand's name. Only EXEC uses `receiver`.
  */
 export interface Handler<Context = Call> extends Routing {
-  (call: Context): MaybePromise<Reply>;
+  (call: Context, receiver?: ReplyReceiver): MaybePromise<Reply>;
   /** Set if the command runs a script on the leader. Finds that script, without running it. */
   readonly resolveScript?: (call: Context) => MaybePromise<ScriptCall | Refused>;
+}
+
+/** Takes the reply of a command that runs on the leader, which saves a promise. */
+export interface ReplyReceiver {
+  /** Called once, after the start of the command has returned the placeholder SENT. */
+  onReply(reply: MaybePromise<Reply>): void;
 }
 
 /**

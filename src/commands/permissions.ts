@@ -98,8 +98,14 @@ export function usesSelectedKeyspace(command: CommandSpec): boolean {
 }
 
 /** Returns the database numbers that a command uses. */
-function keyspaceUses({ args, command, environment, keyspace }: Call): CommandUse['keyspaces'] {
-  const selected = databaseAt(environment.node.keyspaces, keyspace);
+function keyspaceUses({
+  args,
+  command,
+  environment,
+  keyspace,
+  transaction,
+}: Call): CommandUse['keyspaces'] {
+  const selected = transaction?.database ?? databaseAt(environment.node.keyspaces, keyspace);
   // An argument that names no keyspace is ignored here, because the command itself rejects it.
   const named = (words: readonly Buffer[]) => {
     return words.flatMap((word) => {

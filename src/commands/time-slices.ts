@@ -68,6 +68,21 @@ export class TimeSlices {
   }
 }
 
+/** Yields the items of all sources in arrays of up to `size` items. */
+export function* inBatches<Item>(sources: readonly Iterable<Item>[], size: number) {
+  let batch: Item[] = [];
+  for (const source of sources) {
+    for (const item of source) {
+      if (batch.push(item) < size) continue;
+      yield batch;
+      batch = [];
+    }
+  }
+  if (batch.length > 0) yield batch;
+}
+
+type Work<Result> = (() => MaybePromise<Result>) | { run(): MaybePromise<Result> };
+
 /**
  * Schedules the work of all clients that cannot pause, such as scripts. It shares a quota of
  * SLICE_MS. Once that is used up, further work waits for the end of the tick, in order of arrival.
@@ -81,21 +96,30 @@ export class SharedWork {
   #tickEnd: Promise<void> | undefined;
 
   /** Runs `work` once quota is available. Only the synchronous part of `work` is charged. */
-  run<Result>(clock: Clock, work: () => MaybePromise<Result>): MaybePromise<Result> {
-    this.#tickEnd ??= new Promise((resolve) => {
+  run<Result>(clock: Clock, work: Work<Result>): MaybePromise<Result> {
+    this.#tickEnd ??= this.#awaitTickEnd(clock);
+    if (this.#workedMs >= SLICE_MS) return this.#runLater(clock, work);
+    const sinceMs = clock.monotonicMs();
+    try {
+      return typeof work === 'function' ? work() : work.run();
+    } finally {
+      this.#workedMs += clock.monotonicMs() - sinceMs;
+    }
+  }
+
+  async #runLater<Result>(clock: Clock, work: Work<Result>): Promise<Result> {
+    await this.#tickEnd;
+    return this.run(clock, work);
+  }
+
+  #awaitTickEnd(clock: Clock): Promise<void> {
+    return new Promise((resolve) => {
       clock.atTickEnd(() => {
         this.#workedMs = 0;
         this.#tickEnd = undefined;
         resolve();
       });
     });
-    if (this.#workedMs >= SLICE_MS) return this.#tickEnd.then(() => this.run(clock, work));
-    const sinceMs = clock.monotonicMs();
-    try {
-      return work();
-    } finally {
-      this.#workedMs += clock.monotonicMs() - sinceMs;
-    }
   }
 
   /** Runs `work` after all earlier work in the queue with this name has finished. */

@@ -74,6 +74,7 @@ export {
 } from '../protocol/keyspace.ts';
 export type { CopyPosition } from '../protocol/messages.ts';
 export type { Partitioning } from '../protocol/partitioning.ts';
+export type { Payload } from '../protocol/payload.ts';
 export { describeValidLevels, parseConsistencyLevel } from '../protocol/quorum-requirement.ts';
 export type {
   Change,

@@ -212,8 +212,8 @@ export interface Execution {
    * read keys before this transaction locked them.
    */
   awaitRunningCommands(): Promise<void>;
-  /** Returns a function that undoes the writes made after this call. Takes constant time. */
-  checkpoint(): () => void;
+  /** Undoes the writes of the transaction. */
+  undo(): void;
   /**
    * Returns undefined unless the run should wait for the disk command by command, because it is too
    * slow to repeat, as `isSlow` may state. Call it before a command, and its result after it.

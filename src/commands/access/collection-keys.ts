@@ -113,13 +113,13 @@ export class CollectionKeys {
   /** By key. Most commands have a single key, for which a map would cost more than it saves. */
   #first: Opened | undefined;
   #others: Map<string, Opened> | undefined;
-  readonly #undoEvents: (() => void) | undefined;
+  readonly #earlierEntryCount: number;
 
   constructor(call: Call, transaction: Transaction) {
     this.#call = call;
     this.#transaction = transaction;
     const { journal, replySize } = transaction;
-    this.#undoEvents = journal.isOn ? journal.checkpoint() : undefined;
+    this.#earlierEntryCount = journal.entries.length;
     replySize.beginCommand();
   }
 
@@ -278,7 +278,7 @@ export class CollectionKeys {
     for (const { collection } of this.#others?.values() ?? []) collection.discard();
     if (thrown instanceof Refusal) return thrown.reply;
     // A script may catch this error and go on.
-    if (thrown instanceof ReplyTooLarge) this.#undoEvents?.();
+    if (thrown instanceof ReplyTooLarge) this.#transaction.journal.undoTo(this.#earlierEntryCount);
     throw thrown;
   }
 

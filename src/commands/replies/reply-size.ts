@@ -88,8 +88,12 @@ export class ReplySize {
 
   /** Returns a reply with all items of a streamed array. Rejects with ReplyTooLarge. */
   collect(reply: MaybePromise<Reply>): MaybePromise<Reply> {
-    if (reply instanceof Promise) return reply.then((each) => this.collect(each));
+    if (reply instanceof Promise) return this.#collectLater(reply);
     return isStreamed(reply) ? this.#collectItems(reply) : reply;
+  }
+
+  async #collectLater(reply: Promise<Reply>): Promise<Reply> {
+    return this.collect(await reply);
   }
 
   async #collectItems({ next }: StreamedArray): Promise<Reply> {

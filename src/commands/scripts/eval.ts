@@ -1,12 +1,11 @@
 // EVAL, FCALL and their variants. Each command first resolves its script. The client's node does
-// that to route the call, and the leader does it again to run the script in its transaction.
+// that to route the call, and a leader on another node does it again.
 
 import { assert } from '../../base/assert.ts';
-import { messageOf } from '../../base/errors.ts';
-import { integer64 } from '../../base/integer64.ts';
-import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { integer64, parseShortInteger } from '../../base/integer64.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { OUT_OF_MEMORY } from '../../protocol/size-limit.ts';
-import { type Call, DECLINED, declineUnlessMayWait } from '../call.ts';
+import { type Call, declineUnlessMayWait } from '../call.ts';
 import { commandGroup, type Handler } from '../command.ts';
 import type { KeySpec } from '../command-spec.ts';
 import { countedKeys } from '../key-specs.ts';
@@ -16,7 +15,14 @@ import { error, isError, type Refused, type Reply } from '../replies/reply.ts';
 import { TimeSlices } from '../time-slices.ts';
 import { type LibraryFunction, libraryErrorReply } from './libraries.ts';
 import { runScript } from './run-script.ts';
-import { isLongText, isSha, type Script, type ScriptCall, scriptOf } from './script-cache.ts';
+import {
+  FIRST_KEY_AT,
+  isLongText,
+  isSha,
+  type Script,
+  type ScriptCall,
+  scriptOf,
+} from './script-cache.ts';
 import { unknownCommand } from './script-commands.ts';
 import { ScriptAborted } from './script-host.ts';
 import type { Scripts } from './scripts.ts';
@@ -115,11 +121,18 @@ function scriptKeys(access: string, notes?: string): KeySpec {
 
 function scriptHandler(resolve: (call: Call) => MaybePromise<ScriptCall | Refused>): Handler {
   const run = (call: Call) => {
-    return thenOrNow(resolve(call), (found) => {
-      return 'refused' in found ? found.refused : runInTransaction(call, found);
-    });
+    const found = resolve(call);
+    return found instanceof Promise ? runWhenResolved(call, found) : runResolved(call, found);
   };
   return Object.assign(run, { resolveScript: resolve });
+}
+
+async function runWhenResolved(call: Call, found: Promise<ScriptCall | Refused>): Promise<Reply> {
+  return runResolved(call, await found);
+}
+
+function runResolved(call: Call, found: ScriptCall | Refused): MaybePromise<Reply> {
+  return 'refused' in found ? found.refused : runInTransaction(call, found);
 }
 
 function resolveScript(
@@ -129,9 +142,17 @@ function resolveScript(
 ): MaybePromise<ScriptCall | Refused> {
   const count = parseKeyCount(call, NOT_AN_INTEGER);
   if (typeof count !== 'number') return count;
-  return thenOrNow(find(call), (script) => {
-    return 'refused' in script ? script : bindArguments(call, script, { count, isReadOnly });
-  });
+  const script = find(call);
+  if (script instanceof Promise) return bindWhenFound(script, count, isReadOnly);
+  return bindArguments(script, count, isReadOnly);
+}
+
+async function bindWhenFound(
+  script: Promise<Script | Refused>,
+  count: number,
+  isReadOnly: boolean,
+) {
+  return bindArguments(await script, count, isReadOnly);
 }
 
 function resolveFunction(call: Call, isReadOnly: boolean): MaybePromise<ScriptCall | Refused> {
@@ -143,37 +164,31 @@ function resolveFunction(call: Call, isReadOnly: boolean): MaybePromise<ScriptCa
   const bind = (found: LibraryFunction | undefined) => {
     if (found === undefined) return { refused: NOT_FOUND };
     const count = parseKeyCount(call, BAD_COUNT);
-    return typeof count === 'number'
-      ? bindArguments(call, found.script, { count, isReadOnly })
-      : count;
+    return typeof count === 'number' ? bindArguments(found.script, count, isReadOnly) : count;
   };
   if (!(finding instanceof Promise)) return bind(finding);
   return finding.then(bind, (thrown) => ({ refused: libraryErrorReply(thrown) }));
 }
 
 function parseKeyCount({ args }: Call, notAnInteger: Reply): number | Refused {
-  const count = integer64(args[2] as Buffer);
+  const count = parseShortInteger(args[2] as Buffer) ?? integer64(args[2] as Buffer);
   if (count === undefined) return { refused: notAnInteger };
-  if (count > args.length - 3) return { refused: TOO_MANY_KEYS };
+  if (count > args.length - FIRST_KEY_AT) return { refused: TOO_MANY_KEYS };
   return count < 0 ? { refused: NEGATIVE_KEYS } : Number(count);
 }
 
 function bindArguments(
-  { args }: Call,
-  script: Script,
-  { count, isReadOnly }: { readonly count: number; readonly isReadOnly: boolean },
+  script: Script | Refused,
+  keyCount: number,
+  isReadOnly: boolean,
 ): ScriptCall | Refused {
+  if ('refused' in script) return script;
   const { flags } = script;
   const writesNothing = flags.includes('no-writes');
   if (flags.includes('no-cluster')) return { refused: NO_CLUSTER };
   if (isReadOnly && flags.includes('shebang') && !writesNothing)
     return { refused: WRITE_FLAG_ERROR };
-  return {
-    script,
-    keys: args.slice(3, 3 + count),
-    args: args.slice(3 + count),
-    isReadOnly: isReadOnly || writesNothing,
-  };
+  return { script, keyCount, isReadOnly: isReadOnly || writesNothing };
 }
 
 function resolveScriptByText(call: Call): MaybePromise<Script | Refused> {
@@ -184,23 +199,20 @@ function resolveScriptByText(call: Call): MaybePromise<Script | Refused> {
   return scripts.known.find(sha) ?? addScript(scripts, scriptOf(Buffer.from(text), false, sha));
 }
 
-function resolveScriptBySha({
-  args,
-  environment,
-  transaction,
-}: Call): MaybePromise<Script | Refused> {
-  const { scripts } = environment;
-  const sha = (args[1] as Buffer).toString('latin1').toLowerCase();
-  const known = scripts.known.find(sha);
+function resolveScriptBySha(call: Call): MaybePromise<Script | Refused> {
+  const { scripts } = call.environment;
+  const typed = (call.args[1] as Buffer).toString('latin1');
+  const known = scripts.known.find(typed) ?? scripts.known.find(typed.toLowerCase());
   if (known !== undefined) return known;
-  const unknown = { refused: NO_SCRIPT };
-  if (!isSha(sha)) return unknown;
-  const learning = scripts.learn(sha);
-  if (transaction?.mayWait !== false)
-    return learning.then(() => scripts.known.find(sha) ?? unknown);
-  // The leader does not wait for the script, but will know it the next time.
-  learning.catch((why) => scripts.log.warn('script not fetched', { why: messageOf(why) }));
-  throw DECLINED;
+  const sha = typed.toLowerCase();
+  if (!isSha(sha)) return { refused: NO_SCRIPT };
+  declineUnlessMayWait(call);
+  return fetchScript(scripts, sha);
+}
+
+async function fetchScript(scripts: Scripts, sha: string): Promise<Script | Refused> {
+  await scripts.learn(sha);
+  return scripts.known.find(sha) ?? { refused: NO_SCRIPT };
 }
 
 /**
@@ -238,23 +250,26 @@ export function startsWithoutRoom({ script }: ScriptCall): boolean {
   return !script.flags.includes('shebang');
 }
 
-/** Runs the script. Throws ScriptAborted, after which run-commands.ts undoes the writes. */
-function runInTransaction(call: Call, found: ScriptCall): MaybePromise<Reply> {
+/** Runs the script. Throws ScriptAborted, after which transaction-runner.ts undoes the writes. */
+export function runInTransaction(call: Call, found: ScriptCall): MaybePromise<Reply> {
   assert(call.transaction !== undefined, 'a script runs in a transaction');
   const isOutOfMemory = call.transaction.isOutOfMemory && needsRoom(found);
   if (isOutOfMemory && !startsWithoutRoom(found)) return replyOfRefusal(OUT_OF_MEMORY);
-  const abort = (thrown: unknown): never => {
-    const cause = thrown instanceof ScriptAborted ? thrown.reply : null;
-    const isCrossSlot = isError(cause) && cause.text.startsWith('CROSSSLOT');
-    const unsupported = isCrossSlot ? unsupportedCommandOf(found.script) : undefined;
-    throw unsupported === undefined ? thrown : new ScriptAborted(unsupported);
-  };
   try {
     const reply = runScript(call, found, isOutOfMemory);
-    return reply instanceof Promise ? reply.catch(abort) : reply;
+    return reply instanceof Promise
+      ? reply.catch(explainAbort.bind(undefined, found.script))
+      : reply;
   } catch (thrown) {
-    return abort(thrown);
+    return explainAbort(found.script, thrown);
   }
+}
+
+function explainAbort(script: Script, thrown: unknown): never {
+  const cause = thrown instanceof ScriptAborted ? thrown.reply : null;
+  const isCrossSlot = isError(cause) && cause.text.startsWith('CROSSSLOT');
+  const unsupported = isCrossSlot ? unsupportedCommandOf(script) : undefined;
+  throw unsupported === undefined ? thrown : new ScriptAborted(unsupported);
 }
 
 /**

@@ -131,7 +131,6 @@ export class Libraries {
       isLoaded: true,
       isSlow: false,
       overrunCount: 0,
-      needsLeader: false,
     };
     const checked = await checkScript(this.#dependencies, script);
     if ('problem' in checked) throw new LibraryError(checked.problem);

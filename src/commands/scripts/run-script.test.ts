@@ -246,7 +246,7 @@ it('slow scripts get different random numbers in each run', async () => {
   assert.notEqual(drawn[1], await sendRequest('EVAL', script, '0'));
 });
 
-it('a script that was slow once returns to the main thread', async () => {
+it('a script that was slow once returns to the main thread', async (t) => {
   // No time passes, so only the counted work decides, and no time slice ends.
   client.server.clock = { ...client.server.clock, monotonicMs: () => 0 };
   const script = `
@@ -254,8 +254,11 @@ it('a script that was slow once returns to the main thread', async () => {
     for i = 1, 50 do redis.call('INCR', KEYS[1]) end
     return 'done'`;
   assert.equal(await yieldsToOthers(script, '1', 'a', '5000000'), true);
-  await yieldsToOthers(script, '1', 'a', '1');
-  assert.equal(await yieldsToOthers(script, '1', 'a', '1'), false);
+  const threadRuns = t.mock.method(client.server.scripts.slow, 'run');
+  const submissions = t.mock.method(client.store.transactions, 'submit');
+  assert.equal(await sendRequest('EVAL', script, '1', 'a', '1'), 'done');
+  assert.equal(threadRuns.mock.callCount(), 0);
+  assert.equal(submissions.mock.callCount(), 1);
 });
 
 it('a script on collections that was slow once needs no thread afterwards', async (t) => {

@@ -12,7 +12,13 @@ import { type Call, declineUnlessMayWait, type Transaction, takeSeed } from '../
 import { error, type Reply } from '../replies/reply.ts';
 import { TimeSlices } from '../time-slices.ts';
 import { BudgetExceeded, INLINE_MS_MAX, INLINE_WORK_MAX, InlineBudget } from './inline-budget.ts';
-import { isLongText, type Script, type ScriptCall, syntaxErrorReply } from './script-cache.ts';
+import {
+  FIRST_KEY_AT,
+  isLongText,
+  type Script,
+  type ScriptCall,
+  syntaxErrorReply,
+} from './script-cache.ts';
 import { ScriptCommands } from './script-commands.ts';
 import {
   runProgram,
@@ -95,16 +101,17 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     this.#script = scriptCall.script;
     const { sha, functionName, text, luaFrom } = scriptCall.script;
     const randomState = takeSeed(call.transaction as Transaction);
-    const keys = scriptCall.keys.map((key) => key.toString('latin1'));
-    const args = scriptCall.args.map((arg) => arg.toString('latin1'));
+    const keysEnd = FIRST_KEY_AT + scriptCall.keyCount;
+    const keys = toByteStrings(call.args, FIRST_KEY_AT, keysEnd);
+    const args = toByteStrings(call.args, keysEnd, call.args.length);
     this.#input = { sha, functionName, text, luaFrom, keys, args, randomState };
   }
 
   attempt(): MaybePromise<Reply> {
-    const mayWait = this.#call.transaction?.mayWait;
-    // `isSlow` is reset only by a run on a thread, so it says nothing about other nodes' calls.
-    const isSlow = mayWait ? this.#script.isSlow : isLongText(this.#script.text);
-    if (isSlow) return this.#runOnThread();
+    const { isSlow, overrunCount, text } = this.#script;
+    // One slow run says little about the next call, which would lose its place in its batch.
+    const isKnownSlow = isSlow && (this.#call.transaction?.mayWait || overrunCount > 1);
+    if (isKnownSlow || isLongText(text)) return this.#runOnThread();
     this.#commandCount = 0;
     this.#clockReadingCount = 0;
     this.#logLineCount = 0;
@@ -125,6 +132,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     try {
       const outcome = run();
       if (typeof outcome === 'function') return this.#continueLater(outcome);
+      this.#script.isSlow = false;
       this.#script.overrunCount = 0;
       return toReply(outcome);
     } catch (thrown) {
@@ -135,7 +143,8 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     if (this.renew()) {
       return new TimeSlices(this.#call.environment.clock).nextTick().then(() => this.#restart());
     }
-    declineUnlessMayWait(this.#call);
+    // With pauses between its commands, the script may still fit on this thread.
+    if (!this.#script.isSlow) declineUnlessMayWait(this.#call);
     this.#script.isSlow = true;
     this.#script.overrunCount++;
     return this.#runOnThread();
@@ -258,4 +267,10 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     const { clock } = this.#call.environment;
     return (this.#clockReadings[this.#clockReadingCount++] ??= clock.monotonicMs() / 1_000);
   }
+}
+
+function toByteStrings(words: readonly Buffer[], from: number, to: number): string[] {
+  const texts = new Array<string>(to - from);
+  for (let at = from; at < to; at++) texts[at - from] = (words[at] as Buffer).toString('latin1');
+  return texts;
 }

@@ -24,8 +24,6 @@ export interface Script {
   isSlow: boolean;
   /** How many runs in a row have exceeded the budget of the main thread. */
   overrunCount: number;
-  /** Whether a run has used a collection, which only the leader can do. */
-  needsLeader: boolean;
 }
 
 /**
@@ -57,9 +55,10 @@ export class ScriptCache {
   /** Number of EVAL scripts that were evicted from the cache. */
   evictedCount = 0;
   readonly #loaded = new Map<string, Script>();
-  readonly #evaluated = new Map<string, Script>();
+  readonly #evaluated = new Map<string, { readonly script: Script; lastUse: number }>();
   /** For each length of text, the cached script that was added last. */
   readonly #byLength = new Map<number, Script>();
+  #useCount = 0;
   #loadedBytes = 0;
   #evaluatedBytes = 0;
 
@@ -77,9 +76,8 @@ export class ScriptCache {
   find(sha: string): Script | undefined {
     const evaluated = this.#evaluated.get(sha);
     if (evaluated === undefined) return this.#loaded.get(sha);
-    this.#evaluated.delete(sha);
-    this.#evaluated.set(sha, evaluated);
-    return evaluated;
+    evaluated.lastUse = ++this.#useCount;
+    return evaluated.script;
   }
 
   /** Adds a script to the cache. Returns false if there is no room for it. */
@@ -96,13 +94,12 @@ export class ScriptCache {
       return true;
     }
     this.#forget(sha);
-    this.#evaluated.set(sha, script);
+    this.#evaluated.set(sha, { script, lastUse: ++this.#useCount });
     this.#byLength.set(text.length, script);
     this.#evaluatedBytes += text.length;
-    for (const oldest of this.#evaluated.keys()) {
-      const isFull = this.#evaluated.size > EVALUATED_MAX;
-      if (!isFull && this.#evaluatedBytes <= EVALUATED_BYTES_MAX) break;
-      this.#forget(oldest);
+    while (this.#evaluated.size > EVALUATED_MAX || this.#evaluatedBytes > EVALUATED_BYTES_MAX) {
+      const oldest = this.#evaluated.values().reduce((a, b) => (a.lastUse < b.lastUse ? a : b));
+      this.#forget(oldest.script.sha);
       this.evictedCount++;
     }
     return true;
@@ -117,7 +114,7 @@ export class ScriptCache {
   }
 
   #forget(sha: string): void {
-    const evaluated = this.#evaluated.get(sha);
+    const evaluated = this.#evaluated.get(sha)?.script;
     this.#evaluatedBytes -= evaluated?.text.length ?? 0;
     this.#forgetLength(evaluated);
     this.#evaluated.delete(sha);
@@ -171,7 +168,6 @@ export function scriptOf(text: Buffer, isLoaded: boolean, sha = sha1Of(text)): S
     isLoaded,
     isSlow: isLongText(text),
     overrunCount: 0,
-    needsLeader: false,
   };
   if (text.subarray(0, 2).toString('latin1') !== '#!') return script;
   const luaFrom = text.indexOf('\n');
@@ -191,11 +187,13 @@ export function scriptOf(text: Buffer, isLoaded: boolean, sha = sha1Of(text)): S
   return { ...script, luaFrom, flags };
 }
 
-/** A script with the arguments of one call. */
+export const FIRST_KEY_AT = 3;
+
+/** What the words of an EVAL or FCALL ask for. */
 export interface ScriptCall {
   readonly script: Script;
-  readonly keys: readonly Buffer[];
-  readonly args: readonly Buffer[];
+  /** The keys begin at FIRST_KEY_AT among the words of the call, and the arguments follow them. */
+  readonly keyCount: number;
   /** Whether write commands are rejected. */
   readonly isReadOnly: boolean;
 }

@@ -30,10 +30,9 @@ import { runLoaded } from '../transactions/run-commands.ts';
 import { ScriptAborted } from './script-host.ts';
 
 /**
- * The commands without keys whose replies do not depend on the node. Any other command, such as
- * INFO, describes the client's node or asks other nodes.
+ * The commands without keys that reply at once. Any other, such as INFO, may ask other nodes.
  */
-const SAME_ON_ALL_NODES = new Set([
+const NEVER_WAITING = new Set([
   'ping',
   'echo',
   'select',
@@ -85,8 +84,8 @@ interface Rules {
   readonly isForbidden: boolean;
   /** Whether Redis allows the command in a script, and Kvorum does not. */
   readonly isUnsupported: boolean;
-  /** Whether the reply depends on the node. */
-  readonly needsClientNode: boolean;
+  /** Whether the command may ask other nodes. */
+  readonly mayWait: boolean;
   /** Whether a failure that Redis does not have aborts the script. */
   readonly isChange: boolean;
 }
@@ -105,7 +104,7 @@ function rulesOf(command: CommandSpec): Rules {
     // As in Redis 7.2, a blocking command is allowed, and does not wait.
     isForbidden: flags.includes('noscript') && !flags.includes('blocking'),
     isUnsupported: needsWholeStore(command) && !ADAPTED_TO_SCRIPTS.has(name),
-    needsClientNode: keys.first === 0 && !SAME_ON_ALL_NODES.has(name),
+    mayWait: keys.first === 0 && !NEVER_WAITING.has(name),
     isChange: flags.includes('write') || name === 'select',
   };
   RULES.set(command, rules);
@@ -158,7 +157,7 @@ export class ScriptCommands {
   #runCommand(call: Call, rules: Rules): Reply | Promise<Reply> {
     const refused = this.#findRejection(call, rules);
     if (refused !== undefined) return this.#reject(refused, call.command);
-    if (rules.needsClientNode) declineUnlessMayWait(call);
+    if (rules.mayWait) declineUnlessMayWait(call);
     try {
       if (rules.isMessage) this.#countMessage(call.args);
       const reply = runLoaded(call);

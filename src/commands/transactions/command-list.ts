@@ -1,13 +1,19 @@
-// The commands of a transaction, in the encoding in which they travel to the leader.
-// A queued SET takes about 30 bytes here, and ten times as much as an array of Buffers.
+// The commands of an EXEC. A short list keeps the words as they were received. A long list is kept
+// in the encoding in which commands travel to the leader: a SET takes about 30 bytes there, and ten
+// times as much as an array of Buffers.
 //
 //   (varint number of words │ bytes word*)*
 //
 // A command without words stands for a command that the client's own node runs after the commit.
 
-import { ByteReader, ByteWriter, VARINT_BYTES_MAX } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
 import { slotOf } from '../../ring/slot.ts';
+
+type Words = readonly Buffer[];
+export type Commands = readonly Words[] | Buffer;
+
+const UNENCODED_WORDS_MAX = 256;
 
 export class CommandList {
   /** The slot of the first declared key. */
@@ -15,26 +21,45 @@ export class CommandList {
   /** The slot of some declared key that is not in `slot`. */
   otherSlot: Slot | undefined;
   wordCount = 0;
-  #writer = new ByteWriter();
+  #content: Words[] | ByteWriter = [];
+  /** The receive buffer that the words keep in memory. An idle client must not hold many. */
+  #memory: ArrayBufferLike | undefined;
 
-  get bytes(): Buffer {
-    return this.#writer.view();
+  get content(): Commands {
+    return this.#content instanceof ByteWriter ? this.#content.view() : this.#content;
   }
 
-  /** Appends a copy of a command. */
-  add(args: readonly Buffer[], keys: readonly Buffer[]): void {
+  add(args: Words, keys: readonly Buffer[]): void {
     this.wordCount += args.length;
-    writeCommand(this.#writer, args);
+    if (Array.isArray(this.#content) && !this.#mayKeep(args)) {
+      const w = new ByteWriter();
+      writeCommands(w, this.#content);
+      this.#content = w;
+      this.#memory = undefined;
+    }
+    if (this.#content instanceof ByteWriter) writeCommand(this.#content, args);
+    else this.#content.push(args);
     for (const key of keys) this.declare(key);
   }
 
+  #mayKeep(args: Words): boolean {
+    if (this.wordCount > UNENCODED_WORDS_MAX) return false;
+    for (const { buffer } of args) {
+      this.#memory ??= buffer;
+      if (buffer !== this.#memory) return false;
+    }
+    return true;
+  }
+
   /** Replaces the nth command without words by `wordsOf(n)`, which may have no words either. */
-  fillPlaceholders(wordsOf: (index: number) => readonly Buffer[]): void {
-    const { bytes } = this;
-    this.#writer = new ByteWriter(bytes.length);
+  fillPlaceholders(wordsOf: (index: number) => Words): void {
+    const { content } = this;
+    this.#content = [];
     this.wordCount = 0;
     let index = 0;
-    for (const args of readCommands(bytes)) this.add(args.length > 0 ? args : wordsOf(index++), []);
+    for (const args of readCommands(content)) {
+      this.add(args.length > 0 ? args : wordsOf(index++), []);
+    }
   }
 
   /** Notes a key that the commands depend on. */
@@ -51,28 +76,40 @@ export function writeCommand(w: ByteWriter, args: readonly Buffer[]): void {
   for (const word of args) w.bytes(word);
 }
 
-/** Returns the room that writeCommand() needs. */
-export function sizeOfCommand(args: readonly Buffer[]): number {
-  let bytes = VARINT_BYTES_MAX;
-  for (const word of args) bytes += VARINT_BYTES_MAX + word.length;
+export function writeCommands(w: ByteWriter, commands: Commands): void {
+  if (commands instanceof Uint8Array) w.raw(commands);
+  else for (const args of commands) writeCommand(w, args);
+}
+
+/** Returns an upper bound of the encoded size. */
+export function sizeOfCommand(args: Words): number {
+  let bytes = 4;
+  for (const { length } of args) bytes += length + (length < 0x80 ? 1 : 4);
   return bytes;
 }
 
-/** Yields the words of each command as views of `bytes`. Throws BAD_BYTES. */
-export function* readCommands(bytes: Buffer): Generator<readonly Buffer[], void> {
+export function sizeOfCommands(commands: Commands): number {
+  if (commands instanceof Uint8Array) return commands.length;
+  let bytes = 0;
+  for (const args of commands) bytes += sizeOfCommand(args);
+  return bytes;
+}
+
+/** Returns the words of each command. The iterator throws BAD_BYTES. */
+export function readCommands(commands: Commands): IterableIterator<Words> {
+  return commands instanceof Uint8Array ? decodeCommands(commands) : commands.values();
+}
+
+function* decodeCommands(bytes: Buffer): Generator<Words, void> {
   const r = new ByteReader(bytes);
   while (r.left > 0) yield readCommand(r);
 }
 
-/** Returns the name of the first command, without reading its arguments. Throws BAD_BYTES. */
-export function readFirstName(bytes: Buffer): string {
-  const r = new ByteReader(bytes);
-  return r.varint() === 0 ? '' : r.bytes().toString('latin1').toUpperCase();
-}
-
-/** Returns the words of the next command. Throws BAD_BYTES. */
-export function readCommand(r: ByteReader): readonly Buffer[] {
-  const args: Buffer[] = [];
-  for (let left = r.varint(); left > 0; left--) args.push(r.bytes());
+/** Returns the words of the next command, as views of the reader's bytes. Throws BAD_BYTES. */
+export function readCommand(r: ByteReader): Words {
+  const count = r.varint();
+  if (count > r.left) throw badBytes('a command has more words than bytes');
+  const args = new Array<Buffer>(count);
+  for (let at = 0; at < count; at++) args[at] = r.bytes();
   return args;
 }

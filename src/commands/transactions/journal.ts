@@ -15,6 +15,7 @@ import {
 } from '../effects.ts';
 import { type EventName, type EventSink, isEventEnabled } from '../keyspace-events.ts';
 import type { Reply } from '../replies/reply.ts';
+import type { Commands } from './command-list.ts';
 
 /** Entries are tuples, so that they are encoded like replies. */
 export type JournalEntry =
@@ -46,6 +47,13 @@ export interface JournalOptions {
   readonly isNoLoop: boolean;
 }
 
+export const NO_EFFECTS: JournalOptions = {
+  eventClasses: '',
+  monitoredAddress: '',
+  slowerThanUs: -1,
+  isNoLoop: false,
+};
+
 export interface JournalContent {
   readonly entries: readonly JournalEntry[];
   readonly keyspaceHits: number;
@@ -56,40 +64,52 @@ export interface JournalContent {
 const MONITORED_BYTES_MAX = 16 * 1024 * 1024;
 /** These entries remain true when the writes of their commands are undone. */
 const STATISTICS = new Set(['call', 'rejected', 'error', 'slow', 'hot', 'denied', 'read']);
+const NO_ENTRIES: readonly JournalEntry[] = [];
 
 export class Journal implements Effects, EventSink, JournalContent {
-  readonly events: EventSink = this;
-  readonly hits: HitCounts = this;
   readonly options: JournalOptions;
-  readonly beforeRead: Effects['beforeRead'];
-  readonly entries: JournalEntry[] = [];
   keyspaceHits = 0;
   keyspaceMisses = 0;
   /**
    * What a listing of keys must know about the transaction: the commands of an EXEC, the keys that
    * scripts may have changed, and whether all other keys are flushed. None of it leaves this node.
    */
-  queuedCommands: Buffer | undefined;
+  queuedCommands: Commands | undefined;
   scriptKeys: Buffer[] | undefined;
   hasFlushed = false;
   /** Set by a flush, and called after the last command. An error reply aborts the transaction. */
   finishFlush: (() => Promise<Reply>) | undefined;
   #monitoredBytes = 0;
+  #entries: JournalEntry[] | undefined;
 
-  /** `beforeRead` is given if the transaction runs on the client's own node. */
-  constructor(options: JournalOptions, beforeRead: Effects['beforeRead'] = ignoreRead) {
+  constructor(options: JournalOptions) {
     this.options = options;
-    this.beforeRead = beforeRead;
+  }
+
+  get entries(): readonly JournalEntry[] {
+    return this.#entries ?? NO_ENTRIES;
+  }
+
+  get events(): EventSink {
+    return this;
+  }
+
+  get hits(): HitCounts {
+    return this;
   }
 
   add(entry: JournalEntry): void {
-    this.entries.push(entry);
+    if (this.#entries === undefined) this.#entries = [entry];
+    else this.#entries.push(entry);
   }
 
   addScriptKey(key: Buffer): void {
-    this.scriptKeys ??= [];
-    this.scriptKeys.push(key);
+    if (this.scriptKeys === undefined) this.scriptKeys = [key];
+    else if (this.scriptKeys.at(-1) !== key) this.scriptKeys.push(key);
   }
+
+  /** The client's node registers the keys with client tracking before it sends the transaction. */
+  beforeRead(): void {}
 
   afterRead(call: AccessingCall, key: Buffer, value: LiveValue | undefined): void {
     if (!call.isTracked) return;
@@ -126,28 +146,23 @@ export class Journal implements Effects, EventSink, JournalContent {
     this.add(['monitor', this.wantsMonitorLines ? line : `${line} "... (more commands)"`]);
   }
 
-  /** Returns a function that removes the later entries, except for statistics. */
-  checkpoint(): () => void {
-    const { length } = this.entries;
-    return () => {
-      for (const entry of this.entries.splice(length)) {
-        if (STATISTICS.has(entry[0])) this.add(entry);
-      }
-    };
+  /** Removes the entries after the first `count`, except for statistics. */
+  undoTo(count: number): void {
+    for (const entry of this.#entries?.splice(count) ?? NO_ENTRIES) {
+      if (STATISTICS.has(entry[0])) this.add(entry);
+    }
   }
 
-  /** Like checkpoint(), for a command that runs again, so its statistics are removed too. */
+  /** Returns a function that removes all that is recorded later, for a command that runs again. */
   savepoint(): () => void {
-    const { entries, keyspaceHits, keyspaceMisses } = this;
-    const { length } = entries;
+    const { keyspaceHits, keyspaceMisses } = this;
+    const { length } = this.entries;
     const monitoredBytes = this.#monitoredBytes;
     return () => {
-      entries.length = length;
+      this.#entries?.splice(length);
       this.keyspaceHits = keyspaceHits;
       this.keyspaceMisses = keyspaceMisses;
       this.#monitoredBytes = monitoredBytes;
     };
   }
 }
-
-function ignoreRead(): void {}

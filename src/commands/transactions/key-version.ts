@@ -1,5 +1,4 @@
-// Detects whether a key has changed between two reads, for WATCH and for transactions that commit
-// what they computed on another node.
+// Detects whether a key has changed between two reads, for WATCH.
 
 import { descends, type VersionVector } from '../../causality/version-vector.ts';
 import { decodeEnvelope, typeOfValue } from '../../datatypes/envelope.ts';

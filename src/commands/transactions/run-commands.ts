@@ -1,11 +1,9 @@
-// Runs the commands of a transaction with their usual handlers, on the leader or on the client's
-// node. A short transaction finishes synchronously, and a long transaction continues in time
-// slices.
+// Runs the commands of an EXEC or a script with their usual handlers, and records each call in the
+// journal. A short EXEC finishes synchronously, and a long EXEC continues in time slices.
 
-import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
-import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import type { Execution } from '../../protocol/execution.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import type { Rewind } from '../../protocol/execution.ts';
 import { databaseAt } from '../../protocol/keyspace.ts';
 import {
   type Call,
@@ -13,29 +11,30 @@ import {
   declineUnlessMayWait,
   type Environment,
   type Transaction,
-  withCommand,
 } from '../call.ts';
 import type { Command } from '../command.ts';
-import { isScript, keysOf, sampleKeys, touchKeys, tracksReads, usesKeys } from '../command-keys.ts';
+import { isScript, keysOf, sampleKeys, touchKeys, usesKeys } from '../command-keys.ts';
 import type { CommandSpec } from '../command-spec.ts';
 import { monitorLine } from '../logged-words.ts';
 import { checkPermission } from '../permissions.ts';
-import { abortedReply, hasErrorCode, replyOfThrown } from '../replies/error-replies.ts';
+import { hasErrorCode, replyOfThrown } from '../replies/error-replies.ts';
 import { isError, type Reply } from '../replies/reply.ts';
 import { type ReplySize, ReplyTooLarge } from '../replies/reply-size.ts';
-import { ScriptAborted } from '../scripts/script-host.ts';
 import { TimeSlices } from '../time-slices.ts';
-import { readCommand, readCommands } from './command-list.ts';
+import { type Commands, readCommands } from './command-list.ts';
 
 /** What all commands of a transaction share. */
-export type TransactionScope = Omit<Call, 'command' | 'args'> & {
-  readonly transaction: Transaction;
-};
+interface TransactionScope extends Transaction {
+  readonly environment: Environment;
+  callOf(command: CommandSpec, args: readonly Buffer[]): Call;
+}
 
 /** One call in this many is sampled for the statistics of hot keys. */
 const CALLS_PER_SAMPLE = 16;
+const NAMING_DATABASES = new Set(['copy', 'move', 'select']);
 
-class TransactionAborted extends Error {
+/** Undoes all writes and messages of a transaction. */
+export class TransactionAborted extends Error {
   readonly reply: Reply;
 
   constructor(reply: Reply) {
@@ -44,37 +43,16 @@ class TransactionAborted extends Error {
   }
 }
 
-/** Runs a list of commands (command-list.ts). Throws DECLINED or a KvorumError. */
-export function runCommands(
-  scope: TransactionScope,
-  { commands, isMulti }: { readonly commands: Buffer; readonly isMulti: boolean },
-): MaybePromise<Reply> {
-  if (isMulti) return undoIfAborted(scope, () => runMulti(scope, commands), abortedReply);
-  // The client's node has already checked and recorded this call.
-  const args = readCommand(new ByteReader(commands));
-  const call = withCommand(scope, commandOf(scope.environment, args), args);
-  const reply = isScript(call.command)
-    ? undoIfAborted(
-        scope,
-        () => thenOrNow(runHandler(call), (each) => finishFlush(scope, each)),
-        (cause) => cause,
-      )
-    : runHandler(call);
-  return thenOrNow(reply, (each) => scope.transaction.replySize.check(each));
-}
-
-/**
- * The replies to a pipeline are in memory together. A declined transaction is sent again alone, and
- * so is each command that follows it.
- */
-export function declineLargePipeline(size: ReplySize, { laterCommandCount }: Execution): void {
-  if (!size.fitsTimes(1 + laterCommandCount)) throw DECLINED;
-}
-
 /** Runs the handler of a command in a transaction. */
-function runHandler(call: Call): MaybePromise<Reply> {
-  const { command, transaction } = call;
-  if (!usesKeys(command)) return (transaction as Transaction).runServerCommand(call);
+export function runHandler(call: Call): MaybePromise<Reply> {
+  const { command, environment, keyspace } = call;
+  const transaction = call.transaction as Transaction;
+  // One of the two nodes has not yet learned of a SWAPDB.
+  const isOutdated =
+    NAMING_DATABASES.has(command.name) &&
+    databaseAt(environment.node.keyspaces, keyspace) !== transaction.database;
+  if (isOutdated) throw DECLINED;
+  if (!usesKeys(command)) return transaction.runServerCommand(call);
   // A transaction admits no command with keys that needs more than a Call (needsWholeStore).
   return (command as Command).run?.(call) ?? null;
 }
@@ -84,13 +62,18 @@ function runHandler(call: Call): MaybePromise<Reply> {
  * in a transaction that is too slow to repeat, it is undone and runs again when they are loaded.
  */
 export function runLoaded(call: Call): MaybePromise<Reply> {
-  const transaction = call.transaction as Transaction;
-  const { journal, keys, replySize, seed } = transaction;
+  const { keys, replySize } = call.transaction as Transaction;
+  const rewind = keys.savepoint();
   // The commands of a script are repeated one by one.
-  const rewind = keys.savepoint?.();
   if (rewind === undefined || !usesKeys(call.command) || isScript(call.command)) {
     return replySize.collect(runJournaled(call));
   }
+  return runUntilComplete(call, rewind);
+}
+
+function runUntilComplete(call: Call, rewind: Rewind): MaybePromise<Reply> {
+  const transaction = call.transaction as Transaction;
+  const { journal, replySize, seed } = transaction;
   const rewindJournal = journal.savepoint();
   const repeat = () => {
     const loading = rewind();
@@ -121,10 +104,9 @@ function rethrow(thrown: unknown): never {
 function runJournaled(call: Call): MaybePromise<Reply> {
   const { args, command, environment } = call;
   const { clock, random } = environment;
-  const { journal } = call.transaction as Transaction;
-  const { monitoredAddress, slowerThanUs } = journal.options;
+  const { database, journal } = call.transaction as Transaction;
+  const { monitoredAddress } = journal.options;
   if (journal.wantsMonitorLines && !command.flags.includes('admin')) {
-    const database = databaseAt(environment.node.keyspaces, call.keyspace);
     const from = `${database} ${call.script === undefined ? monitoredAddress : 'lua'}`;
     journal.addMonitorLine(monitorLine(args, from, clock.wallUs()));
   }
@@ -133,102 +115,121 @@ function runJournaled(call: Call): MaybePromise<Reply> {
   }
   touchKeys(call);
   const fromMs = clock.monotonicMs();
-  /** `reply` is undefined if the handler has thrown. */
-  const finish = (reply?: Reply) => {
-    const tookUs = Math.round((clock.monotonicMs() - fromMs) * 1_000);
-    journal.add(['call', command.name, tookUs, reply === undefined || isError(reply) ? 1 : 0]);
-    if (reply !== undefined && isError(reply) && !reply.isCounted)
-      journal.add(['error', reply.text]);
-    if (slowerThanUs >= 0 && tookUs >= slowerThanUs) journal.add(['slow', args, tookUs]);
-  };
   let reply: MaybePromise<Reply> | undefined;
   try {
     reply = runHandler(call);
     return reply;
   } finally {
-    if (reply instanceof Promise) reply.then(finish, () => finish());
-    else finish(reply);
+    if (reply instanceof Promise) recordCallLater(call, fromMs, reply);
+    else recordCall(call, fromMs, reply);
   }
 }
 
-/** Calls `run`. If it is aborted, all its writes and messages are undone. */
-function undoIfAborted(
-  { transaction: { journal, keys } }: TransactionScope,
-  run: () => MaybePromise<Reply>,
-  toReply: (cause: Reply) => Reply,
-): MaybePromise<Reply> {
-  const checkpoints = [keys.checkpoint(), journal.checkpoint()];
-  const abort = (thrown: unknown): Reply => {
-    if (!(thrown instanceof ScriptAborted || thrown instanceof TransactionAborted)) throw thrown;
-    for (const undo of checkpoints) undo();
-    return toReply(thrown.reply);
-  };
-  try {
-    const reply = run();
-    return reply instanceof Promise ? reply.catch(abort) : reply;
-  } catch (thrown) {
-    return abort(thrown);
-  }
+function recordCallLater(call: Call, fromMs: number, pending: Promise<Reply>): void {
+  pending.then(
+    (reply) => recordCall(call, fromMs, reply),
+    () => recordCall(call, fromMs, undefined),
+  );
+}
+
+/** `reply` is undefined if the handler has thrown. */
+function recordCall(call: Call, fromMs: number, reply: Reply | undefined): void {
+  const { journal } = call.transaction as Transaction;
+  const { slowerThanUs } = journal.options;
+  const tookUs = Math.round((call.environment.clock.monotonicMs() - fromMs) * 1_000);
+  journal.add(['call', call.command.name, tookUs, reply === undefined || isError(reply) ? 1 : 0]);
+  if (reply !== undefined && isError(reply) && !reply.isCounted) journal.add(['error', reply.text]);
+  if (slowerThanUs >= 0 && tookUs >= slowerThanUs) journal.add(['slow', call.args, tookUs]);
 }
 
 /**
  * An error that Redis would give too, such as WRONGTYPE, does not stop the other commands. Any
  * other failure aborts the transaction, because its author could not expect to get only a part.
  */
-function runMulti(scope: TransactionScope, commands: Buffer) {
-  const { environment } = scope;
-  const { journal, keys, replySize } = scope.transaction;
-  journal.queuedCommands = commands;
-  const replies: Reply[] = [];
-  const collect = (reply: Reply) => void replies.push(replySize.keep(reply));
-  const ran = new TimeSlices(environment.clock).forEach(readCommands(commands), (args) => {
-    if (args.length === 0) {
-      journal.add(['local', replies.length]);
-      return collect(null);
+export class QueuedCommands {
+  readonly #scope: TransactionScope;
+  readonly #commands: Iterator<readonly Buffer[]>;
+  readonly #slices: TimeSlices;
+  readonly #replies: Reply[] = [];
+
+  constructor(scope: TransactionScope, commands: Commands) {
+    this.#scope = scope;
+    this.#commands = readCommands(commands);
+    this.#slices = new TimeSlices(scope.environment.clock);
+    scope.journal.queuedCommands = commands;
+  }
+
+  /** Returns the array of the replies. */
+  run(): MaybePromise<Reply> {
+    const pause = this.#advance();
+    return pause === undefined ? this.#replies : this.#continueAfter(pause);
+  }
+
+  async #continueAfter(first: Promise<void>): Promise<Reply> {
+    await first;
+    for (let pause = this.#advance(); pause !== undefined; pause = this.#advance()) await pause;
+    return this.#replies;
+  }
+
+  /** Runs commands until none is left, or returns what the next command must wait for. */
+  #advance(): Promise<void> | undefined {
+    for (let step = this.#commands.next(); !step.done; step = this.#commands.next()) {
+      const pause = this.#runCommand(step.value) ?? this.#slices.next();
+      if (pause !== undefined) return pause;
     }
-    const command = commandOf(environment, args);
-    const queued = withCommand(scope, command, args);
+    return undefined;
+  }
+
+  #runCommand(args: readonly Buffer[]): Promise<void> | undefined {
+    const scope = this.#scope;
+    if (args.length === 0) {
+      scope.journal.add(['local', this.#replies.length]);
+      this.#replies.push(null);
+      return undefined;
+    }
+    const command = commandOf(scope.environment, args);
+    const call = scope.callOf(command, args);
     // The user may have lost a permission since the command was queued.
-    const denied = checkPermission(queued, 'multi');
+    const denied = checkPermission(call, 'multi');
     if (denied !== undefined) throw new TransactionAborted(denied);
     // A listing or a flush asks other nodes.
-    if (!usesKeys(command)) declineUnlessMayWait(queued);
-    queued.isTracked &&= tracksReads(command);
-    return thenOrNow(
-      runQueued(() => runLoaded(queued), replySize),
-      (reply) => {
-        // The run will be repeated. It goes on, so that all commands load their pages together.
-        if (keys.isIncomplete) return collect(null);
-        // A script may return any error; its own failures throw ScriptAborted.
-        if (hasErrorCode(reply) && !isScript(command)) throw new TransactionAborted(reply);
-        collect(reply);
-      },
-    );
-  });
-  return thenOrNow(ran, () => finishFlush(scope, replies));
-}
+    if (!usesKeys(command)) declineUnlessMayWait(call);
+    const reply = runQueued(runLoaded, call, scope.replySize);
+    if (reply instanceof Promise) return this.#collectLater(command, reply);
+    this.#collect(command, reply);
+    return undefined;
+  }
 
-/** Completes the flush of a transaction, if it has flushed, and then returns `reply`. */
-function finishFlush({ transaction }: TransactionScope, reply: Reply): MaybePromise<Reply> {
-  const { journal, keys } = transaction;
-  if (journal.finishFlush === undefined || keys.isIncomplete) return reply;
-  return journal.finishFlush().then((outcome) => {
-    if (hasErrorCode(outcome)) throw new TransactionAborted(outcome);
-    return reply;
-  });
+  async #collectLater(command: CommandSpec, reply: Promise<Reply>): Promise<void> {
+    this.#collect(command, await reply);
+    await this.#slices.next();
+  }
+
+  #collect(command: CommandSpec, reply: Reply): void {
+    const { keys, replySize } = this.#scope;
+    // The run will be repeated. It goes on, so that all commands load their pages together.
+    if (keys.isIncomplete) {
+      this.#replies.push(replySize.keep(null));
+      return;
+    }
+    // A script may return any error; its own failures throw ScriptAborted.
+    if (hasErrorCode(reply) && !isScript(command)) throw new TransactionAborted(reply);
+    this.#replies.push(replySize.keep(reply));
+  }
 }
 
 /**
- * Runs a command of a transaction. Throws ScriptAborted and ReplyTooLarge, which concern the whole
+ * Runs a command of an EXEC. Throws ScriptAborted and ReplyTooLarge, which concern the whole
  * transaction.
  */
-export function runQueued(
-  run: () => MaybePromise<Reply>,
+export function runQueued<Context>(
+  run: (call: Context) => MaybePromise<Reply>,
+  call: Context,
   replySize: ReplySize,
 ): MaybePromise<Reply> {
   try {
     // A streamed reply reads its keys lazily, so it must be complete before the next command.
-    const reply = replySize.collect(run());
+    const reply = replySize.collect(run(call));
     return reply instanceof Promise ? reply.catch(errorReplyOf) : reply;
   } catch (thrown) {
     return errorReplyOf(thrown);
@@ -244,7 +245,7 @@ function errorReplyOf(thrown: unknown): Reply {
 /** Yields the keys that the commands name, with duplicates. */
 export function* declaredKeys(
   environment: Environment,
-  commands: Buffer,
+  commands: Commands,
   isWanted?: (command: CommandSpec) => boolean,
 ): Generator<Buffer, void> {
   for (const args of readCommands(commands)) {
@@ -254,7 +255,7 @@ export function* declaredKeys(
   }
 }
 
-export function callsFunction(environment: Environment, commands: Buffer): boolean {
+export function callsFunction(environment: Environment, commands: Commands): boolean {
   for (const args of readCommands(commands)) {
     if (args.length > 0 && commandOf(environment, args).name.startsWith('fcall')) return true;
   }

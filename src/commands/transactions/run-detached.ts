@@ -11,7 +11,7 @@ import type { Call } from '../call.ts';
 import type { Command } from '../command.ts';
 import type { Reply } from '../replies/reply.ts';
 import { ReplySize } from '../replies/reply-size.ts';
-import { Journal } from './journal.ts';
+import { Journal, NO_EFFECTS } from './journal.ts';
 
 export interface DetachedKeys {
   readonly nowMs: number;
@@ -21,7 +21,6 @@ export interface DetachedKeys {
   pagesOf(id: CollectionId): StoredPages;
 }
 
-const NO_EFFECTS = { eventClasses: '', monitoredAddress: '', slowerThanUs: -1, isNoLoop: false };
 /** What the handlers use of an environment and a caller. */
 const ENVIRONMENT = {
   // With this clock no time slice ends, so no handler pauses.

@@ -213,7 +213,7 @@ export class ReplicatedLog {
   /** Whether all leaders of these keyspaces on this node are quiescent; see Executor. */
   isQuiescent(keyspaces: readonly KeyspaceNumber[]): boolean {
     const groups = [...this.#groups.all].filter(({ id }) => keyspaces.includes(id.keyspace));
-    return groups.every((group) => this.#leaders.executorOf(group)?.isQuiescent ?? true);
+    return groups.every((group) => this.#leaders.runnerOf(group)?.isQuiescent ?? true);
   }
 
   /** Keeps the leaders on this node from beginning batches, until resumeLeaders(). */
@@ -472,7 +472,7 @@ export class ReplicatedLog {
     logs.raiseFence(keyspace, term);
     this.#leaders.hold(keyspace, FLUSH_HOLD_MS);
     const groups = [...this.#groups.all].filter(({ id }) => id.keyspace === keyspace);
-    const retiring = groups.map((group) => this.#leaders.executorOf(group)?.retire('a flush'));
+    const retiring = groups.map((group) => this.#leaders.runnerOf(group)?.retire('a flush'));
     await Promise.all([term > 0 && logs.saveNode(), ...retiring]);
     const terms = [...logs.logs].map(({ id, state }) =>
       id.keyspace === keyspace ? state.term : 0,

@@ -40,7 +40,8 @@ import {
   SharedBudget,
 } from './protocol/limits.ts';
 import { CommandNameCache } from './protocol/resp-parser.ts';
-import { executorOf } from './routing/script-server-commands.ts';
+import { MESSAGE_PART, OversizedMessages } from './routing/oversized-messages.ts';
+import { runnerOf } from './routing/script-server-commands.ts';
 import { Sentinel, type SentinelOptions } from './sentinel/sentinel.ts';
 import { indexSentinelCommands } from './sentinel/sentinel-port.ts';
 import { BlockedClients } from './session/blocked-clients.ts';
@@ -156,6 +157,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly work = new SharedWork();
   readonly permissions = new PermissionCodec(CATALOG);
   readonly transactionMemory = new SharedBudget(fitToHeap(TRANSACTION_BYTES_MAX));
+  readonly oversizedMessages = new OversizedMessages();
   readonly scripts: Scripts;
   readonly drops: Drops = {
     protocolErrors: 0,
@@ -218,7 +220,8 @@ class ListeningServer implements RespServer, RespServerInfo {
         handleServerRequest(this, request)
       );
     });
-    options.store.transactions.setRunner(executorOf(this, options.store, options.log));
+    servers.setKindHandler(MESSAGE_PART, (request) => this.oversizedMessages.respond(request));
+    options.store.transactions.setRunner(runnerOf(this, options.store));
     this.#notices = new SlotNotices(options.store);
     this.sentinel = new Sentinel(
       {

@@ -21,7 +21,8 @@ import { Channels } from '../../../src/server/resp/notify/channels.ts';
 import { KeyspaceEvents } from '../../../src/server/resp/notify/keyspace-events.ts';
 import { Tracking } from '../../../src/server/resp/notify/tracking.ts';
 import { DEFAULT_RESP_LIMITS, SharedBudget } from '../../../src/server/resp/protocol/limits.ts';
-import { executorOf } from '../../../src/server/resp/routing/script-server-commands.ts';
+import { OversizedMessages } from '../../../src/server/resp/routing/oversized-messages.ts';
+import { runnerOf } from '../../../src/server/resp/routing/script-server-commands.ts';
 import { Sentinel } from '../../../src/server/resp/sentinel/sentinel.ts';
 import { BlockedClients } from '../../../src/server/resp/session/blocked-clients.ts';
 import { OwnSlots } from '../../../src/server/resp/session/cluster-client-detection.ts';
@@ -73,6 +74,7 @@ export function testServer(
     },
     work: new SharedWork(),
     permissions: new PermissionCodec(CATALOG),
+    oversizedMessages: new OversizedMessages(),
     transactionMemory: new SharedBudget(Number.POSITIVE_INFINITY),
     ownSlots: new OwnSlots(store),
     sentinel: new Sentinel({ store, clock: host.clock, channels, isReady: () => true }),
@@ -105,7 +107,7 @@ export class TestConnection {
     this.server.machine = new Machine(this.server, store, undefined);
     this.server.databases = new DatabaseGate(store, this.server);
     this.server.databases.add(this.session, { isBusy: () => false, list: () => [] });
-    store.transactions.setRunner(executorOf(this.server, store, silentLog));
+    store.transactions.setRunner(runnerOf(this.server, store));
   }
 
   /** Runs one line with the quoting rules of inline commands. */

@@ -232,7 +232,7 @@ export class TestStore implements Store, ClusterInfo {
       load: () => undefined,
       runApart: () => undefined,
       awaitRunningCommands: async () => undefined,
-      checkpoint: () => undoTo.bind(undefined, undoSteps.length),
+      undo: () => undoTo(0),
       decline: () => undoTo(0),
     };
     try {

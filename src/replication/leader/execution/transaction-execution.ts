@@ -173,8 +173,8 @@ export class TransactionExecution implements Execution {
     return this.#batch.guard.awaitRunningBatch!();
   }
 
-  checkpoint(): () => void {
-    return this.#writeSet.checkpoint();
+  undo(): void {
+    this.#writeSet.undoCommand();
   }
 
   savepoint(isSlow: boolean): Rewind | undefined {

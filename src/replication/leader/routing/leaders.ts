@@ -48,7 +48,7 @@ export class Leaders {
     this.#recovery = recovery;
   }
 
-  executorOf({ leadership }: Group): Executor | undefined {
+  runnerOf({ leadership }: Group): Executor | undefined {
     return leadership instanceof Executor ? leadership : undefined;
   }
 
@@ -57,7 +57,7 @@ export class Leaders {
    * way to the leader.
    */
   find(group: Group, slot: Slot | undefined, sender?: MemberIndex): MaybePromise<Destination> {
-    const known = this.executorOf(group) ?? group.liveLeader();
+    const known = this.runnerOf(group) ?? group.liveLeader();
     if (known !== undefined && known !== sender) return known;
     const running = this.#elections.get(group);
     if (running !== undefined) return running;
@@ -225,7 +225,7 @@ export class Leaders {
   async stop(groups: Iterable<Group>): Promise<void> {
     this.isStopping = true;
     for (const timer of this.#watched.values()) timer.cancel();
-    await Promise.all([...groups].map((group) => this.executorOf(group)?.retire('it is stopping')));
+    await Promise.all([...groups].map((group) => this.runnerOf(group)?.retire('it is stopping')));
     this.#dependencies.driver.stop();
   }
 }

@@ -201,7 +201,7 @@ export class Router implements QueueRouter {
       areReads &&= proposal.request.isSingleRead === true;
       // No leader orders the commands of two groups.
       if (queue.kind === 'connection' && !isOneGroup && !areReads) break;
-      const executor = leaders.executorOf(group);
+      const executor = leaders.runnerOf(group);
       const isSameExecutor = executor !== undefined && executor === queue.executor;
       if (isFollowing ? !isSameExecutor : bytes >= MESSAGE_BYTES) break;
       if (!isAvailable(proposal, group)) {

@@ -3,9 +3,8 @@
 
 import type { LargeCommand, NodeReport } from '../../../api/reports.ts';
 import { KVORUM_VERSION } from '../../../base/versions.ts';
-import { nameTransaction } from '../../../commands/transactions/single-command.ts';
+import { nameTransaction } from '../../../commands/transactions/transaction-runner.ts';
 import type { NodeMetrics } from '../../../node/metrics.ts';
-import { encodePayload } from '../../../protocol/payload.ts';
 import type { NodeView } from '../node-view.ts';
 import { sum, type summarizeLookups } from './samples.ts';
 
@@ -62,7 +61,7 @@ function nameKeyspace({ store }: Pick<NodeView, 'store'>, number: number): strin
 function listLargeCommands(view: NodeView, { largeTransactions }: NodeMetrics): LargeCommand[] {
   return largeTransactions.flatMap(({ command, keyspace, runningMs, waiting }) => {
     if (command.kind !== 'transaction') return [];
-    const name = nameTransaction(encodePayload(command.transaction));
+    const name = nameTransaction(command.transaction);
     const place = { keyspace: nameKeyspace(view, keyspace), slot: command.slot };
     return [{ name, ...place, runningMs: Math.round(runningMs), waiting }];
   });

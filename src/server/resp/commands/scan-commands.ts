@@ -37,7 +37,6 @@ import {
   type ListRequest,
   type LiveValue,
   positionBefore,
-  type Store,
   startOfSlot,
 } from '../../../node/store.ts';
 import {
@@ -253,22 +252,21 @@ function pageOf(call: ClientCall, request: PageRequest): Promise<KeyPage> {
   return isInTransaction(call) ? listInTransaction(call, request.from, listStored) : listStored();
 }
 
-function countStoredKeys({ keyspace, store, server }: ClientCall): Promise<number> | number {
+function countStoredKeys(call: ClientCall): Promise<number> | number {
+  const { keyspace, store, server } = call;
   if (server.redirect !== 'moved') return store.countKeys(keyspace);
   let count = 0;
-  for (const slot of ownSlots(store)) count += store.countKeysInSlot(keyspace, slot);
+  for (const slot of ownSlots(call)) count += store.countKeysInSlot(keyspace, slot);
   return count;
 }
 
-async function storedPageOf(
-  { keyspace, store, server }: ClientCall,
-  request: PageRequest,
-): Promise<KeyPage> {
+async function storedPageOf(call: ClientCall, request: PageRequest): Promise<KeyPage> {
+  const { keyspace, store, server } = call;
   if (server.redirect !== 'moved') return store.listKeys({ ...request, keyspace });
   const toSlot = request.lastSlot ?? ((SLOT_COUNT - 1) as Slot);
   const keys: Buffer[] = [];
   const typedKeys = new Set<Buffer>();
-  for (const span of ownSlots(store).within({ fromSlot: request.from.slot, toSlot }).spans()) {
+  for (const span of ownSlots(call).within({ fromSlot: request.from.slot, toSlot }).spans()) {
     const from = span.fromSlot === request.from.slot ? request.from : startOfSlot(span.fromSlot);
     const count = request.count - keys.length;
     if (count <= 0) return { kind: 'page', keys, typedKeys, next: from };
@@ -305,7 +303,7 @@ async function keysOfType(
  */
 async function randomKey(call: ClientCall): Promise<Reply> {
   const { keyspace, server, store } = call;
-  const slots = server.redirect === 'moved' ? ownSlots(store) : SlotSet.ALL;
+  const slots = server.redirect === 'moved' ? ownSlots(call) : SlotSet.ALL;
   const picked = await store.pickKey(keyspace, slots);
   if (picked !== undefined) {
     const from = positionBefore(picked);
@@ -334,9 +332,12 @@ async function pickFromNextPage(call: ClientCall, request: PageRequest): Promise
 }
 
 /** Returns the slots for which CLUSTER SLOTS names this node. */
-function ownSlots(store: Store): SlotSet {
+function ownSlots({ store, transaction }: ClientCall): SlotSet {
   const { owners, self } = store.cluster.status();
-  const own = owners.filter(({ owner }) => owner === self);
+  // The client has sent a transaction to the owner of its slot, which need not be the leader.
+  const slot = transaction?.slot ?? -1;
+  const node = owners.find(({ from, to }) => from <= slot && slot <= to)?.owner ?? self;
+  const own = owners.filter(({ owner }) => owner === node);
   return SlotSet.ofSpans(own.map(({ from, to }) => ({ fromSlot: from, toSlot: to })));
 }
 

@@ -37,15 +37,7 @@ export const TRANSACTION_COMMANDS = serverCommands('transactions', [
     categories: '@slow @transaction',
     summary: 'Executes the queued commands atomically.',
     since: '1.2.0',
-    run(call) {
-      const { session } = call;
-      const { transaction } = session;
-      if (transaction === undefined) return error('ERR EXEC without MULTI');
-      const watched = [...session.watched.values()];
-      session.transaction = undefined;
-      unwatchAll(session);
-      return exec(call, { transaction, watched }).finally(() => transaction.end());
-    },
+    run: exec,
   },
   {
     name: 'multi',

@@ -5,9 +5,10 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import type { ReplyReceiver } from '../../../commands/command.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { Proposal } from '../../../node/store.ts';
-import type { ClientCall, ReplyReceiver, ServerCommand } from '../session/client-call.ts';
+import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 
 export const NO_WORDS: readonly Buffer[] = [];
 export const SILENCE: Reply = { kind: 'silence' };

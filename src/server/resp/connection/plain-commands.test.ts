@@ -15,7 +15,7 @@ import { SpoolSpace } from '../../read-ahead/spool-space.ts';
 import { findCommand } from '../command-table.ts';
 import { type RespLimits, SharedBudget } from '../protocol/limits.ts';
 import { CommandNameCache } from '../protocol/resp-parser.ts';
-import { executorOf } from '../routing/script-server-commands.ts';
+import { runnerOf } from '../routing/script-server-commands.ts';
 import { AdmissionQueue } from './admission-queue.ts';
 import { Connection } from './connection.ts';
 import { ReceiptEncoder } from './kv-replies.ts';
@@ -38,7 +38,7 @@ class Conversation {
 
   constructor(limits: Partial<RespLimits> = {}) {
     this.store.plain = this.plain;
-    this.store.transactions.setRunner(executorOf(this.server, this.store, silentLog));
+    this.store.transactions.setRunner(runnerOf(this.server, this.store));
     this.server.redirect = 'forward';
     this.server.limits = { ...this.server.limits, ...limits };
     this.socket = new Duplex({

@@ -7,6 +7,7 @@ import { reachableAddress, splitAddress } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import {
   addsData,
+  commonSlot,
   keysOf,
   needsWholeStore,
   sampleKeys,
@@ -23,7 +24,6 @@ import { isListening } from '../notify/channels.ts';
 import { isNextTracked } from '../notify/tracking.ts';
 import { clientCall, type ReceivedCommand } from '../routing/client-keys.ts';
 import { placeLocalCommand, recordScriptUse } from '../routing/local-commands.ts';
-import { commonSlot } from '../routing/single-command.ts';
 import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 import { callsOf } from '../session/counters.ts';
 import { DATABASE_CLOSED } from '../session/database-gate.ts';

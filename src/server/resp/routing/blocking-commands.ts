@@ -7,7 +7,8 @@ import type { RunningWait } from '../../../node/store.ts';
 import type { BlockedCommand } from '../session/blocked-clients.ts';
 import type { ClientCall } from '../session/client-call.ts';
 import type { Unblocking } from '../session/session.ts';
-import { runOnLeader, WAITED } from './run-atomically.ts';
+import { runOnLeader, WAITED } from './leader-call.ts';
+import type { SubmitWaiter } from './leader-work.ts';
 
 const UNBLOCKED = error('UNBLOCKED client unblocked via CLIENT UNBLOCK');
 
@@ -24,7 +25,7 @@ export async function runBlocking(call: ClientCall): Promise<Reply> {
   };
   server.blockedClients.add(blocked);
   try {
-    const first = await runOnLeader(call, 'first');
+    const first = await runOnLeader(call, { blocking: 'first' });
     if (!isBlocked(first)) return first;
     const reply = denial ?? (await awaitKeys(call, first, blocked));
     return reply === UNBLOCKED ? (denial ?? reply) : reply;
@@ -70,11 +71,12 @@ async function awaitKeys(
         isInterrupted = server.databases.isClosed(session.keyspace);
         if (isInterrupted) await server.databases.suspend(session);
         else {
-          const reply = await runOnLeader({ ...waiting, keyspace: session.keyspace }, (request) => {
+          const blocking: SubmitWaiter = (request) => {
             wait = store.transactions.wait({ ...request, keys, blockedAtMs, timeoutMs: limitMs });
             if (ending !== undefined || isInterrupted) wait.cancel();
             return wait.outcome;
-          });
+          };
+          const reply = await runOnLeader({ ...waiting, keyspace: session.keyspace }, { blocking });
           if (reply !== WAITED) return reply;
         }
         const isOver = limitMs === leftMs && !isInterrupted;

@@ -33,7 +33,7 @@ import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 import { logDenial } from '../session/client-rights.ts';
 import { keyspaceOf } from '../session/open-transaction.ts';
 import { recordWrite } from '../session/session.ts';
-import { runOnLeader } from './run-atomically.ts';
+import { runOnLeader } from './leader-call.ts';
 
 /** A command as its connection has received it. */
 export interface ReceivedCommand
@@ -95,9 +95,9 @@ class ClientKeys implements Keys, Effects {
     return writeBatched(this.#received.store, request);
   }
 
-  runAtomically({ args, command, isTracked, keyspace }: Call): Promise<Reply> {
+  async runAtomically({ args, command, isTracked, keyspace }: Call): Promise<Reply> {
     const received = { ...this.#received, args, command: command as ServerCommand };
-    return runOnLeader({ ...clientCall(received, isTracked), keyspace });
+    return await runOnLeader({ ...clientCall(received, isTracked), keyspace }, {});
   }
 
   batch(keyspace: KeyspaceNumber, keys: KeyList): BatchedRequests {

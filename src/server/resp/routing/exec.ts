@@ -5,90 +5,157 @@
 import { KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { NULL_ARRAY } from '../../../commands/access/blocking.ts';
+import type { ReplyReceiver } from '../../../commands/command.ts';
 import { addsData, isScript, mayWrite } from '../../../commands/command-keys.ts';
+import type { CommandSpec } from '../../../commands/command-spec.ts';
 import { checkPermission } from '../../../commands/permissions.ts';
 import { abortedReply, replyOfRefusal } from '../../../commands/replies/error-replies.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
 import { ReplySize, ReplyTooLarge } from '../../../commands/replies/reply-size.ts';
+import { type CommandList, sizeOfCommands } from '../../../commands/transactions/command-list.ts';
 import { commandOf, runQueued } from '../../../commands/transactions/run-commands.ts';
 import { databaseAt, OUT_OF_MEMORY } from '../../../node/store.ts';
 import type { Account } from '../../access/access-control.ts';
 import { runRecorded } from '../connection/recorded-call.ts';
-import type { ClientCall, ServerCommand } from '../session/client-call.ts';
-import type { OpenTransaction, QueuedCommand, WatchedKey } from '../session/open-transaction.ts';
+import { type ClientCall, SENT, type ServerCommand } from '../session/client-call.ts';
+import {
+  type OpenTransaction,
+  type QueuedCommand,
+  unwatchAll,
+  type WatchedKey,
+} from '../session/open-transaction.ts';
 import { clientCall } from './client-keys.ts';
+import { runOnLeader } from './leader-call.ts';
+import type { LeaderWork, QueuedWork } from './leader-work.ts';
 import { findAtomicCommands } from './local-commands.ts';
 import { routeCommand } from './route-command.ts';
-import { runAtomically } from './run-atomically.ts';
 
 const ABORTED = 'EXECABORT Transaction discarded because of previous errors.';
 const ABORTED_FOR_MEMORY = abortedReply(replyOfRefusal(OUT_OF_MEMORY));
-/** The additional time for a transaction that lists or flushes its whole keyspace. */
-const LISTING_MS = 30_000;
 const WATCH = Buffer.from('watch');
 const OTHER_KEYSPACE = error('ERR a watched key is in another database; nothing was done');
+const NOT_WATCHING: readonly WatchedKey[] = [];
 
-export interface ClosedTransaction {
-  readonly transaction: OpenTransaction;
+/** Runs EXEC; see runOnLeader(). */
+export function exec(call: ClientCall, receiver?: ReplyReceiver): MaybePromise<Reply> {
+  const { session } = call;
+  const { transaction } = session;
+  if (transaction === undefined) return error('ERR EXEC without MULTI');
+  const closed = new ClosedTransaction(call, transaction, receiver);
+  session.transaction = undefined;
+  unwatchAll(session);
+  let reply: MaybePromise<Reply> = null;
+  try {
+    reply = closed.run();
+    return reply;
+  } finally {
+    if (reply !== SENT) endAfter(transaction, reply);
+  }
+}
+
+function endAfter(transaction: OpenTransaction, reply: MaybePromise<Reply>): void {
+  if (reply instanceof Promise) {
+    const end = transaction.end.bind(transaction);
+    reply.then(end, end);
+  } else transaction.end();
+}
+
+class ClosedTransaction implements QueuedWork, ReplyReceiver {
   readonly watched: readonly WatchedKey[];
+  hasListing = false;
+  /** The call of EXEC, in the keyspace of the commands with keys. */
+  readonly #call: ClientCall;
+  readonly #transaction: OpenTransaction;
+  readonly #receiver: ReplyReceiver | undefined;
+  #local: LocalCommands | undefined;
+
+  constructor(call: ClientCall, transaction: OpenTransaction, receiver: ReplyReceiver | undefined) {
+    const { session } = call;
+    const keyspace = transaction.keyspace ?? session.keyspace;
+    this.watched = session.watched.size === 0 ? NOT_WATCHING : [...session.watched.values()];
+    this.#call = keyspace === call.keyspace ? call : { ...call, keyspace };
+    this.#transaction = transaction;
+    this.#receiver = receiver;
+  }
+
+  get commands(): CommandList {
+    return this.#transaction.commands;
+  }
+
+  get isReadOnly(): boolean {
+    return !this.#transaction.usedCommands.some(mayWrite);
+  }
+
+  get hasScript(): boolean {
+    return this.#transaction.usedCommands.some(isScript);
+  }
+
+  get setsParameters(): boolean {
+    return this.#transaction.usedCommands.some(isConfigSet);
+  }
+
+  run(): MaybePromise<Reply> {
+    const { isBroken, unsupportedError, usedCommands } = this.#transaction;
+    if (isBroken) return error(`${ABORTED} ${unsupportedError}`.trimEnd());
+    for (const { isSwapped } of this.watched) if (isSwapped) return NULL_ARRAY;
+    for (const { key, keyspace } of this.watched) {
+      if (keyspace !== this.#call.keyspace) return OTHER_KEYSPACE;
+      this.commands.declare(key);
+    }
+    const denied = this.recheck();
+    if (denied !== undefined) return denied;
+    if (this.#call.store.limits.isOn && usedCommands.some(needsRoom)) return this.#runWithRoom();
+    return this.#submit(false, this.#receiver && this);
+  }
+
+  #runWithRoom(): MaybePromise<Reply> {
+    const { keyspace, store } = this.#call;
+    const { commands, usedCommands } = this.#transaction;
+    return store.limits.withRoom(keyspace, sizeOfCommands(commands.content), (refusal) => {
+      if (refusal === undefined) return this.#submit(false);
+      if (refusal !== OUT_OF_MEMORY) return replyOfRefusal(refusal);
+      // As in Redis, each script decides whether it can run without memory.
+      return usedCommands.some(addsData) ? ABORTED_FOR_MEMORY : this.#submit(true);
+    });
+  }
+
+  #submit(isOutOfMemory: boolean, receiver?: ReplyReceiver): MaybePromise<Reply> {
+    const work = { multi: this, isOutOfMemory };
+    if (this.#transaction.localCommands.length > 0) return this.#submitAfterEarlyCommands(work);
+    return runOnLeader(this.#call, work, receiver);
+  }
+
+  /**
+   * The local commands start in the session's own keyspace, and each SELECT among them takes effect
+   * in its position.
+   */
+  async #submitAfterEarlyCommands(work: LeaderWork): Promise<Reply> {
+    const transaction = this.#transaction;
+    const atomic = findAtomicCommands(transaction);
+    this.#local = new LocalCommands(this.#call, transaction.localCommands, atomic);
+    this.hasListing = atomic.size > 0;
+    if (this.hasListing) moveIntoAtomicPart(this.#call, transaction, atomic);
+    await this.#local.runEarly(transaction.neededLoads);
+    return runOnLeader(this.#call, work);
+  }
+
+  recheck(): Reply | undefined {
+    if (this.#call.session.account.mayAll) return undefined;
+    return findLostPermission(this.#call, this.#transaction, this.watched);
+  }
+
+  runLocal(): MaybePromise<Reply> {
+    return (this.#local as LocalCommands).runNext();
+  }
+
+  onReply(reply: MaybePromise<Reply>): void {
+    endAfter(this.#transaction, reply);
+    this.#receiver?.onReply(reply);
+  }
 }
 
-/** Runs EXEC. Rejects with the errors of Transactions.submit and Store.get. */
-export async function exec(
-  call: ClientCall,
-  { transaction, watched }: ClosedTransaction,
-): Promise<Reply> {
-  const { commands } = transaction;
-  if (transaction.isBroken) return error(`${ABORTED} ${transaction.unsupportedError}`.trimEnd());
-  if (watched.some(({ isSwapped }) => isSwapped)) return NULL_ARRAY;
-  const { session } = call;
-  const keyspace = transaction.keyspace ?? session.keyspace;
-  if (watched.some((each) => each.keyspace !== keyspace)) return OTHER_KEYSPACE;
-  const denied = recheck(call, { transaction, watched });
-  if (denied !== undefined) return denied;
-  for (const { key } of watched) commands.declare(key);
-  const used = [...transaction.usedCommands];
-  const { limits } = call.store;
-  const needsRoom = used.some((each) => addsData(each) || (isScript(each) && mayWrite(each)));
-  const run = (refusal: KvorumError | undefined) => {
-    // As in Redis, each script decides whether it can run without memory.
-    const isOutOfMemory = refusal === OUT_OF_MEMORY && !used.some(addsData);
-    if (refusal === OUT_OF_MEMORY && !isOutOfMemory) return ABORTED_FOR_MEMORY;
-    if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
-    return runAdmitted(call, { transaction, watched, isOutOfMemory });
-  };
-  return await (needsRoom ? limits.withRoom(keyspace, commands.bytes.length, run) : run(undefined));
-}
-
-async function runAdmitted(
-  call: ClientCall,
-  { transaction, watched, isOutOfMemory }: ClosedTransaction & { readonly isOutOfMemory: boolean },
-): Promise<Reply> {
-  const { session } = call;
-  const { commands, localCommands, keyspace = session.keyspace } = transaction;
-  const used = [...transaction.usedCommands];
-  const atomic = findAtomicCommands(transaction);
-  const local = new LocalCommands(call, localCommands, atomic);
-  if (atomic.size > 0) moveIntoAtomicPart(call, transaction, atomic);
-  if (localCommands.length > 0) await local.runEarly(transaction.neededLoads);
-  // The local commands start in the session's own keyspace, and each SELECT among them takes effect
-  // in its position.
-  return await runAtomically(
-    { ...call, keyspace },
-    {
-      commands,
-      isReadOnly: !used.some(mayWrite),
-      isOutOfMemory,
-      extraMs: atomic.size > 0 ? LISTING_MS : 0,
-      mayPublish: used.some(isScript),
-      multi: {
-        watched,
-        setsParameters: used.some(isConfigSet),
-        recheck: () => recheck(call, { transaction, watched }),
-        runLocal: () => local.runNext(),
-      },
-    },
-  );
+function needsRoom(command: CommandSpec): boolean {
+  return addsData(command) || (isScript(command) && mayWrite(command));
 }
 
 function moveIntoAtomicPart(
@@ -114,8 +181,11 @@ function isConfigSet({ name }: Pick<ServerCommand, 'name'>): boolean {
  * Returns the error if the user has lost a permission for a watched key or for a local command. The
  * commands with keys are checked when they run, and abort the transaction in the same way.
  */
-function recheck(call: ClientCall, { transaction, watched }: ClosedTransaction) {
-  if (call.session.account.mayAll) return undefined;
+function findLostPermission(
+  call: ClientCall,
+  transaction: OpenTransaction,
+  watched: readonly WatchedKey[],
+) {
   const checked = [
     ...transaction.localCommands,
     ...watched.map(({ key, keyspace }) => {
@@ -181,7 +251,7 @@ class LocalCommands {
     if (denied !== undefined) return denied;
     try {
       const reply = thenOrNow(
-        runQueued(() => runRecorded(call, true), size),
+        runQueued((each) => runRecorded(each, true), call, size),
         (each) => size.keep(each),
       );
       return reply instanceof Promise ? reply.catch(droppedReplyOf) : reply;

@@ -146,7 +146,7 @@ function isLogin(args: readonly Buffer[]): boolean {
 }
 
 function placeScriptLookUp(_: ClientCall, { usedCommands }: OpenTransaction): Placement {
-  return { isEarly: !usedCommands.values().some(addsScript) };
+  return { isEarly: !usedCommands.some(addsScript) };
 }
 
 function addsScript(command: CommandSpec): boolean {
@@ -158,7 +158,7 @@ function placeListing(
   { command }: ClientCall,
   { usedCommands, selectedKeyspace }: OpenTransaction,
 ): Placement {
-  if (selectedKeyspace === undefined && !usedCommands.values().some(mayWrite)) {
+  if (selectedKeyspace === undefined && !usedCommands.some(mayWrite)) {
     return { isEarly: true };
   }
   if (LISTINGS.includes(command.name)) return {};

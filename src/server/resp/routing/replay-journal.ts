@@ -4,45 +4,72 @@
 // If a transaction has a CONFIG SET, its journal records all events and times, and the replay keeps
 // those that the settings at each position ask for.
 
-import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import type { Reply } from '../../../commands/replies/reply.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
-import type { JournalContent, JournalEntry } from '../../../commands/transactions/journal.ts';
+import type { JournalEntry } from '../../../commands/transactions/journal.ts';
 import { commandOf } from '../../../commands/transactions/run-commands.ts';
+import type { TransactionResult } from '../../../commands/transactions/transaction-result.ts';
 import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 import { logDenial } from '../session/client-rights.ts';
 import { callsOf, countError, countTime } from '../session/counters.ts';
 
-export interface ReplayOptions {
+export interface Replay {
+  readonly call: ClientCall;
   /** Whether client tracking knew of the key before it was read. */
   wasTracked(key: Buffer): boolean;
   /** Runs the next command of the transaction that did not go to the leader. */
-  runLocal(replyIndex: number): MaybePromise<void>;
+  runLocal(): MaybePromise<Reply>;
 }
 
-export function replayJournal(
-  call: ClientCall,
-  { entries, keyspaceHits, keyspaceMisses }: JournalContent,
-  options: ReplayOptions,
-): MaybePromise<void> {
-  const { clock, counters } = call.server;
-  counters.keyspaceHits += keyspaceHits;
-  counters.keyspaceMisses += keyspaceMisses;
-  if (entries.length === 0) return undefined;
-  return new TimeSlices(clock).forEach(entries, (entry) => {
-    return entry[0] === 'local' ? options.runLocal(entry[1]) : perform(call, entry, options);
+/** A longer journal is replayed in time slices. */
+const UNSLICED_ENTRIES_MAX = 64;
+
+/** Returns the reply of the transaction, with the replies of its local commands. */
+export function replayJournal(replay: Replay, result: TransactionResult): MaybePromise<Reply> {
+  const { entries, keyspaceHits, keyspaceMisses } = result.journal;
+  const { server, proposal } = replay.call;
+  server.counters.keyspaceHits += keyspaceHits;
+  server.counters.keyspaceMisses += keyspaceMisses;
+  // The messages of a connection are published in the order of its commands.
+  const earlier = entries.some(isOrdered) ? proposal?.whenFirst() : undefined;
+  if (earlier !== undefined || entries.length > UNSLICED_ENTRIES_MAX || entries.some(maySlowDown)) {
+    return replayInSlices(replay, result, earlier);
+  }
+  for (const entry of entries) perform(replay, entry);
+  return result.reply;
+}
+
+function isOrdered(entry: JournalEntry): boolean {
+  return entry[0] !== 'call' && entry[0] !== 'hot';
+}
+
+function maySlowDown(entry: JournalEntry): boolean {
+  return entry[0] === 'local' || entry[0] === 'message';
+}
+
+async function replayInSlices(
+  replay: Replay,
+  { journal, reply }: TransactionResult,
+  earlier: Promise<void> | undefined,
+): Promise<Reply> {
+  if (earlier !== undefined) await earlier;
+  await new TimeSlices(replay.call.server.clock).forEach(journal.entries, (entry) => {
+    if (entry[0] !== 'local') return perform(replay, entry);
+    return thenOrNow(replay.runLocal(), (local) => {
+      (reply as Reply[])[entry[1]] = local;
+    });
   });
+  return reply;
 }
 
-function perform(
-  call: ClientCall,
-  entry: Exclude<JournalEntry, { 0: 'local' }>,
-  { wasTracked }: ReplayOptions,
-): undefined {
+function perform(replay: Replay, entry: JournalEntry): undefined {
+  const { call } = replay;
   const { keyspace, server, session } = call;
   const { counters, diagnostics, tracking } = server;
   switch (entry[0]) {
     case 'call': {
-      const [, name, tookUs, failures] = entry;
+      const { 1: name, 2: tookUs, 3: failures } = entry;
       const counts = callsOf(counters, { name });
       counts.calls += 1;
       counts.failed += failures;
@@ -80,7 +107,7 @@ function perform(
     case 'read': {
       const [, key, actor, counter, leftMs] = entry;
       // A script has read a key that it did not declare, so a change may have gone unnoticed.
-      if (!wasTracked(key)) tracking.invalidateKey(session, keyspace, key);
+      if (!replay.wasTracked(key)) tracking.invalidateKey(session, keyspace, key);
       else tracking.afterRead(session, { keyspace, key, actor, counter }, leftMs);
       break;
     }

@@ -6,36 +6,54 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Call, Transaction } from '../../../commands/call.ts';
 import { isMessage } from '../../../commands/command-keys.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
-import { transactionExecutor } from '../../../commands/transactions/executor.ts';
-import type { Log } from '../../../host/host.ts';
-import type { Store, TransactionRunner } from '../../../node/store.ts';
+import {
+  type RunnerDependencies,
+  runTransaction,
+} from '../../../commands/transactions/transaction-runner.ts';
+import type { Execution, Store, TransactionRunner } from '../../../node/store.ts';
 import { checkChannelName, reachIn } from '../notify/channels.ts';
 import type { ClientCall, ServerCommand } from '../session/client-call.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import { newSession } from '../session/session.ts';
+import { isReference } from './oversized-messages.ts';
 
 /** Returns the function that executes the transactions for which this node is the leader. */
-export function executorOf(server: RespServerInfo, store: Store, log: Log): TransactionRunner {
+export function runnerOf(server: RespServerInfo, store: Store): TransactionRunner {
   const runServerCommand = (call: Call) => {
-    // The client is connected to another node, so its commands get a session of their own.
+    // The client may be connected to another node, so its commands get a session of their own.
     const account = { ...call.caller.account, name: '' };
     const from = { id: 0, remoteAddress: '', localAddress: '', connectedAtMs: 0, account };
-    const session = Object.assign(newSession(from), call.caller, { account });
+    const { isHttp, isNoTouch, protocol } = call.caller;
+    const { database } = call.transaction as Transaction;
+    const session = Object.assign(newSession(from), { database, isHttp, isNoTouch, protocol });
     return runForScript(call, { server, session, store });
   };
-  return transactionExecutor({
-    environment: server,
-    permissions: server.permissions,
-    runServerCommand,
-    log,
-  });
+  const dependencies = { environment: server, permissions: server.permissions, runServerCommand };
+  const fetchAndRun = (reference: Buffer, execution: Execution) => {
+    execution.runApart();
+    const source = { memory: server.transactionMemory, servers: store.servers };
+    return server.oversizedMessages.withMessage(reference, source, (message) => {
+      return runTransaction(dependencies, message, execution);
+    });
+  };
+  return (payload, execution) => {
+    if (isReference(payload)) return fetchAndRun(payload, execution);
+    return runTransaction(dependencies, payload, execution);
+  };
+}
+
+/** In a trial run, the commands of the server have the client's own session. */
+export function trialDependenciesOf(outer: ClientCall): RunnerDependencies {
+  const { server } = outer;
+  const runServerCommand = (call: Call) => runForScript(call, outer);
+  return { environment: server, permissions: server.permissions, runServerCommand };
 }
 
 /**
  * Runs a command of the server for a script. Its keyspace is that of `call`, not of the session,
  * because a SELECT in an EXEC changes the session only after the commit.
  */
-export function runForScript(
+function runForScript(
   call: Call,
   { server, session, store }: Pick<ClientCall, 'server' | 'session' | 'store'>,
 ): MaybePromise<Reply> {

@@ -9,15 +9,13 @@
 // script or SORT may lock further keys after the flush, so the listing is then repeated at the end.
 
 import type { ErrorCode } from '../../../base/errors.ts';
-import { fanOut } from '../../../base/fan-out.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { Transaction } from '../../../commands/call.ts';
 import { readFailedReply, replyOf } from '../../../commands/replies/error-replies.ts';
 import { OK, type Reply } from '../../../commands/replies/reply.ts';
-import { TimeSlices } from '../../../commands/time-slices.ts';
-import { inBatches } from '../../../commands/transactions/executor.ts';
+import { inBatches, TimeSlices } from '../../../commands/time-slices.ts';
 import { declaredKeys } from '../../../commands/transactions/run-commands.ts';
-import type { GetOutcome, KeyPage, KeyPosition } from '../../../node/store.ts';
+import type { KeyPage, KeyPosition } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { ClientCall } from '../session/client-call.ts';
 import { ChangedKeys } from './changed-keys.ts';
@@ -29,8 +27,6 @@ const FLUSHED_KEYS_MAX = 50_000;
 /** A flush gives up if this many listings in a row have found new keys. */
 const LISTINGS_MAX = 5;
 const PAGE_KEYS = 1_000;
-/** Admission control may reject reads when a few hundred are in flight. */
-const CONCURRENT_READS_MAX = 64;
 /** Every flush locks this key, so that two flushes of an empty keyspace have an order too. */
 const FLUSH_LOCK = Buffer.alloc(0);
 const START: KeyPosition = { slot: 0 as Slot, hash: 0 };
@@ -70,23 +66,17 @@ export async function countInTransaction(
   call: TransactionCall,
   countStored: () => Promise<number> | number,
 ): Promise<Reply> {
-  const { keyspace, store, transaction } = call;
-  const { keys: view } = transaction;
-  const changed = [...changedKeysOf(call).values()];
-  const kindOf = (read: GetOutcome) => (read.kind === 'no-answer' ? read : read.kind);
-  const present: ReturnType<typeof kindOf>[] = [];
-  for (const key of changed) present.push(kindOf(await view.get({ keyspace, key })));
-  const { hasFlushed } = transaction.journal;
-  const stored = await fanOut(hasFlushed ? [] : changed, CONCURRENT_READS_MAX, async (key) => {
+  const { keyspace, transaction } = call;
+  const { journal, keys: view } = transaction;
+  let presentCount = 0;
+  let storedCount = 0;
+  for (const key of changedKeysOf(call).values()) {
+    if ((await view.get({ keyspace, key })).kind === 'found') presentCount++;
     // In a linearizable keyspace, a read through the store would wait for this transaction's lock.
-    if (view.hadKey !== undefined) return view.hadKey(key) ? 'found' : 'missing';
-    return kindOf(await store.get({ keyspace, key }));
-  });
-  const failed = [...present, ...stored].find((each) => typeof each !== 'string');
-  if (failed !== undefined) return readFailedReply(failed);
-  const countFound = (kinds: typeof present) => kinds.filter((kind) => kind === 'found').length;
-  const unchanged = hasFlushed ? 0 : (await countStored()) - countFound(stored);
-  return Math.max(0, unchanged) + countFound(present);
+    if (view.onLeader().hadKey(key)) storedCount++;
+  }
+  const unchanged = journal.hasFlushed ? 0 : (await countStored()) - storedCount;
+  return Math.max(0, unchanged) + presentCount;
 }
 
 /** Flushes the keyspaces. An error with a code aborts the transaction. Throws DECLINED. */

@@ -2,7 +2,6 @@
 // its `Call`. The server's own commands, such as CLIENT and INFO, also see the connection and the
 // node.
 
-import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Call } from '../../../commands/call.ts';
 import { type Command, commandGroup, type Row } from '../../../commands/command.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
@@ -20,12 +19,6 @@ export interface ClientCall extends Call {
    * may then still be on their way, so the command must use its keys on the leader.
    */
   readonly proposal: Proposal | undefined;
-}
-
-/** Takes the reply of a command that runs on the leader, which saves a promise. */
-export interface ReplyReceiver {
-  /** Called once, after the start of the command has returned SENT. */
-  onReply(reply: MaybePromise<Reply>): void;
 }
 
 /** Stands for a reply that a ReplyReceiver will get. */

@@ -5,7 +5,7 @@ import { keysOf, mayWrite } from '../../../commands/command-keys.ts';
 import { QUEUED_WORDS_MAX } from '../../../commands/command-size.ts';
 import type { CommandSpec } from '../../../commands/command-spec.ts';
 import { UNSUPPORTED_PREFIX } from '../../../commands/missing-commands.ts';
-import { error, isError, type Reply, simple } from '../../../commands/replies/reply.ts';
+import { bytesOf, error, isError, type Reply, simple } from '../../../commands/replies/reply.ts';
 import { CommandList } from '../../../commands/transactions/command-list.ts';
 import type { VersionVector } from '../../../node/store.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
@@ -74,11 +74,8 @@ export class OpenTransaction {
   readonly commands = new CommandList();
   /** The commands without keys, which this node runs itself. */
   readonly localCommands: QueuedCommand[] = [];
-  readonly usedCommands = new Set<CommandSpec>();
-  /** Maps the SHA-1 of each script that is loaded so far to its index in `localCommands`. */
-  readonly loadedScripts = new Map<string, number>();
-  /** The indexes of the SCRIPT LOAD commands whose scripts the transaction calls. */
-  readonly neededLoads = new Set<number>();
+  /** The distinct commands. */
+  readonly usedCommands: CommandSpec[] = [];
   /** The keyspace of the last queued SELECT. */
   selectedKeyspace: KeyspaceNumber | undefined;
   /** The keyspace of all queued commands that use keys. */
@@ -98,17 +95,26 @@ export class OpenTransaction {
   readonly #memory: SharedBudget;
   #bytes = 0;
   #words = 0;
-  readonly #dependencies = new Map<string, Dependency>();
+  #dependencies: Map<string, Dependency> | undefined;
+  #loadedScripts: Map<string, number> | undefined;
+  #neededLoads: Set<number> | undefined;
 
   /** `memory` is the budget for the queued commands of all connections. */
   constructor(memory: SharedBudget) {
     this.#memory = memory;
   }
 
-  /**
-   * Queues a copy of the command, because the receive buffer is reused. `local` is given for a
-   * command without keys.
-   */
+  /** Maps the SHA-1 of each script that is loaded so far to its index in `localCommands`. */
+  get loadedScripts(): Map<string, number> {
+    return (this.#loadedScripts ??= new Map());
+  }
+
+  /** The indexes of the SCRIPT LOAD commands whose scripts the transaction calls. */
+  get neededLoads(): Set<number> {
+    return (this.#neededLoads ??= new Set());
+  }
+
+  /** Queues a command. `local` is given for a command without keys. */
   queue(command: CommandSpec, args: readonly Buffer[], local?: LocalPlace): Reply {
     this.#words += args.length;
     if (this.#words > QUEUED_WORDS_MAX) return this.rejectUnsupported(TOO_MANY_WORDS);
@@ -116,16 +122,17 @@ export class OpenTransaction {
     const misplaced = isLocal ? undefined : this.checkOrder(command, args);
     if (misplaced !== undefined) return this.rejectUnsupported(misplaced);
     const overhead = isLocal ? ARGUMENT_BYTES : LENGTH_BYTES;
-    const bytes = args.reduce((sum, { length }) => sum + length + overhead, 0);
+    const bytes = bytesOf(args) + args.length * overhead;
     if (!this.#memory.take(bytes)) return this.rejectUnsupported(FULL);
     this.#bytes += bytes;
     this.commandCount += 1;
-    this.usedCommands.add(command);
+    if (!this.usedCommands.includes(command)) this.usedCommands.push(command);
     if (isLocal) {
       const { keyspace, isEarly = false, dependencies = [] } = local;
       const copy = args.map((word) => Buffer.from(word));
       this.localCommands.push({ command, args: copy, keyspace, isEarly });
       this.commands.add([], []);
+      this.#dependencies ??= new Map();
       for (const each of dependencies) this.#dependencies.set(each.cause, each);
     } else {
       this.commands.add(args, keysOf(command, args));
@@ -144,6 +151,7 @@ export class OpenTransaction {
 
   /** Rejects a command with keys that must not overtake a command which runs after the commit. */
   checkOrder(command: CommandSpec, args: readonly Buffer[]): Reply | undefined {
+    if (this.#dependencies === undefined) return undefined;
     for (const { cause, affects } of this.#dependencies.values()) {
       if (!affects(command, args)) continue;
       const why = `in a transaction, '${command.name}' cannot follow ${cause}`;
@@ -186,6 +194,7 @@ export function watchedBytes(key: Buffer): number {
 }
 
 export function unwatchAll({ watched }: TransactionState): void {
+  if (watched.size === 0) return;
   for (const { key, memory } of watched.values()) memory.take(-watchedBytes(key));
   watched.clear();
 }

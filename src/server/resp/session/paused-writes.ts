@@ -19,11 +19,12 @@ export function pauseOf(command: CommandSpec, call: PausedCall): Promise<void> |
 /** For EXEC, the result concerns the queued commands. */
 export function countsAsWrite(command: CommandSpec, call: PausedCall): boolean {
   const { transaction } = call.session;
-  const commands = transaction === undefined ? [command] : [...transaction.usedCommands];
+  const commands = transaction === undefined ? [command] : transaction.usedCommands;
   const isWrite = (each: CommandSpec) => mayWrite(each) || REPLICATED.includes(each.name);
   if (commands.some((each) => isWrite(each) && !isScript(each))) return true;
   if (!commands.some(isWrite)) return false;
-  const calls = transaction === undefined ? [call.args] : readCommands(transaction.commands.bytes);
+  const calls =
+    transaction === undefined ? [call.args] : readCommands(transaction.commands.content);
   return Iterator.from(calls).some((args) => callsWritingScript({ ...call, args }));
 }
 

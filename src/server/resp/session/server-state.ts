@@ -9,6 +9,7 @@ import type { Channels } from '../notify/channels.ts';
 import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
 import type { Tracking } from '../notify/tracking.ts';
 import type { RespLimits, SharedBudget } from '../protocol/limits.ts';
+import type { OversizedMessages } from '../routing/oversized-messages.ts';
 import type { Sentinel } from '../sentinel/sentinel.ts';
 import type { BlockedClients } from './blocked-clients.ts';
 import type { OwnSlots } from './cluster-client-detection.ts';
@@ -44,6 +45,7 @@ export interface RespServerInfo extends Environment {
   readonly databases: DatabaseGate;
   /** The budget for the queued commands and watched keys of all connections. */
   readonly transactionMemory: SharedBudget;
+  readonly oversizedMessages: OversizedMessages;
   readonly permissions: PermissionCodec;
   readonly ownSlots: OwnSlots;
   /** Returns false while the node is starting; most commands then get the error LOADING. */

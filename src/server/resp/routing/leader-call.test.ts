@@ -1,9 +1,7 @@
-import { equal, match, notEqual, ok } from 'node:assert/strict';
+import { equal, match, notEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
-import { KvorumError } from '../../../base/errors.ts';
-import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { versionOf } from '../../../commands/transactions/key-version.ts';
 import type { GetOutcome } from '../../../node/store.ts';
 
@@ -25,22 +23,22 @@ test('a key that was read does not expire within the transaction', async () => {
   const store = new NodeStore();
   const client = new TestConnection(store);
   const run = async (line: string) => String(shown(await client.run(line)));
-  await run('SET lock held');
-  const read = await store.get({ keyspace: 0 as KeyspaceNumber, key: Buffer.from('lock') });
-  ok(read.kind === 'found');
-  const values = read.values.map((each) => ({ ...each, expiresAt: store.nowMs - 1_000 }));
-  store.nextRead = { ...read, values };
+  await run('SET lock held PX 1000');
+  const { scripts } = client.server;
+  // Time passes while the leader asks the other nodes for a script.
+  Object.assign(scripts, { learn: async () => void (store.nowMs += 2_000) });
   await run('MULTI');
-  // The leader declines LCS, so the transaction runs on private copies.
   for (const line of [
-    'LCS lock lock LEN',
+    'STRLEN lock',
+    `EVALSHA ${'0'.repeat(40)} 0`,
     'SET lock stolen NX',
     'GET lock',
     'APPEND lock !',
     'GET lock',
   ])
     await run(line);
-  equal(await run('EXEC'), '4,,held,5,held!');
+  match(await run('EXEC'), /^4,-NOSCRIPT [^,]*,,held,5,held!$/);
+  equal(await run('EXISTS lock'), '0');
 });
 
 test('a transaction whose writes are too large fails with an explanation', async () => {
@@ -53,27 +51,3 @@ test('a transaction whose writes are too large fails with an explanation', async
   match(await run('EXEC'), /^-ERR .*Nothing was written.*\[VALUE_TOO_LARGE\]$/);
   equal(await run('EXISTS', '{a}1'), '0');
 });
-
-for (const [how, expected] of [
-  ['has no response', /^-CLUSTERDOWN /],
-  ['is rejected', /\[OVERLOADED\]$/],
-] as const) {
-  test(`a script writes nothing if the read of an undeclared key ${how}`, async () => {
-    const store = new NodeStore();
-    const client = new TestConnection(store);
-    const run = async (line: string) => String(shown(await client.run(line)));
-    await run('SET from 10');
-    const get = store.get.bind(store);
-    store.get = async (request) => {
-      if (String(request.key) !== 'to') return await get(request);
-      if (how === 'is rejected') throw new KvorumError('OVERLOADED', 'too busy', 'Retry.');
-      return { kind: 'no-answer', needed: 2, got: 1 };
-    };
-    // The leader declines LCS, so the script runs on private copies.
-    const calls = ["'LCS', 'from', 'from'", "'DECR', 'from'", "'INCR', 'to'"];
-    const script = calls.map((words) => `redis.call(${words})`).join(' ');
-    const reply = await run(`EVAL "${script}" 1 from`);
-    equal(await run('GET from'), '10');
-    match(reply, expected);
-  });
-}

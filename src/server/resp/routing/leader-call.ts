@@ -1,0 +1,309 @@
+// Runs a command, a script or an EXEC on the leader, for a client of this node. Nearly always that
+// takes one request and no promise: the leader runs the commands
+// (commands/transactions/transaction-runner.ts), and returns their reply and journal.
+//
+//   describe ─► [gather] ─► [trial run] ─► submit ─► replay the journal ─► reply
+//      ▲                                     │
+//      └─────── declined, across slots ──────┘
+//
+// A transaction holds up its batch, so the leader declines a transaction that would have to wait,
+// such as a slow script. The next attempt has more time, and runs beside the batches with locks.
+
+import { assert } from '../../../base/assert.ts';
+import { hasCode } from '../../../base/errors.ts';
+import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { NULL_ARRAY } from '../../../commands/access/blocking.ts';
+import type { ReplyReceiver } from '../../../commands/command.ts';
+import { tracksReads } from '../../../commands/command-keys.ts';
+import {
+  leaderReadFailedReply,
+  replyOf,
+  writeFailedReply,
+} from '../../../commands/replies/error-replies.ts';
+import type { Reply } from '../../../commands/replies/reply.ts';
+import { unsupportedCommandOf } from '../../../commands/scripts/eval.ts';
+import { declaredKeys } from '../../../commands/transactions/run-commands.ts';
+import {
+  FLAG,
+  type TransactionMessage,
+} from '../../../commands/transactions/transaction-message.ts';
+import {
+  resultOf,
+  type TransactionResult,
+} from '../../../commands/transactions/transaction-result.ts';
+import { runTrial } from '../../../commands/transactions/trial-run.ts';
+import { sleep } from '../../../host/host.ts';
+import {
+  type Payload,
+  type SubmittedOutcome,
+  TRANSACTION_BYTES_MAX,
+  type TransactionRequest,
+  type WaitOutcome,
+} from '../../../node/store.ts';
+import { type ClientCall, SENT } from '../session/client-call.ts';
+import { recordWrite } from '../session/session.ts';
+import { awaitGathering, pauseWhileMoving, refusesSecondSlot, STILL_MOVING } from './gathering.ts';
+import { describeWork, extraMsOf, type LeaderWork, type SubmitWaiter } from './leader-work.ts';
+import { type Replay, replayJournal } from './replay-journal.ts';
+import { trialDependenciesOf } from './script-server-commands.ts';
+
+/** The result of a waiter that was not served. */
+export const WAITED: Reply = { kind: 'null-array' };
+
+/** The pause after repeated declines, during which a topology can arrive. */
+const DECLINE_PAUSE_MS = 100;
+/** The second attempt may wait, and the third has the replies of its trial run. */
+const PROMPT_ATTEMPTS = 3;
+const KEEPS_DECLINING = replyOf(
+  'OVERLOADED',
+  'the leader has other function libraries or databases than this node, or the script uses ' +
+    'another undeclared key in each run; nothing was done',
+);
+const OLD_LEADER = replyOf(
+  'BAD_OPTION',
+  'the leader runs an earlier release, which cannot run this transaction (Nothing was done. ' +
+    'Upgrade all nodes.)',
+);
+
+/**
+ * With a receiver, this may return SENT, and then calls the receiver once, later. The reply rejects
+ * with the errors of Transactions.submit.
+ */
+export function runOnLeader(
+  call: ClientCall,
+  work: LeaderWork,
+  receiver?: ReplyReceiver,
+): MaybePromise<Reply> {
+  return new LeaderCall(call, work).attempt(receiver);
+}
+
+class LeaderCall implements TransactionRequest, Replay {
+  readonly call: ClientCall;
+  readonly #work: LeaderWork;
+  #message: TransactionMessage;
+  /** Stands for a message that is too large to be sent (oversized-messages.ts). */
+  #reference: Buffer | undefined;
+  /** Set while a request is open. */
+  #receiver: ReplyReceiver | undefined;
+  #declineCount = 0;
+  /** The monotonic time after which a declined transaction is not submitted again. */
+  #retryEndMs: number | undefined;
+  /** The keys that client tracking knew before the leader read them. */
+  #trackedKeys: Set<string> | undefined;
+  #directReply: Promise<Reply> | undefined;
+
+  constructor(call: ClientCall, work: LeaderWork) {
+    this.call = call;
+    this.#work = work;
+    this.#message = describeWork(call, work);
+  }
+
+  get keyspace(): KeyspaceNumber {
+    return this.call.keyspace;
+  }
+
+  get proposal(): object | undefined {
+    return this.call.proposal;
+  }
+
+  get slot(): Slot {
+    return this.#message.slot;
+  }
+
+  get transaction(): Payload {
+    return this.#reference ?? this.#message;
+  }
+
+  get extraMs(): number {
+    return extraMsOf(this.call, this.#work, this.#message);
+  }
+
+  get isSingleRead(): boolean {
+    return this.#work.multi === undefined && this.#work.script === undefined && this.#isReadOnly;
+  }
+
+  get runDirectly(): (() => Promise<unknown>) | undefined {
+    return this.#work.runDirectly === undefined ? undefined : this.#runDirectly;
+  }
+
+  get #isReadOnly(): boolean {
+    const { multi, script } = this.#work;
+    return (multi ?? script)?.isReadOnly ?? !this.call.command.flags.includes('write');
+  }
+
+  isMiss(result: Payload): boolean {
+    return resultOf(result).journal.keyspaceMisses > 0;
+  }
+
+  attempt(receiver?: ReplyReceiver): MaybePromise<Reply> {
+    const message = this.#message;
+    if (message.otherSlot !== undefined && refusesSecondSlot(this.call)) return this.#gather();
+    return this.#send(receiver);
+  }
+
+  #send(receiver?: ReplyReceiver): MaybePromise<Reply> {
+    return this.#message.has(FLAG.isSlotGuessed) ? this.#runTrial() : this.#submit(receiver);
+  }
+
+  #sendAgain(): MaybePromise<Reply> {
+    this.#message = describeWork(this.call, this.#work);
+    if (this.#declineCount > 0) this.#message.flags |= FLAG.mayWait;
+    return this.#send();
+  }
+
+  async #runTrial(): Promise<Reply> {
+    const { call, keyspace } = this;
+    const recordsReplies = this.#declineCount >= PROMPT_ATTEMPTS - 1;
+    const result = await runTrial(trialDependenciesOf(call), this.#message, {
+      keyspace,
+      recordsReplies,
+    });
+    return result === undefined ? this.#submit() : replayJournal(this, result);
+  }
+
+  #submit(receiver?: ReplyReceiver): MaybePromise<Reply> {
+    if (receiver === undefined) return this.#submitWithPromise();
+    assert(this.#receiver === undefined, 'a transaction has one open request');
+    this.#receiver = receiver;
+    if (this.call.isTracked) this.#trackDeclaredKeys();
+    const message = this.#message;
+    const { blocking } = this.#work;
+    if (typeof blocking === 'function') {
+      void this.#submitWaiter(blocking);
+      return SENT;
+    }
+    if (message.length > TRANSACTION_BYTES_MAX) {
+      message.flags |= FLAG.mayWait;
+      this.#reference = this.call.server.oversizedMessages.offer(message, this.call.store);
+    }
+    this.call.store.transactions.submit(this);
+    return SENT;
+  }
+
+  #submitWithPromise(): Promise<Reply> {
+    return new Promise((onReply) => void this.#submit({ onReply }));
+  }
+
+  async #submitWaiter(submit: SubmitWaiter): Promise<void> {
+    const { keyspace, slot, transaction } = this;
+    const waiting = Promise.try(submit, {
+      keyspace,
+      slot,
+      transaction,
+      isReadOnly: this.#isReadOnly,
+    });
+    this.onOutcome(await waiting.catch((error) => ({ kind: 'failed', error }) as const));
+  }
+
+  #runDirectly(): Promise<unknown> {
+    const { runDirectly } = this.#work;
+    assert(runDirectly !== undefined, 'the command can run without a leader');
+    this.#directReply = Promise.resolve(this.call).then(runDirectly);
+    return this.#directReply.catch(() => undefined);
+  }
+
+  onOutcome(outcome: SubmittedOutcome | WaitOutcome): void {
+    const receiver = this.#receiver;
+    assert(receiver !== undefined, 'a request has one outcome');
+    this.#receiver = undefined;
+    if (this.#reference !== undefined) this.call.server.oversizedMessages.withdraw(this.#reference);
+    this.#reference = undefined;
+    let reply: MaybePromise<Reply>;
+    try {
+      reply = this.#replyOfOutcome(outcome);
+    } catch (thrown) {
+      reply = Promise.reject(thrown);
+    }
+    receiver.onReply(reply);
+  }
+
+  #replyOfOutcome(outcome: SubmittedOutcome | WaitOutcome): MaybePromise<Reply> {
+    switch (outcome.kind) {
+      case 'executed':
+        if (outcome.receipt !== undefined) recordWrite(this.call.session, outcome.receipt);
+        return this.#replyOfResult(resultOf(outcome.result));
+      case 'direct':
+        return this.#directReply as Promise<Reply>;
+      case 'waited':
+        return WAITED;
+      case 'failed':
+        return this.#explain(outcome.error);
+      default:
+        // A transaction that cannot write fails like a read, which clients retry.
+        return this.#isReadOnly ? leaderReadFailedReply(outcome) : writeFailedReply(outcome);
+    }
+  }
+
+  #replyOfResult(result: TransactionResult): MaybePromise<Reply> {
+    switch (result.kind) {
+      case 'done':
+        return replayJournal(this, result);
+      case 'changed':
+        return NULL_ARRAY;
+      case 'declined':
+        return this.#retryDeclined();
+      case 'across-slots':
+        return refusesSecondSlot(this.call) ? this.#gather() : this.#awaitTopology();
+    }
+  }
+
+  /** Returns a reply that helps more than the error, or throws the error. */
+  #explain(error: unknown): Reply {
+    const { length, recordedReplies, script } = this.#message;
+    const needsThisRelease = length > TRANSACTION_BYTES_MAX || recordedReplies !== undefined;
+    if (needsThisRelease && hasCode(error, 'BAD_BYTES')) return OLD_LEADER;
+    const isCrossSlot = script !== undefined && hasCode(error, 'CROSS_SLOT');
+    const reply = isCrossSlot ? unsupportedCommandOf(script.script) : undefined;
+    if (reply === undefined) throw error;
+    return reply;
+  }
+
+  async #retryDeclined(): Promise<Reply> {
+    const { server, session } = this.call;
+    if (++this.#declineCount >= PROMPT_ATTEMPTS) {
+      if (session.isClosed || this.#isOutOfTime()) return KEEPS_DECLINING;
+      await sleep(server.clock, DECLINE_PAUSE_MS);
+    }
+    return this.#sendAgain();
+  }
+
+  async #gather(): Promise<Reply> {
+    const refusal = await awaitGathering(this.call, this.#work).catch((error) =>
+      this.#explain(error),
+    );
+    this.#retryEndMs = undefined;
+    return refusal ?? this.#sendAgain();
+  }
+
+  /** Only the leader has refused the slots, so one of the two nodes is about to get a topology. */
+  async #awaitTopology(): Promise<Reply> {
+    if (this.#isOutOfTime()) throw STILL_MOVING;
+    return (await pauseWhileMoving(this.call, this.#work)) ?? this.#sendAgain();
+  }
+
+  #isOutOfTime(): boolean {
+    const { clock, limits } = this.call.server;
+    this.#retryEndMs ??= clock.monotonicMs() + limits.silentWaitMsMax;
+    return clock.monotonicMs() >= this.#retryEndMs;
+  }
+
+  #trackDeclaredKeys(): void {
+    const { keyspace, server, session } = this.call;
+    const { args, queued = [args] } = this.#message;
+    this.#trackedKeys = new Set();
+    for (const key of declaredKeys(server, queued, tracksReads)) {
+      server.tracking.beforeRead(session, keyspace, key);
+      this.#trackedKeys.add(key.toString('latin1'));
+    }
+  }
+
+  wasTracked(key: Buffer): boolean {
+    return this.#trackedKeys?.has(key.toString('latin1')) === true;
+  }
+
+  runLocal(): MaybePromise<Reply> {
+    assert(this.#work.multi !== undefined, 'only an EXEC has local commands');
+    return this.#work.multi.runLocal();
+  }
+}
