@@ -415,11 +415,11 @@ export class ReplicatedLog {
         : requirementOf(keyspace, { letter: 'W', level: w, home });
     for (const share of need ?? []) {
       const got = countAlive(view, members, share);
-      if (got < share.needed && !members.some((each) => view.isUnknown(each)))
+      if (got < share.needed && !members.some(view.isUnknown, view))
         return { ...share, got };
     }
     const other = this.#groups.otherSideOf(number, command.slot);
-    const isGone = other === undefined || !other.id.members.some((each) => view.isPresent(each));
+    const isGone = other === undefined || !other.id.members.some(view.isPresent, view);
     return isGone ? undefined : this.#shortageOfMajority(other);
   }
 

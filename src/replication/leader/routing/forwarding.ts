@@ -71,11 +71,10 @@ export class Forwarding {
     const { context, leaders, replyFinder, replies } = this.#dependencies;
     const { isLinearizable } = context.view.keyspace(group.id.keyspace);
     const termMax = isLinearizable ? group.term : Infinity;
-    for (const proposal of proposals) proposal.markSent();
-    const sent = proposals.map((proposal) => ({
-      proposal,
-      attempt: proposal.attempt ?? replies.newAttempt(),
-    }));
+    const sent = proposals.map((proposal) => {
+      proposal.markSent();
+      return { proposal, attempt: proposal.attempt ?? replies.newAttempt() };
+    });
     const response = await this.#request(group, member, sent, termMax);
     // A node that relays leaves the reply look-up to the client's node.
     const lookUp = async (lost: readonly SentProposal[]) => {

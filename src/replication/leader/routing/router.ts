@@ -257,15 +257,20 @@ export class Router implements QueueRouter {
     }
     const mayRelay = (proposals[0]?.origin?.hops ?? 0) < HOPS_MAX && destination !== sender;
     if (destination !== undefined && mayRelay) {
-      for (const { queue } of proposals) queue.executor = undefined;
-      // The results of a message return together, so each proposal that waits has its own.
-      const { forwarding } = this.#dependencies;
-      const mayWait = (proposal: Proposal) => waitOf(proposal) || proposal.isLarge;
-      for (const proposal of proposals)
-        if (mayWait(proposal)) void forwarding.send(group, destination, [proposal]);
-      const others = proposals.filter((proposal) => !mayWait(proposal));
-      if (others.length > 0) void forwarding.send(group, destination, others);
+      this.#forward(group, destination, proposals);
     } else for (const proposal of proposals) proposal.refuse();
+  }
+
+  #forward(group: Group, member: MemberIndex, proposals: readonly Proposal[]): void {
+    const { forwarding } = this.#dependencies;
+    const together = proposals.filter((proposal) => {
+      proposal.queue.executor = undefined;
+      // The results of a message return together, so each proposal that waits has its own.
+      const mayWait = proposal.isLarge || waitOf(proposal) !== undefined;
+      if (mayWait) void forwarding.send(group, member, [proposal]);
+      return !mayWait;
+    });
+    if (together.length > 0) void forwarding.send(group, member, together);
   }
 
   watch(queue: ClientQueue): void {
