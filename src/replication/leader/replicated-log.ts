@@ -415,8 +415,7 @@ export class ReplicatedLog {
         : requirementOf(keyspace, { letter: 'W', level: w, home });
     for (const share of need ?? []) {
       const got = countAlive(view, members, share);
-      if (got < share.needed && !members.some(view.isUnknown, view))
-        return { ...share, got };
+      if (got < share.needed && !members.some(view.isUnknown, view)) return { ...share, got };
     }
     const other = this.#groups.otherSideOf(number, command.slot);
     const isGone = other === undefined || !other.id.members.some(view.isPresent, view);
