@@ -12,6 +12,9 @@ interface IndexedCommand<Self> {
 }
 
 interface IndexEntry<Entry> {
+  readonly name: string;
+  /** Another entry whose name has the same hash. */
+  readonly next: IndexEntry<Entry> | undefined;
   readonly command: Found<Entry>;
   readonly noSubcommand: Found<Entry>;
   /** The subcommands by name, or undefined if the command has none. */
@@ -27,11 +30,11 @@ const UNKNOWN: Found<never> = { kind: 'unknown-command' };
 /**
  * Finds commands by the names that clients send, ignoring case. A failed lookup reports whether the
  * command or the subcommand is unknown, because clients match the two error texts. Every command
- * passes through here, so the results are preallocated, and a lookup in the usual spelling
- * allocates only one short string.
+ * passes through here, so the results are preallocated, and the name is hashed and compared as
+ * bytes.
  */
 export class CommandIndex<Entry extends IndexedCommand<Entry>> {
-  readonly #known = new Map<string, IndexEntry<Entry>>();
+  readonly #known = new Map<number, IndexEntry<Entry>>();
   readonly #commands: Entry[] = [];
 
   constructor(commands: readonly Entry[]) {
@@ -48,14 +51,16 @@ export class CommandIndex<Entry extends IndexedCommand<Entry>> {
         sub.name.slice(command.name.length + 1),
         { kind: 'command', command: sub },
       ]);
+      const hash = hashName(Buffer.from(command.name));
       const known: IndexEntry<Entry> = {
+        name: command.name,
+        next: this.#known.get(hash),
         command: { kind: 'command', command },
         noSubcommand: { kind: 'unknown-subcommand', parent: command },
         subcommands: subcommands && new Map(subcommands),
       };
       this.#commands.push(command);
-      this.#known.set(command.name, known);
-      this.#known.set(command.name.toUpperCase(), known);
+      this.#known.set(hash, known);
     }
   }
 
@@ -66,8 +71,8 @@ export class CommandIndex<Entry extends IndexedCommand<Entry>> {
   find(args: readonly Buffer[]): Found<Entry> {
     const name = args[0] as Buffer;
     if (name.length > NAME_BYTES_MAX) return UNKNOWN;
-    const typed = name.toString('latin1');
-    const known = this.#known.get(typed) ?? this.#known.get(typed.toLowerCase());
+    let known = this.#known.get(hashName(name));
+    while (known !== undefined && !isSpellingOf(name, known.name)) known = known.next;
     if (known === undefined) return UNKNOWN;
     const sub = args[1];
     if (known.subcommands === undefined || sub === undefined) return known.command;
@@ -81,4 +86,24 @@ export class CommandIndex<Entry extends IndexedCommand<Entry>> {
     if (found.kind !== 'command' || found.command.name !== name.toLowerCase()) return undefined;
     return found.command;
   }
+}
+
+function hashName(name: Buffer): number {
+  let hash = 0;
+  for (let at = 0; at < name.length; at++) {
+    hash = (Math.imul(hash, 31) + toLowerCase(name[at] as number)) & 0x3fff_ffff;
+  }
+  return hash;
+}
+
+function isSpellingOf(typed: Buffer, name: string): boolean {
+  if (typed.length !== name.length) return false;
+  for (let at = 0; at < name.length; at++) {
+    if (toLowerCase(typed[at] as number) !== name.charCodeAt(at)) return false;
+  }
+  return true;
+}
+
+function toLowerCase(byte: number): number {
+  return byte >= 0x41 && byte <= 0x5a ? byte + 0x20 : byte;
 }

@@ -99,10 +99,13 @@ export type ContinueRun = <Result>(
 
 /** Returns undefined unless a native function has suspended the last call of the current run. */
 export function suspendedRun(): ContinueRun | undefined {
+  const { continuation } = state;
+  return continuation && continueWith(continuation);
+}
+
+function continueWith(continuation: LuaValue): ContinueRun {
   const own = state;
   const ownMeter = meter;
-  const { continuation } = state;
-  if (continuation === undefined) return undefined;
   return (body) => runWith(own, ownMeter, () => body(() => callFunction(continuation, NO_VALUES)));
 }
 

@@ -66,6 +66,8 @@ export class InlineBudget implements Limits {
 
   /** Returns the compiled script or its syntax error. Only a large script is charged for that. */
   compile(compiled: CompiledScripts, source: ScriptSource): Prototype | string {
+    const known = compiled.find(source);
+    if (known !== undefined) return known;
     if (source.text.length > UNTIMED_SOURCE_BYTES_MAX) return compiled.compile(source, this);
     const work = this.#work;
     this.pause();

@@ -33,6 +33,7 @@ export function toLua(value: ScriptValue): LuaValue {
   if (typeof value === 'string') allocateString(value.length);
   if (value === null || typeof value !== 'object') return value ?? undefined;
   if ('text' in value) return textToLua(value);
+  if (!('kind' in value) && !value.includes(null)) return LuaTable.fromSequence(value.map(toLua));
   const table = new LuaTable();
   if (!('kind' in value)) {
     for (let at = 0; at < value.length; at++) table.set(at + 1, toLua(value[at] as ScriptValue));

@@ -149,14 +149,15 @@ function toWords(args: Values): string[] | LuaError {
   if (args.length === 0) {
     return apiError('Please specify at least one argument for this redis lib call');
   }
-  const words: string[] = [];
+  const words = new Array<string>(args.length);
   let bytes = 0;
-  for (const arg of args) {
+  for (let at = 0; at < args.length; at++) {
+    const arg = args[at];
     const word = typeof arg === 'number' ? numberToArgument(arg) : arg;
     if (typeof word !== 'string') {
       return apiError('Lua redis lib command arguments must be strings or integers');
     }
-    words.push(word);
+    words[at] = word;
     bytes += word.length;
   }
   if (bytes > COMMAND_BYTES_MAX) throw new ValueLimitError('bytes');

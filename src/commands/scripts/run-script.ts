@@ -10,7 +10,6 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { sleep } from '../../host/host.ts';
 import { type Call, declineUnlessMayWait, type Transaction, takeSeed } from '../call.ts';
 import { error, type Reply } from '../replies/reply.ts';
-import { TimeSlices } from '../time-slices.ts';
 import { BudgetExceeded, INLINE_MS_MAX, INLINE_WORK_MAX, InlineBudget } from './inline-budget.ts';
 import {
   FIRST_KEY_AT,
@@ -36,6 +35,7 @@ import {
   toScriptValue,
   ValueLimitError,
 } from './script-values.ts';
+import { toBuffers, toByteStrings } from './script-words.ts';
 import type { SlicedScript, ThreadHost } from './slow-scripts.ts';
 
 /**
@@ -69,7 +69,7 @@ export function runScript(
 ): MaybePromise<Reply> {
   const run = new ScriptRun(call, scriptCall, isOutOfMemory);
   const reply = run.attempt();
-  return reply instanceof Promise ? reply.finally(() => run.endSlices()) : reply;
+  return reply instanceof Promise ? reply.finally(run.endSlices.bind(run)) : reply;
 }
 
 class ScriptRun extends InlineBudget implements ScriptHost {
@@ -116,11 +116,13 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     this.#clockReadingCount = 0;
     this.#logLineCount = 0;
     this.#isContinuing = false;
-    return this.#execute(() => {
-      const program = this.compile(this.#call.environment.scripts.compiled, this.#input);
-      if (typeof program === 'string') return toScriptValue(syntaxErrorReply(program), 2);
-      return runProgram(program, this.#input, this);
-    });
+    return this.#execute();
+  }
+
+  #start(): ScriptOutcome {
+    const program = this.compile(this.#call.environment.scripts.compiled, this.#input);
+    if (typeof program === 'string') return toScriptValue(syntaxErrorReply(program), 2);
+    return runProgram(program, this.#input, this);
   }
 
   endSlices(): void {
@@ -128,9 +130,9 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   }
 
   /** Runs the script from its start, or from the command at which it was suspended. */
-  #execute(run: () => ScriptOutcome): MaybePromise<Reply> {
+  #execute(continuation?: () => ScriptOutcome): MaybePromise<Reply> {
     try {
-      const outcome = run();
+      const outcome = continuation === undefined ? this.#start() : continuation();
       if (typeof outcome === 'function') return this.#continueLater(outcome);
       this.#script.isSlow = false;
       this.#script.overrunCount = 0;
@@ -140,9 +142,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
       if (thrown instanceof ValueLimitError) throw new ScriptAborted(error(thrown.message));
       if (!(thrown instanceof BudgetExceeded)) throw thrown;
     }
-    if (this.renew()) {
-      return new TimeSlices(this.#call.environment.clock).nextTick().then(() => this.#restart());
-    }
+    if (this.renew()) return this.#restartInNextTick();
     // With pauses between its commands, the script may still fit on this thread.
     if (!this.#script.isSlow) declineUnlessMayWait(this.#call);
     this.#script.isSlow = true;
@@ -174,6 +174,11 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   async #restartAfter({ value }: PendingReply): Promise<Reply> {
     this.pause();
     this.#record(await value);
+    return this.#restart();
+  }
+
+  async #restartInNextTick(): Promise<Reply> {
+    await sleep(this.#call.environment.clock, 0);
     return this.#restart();
   }
 
@@ -248,9 +253,9 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   }
 
   #runCommand(words: readonly string[], protocol: Protocol): MaybePromise<ScriptValue> {
-    const reply = this.#calls.run(words.map(toBuffer), protocol);
+    const reply = this.#calls.run(toBuffers(words, this.#input, this.#call.args), protocol);
     if (!(reply instanceof Promise)) return toScriptValue(reply, protocol);
-    return reply.then((each) => toScriptValue(each, protocol));
+    return toScriptValueLater(reply, protocol);
   }
 
   isAllowed(words: readonly string[]): boolean | undefined {
@@ -269,8 +274,6 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   }
 }
 
-function toByteStrings(words: readonly Buffer[], from: number, to: number): string[] {
-  const texts = new Array<string>(to - from);
-  for (let at = from; at < to; at++) texts[at - from] = (words[at] as Buffer).toString('latin1');
-  return texts;
+async function toScriptValueLater(reply: Promise<Reply>, protocol: Protocol): Promise<ScriptValue> {
+  return toScriptValue(await reply, protocol);
 }

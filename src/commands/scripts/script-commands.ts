@@ -162,9 +162,15 @@ export class ScriptCommands {
       if (rules.isMessage) this.#countMessage(call.args);
       const reply = runLoaded(call);
       if (!(reply instanceof Promise)) return this.#checkSize(reply, rules);
-      return reply
-        .then((each) => this.#checkSize(each, rules))
-        .catch((thrown) => this.#reject(toErrorReply(thrown)));
+      return this.#checkSizeLater(reply, rules);
+    } catch (thrown) {
+      return this.#reject(toErrorReply(thrown));
+    }
+  }
+
+  async #checkSizeLater(reply: Promise<Reply>, rules: Rules): Promise<Reply> {
+    try {
+      return this.#checkSize(await reply, rules);
     } catch (thrown) {
       return this.#reject(toErrorReply(thrown));
     }

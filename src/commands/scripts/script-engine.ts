@@ -83,11 +83,15 @@ export class CompiledScripts {
   readonly #programs = new Map<string, Prototype>();
   #bytes = 0;
 
+  find(script: ScriptSource): Prototype | undefined {
+    return this.#programs.get(cacheKeyOf(script));
+  }
+
   /** Returns the compiled script or its syntax error. Propagates exceptions from `limits`. */
-  compile({ sha, text, luaFrom, functionName }: ScriptSource, limits: Limits): Prototype | string {
+  compile(script: ScriptSource, limits: Limits): Prototype | string {
+    const { text, luaFrom, functionName } = script;
     const isLibrary = functionName !== undefined;
-    const key = isLibrary ? `library ${sha}` : sha;
-    const known = this.#programs.get(key);
+    const known = this.find(script);
     if (known !== undefined) return known;
     const source = Buffer.from(text.buffer, text.byteOffset, text.length).toString(
       'latin1',
@@ -99,7 +103,7 @@ export class CompiledScripts {
       const message = toBuffer(String(program.value));
       return isUtf8(message) ? message.toString() : printable(message);
     }
-    this.#programs.set(key, program);
+    this.#programs.set(cacheKeyOf(script), program);
     this.#bytes += program.chunk.bytes;
     for (const [oldest, { chunk }] of this.#programs) {
       if (this.#programs.size <= CACHED_SCRIPTS_MAX && this.#bytes <= CACHED_BYTES_MAX) break;
@@ -113,6 +117,10 @@ export class CompiledScripts {
     this.#programs.clear();
     this.#bytes = 0;
   }
+}
+
+function cacheKeyOf({ functionName, sha }: ScriptSource): string {
+  return functionName === undefined ? sha : `library ${sha}`;
 }
 
 /** The reply of a script, which may be an error, or the function that continues the script. */
@@ -133,10 +141,14 @@ export function runProgram(program: Prototype, input: RunInput, host: ScriptHost
       return outcomeOf(callLibraryFunction(program, functionName, input), input, undefined);
     }
     const tables = [toTable(input.keys), toTable(input.args)] as const;
-    const results = withArguments(tables, () => callFunction(new Closure(program, []), NO_VALUES));
+    const results = withArguments(tables, callProgram.bind(undefined, program));
     return outcomeOf(results, input, tables);
   });
   return reply instanceof LuaError ? engineFailure(reply) : reply;
+}
+
+function callProgram(program: Prototype): Results | UncaughtError {
+  return callFunction(new Closure(program, []), NO_VALUES);
 }
 
 /** KEYS and ARGV; undefined for a library function, which gets them as arguments. */
@@ -148,7 +160,7 @@ function outcomeOf(
   tables: ArgumentTables,
 ): ScriptOutcome {
   const run = suspendedRun();
-  if (run !== undefined) return () => continueProgram(run, input, tables);
+  if (run !== undefined) return continueProgram.bind(undefined, run, input, tables);
   if (!(results instanceof UncaughtError)) {
     return fromLua(firstResult(results), session.get().protocol);
   }
@@ -206,7 +218,7 @@ function listFunctions(
   try {
     const listed = runSandboxed(options, () => {
       session.get().host = host;
-      const outcome = callFunction(new Closure(program, []), NO_VALUES);
+      const outcome = callProgram(program);
       if (outcome instanceof UncaughtError) return errorValue(errorText(outcome));
       return registry.get().declarations;
     });
@@ -238,7 +250,7 @@ function callLibraryFunction(
 ): Results | UncaughtError {
   const current = session.get();
   current.isLogMuted = true;
-  const loaded = callFunction(new Closure(program, []), NO_VALUES);
+  const loaded = callProgram(program);
   current.isLogMuted = false;
   if (loaded instanceof UncaughtError) return loaded;
   const registered = registry.get();
@@ -248,12 +260,8 @@ function callLibraryFunction(
 }
 
 function toTable(words: readonly string[]): LuaTable {
-  const items: LuaValue[] = [];
-  for (const word of words) {
-    allocateString(word.length);
-    items.push(word);
-  }
-  return LuaTable.fromSequence(items);
+  for (const word of words) allocateString(word.length);
+  return LuaTable.fromSequence(words.slice());
 }
 
 function errorText({ value }: LuaError): string {

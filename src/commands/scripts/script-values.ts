@@ -76,7 +76,11 @@ export function toScriptValue(reply: Reply, protocol: Protocol): ScriptValue {
   if (typeof reply === 'string') return toByteString(reply);
   if (reply instanceof Uint8Array) return reply.toString('latin1');
   if ('kind' in reply) return convertNode(reply, protocol);
-  return reply.map((item) => toScriptValue(item, protocol));
+  return convertItems(reply, protocol);
+}
+
+function convertItems(items: readonly Reply[], protocol: Protocol): ScriptValue[] {
+  return items.map((item) => toScriptValue(item, protocol));
 }
 
 function convertNode(reply: ReplyNode, protocol: Protocol): ScriptValue {
@@ -102,7 +106,7 @@ function convertNode(reply: ReplyNode, protocol: Protocol): ScriptValue {
     case 'map':
     case 'set': {
       const flat = reply.kind === 'map' ? reply.entries.flat() : reply.items;
-      const items = flat.map((item) => toScriptValue(item, protocol));
+      const items = convertItems(flat, protocol);
       return isResp3 ? { kind: reply.kind, items } : items;
     }
     default:
@@ -145,9 +149,9 @@ export function toReply(value: ScriptValue): Reply {
   }
   const items = value.items.map(toReply);
   if (value.kind === 'set') return { kind: 'set', items };
-  const entries = Array.from({ length: items.length / 2 }, (_, at) => {
-    return [items[2 * at] as Reply, items[2 * at + 1] as Reply] as const;
-  });
+  const entries: (readonly [Reply, Reply])[] = [];
+  for (let at = 0; at < items.length; at += 2)
+    entries.push([items[at] as Reply, items[at + 1] as Reply]);
   return { kind: 'map', entries };
 }
 

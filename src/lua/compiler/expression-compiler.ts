@@ -293,9 +293,11 @@ export class ExpressionCompiler {
     });
     return computedOperand((frame) => {
       allocate(OBJECT_BYTES.function + OBJECT_BYTES.upvalue * sources.length);
-      const upvalues = sources.map((source) => {
-        return source < 0 ? upvalueOf(frame, ~source) : (frame.slots[source] as Box);
-      });
+      const upvalues = new Array<Box>(sources.length);
+      for (let at = 0; at < sources.length; at++) {
+        const source = sources[at] as number;
+        upvalues[at] = source < 0 ? upvalueOf(frame, ~source) : (frame.slots[source] as Box);
+      }
       return new Closure(prototype, upvalues);
     });
   }

@@ -12,6 +12,8 @@ import type { LuaObject, LuaValue } from './values.ts';
 /** The depth of Lua calls at which redis-server reports a stack overflow. */
 const CALL_DEPTH_MAX = 16_383;
 
+let localCount = 0;
+
 export class RunState {
   globals: LuaObject;
   readonly stringMetatable: LuaObject;
@@ -26,7 +28,8 @@ export class RunState {
   nativeDepth = 0;
   /** Maximum stack depth: one more than CALL_DEPTH_MAX, to allow for the frame of the host. */
   depthMax = CALL_DEPTH_MAX + 1;
-  locals: Map<object, unknown> | undefined = undefined;
+  /** The values of the RunLocals, by their indexes. */
+  readonly locals = new Array<unknown>(localCount);
   /** While the run is suspended: the function that continues it. */
   continuation: NativeFunction | undefined = undefined;
 
@@ -45,6 +48,7 @@ export function setState(next: RunState): void {
 
 /** State of a library that starts fresh in every run, such as the settings of cjson. */
 export class RunLocal<Value extends object> {
+  readonly #index = localCount++;
   readonly #create: () => Value;
 
   constructor(create: () => Value) {
@@ -52,10 +56,7 @@ export class RunLocal<Value extends object> {
   }
 
   get(): Value {
-    state.locals ??= new Map();
-    let value = state.locals.get(this) as Value | undefined;
-    if (value === undefined) state.locals.set(this, (value = this.#create()));
-    return value;
+    return (state.locals[this.#index] ??= this.#create()) as Value;
   }
 }
 
