@@ -80,6 +80,23 @@ test('monitoring tools and operator commands work', async (t) => {
     deepEqual((words as RespValue[]).map(String), ['DEBUG', 'SLEEP', '0.05']);
   });
 
+  await t.test('SLOWLOG lists the slow command of a pipeline once', async () => {
+    const members = Array.from({ length: 20_000 }, (_, member) => member).join(' ');
+    await send(`SADD large ${members}`);
+    await send('CONFIG SET slowlog-log-slower-than 1000');
+    await send('SLOWLOG RESET');
+    const increments = Array.from({ length: 15 }, (_, key) => `INCR quick${key}`);
+    const slow = 'SINTERCARD 2 large large';
+    await Promise.all([...increments, slow, ...increments].map((line) => send(line)));
+    const entries = (await send('SLOWLOG GET -1')) as RespValue[][][];
+    const lines = entries.map((entry) => String(entry[3]?.join(' ')));
+    deepEqual(
+      lines.filter((line) => line.startsWith('SINTERCARD')),
+      [slow],
+    );
+    await send('CONFIG SET slowlog-log-slower-than 10000');
+  });
+
   await t.test('MONITOR shows the commands of other clients, and no passwords', async () => {
     const watcher = await RawSocket.open(node.port);
     equal(await watcher.send('MONITOR\r\n').line(), '+OK');

@@ -22,6 +22,7 @@ export type JournalEntry =
   | readonly [kind: 'call', command: string, tookUs: number, failures: 0 | 1]
   | readonly [kind: 'rejected', command: string]
   | readonly [kind: 'error', text: string]
+  /** A slow command of a script or an EXEC. The whole run has only its name as `args`. */
   | readonly [kind: 'slow', args: readonly Buffer[], tookUs: number]
   | readonly [kind: 'hot', key: Buffer]
   | readonly [kind: 'denied', reason: Denial['kind'], context: DeniedIn, object: string]

@@ -59,6 +59,8 @@ export interface RunnerDependencies {
 const REPEATED_WORDS_MAX = 1_000;
 /** Number of keys that are loaded between two checks of the time slice. */
 const LOAD_BATCH_SIZE = 1_000;
+/** With a lower threshold, the slow log takes the whole duration of every command. */
+const RECORDED_MS_MIN = 1;
 /** Thrown to end a run whose watched keys have changed. */
 const CHANGED = new Error('a watched key has changed');
 
@@ -107,6 +109,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
   readonly #execution: Execution | undefined;
   /** See Execution.write(). */
   #isAlone = false;
+  #startedMs = 0;
   #recordedReplies: ByteReader | undefined;
 
   /** A trial run has only the number of its keyspace. */
@@ -127,6 +130,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
 
   /** Throws or rejects only with a KvorumError. */
   run(): MaybePromise<TransactionResult> {
+    this.#startedMs = this.environment.clock.monotonicMs();
     try {
       this.#admit();
       const { versions, wordCount } = this.#message;
@@ -223,7 +227,16 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     const laterCommandCount = this.#execution?.laterCommandCount ?? 0;
     const fits = this.replySize.fitsTimes(1 + laterCommandCount);
     if (!fits && !this.mayWait && this.blocking !== 'waiting') throw DECLINED;
+    this.#recordDuration();
     return this.#declineAcrossSlots() ?? new TransactionResult('done', reply, this.journal);
+  }
+
+  /** Lets the slow log tell a slow command from the commands that have only waited with it. */
+  #recordDuration(): void {
+    const tookMs = this.environment.clock.monotonicMs() - this.#startedMs;
+    if (tookMs < RECORDED_MS_MIN) return;
+    const name = Buffer.from(nameTransaction(this.#message));
+    this.journal.add(['slow', [name], Math.round(tookMs * 1_000)]);
   }
 
   #fail(thrown: unknown): TransactionResult {

@@ -661,10 +661,11 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     this.#logIfSlow(call, tookMs);
   }
 
-  #logIfSlow({ chunk, keyStart }: Pick<TimedCall, 'chunk' | 'keyStart'>, tookMs: number): void {
+  #logIfSlow({ chunk, fromMs, keyStart }: Omit<TimedCall, 'counts'>, tookMs: number): void {
     const { server, session } = this.#dependencies;
     const { slowLog } = server.diagnostics;
-    if (!slowLog.isSlow(tookMs)) return;
+    const wait = { tookMs, nowMs: fromMs + tookMs, waitingCount: this.#count };
+    if (!slowLog.endWait(session, wait)) return;
     slowLog.offer(argumentsAround(chunk, keyStart, server.limits), tookMs, session);
   }
 

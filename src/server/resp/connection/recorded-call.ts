@@ -41,17 +41,15 @@ export function runRecorded(
   } finally {
     // As in Redis, INFO does not include itself, and CONFIG RESETSTAT is the first call.
     callsOf(server.counters, command).calls += 1;
-    if (reply !== SENT) recordReply(call, fromMs, reply);
+    if (reply === SENT || reply instanceof Promise) call.session.waitingCount += 1;
+    else recordEnd(call, fromMs, reply, false);
+    if (reply instanceof Promise) recordLater(call, fromMs, reply);
   }
   return isQueued ? countQueuedError(call, reply) : reply;
 }
 
-/** Records the end of a call. `reply` is undefined if the handler has thrown. */
-export function recordReply(
-  call: ClientCall,
-  fromMs: number,
-  reply: MaybePromise<Reply> | undefined,
-): void {
+/** Records the end of a call whose start has returned SENT. */
+export function recordReply(call: ClientCall, fromMs: number, reply: MaybePromise<Reply>): void {
   if (reply instanceof Promise) recordLater(call, fromMs, reply);
   else recordEnd(call, fromMs, reply);
 }
@@ -79,15 +77,29 @@ function recordKeys(call: ClientCall): void {
   touchKeys(call);
 }
 
-function recordEnd(call: ClientCall, fromMs: number, reply: Reply | undefined): void {
+/** `reply` is undefined if the handler has thrown. */
+function recordEnd(
+  call: ClientCall,
+  fromMs: number,
+  reply: Reply | undefined,
+  hasWaited = true,
+): void {
   const { args, command, server, session } = call;
   const { clock, counters, diagnostics } = server;
-  const tookMs = Math.max(0, clock.monotonicMs() - fromMs - session.blockedMs);
+  const { slowLog } = diagnostics;
+  const nowMs = clock.monotonicMs();
+  const tookMs = Math.max(0, nowMs - fromMs - session.blockedMs);
   session.blockedMs = 0;
   const counts = callsOf(counters, command);
   countTime(counts, tookMs);
   if (reply === undefined || isError(reply)) counts.failed += 1;
-  diagnostics.slowLog.offer(args, tookMs, session);
+  let isOwnTime = true;
+  if (hasWaited) {
+    const waitingCount = session.waitingCount--;
+    isOwnTime =
+      slowLog.endWait(session, { tookMs, nowMs, waitingCount }) || slowLog.hasSlowRun(args);
+  }
+  if (isOwnTime) slowLog.offer(args, tookMs, session);
   // WAIT is slow by request.
   if (!command.name.startsWith('wait')) diagnostics.latency.offer(command.flags, tookMs);
   if (diagnostics.hasMonitors && SHOWN_AFTERWARDS.has(command.name)) showToMonitors(call);

@@ -7,8 +7,8 @@ import {
   GROUPING_MS,
   isSameDenial,
 } from '../../access/access-log.ts';
-import type { SlowCommand, SlowLog } from '../session/diagnostics.ts';
 import { type LatencyEvent, SAMPLES_MAX } from '../session/latency-monitor.ts';
+import type { SlowCommand, SlowLog } from '../session/slow-log.ts';
 import { combineByKey, sumOf } from './process-figures.ts';
 
 /** A page must fit into a frame. This is room for about 2,000 entries of the largest size. */

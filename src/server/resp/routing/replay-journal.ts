@@ -5,6 +5,7 @@
 // those that the settings at each position ask for.
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { wordAt } from '../../../commands/logged-words.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import type { JournalEntry } from '../../../commands/transactions/journal.ts';
@@ -41,7 +42,7 @@ export function replayJournal(replay: Replay, result: TransactionResult): MaybeP
 }
 
 function isOrdered(entry: JournalEntry): boolean {
-  return entry[0] !== 'call' && entry[0] !== 'hot';
+  return entry[0] !== 'call' && entry[0] !== 'hot' && entry[0] !== 'slow';
 }
 
 function maySlowDown(entry: JournalEntry): boolean {
@@ -82,9 +83,13 @@ function perform(replay: Replay, entry: JournalEntry): undefined {
     case 'error':
       countError(counters, entry[1], 1);
       break;
-    case 'slow':
-      diagnostics.slowLog.offer(entry[1], entry[2] / 1_000, session);
+    case 'slow': {
+      const [, args, tookUs] = entry;
+      const isWholeRun = wordAt(args, 0) === wordAt(call.args, 0);
+      if (isWholeRun) diagnostics.slowLog.noteRun(call.args, tookUs / 1_000);
+      else diagnostics.slowLog.offer(args, tookUs / 1_000, session);
       break;
+    }
     case 'hot':
       diagnostics.hotKeys.record(keyspace, entry[1]);
       break;

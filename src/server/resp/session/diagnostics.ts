@@ -1,93 +1,13 @@
 // Tools with which operators inspect a running server, shared by all its connections: the slow log
 // (SLOWLOG), hot keys, command monitors (MONITOR), and client pauses (CLIENT PAUSE).
 
-import { Slabs } from '../../../base/slabs.ts';
 import type { CommandSpec } from '../../../commands/command-spec.ts';
-import { redacted, shortened, wordAt } from '../../../commands/logged-words.ts';
 import type { Clock } from '../../../host/host.ts';
 import { HotKeys } from './hot-keys.ts';
 import { LatencyMonitor } from './latency-monitor.ts';
 import { RateMeter } from './rate-meter.ts';
 import type { Session } from './session.ts';
-
-export interface SlowCommand {
-  readonly id: number;
-  /** Unix time in microseconds. */
-  readonly atUs: number;
-  readonly tookUs: number;
-  readonly words: readonly Buffer[];
-  readonly client: string;
-  readonly clientName: string;
-}
-
-/** Maximum number of entries regardless of slowlog-max-len, because each takes up to 10 KB. */
-const ENTRIES_MAX = 10_000;
-/** Lowest threshold for sampling. Below it most commands are slow, so a sample would mislead. */
-const SAMPLED_US_MIN = 1_000;
-
-export class SlowLog {
-  /** The slow log threshold in microseconds; a negative number disables the log. */
-  slowerThanUs = 10_000;
-  lengthMax = 128;
-  /** The logged commands, oldest first. */
-  #commands: SlowCommand[] = [];
-  #nextId = 0;
-  readonly #clock: Pick<Clock, 'wallUs'>;
-  readonly #slabs = new Slabs();
-
-  constructor(clock: Pick<Clock, 'wallUs'>) {
-    this.#clock = clock;
-  }
-
-  get length(): number {
-    return this.#commands.length;
-  }
-
-  /** The number of commands that have ever been logged. */
-  get total(): number {
-    return this.#nextId;
-  }
-
-  get capacity(): number {
-    return Math.min(this.lengthMax, ENTRIES_MAX);
-  }
-
-  /** Returns up to `count` entries, newest first. */
-  latest(count: number): readonly SlowCommand[] {
-    return this.#commands.toReversed().slice(0, count);
-  }
-
-  clear(): void {
-    this.#commands = [];
-  }
-
-  /** Whether every command must be timed, including fast-path commands. */
-  get isExhaustive(): boolean {
-    return this.slowerThanUs >= 0 && this.slowerThanUs < SAMPLED_US_MIN;
-  }
-
-  isSlow(tookMs: number): boolean {
-    return this.slowerThanUs >= 0 && Math.round(tookMs * 1_000) >= this.slowerThanUs;
-  }
-
-  /** Logs a command if it was slow. The arguments are copied, so they may change afterwards. */
-  offer(args: readonly Buffer[], tookMs: number, session: Session): void {
-    if (!this.isSlow(tookMs)) return;
-    const name = wordAt(args, 0);
-    // WAIT is slow by request. Redis logs the commands of a transaction instead of EXEC; here the
-    // commit belongs to none of those commands, so EXEC is logged too if it is really slow.
-    if (name.startsWith('wait') || (name === 'exec' && this.slowerThanUs === 0)) return;
-    this.#commands.push({
-      id: this.#nextId++,
-      atUs: this.#clock.wallUs(),
-      tookUs: Math.round(tookMs * 1_000),
-      words: shortened(redacted(args), this.#slabs),
-      client: session.remoteAddress,
-      clientName: session.name,
-    });
-    this.#commands.splice(0, this.#commands.length - this.capacity);
-  }
-}
+import { SlowLog } from './slow-log.ts';
 
 export interface PauseRequest {
   readonly ms: number;

@@ -105,6 +105,10 @@ export interface Session extends Listener, TransactionState {
   unblocksAtOnce: Unblocking | undefined;
   /** The time that the current command has waited, which does not count as its duration. */
   blockedMs: number;
+  /** The number of running commands that wait for the disk or for other nodes (slow-log.ts). */
+  waitingCount: number;
+  /** The monotonic time at which the last such wait has ended. */
+  waitEndedMs: number;
 }
 
 /** How a wait ends: as if its time were up, with an error, or by closing the connection. */
@@ -177,6 +181,8 @@ export function newSession(
     onBlocked: undefined,
     unblocksAtOnce: undefined,
     blockedMs: 0,
+    waitingCount: 0,
+    waitEndedMs: Number.NEGATIVE_INFINITY,
     listening: undefined,
     push: dropMessage,
   };
