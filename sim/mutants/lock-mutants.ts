@@ -79,15 +79,15 @@ export const LOCK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a pipelined command overtakes a deferred command',
-    file: `${LEADER}/routing/router.ts`,
-    text: 'queue.deferredSinceMs !== undefined || (isDeferred && !queue.isIdle)',
-    becomes: 'false',
+    file: `${LEADER}/routing/client-queue.ts`,
+    text: 'if (proposal.isLarge) this.refuseAfter(proposal);',
+    becomes: '',
   },
   {
     name: 'a deferred command keeps its deadline',
     file: `${LEADER}/routing/proposal.ts`,
-    text: 'this.options.deadlineMs += DEFERRED_MS;',
-    becomes: '',
+    text: ' * LARGE_EXTRA_MS;',
+    becomes: ' * 0;',
   },
   {
     name: 'the blocked clients of a large transaction are not served',

@@ -37,7 +37,7 @@ export interface GetRequest {
    * gives read-your-writes and monotonic reads.
    */
   readonly after?: VersionVector;
-  /** In a linearizable keyspace, the read follows the earlier commands of this stream. */
+  /** If set, the leader executes the read, after the earlier commands of the stream. */
   readonly stream?: CommandStream | undefined;
 }
 

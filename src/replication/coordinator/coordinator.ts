@@ -98,6 +98,7 @@ export class Coordinator {
   get(request: GetRequest, endMs?: number): MaybePromise<GetOutcome> {
     const located = this.#placement.locate(request);
     if (located.keyspace.isLinearizable) return this.#getLinearizable(request, located);
+    if (request.stream !== undefined) return this.log.get(request, located.at);
     const need = this.#placement.needOfRead(request, located);
     if (this.#placement.mayCoordinate(located)) return this.#getLocally(request, located, need);
     const near = localFirst(this.#context.view, this.#placement.coordinators(located));
