@@ -130,7 +130,7 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
   };
 }
 
-/** Makes one transaction in 32 so slow that it is set apart, in each of its runs. */
+/** Makes one transaction in 32 so slow that it counts as large, in each of its runs. */
 function runMsOf(transaction: Buffer): number {
   const hash = crc32(transaction);
   return hash % 32 === 0 ? 60 + ((hash >>> 8) % 100) : 0;

@@ -1,9 +1,10 @@
-// Tests the transactions that a leader sets apart: who waits for them, and that they stay atomic.
+// Tests large transactions: who waits for them, and that they stay atomic.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { CommandStream } from '../../src/protocol/request.ts';
+import { TransactionExecution } from '../../src/replication/leader/execution/transaction-execution.ts';
 import { LARGE_EXTRA_MS } from '../../src/replication/leader/routing/proposal.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
 import { KEY, requestsIn, startLedGroup } from '../cluster/led-group.ts';
@@ -56,6 +57,22 @@ for (const name of ['n1', 'n2']) {
     equal(apartCount(), 1);
   });
 }
+
+test('a transaction that announces its size makes no other command run again', async (t) => {
+  const { world, run, apartCount } = await begin();
+  const { get } = TransactionExecution.prototype;
+  const reads: string[] = [];
+  function announceAndGet(this: TransactionExecution, key: Buffer) {
+    if (`${key}` === 'large') this.runApart();
+    reads.push(`${key}`);
+    return get.call(this, key);
+  }
+  t.mock.method(TransactionExecution.prototype, 'get', announceAndGet);
+  const results = ['before', 'large', 'after'].map((key) => run('n1', key, [[key, 'x']]));
+  deepEqual(await world.settle(Promise.all(results)), Array(3).fill(['missing']));
+  deepEqual(reads, ['before', 'after', 'large']);
+  equal(apartCount(), 1);
+});
 
 test('the leader lists a large transaction while it runs, and how many commands wait', async () => {
   const { world, node, run } = await begin();
@@ -243,7 +260,7 @@ test('blocked clients are served by a large transaction, before later commands',
   deepEqual(replies, [['list', 'large'], 2, 'second']);
 });
 
-/** A transaction that locks the list and pops half a second after it has been set apart. */
+/** A transaction that locks the list and pops half a second after it has begun with locks. */
 const LARGE_POP = [['MULTI'], ['LPOP', 'list'], ['GET', 'large pop'], ['EXEC']];
 const BATCH_FILLER = 'first'.padEnd(1024 * 1024);
 

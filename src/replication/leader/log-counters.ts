@@ -18,7 +18,7 @@ export interface LogCounters {
   /** Number of batches that this node has executed as a leader, and of their commands. */
   batches: number;
   commands: number;
-  /** Number of times that this node has set a transaction apart (large-transactions.ts). */
+  /** Number of times that this node has begun a large transaction (locking/). */
   largeTransactions: number;
   /** Number of times that a batch ran again, by the reason. */
   readonly reruns: { disk: number; newer: number };

@@ -13,12 +13,14 @@
 //   a plain write to a key, or its expiry              the waiters of that key run
 //   a later leader, or a lost majority                 the waiters of one key run, and are checked
 
+import { assert } from '../../../base/assert.ts';
 import { decodeObject } from '../../../causality/object-format.ts';
 import type { Timer } from '../../../host/host.ts';
 import type { KeyAt } from '../../../protocol/addressing.ts';
 import type { Wait } from '../../../protocol/log-commands.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
+import { nameOfKey } from '../execution/batch-record.ts';
 import { readCopy } from '../execution/local-copies.ts';
 import type { RememberedReplies } from '../log/remembered-replies.ts';
 import { type Proposal, waitOf } from '../routing/proposal.ts';
@@ -191,6 +193,7 @@ export class Waiters {
 
   #hold(waiter: Waiter): void {
     const { attempt, lease } = waiter.proposal;
+    assert(!waiter.isHeld && waiter.timer === undefined, 'a waiter has a lease or a timer');
     waiter.isHeld = true;
     waiter.proposal.suspendDeadline();
     if (attempt !== undefined) lease?.add(attempt, () => this.#release(waiter));
@@ -288,7 +291,7 @@ export class Waiters {
 
   #enter(proposal: Proposal, wait: Wait): Waiter {
     const { ticket } = wait;
-    const needs = new Map(wait.keys.map(({ key, need }) => [key.toString('latin1'), need]));
+    const needs = new Map(wait.keys.map(({ key, need }) => [nameOfKey(key), need]));
     const waiter = { name: nameOf(wait), ticket, needs, proposal, isHeld: false, timer: undefined };
     this.#byName.set(waiter.name, waiter);
     for (const [key, need] of needs) {
@@ -302,6 +305,7 @@ export class Waiters {
   }
 
   #leave(waiter: Waiter): void {
+    assert(this.#byName.get(waiter.name) === waiter, 'a waiter leaves once');
     this.#unhold(waiter);
     waiter.timer?.cancel();
     this.#byName.delete(waiter.name);
@@ -312,6 +316,7 @@ export class Waiters {
       if (count === 0) line.needs.delete(need);
       else line.needs.set(need, count);
       if (line.waiters.size > 0) continue;
+      assert(line.needs.size === 0, 'each need of a key has a waiter');
       this.noteServed(key);
       this.#lines.delete(key);
       this.#changed.delete(line);

@@ -49,11 +49,16 @@ export class BatchRun {
   wakeups: Wakeups | undefined;
   /** The slots that each proposal has written to. They are recorded only during a migration. */
   writtenSlots: Map<Proposal, ReadonlySet<Slot>> | undefined;
-  /** Whether the run cannot be logged, and its proposals need another batch. */
-  isInterrupted = false;
+  /**
+   * `closed`: the run takes no further proposal. `interrupted`: it cannot be logged either, and its
+   * proposals need another batch.
+   */
+  state: 'open' | 'closed' | 'interrupted' = 'open';
   readonly startMs: number;
   /** The monotonic time at the start, or after the last pause. */
   #nowMs: number;
+  /** The number of records that the batch had before the current command. */
+  #recordCountBefore = 0;
   readonly #batch: RunningBatch;
   readonly #execution: TransactionExecution;
 
@@ -113,7 +118,7 @@ export class BatchRun {
   /** Returns the next proposal or blocked command that is admitted. */
   #next(): Proposal | undefined {
     const { admission, proposals } = this.#batch;
-    while (!this.isInterrupted && !this.#isFull) {
+    while (this.state === 'open' && !this.#isFull) {
       const waiter = this.wakeups?.next();
       if (waiter !== undefined) {
         if (admission.admitWaiter(waiter, this.#nowMs)) return waiter;
@@ -144,6 +149,7 @@ export class BatchRun {
     const { keys, writeSet } = this;
     const { command } = proposal;
     writeSet.beginCommand();
+    this.#recordCountBefore = writeSet.reads.records.size;
     if (command.kind === 'barrier') return PASSED;
     this.#execution.begin(proposal, command.slot);
     try {
@@ -231,17 +237,24 @@ export class BatchRun {
     if (obstacle === 'locked') large.waitForLocks(proposal);
     // A refusal would cost a large proposal its additional time, so it waits in its own batch.
     else if (obstacle === 'slow' && !proposal.isLarge) proposal.refuse();
-    else {
-      // The transaction has filled the batch with its reads, so the earlier proposals run again.
-      // They would starve if they met its locks, so it does not start before them.
-      this.#interrupt();
-      if (proposal.isLarge && this.executed.length > 0) this.visitedCount -= 1;
-      else large.start(proposal);
-    }
+    else this.#startLarge(proposal);
+  }
+
+  #startLarge(proposal: Proposal): void {
+    const { leader, runs } = this.#batch;
+    // A transaction that has announced its size has read nothing. Any other may have filled the
+    // batch with its reads, so the earlier proposals run again in another batch.
+    const mayHaveRead = runs > 1 || this.writeSet.reads.records.size > this.#recordCountBefore;
+    if (mayHaveRead) this.#interrupt();
+    // The earlier proposals would starve if they met its locks, so it does not start before them.
+    if (proposal.isLarge && this.executed.length > 0) {
+      this.visitedCount -= 1;
+      if (this.state === 'open') this.state = 'closed';
+    } else leader.large.start(proposal);
   }
 
   #interrupt(): void {
-    this.isInterrupted = true;
+    this.state = 'interrupted';
     this.writeSet.discard();
   }
 }

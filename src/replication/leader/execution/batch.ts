@@ -131,7 +131,7 @@ export class Batch implements RunningBatch {
       const paused = run.execute();
       if (paused !== undefined) await paused;
       this.#endRun(run);
-      if (run.isInterrupted) return this.#fail('interrupted');
+      if (run.state === 'interrupted') return this.#fail('interrupted');
       if (this.#isOutranked) return this.#fail('outranked');
 
       if (reads.isLoading || run.writeSet.isIncomplete) this.#enter('loading');

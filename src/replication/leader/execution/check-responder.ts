@@ -3,8 +3,8 @@
 
 import { ByteReader, type ByteSpan, ByteWriter } from '../../../base/bytes.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { encodeObject, readVersion } from '../../../causality/object-format.ts';
-import { descends, readVector } from '../../../causality/version-vector.ts';
+import { encodeObject, readContext } from '../../../causality/object-format.ts';
+import { descends, readVector, type VersionVector } from '../../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../../protocol/addressing.ts';
 import type { ItemReader } from '../../../protocol/batch-items.ts';
 import type { CheckReply, CheckRequest } from '../../../protocol/log-messages.ts';
@@ -54,9 +54,9 @@ export function respondToCheck(
       isTrusted &&= !rebuild.isRebuilding(key);
       const peeked = engine.peekPrefix(key, found);
       if (peeked === 'on-disk') return false;
-      const isSame =
-        peeked === 'found' ? hasContext(found, value) : watermarks.watermarkOf(key).length === 0;
-      if (!isSame) addDifference(item);
+      const isSeen =
+        peeked === 'found' ? isSeenBy(value, found) : coversOwn(value, watermarks.watermarkOf(key));
+      if (!isSeen) addDifference(item);
       return true;
     },
     giveUp: addDifference,
@@ -71,8 +71,7 @@ export function respondToCheck(
     } as const;
     if (differences.length === 0) return reply;
     differences.sort((one, other) => one.index - other.index);
-    // The term is read last: a copy that was read after a later promise may be newer than the
-    // check.
+    // The term is read last, because a copy may have been read after a later promise.
     return addNewer(context, reply, differences).then((each) => ({
       ...each,
       term: group.log.term,
@@ -80,11 +79,25 @@ export function respondToCheck(
   });
 }
 
+/** Whether the leader's context certainly covers a local copy. */
+function isSeenBy(context: ByteSpan, copy: StoredSpan): boolean {
+  if (hasContext(copy, context)) return true;
+  // A key that is written often is usually behind here, because the last entry is not applied yet.
+  if (copy.omittedBytes > 0) return false;
+  return coversOwn(context, readContext(new ByteReader(copy.bytes, copy.from)));
+}
+
+function coversOwn({ bytes, from }: ByteSpan, own: VersionVector): boolean {
+  return own.length === 0 || descends(readVector(new ByteReader(bytes, from)), own);
+}
+
 /** An object begins with its format and its context, and no context is a prefix of another. */
 function hasContext(object: ByteSpan, { bytes, from, length }: ByteSpan): boolean {
   const start = object.from + 1;
   if (length >= object.length) return false;
-  return bytes.compare(object.bytes, start, start + length, from, from + length) === 0;
+  for (let at = 0; at < length; at++)
+    if (bytes[from + at] !== object.bytes[start + at]) return false;
+  return true;
 }
 
 async function addNewer(
@@ -100,8 +113,8 @@ async function addNewer(
     isTrusted &&= stored !== 'unreadable';
     if (stored === 'unreadable') continue;
     const absent = replica.objectOf(at, undefined);
-    const own = stored === undefined ? absent : readVersion(new ByteReader(stored.value));
-    if (descends(readVector(new ByteReader(context)), own.context)) continue;
+    const own = stored === undefined ? absent.context : readContext(new ByteReader(stored.value));
+    if (descends(readVector(new ByteReader(context)), own)) continue;
     writeItem(w, at.slot, at.key, stored?.value ?? encodeObject(absent));
     if (view.keyspace(at.keyspace).durability === 'fsync') {
       sequence = Math.max(sequence, stored?.sequence ?? 0);

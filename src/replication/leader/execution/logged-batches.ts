@@ -132,11 +132,11 @@ export class LoggedBatches {
     const { fieldExpiries, position, receipts } = batch;
     const hasEntry = batch.marker !== undefined;
     if (raft.leader === undefined || log.visible < position) return true;
-    for (const [at, expiry] of fieldExpiries) context.fieldExpirer.report(at, expiry);
-    fieldExpiries.length = 0;
+    while (fieldExpiries.length > 0) context.fieldExpirer.report(...fieldExpiries.shift()!);
     if (hasEntry) receipts.noteCopies(this.#holdersOf(position));
     let waiting: Proposal[] | undefined;
     for (const proposal of batch.waiting) {
+      // If a result has ended the leadership, close() has taken the remaining proposals.
       if (proposal.isDone || group.raft.leader === undefined) continue;
       const result = this.#dueResultOf(proposal, batch);
       if (result !== undefined) proposal.finish(result);
