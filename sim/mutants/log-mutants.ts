@@ -226,9 +226,27 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'an unfinished transaction of the previous release is ignored',
-    file: BATCH,
+    file: 'src/replication/leader/execution/old-intents.ts',
     text: 'if (intent === undefined) return;',
     becomes: 'if (true) return;',
+  },
+  {
+    name: 'a command runs before the intent of its slot is finished',
+    file: 'src/replication/leader/execution/batch-admission.ts',
+    text: '!context.intents.isPending(group.id.keyspace, slot) && ',
+    becomes: '',
+  },
+  {
+    name: 'a voter keeps its intents from the candidate',
+    file: 'src/node/intent-migration.ts',
+    text: 'if (slots === undefined) return undefined;',
+    becomes: 'if (true) return undefined;',
+  },
+  {
+    name: 'a slot migrates with an unfinished intent',
+    file: 'src/node/node.ts',
+    text: 'this.#intents.isFinished && ',
+    becomes: '',
   },
   {
     name: 'a receipt lists a follower that has skipped the write',

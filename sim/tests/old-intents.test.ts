@@ -1,14 +1,16 @@
-// Tests that the log finishes the transactions that release 967a4e78 left unfinished
-// (replication/leader/execution/old-intents.ts). Such a transaction is stored as one value, its
-// intent.
+// Tests the migration that finishes the transactions that release 967a4e78 left unfinished
+// (node/intent-migration.ts). Such a transaction is stored as one value, its intent.
 
-import { deepEqual, equal, ok } from 'node:assert/strict';
-import { test } from 'node:test';
+import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
 import { ByteWriter } from '../../src/base/bytes.ts';
 import { fromMillis } from '../../src/causality/hybrid-clock.ts';
 import { type VersionVector, writeVector } from '../../src/causality/version-vector.ts';
+import { IntentMigration } from '../../src/node/intent-migration.ts';
 import { intentKeyOf } from '../../src/replication/leader/execution/old-intents.ts';
+import { LogStore } from '../../src/replication/leader/log/log-store.ts';
 import { slotOf } from '../../src/ring/slot.ts';
+import { FILLING } from '../../src/topology/topology.ts';
 import { LATEST } from '../cluster/cluster.ts';
 import { started } from '../cluster/led-slot.ts';
 import { transact } from '../cluster/test-transactions.ts';
@@ -55,14 +57,22 @@ function keysOf(index: number) {
   return [`{${index}}a`, `{${index}}b`] as const;
 }
 
-/** Starts a cluster in which each leftover has a slot of its own, with the keys of keysOf(). */
-async function startWith(leftovers: readonly Leftover[]) {
+/**
+ * Returns a stopped cluster in which each leftover has a slot of its own, with the keys of
+ * keysOf(). The node `absent` has missed all writes.
+ */
+async function storeLeftovers(t: TestContext, leftovers: readonly Leftover[], absent?: string) {
+  // Without the search, the nodes leave intents untouched, as the releases after 967a4e78 did.
+  const search = t.mock.method(IntentMigration.prototype, 'search', async () => undefined);
   // Purging would remove the intents.
   const { cluster, node, world } = await started({ purgePauseMs: 3_600_000 });
+  await world.runFor(2_000);
+  if (absent !== undefined) cluster.crash(absent);
+  let writer = 'n1';
   const put = async (key: string | Buffer, value: string | Buffer, expiresAt = 0) => {
     const change = { kind: 'put', value: Buffer.from(value), expiresAt } as const;
     const request = { keyspace: LATEST, key: Buffer.from(key), change };
-    const outcome = await world.settle(node('n1').write(request));
+    const outcome = await world.settle(node(writer).write(request));
     ok(outcome.kind === 'ok');
     return outcome.context;
   };
@@ -81,41 +91,97 @@ async function startWith(leftovers: readonly Leftover[]) {
   cluster.crash('n1');
   await world.settle(cluster.start('n1'));
   await world.runFor(3_000);
-  return { cluster, node, world, put };
+  // An overwrite by the author would close the key's context, which then counts as written.
+  writer = 'n2';
+  for (const [index, { isOverwritten }] of leftovers.entries()) {
+    if (isOverwritten) await put(keysOf(index)[0], 'newer');
+  }
+  await world.settle(cluster.closeAll());
+  search.mock.restore();
+  const start = async (names = cluster.names) => {
+    await world.settle(Promise.all(names.map((name) => cluster.start(name))));
+    await world.runFor(3_000);
+  };
+  return { cluster, node, world, start };
 }
 
-test('an unfinished transaction of 967a4e78 is applied whole or not at all', async () => {
-  const { cluster, node, world, put } = await startWith(CASES.map(([leftover]) => leftover));
+/** Keeps starting nodes from finishing their intents. Returns a function that lets them begin. */
+function delayMigration(t: TestContext): () => void {
+  const { mock } = t.mock.method(IntentMigration.prototype, 'start', () => undefined);
+  return () => {
+    mock.restore();
+    for (const call of mock.calls) (call.this as IntentMigration).start();
+  };
+}
+
+test('an unfinished transaction of 967a4e78 is applied whole or not at all', async (t) => {
+  const { cluster, node, world, start } = await storeLeftovers(
+    t,
+    CASES.map(([leftover]) => leftover),
+  );
+  await start();
   for (const [index, [leftover, expected]] of CASES.entries()) {
-    const keys = keysOf(index);
-    if (leftover.isOverwritten) await put(keys[0], 'newer');
-    const { seen } = await world.settle(
-      transact(
-        node('n2'),
-        LATEST,
-        keys.map((key) => [key]),
-      ),
-    );
+    const reads = keysOf(index).map((key) => [key] as const);
+    const { seen } = await world.settle(transact(node('n2'), LATEST, reads));
     deepEqual(seen, expected, JSON.stringify(leftover));
   }
   equal(await world.settle(node('n3').countKeys(LATEST)), 2 * CASES.length, 'no intent is a key');
-  await world.settle(cluster.closeAll());
+  const searches = t.mock.method(LogStore.prototype, 'noteFreeOfIntents');
+  for (let restarts = 0; restarts < 2; restarts++) {
+    await world.settle(cluster.closeAll());
+    await start();
+    equal(searches.mock.callCount(), 3, 'each node searches once more');
+  }
 });
 
-test('no command sees half of such a transaction while a large transaction has locks', async () => {
-  const { node, world } = await startWith([{ hasWritten: true }]);
+test('no command sees half of such a transaction, also beside a large transaction', async (t) => {
+  const { node, world, start } = await storeLeftovers(t, [{ hasWritten: true }]);
+  const migrate = delayMigration(t);
+  await start();
   const large = transact(node('n2'), LATEST, [['{0}other'], 1_000]);
-  await world.runFor(500);
   const reads = [1, 2, 3].map(() => transact(node('n2'), LATEST, [['{0}a'], ['{0}b']]));
+  await world.runFor(500);
+  migrate();
   for (const { seen } of await world.settle(Promise.all(reads))) deepEqual(seen, ['new', 'new']);
   equal((await world.settle(large)).kind, 'executed');
 });
 
-test('a command waits if a large transaction has locked only a key of an intent', async () => {
-  const { node, world } = await startWith([{ hasWritten: true }]);
-  // The large transaction begins in another slot, and so has not looked for the intent.
+test('a transaction of another slot neither reads nor locks a key of an intent', async (t) => {
+  const { node, world, start } = await storeLeftovers(t, [{ hasWritten: true }]);
+  const migrate = delayMigration(t);
+  await start();
+  const read = () => world.settle(transact(node('n2'), LATEST, [['{1}a'], ['{0}a'], ['{0}b']]));
+  // A Redis server repeats the transaction after this error.
+  await rejects(read(), { code: 'KEYSPACE_GATHERING' });
   const large = transact(node('n2'), LATEST, [['{1}other'], '{0}b', 1_000]);
   await world.runFor(500);
+  migrate();
   deepEqual((await world.settle(transact(node('n2'), LATEST, [['{0}a']]))).seen, ['new']);
   equal((await world.settle(large)).kind, 'executed');
+  deepEqual((await read()).seen, ['missing', 'new', 'new']);
+});
+
+test('a leader that lacks an intent learns of it from a voter', async (t) => {
+  const { node, world, start } = await storeLeftovers(t, [{ hasWritten: true }], 'n3');
+  const migrate = delayMigration(t);
+  await start(['n2', 'n3']);
+  const read = transact(node('n3'), LATEST, [['{0}a'], ['{0}b']]);
+  await world.runFor(500);
+  equal(node('n3').metrics().groupsLed, 1);
+  migrate();
+  deepEqual((await world.settle(read)).seen, ['new', 'new']);
+});
+
+test('slots do not migrate before the intents are finished', async (t) => {
+  const { cluster, world, start } = await storeLeftovers(t, [{ hasWritten: true }]);
+  const migrate = delayMigration(t);
+  await start();
+  ok(await world.settle(cluster.join('n4')));
+  const hasSlots = () =>
+    cluster.topology.placement.moving?.stages.some((stage) => stage > FILLING) === true;
+  const endMs = world.nowMs + 15_000;
+  await world.runUntil(() => hasSlots() || world.nowMs > endMs, 60_000);
+  equal(hasSlots(), false);
+  migrate();
+  await world.runUntil(hasSlots, 15_000);
 });

@@ -434,7 +434,7 @@ const LISTED_FIELDS = [
   'httpAddress',
   'peerAddress',
   ...LOCATION_FIELDS,
-  'capacity' as const,
+  'capacity',
 ] as const;
 
 /**

@@ -12,13 +12,14 @@ import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { SlotSet } from '../base/slot-set.ts';
 import { Acceptor } from '../consensus/acceptor.ts';
 import type { Proposer } from '../consensus/proposer.ts';
-import { type DiskSpace, type Host, sleep } from '../host/host.ts';
+import { type Host, sleep } from '../host/host.ts';
 import { GOSSIP_PRESETS, type GossipPresetName } from '../membership/gossip-preset.ts';
 import { Merger } from '../merge/merger.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { callPeer, type Peers } from '../protocol/cluster-view.ts';
 import type { Transactions } from '../protocol/execution.ts';
 import { type Keyspace, refuseDropped } from '../protocol/keyspace.ts';
+import type { RunOnPages } from '../protocol/page-commands.ts';
 import { Coordinator } from '../replication/coordinator/coordinator.ts';
 import type { LimitSettings } from '../replication/eviction/limit-settings.ts';
 import { SizeLimits } from '../replication/eviction/size-limits.ts';
@@ -73,6 +74,8 @@ import { type Explanation, explanationOf } from './explanation.ts';
 import { GossipAgent, type LoadSnapshot } from './gossip-agent.ts';
 import { ClusterIdentity } from './identity/cluster-identity.ts';
 import { ForeignClusters } from './identity/foreign-clusters.ts';
+import { IntentMigration } from './intent-migration.ts';
+import { takeLoadSnapshot } from './load-snapshot.ts';
 import type { NodeMetrics } from './metrics.ts';
 import type { NodeOptions } from './node-options.ts';
 import { RepairScheduler } from './repair-scheduler.ts';
@@ -176,6 +179,7 @@ export class Node implements Store {
   readonly #rounds: RoundMember;
   readonly #corruptionRepairer: CorruptionRepairer;
   readonly #tombstoneCollector: TombstoneCollector;
+  readonly #intents: IntentMigration;
   readonly #sweeper: Sweeper;
   readonly #snapshotMember: SnapshotMember;
   readonly #sendRequest: SendRequest;
@@ -204,7 +208,10 @@ export class Node implements Store {
     this.partitioning = this.#createPartitioner(loaded, options.gatherBytesMax);
     const traffic = new SlotTraffic();
     const contacts = new FirstContacts(loaded, peers);
-    const services = { replica, peers, contacts, admission, stalls, traffic };
+    const runOnPages: RunOnPages = (keyspace, task) => replicatedLog.runOnPages(keyspace, task);
+    const intents = new IntentMigration(loaded, this.servers, runOnPages);
+    this.#intents = intents;
+    const services = { replica, peers, contacts, intents, admission, stalls, traffic };
     const context: ReplicationContext = { ...loaded, ...services, partitioning: this.partitioning };
     this.#context = context;
     this.#peers = peers;
@@ -265,7 +272,6 @@ export class Node implements Store {
     const servesReads = () => this.served().reads !== 'none';
     this.cluster = new LiveClusterInfo({ map, identity, servesReads });
     this.#sendRequest = requestWithin(PURGE_TIMEOUT_FACTOR * loaded.requestMs);
-    const runOnPages = replicatedLog.runOnPages.bind(replicatedLog);
     this.backup = new Backup(context, this.#sendRequest, {
       write: (request) => this.write(request),
       runOnPages,
@@ -320,7 +326,7 @@ export class Node implements Store {
       onSwap: { before: () => this.plain.renew(), after: () => this.#followTopology() },
       handedOver: () => comparison.handOver.handedOver(),
       onSettled: () => comparison.handOver.settle(),
-      passBarriers: () => this.#coordinator.log.passBarriers(),
+      passBarriers: async () => this.#intents.isFinished && this.#coordinator.log.passBarriers(),
     });
   }
 
@@ -453,6 +459,7 @@ export class Node implements Store {
       topology: this.#follower,
       foreignClusters: this.foreignClusters,
     };
+    await this.#intents.search();
     this.#sweeper.start();
     await this.#peers.open(network, handlers, peerBind);
     this.#onUsers?.(this.topology.users);
@@ -460,6 +467,7 @@ export class Node implements Store {
     this.#gossip.start();
     this.limits.start();
     this.#coordinator.log.start();
+    this.#intents.start();
     this.#context.fieldExpirer.start(
       (keyspace, command) => this.#coordinator.log.runOnPages(keyspace, command),
       (at, expiry) => this.servers.onFieldExpiry?.(at, expiry),
@@ -476,6 +484,7 @@ export class Node implements Store {
 
   /** Closes the node. All requests of this node's clients must have finished. */
   async close(): Promise<void> {
+    this.#intents.close();
     this.#sweeper.close();
     this.#context.fieldExpirer.close();
     await this.#coordinator.log.stop();
@@ -735,18 +744,8 @@ export class Node implements Store {
   }
 
   #loadSnapshot(): LoadSnapshot {
-    const { engine, admission, rebuild } = this.#context;
-    const { state, disk, dataBytes } = engine.condition();
-    const { read, write } = admission.refused;
-    return {
-      isDiskFull: state === 'disk-full',
-      freePercent: disk === undefined ? 255 : percentOf(disk.freeBytes, disk),
-      dataPercent: disk === undefined ? 0 : percentOf(dataBytes, disk),
-      isRebuilding: rebuild.slotsWaiting > 0,
-      hints: this.#delivery.deliverable,
-      requests: totalOf(this.#gets.counts) + totalOf(this.#writes.counts),
-      refused: read + write,
-    };
+    const outcomes = [this.#gets.counts, this.#writes.counts];
+    return takeLoadSnapshot(this.#context, outcomes, this.#delivery.deliverable);
   }
 
   /** Whether the key exists. Also true if that cannot be determined. */
@@ -761,14 +760,6 @@ export class Node implements Store {
       }),
     );
   }
-}
-
-function percentOf(bytes: number, { totalBytes }: DiskSpace): number {
-  return totalBytes === 0 ? 0 : Math.round((100 * bytes) / totalBytes);
-}
-
-function totalOf(counts: Readonly<Record<string, number>>): number {
-  return Object.values(counts).reduce((sum, count) => sum + count, 0);
 }
 
 /** Returns a function that sends a request to any member, including this node. */

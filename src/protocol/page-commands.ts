@@ -58,7 +58,8 @@ export interface Load {
 
 /**
  * Expires the due fields of a hash, and frees some of its expired fields. The result is the index
- * in FIELD_EXPIRIES.
+ * in FIELD_EXPIRIES. For the key of an intent, it finishes the intent (node/intent-migration.ts),
+ * which a leader of release 0a0594dd does before any command.
  */
 export interface Expire {
   readonly kind: 'expire';

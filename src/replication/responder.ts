@@ -206,7 +206,11 @@ export class Responder {
         return flushes.begin(request);
       case 'flush':
         return flushes.flush(request, log).finally(() => log.endFlush(request.keyspace));
-      case 'log-vote':
+      case 'log-vote': {
+        const candidate = view.memberNumbered(senderNode) ?? view.self;
+        const reported = this.#context.intents.reportTo(candidate, request.keyspace);
+        return thenOrNow(reported, () => log.respond(request, candidate, lateMs));
+      }
       case 'log-append':
       case 'log-check':
       case 'log-execute':

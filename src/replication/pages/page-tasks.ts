@@ -2,13 +2,14 @@
 
 import { FIELD_EXPIRIES, type PageCommand, SWEEP_STATES } from '../../protocol/page-commands.ts';
 import type { BatchKeys } from '../leader/execution/batch-keys.ts';
+import { finishIntent, intentKeyOf } from '../leader/execution/old-intents.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { copyChunk, loadChunk } from './chunks.ts';
 import { expireFields } from './expire-fields.ts';
 import { sweep } from './sweep.ts';
 
 export function runPageTask(
-  { view }: ReplicationContext,
+  { view, watermarks }: ReplicationContext,
   keys: BatchKeys,
   { slot, task }: PageCommand,
 ): Buffer {
@@ -20,6 +21,11 @@ export function runPageTask(
     case 'load':
       return Buffer.of(Number(loadChunk(keys, slot, task)));
     case 'expire': {
+      if (task.key.equals(intentKeyOf(slot))) {
+        const keyspace = keys.writeSet.keyspace.number;
+        finishIntent(keys, slot, watermarks.watermarkOf({ keyspace, slot }));
+        return Buffer.of(FIELD_EXPIRIES.indexOf('unchanged'));
+      }
       const expiry = expireFields(keys, { slot, key: task.key }, 'background');
       return Buffer.of(FIELD_EXPIRIES.indexOf(expiry));
     }

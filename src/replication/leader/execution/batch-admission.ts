@@ -1,7 +1,7 @@
 // Decides which proposals a batch may execute, and in which slots.
 
 import type { Slot } from '../../../base/ids.ts';
-import type { Barrier } from '../../../protocol/log-commands.ts';
+import type { Barrier, Command } from '../../../protocol/log-commands.ts';
 import { epochOf } from '../../../raft/log-state.ts';
 import type { Proposal } from '../routing/proposal.ts';
 import type { LeaderState } from './leader-state.ts';
@@ -26,7 +26,7 @@ export class BatchAdmission {
       !this.isFenced(proposal) &&
       (termMax === undefined || term <= termMax) &&
       (command.kind !== 'transaction' || runner() !== undefined) &&
-      (command.kind === 'barrier' ? this.#mayPass(command) : this.mayExecuteIn(command.slot));
+      (command.kind === 'barrier' ? this.#mayPass(command) : this.#mayRun(command));
     if (!isAdmitted) proposal.refuse();
     return isAdmitted;
   }
@@ -44,6 +44,17 @@ export class BatchAdmission {
     return (
       attempt !== undefined && proposal.mayHaveWritten && this.#leader.replies.isFenced(attempt)
     );
+  }
+
+  /** Tasks on pages do not wait for an intent, because such a task finishes it. */
+  #mayRun({ kind, slot }: Exclude<Command, Barrier>): boolean {
+    return kind === 'pages' ? this.mayExecuteIn(slot) : this.mayServe(slot);
+  }
+
+  /** Whether the commands of clients may use the slot. */
+  mayServe(slot: Slot): boolean {
+    const { context, group } = this.#leader;
+    return !context.intents.isPending(group.id.keyspace, slot) && this.mayExecuteIn(slot);
   }
 
   /** Whether the group executes the commands of the slot. */

@@ -15,8 +15,3 @@ test('an intent key uses the lowest hash tag that maps to its slot', () => {
   equal(first.size, SLOT_COUNT);
   for (const [slot, expected] of first) equal(intentKeyOf(slot).toString('latin1'), expected);
 });
-
-test('a cached intent key does not keep a buffer pool in memory', () => {
-  const key = intentKeyOf(7 as Slot);
-  equal(key.buffer.byteLength, key.length);
-});

@@ -7,14 +7,14 @@
 //   change  u8: 0 none │ 1 put: varint expiry, 0 never │ bytes value │ 2 delete
 //
 // An item that names the intent key itself marks a transaction that has already written other keys.
-// A leader looks for an intent before its first command in a slot.
+// node/intent-migration.ts finds the intents, and asks the leaders to finish them.
 
 import { ByteReader, badBytes } from '../../../base/bytes.ts';
 import { hasCode } from '../../../base/errors.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { isSeen } from '../../../causality/counter.ts';
 import { isLive, latestOf } from '../../../causality/siblings.ts';
-import type { Sibling } from '../../../causality/stored-object.ts';
+import type { Sibling, StoredObject } from '../../../causality/stored-object.ts';
 import { covers, readVector, type VersionVector } from '../../../causality/version-vector.ts';
 import { oneOf, readMany } from '../../../protocol/field-codec.ts';
 import { bytesWithCrc, CLOSING_BRACE, slotOf } from '../../../ring/slot.ts';
@@ -23,11 +23,10 @@ import type { BatchKeys } from './batch-keys.ts';
 const FORMAT = 1;
 const KEY_PREFIX = '\0kvorum:intent:';
 
-/** Returns the stored intent of a slot, if there is one. Throws if any of its keys is locked. */
-export function findIntent(batchKeys: BatchKeys, slot: Slot): Sibling | undefined {
-  const latest = latestOf(batchKeys.objectOf(slot, intentKeyOf(slot)));
-  if (latest === undefined || !isLive(latest, 0)) return undefined;
-  return latest;
+/** Returns the intent in the object of an intent key, unless it has been deleted. */
+export function findIntent(object: StoredObject): Sibling | undefined {
+  const latest = latestOf(object);
+  return latest !== undefined && isLive(latest, 0) ? latest : undefined;
 }
 
 /**
@@ -35,7 +34,8 @@ export function findIntent(batchKeys: BatchKeys, slot: Slot): Sibling | undefine
  * that has not begun is dropped if another write came first. `watermark` is that of the slot.
  */
 export function finishIntent(batchKeys: BatchKeys, slot: Slot, watermark: VersionVector): void {
-  const intent = findIntent(batchKeys, slot);
+  const intentKey = intentKeyOf(slot);
+  const intent = findIntent(batchKeys.objectOf(slot, intentKey));
   if (intent === undefined) return;
   // A purged intent means that all replicas had the same keys, and is about to be erased.
   const { time, items } = covers(watermark, intent.dot) ? NO_INTENT : decodeIntent(intent.value);
@@ -49,15 +49,15 @@ export function finishIntent(batchKeys: BatchKeys, slot: Slot, watermark: Versio
       const isUntouched = object.siblings.every((sibling) => isSeen(sibling, item.context));
       return { ...item, isDone, isOpen: !isDone && isUntouched };
     });
-  const isMarked = items.some(({ key }) => key.equals(intentKeyOf(slot)));
+  const hasBegun = items.some(({ key }) => key.equals(intentKey));
   const mayFinish =
-    isMarked || keys.some(({ isDone }) => isDone) || keys.every(({ isOpen }) => isOpen);
+    hasBegun || keys.some(({ isDone }) => isDone) || keys.every(({ isOpen }) => isOpen);
   for (const { key, put, isDone, isOpen } of mayFinish ? keys : []) {
     // A lost leader may return with the same write, which must not replace what follows this one.
     if (isOpen) batchKeys.replace(slot, key, put, 'repeated');
     else if (isDone) batchKeys.replicate(slot, key);
   }
-  batchKeys.replace(slot, intentKeyOf(slot), undefined, 'blind');
+  batchKeys.replace(slot, intentKey, undefined, 'blind');
 }
 
 /** A key of the transaction. */
@@ -86,30 +86,22 @@ function decodeIntent(bytes: Buffer): { readonly time: number; readonly items: T
   }
 }
 
-const intentKeys: Buffer[] = [];
-
 /**
  * Returns the key that stores a slot's intent. Its hash tag is the lowest two-byte number that maps
  * to the slot.
  */
 export function intentKeyOf(slot: Slot): Buffer {
-  const known = intentKeys[slot];
-  if (known !== undefined) return known;
   unusualTags ??= tagsWithBrace();
   let first = unusualTags.get(slot) ?? 2 ** 16;
   for (let crc: number = slot; crc < 2 ** 16; crc += SLOT_COUNT) {
     const tag = bytesWithCrc(crc);
     if (tag < first && !hasBrace(tag)) first = tag;
   }
-  const key = intentKeyWith(first);
-  intentKeys[slot] = key;
-  return key;
+  return intentKeyWith(first);
 }
 
 function intentKeyWith(tag: number): Buffer {
-  const text = `${KEY_PREFIX}{..}`;
-  // Not Buffer.from(): a cached key would keep its buffer pool of 64 KiB in memory.
-  const key = Buffer.alloc(Buffer.byteLength(text), text);
+  const key = Buffer.from(`${KEY_PREFIX}{..}`);
   key.writeUInt16BE(tag, key.length - 3);
   return key;
 }

@@ -147,8 +147,7 @@ export class TransactionExecution implements Execution {
     }
     const refusal = this.#admission instanceof KvorumError ? this.#admission : undefined;
     const isUsed = this.#otherSlots?.has(slot);
-    if (refusal === undefined && (isUsed || this.#batch.admission.mayExecuteIn(slot)))
-      return undefined;
+    if (refusal === undefined && (isUsed || this.#batch.admission.mayServe(slot))) return undefined;
     this.hasRefusedSlot = true;
     return refusal ?? slotsMoving(this.keyspace);
   }

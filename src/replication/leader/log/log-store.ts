@@ -5,10 +5,10 @@
 //   key: 08 │ group                value: varint term │ base │ base epoch │ lost position
 //   key: 09 │ group │ varint cell  value: entry (protocol/log-messages.ts)
 //
-// The flags are 1, which is always set, 2 while the node is recovering, and 4 if marked entries
-// were just skipped. The terms after them are fences: there is no election up to such a term. The
-// base is the last trimmed position. The lost position is one that a lost log may have reached,
-// or 0.
+// The flags are 1, which is unused, 2 while the node is recovering, 4 if marked entries were just
+// skipped, and 8 if the directory has no intents. The terms after them are fences: there is no
+// election up to such a term. The base is the last trimmed position. The lost position is one that
+// a lost log may have reached, or 0.
 //
 // An entry takes the lowest free cell of its group. A few keys are thus overwritten again and
 // again, and trimmed entries leave no trail of removals that a start would have to scan.
@@ -36,10 +36,9 @@ const SLOT_TERM = 6;
 const NODE = 7;
 const HEADER = 8;
 const ENTRY = 9;
-/** This flag is always set. Only release 13e39e46 reads it. */
-const IS_ENABLED = 1;
 const IS_RECOVERING = 2;
 const HAS_SKIPPED = 4;
+const IS_FREE_OF_INTENTS = 8;
 
 /** The slot of keyspace 255 that holds the records. */
 export const LOG_SLOT = 0 as Slot;
@@ -58,6 +57,8 @@ export class LogStore {
   isRecovering: boolean;
   /** Whether marked entries were skipped within the last request timeout (key-marks.ts). */
   hasSkipped = false;
+  /** Whether a search has found no intent in the directory (node/intent-migration.ts). */
+  isFreeOfIntents = false;
   readonly retention: Retention;
   readonly #engine: Engine;
   readonly #logs = new Map<string, StoredLog>();
@@ -105,9 +106,19 @@ export class LogStore {
     return durable;
   }
 
-  /** Stores that the last skip is over. If that fails, the next start only takes longer. */
+  /** Stores that the last skip is over. */
   clearSkipped(): void {
     this.hasSkipped = false;
+    this.#trySaveNode();
+  }
+
+  noteFreeOfIntents(): void {
+    this.isFreeOfIntents = true;
+    this.#trySaveNode();
+  }
+
+  /** Stores a flag whose loss only makes the next start take longer. */
+  #trySaveNode(): void {
     try {
       this.saveNode().catch(() => undefined);
     } catch (error) {
@@ -192,13 +203,16 @@ export class LogStore {
     this.#hasNodeRecord = true;
     this.isRecovering = (flags & IS_RECOVERING) !== 0;
     this.hasSkipped = (flags & HAS_SKIPPED) !== 0;
+    this.isFreeOfIntents = (flags & IS_FREE_OF_INTENTS) !== 0;
     readMany(r, () => this.raiseFence(readKeyspace(r), r.varint()));
   }
 
   #nodePut(isFirst: boolean): Put {
     const w = new ByteWriter(32);
     w.u8(
-      IS_ENABLED | (this.isRecovering ? IS_RECOVERING : 0) | (this.hasSkipped ? HAS_SKIPPED : 0),
+      (this.isFreeOfIntents ? IS_FREE_OF_INTENTS : 0) |
+        (this.isRecovering ? IS_RECOVERING : 0) |
+        (this.hasSkipped ? HAS_SKIPPED : 0),
     );
     w.varint(this.#fences.size);
     for (const [keyspace, term] of this.#fences) {

@@ -1,0 +1,142 @@
+// Migrates a data directory that may have intents, the stored transactions of release 967a4e78
+// (replication/leader/execution/old-intents.ts).
+//
+// 1. A starting node looks for intents in its own copies. Their slots are _pending_. Once a search
+//    has found nothing, the directory records that, and is not searched again.
+// 2. The node asks the leader of each pending slot to finish the intent, until that succeeds.
+// 3. A leader executes no command of a client in a slot that is pending on its node.
+//
+// A leader may lack an intent that a majority has. So a member tells a candidate its pending slots
+// before it votes, and slots do not migrate to another group while any slot is pending.
+
+import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { KvorumError } from '../base/errors.ts';
+import type { KeyspaceNumber, Slot } from '../base/ids.ts';
+import { decodeObject } from '../causality/object-format.ts';
+import { sleep } from '../host/host.ts';
+import type { MemberIndex, SlotAt } from '../protocol/addressing.ts';
+import { readKeyspace, readSlot } from '../protocol/field-codec.ts';
+import type { RunOnPages } from '../protocol/page-commands.ts';
+import { findIntent, intentKeyOf } from '../replication/leader/execution/old-intents.ts';
+import type { PendingIntents } from '../replication/replica/context.ts';
+import type { ReplicaContext } from '../replication/replica/replica-context.ts';
+import type { ServerLink } from './server-link.ts';
+
+/** The request is `u8 kind │ u8 keyspace │ u16 slot*`, and its response is empty. */
+const PENDING_SLOTS_REQUEST = 46;
+/** Number of intents that are finished concurrently. */
+const SLOTS_PER_STEP = 256;
+const RETRY_MS = 100;
+
+export class IntentMigration implements PendingIntents {
+  readonly #context: ReplicaContext;
+  readonly #servers: ServerLink;
+  readonly #runOnPages: RunOnPages;
+  /** The pending slots of each keyspace that has any. */
+  readonly #pending = new Map<KeyspaceNumber, Set<Slot>>();
+  #state: 'stopped' | 'idle' | 'finishing' = 'stopped';
+
+  constructor(context: ReplicaContext, servers: ServerLink, runOnPages: RunOnPages) {
+    this.#context = context;
+    this.#servers = servers;
+    this.#runOnPages = runOnPages;
+    servers.setKindHandler(PENDING_SLOTS_REQUEST, (request) => this.#respond(request));
+  }
+
+  /** Searches the local copies. It must finish before this node votes or leads. */
+  async search(): Promise<void> {
+    const { dead, engine, logs } = this.#context;
+    // An intent is an expired value, so only the slots with dead keys can have one.
+    if (logs.isFreeOfIntents || dead.size === 0) return;
+    let isComplete = true;
+    for (const { keyspace, slot } of dead.all()) {
+      try {
+        const stored = await engine.get({ keyspace, slot, key: intentKeyOf(slot) });
+        if (stored && findIntent(decodeObject(stored.value))) this.#add({ keyspace, slot });
+      } catch (error) {
+        // The slot is damaged. It is rebuilt from the other replicas, which search too.
+        if (!(error instanceof KvorumError)) throw error;
+        isComplete = false;
+      }
+    }
+    if (isComplete && this.isFinished) logs.noteFreeOfIntents();
+  }
+
+  start(): void {
+    this.#state = 'idle';
+    void this.#finishAll();
+  }
+
+  close(): void {
+    this.#state = 'stopped';
+  }
+
+  get isFinished(): boolean {
+    return this.#pending.size === 0;
+  }
+
+  isPending(keyspace: KeyspaceNumber, slot: Slot): boolean {
+    return this.#pending.get(keyspace)?.has(slot) === true;
+  }
+
+  reportTo(candidate: MemberIndex, keyspace: KeyspaceNumber): Promise<void> | undefined {
+    const slots = this.#pending.get(keyspace);
+    if (slots === undefined) return undefined;
+    const w = new ByteWriter();
+    w.u8(PENDING_SLOTS_REQUEST);
+    w.u8(keyspace);
+    for (const slot of slots) w.u16(slot);
+    const id = this.#context.view.nodeId(candidate);
+    // Release 0a0594dd refuses the request, but looks for intents itself when it leads.
+    return this.#servers.requestIfSupported(id, w.view()).then((response) => {
+      if (response !== undefined) return;
+      const why = 'the candidate has not confirmed the slots with unfinished transactions';
+      throw new KvorumError('NO_ANSWER', why, 'Retry the request.');
+    });
+  }
+
+  #respond(request: Buffer): Buffer {
+    const r = new ByteReader(request, 1);
+    const keyspace = readKeyspace(r);
+    while (r.left > 0) this.#add({ keyspace, slot: readSlot(r) });
+    void this.#finishAll();
+    return Buffer.alloc(0);
+  }
+
+  #add({ keyspace, slot }: SlotAt): void {
+    this.#pending.set(keyspace, (this.#pending.get(keyspace) ?? new Set<Slot>()).add(slot));
+  }
+
+  async #finishAll(): Promise<void> {
+    if (this.#state !== 'idle') return;
+    this.#state = 'finishing';
+    while (this.#state === 'finishing' && !this.isFinished) {
+      await Promise.all(
+        [...this.#pending].map(([keyspace, slots]) => this.#finishIn(keyspace, slots)),
+      );
+      if (!this.isFinished) await sleep(this.#context.clock, RETRY_MS);
+    }
+    if (this.#state === 'finishing') this.#state = 'idle';
+  }
+
+  /** Makes one attempt for each pending slot of a keyspace. */
+  async #finishIn(keyspace: KeyspaceNumber, pending: Set<Slot>): Promise<void> {
+    const found = this.#context.view.keyspaces.find(({ number }) => number === keyspace);
+    if (found === undefined || found.isDropped) pending.clear();
+    const finish = async (slot: Slot) => {
+      const task = { kind: 'expire', key: intentKeyOf(slot) } as const;
+      try {
+        await this.#runOnPages(keyspace, { kind: 'pages', slot, task });
+        pending.delete(slot);
+      } catch (error) {
+        // The group has no majority, for example, or its disks are full.
+        if (!(error instanceof KvorumError)) throw error;
+      }
+    };
+    const slots = [...pending];
+    while (slots.length > 0 && this.#state === 'finishing') {
+      await Promise.all(slots.splice(0, SLOTS_PER_STEP).map(finish));
+    }
+    if (pending.size === 0) this.#pending.delete(keyspace);
+  }
+}

@@ -1,0 +1,32 @@
+// Collects the figures on disk space and load that a node tells the other members.
+
+import type { DiskSpace } from '../host/host.ts';
+import type { ReplicationContext } from '../replication/replica/context.ts';
+import type { LoadSnapshot } from './gossip-agent.ts';
+
+/** `outcomes` counts the finished requests of clients, and `hints` the deliverable hints. */
+export function takeLoadSnapshot(
+  { engine, admission, rebuild }: ReplicationContext,
+  outcomes: readonly Readonly<Record<string, number>>[],
+  hints: number,
+): LoadSnapshot {
+  const { state, disk, dataBytes } = engine.condition();
+  const { read, write } = admission.refused;
+  return {
+    isDiskFull: state === 'disk-full',
+    freePercent: disk === undefined ? 255 : percentOf(disk.freeBytes, disk),
+    dataPercent: disk === undefined ? 0 : percentOf(dataBytes, disk),
+    isRebuilding: rebuild.slotsWaiting > 0,
+    hints,
+    requests: outcomes.reduce((sum, counts) => sum + totalOf(counts), 0),
+    refused: read + write,
+  };
+}
+
+function percentOf(bytes: number, { totalBytes }: DiskSpace): number {
+  return totalBytes === 0 ? 0 : Math.round((100 * bytes) / totalBytes);
+}
+
+function totalOf(counts: Readonly<Record<string, number>>): number {
+  return Object.values(counts).reduce((sum, count) => sum + count, 0);
+}
