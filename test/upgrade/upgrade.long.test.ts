@@ -8,7 +8,6 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Redis } from 'ioredis';
-import type { RespValue } from '../../src/client/reply-parser.ts';
 import { BankClients } from '../support/bank-clients.ts';
 import {
   PROGRAM,
@@ -28,6 +27,7 @@ import { metricsOf } from '../support/node-metrics.ts';
 import { QueueLoad } from '../support/queue-load.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
+import { checkMixedCommands, MIXED_KEYSPACES, textOf } from './mixed-commands.ts';
 
 const PREREQUISITES = requires('the git history');
 const PREVIOUS_RELEASE = '0a0594dd';
@@ -67,7 +67,7 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   const program = await installRelease(PREVIOUS_RELEASE, t);
   const programs = join(installLibraries(t), 'jobs');
   const flags = ['--anti-entropy', '1s'];
-  const configuration = FEATURE_KEYSPACES + LOCKS;
+  const configuration = FEATURE_KEYSPACES + LOCKS + MIXED_KEYSPACES;
   const cluster = await startCluster({ nodes: 3, owner: t, program, flags, configuration });
   await waitForLeaders(cluster);
   const clients = new Clients(t, cluster, programs);
@@ -94,6 +94,9 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     });
   }
   await t.test('the second node is upgraded', () => upgrade(1));
+  await t.test('leaders of each release serve the clients of both releases', () => {
+    return checkMixedCommands(cluster.nodes);
+  });
   if (isThorough) {
     await t.test('a new node loses its disk, and is rebuilt from both releases', () => {
       return clients.interruptNode(1, { signal: 'SIGKILL', change: loseDisk });
@@ -429,11 +432,6 @@ async function checkClusterCommands(cluster: RunningCluster, node: number): Prom
   } while (cursor !== '0');
   deepEqual(keys.sort(), COUNTERS);
   await connection.close();
-}
-
-function textOf(reply: RespValue): unknown {
-  if (Array.isArray(reply)) return reply.map(textOf);
-  return Buffer.isBuffer(reply) ? reply.toString() : reply;
 }
 
 function useNewProgram(node: RunningNode): void {
