@@ -1,4 +1,4 @@
-// The short path of single commands: what it costs, and where the general path takes over.
+// Single commands on the leader: what they cost, and their replies and effects.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -68,7 +68,7 @@ for (const node of ['n1', 'n2']) {
   });
 }
 
-test('the short path and the general path give the same replies and statistics', async () => {
+test('recording the effects of commands changes no reply and no statistics', async () => {
   const commands = [
     ...EVERYDAY.filter((command) => !command.startsWith('XADD')),
     ...['INCR hash', 'LPUSH counter x', 'INCRBY counter x', 'SET counter 1 NX XX', 'HGET none f'],

@@ -312,3 +312,15 @@ test('without a majority, transactions are refused, and nothing is written', asy
   equal(keyless, 1);
   match((field as ReplyError).text, /^CLUSTERDOWN .*\(the command needs 2 replicas, 1 reachable;/);
 });
+
+test('with MOVED, a script lists the slots of its own node, whichever node leads', async () => {
+  const other = new SimWorld(34);
+  const moved = await RedisCluster.started(other, 3, { server: { redirect: 'moved' } });
+  const script = "return redis.call('KEYS', KEYS[1])";
+  for (const name of moved.names) {
+    const client = moved.connect(name);
+    let key = 0;
+    while ((await other.settle(client.send('INCR', key))) !== 1) ok(++key < 100);
+    deepEqual(await other.settle(client.send('EVAL', script, 1, key)), [String(key)]);
+  }
+});

@@ -50,6 +50,9 @@ const CLUSTER_COMMANDS: readonly (readonly [command: string, reply: unknown])[] 
   ['KEYS f*', ['fields']],
   ['RANDOMKEY', 'fields'],
   ['DEL fields', 1],
+  // The leader declines a script that calls INFO, and the two releases continue differently.
+  ["EVAL redis.call('INFO');return(redis.call('INCR',KEYS[1])) 1 declined", 1],
+  ["EVAL redis.call('INFO');return(redis.call('GETDEL','declined')) 0", '1'],
   ['CONFIG SET slowlog-max-len 100', 'OK'],
   ['CLIENT PAUSE 1 WRITE', 'OK'],
   ['CLIENT UNPAUSE', 'OK'],

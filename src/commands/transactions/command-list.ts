@@ -44,7 +44,9 @@ export class CommandList {
 
   #mayKeep(args: Words): boolean {
     if (this.wordCount > UNENCODED_WORDS_MAX) return false;
-    for (const { buffer } of args) {
+    // The parser shares the names of commands.
+    for (let at = 1; at < args.length; at++) {
+      const { buffer } = args[at] as Buffer;
       this.#memory ??= buffer;
       if (buffer !== this.#memory) return false;
     }

@@ -65,8 +65,8 @@ test('a list keeps its words only while they are few and in one receive buffer',
     deepEqual([...readCommands(list.content)], commands);
     return list.content;
   };
-  ok(Array.isArray(contentOf(Array(10).fill([KEY]))));
-  ok(Buffer.isBuffer(contentOf(Array(1_000).fill([KEY]))));
+  ok(Array.isArray(contentOf(Array(10).fill(COMMANDS[2]))));
+  ok(Buffer.isBuffer(contentOf(Array(1_000).fill(COMMANDS[2]))));
   deepEqual(contentOf(COMMANDS), ENCODED_COMMANDS);
 });
 
