@@ -11,6 +11,30 @@ const PAGES = 'src/replication/pages/write-set-pages.ts';
 
 export const PAGE_MUTANTS: readonly Mutant[] = [
   {
+    name: 'COPY shares a page that is edited in place',
+    file: 'src/commands/access/collection-keys.ts',
+    text: 'stableBytes(source.read(number))',
+    becomes: 'source.read(number)',
+  },
+  {
+    name: 'a batch edits the nodes of an earlier batch in place',
+    file: 'src/datatypes/tree/drafts.ts',
+    text: 'node.owner === this;',
+    becomes: 'node.owner !== undefined;',
+  },
+  {
+    name: 'a reply views a node that is edited in place',
+    file: 'src/datatypes/tree/drafts.ts',
+    text: 'if (!isDraft(node)) return',
+    becomes: 'if (node) return',
+  },
+  {
+    name: 'an undone command keeps its edits in place',
+    file: 'src/replication/leader/execution/write-set.ts',
+    text: 'this.drafts.undoTo(editCount);',
+    becomes: '',
+  },
+  {
     name: 'a leader does not have the pages of earlier terms checked',
     file: 'src/replication/leader/execution/batch-reads.ts',
     text: 'if (!isTrusted || !this.isOwnWrite(record))',
@@ -31,7 +55,7 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'cached pages outlast a flush',
     file: CACHE,
-    text: 'if (positionIn(object.context) <= flushed) return undefined;',
+    text: 'if (flushed > 0 && positionIn(entry.object.context) <= flushed) return undefined;',
     becomes: '',
   },
   {
@@ -39,9 +63,9 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
     oracle: /^(wrong members|broken tree):/,
     isTrees: true,
     file: PAGES,
-    text: '{ slot: this.#slot, id: this.id, page }, bytes);',
-    becomes: `{ slot: this.#slot, id: this.id, page },
-      this.#writeSet.readPage({ slot: this.#slot, id: this.id, page }) ?? bytes);`,
+    text: 'this.#at(page), bytes);',
+    becomes: `this.#at(page),
+      this.#writeSet.readPage(this.#at(page)) ?? bytes);`,
   },
   {
     name: 'the pages of a deleted collection are never freed',

@@ -26,13 +26,16 @@ export function* stepsOf<Result>(result: MaybeSteps<Result>): Steps<Result> {
 /** Calls `act` with the result: immediately, or after its last step. */
 export function afterSteps<Result, Next>(
   result: MaybeSteps<Result>,
-  act: (result: Result) => Next,
+  act: (result: Result) => MaybeSteps<Next>,
 ): MaybeSteps<Next> {
   return isSteps(result) ? actAfter(result, act) : act(result);
 }
 
-function* actAfter<Result, Next>(steps: Steps<Result>, act: (result: Result) => Next): Steps<Next> {
-  return act(yield* steps);
+function* actAfter<Result, Next>(
+  steps: Steps<Result>,
+  act: (result: Result) => MaybeSteps<Next>,
+): Steps<Next> {
+  return yield* stepsOf(act(yield* steps));
 }
 
 /** Runs all steps at once. */
@@ -113,6 +116,14 @@ export function* collectRanges<Item>(
   const items: Item[] = [];
   yield* forEachRange(count, (start, end) => checkHeld(items.push(...itemsOf(start, end))));
   return items;
+}
+
+/** Like collectRanges(), but returns the items of a single range at once. */
+export function readRanges<Item>(
+  count: number,
+  itemsOf: (start: number, end: number) => Item[],
+): MaybeSteps<Item[]> {
+  return count <= STEP_ELEMENTS ? itemsOf(0, count) : collectRanges(count, itemsOf);
 }
 
 /** Returns a sorted copy. This is a merge sort, since the built-in sort cannot pause. */

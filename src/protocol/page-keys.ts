@@ -27,7 +27,7 @@ const HASH_AT = USUAL_PREFIX.length;
 const ID_AT = HASH_AT + 4;
 const NUMBER_AT = ID_AT + 7;
 const NUMBER_BYTES = 5;
-const KEY_BYTES = NUMBER_AT + NUMBER_BYTES;
+export const PAGE_KEY_BYTES = NUMBER_AT + NUMBER_BYTES;
 const PAGES_PER_HASH = 256;
 const HASHES_PER_ID = 2 ** 14;
 
@@ -41,7 +41,7 @@ export interface PageAt {
 }
 
 export function pageKey({ slot, id, page }: PageAt): Buffer {
-  const key = Buffer.allocUnsafe(KEY_BYTES);
+  const key = Buffer.allocUnsafe(PAGE_KEY_BYTES);
   key.set(prefixOf(slot));
   key.writeUInt32BE(
     firstHashOf(slot, id) + (Math.floor(page / PAGES_PER_HASH) % HASHES_PER_ID),
@@ -66,12 +66,12 @@ export function pageAt(at: SlotKey): PageAt | undefined {
 }
 
 export function isPage({ slot, key }: SlotKey): boolean {
-  return key.length === KEY_BYTES && hasPrefix(slot, key, 0);
+  return key.length === PAGE_KEY_BYTES && hasPrefix(slot, key, 0);
 }
 
 /** Like isPage(), without allocating. */
 export function isPageSpan(key: ByteSpan & { readonly slot: Slot }): boolean {
-  return key.length === KEY_BYTES && hasPrefix(key.slot, key.bytes, key.from);
+  return key.length === PAGE_KEY_BYTES && hasPrefix(key.slot, key.bytes, key.from);
 }
 
 /** Returns the id of the collection if the key of a page, at `from` in `bytes`, names an anchor. */
@@ -114,7 +114,7 @@ export function keyAfterRun(page: Buffer): Buffer {
 
 /** Returns a key that sorts directly after all pages of the slot. */
 export function keyAfterPages(slot: Slot): Buffer {
-  return Buffer.concat([prefixOf(slot), Buffer.alloc(KEY_BYTES, 0xff)]);
+  return Buffer.concat([prefixOf(slot), Buffer.alloc(PAGE_KEY_BYTES, 0xff)]);
 }
 
 function prefixOf(slot: Slot): Buffer {

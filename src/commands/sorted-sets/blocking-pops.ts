@@ -1,5 +1,6 @@
 // BZPOPMIN, BZPOPMAX and BZMPOP: the blocking forms of the commands in pops.ts.
 
+import { stepsOf } from '../../datatypes/steps.ts';
 import { block, blocking, updateOrWait } from '../access/blocking.ts';
 import type { CollectionKeys } from '../access/collection-keys.ts';
 import { parseTimeoutSeconds } from '../arguments.ts';
@@ -35,7 +36,7 @@ function popRow(end: ScoreEnd): Row {
       const sources = call.args.slice(1, -1);
       const key = firstExisting(call, keys, sources);
       if (key === undefined) return block(call, keys, { keys: waitedSets(sources), timeoutMs });
-      return [key, ...(yield* popScored(keys, key, end, 1)).flatMap(pairOf)];
+      return [key, ...(yield* stepsOf(popScored(keys, key, end, 1))).flatMap(pairOf)];
     }),
   };
 }

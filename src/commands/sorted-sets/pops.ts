@@ -1,7 +1,13 @@
 // ZPOPMIN, ZPOPMAX and ZMPOP, and the parts of them that their blocking forms use.
 
 import type { Scored } from '../../datatypes/sorted-sets/sorted-sets.ts';
-import { collectRanges, type Steps, stepsOf } from '../../datatypes/steps.ts';
+import {
+  afterSteps,
+  type MaybeSteps,
+  readRanges,
+  type Steps,
+  stepsOf,
+} from '../../datatypes/steps.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { failSyntax, optionOf, parseAtLeast, parseCount, parseKeyCount } from '../arguments.ts';
 import type { Call } from '../call.ts';
@@ -20,20 +26,22 @@ export interface Zmpop {
 }
 
 /** Removes up to `count` members and publishes the event. Returns none for a missing key. */
-export function* popScored(
+export function popScored(
   keys: CollectionKeys,
   key: Buffer,
   end: ScoreEnd,
   count: number,
-): Steps<Scored[]> {
+): MaybeSteps<Scored[]> {
   const set = updateSortedSet(keys, key);
   if (set === undefined || count === 0) return [];
   const taken = Math.min(count, set.size);
   const start = end === 'min' ? 0 : set.size - taken;
-  const popped = yield* collectRanges(taken, (from, to) => set.slice(start + from, start + to));
-  set.removeRange({ start, end: start + taken });
-  keys.publish(`zpop${end}`, key);
-  return end === 'min' ? popped : popped.reverse();
+  const popped = readRanges(taken, (from, to) => set.slice(start + from, start + to));
+  return afterSteps(popped, (elements) => {
+    set.removeRange({ start, end: start + taken });
+    keys.publish(`zpop${end}`, key);
+    return end === 'min' ? elements : elements.reverse();
+  });
 }
 
 /** Parses `numkeys key [key ...] <MIN | MAX> [COUNT count]`, from the argument `countAt` on. */
@@ -54,12 +62,16 @@ export function* popWithKey(
   key: Buffer,
   pop: Zmpop,
 ): Steps<Reply> {
-  const popped = yield* popScored(keys, key, pop.end, pop.count);
+  const popped = yield* stepsOf(popScored(keys, key, pop.end, pop.count));
   const slice = (start: number, end: number) => popped.slice(start, end).map(pairOf);
   return [
     key,
     yield* stepsOf(elementsReply(call, { shape: 'array', count: popped.length, slice })),
   ];
+}
+
+function onlyPairOf(popped: readonly Scored[]): Reply[] {
+  return popped[0] === undefined ? [] : pairOf(popped[0]);
 }
 
 function popRow(end: ScoreEnd): Row {
@@ -71,14 +83,13 @@ function popRow(end: ScoreEnd): Row {
     syntax: 'key [count]',
     summary: `Pops the members with the ${end === 'min' ? 'low' : 'high'}est scores.`,
     since: '5.0.0',
-    run: onLeader(function* (call, keys) {
+    run: onLeader((call, keys) => {
       const { args } = call;
       if (args.length > 3) failSyntax();
-      const count = args.length === 2 ? 1 : parseCount(args[2]);
-      const popped = yield* popScored(keys, args[1] as Buffer, end, count);
-      return args.length === 2
-        ? popped.flatMap(pairOf)
-        : yield* stepsOf(scoredReply(call, popped, true));
+      const key = args[1] as Buffer;
+      if (args.length === 2) return afterSteps(popScored(keys, key, end, 1), onlyPairOf);
+      const popping = popScored(keys, key, end, parseCount(args[2]));
+      return afterSteps(popping, (popped) => scoredReply(call, popped, true));
     }),
   };
 }

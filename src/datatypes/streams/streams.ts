@@ -9,14 +9,14 @@
 // Redis stores entries in blocks (its "nodes"), and approximate trimming removes only whole blocks.
 // Clients rely on the resulting lengths, so the same boundaries are recorded here.
 
-import { ByteReader, ByteWriter, VARINT_BYTES_MAX } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter, storeVarint, VARINT_BYTES_MAX } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { integer64 } from '../../base/integer64.ts';
 import type { Collection } from '../collection.ts';
 import type { EncodingLimits } from '../encoding-limits.ts';
 import type { Head } from '../head.ts';
 import type { Steps } from '../steps.ts';
-import { type Entry, NO_BYTES } from '../tree/node.ts';
+import { type Entry, NO_BYTES, storeBytes, varintBytes } from '../tree/node.ts';
 import type { Tree } from '../tree/tree.ts';
 import { EMPTY_ROOT } from '../tree/tree-editor.ts';
 import {
@@ -89,19 +89,25 @@ const EMPTY: State = {
   block: undefined,
 };
 
+/** Spares the next command on the same stream the decoding of four ids. */
+let lastWritten = { metadata: NO_BYTES, state: EMPTY };
+
 export class Stream {
   readonly collection: Collection;
   readonly #entries: Tree;
   readonly #blocks: Tree;
   readonly #limits: EncodingLimits;
-  #state: State;
+  #decoded: State | undefined;
 
   constructor(collection: Collection, limits: EncodingLimits) {
     this.collection = collection;
     this.#entries = collection.tree(0);
     this.#blocks = collection.tree(1);
     this.#limits = limits;
-    this.#state = collection.metadata.length === 0 ? EMPTY : decodeState(collection.metadata);
+  }
+
+  get #state(): State {
+    return (this.#decoded ??= stateOf(this.collection.metadata));
   }
 
   get length(): number {
@@ -156,10 +162,8 @@ export class Stream {
 
   /** Appends an entry. Its id must be higher than that of every entry. */
   add({ id, words }: StreamEntry): void {
-    const w = new ByteWriter(words.reduce((sum, { length }) => sum + length + 4, 0));
-    for (const word of words) w.bytes(word);
     const key = keyOfId(id);
-    this.#entries.append([{ key, value: w.view() }]);
+    this.#entries.append([{ key, value: encodeWords(words) }]);
     const block = this.#blockWith({ id, words });
     if (block.entries === 1) {
       const closed = this.#state.block;
@@ -167,7 +171,7 @@ export class Stream {
       this.#blocks.append([{ key, value: NO_BYTES }]);
     }
     const { maxDeletedId, nextNumber } = this.#state;
-    const entriesAdded = this.#state.entriesAdded + 1n;
+    const entriesAdded = BigInt.asIntN(64, this.#state.entriesAdded + 1n);
     this.#setState({ lastId: id, maxDeletedId, entriesAdded, nextNumber, block });
   }
 
@@ -281,8 +285,8 @@ export class Stream {
   }
 
   #idAt(index: number): StreamId {
-    const entry = this.#entries.at(index);
-    return entry === undefined ? MIN_ID : idOfKey(entry.key);
+    const cell = this.#entries.cellAt(index);
+    return cell === undefined ? MIN_ID : loadId(cell.node, cell.keyFrom);
   }
 
   #countBelow(id: StreamId): number {
@@ -297,8 +301,8 @@ export class Stream {
 
   /** Returns the number of entries before a block. */
   #startOf(block: number): number {
-    const found = this.#blocks.at(block);
-    return found === undefined ? this.length : this.#entries.rank(found.key);
+    const found = this.#blocks.cellAt(block);
+    return found === undefined ? this.length : this.#entries.rank(found.key());
   }
 
   #lastIdOf(block: number): StreamId {
@@ -345,8 +349,9 @@ export class Stream {
   }
 
   #setState(state: State): void {
-    this.#state = state;
-    this.collection.metadata = encodeState(state);
+    this.#decoded = state;
+    lastWritten = { metadata: encodeState(state), state };
+    this.collection.metadata = lastWritten.metadata;
   }
 }
 
@@ -380,6 +385,15 @@ function packedIntegerBytes(number: number): number {
   return size < 2 ** 12 ? 3 : size < 2 ** 15 ? 4 : size < 2 ** 23 ? 5 : size < 2 ** 31 ? 6 : 10;
 }
 
+function encodeWords(words: readonly Buffer[]): Buffer {
+  let size = 0;
+  for (const { length } of words) size += varintBytes(length) + length;
+  const bytes = Buffer.allocUnsafe(size);
+  let at = 0;
+  for (const word of words) at = storeBytes(bytes, storeVarint(bytes, at, word.length), word);
+  return bytes;
+}
+
 function decodeEntry({ key, value }: Entry): StreamEntry {
   const words: Buffer[] = [];
   for (const r = new ByteReader(value); r.left > 0; ) words.push(r.bytes());
@@ -406,8 +420,13 @@ function encodeState({ lastId, maxDeletedId, entriesAdded, nextNumber, block }: 
  * The counters tell the versions of one stream apart, and the checksum a stream that replaces it.
  */
 export function versionOfEntries({ metadata, roots: [entries = EMPTY_ROOT] }: Head): string {
-  const { entriesAdded, lastId } = metadata.length === 0 ? EMPTY : decodeState(metadata);
+  const { entriesAdded, lastId } = stateOf(metadata);
   return `${entriesAdded}:${lastId}:${entries.count}:${crc32(entries.node)}`;
+}
+
+function stateOf(metadata: Buffer): State {
+  if (metadata === lastWritten.metadata) return lastWritten.state;
+  return metadata.length === 0 ? EMPTY : decodeState(metadata);
 }
 
 function decodeState(metadata: Buffer): State {

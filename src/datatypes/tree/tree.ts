@@ -141,7 +141,11 @@ export class Tree {
 
   /** Returns undefined if the index is out of range. */
   at(index: number): Entry | undefined {
-    return index >= 0 && index < this.count ? this.#seekIndex(index).entry() : undefined;
+    return this.cellAt(index)?.entry();
+  }
+
+  cellAt(index: number): Cell | undefined {
+    return index >= 0 && index < this.count ? this.#seekIndex(index) : undefined;
   }
 
   /** Returns the elements at the indexes, whose pages are loaded side by side. */

@@ -42,7 +42,7 @@ import { lastOf } from '../../raft/log-state.ts';
 import { reportOf } from '../../raft/trust.ts';
 import { markedEntriesOf } from '../../raft/visibility.ts';
 import { extraMs, transferMs } from '../load/admission.ts';
-import { PageCache } from '../pages/hot-pages.ts';
+import { HotPages } from '../pages/hot-pages.ts';
 import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -128,7 +128,7 @@ export class ReplicatedLog {
     const settle = (group: Group) => pass(group, SETTLE);
     context.replica.marks.passBarrier = (id) => this.settle(id);
     this.#rounds = new BatchRounds(context.clock);
-    const pageCache = new PageCache(context);
+    const allHotPages = new HotPages(context);
     const leaders = new Leaders(
       {
         context,
@@ -137,7 +137,7 @@ export class ReplicatedLog {
         merger,
         groups,
         handOver,
-        pageCache,
+        allHotPages,
         runner,
         replies,
         replyFinder,

@@ -16,7 +16,7 @@ import type { CollectionId } from '../../datatypes/envelope.ts';
 import { PAGE_NOT_LOADED } from '../../datatypes/tree/pages.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { TRANSACTION_BYTES_MAX } from '../../protocol/execution.ts';
-import { ANCHOR, type PageAt, pageKey } from '../../protocol/page-keys.ts';
+import { ANCHOR, PAGE_KEY_BYTES, type PageAt, pageKey } from '../../protocol/page-keys.ts';
 import { BatchRecord, nameOfPage } from '../leader/execution/batch-record.ts';
 import { type EncodedWrites, loggedObjectOf } from '../leader/execution/overlay.ts';
 import type { WriteSet } from '../leader/execution/write-set.ts';
@@ -28,7 +28,7 @@ import type { LeaderPages } from './hot-pages.ts';
 /** The size of a page's object in addition to its bytes and the context that it had. */
 const PAGE_METADATA_BYTES = 40;
 const CONTEXT_ENTRY_BYTES_MAX = 17;
-/** Making and hashing a name costs more than the rest of an access, so recent pages need none. */
+/** A command uses most pages twice, so recent pages are found without their names. */
 const RECENT_PAGES = 32;
 /** The version of a page that is freed. */
 const FREED = Buffer.alloc(0);
@@ -58,7 +58,7 @@ class PageRecord extends BatchRecord<Buffer> {
   }
 
   get keyLength(): number {
-    return this.at.key.length;
+    return PAGE_KEY_BYTES;
   }
 
   toObject(): StoredObject {
@@ -141,13 +141,14 @@ export class BatchPages {
     );
   }
 
-  /** Adds the written pages to the cache. Call it in the step that appends their entry. */
+  /** Makes the written pages immutable and hot. Call it in the step that appends their entry. */
   noteLogged(entry: EncodedWrites): void {
+    this.writeSet.drafts.close();
     if (this.#stamp === undefined) return;
     for (const record of this.writeSet.records) {
-      if (!record.isPage || record.written === undefined) continue;
+      if (!(record instanceof PageRecord) || record.written === undefined) continue;
       const object = loggedObjectOf(entry, record);
-      this.#hotPages.set(record.name, { at: record.at, object, bytes: record.writtenBytes });
+      this.#hotPages.set(record, object, record.writtenBytes);
     }
   }
 
@@ -165,7 +166,7 @@ export class BatchPages {
     const before = this.objectBefore(at);
     const isFrozen =
       at.page !== ANCHOR && before.siblings.some(({ dot }) => dot.counter <= position);
-    if (isFrozen) this.write({ ...at, id: token }, bytesOfPage(before));
+    if (isFrozen) this.write({ slot: at.slot, id: token, page: at.page }, bytesOfPage(before));
   }
 
   #recordOf(at: PageAt): PageRecord {
@@ -175,10 +176,10 @@ export class BatchPages {
     this.#recent ??= new Array(RECENT_PAGES);
     let record = this.#recent[index];
     if (record?.page === page && record.id === id && record.slot === slot) return record;
-    const name = nameOfPage(at);
+    const cached = this.#hotPages.get(at);
+    const name = cached?.name ?? nameOfPage(at);
     record = records.get(name) as PageRecord | undefined;
     if (record === undefined) {
-      const cached = this.#hotPages.get(name);
       const keyAt = cached?.at ?? { keyspace: keyspace.number, slot, key: pageKey(at) };
       record = new PageRecord(keyAt, name, at);
       records.set(name, record);
@@ -201,7 +202,7 @@ export class BatchPages {
     this.writeSet.claim(name);
     if (record.state !== 'unread') return record.object;
     this.writeSet.checkReadBytes();
-    const cached = this.#hotPages.get(name);
+    const cached = this.#hotPages.get(record);
     if (cached !== undefined) {
       reads.adopt(record, cached.object, cached.bytes);
       return cached.object;
@@ -210,7 +211,7 @@ export class BatchPages {
     const { object, readBytes } = record;
     // A page that arrives later from the disk is left out, because an entry may have replaced it.
     if (object !== undefined && reads.isTrusted && reads.isOwnWrite(record)) {
-      this.#hotPages.set(name, { at, object, bytes: readBytes });
+      this.#hotPages.set(record, object, readBytes);
     }
     return object;
   }

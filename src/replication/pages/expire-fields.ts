@@ -39,8 +39,14 @@ export function expireFields(
   const pages = new WriteSetPages(keys.pages, at, decoded.id);
   const collection = new Collection(decoded.head, pages);
   const fields = new ExpiringFields(collection);
-  const hasExpired = fields.expire(nowMs);
-  fields.free(FREED_FIELDS_MAX[cause]);
+  let hasExpired: boolean;
+  try {
+    hasExpired = fields.expire(nowMs);
+    fields.free(FREED_FIELDS_MAX[cause]);
+  } catch (error) {
+    collection.discard();
+    throw error;
+  }
   const saved = collection.savePages();
   const value = encodeValue({ id: pages.id, head: saved });
   keys.shrink(slot, key, { ...head.sibling, value });

@@ -3,10 +3,11 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { type CollectionId, NO_PAGES } from '../../datatypes/envelope.ts';
+import type { Drafts } from '../../datatypes/tree/drafts.ts';
 import { pagesOfPage } from '../../datatypes/tree/node.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import type { StoredPages } from '../../protocol/execution.ts';
-import { ANCHOR } from '../../protocol/page-keys.ts';
+import { ANCHOR, type PageAt } from '../../protocol/page-keys.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { type Anchor, decodeAnchor, encodeAnchor } from './anchor.ts';
 import type { BatchPages } from './batch-pages.ts';
@@ -25,27 +26,33 @@ export const PAGE_MISSING = new KvorumError(
 );
 
 export class WriteSetPages implements StoredPages {
+  readonly slot: Slot;
   id: CollectionId;
+  /** The page of the current access. */
+  page = ANCHOR;
   readonly #pages: BatchPages;
-  readonly #slot: Slot;
   readonly #key: Buffer;
   #freedCount = 0;
 
   constructor(pages: BatchPages, { slot, key }: { slot: Slot; key: Buffer }, id: CollectionId) {
     this.id = id;
     this.#pages = pages;
-    this.#slot = slot;
+    this.slot = slot;
     this.#key = key;
   }
 
+  get drafts(): Drafts {
+    return this.#pages.writeSet.drafts;
+  }
+
   read(page: PageNumber): Buffer {
-    const bytes = this.#pages.read({ slot: this.#slot, id: this.id, page });
+    const bytes = this.#pages.read(this.#at(page));
     if (bytes === undefined) throw (this.#pages.writeSet.failure ??= PAGE_MISSING);
     return bytes;
   }
 
   prefetch(page: PageNumber): boolean {
-    return this.#pages.prefetch({ slot: this.#slot, id: this.id, page });
+    return this.#pages.prefetch(this.#at(page));
   }
 
   write(page: PageNumber, bytes: Buffer): void {
@@ -53,11 +60,11 @@ export class WriteSetPages implements StoredPages {
       this.id = this.#pages.newCollectionId();
       this.#putAnchor({ key: this.#key, keptUntilMs: 0, detached: [] });
     }
-    this.#pages.write({ slot: this.#slot, id: this.id, page }, bytes);
+    this.#pages.write(this.#at(page), bytes);
   }
 
   free(page: PageNumber): void {
-    this.#pages.write({ slot: this.#slot, id: this.id, page }, undefined);
+    this.#pages.write(this.#at(page), undefined);
   }
 
   detach(page: PageNumber): void {
@@ -85,7 +92,7 @@ export class WriteSetPages implements StoredPages {
 
   moveTo(key: Buffer): boolean {
     if (this.id === NO_PAGES) return true;
-    if (slotOf(key) !== this.#slot) return false;
+    if (slotOf(key) !== this.slot) return false;
     this.#putAnchor({ ...this.#anchor(), key });
     return true;
   }
@@ -100,11 +107,17 @@ export class WriteSetPages implements StoredPages {
     return children;
   }
 
+  /** Returns the address of a page, which is valid until the next call. */
+  #at(page: PageNumber): PageAt {
+    this.page = page;
+    return this;
+  }
+
   #anchor(): Anchor {
     return decodeAnchor(this.read(ANCHOR));
   }
 
   #putAnchor(anchor: Anchor): void {
-    this.#pages.write({ slot: this.#slot, id: this.id, page: ANCHOR }, encodeAnchor(anchor));
+    this.#pages.write(this.#at(ANCHOR), encodeAnchor(anchor));
   }
 }

@@ -96,7 +96,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
       term,
       checker: new Checker(dependencies, group, term),
       freezes: new Freezes(context.clock),
-      hotPages: dependencies.pageCache.open(),
+      hotPages: dependencies.allHotPages.open(),
       ids: { last: 0 },
       large: new LargeTransactions({
         clock: context.clock,

@@ -4,7 +4,7 @@ import type { Merger } from '../../../merge/merger.ts';
 import type { TransactionRunner } from '../../../protocol/execution.ts';
 import { lastOf } from '../../../raft/log-state.ts';
 import type { Freezes } from '../../pages/freezes.ts';
-import type { LeaderPages, PageCache } from '../../pages/hot-pages.ts';
+import type { HotPages, LeaderPages } from '../../pages/hot-pages.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
 import type { Waiters } from '../blocking/waiters.ts';
 import type { Group } from '../group.ts';
@@ -29,7 +29,7 @@ export interface BatchDependencies {
   readonly merger: Merger;
   readonly groups: Groups;
   readonly handOver: HandOver;
-  readonly pageCache: PageCache;
+  readonly allHotPages: HotPages;
   readonly replies: RememberedReplies;
   readonly replyFinder: ReplyFinder;
   readonly rounds: BatchRounds;

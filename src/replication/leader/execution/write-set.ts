@@ -12,6 +12,7 @@ import { writeObject } from '../../../causality/object-format.ts';
 import { LOG, lastPositionOf, provisionalStartOf, termOf } from '../../../causality/position.ts';
 import { commandLimits } from '../../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../../datatypes/envelope.ts';
+import { Drafts } from '../../../datatypes/tree/drafts.ts';
 import type { KeyAt } from '../../../protocol/addressing.ts';
 import {
   type FieldExpiry,
@@ -91,13 +92,15 @@ export class WriteSet implements Author {
   onFieldExpiry: FieldExpiryListener | undefined;
   /** The writes of the current command. */
   readonly undo = new UndoLog();
+  /** The nodes of collections that this run edits in place. */
+  readonly drafts = new Drafts();
   #bytesBeforeCommand = 0;
   #expiriesBeforeCommand = 0;
   #hasCreatedCollection = false;
 
   readonly #options: WriteSetOptions;
-  /** The writes since the latest savepoint, and the length of `undo` at that time. */
-  #savepoint: { readonly undo: UndoLog; undoLength: number } | undefined;
+  /** The writes since the latest savepoint, and the lengths of both undo logs at that time. */
+  #savepoint: { readonly undo: UndoLog; undoLength: number; editCount: number } | undefined;
   /** Counts the checkpoints. A record needs only one undo step between two of them. */
   #checkpoint = 1;
   #state: 'open' | 'encoded' | 'discarded' = 'open';
@@ -146,6 +149,7 @@ export class WriteSet implements Author {
   }
 
   beginCommand(): void {
+    this.drafts.keepEdits();
     this.undo.truncate(0);
     this.#checkpoint += 1;
     this.#bytesBeforeCommand = this.bytes - this.newPageBytes;
@@ -258,18 +262,19 @@ export class WriteSet implements Author {
 
   readonly undoCommand = (): void => {
     this.fieldExpiries.length = this.#expiriesBeforeCommand;
-    this.#undoTo(this.undo, 0);
+    this.#undoTo(this.undo, 0, 0);
   };
 
   /** Returns a function that undoes the writes made after this call. */
   checkpoint(): () => void {
     this.#checkpoint += 1;
     if (!this.hasWritten) return this.undoCommand;
-    return this.#undoTo.bind(this, this.undo, this.undo.length);
+    return this.#undoTo.bind(this, this.undo, this.undo.length, this.drafts.editCount);
   }
 
-  #undoTo(log: UndoLog, length: number): void {
+  #undoTo(log: UndoLog, length: number, editCount: number): void {
     this.#checkpoint += 1;
+    this.drafts.undoTo(editCount);
     while (log.length > length) {
       const { record, written, writtenBytes } = log.pop();
       this.#set(record, written, writtenBytes);
@@ -278,9 +283,10 @@ export class WriteSet implements Author {
 
   /** Replaces the savepoint. Unlike checkpoints, earlier savepoints keep no versions in memory. */
   setSavepoint(): void {
-    this.#savepoint ??= { undo: new UndoLog(), undoLength: 0 };
+    this.#savepoint ??= { undo: new UndoLog(), undoLength: 0, editCount: 0 };
     this.#savepoint.undo.truncate(0);
     this.#savepoint.undoLength = this.undo.length;
+    this.#savepoint.editCount = this.drafts.editCount;
   }
 
   /**
@@ -290,7 +296,7 @@ export class WriteSet implements Author {
   rewind(): boolean {
     if (!this.isIncomplete || this.obstacle !== undefined || this.isOutranked) return false;
     if (this.#savepoint === undefined) return false;
-    this.#undoTo(this.#savepoint.undo, 0);
+    this.#undoTo(this.#savepoint.undo, 0, this.#savepoint.editCount);
     this.undo.truncate(this.#savepoint.undoLength);
     this.isIncomplete = false;
     this.failure = undefined;

@@ -4,28 +4,39 @@ import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { contextUpTo, LOG } from '../../causality/position.ts';
-import { type CachedPage, PageCache } from './hot-pages.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
+import { HotPages, type NamedPage } from './hot-pages.ts';
 
 const KIB = 1024;
 const CACHE_BYTES = 512 * KIB;
 const at = { keyspace: 0 as KeyspaceNumber, slot: 0 as Slot, key: Buffer.alloc(21) };
 
 /** Returns a page of 1 KiB that is a view of a buffer of `bufferBytes`. */
-function pageOf(position: number, bufferBytes = KIB, isTombstone = false): CachedPage {
+function pageOf(position: number, bufferBytes = KIB, isTombstone = false): StoredObject {
   const value = Buffer.alloc(bufferBytes).subarray(0, KIB);
   const dot = { actor: LOG, counter: position };
   const siblings = [{ dot, time: 1, expiresAt: 0, isTombstone, value }];
-  return { at, object: { context: contextUpTo(position), siblings }, bytes: KIB };
+  return { context: contextUpTo(position), siblings };
 }
 
 function openCache() {
   const state = { epoch: 1, flushed: 0, reportedBytes: 0 };
   const setUsage = (_: string, bytes: number) => void (state.reportedBytes = bytes);
-  const pages = new PageCache({
+  const cache = new HotPages({
     engine: { memory: { hotPagesBytesMax: CACHE_BYTES, setUsage } },
     view: state,
     watermarks: { keyspaceWatermarkOf: () => contextUpTo(state.flushed) },
   }).open();
+  const names: string[] = [];
+  const addressOf = (name: string, id: number): NamedPage => {
+    if (!names.includes(name)) names.push(name);
+    return { slot: at.slot, id, page: names.indexOf(name), name, at };
+  };
+  const pages = {
+    get: (name: string, id = 1) => cache.get(addressOf(name, id))?.object,
+    set: (name: string, object: StoredObject, id = 1) =>
+      cache.set(addressOf(name, id), object, KIB),
+  };
   /** Adds a page, and so many others that the page is in the old generation. */
   const addOld = (name: string) => {
     pages.set(name, pageOf(1));
@@ -74,4 +85,15 @@ test('a flush hides the pages below its watermark', () => {
   state.flushed = 5;
   equal(pages.get('earlier'), undefined);
   equal(pages.get('later'), later);
+});
+
+test('a page with the same hash neither stands for another page nor revives an old version', () => {
+  const { addOld, pages } = openCache();
+  const collidingId = 2 ** 32 + 1;
+  addOld('page');
+  equal(pages.get('page', collidingId), undefined);
+  pages.set('page', pageOf(2), collidingId);
+  pages.set('page', pageOf(3));
+  pages.set('page', pageOf(4, KIB, true), collidingId);
+  equal(pages.get('page'), undefined);
 });
