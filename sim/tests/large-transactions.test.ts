@@ -2,9 +2,10 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Slot } from '../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { CommandStream } from '../../src/protocol/request.ts';
-import { TransactionExecution } from '../../src/replication/leader/execution/transaction-execution.ts';
+import { BatchKeys } from '../../src/replication/leader/execution/batch-keys.ts';
 import { LARGE_EXTRA_MS } from '../../src/replication/leader/routing/proposal.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
 import { KEY, requestsIn, startLedGroup } from '../cluster/led-group.ts';
@@ -60,14 +61,14 @@ for (const name of ['n1', 'n2']) {
 
 test('a transaction that announces its size makes no other command run again', async (t) => {
   const { world, run, apartCount } = await begin();
-  const { get } = TransactionExecution.prototype;
+  const { objectOf } = BatchKeys.prototype;
   const reads: string[] = [];
-  function announceAndGet(this: TransactionExecution, key: Buffer) {
-    if (`${key}` === 'large') this.runApart();
+  function announceAndRead(this: BatchKeys, slot: Slot, key: Buffer) {
+    if (`${key}` === 'large') this.writeSet.requireLarge();
     reads.push(`${key}`);
-    return get.call(this, key);
+    return objectOf.call(this, slot, key);
   }
-  t.mock.method(TransactionExecution.prototype, 'get', announceAndGet);
+  t.mock.method(BatchKeys.prototype, 'objectOf', announceAndRead);
   const results = ['before', 'large', 'after'].map((key) => run('n1', key, [[key, 'x']]));
   deepEqual(await world.settle(Promise.all(results)), Array(3).fill(['missing']));
   deepEqual(reads, ['before', 'after', 'large']);

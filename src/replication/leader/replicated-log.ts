@@ -2,8 +2,8 @@
 // as counters, conditions, deletes, transactions and scripts, and for all requests in linearizable
 // keyspaces. docs/internals/replicated-log.md explains it.
 //
-//   router ──► leader: execute ──────► check ──► commit ──► reply ─────► apply
-//   router.ts  batch.ts, write-set.ts  check.ts  driver.ts  executor.ts  apply.ts
+//   router ──► leader: execute ──────► check ──► commit ──► reply ───────────► apply
+//   router.ts  batch.ts, write-set.ts  check.ts  driver.ts  logged-batches.ts  apply.ts
 //
 // This file assembles the parts, and translates between client requests and proposals.
 
