@@ -5,6 +5,7 @@ import { Hash } from '../datatypes/hashes.ts';
 import { afterSteps, applyInBatches, type MaybeSteps } from '../datatypes/steps.ts';
 import { formatLongDouble, parseLongDouble, sumOf } from '../datatypes/strings/long-double.ts';
 import type { Entry } from '../datatypes/tree/node.ts';
+import { type EntryReader, keyAt, valueAt } from '../datatypes/tree/tree.ts';
 import { type CollectionKeys, onLeader } from './access/collection-keys.ts';
 import { fail, parseBigInteger } from './arguments.ts';
 import type { Call } from './call.ts';
@@ -12,7 +13,7 @@ import { commandGroup } from './command.ts';
 import { scanElements } from './element-scan.ts';
 import { oneKey } from './key-specs.ts';
 import { sampleElements } from './random-elements.ts';
-import { elementsReply } from './replies/elements-reply.ts';
+import { type Elements, elementsReply } from './replies/elements-reply.ts';
 import { map, OK, type Reply } from './replies/reply.ts';
 
 type Args = readonly [name: Buffer, key: Buffer, field: Buffer, value: Buffer];
@@ -59,14 +60,32 @@ function readField(call: Call, keys: CollectionKeys): Buffer | undefined {
   return readHash(call, keys)?.get(call.args[2] as Buffer);
 }
 
+class Listing implements Elements {
+  readonly shape: Elements['shape'];
+  readonly #hash: Hash;
+  readonly #replyOf: EntryReader<Reply>;
+
+  constructor(hash: Hash, shape: Elements['shape'], replyOf: EntryReader<Reply>) {
+    this.shape = shape;
+    this.#hash = hash;
+    this.#replyOf = replyOf;
+  }
+
+  get count(): number {
+    return this.#hash.size;
+  }
+
+  slice(start: number, end: number): Reply[] {
+    return this.#hash.map(start, end, this.#replyOf);
+  }
+}
+
 /** Returns the handler of a command that lists all entries. */
-function listing(shape: 'array' | 'map', replyOf: (entry: Entry) => Reply) {
+function listing(shape: 'array' | 'map', replyOf: EntryReader<Reply>) {
   const empty = shape === 'map' ? map([]) : [];
   return onLeader((call, keys) => {
     const hash = readHash(call, keys);
-    if (hash === undefined) return empty;
-    const slice = (start: number, end: number) => hash.slice(start, end).map(replyOf);
-    return elementsReply(call, { shape, count: hash.size, slice });
+    return hash === undefined ? empty : elementsReply(call, new Listing(hash, shape, replyOf));
   });
 }
 
@@ -248,19 +267,19 @@ export const HASH_COMMANDS = commandGroup('hash', [
     ...READ_ALL,
     name: 'hgetall',
     summary: 'Returns all fields with their values.',
-    run: listing('map', ({ key, value }) => [key, value]),
+    run: listing('map', (entry, skipped) => [entry.key(skipped), entry.value()]),
   },
   {
     ...READ_ALL,
     name: 'hkeys',
     summary: 'Returns all fields.',
-    run: listing('array', fieldOf),
+    run: listing('array', keyAt),
   },
   {
     ...READ_ALL,
     name: 'hvals',
     summary: 'Returns the values of all fields.',
-    run: listing('array', valueIn),
+    run: listing('array', valueAt),
   },
   {
     ...READ_MANY,

@@ -5,6 +5,7 @@
 // sequence, and the byte 1 for a hashed tree.
 
 import type { Collection } from './collection.ts';
+import { IS_HASHED } from './head.ts';
 import { finish, type Steps } from './steps.ts';
 import {
   HASH_BYTES,
@@ -16,7 +17,6 @@ import {
 import { type Cell, type Entry, NO_BYTES } from './tree/node.ts';
 import { type CellReader, entryAt, type Tree } from './tree/tree.ts';
 
-const IS_HASHED = Buffer.from([1]);
 /** A sequence that needs pages is searched through all of them, so it has at most this length. */
 const PAGED_SEQUENCE_MAX = 128;
 

@@ -8,6 +8,7 @@ import { ExpiringFields, type Field } from './expiring-fields.ts';
 import type { ScanStep } from './tree/hashed-tree.ts';
 import { NAME_HASHES } from './tree/name-hash.ts';
 import type { Entry } from './tree/node.ts';
+import type { EntryReader } from './tree/tree.ts';
 
 const SCAN_END = 2 ** 32;
 
@@ -104,6 +105,12 @@ export class Hash {
     return [...expiring.slice(start, end), ...this.#fields.slice(start - size, end - size)];
   }
 
+  /** Like slice(), but returns what `read` takes from each entry. */
+  map<Item>(start: number, end: number, read: EntryReader<Item>): Item[] {
+    if (this.#expiring === undefined) return this.#fields.map(start, end, read);
+    return readEntries(this.slice(start, end), read);
+  }
+
   pick(indexes: readonly number[]): Entry[] {
     const expiring = this.#expiring;
     if (expiring === undefined) return this.#fields.pick(indexes);
@@ -131,4 +138,8 @@ export class Hash {
     const elements = steps.flatMap((step) => step.elements.filter(isInRange));
     return { cursor: end % SCAN_END, elements };
   }
+}
+
+function readEntries<Item>(entries: readonly Entry[], read: EntryReader<Item>): Item[] {
+  return entries.map(({ key, value }) => read({ key: () => key, value: () => value }, 0));
 }

@@ -30,6 +30,9 @@ const EXPIRIES_BYTES = 3 * TIME_BYTES;
 /** The expiries add this to the format. */
 const WITH_EXPIRIES = 2;
 
+/** The metadata of every large hash and set (dictionary.ts), for which no view is made. */
+export const IS_HASHED: Buffer = Buffer.from([1]);
+
 /** The state of a hash's expiring fields. Times are milliseconds since 1970. */
 export interface FieldExpiries {
   /** The earliest and the latest time of the fields that have not expired. */
@@ -88,12 +91,19 @@ export function decodeHead(bytes: Buffer, from = 0): Head {
   }
   const reader = new ByteReader(bytes, from + FIXED_BYTES + (expiries ? EXPIRIES_BYTES : 0));
   const nextPage = reader.varint();
-  const metadata = reader.bytes();
+  const metadata = readMetadata(reader);
   // Most heads have one tree, and push() would reserve room for seventeen.
   const roots = reader.left > 0 ? [readRoot(reader)] : [];
   while (reader.left > 0) roots.push(readRoot(reader));
   const format = (bytes[from]! - (expiries ? WITH_EXPIRIES : 0)) as HeadFormat;
   return { format, type, encoding, expiries, nextPage, metadata, roots };
+}
+
+function readMetadata(reader: ByteReader): Buffer {
+  const length = reader.varint();
+  if (length !== IS_HASHED.length) return reader.raw(length);
+  const byte = reader.u8();
+  return byte === IS_HASHED[0] ? IS_HASHED : Buffer.of(byte);
 }
 
 function readRoot(reader: ByteReader): Root {

@@ -36,35 +36,29 @@ export function elementsReply(call: Call, elements: Elements): MaybeSteps<Reply>
   return reply;
 }
 
-function* collectElements(
-  call: Call,
-  { shape, count, slice }: Elements,
-  step: number,
-): Steps<Reply> {
+function* collectElements(call: Call, elements: Elements, step: number): Steps<Reply> {
+  const { shape, count } = elements;
   const { replySize } = call.transaction as Transaction;
   const protocol = protocolOf(call);
   const all: Reply[] = [];
   for (let start = 0; start < count; start += step) {
     if (start > 0) yield;
-    const part = slice(start, Math.min(count, start + step));
+    const part = elements.slice(start, Math.min(count, start + step));
     replySize.add(shaped(shape, part, protocol));
     all.push(...part);
   }
   return shaped(shape, all, protocol);
 }
 
-function* encodeElements(
-  call: Call,
-  { shape, count, slice }: Elements,
-  step: number,
-): Steps<Reply> {
+function* encodeElements(call: Call, elements: Elements, step: number): Steps<Reply> {
+  const { shape, count } = elements;
   const { replySize } = call.transaction as Transaction;
   const { protocol } = call.caller;
   const itemCount = shape === 'map' || shape === 'pairs' ? 2 * count : count;
   const header = protocol === 3 ? `${RESP3_TYPES[shape]}${count}` : `*${itemCount}`;
   const parts: Uint8Array[] = [Buffer.from(`${header}\r\n`)];
   const partAt = (start: number) => {
-    return shaped(shape, slice(start, Math.min(count, start + step)), protocol);
+    return shaped(shape, elements.slice(start, Math.min(count, start + step)), protocol);
   };
   const encode = (part: Reply) => {
     const bytes = RespWriter.encode(part, protocol);

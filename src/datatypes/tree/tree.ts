@@ -392,15 +392,19 @@ function countBefore(child: Cell | undefined): number {
 /** Reads a cell whose key begins with `skipped` bytes that are no part of the element. */
 export type CellReader<Item> = (cell: Cell, skipped: number) => Item;
 
-export function entryAt(cell: Cell, skipped: number): Entry {
+/** The parts of an element, which become buffers only if they are read. */
+export type LazyEntry = Pick<Cell, 'key' | 'value'>;
+export type EntryReader<Item> = (entry: LazyEntry, skipped: number) => Item;
+
+export function entryAt(cell: LazyEntry, skipped: number): Entry {
   return { key: cell.key(skipped), value: cell.value() };
 }
 
-export function keyAt(cell: Cell, skipped: number): Buffer {
+export function keyAt(cell: LazyEntry, skipped: number): Buffer {
   return cell.key(skipped);
 }
 
-export function valueAt(cell: Cell): Buffer {
+export function valueAt(cell: LazyEntry): Buffer {
   return cell.value();
 }
 
