@@ -69,10 +69,10 @@ export interface Keys {
    */
   readonly mayRetry?: boolean;
   /**
-   * Runs a command as a transaction of its own. RENAME and a few others call this when they meet a
-   * collection. Absent in a transaction.
+   * Runs a command as a transaction of its own. With `otherwise`, no keyspace is gathered for it:
+   * that function runs instead, as it does without a majority. Absent in a transaction.
    */
-  runAtomically?(call: Call): Promise<Reply>;
+  runAtomically?(call: Call, otherwise?: () => Promise<Reply>): Promise<Reply>;
 }
 
 /** The properties of a client that affect the results of its commands. */

@@ -70,6 +70,7 @@ export class StartingStore implements Store {
   readonly partitioning: Store['partitioning'] = {
     admit: (keyspace) => this.#requireNode().partitioning.admit(keyspace),
     refusal: (keyspace) => this.node?.partitioning.refusal(keyspace),
+    isGathered: (keyspace) => this.node?.partitioning.isGathered(keyspace) ?? false,
     mayWait: (keyspace) => this.node?.partitioning.mayWait(keyspace) ?? false,
     gather: (keyspace) => this.#requireNode().partitioning.gather(keyspace),
   };

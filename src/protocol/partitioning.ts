@@ -12,6 +12,8 @@ export interface Partitioning {
    * group; a reply that waits for it finds that in `kvorum status`. It resolves within 500 ms.
    */
   admit(keyspace: KeyspaceNumber): KvorumError | Promise<void> | undefined;
+  /** Whether admit() would neither reject a request nor make the keyspace unpartitioned. */
+  isGathered(keyspace: KeyspaceNumber): boolean;
   /** Returns the error with which admit() is certain to reject a request. Changes nothing. */
   refusal(keyspace: KeyspaceNumber): KvorumError | undefined;
   /**

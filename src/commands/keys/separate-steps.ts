@@ -1,10 +1,12 @@
-// RENAME, COPY, MOVE and BITOP where no leader has all their keys: across replica groups or
-// keyspaces, and without a majority. They then consist of separate writes, and are not atomic.
+// RENAME, COPY, MOVE and BITOP where no leader has all their keys: across the slots of a
+// partitioned keyspace, across keyspaces, and without a majority. They then consist of separate
+// writes.
 //
 // RENAME and MOVE first write the target and then delete the source, so for a moment both exist,
 // and both remain if the delete fails. A write to the source in between is moved as well. Within a
 // keyspace a collection still needs a leader; between keyspaces it travels as the payload of DUMP.
 
+import { assert } from '../../base/assert.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import { consistentReadLevel, findKeyspaceByNumber } from '../../protocol/keyspace.ts';
@@ -32,8 +34,9 @@ const TOO_BUSY = error('ERR the key changes too often to be moved: both keys exi
 const ATTEMPTS_MAX = 100;
 
 /** Runs the command atomically if one leader has all its keys, and otherwise runs `inSteps`. */
-export function runOnOneLeader(_call: Call, inSteps: () => Promise<Reply>): Promise<Reply> {
-  return inSteps();
+export function runOnOneLeader(call: Call, inSteps: () => Promise<Reply>): Promise<Reply> {
+  assert(call.keys.runAtomically !== undefined, 'transactions are not nested');
+  return call.keys.runAtomically(call, inSteps);
 }
 
 /** The write of the target of a RENAME, and the value that the target had before the command. */

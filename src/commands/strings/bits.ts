@@ -1,5 +1,6 @@
 // Bit commands: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP, BITFIELD and BITFIELD_RO.
 
+import { hasCode } from '../../base/errors.ts';
 import { integer64 } from '../../base/integer64.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import {
@@ -257,10 +258,15 @@ function combineValues(call: Call): MaybePromise<Reply> {
   }
   const target = args[2] as Buffer;
   const sources = args.slice(3);
-  const operation = new BitOperation(operator);
   if (call.transaction === undefined && sources.some((key) => key.equals(target))) {
-    return runOnOneLeader(call, () => combineIntoSource(call, operation));
+    const inSteps = () => combineIntoSource(call, new BitOperation(operator));
+    return runOnOneLeader(call, inSteps).catch((thrown) => {
+      // The sources may be larger than what a transaction can read.
+      if (!hasCode(thrown, 'VALUE_TOO_LARGE')) throw thrown;
+      return inSteps();
+    });
   }
+  const operation = new BitOperation(operator);
   return thenOrNow(addOperands(call, operation, sources), (failure) => {
     if (failure !== undefined) return failure;
     const value = operation.finish();

@@ -5,6 +5,7 @@
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import {
   BAD_DIGEST,
+  COMPARED_BYTES_MAX,
   type Comparison,
   compare,
   digestOf,
@@ -18,11 +19,17 @@ import { fail, optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
-import { error, isError, OK, type Reply } from '../replies/reply.ts';
-
-export { isComparison };
+import { bytesOf, error, isError, OK, type Reply } from '../replies/reply.ts';
 
 export const COMPARISONS_SYNTAX = 'IFEQ value | IFNE value | IFDEQ digest | IFDNE digest';
+
+/**
+ * Whether a SET with this option must wait for the earlier commands on its key, because its handler
+ * decides where it runs.
+ */
+export function routesItself(option: string, args: readonly Buffer[]): boolean {
+  return option === 'ifeq' ? bytesOf(args) > COMPARED_BYTES_MAX : isComparison(option);
+}
 
 interface CompareAndSetOptions {
   readonly comparison: Comparison;

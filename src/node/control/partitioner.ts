@@ -102,6 +102,11 @@ export class Partitioner implements Partitioning {
     return refusal ?? this.#choosing.get(keyspace);
   }
 
+  isGathered(keyspace: KeyspaceNumber): boolean {
+    const { isChoosing, refusal } = this.#verdictOf(keyspace);
+    return !isChoosing && refusal === undefined;
+  }
+
   mayWait(keyspace: KeyspaceNumber): boolean {
     return !this.#verdictOf(keyspace).isFinal;
   }

@@ -2,7 +2,7 @@
 // their order by going to the leader one behind the other, instead of waiting for earlier replies.
 
 import { isBarrier, isMessage } from '../../../commands/command-keys.ts';
-import { isComparison } from '../../../commands/strings/compare-and-set.ts';
+import { routesItself } from '../../../commands/strings/compare-and-set.ts';
 import type { ServerCommand } from '../session/client-call.ts';
 import type { Claim } from './client-command.ts';
 
@@ -21,7 +21,7 @@ const ORDERINGS = new Map<string, Ordering>([
   ...each('transaction', 'multi exec msetnx eval evalsha eval_ro evalsha_ro fcall fcall_ro'),
 ]);
 /** With these options, SET depends on the previous value. */
-const DEPENDENT_OPTIONS = ['nx', 'xx', 'get', 'keepttl'];
+const DEPENDENT_OPTIONS = ['nx', 'xx', 'get', 'keepttl', 'ifeq'];
 const OPTION_BYTES_MAX = 7;
 /**
  * A command with more arguments than this waits for all earlier commands, because checking each of
@@ -51,7 +51,7 @@ function orderingOfSet(args: readonly Buffer[]): Ordering | undefined {
   const options = args.slice(3).map((word) => {
     return word.length > OPTION_BYTES_MAX ? '' : word.toString('latin1').toLowerCase();
   });
-  if (options.some(isComparison)) return undefined;
+  if (options.some((option) => routesItself(option, args))) return undefined;
   return options.some((option) => DEPENDENT_OPTIONS.includes(option)) ? 'leader' : 'optional';
 }
 

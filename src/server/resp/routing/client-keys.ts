@@ -95,9 +95,15 @@ class ClientKeys implements Keys, Effects {
     return writeBatched(this.#received.store, request);
   }
 
-  async runAtomically({ args, command, isTracked, keyspace }: Call): Promise<Reply> {
+  async runAtomically(
+    { args, command, isTracked, keyspace }: Call,
+    otherwise?: () => Promise<Reply>,
+  ): Promise<Reply> {
     const received = { ...this.#received, args, command: command as ServerCommand };
-    return await runOnLeader({ ...clientCall(received, isTracked), keyspace }, {});
+    return await runOnLeader(
+      { ...clientCall(received, isTracked), keyspace },
+      { runDirectly: otherwise },
+    );
   }
 
   batch(keyspace: KeyspaceNumber, keys: KeyList): BatchedRequests {

@@ -137,9 +137,14 @@ class LeaderCall implements TransactionRequest, Replay {
   }
 
   attempt(receiver?: ReplyReceiver): MaybePromise<Reply> {
-    const message = this.#message;
-    if (message.otherSlot !== undefined && refusesSecondSlot(this.call)) return this.#gather();
-    return this.#send(receiver);
+    if (this.#message.otherSlot === undefined) return this.#send(receiver);
+    const { call, keyspace } = this;
+    const { runDirectly } = this.#work;
+    const isRefused = refusesSecondSlot(call);
+    if (runDirectly && (isRefused || !call.store.partitioning.isGathered(keyspace))) {
+      return runDirectly(call);
+    }
+    return isRefused ? this.#gather() : this.#send(receiver);
   }
 
   #send(receiver?: ReplyReceiver): MaybePromise<Reply> {
@@ -244,6 +249,7 @@ class LeaderCall implements TransactionRequest, Replay {
       case 'declined':
         return this.#retryDeclined();
       case 'across-slots':
+        if (this.#work.runDirectly !== undefined) return this.#work.runDirectly(this.call);
         return refusesSecondSlot(this.call) ? this.#gather() : this.#awaitTopology();
     }
   }

@@ -23,8 +23,11 @@ export interface LeaderWork {
   readonly isOutOfMemory?: boolean;
   /** For a blocking command: `first`, or the function that submits it as a waiter. */
   readonly blocking?: 'first' | SubmitWaiter;
-  /** Runs the command on this node if there is no majority. Without it, the command fails then. */
-  readonly runDirectly?: (call: ClientCall) => MaybePromise<Reply>;
+  /**
+   * Runs the command on this node if there is no majority, or no leader has all its keys. Without
+   * it, the command fails, or gathers its keyspace.
+   */
+  readonly runDirectly?: ((call: ClientCall) => MaybePromise<Reply>) | undefined;
 }
 
 export interface QueuedWork {
@@ -94,8 +97,9 @@ export function describeWork(call: ClientCall, work: LeaderWork): TransactionMes
     message.subscriptions = server.channels.summary();
   }
   const maySpanSlots = (findsKeys || message.otherSlot !== undefined) && !server.isSingleSlot;
-  if (maySpanSlots && !message.has(FLAG.isWaiting) && store.partitioning.mayWait(keyspace)) {
-    message.flags |= FLAG.awaitsGathering;
+  if (maySpanSlots && !message.has(FLAG.isWaiting)) {
+    const hasRemedy = work.runDirectly !== undefined || store.partitioning.mayWait(keyspace);
+    if (hasRemedy) message.flags |= FLAG.awaitsGathering;
   }
   return message;
 }
