@@ -22,8 +22,8 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a derived write is ordered by its own time',
     file: 'src/causality/successor.ts',
-    text: "const origin = order === 'derived' ? derived :",
-    becomes: 'const origin = false ? derived :',
+    text: "write.origin = order === 'derived' ? derived :",
+    becomes: 'write.origin = false ? derived :',
   },
   {
     name: 'a request that arrives twice is carried out twice',
