@@ -296,7 +296,8 @@ export class ExpiringKeys {
 function expiryBucketOf(object: ObjectVersion): number {
   const expiresAt = deadFrom(object);
   if (expiresAt === 0 || expiresAt === Number.POSITIVE_INFINITY) return NEVER;
-  const writtenMs = Math.max(...object.siblings.map(({ time }) => millisOf(time)));
+  let writtenMs = 0;
+  for (const { time } of object.siblings) writtenMs = Math.max(writtenMs, millisOf(time));
   const ttlMs = Math.max(1, expiresAt - writtenMs);
   const grainMs = 2 ** Math.max(0, Math.floor(Math.log2(ttlMs / BUCKETS_PER_TTL)));
   return Math.ceil(expiresAt / grainMs) * grainMs;
