@@ -4,6 +4,7 @@
 import { type RunningCluster, startCluster } from '../../test/support/cluster-fixture.ts';
 import { until } from '../../test/support/until.ts';
 import { runClosedLoop } from '../load/closed-loop.ts';
+import type { LoadFigures } from '../load/load-figures.ts';
 import { threadMs } from '../load/processor-time.ts';
 import { take } from '../load/request.ts';
 import { uniform } from '../workloads/distributions.ts';
@@ -77,18 +78,26 @@ export class CostMeter {
     return this.#cluster.stop();
   }
 
-  /** Returns the cost of one operation. Measures again after failed commands or an election. */
-  async measure(kind: CommandKind): Promise<Cost> {
+  /** Writes the data set, and lets V8 optimize the code. */
+  async warmUp(kind: CommandKind): Promise<void> {
     await this.#writeDataSet(kind);
-    for (let round = 0; round < WARM_UP_FACTOR; round++)
+    for (let round = 0; round < WARM_UP_FACTOR; round++) {
       await this.send(kind, await this.findRoles());
-    const count = this.#countOf(kind);
+    }
+  }
+
+  /**
+   * Returns the cost of one successful operation; on a busy machine, the nodes reject some.
+   * Measures again after an election, or if most operations have failed.
+   */
+  async measure(kind: CommandKind): Promise<Cost> {
     for (let attempt = 1; ; attempt++) {
       const roles = await this.findRoles();
       const peerBytesBefore = await this.#readPeerBytes();
       const endOnLeader = await startCounting(roles.leader);
       const endOnFollower = await startCounting(roles.follower);
-      let problem = await this.send(kind, roles);
+      const { done: count, failed, lastError } = await this.send(kind, roles);
+      let problem = failed > count ? lastError : undefined;
       const leader = await endOnLeader(count);
       const follower = await endOnFollower(count);
       const peerBytes = ((await this.#readPeerBytes()) - peerBytesBefore) / count;
@@ -99,19 +108,18 @@ export class CostMeter {
     }
   }
 
-  /** Sends the operations of one measurement. Returns the last error reply, if there was any. */
-  async send(kind: CommandKind, roles: Record<Role, NodeInspector>): Promise<string | undefined> {
-    const { pipeline, connect } = this.#options;
+  /** Sends the operations of one measurement. */
+  async send(kind: CommandKind, roles: Record<Role, NodeInspector>): Promise<LoadFigures> {
+    const { pipeline, connect, scale } = this.#options;
     const choose = (count: number) => uniform(count, this.#random);
-    const workload = take(this.#countOf(kind), () => kind.create(choose));
+    const workload = take(Math.ceil(kind.count * scale), () => kind.create(choose));
     const endpoint = { ports: [roles[connect].node.port] };
     const { figures } = await runClosedLoop(endpoint, workload, {
       connections: CONNECTIONS,
       pipeline,
     });
-    if (figures.lastError !== '') return figures.lastError;
     if (figures.wrong > 0) throw new Error(figures.lastWrongReply);
-    return undefined;
+    return figures;
   }
 
   async findRoles(): Promise<Record<Role, NodeInspector>> {
@@ -129,10 +137,6 @@ export class CostMeter {
   async #causeElection(): Promise<void> {
     const ports = this.#cluster.nodes.map(({ port }) => port);
     await writeAll({ ports }, { count: 1, write: () => request(['INCR', 'elections'], isCount) });
-  }
-
-  #countOf({ count }: CommandKind): number {
-    return Math.ceil(count * this.#options.scale);
   }
 
   async #writeDataSet({ dataSet }: CommandKind): Promise<void> {

@@ -50,7 +50,11 @@ export async function run(print: (line: string) => void, args: readonly string[]
   try {
     for (const name of options.names) {
       const endProgress = showProgress(name, () => 'measuring');
-      const cost = await meter.measure(COMMAND_KINDS[name]).finally(() => endProgress('done'));
+      const kind = COMMAND_KINDS[name];
+      const cost = await meter
+        .warmUp(kind)
+        .then(() => meter.measure(kind))
+        .finally(() => endProgress('done'));
       rows.push(formatCost(name, cost));
       if (options.top === 0) continue;
       for (const line of await profile(meter, name, cost, options)) print(line);
@@ -59,7 +63,7 @@ export async function run(print: (line: string) => void, args: readonly string[]
     await meter.stop();
   }
   print(
-    `For each operation; ${CONNECTIONS} connections to the ${options.connect}, P=${options.pipeline}\n`,
+    `Per operation; ${CONNECTIONS} connections to the ${options.connect}, P=${options.pipeline}\n`,
   );
   for (const line of table(rows)) print(line);
 }
