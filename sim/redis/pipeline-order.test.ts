@@ -71,3 +71,9 @@ test('reads of several replica groups, and writes of one group, share their batc
     ok(countBatches() - before <= 15, `${countBatches() - before} batches`);
   }
 });
+
+test('MSETNX of one key does not overtake a command that waits for another group', async () => {
+  const key = `${near}absent`;
+  const replies = await s.pipeline('n1', `INCR ${far}absent`, `INCR ${key}`, `MSETNX ${key} 100`);
+  deepEqual(replies, [1, 1, 0]);
+});

@@ -40,6 +40,8 @@ export function orderingOf(command: ServerCommand, args: readonly Buffer[]): Ord
     return keys.first > 0 && keys.last === keys.first && !keys.countAt && !keys.find
       ? 'leader'
       : 'transaction';
+  // MSETNX of one key makes a request of its own, which bypasses the client queue.
+  if (name === 'msetnx' && args.length === 3) return undefined;
   const ordering = ORDERINGS.get(name);
   if (ordering === undefined || ordering === 'transaction') return ordering;
   if (keys.last === -1 && args.length > 2) return undefined;
