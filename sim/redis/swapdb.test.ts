@@ -91,9 +91,12 @@ test('rights stay with the database number, also on a leader that is late', asyn
   const script = ['EVAL', "return redis.pcall('SET', '{a}secret', 1)", 1, '{a}public'];
   equal(await scenario.send(client, ...script), 'OK');
   equal(await scenario.send(client, 'SET', 'secret', 1), 'OK');
+  const sort = ['SORT', '{a}public-list', 'GET', '{a}*'];
+  deepEqual(await scenario.send(client, ...sort), []);
   equal(await scenario.send(client, 'SELECT', 2), 'OK');
   match(JSON.stringify(await scenario.send(client, ...script)), /can't access|NOPERM/);
   match(JSON.stringify(await scenario.send(client, 'GET', 'secret')), /NOPERM/);
+  match(JSON.stringify(await scenario.send(client, ...sort)), /insufficient ACL permissions/);
   equal(await scenario.sendIn('2', follower, 'DBSIZE'), 1);
 });
 

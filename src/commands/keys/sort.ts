@@ -135,7 +135,7 @@ function parseOptions(call: Call, command: 'sort' | 'sort_ro'): SortOptions {
 
 /** Refuses a pattern that may name a key that the command must not read. */
 function checkPattern(
-  { args, caller, environment, keyspace }: Call,
+  { args, caller, environment, keyspace, transaction }: Call,
   { command, option, pattern }: { command: string; option: string; pattern: Buffer },
 ): void {
   const denied = `ERR ${option} option of SORT denied`;
@@ -145,7 +145,8 @@ function checkPattern(
       error(`${denied} in Cluster mode when keys formed by the pattern may be in different slots.`),
     );
   }
-  if (!caller.account.rights.mayReadAllKeys({ command, keyspaces: [keyspace] })) {
+  const database = transaction?.database ?? keyspace;
+  if (!caller.account.rights.mayReadAllKeys({ command, keyspaces: [database] })) {
     throwReply(error(`${denied} due to insufficient ACL permissions.`));
   }
 }
