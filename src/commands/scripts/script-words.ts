@@ -52,6 +52,7 @@ function convertWord(word: string): Buffer {
   if (!CONSTANT.test(word)) return toBuffer(word);
   if (constants.size >= CONSTANTS_MAX) constants.clear();
   const bytes = copyUnpooled(toBuffer(word));
-  constants.set(word, bytes);
+  // `word` may be a slice that keeps a large string alive.
+  constants.set(bytes.toString('latin1'), bytes);
   return bytes;
 }
