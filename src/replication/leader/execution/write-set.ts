@@ -265,13 +265,6 @@ export class WriteSet implements Author {
     this.#undoTo(this.undo, 0, 0);
   };
 
-  /** Returns a function that undoes the writes made after this call. */
-  checkpoint(): () => void {
-    this.#checkpoint += 1;
-    if (!this.hasWritten) return this.undoCommand;
-    return this.#undoTo.bind(this, this.undo, this.undo.length, this.drafts.editCount);
-  }
-
   #undoTo(log: UndoLog, length: number, editCount: number): void {
     this.#checkpoint += 1;
     this.drafts.undoTo(editCount);
@@ -309,6 +302,8 @@ export class WriteSet implements Author {
     this.#state = 'discarded';
     this.#savepoint = undefined;
     this.undo.truncate(0);
+    // That transaction still holds the latest buffers of its nodes.
+    this.drafts.keepEdits();
     for (const record of this.records) {
       record.written = undefined;
       record.checkpoint = 0;
