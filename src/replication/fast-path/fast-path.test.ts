@@ -18,7 +18,7 @@ test('a request that no batch accepts is counted only by the coordinator', () =>
     isOverruled: () => true,
   };
   const context = testContext({ view });
-  const batches = new FastPath(context, {} as Coordinator, {} as Meters);
+  const batches = new FastPath(context, { forwarder: {} } as Coordinator, {} as Meters);
   const key = new ByteSpan();
   key.pointAt(Buffer.from('k'));
   const { number } = DEFAULT_KEYSPACE;
