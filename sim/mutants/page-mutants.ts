@@ -65,7 +65,7 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
     file: PAGES,
     text: 'this.#at(page), bytes);',
     becomes: `this.#at(page),
-      this.#writeSet.readPage(this.#at(page)) ?? bytes);`,
+      this.#pages.read(this.#at(page)) ?? bytes);`,
   },
   {
     name: 'the pages of a deleted collection are never freed',
