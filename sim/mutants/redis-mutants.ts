@@ -100,8 +100,15 @@ const MUTANTS: readonly Mutant[] = [
       'const reply = runQueued(runLoaded, call, scope.replySize);',
   },
   {
-    name: 'a script publishes its messages before its writes are committed',
+    name: 'a script publishes its messages at once and again after the commit',
     oracle: /^published too early:/,
+    file: 'src/server/resp/routing/script-server-commands.ts',
+    text: "journal.add(['message', call.args]);",
+    becomes: `command.run?.({ ...call, command, server, session, store }),
+      journal.add(['message', call.args]);`,
+  },
+  {
+    name: 'a script publishes its messages before its writes are committed',
     file: 'src/server/resp/routing/script-server-commands.ts',
     text: "journal.add(['message', call.args]);",
     becomes: 'command.run?.({ ...call, command, server, session, store });',

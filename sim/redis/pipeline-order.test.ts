@@ -77,3 +77,19 @@ test('MSETNX of one key does not overtake a command that waits for another group
   const replies = await s.pipeline('n1', `INCR ${far}absent`, `INCR ${key}`, `MSETNX ${key} 100`);
   deepEqual(replies, [1, 1, 0]);
 });
+
+test('the message of a script waits for the commit of its writes', async () => {
+  const subscribers = cluster.names.map((name) => cluster.connect(name));
+  for (const each of subscribers) await world.settle(each.send('SUBSCRIBE', 'news'));
+  const countMessages = () => subscribers.flatMap(({ pushes }) => pushes).length;
+  const script = "redis.call('INCR',KEYS[1]);redis.call('PUBLISH','news','x')";
+  world.network.setQuality({ delayMsMin: 40 });
+  const replies = s.startPipeline('n1', `EVAL ${script} 1 ${near}published`);
+  // The check and the commit take a round trip each.
+  await world.runFor(150);
+  equal(countMessages(), 0);
+  await world.settle(replies);
+  await world.runFor(200);
+  world.network.setQuality({});
+  equal(countMessages(), subscribers.length);
+});
