@@ -74,9 +74,9 @@ export const CANARIES: Readonly<Record<OracleName | LivenessName, Core>> = {
   }),
   'stale read': acknowledgingCommits,
   'trimmed too early': acknowledgingCommits,
-  'no progress': withRequests((request) => {
-    return request.kind === 'log-append' ? { ...request, committed: 0, settled: 0 } : request;
-  }),
+  'no progress': (raft, input, view) => {
+    return step(raft, input, { ...view, mayLead: false });
+  },
   'never idle': withRequests((request) => {
     return request.kind === 'log-append' && !request.maySkip ? { ...request, settled: 0 } : request;
   }),
