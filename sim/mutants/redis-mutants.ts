@@ -174,8 +174,8 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a transaction commits although its reply is too large',
     file: 'src/commands/transactions/run-commands.ts',
-    text: ' || thrown instanceof ReplyTooLarge',
-    becomes: '',
+    text: ' || thrown instanceof ReplyTooLarge) throw thrown;',
+    becomes: ') throw thrown; if (thrown instanceof ReplyTooLarge) return null;',
   },
   {
     name: 'the large replies of a pipeline are produced together',

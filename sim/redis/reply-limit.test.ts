@@ -144,6 +144,7 @@ test('a transaction or script whose reply is refused writes nothing', async () =
   const copies =
     "local s, t = redis.call('GET', 'big'), {} for i = 1, 512 do t[i] = s end return t";
   await expectRefusal(script(copies));
+  await expectRefusal(transaction(1, ['EVAL', copies, 0]));
   await expectRefusal(
     script('local t = {1} for i = 1, 30 do t = {t, t} end return t'),
     TOO_MANY_ITEMS,
