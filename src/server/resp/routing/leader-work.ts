@@ -12,7 +12,7 @@ import type { CommandList } from '../../../commands/transactions/command-list.ts
 import { type JournalOptions, NO_EFFECTS } from '../../../commands/transactions/journal.ts';
 import type { KeyVersion } from '../../../commands/transactions/key-version.ts';
 import { FLAG, TransactionMessage } from '../../../commands/transactions/transaction-message.ts';
-import { findKeyspaceByNumber, type WaitOutcome, type WaitRequest } from '../../../node/store.ts';
+import { databaseAt, type WaitOutcome, type WaitRequest } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { ClientCall } from '../session/client-call.ts';
 
@@ -71,7 +71,9 @@ export function describeWork(call: ClientCall, work: LeaderWork): TransactionMes
   message.flags = flagsOf(call, work);
   message.journal = journalOptionsOf(call, work);
   message.seed = (server.random.u32() >>> 16) * 2 ** 32 + server.random.u32();
-  message.database = findKeyspaceByNumber(store.keyspaces, keyspace).database;
+  // A keyspace that has been dropped is refused when the message is submitted.
+  const database = databaseAt(store.keyspaces, keyspace);
+  message.database = database === keyspace ? undefined : database;
   if (multi === undefined) {
     message.args = args;
     message.command = command;
