@@ -18,13 +18,13 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a batch edits the nodes of an earlier batch in place',
-    file: 'src/datatypes/tree/drafts.ts',
+    file: 'src/datatypes/tree/dirty-nodes.ts',
     text: 'node.owner === this;',
     becomes: 'node.owner !== undefined;',
   },
   {
     name: 'a reply views a node that is edited in place',
-    file: 'src/datatypes/tree/drafts.ts',
+    file: 'src/datatypes/tree/dirty-nodes.ts',
     text: 'if (!isDraft(node)) return',
     becomes: 'if (node) return',
   },

@@ -4,7 +4,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { Drafts } from '../../src/datatypes/tree/drafts.ts';
+import { Drafts } from '../../src/datatypes/tree/dirty-nodes.ts';
 import { WriteSet } from '../../src/replication/leader/execution/write-set.ts';
 import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import type { Value } from './redis-client.ts';

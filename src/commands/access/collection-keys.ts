@@ -20,7 +20,7 @@ import {
 } from '../../datatypes/envelope.ts';
 import { type CollectionType, pagesOfHead } from '../../datatypes/head.ts';
 import { isSteps, type MaybeSteps, type Steps } from '../../datatypes/steps.ts';
-import { stableBytes } from '../../datatypes/tree/drafts.ts';
+import { stableBytes } from '../../datatypes/tree/dirty-nodes.ts';
 import { pagesOfPage } from '../../datatypes/tree/node.ts';
 import type { Execution, StoredPages } from '../../protocol/execution.ts';
 import type { Change, LiveValue, PutExpiry } from '../../protocol/request.ts';

@@ -8,7 +8,7 @@
 // `varint page number │ varint number of elements`. The first separator of a node is ignored.
 
 import { badBytes, LOOP_BYTES_MAX, storeVarint, VARINT_BYTES_MAX } from '../../base/bytes.ts';
-import { allocateNode, copyBytes, stableBytes } from './drafts.ts';
+import { allocateNode, copyBytes, stableBytes } from './dirty-nodes.ts';
 import type { PageNumber } from './pages.ts';
 
 export const LEAF = 1;

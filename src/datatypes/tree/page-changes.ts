@@ -2,7 +2,7 @@
 // before it saves discards them. A page that it edits many times is written once, or not at all if
 // the edits cancel each other.
 
-import { Drafts, type EditorId, isDraft, type NodeRange } from './drafts.ts';
+import { Drafts, type EditorId, isDraft, type NodeRange } from './dirty-nodes.ts';
 import type { PageNumber, Pages } from './pages.ts';
 
 export class PageChanges {

@@ -5,7 +5,7 @@
 // without knowing its type.
 
 import { KvorumError } from '../../base/errors.ts';
-import type { Drafts } from './drafts.ts';
+import type { Drafts } from './dirty-nodes.ts';
 
 /** Ends a command that runs again when the page is in memory, so no client sees this error. */
 export const PAGE_NOT_LOADED = new KvorumError(

@@ -1,6 +1,6 @@
 // Decides where a node that has become too large is divided.
 
-import { stableBytes } from './drafts.ts';
+import { stableBytes } from './dirty-nodes.ts';
 import { Cell, FIRST_CELL, isLeaf, NO_BYTES, offsetsOf, partOf } from './node.ts';
 
 /**

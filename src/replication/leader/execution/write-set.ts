@@ -12,7 +12,7 @@ import { writeObject } from '../../../causality/object-format.ts';
 import { LOG, lastPositionOf, provisionalStartOf, termOf } from '../../../causality/position.ts';
 import { commandLimits } from '../../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../../datatypes/envelope.ts';
-import { Drafts } from '../../../datatypes/tree/drafts.ts';
+import { Drafts } from '../../../datatypes/tree/dirty-nodes.ts';
 import type { KeyAt } from '../../../protocol/addressing.ts';
 import {
   type FieldExpiry,

@@ -9,7 +9,7 @@ import { checkTrees } from '../../../test/support/datatypes/test-tree-check.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { Collection } from '../collection.ts';
 import { encodeHead, type Head } from '../head.ts';
-import { Drafts } from './drafts.ts';
+import { Drafts } from './dirty-nodes.ts';
 import { PAGE_SIZES, type PageSizes } from './pages.ts';
 import { type Tree, valueEntry } from './tree.ts';
 
