@@ -25,13 +25,13 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a reply views a node that is edited in place',
     file: 'src/datatypes/tree/dirty-nodes.ts',
-    text: 'if (!isDraft(node)) return',
+    text: 'if (!isDirty(node)) return',
     becomes: 'if (node) return',
   },
   {
     name: 'an undone command keeps its edits in place',
     file: 'src/replication/leader/execution/write-set.ts',
-    text: 'this.drafts.undoTo(editCount);',
+    text: 'this.dirtyNodes.undoTo(editCount);',
     becomes: '',
   },
   {

@@ -4,7 +4,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { Drafts } from '../../src/datatypes/tree/dirty-nodes.ts';
+import { DirtyNodes } from '../../src/datatypes/tree/dirty-nodes.ts';
 import { WriteSet } from '../../src/replication/leader/execution/write-set.ts';
 import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import type { Value } from './redis-client.ts';
@@ -53,8 +53,8 @@ test('commands that share pages reply and store as if each had its own batch', a
     await sendAll(numbers.flatMap((number) => WRITES.map((each) => wordsOf(each, prefix, number))));
   }
   const counts = { undoneEdits: 0, repeatedRuns: 0 };
-  const { undoTo } = Drafts.prototype;
-  t.mock.method(Drafts.prototype, 'undoTo', function (this: Drafts, count: number) {
+  const { undoTo } = DirtyNodes.prototype;
+  t.mock.method(DirtyNodes.prototype, 'undoTo', function (this: DirtyNodes, count: number) {
     counts.undoneEdits += this.editCount - count;
     undoTo.call(this, count);
   });

@@ -206,10 +206,10 @@ export interface Execution {
    * Announces a long run. Unless the transaction already runs beside the other commands, this
    * throws a KvorumError, and the transaction begins again there.
    */
-  runApart(): void;
+  requireLargeTransaction(): void;
   /**
-   * Like runApart(), and resolves when the running commands are logged or undone. They may have
-   * read keys before this transaction locked them.
+   * Like requireLargeTransaction(), and resolves when the running commands are logged or undone.
+   * They may have read keys before this transaction locked them.
    */
   awaitRunningCommands(): Promise<void>;
   /** Undoes the writes of the transaction. */

@@ -149,7 +149,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     const { otherSlot } = this.#message;
     const refusal = otherSlot === undefined ? undefined : execution.refusalOf(otherSlot);
     if (refusal !== undefined) throw refusal;
-    if (this.mayWait) execution.runApart();
+    if (this.mayWait) execution.requireLargeTransaction();
   }
 
   #readKeysAndRun(): MaybePromise<Reply> {

@@ -9,13 +9,13 @@ import { checkTrees } from '../../../test/support/datatypes/test-tree-check.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { Collection } from '../collection.ts';
 import { encodeHead, type Head } from '../head.ts';
-import { Drafts } from './dirty-nodes.ts';
+import { DirtyNodes } from './dirty-nodes.ts';
 import { PAGE_SIZES, type PageSizes } from './pages.ts';
 import { type Tree, valueEntry } from './tree.ts';
 
 /** One tree with its model, as the runs of batches see it. */
 class Batches extends MemoryPages {
-  drafts = new Drafts();
+  dirtyNodes = new DirtyNodes();
   head: Head = Collection.create('list', this).savePages();
   model = new Map<string, string>();
 
@@ -101,16 +101,16 @@ test('no edit, undo or repeated run changes a reply or a logged node', () => {
         restore();
       } else batches.head = collection.savePages();
       if (end === 'undo') {
-        batches.drafts.undoTo(0);
+        batches.dirtyNodes.undoTo(0);
         restoreKept();
       } else if (end === 'log') {
-        batches.drafts.close();
+        batches.dirtyNodes.close();
         batches.stored.forEach(watch);
         restoreLogged = batches.remember();
       } else if (end === 'repeat') restoreLogged();
-      if (end === 'log' || end === 'repeat') batches.drafts = new Drafts();
+      if (end === 'log' || end === 'repeat') batches.dirtyNodes = new DirtyNodes();
       if (end === 'save' || end === 'discard') continue;
-      batches.drafts.keepEdits();
+      batches.dirtyNodes.keepEdits();
       restoreKept = batches.remember();
     }
     const used = checkTrees(encodeHead(batches.head), (page) => batches.read(page));
@@ -124,7 +124,7 @@ test('the commands of a batch copy a page at most twice', () => {
   const batches = new Batches();
   const job = valueEntry(Buffer.alloc(100));
   batches.use((tree) => tree.append(new Array(35).fill(job)));
-  batches.drafts = new Drafts();
+  batches.dirtyNodes = new DirtyNodes();
   const places = new Set<number>();
   for (let round = 0; round < 20; round++) {
     batches.use((tree) => tree.insertAt(32, [job]));
@@ -142,8 +142,8 @@ test('a transaction with more edits than undo records is undone completely', () 
   for (let count = 0; count < 5_000; count++) {
     batches.use((tree) => tree.set(key, Buffer.from(String(count))));
   }
-  ok(batches.drafts.editCount < 5_000);
-  batches.drafts.undoTo(0);
+  ok(batches.dirtyNodes.editCount < 5_000);
+  batches.dirtyNodes.undoTo(0);
   restore();
   batches.use((tree) => equal(String(tree.get(key)), 'kept'));
 });

@@ -1,15 +1,16 @@
 // Lets the commands of a batch edit a node in place. The first edit of a stored node copies it into
-// a draft. Later edits change the draft, and record the bytes that they replace.
+// a dirty node. Later edits change the dirty node, and record the bytes that they replace.
 //
-//   stored node ── first edit ──▶ draft ── close() ──▶ stored node
+//   clean node ─── first edit ──▶ dirty ── close() ──▶ clean node
 //                                 ▲   │
 //                                 └───┘ edit, undo
 //
 // Three rules keep this safe:
 //
-// - A draft belongs to one run of a batch. So a repeated run finds the stored nodes unchanged, and
-//   nothing changes a node that has been logged.
-// - No view of a draft leaves its tree (stableBytes), so a later command cannot change a reply.
+// - A dirty node belongs to one run of a batch. So a repeated run finds the stored nodes unchanged,
+//   and nothing changes a node that has been logged.
+// - No view of a dirty node leaves its tree (stableBytes), so a later command cannot change a
+//   reply.
 // - An edit that changes the length returns another buffer over the same memory. The caller must
 //   replace the former buffer at once. That buffer is valid again when the edit is undone.
 
@@ -17,7 +18,7 @@ import { assert } from '../../base/assert.ts';
 import { LOOP_BYTES_MAX } from '../../base/bytes.ts';
 
 /** A larger node is about to be split, or has a single element. */
-const DRAFT_BYTES_MAX = 2048;
+const DIRTY_BYTES_MAX = 2048;
 const SLAB_BYTES = 64 * 1024;
 /** Bounds the undo records of a long transaction. Its later commands copy the nodes they edit. */
 const EDITS_MAX = 4096;
@@ -31,16 +32,16 @@ export type EditorId = number;
 type BufferClass = new (memory: ArrayBufferLike, offset: number, length: number) => Buffer;
 
 /** Node.js derives its buffers from Uint8Array in the same way. */
-class Draft extends (Uint8Array as unknown as BufferClass) {
-  owner: Drafts | undefined;
-  /** The editor that has allocated the memory. Nothing needs the draft once that is undone. */
+class NodeBuffer extends (Uint8Array as unknown as BufferClass) {
+  owner: DirtyNodes | undefined;
+  /** The editor that has allocated the memory. Nothing needs the dirty node once that is undone. */
   creator: EditorId = 0;
   /** The size of the memory, or 0 while a buffer of another length stands for the node. */
   capacity = 0;
-  /** A copy that replies may view. It is dropped when the draft changes. */
+  /** A copy that replies may view. It is dropped when the dirty node changes. */
   snapshot: Buffer | undefined;
 }
-Object.setPrototypeOf(Draft.prototype, Buffer.prototype);
+Object.setPrototypeOf(NodeBuffer.prototype, Buffer.prototype);
 
 /** The bytes of a node that an edit replaces. */
 export interface NodeRange {
@@ -51,15 +52,15 @@ export interface NodeRange {
 
 interface Edit {
   readonly editor: EditorId;
-  readonly before: Draft;
-  readonly after: Draft;
+  readonly before: NodeBuffer;
+  readonly after: NodeBuffer;
   readonly from: number;
   readonly to: number;
-  /** The offset of the replaced bytes in `Drafts.#replaced`. */
+  /** The offset of the replaced bytes in `DirtyNodes.#replaced`. */
   readonly replacedAt: number;
 }
 
-export class Drafts {
+export class DirtyNodes {
   #isOpen = true;
   #lastEditor: EditorId = 0;
   /** The first `#editCount` edits can be undone. An edit that is undone out of turn is cleared. */
@@ -86,8 +87,8 @@ export class Drafts {
     assert(this.#isOpen, 'a node is not edited after its batch has been logged');
     const { node, from, to } = range;
     const size = node.length - (to - from) + length;
-    if (size > DRAFT_BYTES_MAX) return copyAround(range, Buffer.allocUnsafe(size));
-    const isOwn = node instanceof Draft && node.owner === this;
+    if (size > DIRTY_BYTES_MAX) return copyAround(range, Buffer.allocUnsafe(size));
+    const isOwn = node instanceof NodeBuffer && node.owner === this;
     assert(!isOwn || node.capacity > 0, 'an edit uses the latest buffer of a node');
     if (isOwn && size <= node.capacity) {
       const needsUndo = node.creator !== editor;
@@ -100,10 +101,10 @@ export class Drafts {
     }
     // Most nodes are edited once in a batch, so only a second copy gets room to grow.
     const capacity = isOwn ? 2 * size : Math.max(size, node.length);
-    const draft = allocateDraft(size, Math.min(capacity, DRAFT_BYTES_MAX));
-    draft.owner = this;
-    draft.creator = editor;
-    return copyAround(range, draft);
+    const dirty = allocateInSlab(size, Math.min(capacity, DIRTY_BYTES_MAX));
+    dirty.owner = this;
+    dirty.creator = editor;
+    return copyAround(range, dirty);
   }
 
   /** Undoes all edits after the first `count`. */
@@ -124,7 +125,9 @@ export class Drafts {
     this.#replacedBytes = 0;
   }
 
-  /** Makes all drafts immutable. They still refer to this object, so it releases its memory. */
+  /**
+   * Makes all dirty nodes immutable. They still refer to this object, so it releases its memory.
+   */
   close(): void {
     this.keepEdits();
     this.#isOpen = false;
@@ -132,7 +135,7 @@ export class Drafts {
     this.#replaced = NO_BYTES;
   }
 
-  #record({ node, from, to }: NodeRange, after: Draft, editor: EditorId): void {
+  #record({ node, from, to }: NodeRange, after: NodeBuffer, editor: EditorId): void {
     const replacedAt = this.#replacedBytes;
     this.#replacedBytes += to - from;
     if (this.#replacedBytes > this.#replaced.length) {
@@ -141,7 +144,14 @@ export class Drafts {
       this.#replaced = larger;
     }
     copyBytes(node, from, to, this.#replaced, replacedAt);
-    this.#edits[this.#editCount++] = { editor, before: node as Draft, after, from, to, replacedAt };
+    this.#edits[this.#editCount++] = {
+      editor,
+      before: node as NodeBuffer,
+      after,
+      from,
+      to,
+      replacedAt,
+    };
   }
 
   #undo(index: number): void {
@@ -156,25 +166,25 @@ export class Drafts {
 }
 
 /** Whether a later edit may change the bytes of a node. */
-export function isDraft(node: Buffer): boolean {
-  return node instanceof Draft && node.owner?.isOpen === true;
+export function isDirty(node: Buffer): boolean {
+  return node instanceof NodeBuffer && node.owner?.isOpen === true;
 }
 
 /** Returns bytes of a node that no later edit changes. */
 export function stableBytes(node: Buffer, from = 0, to = node.length): Buffer {
   if (from === to) return NO_BYTES;
-  if (!isDraft(node)) return node.subarray(from, to);
+  if (!isDirty(node)) return node.subarray(from, to);
   if (to - from > COPIED_BYTES_MAX) {
-    return ((node as Draft).snapshot ??= Buffer.from(node)).subarray(from, to);
+    return ((node as NodeBuffer).snapshot ??= Buffer.from(node)).subarray(from, to);
   }
   const copy = Buffer.allocUnsafe(to - from);
   copyBytes(node, from, to, copy, 0);
   return copy;
 }
 
-/** Returns uninitialized memory for a node that is not a draft. */
+/** Returns uninitialized memory for a node that is not dirty. */
 export function allocateNode(size: number): Buffer {
-  return size > DRAFT_BYTES_MAX ? Buffer.allocUnsafe(size) : allocateDraft(size, size);
+  return size > DIRTY_BYTES_MAX ? Buffer.allocUnsafe(size) : allocateInSlab(size, size);
 }
 
 /** Copies the bytes from `from` to `to` of `source` to the offset `at` of `target`. */
@@ -187,33 +197,35 @@ export function copyBytes(source: Buffer, from: number, to: number, target: Buff
 let slab: ArrayBufferLike = NO_BYTES.buffer;
 let slabUsed = SLAB_BYTES;
 
-function allocateDraft(size: number, capacity: number): Draft {
+function allocateInSlab(size: number, capacity: number): NodeBuffer {
   if (slabUsed + capacity > SLAB_BYTES) {
     slab = Buffer.allocUnsafeSlow(SLAB_BYTES).buffer;
     slabUsed = 0;
   }
-  const draft = new Draft(slab, slabUsed, size);
-  draft.capacity = capacity;
+  const dirty = new NodeBuffer(slab, slabUsed, size);
+  dirty.capacity = capacity;
   slabUsed += capacity;
-  return draft;
+  return dirty;
 }
 
-function resize(draft: Draft, size: number): Draft {
-  const resized = new Draft(draft.buffer, draft.byteOffset, size);
-  resized.creator = draft.creator;
-  resized.owner = draft.owner;
+function resize(dirty: NodeBuffer, size: number): NodeBuffer {
+  const resized = new NodeBuffer(dirty.buffer, dirty.byteOffset, size);
+  resized.creator = dirty.creator;
+  resized.owner = dirty.owner;
   return resized;
 }
 
-/** Lets `next` take the place of a draft, whose bytes from `from` on move to the end of `next`. */
-function moveTail(draft: Draft, from: number, next: Draft): void {
-  draft.snapshot = undefined;
-  if (next === draft) return;
-  const growth = next.length - draft.length;
-  if (from < draft.length)
-    (growth > 0 ? next : draft).copyWithin(from + growth, from, draft.length);
-  next.capacity = draft.capacity;
-  draft.capacity = 0;
+/**
+ * Lets `next` take the place of a dirty node, whose bytes from `from` on move to the end of `next`.
+ */
+function moveTail(dirty: NodeBuffer, from: number, next: NodeBuffer): void {
+  dirty.snapshot = undefined;
+  if (next === dirty) return;
+  const growth = next.length - dirty.length;
+  if (from < dirty.length)
+    (growth > 0 ? next : dirty).copyWithin(from + growth, from, dirty.length);
+  next.capacity = dirty.capacity;
+  dirty.capacity = 0;
 }
 
 /** Copies the bytes before a range to the start of `target`, and the bytes after it to the end. */

@@ -2,13 +2,13 @@
 // before it saves discards them. A page that it edits many times is written once, or not at all if
 // the edits cancel each other.
 
-import { Drafts, type EditorId, isDraft, type NodeRange } from './dirty-nodes.ts';
+import { DirtyNodes, type EditorId, isDirty, type NodeRange } from './dirty-nodes.ts';
 import type { PageNumber, Pages } from './pages.ts';
 
 export class PageChanges {
   nextPage: PageNumber;
   readonly #pages: Pages;
-  readonly #drafts: Drafts;
+  readonly #dirtyNodes: DirtyNodes;
   readonly #editor: EditorId;
   /** The first page number that storage has never seen. */
   readonly #firstUnsaved: PageNumber;
@@ -18,8 +18,8 @@ export class PageChanges {
 
   constructor(pages: Pages, nextPage: PageNumber) {
     this.#pages = pages;
-    this.#drafts = pages.drafts ?? new Drafts();
-    this.#editor = this.#drafts.newEditor();
+    this.#dirtyNodes = pages.dirtyNodes ?? new DirtyNodes();
+    this.#editor = this.#dirtyNodes.newEditor();
     this.nextPage = nextPage;
     this.#firstUnsaved = nextPage;
   }
@@ -29,9 +29,9 @@ export class PageChanges {
     return this.#changed?.get(page);
   }
 
-  /** See Drafts.openGap(). */
+  /** See DirtyNodes.openGap(). */
   openGap(range: NodeRange, length: number): Buffer {
-    return this.#drafts.openGap(range, length, this.#editor);
+    return this.#dirtyNodes.openGap(range, length, this.#editor);
   }
 
   add(node: Buffer): PageNumber {
@@ -42,7 +42,7 @@ export class PageChanges {
   /** Returns the buffer that the page then has. An edit has turned `before` into `node`. */
   write(page: PageNumber, node: Buffer, before?: Buffer): Buffer {
     const isRepeated = this.#changed?.has(page) === true;
-    // Storage already has a draft that has been edited without a change of its length.
+    // Storage already has a dirty node that has been edited without a change of its length.
     if (node === before && !isRepeated) return node;
     const changed = (this.#changed ??= new Map());
     // An element that moves within a subtree restores the counts in the pages above it.
@@ -67,14 +67,14 @@ export class PageChanges {
   /** Passes the changes to storage. Detached subtrees come last, since they may have new pages. */
   save(): void {
     const pages = this.#pages;
-    if (pages.drafts === undefined) this.#drafts.close();
+    if (pages.dirtyNodes === undefined) this.#dirtyNodes.close();
     this.#changed?.forEach(savePage, pages);
     if (this.#detached !== undefined) for (const page of this.#detached) pages.detach(page);
   }
 
   /** Restores the nodes that were edited in place. */
   discard(): void {
-    this.#drafts.undoEditor(this.#editor);
+    this.#dirtyNodes.undoEditor(this.#editor);
   }
 }
 
@@ -83,7 +83,7 @@ function savePage(this: Pages, node: Buffer | undefined, page: PageNumber): void
   else this.write(page, node);
 }
 
-/** A stored draft shares its memory with its later versions, and is logged in any case. */
+/** A stored dirty node shares its memory with its later versions, and is logged in any case. */
 function isUnchanged(node: Buffer, stored: Buffer): boolean {
-  return node.length === stored.length && !isDraft(stored) && node.equals(stored);
+  return node.length === stored.length && !isDirty(stored) && node.equals(stored);
 }

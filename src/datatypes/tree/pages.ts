@@ -5,7 +5,7 @@
 // without knowing its type.
 
 import { KvorumError } from '../../base/errors.ts';
-import type { Drafts } from './dirty-nodes.ts';
+import type { DirtyNodes } from './dirty-nodes.ts';
 
 /** Ends a command that runs again when the page is in memory, so no client sees this error. */
 export const PAGE_NOT_LOADED = new KvorumError(
@@ -19,11 +19,11 @@ export type PageNumber = number;
 
 /**
  * The pages of one collection. Neither side modifies a buffer that it has passed or received,
- * except for drafts. Only Collection.savePages() calls the methods that change pages.
+ * except for dirty nodes. Only Collection.savePages() calls the methods that change pages.
  */
 export interface Pages {
   /** Set if saved nodes may be edited in place. Storage must then keep the buffers that it gets. */
-  readonly drafts?: Drafts | undefined;
+  readonly dirtyNodes?: DirtyNodes | undefined;
   /** May throw PAGE_NOT_LOADED. The caller then abandons the open collection. */
   read(page: PageNumber): Buffer;
   /** Starts to load a page that will be read, and returns whether it can be read already. */

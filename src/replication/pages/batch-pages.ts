@@ -143,7 +143,7 @@ export class BatchPages {
 
   /** Makes the written pages immutable and hot. Call it in the step that appends their entry. */
   noteLogged(entry: EncodedWrites): void {
-    this.writeSet.drafts.close();
+    this.writeSet.dirtyNodes.close();
     if (this.#stamp === undefined) return;
     for (const record of this.writeSet.records) {
       if (!(record instanceof PageRecord) || record.written === undefined) continue;

@@ -3,7 +3,7 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { type CollectionId, NO_PAGES } from '../../datatypes/envelope.ts';
-import type { Drafts } from '../../datatypes/tree/dirty-nodes.ts';
+import type { DirtyNodes } from '../../datatypes/tree/dirty-nodes.ts';
 import { pagesOfPage } from '../../datatypes/tree/node.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import type { StoredPages } from '../../protocol/execution.ts';
@@ -41,8 +41,8 @@ export class WriteSetPages implements StoredPages {
     this.#key = key;
   }
 
-  get drafts(): Drafts {
-    return this.#pages.writeSet.drafts;
+  get dirtyNodes(): DirtyNodes {
+    return this.#pages.writeSet.dirtyNodes;
   }
 
   read(page: PageNumber): Buffer {

@@ -231,7 +231,7 @@ export class TestStore implements Store, ClusterInfo {
       pagesOf: (_, id) => this.#pagesOf(id, undoSteps),
       refusalOf: (slot) => (slot === firstSlot ? undefined : this.partitioning.refusal(keyspace)),
       load: () => undefined,
-      runApart: () => undefined,
+      requireLargeTransaction: () => undefined,
       awaitRunningCommands: async () => undefined,
       undo: () => undoTo(0),
       decline: () => undoTo(0),

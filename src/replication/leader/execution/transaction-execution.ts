@@ -163,12 +163,12 @@ export class TransactionExecution implements Execution {
     return this.#load(wanted);
   }
 
-  runApart(): void {
+  requireLargeTransaction(): void {
     this.#writeSet.requireLarge();
   }
 
   awaitRunningCommands(): Promise<void> {
-    this.runApart();
+    this.requireLargeTransaction();
     return this.#batch.guard.awaitRunningBatch!();
   }
 

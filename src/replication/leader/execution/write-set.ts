@@ -12,7 +12,7 @@ import { writeObject } from '../../../causality/object-format.ts';
 import { LOG, lastPositionOf, provisionalStartOf, termOf } from '../../../causality/position.ts';
 import { commandLimits } from '../../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../../datatypes/envelope.ts';
-import { Drafts } from '../../../datatypes/tree/dirty-nodes.ts';
+import { DirtyNodes } from '../../../datatypes/tree/dirty-nodes.ts';
 import type { KeyAt } from '../../../protocol/addressing.ts';
 import {
   type FieldExpiry,
@@ -93,7 +93,7 @@ export class WriteSet implements Author {
   /** The writes of the current command. */
   readonly undo = new UndoLog();
   /** The nodes of collections that this run edits in place. */
-  readonly drafts = new Drafts();
+  readonly dirtyNodes = new DirtyNodes();
   #bytesBeforeCommand = 0;
   #expiriesBeforeCommand = 0;
   #hasCreatedCollection = false;
@@ -149,7 +149,7 @@ export class WriteSet implements Author {
   }
 
   beginCommand(): void {
-    this.drafts.keepEdits();
+    this.dirtyNodes.keepEdits();
     this.undo.truncate(0);
     this.#checkpoint += 1;
     this.#bytesBeforeCommand = this.bytes - this.newPageBytes;
@@ -167,7 +167,10 @@ export class WriteSet implements Author {
     else this.fieldExpiries.push([at, expiry]);
   }
 
-  /** Throws unless the write set belongs to a large transaction. See Execution.runApart(). */
+  /**
+   * Throws unless the write set belongs to a large transaction. See
+   * Execution.requireLargeTransaction().
+   */
   requireLarge(): void {
     if (!this.isLarge) throw this.#obstruct('large');
   }
@@ -267,7 +270,7 @@ export class WriteSet implements Author {
 
   #undoTo(log: UndoLog, length: number, editCount: number): void {
     this.#checkpoint += 1;
-    this.drafts.undoTo(editCount);
+    this.dirtyNodes.undoTo(editCount);
     while (log.length > length) {
       const { record, written, writtenBytes } = log.pop();
       this.#set(record, written, writtenBytes);
@@ -279,7 +282,7 @@ export class WriteSet implements Author {
     this.#savepoint ??= { undo: new UndoLog(), undoLength: 0, editCount: 0 };
     this.#savepoint.undo.truncate(0);
     this.#savepoint.undoLength = this.undo.length;
-    this.#savepoint.editCount = this.drafts.editCount;
+    this.#savepoint.editCount = this.dirtyNodes.editCount;
   }
 
   /**
@@ -303,7 +306,7 @@ export class WriteSet implements Author {
     this.#savepoint = undefined;
     this.undo.truncate(0);
     // That transaction still holds the latest buffers of its nodes.
-    this.drafts.keepEdits();
+    this.dirtyNodes.keepEdits();
     for (const record of this.records) {
       record.written = undefined;
       record.checkpoint = 0;

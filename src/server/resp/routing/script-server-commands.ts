@@ -30,7 +30,7 @@ export function runnerOf(server: RespServerInfo, store: Store): TransactionRunne
   };
   const dependencies = { environment: server, permissions: server.permissions, runServerCommand };
   const fetchAndRun = (reference: Buffer, execution: Execution) => {
-    execution.runApart();
+    execution.requireLargeTransaction();
     const source = { memory: server.transactionMemory, servers: store.servers };
     return server.oversizedMessages.withMessage(reference, source, (message) => {
       return runTransaction(dependencies, message, execution);
