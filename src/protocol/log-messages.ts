@@ -20,23 +20,22 @@
 //   log-progress  group
 //   log-applied   applied │ skipped
 //
-//   group   u8 keyspace │ count │ member index*, ascending
-//   entry   position │ epoch, + 2^32 if replies follow │ bytes items │ bytes replies
+//   group   see group-id.ts
+//   entry   position │ epoch, + 2^32 if replies follow, + 2^33 if records follow │ bytes items
+//           │ bytes replies │ records (commit-codec.ts)
 //   leader  0 for none, or its member index + 1
 //
 // Numbers without a type are varints.
 
-import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
+import { COMMIT_RECORDS } from './commit-codec.ts';
+import type { CommitRecord } from './commit-messages.ts';
+import { type GroupId, readGroupId, writeGroupId } from './group-id.ts';
+import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
 import type { MemberIndex } from './addressing.ts';
 import { readKeyspace, readMany } from './field-codec.ts';
 
-/** Names a replica group: the slots of a keyspace that have this set of primaries. */
-export interface GroupId {
-  readonly keyspace: KeyspaceNumber;
-  /** In ascending order. */
-  readonly members: readonly MemberIndex[];
-}
+export type { GroupId };
 
 /** The entries of a group's log that hold an acknowledged write. There may be others among them. */
 export interface EntryRange {
@@ -55,6 +54,8 @@ export interface LogEntry {
   readonly items: Buffer;
   /** The replies to its commands, in the format of replication/leader/log/remembered-replies.ts. */
   readonly replies?: Buffer | undefined;
+  /** The records of transactions across groups. */
+  readonly records?: readonly CommitRecord[] | undefined;
 }
 
 export type LogRequest =
@@ -342,38 +343,29 @@ export function readLogReply(r: ByteReader, kind: LogReply['kind']): LogReply {
   return { kind, term, isTrusted, count: r.varint(), newer: r.bytes() };
 }
 
-export function writeGroupId(w: ByteWriter, { keyspace, members }: GroupId): void {
-  w.u8(keyspace);
-  w.varint(members.length);
-  for (const member of members) w.varint(member);
-}
-
-/** Throws BAD_BYTES. */
-export function readGroupId(r: ByteReader): GroupId {
-  const keyspace = readKeyspace(r);
-  const members = readMany(r, (each) => each.varint());
-  if (members.length === 0 || members.some((each, i) => i > 0 && each <= members[i - 1]!)) {
-    throw badBytes('the members of a replica group are missing or not in ascending order');
-  }
-  return { keyspace, members };
-}
-
-/** This is added to the epoch of an entry that ends with replies. No real epoch is as high. */
+/** These are added to the epoch of an entry that has the optional parts. No real epoch is as high. */
 const HAS_REPLIES = 2 ** 32;
+const HAS_RECORDS = 2 ** 33;
 
-export function writeEntry(w: ByteWriter, { position, epoch, items, replies }: LogEntry): void {
+export function writeEntry(w: ByteWriter, entry: LogEntry): void {
+  const { position, epoch, items, replies, records } = entry;
   w.varint(position);
-  w.varint(epoch + (replies === undefined ? 0 : HAS_REPLIES));
+  w.varint(epoch + (replies ? HAS_REPLIES : 0) + (records ? HAS_RECORDS : 0));
   w.bytes(items);
   if (replies !== undefined) w.bytes(replies);
+  if (records !== undefined) COMMIT_RECORDS.write(w, records);
 }
 
 export function readEntry(r: ByteReader): LogEntry {
   const position = r.varint();
-  const epoch = r.varint();
+  const flagged = r.varint();
+  const epoch = flagged % HAS_REPLIES;
   const items = r.bytes();
-  if (epoch < HAS_REPLIES) return { position, epoch, items };
-  return { position, epoch: epoch - HAS_REPLIES, items, replies: r.bytes() };
+  const entry =
+    flagged % HAS_RECORDS < HAS_REPLIES
+      ? { position, epoch, items }
+      : { position, epoch, items, replies: r.bytes() };
+  return flagged < HAS_RECORDS ? entry : { ...entry, records: COMMIT_RECORDS.read(r) };
 }
 
 function writeMember(w: ByteWriter, member: MemberIndex | undefined): void {

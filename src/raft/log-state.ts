@@ -10,6 +10,7 @@
 // Source: Ongaro, Ousterhout: "In Search of an Understandable Consensus Algorithm" (ATC 2014).
 // A position contains its term and is never used twice, so it replaces Raft's pair (term, index).
 
+import { sizeOfCommitPart } from '../protocol/commit-messages.ts';
 import { assert } from '../base/assert.ts';
 import { termOf } from '../causality/position.ts';
 import type { AppendRequest, LogEntry } from '../protocol/log-messages.ts';
@@ -44,8 +45,10 @@ export function epochOf({ baseEpoch, entries }: LogState): number {
   return Math.max(entries.at(-1)?.epoch ?? 0, baseEpoch);
 }
 
-export function bytesOfEntry({ items, replies }: LogEntry): number {
-  return items.length + (replies?.length ?? 0);
+export function bytesOfEntry({ items, replies, records }: LogEntry): number {
+  let bytes = items.length + (replies?.length ?? 0);
+  if (records !== undefined) for (const record of records) bytes += sizeOfCommitPart(record);
+  return bytes;
 }
 
 export function bytesOf(entries: readonly LogEntry[]): number {

@@ -139,14 +139,20 @@ export const LAYERS: readonly Layer[] = [
       'src/base/',
       'src/causality/position.ts',
       'src/protocol/addressing.ts',
+      'src/protocol/commit-messages.ts',
       'src/protocol/consistency-level.ts',
       'src/protocol/log-messages.ts',
     ],
     why: 'it is pure, and only consumes and produces messages',
   },
   {
+    folder: 'src/commit/',
+    may: ['src/base/', 'src/protocol/commit-messages.ts', 'src/protocol/group-id.ts'],
+    why: 'it is pure, and only consumes and produces messages',
+  },
+  {
     folder: 'src/replication/',
-    may: [...BELOW_REPLICATION, 'src/raft/'],
+    may: [...BELOW_REPLICATION, 'src/raft/', 'src/commit/'],
     why: 'it uses storage only through its API',
   },
   {

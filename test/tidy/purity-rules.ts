@@ -11,6 +11,7 @@ import { type Finding, isTestMaterial, matches, type SourceFile } from './source
 const PURE: readonly string[] = [
   'src/access/',
   'src/causality/',
+  'src/commit/',
   'src/lua/',
   'src/membership/',
   'src/raft/',

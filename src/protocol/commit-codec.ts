@@ -1,0 +1,91 @@
+// Encodes the requests, answers and log records of commit-messages.ts. A request or record is the
+// u8 index of its kind in the tables below, followed by its fields in the order of the table.
+
+import type {
+  Answer,
+  CommitRecord,
+  CommitRequest,
+  LockedKey,
+  LockReply,
+  SlotKey,
+} from './commit-messages.ts';
+import {
+  BYTES,
+  type Codec,
+  type Fields,
+  indexIn,
+  list,
+  optional,
+  record,
+  SLOT,
+  TEXT,
+  VARINT,
+} from './field-codec.ts';
+import { type GroupId, readGroupId, writeGroupId } from './group-id.ts';
+
+const GROUP: Codec<GroupId> = { write: writeGroupId, read: readGroupId };
+const KEYS = list(record<SlotKey>({ slot: SLOT, key: BYTES }));
+
+export const COMMIT_REQUEST = byKind<CommitRequest>({
+  lock: { id: TEXT, grant: optional(TEXT), sinceMs: VARINT, keys: KEYS, collectionCount: VARINT },
+  prepare: { id: TEXT, grant: TEXT, writes: BYTES, home: GROUP },
+  decide: { id: TEXT, grant: TEXT, writes: BYTES, participants: list(GROUP) },
+  validate: { id: TEXT, grant: TEXT },
+  commit: { id: TEXT },
+  abort: { id: TEXT },
+  inquire: { id: TEXT },
+  forget: { id: TEXT },
+});
+
+export const COMMIT_RECORDS = list(
+  byKind<CommitRecord>({
+    intent: {
+      id: TEXT,
+      epoch: VARINT,
+      loggedMs: VARINT,
+      home: GROUP,
+      term: VARINT,
+      keys: KEYS,
+      writes: BYTES,
+    },
+    decision: { id: TEXT, epoch: VARINT, loggedMs: VARINT, participants: list(GROUP) },
+    end: { id: TEXT },
+  }),
+);
+
+export const ANSWER = indexIn<Answer>(['yes', 'no', 'undecided'], 'answer');
+
+export const LOCK_REPLY = optional(
+  record<LockReply>({
+    grant: TEXT,
+    nowMs: VARINT,
+    flushedPosition: VARINT,
+    firstCollectionId: VARINT,
+    isDiskFull: indexIn([false, true], 'flag'),
+    keys: list(
+      record<LockedKey>({
+        obstacle: indexIn([undefined, 'active', 'prepared'], 'state of a lock'),
+        object: BYTES,
+        purgedTime: VARINT,
+      }),
+    ),
+  }),
+);
+
+function byKind<T extends { readonly kind: string }>(
+  table: { readonly [Kind in T['kind']]: Fields<Omit<T & { readonly kind: Kind }, 'kind'>> },
+): Codec<T> {
+  const kinds = indexIn(Object.keys(table), 'kind');
+  const entries = Object.entries<Fields<object>>(table);
+  const codecs = new Map(entries.map(([kind, fields]) => [kind, record(fields)]));
+  return {
+    write(w, value) {
+      kinds.write(w, value.kind);
+      codecs.get(value.kind)?.write(w, value);
+    },
+    read(r) {
+      const kind = kinds.read(r);
+      return { kind, ...codecs.get(kind)?.read(r) } as T;
+    },
+  };
+}
