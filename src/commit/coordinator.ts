@@ -33,9 +33,9 @@ export interface Call {
 }
 
 /**
- * `unexecuted`: the request has had no effect, and will have none. `unknown`: it may have an effect,
- * even later. Any request may be executed repeatedly, but the answer to `decide` is that of its first
- * execution.
+ * `unexecuted`: the request has had no effect, and will have none. `unknown`: it may have an
+ * effect, even later. Any request may be executed repeatedly, but the answer to `decide` is that of
+ * its first execution.
  */
 export type Response = Answer | 'unexecuted' | 'unknown';
 

@@ -4,9 +4,9 @@
 //   active ──► prepared ──► released
 //      └── wounded or ended ───▲
 //
-// If two transactions want the same key, the older transaction _wounds_ the younger, which loses all
-// its locks. A younger transaction waits instead. A prepared transaction is never wounded, but it
-// needs no further lock either. So there is no deadlock, and the oldest transaction finishes.
+// If two transactions want the same key, the older transaction _wounds_ the younger, which loses
+// all its locks. A younger transaction waits instead. A prepared transaction is never wounded, but
+// it needs no further lock either. So there is no deadlock, and the oldest transaction finishes.
 //
 // Source: wound-wait in Rosenkrantz, Stearns, Lewis: "System Level Concurrency Control for
 // Distributed Database Systems" (TODS 1978).

@@ -95,8 +95,9 @@ export class Participant {
   }
 
   /**
-   * Whether the group may pass a barrier of this epoch. After the barrier, another group may execute
-   * the slots that this group has lost, and the members of this group may leave the cluster.
+   * Whether the group may pass a barrier of this epoch. After the barrier, another group may
+   * execute the slots that this group has lost, and the members of this group may leave the
+   * cluster.
    */
   mayPassBarrier(epoch: number): boolean {
     return this.listOpenRecords().every((record) => record.epoch >= epoch);
@@ -181,7 +182,9 @@ export class Participant {
     return keys.every(({ slot }) => this.#view.executes(slot));
   }
 
-  /** Returns the transaction if its keys are as it has read them. It cannot be wounded afterwards. */
+  /**
+   * Returns the transaction if its keys are as it has read them. It cannot be wounded afterwards.
+   */
   #confirm(request: Pick<PrepareRequest, 'id' | 'grant'>): Active | undefined {
     const active = this.#find(request);
     if (active === undefined || !this.#executesAll(active.keys)) return undefined;

@@ -70,6 +70,8 @@ export class StartingStore implements Store {
   readonly partitioning: Store['partitioning'] = {
     admit: (keyspace) => this.#requireNode().partitioning.admit(keyspace),
     refusal: (keyspace) => this.node?.partitioning.refusal(keyspace),
+    commitsAcrossGroups: (keyspace) =>
+      this.node?.partitioning.commitsAcrossGroups(keyspace) ?? false,
     isGathered: (keyspace) => this.node?.partitioning.isGathered(keyspace) ?? false,
     mayWait: (keyspace) => this.node?.partitioning.mayWait(keyspace) ?? false,
     gather: (keyspace) => this.#requireNode().partitioning.gather(keyspace),

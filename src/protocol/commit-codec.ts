@@ -72,12 +72,18 @@ export const LOCK_REPLY = optional(
   }),
 );
 
+type FieldsOfKind<T, Kind> = T extends { readonly kind: infer Kinds }
+  ? Kind extends Kinds
+    ? Fields<Omit<T, 'kind'>>
+    : never
+  : never;
+
 function byKind<T extends { readonly kind: string }>(
-  table: { readonly [Kind in T['kind']]: Fields<Omit<T & { readonly kind: Kind }, 'kind'>> },
+  table: { readonly [Kind in T['kind']]: FieldsOfKind<T, Kind> },
 ): Codec<T> {
   const kinds = indexIn(Object.keys(table), 'kind');
   const entries = Object.entries<Fields<object>>(table);
-  const codecs = new Map(entries.map(([kind, fields]) => [kind, record(fields)]));
+  const codecs = new Map(entries.map(([kind, fields]) => [kind, record<object>(fields)]));
   return {
     write(w, value) {
       kinds.write(w, value.kind);

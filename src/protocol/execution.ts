@@ -66,6 +66,13 @@ export interface ProposalRequest {
   /** Whether the command is one read, which need not wait for the reads of other replica groups. */
   readonly isSingleRead?: boolean | undefined;
   /**
+   * `declared`: listKeys() has keys of several slots. `refused`: a leader has declined the
+   * transaction because it has used a slot of another replica group.
+   */
+  readonly otherSlots?: 'declared' | 'refused' | undefined;
+  /** Yields the keys that a transaction declares or watches. Each is valid until the next. */
+  listKeys?(): Iterable<Buffer>;
+  /**
    * This method runs the command without the log, if there is no majority when its turn comes. It
    * never rejects. Undefined if the command must fail then.
    */

@@ -29,4 +29,3 @@ export function readGroupId(r: ByteReader): GroupId {
   }
   return { keyspace, members };
 }
-

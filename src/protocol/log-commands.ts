@@ -8,7 +8,8 @@ import { readVector, writeVector } from '../causality/version-vector.ts';
 import type { MemberIndex } from './addressing.ts';
 import type { TransactionOutcome, WaitedKey } from './execution.ts';
 import { oneOf, readDot, readMany, readSlot, writeDot } from './field-codec.ts';
-import { type EntryRange, readGroupId, writeGroupId } from './log-messages.ts';
+import { readGroupId, writeGroupId } from './group-id.ts';
+import type { EntryRange } from './log-messages.ts';
 import { readWriteRequest, writeWriteRequest } from './message-codec.ts';
 import {
   readGetOutcome,

@@ -27,13 +27,13 @@
 //
 // Numbers without a type are varints.
 
-import { COMMIT_RECORDS } from './commit-codec.ts';
-import type { CommitRecord } from './commit-messages.ts';
-import { type GroupId, readGroupId, writeGroupId } from './group-id.ts';
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
 import type { MemberIndex } from './addressing.ts';
+import { COMMIT_RECORDS } from './commit-codec.ts';
+import type { CommitRecord } from './commit-messages.ts';
 import { readKeyspace, readMany } from './field-codec.ts';
+import { type GroupId, readGroupId, writeGroupId } from './group-id.ts';
 
 export type { GroupId };
 
@@ -343,7 +343,9 @@ export function readLogReply(r: ByteReader, kind: LogReply['kind']): LogReply {
   return { kind, term, isTrusted, count: r.varint(), newer: r.bytes() };
 }
 
-/** These are added to the epoch of an entry that has the optional parts. No real epoch is as high. */
+/**
+ * These are added to the epoch of an entry that has the optional parts. No real epoch is as high.
+ */
 const HAS_REPLIES = 2 ** 32;
 const HAS_RECORDS = 2 ** 33;
 

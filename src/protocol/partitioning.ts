@@ -5,6 +5,8 @@ import type { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
 
 export interface Partitioning {
+  /** Whether the keyspace has several replica groups, and all nodes can commit across groups. */
+  commitsAcrossGroups(keyspace: KeyspaceNumber): boolean;
   /**
    * Admits an atomic request across slots. Returns CROSS_SLOT or KEYSPACE_GATHERING if it must be
    * rejected. Otherwise all slots of the keyspace are in one replica group, and the request may run

@@ -10,9 +10,9 @@
 // Source: Ongaro, Ousterhout: "In Search of an Understandable Consensus Algorithm" (ATC 2014).
 // A position contains its term and is never used twice, so it replaces Raft's pair (term, index).
 
-import { sizeOfCommitPart } from '../protocol/commit-messages.ts';
 import { assert } from '../base/assert.ts';
 import { termOf } from '../causality/position.ts';
+import { sizeOfCommitPart } from '../protocol/commit-messages.ts';
 import type { AppendRequest, LogEntry } from '../protocol/log-messages.ts';
 
 export interface LogState {

@@ -102,6 +102,11 @@ export class Partitioner implements Partitioning {
     return refusal ?? this.#choosing.get(keyspace);
   }
 
+  commitsAcrossGroups(keyspace: KeyspaceNumber): boolean {
+    const { topology } = this.#dependencies.map;
+    return !isOneGroup(topology, topology.keyspace(keyspace));
+  }
+
   isGathered(keyspace: KeyspaceNumber): boolean {
     const { isChoosing, refusal } = this.#verdictOf(keyspace);
     return !isChoosing && refusal === undefined;

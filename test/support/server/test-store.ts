@@ -119,6 +119,7 @@ export class TestStore implements Store, ClusterInfo {
   partitioning: Store['partitioning'] = {
     admit: () => undefined,
     refusal: () => undefined,
+    commitsAcrossGroups: () => false,
     isGathered: () => false,
     mayWait: () => false,
     gather: (keyspace) => this.partitioning.refusal(keyspace),

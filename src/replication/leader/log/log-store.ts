@@ -17,14 +17,13 @@ import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { readKeyspace, readMany } from '../../../protocol/field-codec.ts';
+import { readGroupId, writeGroupId } from '../../../protocol/group-id.ts';
 import { PURGE_KEYSPACE } from '../../../protocol/keyspace.ts';
 import {
   type GroupId,
   type LogEntry,
   readEntry,
-  readGroupId,
   writeEntry,
-  writeGroupId,
 } from '../../../protocol/log-messages.ts';
 import { EMPTY_LOG, type LogState } from '../../../raft/log-state.ts';
 import type { Engine, Entry } from '../../../storage/engine.ts';
