@@ -11,7 +11,7 @@ import type { Node } from '../../src/node/node.ts';
 import { Coordinator } from '../../src/replication/coordinator/coordinator.ts';
 import { BatchKeys } from '../../src/replication/leader/execution/batch-keys.ts';
 import { WriteSet } from '../../src/replication/leader/execution/write-set.ts';
-import { KeyLocks } from '../../src/replication/leader/locking/key-locks.ts';
+import { LockFreeGuard } from '../../src/replication/leader/locking/lock-free-guard.ts';
 import { Proposal } from '../../src/replication/leader/routing/proposal.ts';
 import { DEFAULT_RESP_LIMITS } from '../../src/server/resp/protocol/limits.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -420,7 +420,7 @@ test('a deferred command waits for a slow read in a batch of its own', async (t)
   await cold.write('n1', ['slow'], BLOCK_BYTES);
   await cold.evict('n1', 0);
   // The command is deferred as if its first run had met the locks of a large transaction.
-  t.mock.method(KeyLocks.prototype, 'isLocked').mock.mockImplementationOnce(() => true);
+  t.mock.method(LockFreeGuard.prototype, 'claim').mock.mockImplementationOnce(() => 'locked');
   const defer = t.mock.method(Proposal.prototype, 'refuseAsLarge').mock;
   const disk = cold.disk('n1');
   const readsBefore = disk.readsOf('table');

@@ -93,3 +93,47 @@ test('the message of a script waits for the commit of its writes', async () => {
   world.network.setQuality({});
   equal(countMessages(), subscribers.length);
 });
+
+const countCommits = () => {
+  return cluster.running().reduce((sum, node) => sum + node.metrics().log.acrossGroups.commits, 0);
+};
+
+test('a pipeline that changes groups shares its commits', async () => {
+  const before = countCommits();
+  const keys = Array.from({ length: 100 }, (_, at) => `user:${at}`);
+  const replies = await s.pipeline('n1', ...keys.map((key) => `HSET ${key} name ${key}`));
+  deepEqual(
+    replies,
+    keys.map(() => 1),
+  );
+  const commits = countCommits() - before;
+  ok(commits >= 1 && commits <= 3, `${commits} commits`);
+  deepEqual(await s.pipeline('n4', ...keys.map((key) => `HGET ${key} name`)), keys);
+});
+
+test('the pipelines of all nodes share a hot counter and a long list', async () => {
+  const rounds = Array.from({ length: 60 }, (_, at) => at);
+  const elementOf = (name: string, at: number) => `${name}:${at}`.padEnd(200, '.');
+  const pipelines = cluster.names.map((name) => {
+    const commands = rounds.flatMap((at) => [
+      `INCR ${near}hot`,
+      `RPUSH ${far}hot ${elementOf(name, at)}`,
+    ]);
+    return s.startPipeline(name, ...commands);
+  });
+  const replies = (await world.settle(Promise.all(pipelines))).flat() as number[];
+  const expected = replies.map((_, at) => 1 + Math.floor(at / 2));
+  deepEqual(
+    replies.toSorted((a, b) => a - b),
+    expected,
+  );
+  const list = (await s.run('n2', `LRANGE ${far}hot 0 -1`)) as string[];
+  for (const name of cluster.names) {
+    const own = list.filter((element) => element.startsWith(name));
+    deepEqual(
+      own,
+      rounds.map((at) => elementOf(name, at)),
+    );
+  }
+  equal(await s.run('n3', `GET ${near}hot`), '300');
+});

@@ -44,6 +44,13 @@ export function provisionalStartOf(term: number): number {
   return firstPositionOf(term) + (POSITIONS_PER_TERM / 4) * 3;
 }
 
+/**
+ * The position after which a transaction across groups numbers its writes until each group logs
+ * them. It begins the last term that a hybrid time can hold, and so follows the terms of all
+ * groups.
+ */
+export const COORDINATED_START = 2 ** 53 - POSITIONS_PER_TERM;
+
 /** Returns the highest position that the context covers, or 0 if it covers no logged write. */
 export function positionIn(context: VersionVector): number {
   for (const { actor, counter } of context) {

@@ -115,6 +115,8 @@ export interface ClusterView {
   /** The first primary that seems alive; undefined if none does. */
   leader(keyspace: Keyspace, slot: Slot): MemberIndex | undefined;
   nodeId(member: MemberIndex): NodeId;
+  /** Returns the name under which operators know the member. */
+  nameOf(member: MemberIndex): string;
   dataCenterOf(member: MemberIndex): string;
   /** The number of the member's node in dots and hints. */
   nodeNumber(member: MemberIndex): number;

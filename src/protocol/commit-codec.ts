@@ -1,9 +1,10 @@
 // Encodes the requests, answers and log records of commit-messages.ts. A request or record is the
 // u8 index of its kind in the tables below, followed by its fields in the order of the table.
 
+import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type {
-  Answer,
   CommitRecord,
+  CommitReply,
   CommitRequest,
   LockedKey,
   LockReply,
@@ -22,6 +23,7 @@ import {
   VARINT,
 } from './field-codec.ts';
 import { type GroupId, readGroupId, writeGroupId } from './group-id.ts';
+import { encodePayload, type Payload } from './payload.ts';
 
 const GROUP: Codec<GroupId> = { write: writeGroupId, read: readGroupId };
 const KEYS = list(record<SlotKey>({ slot: SLOT, key: BYTES }));
@@ -53,7 +55,12 @@ export const COMMIT_RECORDS = list(
   }),
 );
 
-export const ANSWER = indexIn<Answer>(['yes', 'no', 'undecided'], 'answer');
+const FLAG = indexIn([false, true], 'flag');
+
+export const COMMIT_REPLY = record<CommitReply>({
+  answer: indexIn(['yes', 'no', 'undecided'], 'answer'),
+  needsResolution: FLAG,
+});
 
 export const LOCK_REPLY = optional(
   record<LockReply>({
@@ -61,16 +68,32 @@ export const LOCK_REPLY = optional(
     nowMs: VARINT,
     flushedPosition: VARINT,
     firstCollectionId: VARINT,
-    isDiskFull: indexIn([false, true], 'flag'),
+    isDiskFull: FLAG,
+    coverage: indexIn(['all', 'all-but-sloppy', 'some'], 'coverage'),
     keys: list(
       record<LockedKey>({
-        obstacle: indexIn([undefined, 'active', 'prepared'], 'state of a lock'),
+        obstacle: indexIn([undefined, 'locked', 'undecided', 'moved'], 'obstacle'),
+        unreachableHome: optional(GROUP),
         object: BYTES,
         purgedTime: VARINT,
       }),
     ),
   }),
 );
+
+export function encodeWith<T>(codec: Codec<T>, value: T): Buffer {
+  const w = new ByteWriter();
+  codec.write(w, value);
+  return w.view();
+}
+
+/** Throws BAD_BYTES. The result contains views of the payload. */
+export function decodeWith<T>(codec: Codec<T>, payload: Payload): T {
+  const r = new ByteReader(encodePayload(payload));
+  const value = codec.read(r);
+  r.end();
+  return value;
+}
 
 type FieldsOfKind<T, Kind> = T extends { readonly kind: infer Kinds }
   ? Kind extends Kinds

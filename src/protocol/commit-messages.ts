@@ -13,6 +13,11 @@ export type TransactionId = string;
  */
 export type Grant = string;
 
+/**
+ * A leader takes the locks from a transaction that is neither prepared nor renewed in this time.
+ */
+export const LOCK_LEASE_MS = 2_000;
+
 /** A key or a page. */
 export interface SlotKey {
   readonly slot: Slot;
@@ -70,6 +75,15 @@ export type CommitRequest =
  */
 export type Answer = 'yes' | 'no' | 'undecided';
 
+export interface CommitReply {
+  readonly answer: Answer;
+  /**
+   * Whether the client must wait until the intent's writes are logged and copied. That is so if W
+   * exceeds a majority, and during a migration, because the other side has no marks.
+   */
+  readonly needsResolution: boolean;
+}
+
 interface OpeningRecord {
   readonly id: TransactionId;
   /** The epoch of the leader's topology when it first logged the record. */
@@ -108,13 +122,20 @@ export interface LockReply {
   /** The first of the requested ids, which are consecutive. */
   readonly firstCollectionId: number;
   readonly isDiskFull: boolean;
+  /** Which acknowledged plain writes the leader's check is certain to have found. */
+  readonly coverage: 'all' | 'all-but-sloppy' | 'some';
   /** The first keys of the request. There are fewer than requested if their objects are large. */
   readonly keys: readonly LockedKey[];
 }
 
 export interface LockedKey {
-  /** The state of the transaction that has the key instead, if any. The object is empty then. */
-  readonly obstacle: 'active' | 'prepared' | undefined;
+  /**
+   * Why the key was not locked, in which case the object is empty. `locked` and `undecided`:
+   * another transaction has it. `moved`: the group does not execute its slot.
+   */
+  readonly obstacle: 'locked' | 'undecided' | 'moved' | undefined;
+  /** With `undecided`, the group that fails to decide the other transaction. */
+  readonly unreachableHome: GroupId | undefined;
   /** The encoded object, which a majority has checked. */
   readonly object: Buffer;
   /** See SuccessorOptions.purgedTime. */

@@ -6,6 +6,8 @@ import { ERROR_CODES, KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
 import { readVector, writeVector } from '../causality/version-vector.ts';
 import type { MemberIndex } from './addressing.ts';
+import { COMMIT_REQUEST } from './commit-codec.ts';
+import type { CommitRequest } from './commit-messages.ts';
 import type { TransactionOutcome, WaitedKey } from './execution.ts';
 import { oneOf, readDot, readMany, readSlot, writeDot } from './field-codec.ts';
 import { readGroupId, writeGroupId } from './group-id.ts';
@@ -40,7 +42,20 @@ export type Command =
       readonly wait?: Wait;
     }
   | PageCommand
+  | CommitCommand
   | Barrier;
+
+/** A step of a transaction across groups. It is addressed to a group, like a barrier. */
+export interface CommitCommand {
+  readonly kind: 'commit';
+  /** Selects the settings for `lock`, `prepare` and `awaitsCopies`. */
+  readonly slot: Slot;
+  readonly request: CommitRequest;
+  /** Whether the result waits for W copies of the writes, and for the other side of a migration. */
+  readonly awaitsCopies: boolean;
+  /** The time that `lock` adds to the lease. */
+  readonly extraLeaseMs: number;
+}
 
 /** Makes a transaction wait until its keys are written (replication/leader/blocking/waiters.ts). */
 export interface Wait {
@@ -115,7 +130,7 @@ export interface ForwardedCommand {
   readonly attempt: { readonly sender: number; readonly number: number; readonly ageMs: number };
 }
 
-const COMMANDS = ['get', 'write', 'transaction', 'barrier', 'pages'] as const;
+const COMMANDS = ['get', 'write', 'transaction', 'barrier', 'pages', 'commit'] as const;
 /** Release 0a0594dd sends the second `refused` for the commands behind a declined transaction. */
 const RESULTS = [
   'found',
@@ -141,6 +156,11 @@ const IS_DECLINED = 2;
 /** Precedes a receipt in place of 0, for the previous receipt, or 1, for a new receipt. */
 const NEW_WITH_RANGE = 2;
 const SETTLED = Promise.resolve();
+
+/** Whether the command reads or writes in its slot, instead of concerning only a group's log. */
+export function usesKeys(command: Command): command is Exclude<Command, Barrier> {
+  return command.kind === 'commit' ? command.request.kind === 'lock' : command.kind !== 'barrier';
+}
 
 export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
   const w = new ByteWriter(128 * commands.length);
@@ -194,9 +214,16 @@ function writeCommand(w: ByteWriter, command: Command): void {
   }
   w.u16(command.slot);
   if (command.kind === 'write') writeWriteRequest(w, command.request);
+  else if (command.kind === 'commit') writeCommitCommand(w, command);
   else if (command.kind === 'pages') writeTask(w, command.task);
   else w.bytes(command.kind === 'get' ? command.key : encodePayload(command.transaction));
   if (command.kind === 'transaction') writeWait(w, command.wait);
+}
+
+function writeCommitCommand(w: ByteWriter, command: CommitCommand): void {
+  COMMIT_REQUEST.write(w, command.request);
+  w.u8(Number(command.awaitsCopies));
+  w.varint(command.extraLeaseMs);
 }
 
 function writeWait(w: ByteWriter, wait: Wait | undefined): void {
@@ -237,6 +264,10 @@ function readCommand(r: ByteReader): Command {
     return { ...barrier, lookup: { sender: r.varint(), numbers: readNumbers(r) } };
   }
   const slot = readSlot(r);
+  if (kind === 'commit') {
+    const request = COMMIT_REQUEST.read(r);
+    return { kind, slot, request, awaitsCopies: r.u8() !== 0, extraLeaseMs: r.varint() };
+  }
   if (kind === 'pages') return { kind, slot, task: readTask(r) };
   if (kind === 'write') {
     const request = readWriteRequest(r);

@@ -344,6 +344,10 @@ export interface WriteReceipt extends Receipt {
   readonly settled: Promise<void>;
   /** Set for a write of the log, whose further copies Transactions.countCopies() can find. */
   readonly entries?: EntryRange | undefined;
+  /**
+   * Set for a write across replica groups. Once it is settled, this has a receipt for each group.
+   */
+  readonly groups?: readonly WriteReceipt[] | undefined;
 }
 
 /** Lets the replicas omit unwanted keys. A page may still have such keys, so callers filter too. */

@@ -14,6 +14,7 @@ const PURE: readonly string[] = [
   'src/commit/',
   'src/lua/',
   'src/membership/',
+  'src/protocol/commit-messages.ts',
   'src/raft/',
   'src/ring/',
   'src/base/lz4.ts',

@@ -24,6 +24,21 @@ export interface LogCounters {
   readonly reruns: { disk: number; newer: number };
   /** Number of commands that ran without the log, because it was not available. */
   direct: number;
+  readonly acrossGroups: CoordinationCounters;
+}
+
+export interface CoordinationCounters {
+  /** Number of batches that this node has committed as their coordinator. */
+  commits: number;
+  /**
+   * Number of attempts of commands in such batches, by outcome. The last two kinds are repeated.
+   */
+  committed: number;
+  unknown: number;
+  conflict: number;
+  failure: number;
+  /** Number of records that this node has ended as a leader, in place of their coordinators. */
+  recovered: number;
 }
 
 export function createLogCounters(): LogCounters {
@@ -34,5 +49,6 @@ export function createLogCounters(): LogCounters {
     largeTransactions: 0,
     reruns: { disk: 0, newer: 0 },
     direct: 0,
+    acrossGroups: { commits: 0, committed: 0, unknown: 0, conflict: 0, failure: 0, recovered: 0 },
   };
 }

@@ -20,6 +20,7 @@ import type {
 } from '../../protocol/execution.ts';
 import { refuseDropped } from '../../protocol/keyspace.ts';
 import type { Barrier, Command } from '../../protocol/log-commands.ts';
+import { usesKeys } from '../../protocol/log-commands.ts';
 import type { GroupId, LogRequest } from '../../protocol/log-messages.ts';
 import type { Reply } from '../../protocol/messages.ts';
 import { type PageCommand, sizeOfTask } from '../../protocol/page-commands.ts';
@@ -47,6 +48,8 @@ import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { BlockedCommands } from './blocking/blocked-commands.ts';
+import { CommitCalls } from './coordination/commit-calls.ts';
+import { Coordination } from './coordination/coordination.ts';
 import { BatchRounds } from './execution/batch-rounds.ts';
 import { respondToCheck } from './execution/check-responder.ts';
 import { Group } from './group.ts';
@@ -129,23 +132,24 @@ export class ReplicatedLog {
     context.replica.marks.passBarrier = (id) => this.settle(id);
     this.#rounds = new BatchRounds(context.clock);
     const allHotPages = new HotPages(context);
-    const leaders = new Leaders(
-      {
-        context,
-        counters,
-        driver,
-        merger,
-        groups,
-        handOver,
-        allHotPages,
-        runner,
-        replies,
-        replyFinder,
-        rounds: this.#rounds,
-      },
-      recovery,
-      settle,
+    const calls = new CommitCalls(context.view, groups, (command, request) =>
+      this.#run(command, request),
     );
+    const shared = {
+      calls,
+      context,
+      counters,
+      driver,
+      merger,
+      groups,
+      handOver,
+      allHotPages,
+      runner,
+      replies,
+      replyFinder,
+      rounds: this.#rounds,
+    };
+    const leaders = new Leaders(shared, recovery, settle);
     const forwarding = new Forwarding({
       context,
       clocks,
@@ -160,6 +164,7 @@ export class ReplicatedLog {
       groups,
       leaders,
       forwarding,
+      coordination: new Coordination(shared, `${context.view.self}-${replies.sender.toString(36)}`),
       isAvailable: ({ command, home }, group) => this.#shortage(group, command, home) === undefined,
     });
     this.#blocked = this.#createBlockedCommands(context, replies.sender);
@@ -404,8 +409,7 @@ export class ReplicatedLog {
     const { view } = this.#context;
     const { keyspace: number, members } = group.id;
     const lacking = this.#shortageOfMajority(group);
-    if (lacking !== undefined || command.kind === 'get' || command.kind === 'barrier')
-      return lacking;
+    if (lacking !== undefined || command.kind === 'get' || !usesKeys(command)) return lacking;
     const keyspace = view.keyspace(number, command.slot);
     const level = command.kind === 'write' ? command.request.w : undefined;
     const w = typeof level === 'number' ? Math.min(level, keyspace.n) : level;

@@ -8,7 +8,6 @@ import type { ByteWriter } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { hasCollection } from '../../causality/object-format.ts';
-import { positionIn } from '../../causality/position.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { EMPTY_VECTOR, mergeVectors, type VersionVector } from '../../causality/version-vector.ts';
@@ -100,6 +99,11 @@ export class BatchPages {
     return this.#objectBefore(this.#recordOf(at));
   }
 
+  /** Returns the record of a page, without claiming or reading it. */
+  recordAt(at: PageAt): BatchRecord {
+    return this.#recordOf(at);
+  }
+
   /** Starts to read a page, and returns whether it is known already. */
   prefetch(at: PageAt): boolean {
     const record = this.#recordOf(at);
@@ -123,8 +127,8 @@ export class BatchPages {
     writeSet.put(record, value, size);
   }
 
-  newCollectionId(): CollectionId {
-    const id = this.writeSet.nextCollectionId();
+  newCollectionId(slot: Slot): CollectionId {
+    const id = this.writeSet.nextCollectionId(slot);
     if (this.writeSet.isLarge) (this.#newIds ??= new Set()).add(id);
     return id;
   }
@@ -132,8 +136,7 @@ export class BatchPages {
   /** Whether the newest value is a collection that a flush has ended (flushed-heads.ts). */
   isFlushed(slot: Slot, object: StoredObject): boolean {
     if (!hasCollection(object)) return false;
-    const { context, keyspace } = this.writeSet;
-    const position = positionIn(context.watermarks.keyspaceWatermarkOf(keyspace.number));
+    const position = this.writeSet.reads.flushedPositionIn(slot);
     if (position === 0) return false;
     const newest = liveSiblings(object, this.writeSet.nowMs)[0];
     return (
@@ -210,7 +213,7 @@ export class BatchPages {
     reads.read(record, at.key);
     const { object, readBytes } = record;
     // A page that arrives later from the disk is left out, because an entry may have replaced it.
-    if (object !== undefined && reads.isTrusted && reads.isOwnWrite(record)) {
+    if (object !== undefined && reads.mayCache(record)) {
       this.#hotPages.set(record, object, readBytes);
     }
     return object;

@@ -97,7 +97,7 @@ export function loadChunk(keys: BatchKeys, slot: Slot, { chunk, keepsValue, time
     const anchor = keys.pages.read({ slot, id, page: ANCHOR });
     if (anchor === undefined && !isFirst) throw interrupted();
     if (anchor !== undefined && decodeAnchor(anchor).keptUntilMs === 0) return false;
-    keys.writeSet.checkSpace();
+    keys.writeSet.checkSpace(slot);
     const keptUntilMs = isLast ? 0 : Math.ceil(keys.writeSet.nowMs) + PATIENCE_MS;
     keys.pages.write({ slot, id, page: ANCHOR }, encodeAnchor({ key, keptUntilMs, detached: [] }));
     for (const [page, bytes] of pages) keys.pages.write({ slot, id, page }, bytes);

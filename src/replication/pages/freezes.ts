@@ -37,6 +37,11 @@ export class Freezes {
     this.#byToken.set(freeze.token, { freeze, untilMs: this.#clock.monotonicMs() + forMs });
   }
 
+  /** Ends the freezes of a collection. The backup then begins it again. */
+  end(slot: Slot, id: CollectionId): void {
+    for (const { token } of this.of(slot, id)) this.#byToken.delete(token);
+  }
+
   withToken(token: number): Freeze | undefined {
     return this.#active().find((freeze) => freeze.token === token);
   }

@@ -57,7 +57,7 @@ export class WriteSetPages implements StoredPages {
 
   write(page: PageNumber, bytes: Buffer): void {
     if (this.id === NO_PAGES) {
-      this.id = this.#pages.newCollectionId();
+      this.id = this.#pages.newCollectionId(this.slot);
       this.#putAnchor({ key: this.#key, keptUntilMs: 0, detached: [] });
     }
     this.#pages.write(this.#at(page), bytes);

@@ -200,6 +200,7 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
     dataCenterOf: () => 'dc1',
     nodeId: (member) => `a${member}`.repeat(20) as NodeId,
     nodeNumber: (member) => member + 1,
+    nameOf: (member: number) => `n${member + 1}`,
     memberNumbered: (number) => number - 1,
   };
 }

@@ -48,6 +48,8 @@ export class BatchAdmission {
 
   /** Tasks on pages do not wait for an intent, because such a task finishes it. */
   #mayRun({ kind, slot }: Exclude<Command, Barrier>): boolean {
+    // The requests of a transaction across groups are admitted key by key.
+    if (kind === 'commit') return true;
     return kind === 'pages' ? this.mayExecuteIn(slot) : this.mayServe(slot);
   }
 
@@ -69,6 +71,7 @@ export class BatchAdmission {
 
   #mayPass({ above, epoch }: Barrier): boolean {
     this.requiredPosition = Math.max(this.requiredPosition, above);
-    return this.#leader.context.view.epoch >= epoch;
+    const { context, participation } = this.#leader;
+    return context.view.epoch >= epoch && participation.mayPassBarrier(epoch);
   }
 }

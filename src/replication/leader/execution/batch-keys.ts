@@ -11,11 +11,14 @@ import type { WriteOrder } from '../../../causality/successor.ts';
 import { descends } from '../../../causality/version-vector.ts';
 import { hasOnlyExpiredFields, sizeOfValue } from '../../../datatypes/envelope.ts';
 import type { Merger } from '../../../merge/merger.ts';
+import type { SlotKey } from '../../../protocol/commit-messages.ts';
 import type { FieldExpiry } from '../../../protocol/execution.ts';
+import { pageAt } from '../../../protocol/page-keys.ts';
 import type {
   GetOutcome,
   LiveValue,
   NoResponse,
+  Receipt,
   WriteOutcome,
   WriteReceipt,
   WriteRequest,
@@ -31,18 +34,17 @@ import {
   nextObject,
   replacement,
 } from '../../replica/next-object.ts';
-import type { BatchReceipts } from './batch-receipts.ts';
-import { KeyRecord, nameOfKey } from './batch-record.ts';
+import { type BatchRecord, KeyRecord, nameOfKey } from './batch-record.ts';
 import { encodedBytesMax } from './object-size.ts';
 import type { WriteSet } from './write-set.ts';
 
 /** The servers accept shorter keys. This is the limit of the format. */
-const KEY_BYTES_MAX = 2 ** 16 - 1;
+export const KEY_BYTES_MAX = 2 ** 16 - 1;
 
 interface Quorums {
   /** Which acknowledged writes the check is certain to find. */
   readonly coverage: ReadCoverage;
-  readonly receipts: BatchReceipts;
+  readonly receipts: { readonly read: Receipt; readonly write: WriteReceipt };
 }
 
 export class BatchKeys {
@@ -67,6 +69,12 @@ export class BatchKeys {
   /** Records that the current command has written the expiry of fields. */
   noteFieldExpiry(slot: Slot, key: Buffer, expiry: FieldExpiry): void {
     this.writeSet.noteFieldExpiry(this.#read(slot, key).at, expiry);
+  }
+
+  /** Returns the record of a key or page, without claiming or reading it. */
+  recordAt(at: SlotKey): BatchRecord {
+    const page = pageAt(at);
+    return page === undefined ? this.#recordOf(at.slot, at.key) : this.pages.recordAt(page);
   }
 
   /** Starts to read a key without claiming it, and returns whether it is known already. */
@@ -277,15 +285,16 @@ export class BatchKeys {
   }
 
   #store(record: KeyRecord, decision: DecidedWrite, order: WriteOrder) {
-    const { context, isDiskFull, keyspace } = this.writeSet;
-    if (isDiskFull && needsSpace(decision)) this.writeSet.checkSpace();
+    const { keyspace, reads } = this.writeSet;
+    const isDiskFull = this.writeSet.isDiskFullIn(record.slot);
+    if (isDiskFull && needsSpace(decision)) this.writeSet.checkSpace(record.slot);
     const known = this.#current(record);
     const hasOrder = !keyspace.isLinearizable && mayOrder(keyspace, known, true);
     const next = nextObject(keyspace, known, decision, {
       author: this.writeSet,
       order: hasOrder ? order : undefined,
       mayCount: !keyspace.isLinearizable,
-      purgedTime: context.watermarks.coveredTime(record),
+      purgedTime: reads.purgedTimeOf(record),
       nowMs: this.writeSet.nowMs,
     });
     try {

@@ -6,6 +6,7 @@
 import { assert } from '../../../base/assert.ts';
 import { ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
+import type { Slot } from '../../../base/ids.ts';
 import { hasCounter } from '../../../causality/counter.ts';
 import { isSameDot } from '../../../causality/dot.ts';
 import { decodeObject } from '../../../causality/object-format.ts';
@@ -18,12 +19,12 @@ import { HeadCache } from '../../../datatypes/head-cache.ts';
 import type { KeyAt } from '../../../protocol/addressing.ts';
 import { ItemReader } from '../../../protocol/batch-items.ts';
 import { type Keyspace, mergeCopies } from '../../../protocol/keyspace.ts';
-import { pageAt } from '../../../protocol/page-keys.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
 import { BatchLoads, type CopyRequest, type SlowReads } from './batch-loads.ts';
-import { type BatchRecord, nameOfKey, nameOfPage } from './batch-record.ts';
+import { type BatchRecord, nameOfSlotKey } from './batch-record.ts';
 import { type Copy, peekCopy } from './local-copies.ts';
 import type { LoggedObject, Overlay } from './overlay.ts';
+import type { Reads } from './reads.ts';
 
 /** A part of a check takes no further key once it has this size. */
 const PART_BYTES = 1024 * 1024;
@@ -43,8 +44,7 @@ interface ReadOptions {
   readonly slowReads: SlowReads | undefined;
 }
 
-export class BatchReads {
-  /** The highest position that any object or watermark claims to have seen. */
+export class BatchReads implements Reads {
   highestPosition = 0;
   /** Whether the local copies of all keys count (raft/majority.ts). */
   isTrusted = true;
@@ -93,7 +93,22 @@ export class BatchReads {
     return this.sequence <= this.context.engine.durableSequence();
   }
 
-  /** Begins to read a record. If its copy is on disk, load() completes it. */
+  nowMs(): number {
+    return this.context.view.wallMs();
+  }
+
+  mayCache(record: BatchRecord): boolean {
+    return this.isTrusted && this.isOwnWrite(record);
+  }
+
+  purgedTimeOf(record: BatchRecord): number {
+    return this.context.watermarks.coveredTime(record);
+  }
+
+  flushedPositionIn(_slot: Slot): number {
+    return positionIn(this.context.watermarks.keyspaceWatermarkOf(this.keyspace.number));
+  }
+
   read(record: BatchRecord, key: Buffer): void {
     assert(record.state === 'unread', 'a batch reads a key once');
     const { name } = record;
@@ -107,7 +122,6 @@ export class BatchReads {
     if (copy !== 'loading') this.#complete(record, copy, logged);
   }
 
-  /** Completes a record with an object that needs no check. */
   adopt(record: BatchRecord, object: StoredObject, bytes: number): void {
     assert(record.state !== 'read', 'only a check changes what a batch has read');
     record.state = 'read';
@@ -117,7 +131,6 @@ export class BatchReads {
     this.#set(record, object);
   }
 
-  /** Makes load() wait for the promise, which must not reject. */
   waitFor(work: Promise<unknown>): void {
     this.#openLoads().waitFor(work);
   }
@@ -134,10 +147,6 @@ export class BatchReads {
     return isDurable;
   }
 
-  /**
-   * Resolves when no record is loading. A record is unread again if its read is slow, or if the
-   * objects have grown beyond `bytesMax`.
-   */
   load(bytesMax: number): Promise<void> {
     this.hasLoaded = true;
     return this.#openLoads().finish(() => this.bytes <= bytesMax);
@@ -218,8 +227,7 @@ export class BatchReads {
     for (const items of newer) {
       for (const reader = new ItemReader(this.keyspace.number, items); reader.next(); ) {
         const key = reader.key.view();
-        const page = pageAt({ slot: reader.key.slot, key });
-        const record = this.records.get(page === undefined ? nameOfKey(key) : nameOfPage(page));
+        const record = this.records.get(nameOfSlotKey({ slot: reader.key.slot, key }));
         if (record?.object === undefined) continue;
         const encoded = reader.value.view();
         const theirs = decodeObject(encoded);

@@ -8,7 +8,8 @@ import { type ByteWriter, LOOP_BYTES_MAX } from '../../../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { StoredObject } from '../../../causality/stored-object.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
-import type { PageAt } from '../../../protocol/page-keys.ts';
+import type { SlotKey } from '../../../protocol/commit-messages.ts';
+import { type PageAt, pageAt } from '../../../protocol/page-keys.ts';
 import type { MergedValues } from '../../quorum/merged-values.ts';
 import { ITEM_HEAD_BYTES } from '../log/items.ts';
 
@@ -32,6 +33,11 @@ export function nameOfPage({ slot, id, page }: PageAt): string {
     (page / 2 ** 16) & 0xffff,
     (page / 2 ** 32) & 0xffff,
   );
+}
+
+export function nameOfSlotKey(at: SlotKey): string {
+  const page = pageAt(at);
+  return page === undefined ? nameOfKey(at.key) : nameOfPage(page);
 }
 
 export abstract class BatchRecord<Version = unknown> implements SlotAt {

@@ -14,6 +14,7 @@ import type { TransactionRunner } from '../../../protocol/execution.ts';
 import type { Result } from '../../../protocol/log-commands.ts';
 import { runPageTask } from '../../pages/page-tasks.ts';
 import { Wakeups } from '../blocking/wakeups.ts';
+import { CommitRequests } from '../locking/commit-requests.ts';
 import { type Proposal, waitOf } from '../routing/proposal.ts';
 import type { BatchKeys } from './batch-keys.ts';
 import { isLeading } from './leader-state.ts';
@@ -35,6 +36,8 @@ const BATCH_MS = 20;
 const LARGE_AFTER = { first: { ms: 50, runs: 16 }, again: { ms: 5, runs: 1 } };
 /** The reply to a barrier gets the position of its entry later. */
 const PASSED: Result = { kind: 'passed', position: 0 };
+/** A request of a transaction across groups gets its answer when the batch is logged. */
+const UNANSWERED: Result = { kind: 'refused' };
 
 export class BatchRun {
   readonly keys: BatchKeys;
@@ -47,6 +50,8 @@ export class BatchRun {
   visitedCount = 0;
   /** Undefined until the run meets a blocked command. */
   wakeups: Wakeups | undefined;
+  /** Undefined until the run meets a request of a transaction across groups. */
+  commitRequests: CommitRequests | undefined;
   /** The slots that each proposal has written to. They are recorded only during a migration. */
   writtenSlots: Map<Proposal, ReadonlySet<Slot>> | undefined;
   /**
@@ -110,7 +115,8 @@ export class BatchRun {
   }
 
   get #isFull(): boolean {
-    const { bytes, reads } = this.writeSet;
+    const { reads } = this.writeSet;
+    const bytes = this.writeSet.bytes + (this.commitRequests?.entryBytes ?? 0);
     if (this.wakeups?.isFull) return true;
     return this.executed.length > 0 && (bytes >= BATCH_BYTES || reads.bytes >= BATCH_READ_BYTES);
   }
@@ -151,9 +157,13 @@ export class BatchRun {
     writeSet.beginCommand();
     this.#recordCountBefore = writeSet.reads.records.size;
     if (command.kind === 'barrier') return PASSED;
-    this.#execution.begin(proposal, command.slot);
+    if (command.kind !== 'commit') this.#execution.begin(proposal, command.slot);
     try {
       switch (command.kind) {
+        case 'commit':
+          this.commitRequests ??= new CommitRequests(this.#batch, keys);
+          this.commitRequests.take(proposal, command, BATCH_READ_BYTES);
+          return UNANSWERED;
         case 'get':
           return keys.get(command.slot, command.key);
         case 'write':

@@ -13,6 +13,7 @@ import { assert } from '../../../base/assert.ts';
 import type { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { commandLimits } from '../../../datatypes/command-memory.ts';
+import { usesKeys } from '../../../protocol/log-commands.ts';
 import type { QuorumRequirement } from '../../../protocol/quorum-requirement.ts';
 import { lastOf } from '../../../raft/log-state.ts';
 import { BatchPages } from '../../pages/batch-pages.ts';
@@ -193,7 +194,7 @@ export class Batch implements RunningBatch {
     this.#run?.writeSet.discard();
     this.#coverage = undefined;
     const start = lastOf(group.log);
-    const writeSet = new WriteSet({ reads, guard, start, ids, diskFull: this.#diskFull });
+    const writeSet = new WriteSet({ reads, guard, start, ids, diskFullIn: () => this.#diskFull });
     const pages = new BatchPages(writeSet, hotPages, freezes);
     this.#run = new BatchRun(this, new BatchKeys(pages, this.leader.merger, this));
     return this.#run;
@@ -220,8 +221,9 @@ export class Batch implements RunningBatch {
   }
 
   /** The commit of an entry confirms the term too, so only a run that merely reads must ask. */
-  #mustConfirmTerm({ slots, writeSet }: BatchRun): boolean {
-    return !this.#isConfirmed && writeSet.isEmpty && slots.length > 0;
+  #mustConfirmTerm({ commitRequests, slots, writeSet }: BatchRun): boolean {
+    const hasRead = slots.length > 0 || commitRequests?.needsConfirmation === true;
+    return !this.#isConfirmed && writeSet.isEmpty && hasRead;
   }
 
   #fail(failure: BatchFailure): BatchFailure {
@@ -236,6 +238,6 @@ export class Batch implements RunningBatch {
 }
 
 function firstSlotOf(proposals: readonly Proposal[]): Slot | undefined {
-  for (const { command } of proposals) if (command.kind !== 'barrier') return command.slot;
+  for (const { command } of proposals) if (usesKeys(command)) return command.slot;
   return undefined;
 }

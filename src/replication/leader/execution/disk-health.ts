@@ -6,6 +6,12 @@ import { transferMs } from '../../load/admission.ts';
 import type { Batch } from './batch.ts';
 import type { LeaderState } from './leader-state.ts';
 
+export const DISK_FULL = new KvorumError(
+  'DISK_FULL',
+  'too few replicas of the key have free disk space',
+  'Nothing was written. Delete keys, or give the nodes more disk space.',
+);
+
 /** Returns the error for writes that need space, or `only-here` if another leader would do. */
 export function diskFullErrorOf({ context, group }: LeaderState) {
   const others = group.liveOthers();
@@ -14,8 +20,7 @@ export function diskFullErrorOf({ context, group }: LeaderState) {
   for (const member of others) if (!context.view.isDiskFull(member)) roomy += 1;
   if (roomy >= group.majority) return isFull ? 'only-here' : undefined;
   if (!isFull && (roomy + 1 >= group.majority || roomy === others.length)) return undefined;
-  const fix = 'Nothing was written. Delete keys, or give the nodes more disk space.';
-  return new KvorumError('DISK_FULL', 'too few replicas of the key have free disk space', fix);
+  return DISK_FULL;
 }
 
 /** Returns what has waited for the disk for longer than a request may take. */

@@ -13,7 +13,9 @@ import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../../causality/position.ts';
+import { type LockHolder, LockTable } from '../../../commit/lock-table.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
+import type { CommitRecord } from '../../../protocol/commit-messages.ts';
 import { mayExecute } from '../../../raft/leader.ts';
 import { lastOf } from '../../../raft/log-state.ts';
 import type { Backlog } from '../../../raft/state.ts';
@@ -23,6 +25,7 @@ import type { Group, Leadership } from '../group.ts';
 import { type BatchScheduler, LargeTransaction } from '../locking/large-transaction.ts';
 import { LargeTransactions } from '../locking/large-transactions.ts';
 import { LockFreeGuard } from '../locking/lock-free-guard.ts';
+import { Participation } from '../locking/participation.ts';
 import { LeaderLog } from '../log/leader-log.ts';
 import type { RunningTransaction } from '../log-counters.ts';
 import { copyOf } from '../routing/client-queue.ts';
@@ -69,6 +72,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
   readonly leader: LeaderState;
   readonly #group: Group;
   readonly #guard: LockFreeGuard;
+  readonly #participation: Participation;
   readonly #pacer: BatchPacer;
   readonly #logged: LoggedBatches;
   readonly #end = Promise.withResolvers<void>();
@@ -90,6 +94,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     assert(group.leadership === undefined && group.log.term === term, 'a term has one leader');
     this.term = term;
     this.ended = this.#end.promise;
+    const locks = new LockTable((holder) => this.#noteReleased(holder));
     this.leader = {
       ...dependencies,
       group,
@@ -99,12 +104,19 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
       hotPages: dependencies.allHotPages.open(),
       ids: { last: 0 },
       large: new LargeTransactions({
-        clock: context.clock,
-        begin: (proposal) => new LargeTransaction(this, proposal),
+        context,
+        locks,
+        begin: (proposal, holder) => new LargeTransaction(this, proposal, holder),
         resume: (proposals, keys) => this.#resume(proposals, keys),
       }),
+      locks,
       log: new LeaderLog(dependencies, group, () => this.onProgress()),
       overlay: new Overlay(),
+      participation: {
+        mayPassBarrier: (epoch) => this.#participation.mayPassBarrier(epoch),
+        errorOf: (holder) => this.#participation.errorOf(holder),
+        entryBytesOf: (request) => this.#participation.entryBytesOf(request),
+      },
       slowReads: new SlowReads(context, (keys) => this.#resume([], [keys])),
       waiters: new Waiters({
         context,
@@ -115,6 +127,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     };
     this.#group = group;
     this.#guard = new LockFreeGuard(this.leader);
+    this.#participation = new Participation(this.leader, (each) => this.#resume([each], []));
     this.#pacer = new BatchPacer(context, group);
     this.#logged = new LoggedBatches(this.leader);
     dependencies.counters.electionsWon += 1;
@@ -247,6 +260,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     this.leader.rounds.finish(this);
     this.leader.waiters.close();
     this.leader.large.close();
+    this.#participation.close();
     for (const beginTurn of this.#turns.splice(0)) beginTurn();
     this.#logged.close();
     // The proposals of a running batch are refused when it returns, and the queue only after them.
@@ -302,7 +316,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     this.#pacer.noteBatchStart();
     let end = await batch.prepare();
     while (end === 'checked' && !batch.isValid()) end = await batch.prepare();
-    if (end === 'checked') this.logBatch(batch, batch.run.writeSet.encode());
+    if (end === 'checked') this.#answerAndLog(batch);
     this.#batch = undefined;
     this.#pacer.noteBatch(batch);
     const { left, proposals, reads } = batch;
@@ -327,12 +341,31 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     else this.#resume([], [keys]);
   }
 
-  logBatch(batch: Batch, writes: EncodedWrites): void {
+  #answerAndLog(batch: Batch): void {
+    const { commitRequests, writeSet } = batch.run;
+    const records = commitRequests && this.#participation.answer(batch, commitRequests);
+    this.logBatch(batch, writeSet.encode(), records);
+    if (commitRequests !== undefined) this.#participation.releaseEnded();
+  }
+
+  /** Resumes whatever waits for the locks, after the step that has released them. */
+  #noteReleased(holder: LockHolder): void {
+    const isLarge = this.leader.large.hasHolder(holder);
+    void Promise.resolve().then(() => {
+      if (!this.isLeading) return;
+      this.#participation.resumeWaiting();
+      if (!isLarge) this.leader.large.resumeWaiting(holder.names);
+    });
+  }
+
+  logBatch(batch: Batch, writes: EncodedWrites, records?: readonly CommitRecord[]): void {
     assert(this.isLeading && this.#batch === batch, 'a batch is logged during its turn');
     this.#wasReadOnly = false;
-    const outcome = this.#logged.add(batch, writes);
+    const outcome = this.#logged.add(batch, writes, records);
     if (outcome === 'read-only') this.#wasReadOnly = true;
     else if (outcome === 'appended') this.isAppending = !this.#pacer.mayOverlap;
+    // The participant has counted on the entry. The next term begins with what the log has.
+    else if (records !== undefined) this.resign(outcome.message);
     else if (outcome.code !== 'OVERLOADED') void this.retire(outcome.message);
   }
 

@@ -1,12 +1,16 @@
 // What the batches of a leader share: the parts of its node, and the state of its term.
 
+import type { KvorumError } from '../../../base/errors.ts';
+import type { LockHolder, LockTable } from '../../../commit/lock-table.ts';
 import type { Merger } from '../../../merge/merger.ts';
+import type { CommitRequest, LockRequest } from '../../../protocol/commit-messages.ts';
 import type { TransactionRunner } from '../../../protocol/execution.ts';
 import { lastOf } from '../../../raft/log-state.ts';
 import type { Freezes } from '../../pages/freezes.ts';
 import type { HotPages, LeaderPages } from '../../pages/hot-pages.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
 import type { Waiters } from '../blocking/waiters.ts';
+import type { CommitCalls } from '../coordination/commit-calls.ts';
 import type { Group } from '../group.ts';
 import type { Groups } from '../groups.ts';
 import type { LargeTransactions } from '../locking/large-transactions.ts';
@@ -24,6 +28,7 @@ import type { CollectionIds } from './write-set.ts';
 
 export interface BatchDependencies {
   readonly context: ReplicationContext;
+  readonly calls: CommitCalls;
   readonly counters: LogCounters;
   readonly driver: Driver;
   readonly merger: Merger;
@@ -37,6 +42,16 @@ export interface BatchDependencies {
   readonly runner: () => TransactionRunner | undefined;
 }
 
+/** What a batch knows about the transactions across groups (locking/participation.ts). */
+export interface OpenTransactions {
+  /** See Participant.mayPassBarrier(). */
+  mayPassBarrier(epoch: number): boolean;
+  /** Returns the error for the keys of a holder that cannot be expected to release them soon. */
+  errorOf(holder: LockHolder): KvorumError | undefined;
+  /** Returns at least the size that the answer adds to the entry. */
+  entryBytesOf(request: Exclude<CommitRequest, LockRequest>): number;
+}
+
 export interface LeaderState extends BatchDependencies {
   readonly group: Group;
   readonly term: number;
@@ -45,8 +60,10 @@ export interface LeaderState extends BatchDependencies {
   readonly hotPages: LeaderPages;
   readonly ids: CollectionIds;
   readonly large: LargeTransactions;
+  readonly locks: LockTable;
   readonly log: LeaderLog;
   readonly overlay: Overlay;
+  readonly participation: OpenTransactions;
   readonly slowReads: SlowReads;
   readonly waiters: Waiters;
 }

@@ -6,6 +6,7 @@
 import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
+import type { CommitRecord } from '../../../protocol/commit-messages.ts';
 import type { Result } from '../../../protocol/log-commands.ts';
 import type { QuorumRequirement } from '../../../protocol/quorum-requirement.ts';
 import { isEverywhere } from '../../../raft/leader.ts';
@@ -61,12 +62,16 @@ export class LoggedBatches {
    * Logs a valid batch, and returns whether it has needed an entry. If the disk rejects the entry,
    * this refuses or fails the proposals, and returns the error.
    */
-  add(batch: Batch, writes: EncodedWrites): 'appended' | 'read-only' | KvorumError {
+  add(
+    batch: Batch,
+    writes: EncodedWrites,
+    records: readonly CommitRecord[] | undefined,
+  ): 'appended' | 'read-only' | KvorumError {
     const { counters, group, replies, waiters } = this.#leader;
     const { receipts, run } = batch;
     const { executed, writeSet, writtenSlots } = run;
     batch.markLogged();
-    let hasEntry = !writeSet.isEmpty;
+    let hasEntry = !writeSet.isEmpty || records !== undefined;
     for (const proposal of executed) {
       waiters.remove(proposal);
       if (proposal.command.kind !== 'barrier') continue;
@@ -76,7 +81,8 @@ export class LoggedBatches {
       hasEntry ||= lookup !== undefined || epoch > epochOf(group.log);
     }
     const marker = hasEntry ? replies.newAttempt() : undefined;
-    const error = marker && this.#append(run, writes, marker);
+    const error =
+      marker && this.#append(run, writes, marker, records?.length ? records : undefined);
     if (error !== undefined) return error;
     const position = lastOf(group.log);
     run.wakeups?.noteLogged(writes.records);
@@ -96,14 +102,19 @@ export class LoggedBatches {
     return hasEntry ? 'appended' : 'read-only';
   }
 
-  #append({ executed, keys }: BatchRun, writes: EncodedWrites, marker: Attempt) {
+  #append(
+    { executed, keys }: BatchRun,
+    writes: EncodedWrites,
+    marker: Attempt,
+    records: readonly CommitRecord[] | undefined,
+  ) {
     const { group, log, overlay } = this.#leader;
     const { items } = writes;
     const position = Math.max(writes.position, lastOf(group.log) + 1);
     const replies = encodeReplies(executed, { itemBytes: items.length, marker });
     try {
       // Whether there is room for the data was decided before the batch.
-      log.append({ position, items, replies }, 'upkeep');
+      log.append({ position, items, replies, records }, 'upkeep');
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
       // After a write stall, the proposals come back until a flush has made room.
@@ -167,8 +178,12 @@ export class LoggedBatches {
   /** Whether the other side of a migration has the proposal's writes, if it must. */
   #isCopied(proposal: Proposal, batch: LoggedBatch): boolean {
     const { group, handOver, log } = this.#leader;
-    if (log.copies.isEmpty || log.copies.isCopied(batch.position)) return true;
+    if (log.copies.isEmpty) return true;
     const slots = batch.writtenSlots?.get(proposal);
+    // The writes of a repeated request are in an earlier entry.
+    if (proposal.command.kind === 'commit' && !slots)
+      return log.copies.isCopiedUpTo(batch.position);
+    if (log.copies.isCopied(batch.position)) return true;
     if (slots === undefined) return false;
     for (const slot of slots) if (handOver.sidesOf(group, slot).length > 0) return false;
     return true;

@@ -8,6 +8,7 @@ import { liveSiblings } from '../../../causality/siblings.ts';
 import { commandLimits } from '../../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../../datatypes/envelope.ts';
 import type { HeadCache } from '../../../datatypes/head-cache.ts';
+import type { SlotKey } from '../../../protocol/commit-messages.ts';
 import type {
   Execution,
   FieldExpiryListener,
@@ -58,9 +59,11 @@ export interface RunningBatch {
   readonly runsAlone: number;
 }
 
-interface SlotKey {
-  readonly slot: Slot;
-  readonly key: Buffer;
+/** What a transaction needs from its batch, which a leader or a coordinator runs. */
+interface ExecutingBatch {
+  readonly guard: Pick<BatchGuard, 'awaitRunningBatch'>;
+  readonly admission: Pick<BatchAdmission, 'mayServe'>;
+  readonly runs: number;
 }
 
 export class TransactionExecution implements Execution {
@@ -68,7 +71,7 @@ export class TransactionExecution implements Execution {
   readonly nowMs: number;
   /** The slots that the run has used. A slot may occur several times. */
   readonly slots: Slot[] = [];
-  readonly #batch: RunningBatch;
+  readonly #batch: ExecutingBatch;
   readonly #keys: BatchKeys;
   readonly #writeSet: WriteSet;
   /** The slots that transactions have used beyond their first. */
@@ -82,7 +85,7 @@ export class TransactionExecution implements Execution {
   #isDeclined = false;
   #admission: ReturnType<Partitioning['admit']> | 'unasked' = 'unasked';
 
-  constructor(batch: RunningBatch, keys: BatchKeys) {
+  constructor(batch: ExecutingBatch, keys: BatchKeys) {
     this.keyspace = keys.writeSet.keyspace;
     this.nowMs = keys.writeSet.nowMs;
     this.#batch = batch;
@@ -169,7 +172,8 @@ export class TransactionExecution implements Execution {
 
   awaitRunningCommands(): Promise<void> {
     this.requireLargeTransaction();
-    return this.#batch.guard.awaitRunningBatch!();
+    // A coordinator gets its locks at the end of a leader's batch, when no command is running.
+    return this.#batch.guard.awaitRunningBatch?.() ?? Promise.resolve();
   }
 
   undo(): void {

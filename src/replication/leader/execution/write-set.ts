@@ -7,9 +7,10 @@
 import { assert } from '../../../base/assert.ts';
 import { ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
+import type { Slot } from '../../../base/ids.ts';
 import type { Dot } from '../../../causality/dot.ts';
 import { writeObject } from '../../../causality/object-format.ts';
-import { LOG, lastPositionOf, provisionalStartOf, termOf } from '../../../causality/position.ts';
+import { LOG, lastPositionOf, termOf } from '../../../causality/position.ts';
 import { commandLimits } from '../../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../../datatypes/envelope.ts';
 import { DirtyNodes } from '../../../datatypes/tree/dirty-nodes.ts';
@@ -22,9 +23,9 @@ import {
 import type { Keyspace } from '../../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
 import type { Author } from '../../replica/next-object.ts';
-import type { BatchReads } from './batch-reads.ts';
 import type { BatchRecord } from './batch-record.ts';
 import type { EncodedWrites } from './overlay.ts';
+import type { Reads } from './reads.ts';
 import { UndoLog } from './undo-log.ts';
 
 /** Maximum size of the collections that one transaction creates. */
@@ -38,16 +39,28 @@ const scratch = new ByteWriter();
 
 /**
  * Why a command cannot finish in its batch. `large`: it must run as a large transaction. `locked`:
- * it needs a key of such a transaction. `slow`: it needs a slow read of the disk.
+ * it needs a locked key. `slow`: it needs a slow read of the disk.
  */
 export type Obstacle = 'large' | 'locked' | 'slow';
 
 /** Decides which keys and pages the commands of a batch may use. */
 export interface KeyGuard {
-  /** Whether the batch is a large transaction, whose positions are provisional. */
+  /** Whether the batch is a single transaction that may take long. */
   readonly isLarge: boolean;
-  /** Returns undefined if the key or page may be used. A large transaction thereby locks it. */
-  claim(name: string): Obstacle | undefined;
+  /** Set if the batch runs beside the log, and gets its final positions later. */
+  readonly provisional?: ProvisionalPositions;
+  /**
+   * Returns undefined if the key or page may be used, and an error if the command must fail. A
+   * large transaction thereby locks it.
+   */
+  claim(name: string): Obstacle | KvorumError | undefined;
+}
+
+export interface ProvisionalPositions {
+  /** The position after which the writes are numbered. */
+  readonly start: number;
+  /** Returns undefined if Reads.load() must fetch an id first. */
+  takeCollectionId(slot: Slot): CollectionId | undefined;
 }
 
 /** The highest id that a leader has given to a collection, also in runs that were not logged. */
@@ -56,19 +69,19 @@ export interface CollectionIds {
 }
 
 export interface WriteSetOptions {
-  readonly reads: BatchReads;
+  readonly reads: Reads;
   readonly guard: KeyGuard;
   /** The last position in the log. */
   readonly start: number;
   readonly ids: CollectionIds;
-  /** The error for writes that need disk space, if the group has none. */
-  readonly diskFull: KvorumError | undefined;
+  /** Returns the error for writes that need disk space, if the slot's group has none. */
+  readonly diskFullIn: (slot: Slot) => KvorumError | undefined;
 }
 
 export class WriteSet implements Author {
   readonly context: ReplicationContext;
   readonly keyspace: Keyspace;
-  readonly reads: BatchReads;
+  readonly reads: Reads;
   readonly nowMs: number;
   /** The position after which the writes are numbered. No object that is used has a later one. */
   readonly base: number;
@@ -103,7 +116,7 @@ export class WriteSet implements Author {
   #savepoint: { readonly undo: UndoLog; undoLength: number; editCount: number } | undefined;
   /** Counts the checkpoints. A record needs only one undo step between two of them. */
   #checkpoint = 1;
-  #state: 'open' | 'encoded' | 'discarded' = 'open';
+  #state: 'open' | 'resolving' | 'encoded' | 'discarded' = 'open';
 
   constructor(options: WriteSetOptions) {
     const { guard, reads, start } = options;
@@ -111,8 +124,8 @@ export class WriteSet implements Author {
     this.context = reads.context;
     this.keyspace = reads.keyspace;
     this.reads = reads;
-    this.nowMs = reads.context.view.wallMs();
-    this.base = guard.isLarge ? provisionalStartOf(termOf(start)) : start;
+    this.nowMs = reads.nowMs();
+    this.base = guard.provisional?.start ?? start;
     this.position = this.base;
   }
 
@@ -129,8 +142,8 @@ export class WriteSet implements Author {
     return this.bytes === 0;
   }
 
-  get isDiskFull(): boolean {
-    return this.#options.diskFull !== undefined;
+  isDiskFullIn(slot: Slot): boolean {
+    return this.#options.diskFullIn(slot) !== undefined;
   }
 
   /** Whether put() may get a generous bound for the size of an object. */
@@ -161,6 +174,16 @@ export class WriteSet implements Author {
     this.onFieldExpiry = undefined;
   }
 
+  /**
+   * Begins the writes of a transaction across groups. They are committed already, so neither a lock
+   * nor a limit stops them.
+   */
+  beginResolution(): void {
+    assert(this.#state === 'open' || this.#state === 'resolving', 'the entry is not encoded yet');
+    this.beginCommand();
+    this.#state = 'resolving';
+  }
+
   /** Records that the current command has written the expiry of fields. */
   noteFieldExpiry(at: KeyAt, expiry: FieldExpiry): void {
     if (this.onFieldExpiry !== undefined) this.onFieldExpiry(at, expiry);
@@ -177,8 +200,10 @@ export class WriteSet implements Author {
 
   /** Throws if the key is locked, or its read is slow. Call it before each use of a key or page. */
   claim(name: string): void {
+    if (this.#state === 'resolving') return;
     const obstacle = this.#state === 'discarded' ? 'large' : this.#options.guard.claim(name);
-    if (obstacle !== undefined) throw this.#obstruct(obstacle);
+    if (obstacle === undefined) return;
+    throw typeof obstacle === 'string' ? this.#obstruct(obstacle) : (this.failure ??= obstacle);
   }
 
   #obstruct(obstacle: Obstacle): KvorumError {
@@ -187,8 +212,9 @@ export class WriteSet implements Author {
   }
 
   /** Throws DISK_FULL if the group has no room for further data. */
-  checkSpace(): void {
-    if (this.#options.diskFull !== undefined) throw (this.failure = this.#options.diskFull);
+  checkSpace(slot: Slot): void {
+    const error = this.#options.diskFullIn(slot);
+    if (error !== undefined) throw (this.failure = error);
   }
 
   /** Throws VALUE_TOO_LARGE if the batch has no room for a further read. */
@@ -216,15 +242,25 @@ export class WriteSet implements Author {
   }
 
   /** An id is a position of the term. It is stored in values, and thus never provisional. */
-  nextCollectionId(): CollectionId {
-    const { ids } = this.#options;
+  nextCollectionId(slot: Slot): CollectionId {
+    const { guard, ids } = this.#options;
     this.#hasCreatedCollection = true;
-    if (this.isLarge) ids.last = Math.max(ids.last, this.start) + 1;
-    else {
-      this.position = Math.max(this.position, ids.last);
-      ids.last = this.nextDot().counter;
+    if (guard.provisional !== undefined) {
+      const id = guard.provisional.takeCollectionId(slot);
+      if (id === undefined) this.isIncomplete = true;
+      return id ?? this.nextDot().counter;
     }
+    this.position = Math.max(this.position, ids.last);
+    ids.last = this.nextDot().counter;
     return ids.last;
+  }
+
+  /** Sets consecutive ids aside for a transaction across groups, and returns the first id. */
+  reserveCollectionIds(count: number): CollectionId {
+    const { ids } = this.#options;
+    const last = Math.max(this.position, ids.last);
+    if (count > 0) ids.last = last + count;
+    return last + 1;
   }
 
   /**
@@ -232,12 +268,13 @@ export class WriteSet implements Author {
    * changed nothing.
    */
   put<Version>(record: BatchRecord<Version>, version: Version, bytes: number): void {
-    assert(this.#state === 'open', 'only an open write set is written');
+    const isOpen = this.#state === 'open';
+    assert(isOpen || this.#state === 'resolving', 'only an open write set is written');
     const { isNew } = record;
     const otherBytes = this.bytes - this.newPageBytes;
     const used = isNew ? this.newPageBytes : otherBytes - this.#bytesBeforeCommand;
     const max = isNew ? NEW_PAGE_BYTES_MAX : TRANSACTION_BYTES_MAX;
-    if (used + record.itemBytes(bytes) - record.entryBytes > max) {
+    if (isOpen && used + record.itemBytes(bytes) - record.entryBytes > max) {
       // Only a large transaction logs the pages of its new collections ahead.
       if (this.#hasCreatedCollection && !this.isLarge) this.obstacle ??= 'large';
       throw this.fail(`writes more than ${max} bytes`);
@@ -315,8 +352,9 @@ export class WriteSet implements Author {
 
   /** Returns the entry of a write set whose positions are final. */
   encode(): EncodedWrites {
-    assert(this.#state === 'open' && !this.isIncomplete, 'a complete write set is encoded once');
-    assert(!this.isLarge, 'no provisional position is logged');
+    const isOpen = this.#state === 'open' || this.#state === 'resolving';
+    assert(isOpen && !this.isIncomplete, 'a complete write set is encoded once');
+    assert(this.#options.guard.provisional === undefined, 'no provisional position is logged');
     this.#state = 'encoded';
     const w = this.mayEstimate ? scratch : new ByteWriter(this.bytes);
     w.clear();

@@ -15,15 +15,16 @@
 import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { provisionalStartOf } from '../../../causality/position.ts';
+import type { LockHolder } from '../../../commit/lock-table.ts';
 import { sleep } from '../../../host/host.ts';
 import { Batch, type BatchFailure } from '../execution/batch.ts';
 import { diskFullErrorOf } from '../execution/disk-health.ts';
 import { isLeading, type LeaderState, lastUsedPositionOf } from '../execution/leader-state.ts';
 import type { EncodedWrites } from '../execution/overlay.ts';
 import type { BatchGuard } from '../execution/transaction-execution.ts';
-import type { Obstacle } from '../execution/write-set.ts';
+import type { Obstacle, ProvisionalPositions } from '../execution/write-set.ts';
 import type { Proposal } from '../routing/proposal.ts';
-import type { LockHolder } from './key-locks.ts';
 import { AHEAD_ENTRY_BYTES, renumber, renumberingGapOf } from './large-entry.ts';
 import type { LockingTransaction } from './large-transactions.ts';
 import { logAhead } from './log-ahead.ts';
@@ -41,15 +42,17 @@ export interface BatchScheduler {
 
 export class LargeTransaction implements BatchGuard, LockingTransaction {
   readonly isLarge = true;
+  readonly provisional: ProvisionalPositions;
   readonly proposal: Proposal;
   readonly holder: LockHolder;
   waitersServed: Promise<void> | undefined;
+  awaitedHolder: LockHolder | undefined;
   readonly #scheduler: BatchScheduler;
   readonly #leader: LeaderState;
   readonly #batch: Batch;
   #state: 'running' | 'prepared' | 'logged' | 'aborted' = 'running';
 
-  constructor(scheduler: BatchScheduler, proposal: Proposal) {
+  constructor(scheduler: BatchScheduler, proposal: Proposal, holder: LockHolder) {
     const { leader } = scheduler;
     const error = diskFullErrorOf(leader);
     const diskFull = error === 'only-here' ? undefined : error;
@@ -57,7 +60,11 @@ export class LargeTransaction implements BatchGuard, LockingTransaction {
     this.#scheduler = scheduler;
     this.#leader = leader;
     this.#batch = new Batch(leader, [proposal], { guard: this, diskFull });
-    this.holder = leader.large.locks.open();
+    this.holder = holder;
+    this.provisional = {
+      start: provisionalStartOf(leader.term),
+      takeCollectionId: () => (leader.ids.last = lastUsedPositionOf(leader) + 1),
+    };
     leader.counters.largeTransactions += 1;
   }
 
@@ -81,7 +88,7 @@ export class LargeTransaction implements BatchGuard, LockingTransaction {
   async #run(): Promise<'checked' | BatchFailure> {
     const batch = this.#batch;
     for (const name of this.proposal.contestedKeys ?? []) {
-      if (this.claim(name) !== undefined) return 'interrupted';
+      if (this.claim(name) === 'locked') return 'interrupted';
     }
     for (;;) {
       const end = await batch.prepare();
@@ -98,19 +105,27 @@ export class LargeTransaction implements BatchGuard, LockingTransaction {
     if (this.isUnexecuted) this.#state = 'aborted';
   }
 
-  claim(name: string): Obstacle | undefined {
-    const { large, waiters } = this.#leader;
+  claim(name: string): Obstacle | KvorumError | undefined {
+    const { locks, participation, waiters } = this.#leader;
     const { holder, proposal } = this;
     if (proposal.isDone || this.waitersServed !== undefined) return 'locked';
-    if (large.locks.holderOf(name) === holder) return undefined;
+    if (holder.state !== 'active' || this.awaitedHolder !== undefined) return 'locked';
+    if (locks.holderOf(name) === holder) return undefined;
     this.waitersServed = waiters.whenServed(name);
-    if (this.waitersServed !== undefined) (proposal.contestedKeys ??= new Set()).add(name);
-    else if (large.locks.acquire(holder, name)) return undefined;
+    if (this.waitersServed === undefined) {
+      const other = locks.acquire(holder, name);
+      if (other === undefined) return undefined;
+      const error = participation.errorOf(other);
+      if (error !== undefined) return error;
+      if (other.state === 'prepared') this.awaitedHolder = other;
+      else locks.release(holder);
+    }
+    (proposal.contestedKeys ??= new Set()).add(name);
     return 'locked';
   }
 
   mayLog(): boolean {
-    return this.holder.state === 'open' && !this.#batch.admission.isFenced(this.proposal);
+    return this.holder.state === 'active' && !this.#batch.admission.isFenced(this.proposal);
   }
 
   async awaitRunningBatch(): Promise<void> {

@@ -1,5 +1,5 @@
 // Schedules the transactions of one leader that take too long for a batch (large-transaction.ts),
-// and keeps the proposals that wait for their locks.
+// and keeps the proposals that wait for locks.
 //
 //   batch ──too long, or a locked key──► refused as large ──► batch ──► runs with locks
 //                                                               └─────► waits for a lock
@@ -10,11 +10,10 @@
 // Invariant: no later proposal of the same client queue is executed before a proposal that runs or
 // waits here.
 
-import { assert } from '../../../base/assert.ts';
-import type { Clock } from '../../../host/host.ts';
+import type { Age, LockHolder, LockTable } from '../../../commit/lock-table.ts';
+import type { ReplicationContext } from '../../replica/context.ts';
 import type { RunningTransaction } from '../log-counters.ts';
 import type { Proposal } from '../routing/proposal.ts';
-import { KeyLocks, type LockHolder } from './key-locks.ts';
 
 /** Each large transaction may take the memory of a command (datatypes/command-memory.ts). */
 const RUNNING_MAX = 4;
@@ -27,6 +26,8 @@ export interface LockingTransaction {
   readonly isUnexecuted: boolean;
   /** Set if the transaction has met a key whose blocked commands must run first. */
   readonly waitersServed: Promise<void> | undefined;
+  /** Set if it has met a prepared transaction across groups, for which it waits with its locks. */
+  readonly awaitedHolder: LockHolder | undefined;
   /** The monotonic time since which the transaction has waited for the disk without progress. */
   readonly waitingSinceMs: number;
   /** Runs the transaction and has its reads checked. Resolves with whether it may be committed. */
@@ -36,21 +37,25 @@ export interface LockingTransaction {
 }
 
 interface LargeTransactionsDependencies {
-  readonly clock: Clock;
-  readonly begin: (proposal: Proposal) => LockingTransaction;
+  readonly context: Pick<ReplicationContext, 'clock' | 'view'>;
+  readonly locks: LockTable;
+  readonly begin: (proposal: Proposal, holder: LockHolder) => LockingTransaction;
   /** Serves the blocked commands of the keys, and then the proposals, before all others. */
   readonly resume: (proposals: readonly Proposal[], keys: readonly Iterable<string>[]) => void;
 }
 
 export class LargeTransactions {
-  readonly locks = new KeyLocks();
   readonly #dependencies: LargeTransactionsDependencies;
-  /** The proposals that run again when a large transaction ends, in the order of their arrival. */
+  /** The proposals that run again when locks are released, in the order of their arrival. */
   readonly #waiting: Proposal[] = [];
   /** The keys whose blocked commands have met a lock. */
   readonly #unservedKeys = new Set<string>();
   /** Maps the running transactions to the monotonic times of their starts. */
   readonly #running = new Map<LockingTransaction, number>();
+  readonly #ages = new WeakMap<Proposal, Age>();
+  #ageCount = 0;
+  /** Resolves at the next resumeWaiting(). */
+  #resumed: PromiseWithResolvers<void> | undefined;
   #isClosed = false;
 
   constructor(dependencies: LargeTransactionsDependencies) {
@@ -65,7 +70,7 @@ export class LargeTransactions {
   }
 
   listRunning(): RunningTransaction[] {
-    const nowMs = this.#dependencies.clock.monotonicMs();
+    const nowMs = this.#dependencies.context.clock.monotonicMs();
     const waiting = this.#waiting.filter(({ isDone }) => !isDone).length;
     return Array.from(this.#running, ([{ proposal }, sinceMs]) => {
       const { command, keyspace } = proposal;
@@ -75,21 +80,25 @@ export class LargeTransactions {
 
   /** Takes over a proposal that is too large for a batch. */
   start(proposal: Proposal): void {
-    if (this.locks.holderCount >= RUNNING_MAX) this.waitForLocks(proposal);
-    else if (this.#accept(proposal)) void this.#run(this.#dependencies.begin(proposal));
+    if (this.#countActive() >= RUNNING_MAX) this.waitForLocks(proposal);
+    else if (this.#accept(proposal)) void this.#run(proposal);
+  }
+
+  hasHolder(holder: LockHolder): boolean {
+    return this.#running.keys().some((transaction) => transaction.holder === holder);
   }
 
   /** Takes over a proposal that needs a locked key. */
   waitForLocks(proposal: Proposal): void {
     if (!this.#accept(proposal)) return;
     this.#waiting.push(proposal);
-    if (this.locks.holderCount === 0) this.#resume([]);
+    if (this.#isFreeOfLocks) this.resumeWaiting([]);
   }
 
-  /** Serves the blocked commands of the keys when a large transaction ends. */
+  /** Serves the blocked commands of the keys when locks are released. */
   serveLater(keys: Iterable<string>): void {
     for (const key of keys) this.#unservedKeys.add(key);
-    if (this.locks.holderCount === 0) this.#resume([]);
+    if (this.#isFreeOfLocks) this.resumeWaiting([]);
   }
 
   /** Releases all locks and refuses all proposals, because the leadership has ended. */
@@ -97,10 +106,10 @@ export class LargeTransactions {
     this.#isClosed = true;
     for (const proposal of this.#waiting.splice(0)) proposal.refuse();
     for (const { holder, isUnexecuted, proposal } of this.#running.keys()) {
-      this.locks.release(holder);
+      this.#dependencies.locks.release(holder);
       if (isUnexecuted) proposal.refuse();
     }
-    assert(this.locks.holderCount === 0, 'no lock outlasts its leadership');
+    this.#resumed?.resolve();
   }
 
   /** Returns whether the proposal may stay here. Otherwise it has been refused. */
@@ -113,24 +122,55 @@ export class LargeTransactions {
     return mayStay;
   }
 
-  async #run(transaction: LockingTransaction): Promise<void> {
-    this.#running.set(transaction, this.#dependencies.clock.monotonicMs());
+  #countActive(): number {
+    return [...this.#running.keys()].filter(({ holder }) => holder.state === 'active').length;
+  }
+
+  /** Whether no release is to come that would resume a waiting proposal. */
+  get #isFreeOfLocks(): boolean {
+    return this.#dependencies.locks.isEmpty && this.#countActive() === 0;
+  }
+
+  /** A proposal keeps the age of its first attempt. */
+  #ageOf(proposal: Proposal): Age {
+    const age = this.#ages.get(proposal) ?? {
+      sinceMs: Math.floor(this.#dependencies.context.view.wallMs()),
+      id: String(++this.#ageCount).padStart(16, '0'),
+    };
+    this.#ages.set(proposal, age);
+    return age;
+  }
+
+  async #run(proposal: Proposal, keptHolder?: LockHolder): Promise<void> {
+    const { begin, context, locks } = this.#dependencies;
+    const holder = keptHolder ?? locks.open(this.#ageOf(proposal));
+    const transaction = begin(proposal, holder);
+    this.#running.set(transaction, context.clock.monotonicMs());
     if (await transaction.prepare()) await transaction.commit();
+    const { awaitedHolder, isUnexecuted, waitersServed } = transaction;
+    // A prepared transaction needs no further lock, so this wait cannot be part of a deadlock.
+    if (awaitedHolder?.state === 'prepared' && holder.state === 'active') {
+      await (this.#resumed ??= Promise.withResolvers()).promise;
+    }
+    const hasLost = holder.state === 'released';
+    const keepsLocks = awaitedHolder !== undefined && isUnexecuted && !hasLost && !proposal.isDone;
+    if (!keepsLocks) locks.release(holder);
     this.#running.delete(transaction);
     if (this.#isClosed) return;
-    const { holder, isUnexecuted, proposal, waitersServed } = transaction;
-    const hasLost = holder.state === 'lost';
-    this.locks.release(holder);
+    if (keepsLocks) return this.#run(proposal, holder);
     if (isUnexecuted && waitersServed === undefined) this.#waiting.push(proposal);
     // A transaction that has lost its locks waits for the winner.
-    if (!hasLost || this.locks.holderCount === 0) this.#resume(holder.names);
+    if (!hasLost || this.#isFreeOfLocks) this.resumeWaiting(holder.names);
     if (!isUnexecuted || waitersServed === undefined) return;
     await waitersServed;
     if (this.#isClosed) proposal.refuse();
     else this.#dependencies.resume([proposal], []);
   }
 
-  #resume(released: Iterable<string>): void {
+  /** Runs everything again that waits for a lock, and serves the released keys. */
+  resumeWaiting(released: Iterable<string>): void {
+    this.#resumed?.resolve();
+    this.#resumed = undefined;
     const keys = [...this.#unservedKeys];
     this.#unservedKeys.clear();
     this.#dependencies.resume(this.#waiting.splice(0), [released, keys]);

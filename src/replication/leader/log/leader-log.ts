@@ -52,10 +52,10 @@ export class LeaderLog {
   }
 
   /** Appends an entry. Throws the errors of Engine.write, in which case nothing has changed. */
-  append({ position, items, replies }: Omit<LogEntry, 'epoch'>, use: SpaceUse): void {
+  append({ position, items, replies, records }: Omit<LogEntry, 'epoch'>, use: SpaceUse): void {
     const { clock, view } = this.#context;
     const { log } = this.#group;
-    const entry = { position, epoch: Math.max(view.epoch, epochOf(log)), items, replies };
+    const entry = { position, epoch: Math.max(view.epoch, epochOf(log)), items, replies, records };
     this.#driver.step(this.#group, { kind: 'propose', entry }, use);
     if (this.#applied >= lastOf(log)) this.#progressMs = clock.monotonicMs();
     this.retained.add(entry);

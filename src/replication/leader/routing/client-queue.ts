@@ -195,7 +195,8 @@ export class ClientQueue implements ProposalQueue {
   }
 
   noteRefused(proposal: Proposal): void {
-    this.#isRetry ||= !this.isBehindRefusal(proposal);
+    // A large proposal waits on its leader instead.
+    this.#isRetry ||= !this.isBehindRefusal(proposal) && !proposal.isLarge;
     this.#noteClosed();
   }
 

@@ -27,7 +27,7 @@ export type ProposalResult = Result | { readonly kind: 'direct' };
 export interface RoutedRequest extends ProposalRequest {
   /** The data center of the node that the client is connected to; by default of this node. */
   readonly home?: string | undefined;
-  /** The group of a barrier. Other commands go to the current group of their slot. */
+  /** The group of a barrier or commit request. Other commands go to the group of their slot. */
   readonly group?: Group | undefined;
 }
 
@@ -114,7 +114,7 @@ export class Proposal {
   /** The result of the last run on the local leader, and whether that run has written. */
   result: Result | undefined;
   hasWritten = false;
-  /** The keys at which a large transaction has given way to waiters. It then locks them first. */
+  /** The keys at which a large transaction has given way to others. It then locks them first. */
   contestedKeys: Set<string> | undefined;
   /** The result that the submitter gets. */
   finalResult: ProposalResult | undefined;
@@ -152,6 +152,7 @@ export class Proposal {
   /** Whether repeating the proposal could repeat a write. */
   get mayHaveWritten(): boolean {
     if (this.#state === 'logged') return this.hasWritten;
+    if (this.command.kind === 'commit') return this.command.request.kind === 'decide';
     return this.command.kind === 'write' || this.command.kind === 'transaction';
   }
 

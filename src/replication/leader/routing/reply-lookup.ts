@@ -63,7 +63,7 @@ export class ReplyFinder {
     // Clients of transactions may wait longer, because the reply can hold a proposal that was
     // popped.
     const isPatient = ({ command, state }: Proposal) =>
-      command.kind === 'transaction' && state === 'sent';
+      (command.kind === 'transaction' || command.kind === 'commit') && state === 'sent';
     if (proposals.every((proposal) => proposal.deadlineMs <= nowMs && !isPatient(proposal)))
       return proposals;
     for (const proposal of proposals) {

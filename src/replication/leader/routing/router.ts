@@ -5,6 +5,7 @@ import { assert } from '../../../base/assert.ts';
 import { LinkedList } from '../../../base/linked-list.ts';
 import type { Timer } from '../../../host/host.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
+import { sizeOfCommitPart } from '../../../protocol/commit-messages.ts';
 import { type Command, decodeCommands, type Result } from '../../../protocol/log-commands.ts';
 import type { ExecuteRequest } from '../../../protocol/log-messages.ts';
 import type { Reply } from '../../../protocol/messages.ts';
@@ -12,10 +13,12 @@ import { sizeOfTask } from '../../../protocol/page-commands.ts';
 import type { CommandStream } from '../../../protocol/request.ts';
 import { carriedBytesOf, transferMs } from '../../load/admission.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
+import type { Coordination } from '../coordination/coordination.ts';
 import { Executor } from '../execution/executor.ts';
 import type { Group } from '../group.ts';
 import type { Groups } from '../groups.ts';
 import { ClientQueue, type QueueRouter } from './client-queue.ts';
+import { CoordinatedWindows } from './coordinated-windows.ts';
 import type { Forwarding } from './forwarding.ts';
 import type { Destination, Leaders } from './leaders.ts';
 import { Proposal, type RoutedRequest, type Submitter, waitOf } from './proposal.ts';
@@ -38,6 +41,7 @@ export interface RouterDependencies {
   readonly groups: Groups;
   readonly leaders: Leaders;
   readonly forwarding: Forwarding;
+  readonly coordination: Coordination;
   /** Returns whether enough members seem alive for the log to execute the proposal. */
   readonly isAvailable: (proposal: Proposal, group: Group) => boolean;
 }
@@ -49,6 +53,7 @@ interface Outgoing {
 
 export class Router implements QueueRouter {
   readonly #dependencies: RouterDependencies;
+  readonly #coordinated: CoordinatedWindows;
   readonly #streams = new WeakMap<CommandStream, ClientQueue>();
   /** The client queues that have open proposals with a deadline. */
   readonly #watched = new LinkedList<ClientQueue>();
@@ -59,6 +64,7 @@ export class Router implements QueueRouter {
 
   constructor(dependencies: RouterDependencies) {
     this.#dependencies = dependencies;
+    this.#coordinated = new CoordinatedWindows(dependencies);
   }
 
   /** Whether any command of this node or of another node waits here, except as a waiter. */
@@ -188,13 +194,22 @@ export class Router implements QueueRouter {
    * unless both go to the same local executor.
    */
   #takeWindow(queue: ClientQueue, messages: Map<Group, Outgoing>, nowMs: number): number {
-    const { isAvailable, leaders } = this.#dependencies;
+    const { coordination, isAvailable, leaders } = this.#dependencies;
     const isFollowing = !queue.isIdle;
     let firstGroup: Group | undefined;
     let isOneGroup = true;
     let areReads = true;
     let bytes = 0;
     for (let proposal = queue.peek(nowMs); proposal !== undefined; proposal = queue.peek(nowMs)) {
+      const spansGroups = this.#coordinated.spansGroups(proposal);
+      if (queue.isIdle && (spansGroups || this.#coordinated.changesGroupsOften(proposal))) {
+        const window = this.#coordinated.take(queue, nowMs);
+        if (window.length > 0) coordination.add(window);
+        else this.#runWithoutLog(proposal);
+        if (queue.isIdle) continue;
+        break;
+      }
+      if (spansGroups) break;
       const group = this.#groupOf(proposal);
       firstGroup ??= group;
       isOneGroup &&= group === firstGroup;
@@ -218,7 +233,7 @@ export class Router implements QueueRouter {
   }
 
   #groupOf({ command, request }: Proposal): Group {
-    if (command.kind === 'barrier') return request.group as Group;
+    if (command.kind === 'barrier' || command.kind === 'commit') return request.group as Group;
     return this.#dependencies.groups.ofSlot(request.keyspace, command.slot);
   }
 
@@ -266,7 +281,7 @@ export class Router implements QueueRouter {
     const together = proposals.filter((proposal) => {
       proposal.queue.executor = undefined;
       // The results of a message return together, so each proposal that waits has its own.
-      const mayWait = proposal.isLarge || waitOf(proposal) !== undefined;
+      const mayWait = proposal.isLarge || waitOf(proposal) !== undefined || isLockRequest(proposal);
       if (mayWait) void forwarding.send(group, member, [proposal]);
       return !mayWait;
     });
@@ -291,6 +306,10 @@ export class Router implements QueueRouter {
   };
 }
 
+function isLockRequest({ command }: Proposal): boolean {
+  return command.kind === 'commit' && command.request.kind === 'lock';
+}
+
 function isDone(proposal: Proposal): boolean {
   return proposal.isDone;
 }
@@ -310,6 +329,7 @@ function addToMessage(messages: Map<Group, Outgoing>, group: Group, proposal: Pr
 /** Returns the approximate size of the encoded command. */
 function sizeOf(command: Command): number {
   if (command.kind === 'transaction') return 32 + command.transaction.length;
+  if (command.kind === 'commit') return sizeOfCommitPart(command.request);
   if (command.kind === 'pages') return 32 + sizeOfTask(command.task);
   if (command.kind === 'write') {
     return 32 + command.request.key.length + carriedBytesOf(command.request);

@@ -1,0 +1,129 @@
+// Commits the write set of a coordinated batch in all its groups (src/commit/coordinator.ts), and
+// keeps its locks alive until the outcome is known.
+
+import { assert } from '../../../base/assert.ts';
+import { ByteWriter } from '../../../base/bytes.ts';
+import type { NodeId } from '../../../base/ids.ts';
+import { writeObject } from '../../../causality/object-format.ts';
+import {
+  abort,
+  type Call,
+  decide,
+  finish,
+  type Part,
+  type Response,
+} from '../../../commit/coordinator.ts';
+import type { Timer } from '../../../host/host.ts';
+import { LOCK_LEASE_MS, type TransactionId } from '../../../protocol/commit-messages.ts';
+import type { Receipt, WriteReceipt } from '../../../protocol/request.ts';
+import { transferMs } from '../../load/admission.ts';
+import type { WriteSet } from '../execution/write-set.ts';
+import { runProcedure } from './commit-calls.ts';
+import type { LockedGroup } from './locked-group.ts';
+import type { RemoteDependencies, RemoteReads, RetryCause } from './remote-reads.ts';
+
+const RENEWAL_MS = LOCK_LEASE_MS / 4;
+const NO_WRITES = Buffer.alloc(0);
+
+export class BatchCommit {
+  /** The receipts that all commands share. The nodes of a write are those of the home group. */
+  readonly receipts: { readonly read: Receipt; readonly write: WriteReceipt };
+  readonly #dependencies: RemoteDependencies;
+  readonly #id: TransactionId;
+  readonly #reads: RemoteReads;
+  readonly #nodes: NodeId[] = [];
+  readonly #groupReceipts: WriteReceipt[] = [];
+  readonly #finished = Promise.withResolvers<void>();
+  /** The groups in which the marks of an intent do not stand in for its writes (CommitReply). */
+  readonly #unresolved = new Set<LockedGroup>();
+  /** The requests that the reply must wait for. */
+  readonly #resolutions: Promise<Response>[] = [];
+  #hasFailure = false;
+  #transferMs = 0;
+  #renewal: Timer;
+
+  constructor(dependencies: RemoteDependencies, id: TransactionId, reads: RemoteReads) {
+    const { clock, view } = dependencies.context;
+    const { durability } = reads.keyspace;
+    const read = { fallbacks: [], durability, epoch: view.epoch, nodes: this.#nodes };
+    const write = { ...read, settled: this.#finished.promise, groups: this.#groupReceipts };
+    this.receipts = { read, write };
+    this.#dependencies = dependencies;
+    this.#id = id;
+    this.#reads = reads;
+    this.#renewal = clock.after(RENEWAL_MS, this.#renew);
+  }
+
+  /** Resolves as soon as the clients may learn the outcome. The groups learn it afterwards. */
+  async commit(writeSet: WriteSet): Promise<'committed' | 'unknown' | RetryCause> {
+    const transaction = { id: this.#id, parts: this.#partsOf(writeSet) };
+    this.#transferMs = transferMs(writeSet.bytes + this.#reads.keyBytes);
+    // Later renewals would wait behind the writes.
+    if (this.#transferMs > RENEWAL_MS) {
+      for (const group of this.#reads.groups.values()) void group.renew(2 * this.#transferMs);
+    }
+    const outcome = await runProcedure(decide(transaction), this.#perform);
+    this.#renewal.cancel();
+    void runProcedure(finish(transaction, outcome), this.#perform).then(this.#finished.resolve);
+    if (outcome === 'aborted') return this.#hasFailure ? 'failure' : 'conflict';
+    if (outcome === 'unknown') return outcome;
+    assert(this.#resolutions.length === this.#unresolved.size, 'all commits leave at once');
+    const responses = await Promise.all(this.#resolutions);
+    return responses.every((response) => response === 'yes') ? 'committed' : 'unknown';
+  }
+
+  /** Releases the locks instead of committing. */
+  abort(): void {
+    this.#renewal.cancel();
+    const groups = this.#listLockedGroups().map(({ group }) => group.id);
+    void runProcedure(abort(this.#id, groups), this.#perform);
+  }
+
+  readonly #renew = (): void => {
+    for (const group of this.#reads.groups.values()) void group.renew(0);
+    this.#renewal = this.#dependencies.context.clock.after(RENEWAL_MS, this.#renew);
+  };
+
+  #listLockedGroups(): LockedGroup[] {
+    return [...this.#reads.groups.values()].filter(({ reply }) => reply !== undefined);
+  }
+
+  #partsOf({ isIncomplete, records }: WriteSet): Part[] {
+    assert(!isIncomplete, 'only a complete write set is committed');
+    const writers = new Map<LockedGroup, ByteWriter>();
+    for (const record of records) {
+      if (record.written === undefined) continue;
+      const group = this.#reads.groupOf(record.slot);
+      assert(group.reply !== undefined, 'a transaction writes only where it has locks');
+      const writer = writers.get(group) ?? new ByteWriter();
+      writers.set(group, writer);
+      record.writeItem(writer, record.toObject(), writeObject);
+    }
+    return this.#listLockedGroups().map((locked) => ({
+      group: locked.group.id,
+      grant: locked.reply!.grant,
+      writes: writers.get(locked)?.view() ?? NO_WRITES,
+    }));
+  }
+
+  readonly #perform = (call: Call): Promise<Response> => {
+    const group = this.#reads.groups.get(this.#dependencies.groups.named(call.group))!;
+    const isAwaited = call.request.kind === 'commit' && this.#unresolved.has(group);
+    const response = this.#call(group, call, isAwaited || call.request.kind === 'decide');
+    if (isAwaited) this.#resolutions.push(response);
+    return response;
+  };
+
+  async #call(group: LockedGroup, call: Call, awaitsCopies: boolean): Promise<Response> {
+    const { calls, context } = this.#dependencies;
+    // A timeout of these requests would leave the clients without an outcome.
+    const extraMs = this.#transferMs + (awaitsCopies ? context.requestMs : 0);
+    const options = { slot: group.slot, awaitsCopies, extraMs };
+    const { needsResolution, receipt, response } = await calls.call(call, options);
+    this.#hasFailure ||= response === 'unexecuted' || response === 'unknown';
+    if (needsResolution) this.#unresolved.add(group);
+    if (receipt !== undefined) this.#groupReceipts.push(receipt);
+    if (receipt !== undefined && call.request.kind === 'decide') this.#nodes.push(...receipt.nodes);
+    return response;
+  }
+}

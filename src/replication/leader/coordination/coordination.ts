@@ -1,0 +1,76 @@
+// Decides when this node begins a coordinated batch (coordinated-batch.ts). A keyspace usually has
+// one batch at a time, and its windows collect meanwhile. So they share their commits, and the
+// clients of one node have no conflicts with each other.
+
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import type { Proposal } from '../routing/proposal.ts';
+import { CoordinatedBatch, type CoordinationDependencies } from './coordinated-batch.ts';
+
+/** A batch takes no further window once it has this many proposals. */
+const BATCH_PROPOSALS = 2_048;
+/**
+ * The next batch waits at most this long for a batch, which may wait for a lock or a far leader.
+ */
+const OVERLAP_AFTER_MS = 100;
+
+type Window = readonly Proposal[];
+
+export class Coordination {
+  readonly #dependencies: CoordinationDependencies;
+  readonly #idPrefix: string;
+  /** The windows for the next batch of each keyspace that has a batch. */
+  readonly #waiting = new Map<KeyspaceNumber, Window[]>();
+  /** The proposals that have found a key locked for long. They must not hold up the others. */
+  readonly #locked = new WeakSet<Proposal>();
+  #batchCount = 0;
+
+  /** `idPrefix` must differ for each node and each of its starts. */
+  constructor(dependencies: CoordinationDependencies, idPrefix: string) {
+    this.#dependencies = dependencies;
+    this.#idPrefix = idPrefix;
+  }
+
+  /** Takes over proposals of one client queue and one keyspace. */
+  add(window: Window): void {
+    const { isLarge, keyspace } = window[0] as Proposal;
+    const waiting = this.#waiting.get(keyspace);
+    if (isLarge) void this.#execute(window, true);
+    else if (waiting !== undefined) waiting.push(window);
+    else {
+      this.#waiting.set(keyspace, [window]);
+      void this.#serve(keyspace);
+    }
+  }
+
+  async #serve(keyspace: KeyspaceNumber): Promise<void> {
+    const { clock } = this.#dependencies.context;
+    const waiting = this.#waiting.get(keyspace) as Window[];
+    while (waiting.length > 0) {
+      await new Promise<void>((resolve) => clock.atTickEnd(resolve));
+      const ordinary: Proposal[] = [];
+      const locked: Proposal[] = [];
+      while (waiting.length > 0 && ordinary.length + locked.length < BATCH_PROPOSALS) {
+        const window = waiting.shift() as Window;
+        (this.#locked.has(window[0] as Proposal) ? locked : ordinary).push(...window);
+      }
+      if (locked.length > 0) void this.#execute(locked, true);
+      if (ordinary.length === 0) continue;
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const timer = clock.after(OVERLAP_AFTER_MS, resolve);
+      void this.#execute(ordinary, false).then(resolve);
+      await promise;
+      timer.cancel();
+    }
+    this.#waiting.delete(keyspace);
+  }
+
+  #execute(proposals: Window, waitsForLocks: boolean): Promise<void> {
+    this.#batchCount += 1;
+    const batch = new CoordinatedBatch(this.#dependencies, proposals, {
+      id: `${this.#idPrefix}-${this.#batchCount}`,
+      waitsForLocks,
+      onLocked: (proposal) => this.#locked.add(proposal),
+    });
+    return batch.execute();
+  }
+}
