@@ -8,19 +8,19 @@ export const LOCK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a command uses a key that a large transaction has locked',
     file: `${LEADER}/locking/lock-free-guard.ts`,
-    text: "if (large.locks.isLocked(name)) return 'locked';",
+    text: "if (holder !== undefined) return participation.errorOf(holder) ?? 'locked';",
     becomes: '',
   },
   {
     name: 'a batch writes a key that was locked while it was being checked',
     file: `${LEADER}/locking/lock-free-guard.ts`,
-    text: 'locks.holderCount === 0',
+    text: 'locks.isEmpty',
     becomes: 'true',
   },
   {
     name: 'a large transaction is logged after it has lost its locks',
     file: `${LEADER}/locking/large-transaction.ts`,
-    text: "this.holder.state === 'open'",
+    text: "this.holder.state === 'active'",
     becomes: 'true',
   },
   {
@@ -43,8 +43,8 @@ export const LOCK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a younger large transaction takes the locks of an older one',
-    file: `${LEADER}/locking/key-locks.ts`,
-    text: 'other.number < holder.number',
+    file: 'src/commit/lock-table.ts',
+    text: '!isOlder(holder, other)',
     becomes: 'false',
   },
   {

@@ -102,6 +102,8 @@ export interface Gate {
   readonly afterStop: KvorumError | undefined;
   /** Whether flushes are behind. If so, a connection should run one write at a time. */
   readonly isBacklogged: boolean;
+  /** Whether less than half of the permits are in use, so that one client may take many. */
+  readonly hasSparePermits?: boolean;
   /** Defined while writes pause for a snapshot, and resolves when they resume. */
   readonly writePause?: Promise<void> | undefined;
   /** The monotonic time at which the last such pause ended. Earlier waiting is no overload. */
@@ -193,6 +195,10 @@ export class Admission implements Gate {
 
   get isBacklogged(): boolean {
     return this.#engine?.isBacklogged === true;
+  }
+
+  get hasSparePermits(): boolean {
+    return this.#load < this.#limit.value / 2;
   }
 
   /** Number of requests in flight. Eight batched requests count as one. */

@@ -36,12 +36,14 @@ const LATE: ProposalResult = { kind: 'late' };
 
 export class ClientQueue implements ProposalQueue {
   readonly kind: QueueKind;
-  /** The router sets these four fields. */
+  /** The router sets these five fields. */
   router: QueueRouter | undefined;
   scheduling: 'none' | 'ready' | 'pausing' = 'none';
   link: Link<ClientQueue> | undefined;
   /** The local executor that has all open proposals, if there is one. */
   executor: object | undefined;
+  /** Whether the last window has been committed across replica groups. */
+  isCoordinated = false;
   #first: Proposal | undefined;
   #last: Proposal | undefined;
   /** No proposal before the cursor is preparing or waiting, except during a refusal. */

@@ -67,6 +67,7 @@ export class CoordinatedWindows {
       window.push(next);
       if (next.command.kind === 'transaction') bytes += next.command.transaction.length;
     }
+    queue.isCoordinated = true;
     return window;
   }
 

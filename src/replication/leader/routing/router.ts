@@ -226,6 +226,7 @@ export class Router implements QueueRouter {
         continue;
       }
       queue.executor = queue.isIdle || isSameExecutor ? executor : undefined;
+      queue.isCoordinated = false;
       proposal.markQueued();
       bytes += addToMessage(messages, group, proposal);
     }

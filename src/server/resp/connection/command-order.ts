@@ -60,6 +60,11 @@ export class CommandOrder {
     return this.#unfinished === 0 && this.#held.length === 0;
   }
 
+  /** See ClientQueue.isCoordinated. */
+  get isCoordinated(): boolean {
+    return this.#queue.isCoordinated && this.#unordered === 0;
+  }
+
   /** Whether commands wait behind a barrier or a free command. */
   get isHolding(): boolean {
     return this.#held.length > 0;

@@ -642,14 +642,14 @@ export class Connection implements Waiter {
    * almost nothing, so many more of them are allowed than executing commands.
    */
   #isFull(inFlightMax: number): boolean {
-    const { inFlight, unfinished, window } = this.#pipeline;
+    const { depth, inFlight, unfinished, window } = this.#pipeline;
     const plain = this.#fastPath;
     if (plain.count >= inFlightMax || plain.bytes >= this.#backlogBytesMax) return true;
     if (plain.awaitedBytes >= this.#dependencies.server.limits.outputBytesMax) return true;
     if (unfinished + plain.count > 0 && this.#isShortOfMemory()) return true;
     const isWriting = plain.hasOpenWrite || (this.#isWriteThrottled && unfinished > 0);
     if (isWriting && this.#dependencies.store.gate.isBacklogged) return true;
-    if (unfinished >= Math.min(window, inFlightMax)) return true;
+    if (unfinished >= Math.min(window, depth * inFlightMax)) return true;
     return inFlight >= REPLIES_PER_COMMAND * inFlightMax;
   }
 

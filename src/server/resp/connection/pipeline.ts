@@ -97,6 +97,8 @@ const TOO_LATE = replyOf(
 );
 /** Number of commands that may run concurrently while the size of their replies is unknown. */
 const INITIAL_WINDOW = 4;
+/** A commit across replica groups costs about as much as this many commits within a group. */
+const COORDINATED_DEPTH = 16;
 
 export class Pipeline {
   readonly #dependencies: PipelineDependencies;
@@ -161,6 +163,12 @@ export class Pipeline {
   /** Maximum number of unfinished commands that keeps their replies below outputBytesMax. */
   get window(): number {
     return this.#window;
+  }
+
+  /** The factor by which the unfinished commands may exceed inFlightMax. */
+  get depth(): number {
+    const isDeep = this.#order.isCoordinated && this.#dependencies.store.gate.hasSparePermits;
+    return isDeep ? COORDINATED_DEPTH : 1;
   }
 
   /** Whether a fast-path request for `key` may start before the unfinished commands end. */
@@ -499,7 +507,7 @@ export class Pipeline {
     this.#usage.valueBytes = 0;
     this.#replyBytes = bytes;
     const fitting = Math.ceil(outputBytesMax / (bytes + 1));
-    this.#window = Math.min(fitting, 2 * this.#window, inFlightMax);
+    this.#window = Math.min(fitting, 2 * this.#window, COORDINATED_DEPTH * inFlightMax);
     const isLong = this.#unfinished > 1 && replyBytes * inFlightMax > outputBytesMax;
     if (isLong) this.#proceedWhenRead(command);
     else this.#proceed(command);
