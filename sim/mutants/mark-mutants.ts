@@ -55,14 +55,14 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a listing uses the marked copies of its coordinator',
     file: 'src/replication/listing/key-listing.ts',
-    text: 'await context.replica.marks.whenAllApplied(request.keyspace);',
+    text: 'await context.replica.marks.whenListable(request);',
     becomes: '',
   },
   {
     name: 'a replica lists its marked copies',
     file: 'src/replication/responder.ts',
-    text: "      case 'scan-keys':\n      case 'count-keys':",
-    becomes: "      case 'count-keys':",
+    text: 'replica.marks.whenListable(request, { sender: view.memberNumbered(senderNode) })',
+    becomes: 'undefined',
   },
   {
     name: 'a rebuild compares marked copies',
@@ -85,7 +85,7 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a barrier ends no marks',
     file: 'src/replication/replica/key-marks.ts',
-    text: 'if (mark.entry.position <= settled) this.#drop(mark);',
+    text: 'if (mark.position <= settled) this.#drop(mark);',
     becomes: '',
   },
   {

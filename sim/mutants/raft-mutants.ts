@@ -177,7 +177,7 @@ const APPLY_MUTANTS: readonly Mutant[] = [
   {
     name: 'a member trims a settled entry that it has not applied',
     file: MEMBER,
-    text: 'Math.min(raft.settled, raft.applied)',
+    text: 'Math.min(raft.settled, findSettleLimit(entries, raft.applied))',
     becomes: 'raft.settled',
   },
   {

@@ -31,7 +31,7 @@ import type { GetOutcome, LiveValue, MergeReport, Receipt } from './request.ts';
 
 const GET_OUTCOMES = ['found', 'missing', 'no-answer'] as const;
 const WRITE_OUTCOMES = ['ok', 'condition-failed', 'not-applied', 'indeterminate'] as const;
-const NO_RESPONSE_REASONS = [undefined, 'isBehind', 'isRebuilding'] as const;
+const NO_RESPONSE_REASONS = [undefined, 'isBehind', 'isRebuilding', 'isUndecided'] as const;
 const MERGE_REPORTS = [undefined, 'merged', 'unmerged'] as const;
 export const DURABILITIES = ['fsync', 'interval'] as const satisfies readonly Durability[];
 /** A durability byte that means `fsync` followed by a token. Linearizable keyspaces use it. */

@@ -74,6 +74,8 @@ export interface NoResponse extends Progress {
    * disk loss.
    */
   readonly isRebuilding?: true;
+  /** Set if a replica has waited in vain for a transaction across groups (undecided.ts). */
+  readonly isUndecided?: true;
 }
 
 /** A sibling that is neither deleted nor expired. */

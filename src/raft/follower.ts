@@ -7,6 +7,7 @@ import { bytesOf, LOG_BYTES_MAX, withLeadersEntries, withTerm } from './log-stat
 import { applyCommitted, changeLog, stepDown } from './member.ts';
 import type { Step, Ticket } from './state.ts';
 import { isTrusted } from './trust.ts';
+import { markedEntriesOf } from './visibility.ts';
 
 export interface Sender {
   readonly from: MemberIndex;
@@ -46,7 +47,7 @@ function store(step: Step, request: AppendRequest): 'matched' | 'mismatched' | '
     return 'mismatched';
   }
   const isGrowing = !maySkip && entries.length > 0;
-  if (isGrowing && bytesOf(raft.log.entries) > 2 * LOG_BYTES_MAX) return 'overloaded';
+  if (isGrowing && bytesOf(markedEntriesOf(raft)) > 2 * LOG_BYTES_MAX) return 'overloaded';
   // What follows the sent entries in this log may be from another leader.
   const matched = entries.at(-1)?.position ?? previous;
   raft.settled = Math.max(raft.settled, Math.min(request.settled, matched));

@@ -1,5 +1,6 @@
 // What a member does in every role: it changes its log, applies committed entries, and steps down.
 
+import { findSettleLimit } from '../commit/open-records.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { type LogState, trimmedTo } from './log-state.ts';
 import type { Raft, Step, View } from './state.ts';
@@ -18,7 +19,12 @@ export function liveOthersOf({ id, self }: Raft, view: View): MemberIndex[] {
 export function changeLog(step: Step, next: LogState): void {
   const { raft } = step;
   if (next.term > raft.log.term) stepDown(step, 'a later term has begun');
-  raft.log = trimmedTo(next, Math.min(raft.settled, raft.applied));
+  raft.log = trimmedTo(next, findTrimLimit(raft, next));
+}
+
+/** A member keeps a record, and thus its marks, until it has applied its end or its repetition. */
+export function findTrimLimit(raft: Raft, { entries }: LogState): number {
+  return Math.min(raft.settled, findSettleLimit(entries, raft.applied));
 }
 
 export function stepDown({ actions, raft }: Step, why: string): void {

@@ -3,7 +3,7 @@
 //   messages, proposals, disk completions, ticks ──► step() ──► the next state, and actions
 //
 // A driver performs the actions (replication/leader/log/driver.ts), and so does the model checker.
-// The core reads only the position, the epoch and the size of an entry.
+// The core reads only the position, the epoch, the size and the records of an entry.
 //
 // There are no heartbeats, no snapshots and no changes of membership: gossip detects failures,
 // a follower skips trimmed entries (log-state.ts), and slots move between groups.
@@ -32,7 +32,7 @@ import {
   syncOwn,
 } from './leader.ts';
 import { type LogState, lastOf } from './log-state.ts';
-import { applyCommitted, changeLog, promisedBy, stepDown } from './member.ts';
+import { applyCommitted, changeLog, findTrimLimit, promisedBy, stepDown } from './member.ts';
 import type { Input, Pace, Raft, Step, Synced, View } from './state.ts';
 import { adoptReport, distrust, isTrusted } from './trust.ts';
 
@@ -174,7 +174,7 @@ function releaseReply(
 export function paceOf(raft: Raft, view: View): Pace | undefined {
   if (raft.leader !== undefined) return paceOfLeader(raft, raft.leader, view);
   const first = raft.log.entries[0];
-  return first && first.position <= Math.min(raft.settled, raft.applied) ? 'fast' : undefined;
+  return first && first.position <= findTrimLimit(raft, raft.log) ? 'fast' : undefined;
 }
 
 function assertInvariants(before: Raft, raft: Raft): void {

@@ -14,6 +14,7 @@
 // are under way at that moment.
 
 import type { MemberIndex } from '../protocol/addressing.ts';
+import type { Intent, TransactionId } from '../protocol/commit-messages.ts';
 import type { LogEntry } from '../protocol/log-messages.ts';
 import { majorityOf } from './majority.ts';
 import type { Leader, Progress, Raft, View } from './state.ts';
@@ -21,6 +22,31 @@ import type { Leader, Progress, Raft, View } from './state.ts';
 /** Returns the entries whose keys this member marks. After a start, that is its whole log. */
 export function markedEntriesOf({ applied, log }: Raft): LogEntry[] {
   return log.entries.filter(({ position }) => position > applied);
+}
+
+export interface MarkedIntent {
+  readonly intent: Intent;
+  /** The position of the last entry that has the intent. */
+  readonly position: number;
+}
+
+const NO_INTENTS: readonly MarkedIntent[] = [];
+
+/**
+ * Returns the intents with writes that this member has logged, and whose ends it has not applied.
+ */
+export function markedIntentsOf({ applied, log }: Raft): readonly MarkedIntent[] {
+  let marked: Map<TransactionId, MarkedIntent> | undefined;
+  for (const { position, records } of log.entries) {
+    if (records === undefined) continue;
+    for (const record of records) {
+      if (record.kind === 'end' && position <= applied) marked?.delete(record.id);
+      if (record.kind !== 'intent' || record.writes.length === 0) continue;
+      marked ??= new Map();
+      marked.set(record.id, { intent: record, position });
+    }
+  }
+  return marked === undefined ? NO_INTENTS : [...marked.values()];
 }
 
 /** Returns the position up to which the member shows the leader's entries. */

@@ -124,6 +124,7 @@ export class Responder {
         return replica.marks.whenApplied(request, { sender: view.memberNumbered(senderNode) });
       case 'list-slots':
       case 'scan-keys':
+        return replica.marks.whenListable(request, { sender: view.memberNumbered(senderNode) });
       case 'count-keys':
         return replica.marks.whenAllApplied(request.keyspace, {
           sender: view.memberNumbered(senderNode),

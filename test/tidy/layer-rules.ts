@@ -138,6 +138,7 @@ export const LAYERS: readonly Layer[] = [
     may: [
       'src/base/',
       'src/causality/position.ts',
+      'src/commit/open-records.ts',
       'src/protocol/addressing.ts',
       'src/protocol/commit-messages.ts',
       'src/protocol/consistency-level.ts',

@@ -2,7 +2,7 @@
 // read first brings the local copy up to date. The write then gets a new dot in the local copy, the
 // object goes to all other replicas, and the outcome is decided when W copies are durable.
 
-import { KvorumError } from '../../base/errors.ts';
+import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
@@ -18,7 +18,14 @@ import {
   type QuorumRequirement,
   type Share,
 } from '../../protocol/quorum-requirement.ts';
-import type { LiveValue, WriteOk, WriteOutcome, WriteRequest } from '../../protocol/request.ts';
+import type {
+  LiveValue,
+  NoResponse,
+  WriteOk,
+  WriteOutcome,
+  WriteRequest,
+} from '../../protocol/request.ts';
+import { UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
 import { carriedBytesOf, extraMs } from '../load/admission.ts';
 import { availableFor, type LocatedKey } from '../quorum/located-key.ts';
 import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
@@ -256,11 +263,11 @@ export class CoordinatedWrites {
       // client has read.
       const read = await this.#readIntoCopy(located, { need, deadlineMs, after: request.context });
       if (read.kind === 'read') return this.#writeAndReplicate(request, located, options);
-      if (!read.isBehind) return { ...read, kind: 'not-applied' };
+      if (!read.isBehind) return notAppliedAfter(read);
       options.mayDerive = false;
     }
     const read = await this.#readIntoCopy(located, { need, deadlineMs });
-    if (read.kind === 'no-answer') return { ...read, kind: 'not-applied' };
+    if (read.kind === 'no-answer') return notAppliedAfter(read);
     const { kind } = request.change;
     const usesValue = kind === 'edit' || kind === 'expire' || request.returnPrevious === true;
     if (usesValue && isMerged) return this.#writeOverMerged(request, located, read.object, options);
@@ -338,6 +345,7 @@ export class CoordinatedWrites {
       return {
         kind: 'not-applied',
         ...availableFor(this.#context.view, located, options.need[0] as Share),
+        ...(applied?.isUndecided && { why: UNDECIDED }),
       };
     }
     if (applied.kind === 'condition-failed') return applied;
@@ -380,6 +388,15 @@ function asDeleteOutcome(outcome: WriteOutcome): WriteOutcome {
 function indeterminateOutcome(need: QuorumRequirement): WriteOutcome {
   return { kind: 'indeterminate', ...noProgress(need) };
 }
+
+function notAppliedAfter(read: NoResponse): WriteOutcome {
+  return { ...read, kind: 'not-applied', ...(read.isUndecided && { why: UNDECIDED }) };
+}
+
+const UNDECIDED = {
+  code: UNDECIDED_TRANSACTION.code,
+  message: formatErrorWithFix(UNDECIDED_TRANSACTION),
+};
 
 const NO_PRIMARY = {
   code: 'NOT_ENOUGH_REPLICAS',

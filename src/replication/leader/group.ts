@@ -11,13 +11,15 @@ import { liveOthersOf } from '../../raft/member.ts';
 import { createRaft } from '../../raft/raft.ts';
 import type { Raft, View } from '../../raft/state.ts';
 import { isElectable, isTrusted } from '../../raft/trust.ts';
-import { markedEntriesOf } from '../../raft/visibility.ts';
+import { markedEntriesOf, markedIntentsOf } from '../../raft/visibility.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { StoredLog } from './log/log-store.ts';
 import type { RunningTransaction } from './log-counters.ts';
 
 /** A member refuses pre-votes for this long after it has heard from a live leader. */
 export const LOYALTY_MS = 250;
+/** How long a follower with unsettled entries waits for its leader before it looks for one. */
+export const ORPHAN_MS = 2 * LOYALTY_MS;
 
 /** The role of this node while it leads the group. The driver calls it. */
 export interface Leadership extends Pick<View, 'retainedAfter' | 'expectsEntry'> {
@@ -26,6 +28,8 @@ export interface Leadership extends Pick<View, 'retainedAfter' | 'expectsEntry'>
   readonly isEntryDelayed: boolean;
   /** Whether this node is busy, and has appended an entry since the last tick. */
   readonly isAppending: boolean;
+  /** Whether nothing but open records keeps the whole log from being settled. */
+  readonly awaitsOnlyRecords: boolean;
   listLargeTransactions(): RunningTransaction[];
   /** More entries are committed or visible, or a member has confirmed more entries. */
   onProgress(): void;
@@ -56,6 +60,8 @@ export class Group {
   leader: MemberIndex | undefined;
   /** When this node last heard from `leader`, on the monotonic clock. */
   heardMs = Number.NEGATIVE_INFINITY;
+  /** When this node last accepted an append request, or as the leader last had a tick. */
+  replicatedMs = Number.NEGATIVE_INFINITY;
   /** The monotonic time since which this node has waited for a sync of its vote or its entries. */
   syncingSinceMs = Number.POSITIVE_INFINITY;
   /** The monotonic time since which this node has had a committed entry to apply. */
@@ -76,6 +82,7 @@ export class Group {
     this.raft = createRaft({ id: this.id, self, log: this.stored.state, unheard });
     this.skipped = this.log.base;
     context.replica.marks.follow(this, markedEntriesOf(this.raft));
+    context.replica.marks.followIntents(this, markedIntentsOf(this.raft));
   }
 
   get log(): LogState {
@@ -106,6 +113,12 @@ export class Group {
    */
   isMajority(responses: Responses): boolean {
     return isMajority(this.id.members, responses, this.#membership);
+  }
+
+  /** Whether this member gets and applies the entries of a leader. `nowMs` is a monotonic time. */
+  isKeepingUp(nowMs: number): boolean {
+    if (this.leadership !== undefined) return true;
+    return nowMs - Math.min(this.replicatedMs, this.applyingSinceMs) < ORPHAN_MS;
   }
 
   liveOthers(): MemberIndex[] {

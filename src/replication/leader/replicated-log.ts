@@ -39,7 +39,7 @@ import type {
   WriteRequest,
 } from '../../protocol/request.ts';
 import type { LogsReport } from '../../protocol/snapshot-messages.ts';
-import { lastOf } from '../../raft/log-state.ts';
+import { bytesOf, lastOf } from '../../raft/log-state.ts';
 import { reportOf } from '../../raft/trust.ts';
 import { markedEntriesOf } from '../../raft/visibility.ts';
 import { extraMs, transferMs } from '../load/admission.ts';
@@ -129,7 +129,7 @@ export class ReplicatedLog {
     const runner = () => this.#runner;
     const { counters } = this;
     const settle = (group: Group) => pass(group, SETTLE);
-    context.replica.marks.passBarrier = (id) => this.settle(id);
+    context.replica.marks.passBarrier = (id, above) => pass(groups.named(id), { ...SETTLE, above });
     this.#rounds = new BatchRounds(context.clock);
     const allHotPages = new HotPages(context);
     const calls = new CommitCalls(context.view, groups, (command, request) =>
@@ -459,7 +459,7 @@ export class ReplicatedLog {
         this.#recovery.hurry(group);
         return driver.respond(group, request, sender);
       case 'log-append': {
-        const bytes = request.entries.reduce((sum, { items }) => sum + items.length, 0);
+        const bytes = bytesOf(request.entries);
         return this.#context.stalls.run(bytes, () => {
           const reply = driver.respond(group, request, sender);
           this.#leaders.watch(group);

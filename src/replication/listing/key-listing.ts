@@ -30,6 +30,7 @@ import type {
   ListRequest,
   NoResponse,
 } from '../../protocol/request.ts';
+import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { listLocalKeys } from '../replica/local-keys.ts';
 import { isBefore, startOfSlot } from './key-positions.ts';
@@ -185,9 +186,11 @@ async function collectListings(
 ): Promise<ReplicaListing[] | NoResponse> {
   const { view } = context;
   const held = new Map<MemberIndex, ReplicaListing>();
+  let isUndecided = false;
   if (primaries.includes(view.self)) {
     const own = await localListing(context, request);
-    if (own !== undefined) held.set(view.self, own);
+    if (own instanceof KvorumError) isUndecided = own === UNDECIDED_TRANSACTION;
+    else held.set(view.self, own);
   }
   const inOrder = localFirst(view, primaries);
   const isCounted = (member: MemberIndex) => held.get(member)?.isRebuilding === undefined;
@@ -202,6 +205,7 @@ async function collectListings(
       const calls = members.map(async (member) => {
         const reply = await callPeer(context.peers, member, request, budgetMs, options);
         if (reply.kind === 'scanned-keys' || reply.kind === 'listing') held.set(member, reply);
+        else isUndecided ||= reportsUndecided(reply);
       });
       await Promise.all(calls);
     }
@@ -213,24 +217,25 @@ async function collectListings(
     const haveAllResponded = eligible.every((member) => held.has(member));
     if (haveAllResponded || mayCountRebuilding(rebuilding, keyspace)) continue;
     const noResponse = { kind: 'no-answer', ...share, got: got() } as const;
+    if (isUndecided) return { ...noResponse, isUndecided };
     return rebuilding > 0 ? { ...noResponse, isRebuilding: true } : noResponse;
   }
   return [...held.values()];
 }
 
 /**
- * Returns the local listing, or undefined if the disk cannot be read. Other replicas must then
+ * Returns the local listing, or the error that prevents it. Other replicas must then
  * respond.
  */
 async function localListing(
   context: ReplicationContext,
   request: ReplicaRequest,
-): Promise<ReplicaListing | undefined> {
+): Promise<ReplicaListing | KvorumError> {
   try {
-    await context.replica.marks.whenAllApplied(request.keyspace);
+    await context.replica.marks.whenListable(request);
     return await listReplica(context, request);
   } catch (error) {
-    if (error instanceof KvorumError) return undefined;
+    if (error instanceof KvorumError) return error;
     throw error;
   }
 }

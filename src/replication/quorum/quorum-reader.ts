@@ -29,6 +29,7 @@ import {
   type Share,
 } from '../../protocol/quorum-requirement.ts';
 import type { NoResponse } from '../../protocol/request.ts';
+import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { DISK_SLOW_MS, type HedgeCounters, Hedger, type PendingRead } from './hedger.ts';
 import { ReadQuorum } from './read-quorum.ts';
@@ -112,7 +113,10 @@ export class QuorumReader {
 
   #complete(collector: ResponseCollector): MaybePromise<ReadResult> {
     const { after, at, deadlineMs, quorum, keyspace } = collector.task;
-    if (!quorum.isDecided()) return quorum.noResponse();
+    if (!quorum.isDecided()) {
+      const failure = quorum.noResponse();
+      return collector.hasMetIntent ? { ...failure, isUndecided: true } : failure;
+    }
     if (collector.isOutdated)
       return this.read(keyspace, at, { need: quorum.need, after, deadlineMs });
     const own = quorum.withAbsences(collector.own);
@@ -239,6 +243,8 @@ class ResponseCollector implements PeerCall, PendingRead {
    * before they had its entry, so the read must begin again.
    */
   isOutdated = false;
+  /** Whether a primary has waited in vain for an intent. No fallback may then take its place. */
+  hasMetIntent = false;
   readonly task: ReadTask;
   readonly #context: ReplicationContext;
   readonly #hedger: Hedger;
@@ -294,7 +300,10 @@ class ResponseCollector implements PeerCall, PendingRead {
       this.#outstanding.push(this.#context.view.self);
       this.#pendingLocal = bytes
         .then((found) => this.#acceptLocal(found))
-        .catch(() => this.#failLocal());
+        .catch((error) => {
+          this.hasMetIntent ||= error === UNDECIDED_TRANSACTION;
+          this.#failLocal();
+        });
     } catch {
       this.#failLocal();
     }
@@ -324,6 +333,7 @@ class ResponseCollector implements PeerCall, PendingRead {
   onResponse(member: MemberIndex, response: PeerResponse): void {
     const { quorum } = this.task;
     this.#recordResponseTime(member, response);
+    this.hasMetIntent ||= reportsUndecided(response);
     if (response.kind !== 'version') quorum.addFailure(member);
     else if (response.isRebuilding) quorum.addRebuilding(member, response.version);
     // A fallback without a copy does not count as a response, because it is not expected to have a
@@ -515,6 +525,7 @@ class ResponseCollector implements PeerCall, PendingRead {
    * been contacted.
    */
   #nextFallback(dataCenter: string | undefined): MemberIndex | undefined {
+    if (this.hasMetIntent) return undefined;
     const { keyspace, at } = this.task;
     for (const member of availableFallbacks(this.#context.view, keyspace, at.slot, dataCenter)) {
       if (this.#contactedFallbacks?.includes(member)) continue;

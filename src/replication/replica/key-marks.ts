@@ -13,25 +13,46 @@
 // this node responds about the keys of a dropped mark like a replica that is being rebuilt.
 // Skipped entries are gone after a restart, so a node that restarts in this time starts later.
 //
+// An intent (src/commit/) marks the keys that it writes, until this node has applied its end. That
+// can take days, so only the reads, writes and listings of clients insist on it, and they fail at
+// once when the intent is overdue. Counts, repairs and the copies of other nodes wait briefly: a
+// plain write ranks after the writes of the intent, whichever arrives first. A node that gets no
+// entries asks for a barrier above the intent. A majority has then applied its end or a repetition.
+//
 // The keys of an entry are indexed only when a plain request arrives, so a node that serves only
 // logged commands does no work for each key.
 
 import { ByteReader, type ByteSpan } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
+import { Glob } from '../../base/glob.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { descends, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
+import type { TransactionId } from '../../protocol/commit-messages.ts';
 import type { GroupId, LogEntry } from '../../protocol/log-messages.ts';
+import { isPageSpan } from '../../protocol/page-keys.ts';
 import { defaultRequirement } from '../../protocol/quorum-requirement.ts';
+import { UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
+import type { MarkedIntent } from '../../raft/visibility.ts';
 import { KeySpan } from '../../storage/engine-key.ts';
+import { transferMs } from '../load/admission.ts';
 import type { BaseContext } from './base-context.ts';
 
 /** Interval at which waiting requests are examined. A healthy leader is much faster. */
 const POLL_MS = 50;
 /** An entry that is older than this holds up no weak read, and no request without a majority. */
 const BOUNDED_WAIT_MS = 250;
+/** The limits of the wait for an intent, in request timeouts. */
+const INTENT_TIMEOUTS = {
+  /** An older intent holds up only the requests that insist on it. */
+  brief: 0.5,
+  /** A request waits this long, which leaves time to tell its client the cause. */
+  wait: 0.8,
+  /** No request waits for an older intent, because it would delay the other keys of its message. */
+  overdue: 1.5,
+};
 
 const UNDECIDED = new KvorumError(
   'NO_ANSWER',
@@ -42,19 +63,24 @@ const UNDECIDED = new KvorumError(
 export interface MarkingGroup {
   readonly id: GroupId;
   readonly majority: number;
+  /** Whether this node gets and applies the entries of a leader. `nowMs` is a monotonic time. */
+  isKeepingUp(nowMs: number): boolean;
 }
 
-/** An entry that marks its keys. */
+/** An entry or an intent that marks its keys. */
 interface Mark {
   readonly group: MarkingGroup;
-  readonly entry: LogEntry;
+  readonly kind: 'entry' | 'intent';
+  readonly items: Buffer;
+  /** The position of an intent advances with each repetition. */
+  position: number;
   readonly sinceMs: number;
-  /** The hashes of its keys, once they are indexed. A collision only makes a request wait. */
+  /** The hashes of its keys, once they are indexed. For an entry, a collision costs a wait. */
   readonly hashes: Set<number>;
   /** The slot of each indexed key. */
   readonly slots: Slot[];
   isDropped: boolean;
-  /** The context of each key in the entry. Only a dropped mark needs them. */
+  /** The context of each key, by its name. Only intents and dropped marks need them. */
   contexts?: ReadonlyMap<string, VersionVector>;
 }
 
@@ -67,6 +93,16 @@ export interface WaitOptions {
   readonly isWrite?: boolean;
   /** Whether the request also waits for dropped marks, because its reply cannot report them. */
   readonly includesDropped?: boolean;
+  /** Whether the request may miss the writes of an intent that stays open. */
+  readonly mayMissIntents?: boolean;
+}
+
+/** The keys that a listing may return. */
+export interface ListedKeys {
+  readonly keyspace: KeyspaceNumber;
+  readonly from: { readonly slot: Slot };
+  readonly toSlot: Slot;
+  readonly pattern?: Buffer | undefined;
 }
 
 interface Waiter extends WaitOptions, PromiseWithResolvers<void> {
@@ -78,11 +114,13 @@ interface Waiter extends WaitOptions, PromiseWithResolvers<void> {
 }
 
 export class KeyMarks {
-  /** Resolves with the position up to which the group's log is settled, or undefined on failure. */
-  passBarrier: (group: GroupId) => Promise<number | undefined> = async () => undefined;
+  /** Resolves with the position at which the group has passed it, or undefined on failure. */
+  passBarrier: (group: GroupId, above: number) => Promise<number | undefined> = async () =>
+    undefined;
   readonly #context: BaseContext;
   /** The unapplied entries of each group that has any, including those behind a barrier. */
   readonly #byGroup = new Map<MarkingGroup, readonly Mark[]>();
+  readonly #intentsByGroup = new Map<MarkingGroup, ReadonlyMap<TransactionId, Mark>>();
   readonly #marks = new Set<Mark>();
   readonly #unindexed = new Set<Mark>();
   /** Number of indexed keys in each slot, over all keyspaces. Most look-ups end here. */
@@ -104,15 +142,35 @@ export class KeyMarks {
     let at = 0;
     for (const entry of entries) {
       if (entry.items.length === 0) continue;
-      while (at < before.length && before[at]!.entry.position < entry.position) {
+      while (at < before.length && before[at]!.position < entry.position) {
         this.#remove(before[at++]!);
       }
-      const isKnown = before[at]?.entry.position === entry.position;
-      marks.push(isKnown ? before[at++]! : this.#add(group, entry));
+      const isKnown = before[at]?.position === entry.position;
+      marks.push(isKnown ? before[at++]! : this.#add(group, 'entry', entry));
     }
     while (at < before.length) this.#remove(before[at++]!);
     if (marks.length > 0) this.#byGroup.set(group, marks);
     else this.#byGroup.delete(group);
+    this.#wake();
+  }
+
+  /** Replaces the marks of a group's intents. */
+  followIntents(group: MarkingGroup, intents: readonly MarkedIntent[]): void {
+    const before = this.#intentsByGroup.get(group);
+    if (before === undefined && intents.length === 0) return;
+    const marks = new Map<TransactionId, Mark>();
+    for (const { intent, position } of intents) {
+      let mark = before?.get(intent.id);
+      // With a repetition, this node may belong to the majority that marks the keys again.
+      if (mark === undefined || (mark.isDropped && mark.position !== position)) {
+        mark = this.#add(group, 'intent', { position, items: intent.writes });
+      }
+      mark.position = position;
+      marks.set(intent.id, mark);
+    }
+    for (const [id, mark] of before ?? []) if (!marks.has(id)) this.#remove(mark);
+    if (marks.size > 0) this.#intentsByGroup.set(group, marks);
+    else this.#intentsByGroup.delete(group);
     this.#wake();
   }
 
@@ -122,16 +180,23 @@ export class KeyMarks {
 
   /**
    * Returns undefined if a plain request may use the key at once, and otherwise a promise for that.
-   * It rejects with NO_ANSWER after the request timeout.
+   * It rejects with NO_ANSWER after the request timeout, or earlier with UNDECIDED_TRANSACTION.
    */
   whenApplied(at: KeyAt, options: WaitOptions = {}): Promise<void> | undefined {
     const marks = this.#marks.size === 0 ? undefined : this.#marksOf(this.#span.of(at));
     return marks && this.#wait(marks, options);
   }
 
-  /** Like whenApplied(), for a request that lists, counts or compares the keys of a keyspace. */
+  /** Like whenApplied(), for a request that counts or compares the keys of a keyspace. */
   whenAllApplied(keyspace: KeyspaceNumber, options: WaitOptions = {}): Promise<void> | undefined {
-    return this.#wait(this.#marksIn(keyspace), options);
+    return this.#wait(this.#marksIn(keyspace), { ...options, mayMissIntents: true });
+  }
+
+  /** Like whenApplied(), for a listing. */
+  whenListable(listed: ListedKeys, options: WaitOptions = {}): Promise<void> | undefined {
+    const marks = this.#marksIn(listed.keyspace);
+    const awaited = marks.filter((mark) => mark.kind === 'entry' || hasListedKey(mark, listed));
+    return this.#wait(awaited, options);
   }
 
   /**
@@ -143,6 +208,7 @@ export class KeyMarks {
     if (marks === undefined) return false;
     return marks.some((mark) => {
       if (!mark.isDropped) return false;
+      if (mark.kind === 'intent') return true;
       mark.contexts ??= contextsOf(mark);
       return !descends(context, mark.contexts.get(at.key.toString('latin1')) ?? EMPTY_VECTOR);
     });
@@ -156,16 +222,35 @@ export class KeyMarks {
   /** Drops the marks of a group that skips its entries, and so removes them from its log. */
   skip(group: MarkingGroup): void {
     for (const mark of this.#byGroup.get(group) ?? []) this.#drop(mark);
+    for (const mark of this.#intentsOf(group)) this.#drop(mark);
     this.#byGroup.delete(group);
+    this.#intentsByGroup.delete(group);
+  }
+
+  #intentsOf(group: MarkingGroup): Iterable<Mark> {
+    return this.#intentsByGroup.get(group)?.values() ?? [];
   }
 
   #marksIn(keyspace: KeyspaceNumber): Mark[] {
     return [...this.#marks].filter(({ group }) => group.id.keyspace === keyspace);
   }
 
-  #add(group: MarkingGroup, entry: LogEntry): Mark {
+  #add(
+    group: MarkingGroup,
+    kind: Mark['kind'],
+    { items, position }: Pick<Mark, 'items' | 'position'>,
+  ): Mark {
     const sinceMs = this.#context.clock.monotonicMs();
-    const mark: Mark = { group, entry, sinceMs, hashes: new Set(), slots: [], isDropped: false };
+    const mark: Mark = {
+      group,
+      kind,
+      items,
+      position,
+      sinceMs,
+      hashes: new Set(),
+      slots: [],
+      isDropped: false,
+    };
     this.#marks.add(mark);
     this.#unindexed.add(mark);
     return mark;
@@ -194,14 +279,14 @@ export class KeyMarks {
     let found: Mark[] | undefined;
     for (const mark of this.#marks) {
       const isSame = mark.group.id.keyspace === key.keyspace && mark.hashes.has(hash);
-      if (isSame) (found ??= []).push(mark);
+      if (isSame && (mark.kind === 'entry' || hasKey(mark, key))) (found ??= []).push(mark);
     }
     return found;
   }
 
   #index(): void {
-    for (const { entry, group, hashes, slots } of this.#unindexed) {
-      for (const reader = new ItemReader(group.id.keyspace, entry.items); reader.next(); ) {
+    for (const { group, hashes, items, slots } of this.#unindexed) {
+      for (const reader = new ItemReader(group.id.keyspace, items); reader.next(); ) {
         const { key } = reader;
         hashes.add(hashOf(key));
         slots.push(key.slot);
@@ -223,6 +308,7 @@ export class KeyMarks {
     const waiter = { ...Promise.withResolvers<void>(), ...options, marks, minorities, sinceMs };
     if (this.#mayProceed(waiter)) return undefined;
     this.#waiters.add(waiter);
+    if (this.#waitsInVain(waiter, sinceMs)) this.#examine(waiter, sinceMs);
     this.#pollSoon();
     return waiter.promise;
   }
@@ -247,13 +333,34 @@ export class KeyMarks {
     return need.reduce((sum, { needed }) => sum + needed, 0) >= majority;
   }
 
-  #mayProceed({ includesDropped, isWeak, marks, minorities, sender }: Waiter): boolean {
-    return marks.every((mark) => {
-      if (!this.#marks.has(mark)) return true;
-      if (mark.isDropped) return !includesDropped;
-      const isMinority = minorities.has(mark.group) && !this.#hasMajority(mark.group, sender);
-      if (!isMinority && !isWeak) return false;
-      return this.#context.clock.monotonicMs() - mark.sinceMs >= BOUNDED_WAIT_MS;
+  #mayProceed(waiter: Waiter): boolean {
+    return waiter.marks.every((mark) => this.#mayPass(waiter, mark));
+  }
+
+  #mayPass(waiter: Waiter, mark: Mark): boolean {
+    const { includesDropped, isWeak, isWrite, mayMissIntents, minorities, sender } = waiter;
+    const { clock, requestMs } = this.#context;
+    if (!this.#marks.has(mark)) return true;
+    if (mark.isDropped) return !includesDropped;
+    if (mark.kind === 'intent' && !isWeak) {
+      if (!isWrite && !mayMissIntents) return false;
+      return clock.monotonicMs() - mark.sinceMs >= INTENT_TIMEOUTS.brief * requestMs;
+    }
+    const isMinority = minorities.has(mark.group) && !this.#hasMajority(mark.group, sender);
+    if (!isMinority && !isWeak) return false;
+    return clock.monotonicMs() - mark.sinceMs >= BOUNDED_WAIT_MS;
+  }
+
+  /** Whether the request is held up by an intent that is not going to end in time. */
+  #waitsInVain(waiter: Waiter, nowMs: number): boolean {
+    const { requestMs } = this.#context;
+    return waiter.marks.some((mark) => {
+      if (mark.kind !== 'intent' || mark.isDropped || this.#mayPass(waiter, mark)) return false;
+      if (nowMs - waiter.sinceMs >= INTENT_TIMEOUTS.wait * requestMs) return true;
+      // A barrier may show that the intent has ended without this node.
+      if (!mark.group.isKeepingUp(nowMs) && this.#hasMajority(mark.group, undefined)) return false;
+      const overdueMs = INTENT_TIMEOUTS.overdue * requestMs + transferMs(mark.items.length);
+      return nowMs - mark.sinceMs >= overdueMs;
     });
   }
 
@@ -276,34 +383,58 @@ export class KeyMarks {
   }
 
   #poll(): void {
-    const { clock, requestMs } = this.#context;
-    const nowMs = clock.monotonicMs();
+    const nowMs = this.#context.clock.monotonicMs();
     this.#wake();
-    for (const waiter of this.#waiters) {
-      for (const mark of waiter.marks) {
-        const isLate = this.#marks.has(mark) && !mark.isDropped && nowMs - mark.sinceMs >= POLL_MS;
-        if (isLate && !this.#passing.has(mark.group)) void this.#settle(mark.group);
-      }
-      if (nowMs - waiter.sinceMs < requestMs) continue;
-      this.#waiters.delete(waiter);
-      waiter.reject(UNDECIDED);
-    }
+    for (const waiter of this.#waiters) this.#examine(waiter, nowMs);
   }
 
-  async #settle(group: MarkingGroup): Promise<void> {
+  /** Asks for the barriers that may end the wait, and fails a request whose time is up. */
+  #examine(waiter: Waiter, nowMs: number): void {
+    for (const mark of waiter.marks) {
+      const { group, kind, position } = mark;
+      const isLate = this.#marks.has(mark) && !mark.isDropped && nowMs - mark.sinceMs >= POLL_MS;
+      if (!isLate || this.#passing.has(group)) continue;
+      if (kind === 'entry') void this.#settle(group, 0);
+      else if (!group.isKeepingUp(nowMs)) void this.#settle(group, position);
+    }
+    const isInVain = this.#waitsInVain(waiter, nowMs);
+    if (!isInVain && nowMs - waiter.sinceMs < this.#context.requestMs) return;
+    this.#waiters.delete(waiter);
+    waiter.reject(isInVain ? UNDECIDED_TRANSACTION : UNDECIDED);
+  }
+
+  async #settle(group: MarkingGroup, above: number): Promise<void> {
     this.#passing.add(group);
-    const settled = (await this.passBarrier(group.id)) ?? 0;
+    const settled = (await this.passBarrier(group.id, above)) ?? 0;
     this.#passing.delete(group);
     for (const mark of this.#byGroup.get(group) ?? []) {
-      if (mark.entry.position <= settled) this.#drop(mark);
+      if (mark.position <= settled) this.#drop(mark);
+    }
+    for (const mark of this.#intentsOf(group)) {
+      if (mark.position <= Math.min(above, settled)) this.#drop(mark);
     }
     this.#wake();
   }
 }
 
-function contextsOf({ entry, group }: Mark): Map<string, VersionVector> {
+function hasKey(mark: Mark, key: KeySpan): boolean {
+  mark.contexts ??= contextsOf(mark);
+  return mark.contexts.has(key.view().toString('latin1'));
+}
+
+function hasListedKey({ items }: Mark, { keyspace, from, toSlot, pattern }: ListedKeys): boolean {
+  const glob = pattern && new Glob(pattern);
+  for (const reader = new ItemReader(keyspace, items); reader.next(); ) {
+    const { key } = reader;
+    if (key.slot < from.slot || key.slot > toSlot || isPageSpan(key)) continue;
+    if (glob?.matches(key.view()) ?? true) return true;
+  }
+  return false;
+}
+
+function contextsOf({ group, items }: Mark): Map<string, VersionVector> {
   const contexts = new Map<string, VersionVector>();
-  for (const reader = new ItemReader(group.id.keyspace, entry.items); reader.next(); ) {
+  for (const reader = new ItemReader(group.id.keyspace, items); reader.next(); ) {
     const { context } = readVersion(new ByteReader(reader.value.view()));
     contexts.set(reader.key.view().toString('latin1'), context);
   }

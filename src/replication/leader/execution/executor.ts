@@ -162,6 +162,10 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     return this.#retirement === undefined && mayExecute(this.#group.raft);
   }
 
+  get awaitsOnlyRecords(): boolean {
+    return this.leader.log.awaitsOnlyRecords;
+  }
+
   get isEntryDelayed(): boolean {
     if (this.leader.rounds.isPaused) return false;
     return !this.#pacer.mayOverlap && !this.#isIdle && !this.#wasReadOnly;
@@ -414,13 +418,14 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     this.#logged.deliver();
     if (this.#batch === undefined && this.#retirement === undefined) {
       this.leader.log.repeatFailedCopies();
+      this.leader.log.repeatOpenRecords();
     }
     const isVisible = this.leader.log.visible >= lastOf(this.#group.log);
     if (this.#batch === undefined && isVisible) this.leader.rounds.finish(this);
     this.#schedule();
     if (this.#retirement === undefined || this.#batch !== undefined) return;
     const isWaiting = Number.isFinite(this.#logged.awaitedPosition);
-    if (!isWaiting && this.#group.raft.settled === lastOf(this.#group.log))
+    if (!isWaiting && this.leader.log.finished === lastOf(this.#group.log))
       this.resign(this.#retirement);
   }
 }

@@ -7,7 +7,7 @@ import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import type { CommitRecord } from '../../../protocol/commit-messages.ts';
-import type { Result } from '../../../protocol/log-commands.ts';
+import type { Barrier, Result } from '../../../protocol/log-commands.ts';
 import type { QuorumRequirement } from '../../../protocol/quorum-requirement.ts';
 import { isEverywhere } from '../../../raft/leader.ts';
 import { epochOf, lastOf } from '../../../raft/log-state.ts';
@@ -203,11 +203,17 @@ export class LoggedBatches {
     return true;
   }
 
-  /** A barrier waits until its entry is settled, and a reply look-up until it is applied here. */
+  /**
+   * A barrier waits until its entry is settled, and a reply look-up until it is applied here. Open
+   * records hold a barrier up only if it names their positions, because they must then be repeated.
+   */
   #pass(proposal: Proposal, position: number): Result | undefined {
     const { group, log, replies } = this.#leader;
-    const { applied, leader, settled } = group.raft;
-    if (settled < position || !log.copies.isCopiedUpTo(position)) return undefined;
+    const { applied, leader } = group.raft;
+    const { above } = proposal.command as Barrier;
+    log.repeater.requireUpTo(above);
+    if (log.finished < position || !log.copies.isCopiedUpTo(position)) return undefined;
+    if (!log.isFreeOfRecordsUpTo(above)) return undefined;
     const lookup = lookupOf(proposal);
     if (lookup === undefined) return { kind: 'passed', position };
     if (applied < position) return undefined;

@@ -15,7 +15,7 @@ import { hasNews } from '../../../raft/leader.ts';
 import { bytesOf } from '../../../raft/log-state.ts';
 import { paceOf, step } from '../../../raft/raft.ts';
 import type { Action, Input, Pace, Reply, Request, Send, Synced } from '../../../raft/state.ts';
-import { markedEntriesOf } from '../../../raft/visibility.ts';
+import { markedEntriesOf, markedIntentsOf } from '../../../raft/visibility.ts';
 import type { SpaceUse } from '../../../storage/engine-key.ts';
 import { transferMs } from '../../load/admission.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
@@ -35,6 +35,11 @@ const TICK_MS: Readonly<Record<Pace, number>> = { fast: 50, slow: 500 };
  * node, the commit waits as long as a round may take, because announcing it would add to the load.
  */
 const ANNOUNCE_MS = 5;
+/**
+ * Interval of the requests that show an idle leader to be alive while its log has open records.
+ * Only a leader ends these records, so its followers must notice its absence (Leaders.watch).
+ */
+const HEARTBEAT_MS = 200;
 /** Fraction of the request timeout for which a pre-vote waits for a silent leader. */
 const PRE_VOTE_SHARE = 1 / 3;
 
@@ -85,6 +90,7 @@ export class Driver {
       const { marks } = this.#context.replica;
       if (isSkipping) marks.skip(group);
       marks.follow(group, markedEntriesOf(raft));
+      marks.followIntents(group, markedIntentsOf(raft));
     }
     this.#schedule(group);
     for (const action of actions) this.#perform(group, action);
@@ -92,7 +98,8 @@ export class Driver {
 
   /** The marks of skipped entries do not survive a restart, so a start must wait instead. */
   #recordSkip({ raft }: Group): void {
-    if (markedEntriesOf(raft).every(({ items }) => items.length === 0)) return;
+    const hasItems = markedEntriesOf(raft).some(({ items }) => items.length > 0);
+    if (!hasItems && markedIntentsOf(raft).length === 0) return;
     const { clock, logs, requestMs } = this.#context;
     this.#skipTimer?.cancel();
     this.#skipTimer = clock.after(requestMs, () => logs.clearSkipped());
@@ -107,6 +114,7 @@ export class Driver {
     const use = isAppend && request.entries.length > 0 ? 'upkeep' : 'drop';
     try {
       this.step(group, { kind: 'request', from, request, ticket }, use);
+      if (isAppend && request.term === group.log.term) group.replicatedMs = group.heardMs;
     } catch (error) {
       if (isAppend) this.step(group, { kind: 'leader-heard', from, term: request.term });
       ticket.reject(error);
@@ -320,12 +328,20 @@ export class Driver {
     const isNeedless =
       group.leadership?.isAppending && !group.raft.leader?.followers.some((each) => each.isFailing);
     group.leadership?.onTick();
-    if (group.leadership !== undefined && !isNeedless) this.step(group, { kind: 'tick', pace });
+    if (group.leadership !== undefined && !isNeedless) this.#tickLeader(group, pace);
     try {
       this.step(group, { kind: 'trim' });
     } catch (error) {
       // The next change of the log trims it.
       if (!(error instanceof KvorumError)) throw error;
     }
+  }
+
+  #tickLeader(group: Group, pace: Pace): void {
+    const nowMs = this.#context.clock.monotonicMs();
+    const isHeartbeat = pace === 'fast' && group.leadership?.awaitsOnlyRecords;
+    if (isHeartbeat && nowMs - group.replicatedMs < HEARTBEAT_MS) return;
+    group.replicatedMs = nowMs;
+    this.step(group, { kind: 'tick', pace });
   }
 }

@@ -25,7 +25,7 @@ import {
   readEntry,
   writeEntry,
 } from '../../../protocol/log-messages.ts';
-import { EMPTY_LOG, type LogState } from '../../../raft/log-state.ts';
+import { bytesOfEntry, EMPTY_LOG, type LogState } from '../../../raft/log-state.ts';
 import type { Engine, Entry } from '../../../storage/engine.ts';
 import type { Change, Put, SpaceUse } from '../../../storage/engine-key.ts';
 import { Retention } from './retention.ts';
@@ -233,7 +233,7 @@ function headerPut(id: GroupId, { term, base, baseEpoch, lost }: LogState, isFir
 }
 
 function entryPut(id: GroupId, cell: number, entry: LogEntry, isFirst: boolean): Put {
-  const w = new ByteWriter(entry.items.length + (entry.replies?.length ?? 0) + 32);
+  const w = new ByteWriter(bytesOfEntry(entry) + 32);
   writeEntry(w, entry);
   return putOf(keyOf(ENTRY, id, cell), w, isFirst);
 }

@@ -2,6 +2,7 @@
 // share a limit. A follower that needs older entries skips them (raft/log-state.ts).
 
 import { Slabs } from '../../../base/slabs.ts';
+import type { CommitRecord } from '../../../protocol/commit-messages.ts';
 import type { LogEntry } from '../../../protocol/log-messages.ts';
 import { bytesOf, bytesOfEntry, entriesAfter, type LogState } from '../../../raft/log-state.ts';
 import type { Backlog } from '../../../raft/state.ts';
@@ -111,8 +112,16 @@ export class RetainedEntries {
       const entry = entries[at] as LogEntry;
       if (entry.position > settled) return;
       const items = this.#slabs.keep(entry.items);
-      entries[at] = { ...entry, items, replies: entry.replies && this.#slabs.keep(entry.replies) };
+      const replies = entry.replies && this.#slabs.keep(entry.replies);
+      const records = entry.records?.map((record) => this.#copyRecord(record));
+      entries[at] = { ...entry, items, replies, records };
       this.#compacted = entry.position;
     }
+  }
+
+  #copyRecord(record: CommitRecord): CommitRecord {
+    if (record.kind !== 'intent') return record;
+    const keys = record.keys.map(({ slot, key }) => ({ slot, key: this.#slabs.keep(key) }));
+    return { ...record, keys, writes: this.#slabs.keep(record.writes) };
   }
 }

@@ -7,13 +7,11 @@ import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { localFirst } from '../../../protocol/cluster-view.ts';
 import { Executor } from '../execution/executor.ts';
 import type { BatchDependencies } from '../execution/leader-state.ts';
-import { type Group, LOYALTY_MS } from '../group.ts';
+import { type Group, ORPHAN_MS } from '../group.ts';
 import type { Recovery } from '../log/recovery.ts';
 
 /** Upper bound of the random pause after an election without a result. */
 const BACKOFF_MS = 40;
-/** How long a follower with unsettled entries waits for its leader before it looks for one. */
-const ORPHAN_MS = 2 * LOYALTY_MS;
 
 /** Where the commands of a group go; undefined if that cannot be said at the moment. */
 export type Destination = Executor | MemberIndex | undefined;

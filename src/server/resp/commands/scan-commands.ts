@@ -39,6 +39,7 @@ import {
   positionBefore,
   startOfSlot,
 } from '../../../node/store.ts';
+import { UNDECIDED_TRANSACTION } from '../../../protocol/undecided.ts';
 import {
   countInTransaction,
   flushInTransaction,
@@ -374,7 +375,9 @@ async function flush(call: ClientCall, all: readonly KeyspaceNumber[]): Promise<
     while (from !== undefined) {
       const page = await store.listKeys({ keyspace, from, count: PAGE_KEYS, includesStale: true });
       if (page.kind === 'no-answer') {
-        const message = `R=${page.needed}, ${page.got} answered`;
+        const message = page.isUndecided
+          ? UNDECIDED_TRANSACTION.message
+          : `R=${page.needed}, ${page.got} answered`;
         return flushStopped(counts, { code: 'NOT_ENOUGH_REPLICAS', message });
       }
       const outcomes = await fanOut(page.keys, server.limits.inFlightMax, (key) => {

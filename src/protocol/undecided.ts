@@ -1,0 +1,14 @@
+// The error of a plain request for a key that an open intent writes (replica/key-marks.ts).
+
+import { KvorumError } from '../base/errors.ts';
+import type { PeerResponse } from './cluster-view.ts';
+
+export const UNDECIDED_TRANSACTION = new KvorumError(
+  'NOT_ENOUGH_REPLICAS',
+  'a key is locked by an undecided transaction across replica groups',
+  'Nothing was done. Try again; if nodes are down, start them or declare them lost.',
+);
+
+export function reportsUndecided(response: PeerResponse): boolean {
+  return response.kind === 'refused' && response.why === UNDECIDED_TRANSACTION.message;
+}
