@@ -34,6 +34,10 @@ export class LockTable {
     this.#onReleased = onReleased;
   }
 
+  get size(): number {
+    return this.#holders.size;
+  }
+
   get isEmpty(): boolean {
     return this.#holders.size === 0;
   }

@@ -4,6 +4,7 @@
 import type { MergeCounters } from '../merge/merger.ts';
 import type { FastPathCounters } from '../protocol/fast-path-counters.ts';
 import type { LogCounters, RunningTransaction } from '../replication/leader/log-counters.ts';
+import type { OpenTransactionFigures } from '../replication/leader/open-transactions.ts';
 import type { Admission } from '../replication/load/admission.ts';
 import type { HedgeCounters } from '../replication/quorum/hedger.ts';
 import type { ReadCounters } from '../replication/quorum/quorum-reader.ts';
@@ -28,6 +29,7 @@ export interface NodeMetrics {
   readonly hedges: HedgeCounters;
   readonly log: LogCounters;
   readonly groupsLed: number;
+  readonly openTransactions: OpenTransactionFigures;
   readonly largeTransactions: readonly RunningTransaction[];
   /** Number of slots of the first keyspace of which this node has a replica. */
   readonly slotsHeld: number;

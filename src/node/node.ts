@@ -705,6 +705,7 @@ export class Node implements Store {
       fastPath: this.plain.counters,
       log: this.#coordinator.log.counters,
       groupsLed: this.#coordinator.log.groupsLed,
+      openTransactions: this.#coordinator.log.summarizeOpenTransactions(),
       largeTransactions: this.#coordinator.log.listLargeTransactions(),
       slotsHeld: topology.heldBy(topology.keyspaces[0] as Keyspace, self).size,
       admission,

@@ -30,6 +30,8 @@ export interface Leadership extends Pick<View, 'retainedAfter' | 'expectsEntry'>
   readonly isAppending: boolean;
   /** Whether nothing but open records keeps the whole log from being settled. */
   readonly awaitsOnlyRecords: boolean;
+  /** The number of keys and pages that transactions have locked. */
+  readonly lockCount: number;
   listLargeTransactions(): RunningTransaction[];
   /** More entries are committed or visible, or a member has confirmed more entries. */
   onProgress(): void;

@@ -60,6 +60,7 @@ import { Recovery } from './log/recovery.ts';
 import { RememberedReplies } from './log/remembered-replies.ts';
 import type { RunningTransaction } from './log-counters.ts';
 import { createLogCounters } from './log-counters.ts';
+import { type OpenTransactionFigures, summarizeOpenTransactions } from './open-transactions.ts';
 import { countCopies, reportApplied } from './routing/copy-count.ts';
 import { Forwarding } from './routing/forwarding.ts';
 import { Leaders } from './routing/leaders.ts';
@@ -259,6 +260,10 @@ export class ReplicatedLog {
 
   get groupsLed(): number {
     return [...this.#groups.all].filter(({ leadership }) => leadership !== undefined).length;
+  }
+
+  summarizeOpenTransactions(): OpenTransactionFigures {
+    return summarizeOpenTransactions(this.#groups.all, this.#context.view.wallMs());
   }
 
   listLargeTransactions(): RunningTransaction[] {

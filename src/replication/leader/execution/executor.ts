@@ -144,6 +144,10 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     return this.#batch !== undefined;
   }
 
+  get lockCount(): number {
+    return this.leader.locks.size;
+  }
+
   listLargeTransactions(): RunningTransaction[] {
     return this.leader.large.listRunning();
   }

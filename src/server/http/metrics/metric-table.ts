@@ -56,6 +56,33 @@ const LOG_ROWS = defineMetrics((_, node) => node, {
     'Times that a batch ran again, because a key was on disk or a follower had a newer value.',
     (node) => node.log.reruns,
   ],
+  kvorum_cross_group_commits_total: [
+    'Batches that this node has committed across replica groups, as their coordinator.',
+    (node) => node.log.acrossGroups.commits,
+  ],
+  'kvorum_cross_group_commands_total{outcome}': [
+    'Attempts of commands in such batches. After a conflict or a failure, a command is tried again.',
+    (node) => {
+      const { committed, conflict, failure, unknown } = node.log.acrossGroups;
+      return { committed, conflict, failure, unknown };
+    },
+  ],
+  kvorum_cross_group_recovered_total: [
+    'Intents and decisions that this node has ended in place of their coordinators.',
+    (node) => node.log.acrossGroups.recovered,
+  ],
+  kvorum_cross_group_open_records: [
+    'Intents and decisions of open transactions in the logs of this node.',
+    (node) => node.openTransactions.records,
+  ],
+  kvorum_cross_group_oldest_open_seconds: [
+    'Age of the oldest such record; 0 if there is none.',
+    (node) => node.openTransactions.oldestMs / 1_000,
+  ],
+  kvorum_locked_keys: [
+    'Keys and pages that transactions have locked on the leaders of this node.',
+    (node) => node.openTransactions.lockedKeys,
+  ],
   kvorum_direct_commands_total: [
     'Single-key commands that ran without a leader, because no majority was available.',
     (node) => node.log.direct,
