@@ -6,6 +6,7 @@ import { once } from 'node:events';
 import { type ClusterBenchmark, runClusterBenchmark } from './cluster/benchmark-run.ts';
 import { resetPage, writePart } from './figures-page.ts';
 import { describeMachine } from './machine.ts';
+import { acrossGroups } from './parts/across-groups.ts';
 import { inMemory, nodes } from './parts/commands.ts';
 import { failover } from './parts/failover.ts';
 import { jobs } from './parts/jobs.ts';
@@ -24,6 +25,7 @@ const SECONDS_MAX = new Map<ClusterBenchmark, number>([
   [jobs, 120],
   [linearizable, 150],
   [nodes, 240],
+  [acrossGroups, 240],
   [processes, 150],
   [latency, 210],
   [failover, 210],
