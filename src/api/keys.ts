@@ -60,6 +60,12 @@ export const ExplanationResponse = Type.Object({
     }),
   ),
   isAgreed: boolean('Whether all replicas responded with the same state.'),
+  transaction: optional(
+    Type.Object(
+      { id: text(), openMs: integer(), decidedBy: Type.Array(text()) },
+      { description: 'Set if an open transaction across replica groups has locked the key.' },
+    ),
+  ),
   collection: optional(
     Type.Object(
       { type: text(), elements: integer(), bytes: integer() },

@@ -63,6 +63,17 @@ const NodeReport = Type.Object({
       { description: 'The block cache, with its lookups of the last minute.' },
     ),
   ),
+  acrossGroups: optional(
+    Type.Object(
+      {
+        committed: integer('Commands that the node has coordinated and committed since its start.'),
+        conflicts: integer('Attempts that it has repeated because of another transaction.'),
+        open: integer('Records of open transactions in its logs.'),
+        oldestOpenMs: integer(),
+      },
+      { description: 'Transactions across replica groups.' },
+    ),
+  ),
   largeCommands: optional(
     Type.Array(LargeCommand, { description: 'The large commands that the node is running.' }),
   ),

@@ -10,6 +10,7 @@ import { CUT_ACTOR, type VectorEntry } from '../causality/version-vector.ts';
 import { decodeEnvelope, sizeOfValue } from '../datatypes/envelope.ts';
 import { type CollectionType, countOfHead, decodeHead } from '../datatypes/head.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
+import type { IntentSummary } from '../protocol/log-messages.ts';
 import type { Fate, KeyExplanation, ReplicaReport } from '../replication/scan/explain.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
@@ -30,6 +31,15 @@ export interface Explanation {
   readonly isAgreed: boolean;
   /** Set if reads return a collection. */
   readonly collection?: ExplainedCollection;
+  /** Set if an open transaction across replica groups has locked the key. */
+  readonly transaction?: ExplainedTransaction;
+}
+
+export interface ExplainedTransaction {
+  readonly id: string;
+  readonly openMs: number;
+  /** The nodes of the replica group that decides the transaction. */
+  readonly decidedBy: readonly string[];
 }
 
 export interface ExplainedCollection {
@@ -79,7 +89,7 @@ export function explanationOf(
   });
   const { name, conflictRule } = keyspace;
   const hintsFor = explanation.hinted.map((member) => map.nameOf(member));
-  const { envelope } = explanation;
+  const { envelope, intent } = explanation;
   const about = { keyspace: name, conflictRule, slot };
   return {
     ...about,
@@ -89,7 +99,17 @@ export function explanationOf(
     writes,
     isAgreed: isAgreed(replicas),
     ...(envelope && { collection: explainCollection(envelope) }),
+    ...(intent && { transaction: explainTransaction(map, intent) }),
   };
+}
+
+function explainTransaction(
+  map: ClusterMap,
+  { home, id, loggedMs }: IntentSummary,
+): ExplainedTransaction {
+  const known = home.members.filter((member) => member < map.memberCount);
+  const openMs = Math.max(0, Math.round(map.wallMs() - loggedMs));
+  return { id, openMs, decidedBy: known.map((member) => map.nameOf(member)) };
 }
 
 function explainCollection(value: Buffer): ExplainedCollection {

@@ -55,6 +55,8 @@ export const COMMIT_RECORDS = list(
   }),
 );
 
+export const INTENT_SUMMARY = optional(record({ id: TEXT, loggedMs: VARINT, home: GROUP }));
+
 const FLAG = indexIn([false, true], 'flag');
 
 export const COMMIT_REPLY = record<CommitReply>({

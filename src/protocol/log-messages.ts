@@ -19,6 +19,8 @@
 //   log-renewed   u8 renewed │ count │ attempt that is not held*
 //   log-progress  group
 //   log-applied   applied │ skipped
+//   log-inspect   group │ bytes key
+//   log-inspected u8 has an intent │ text id │ logged ms │ home group
 //
 //   group   see group-id.ts
 //   entry   position │ epoch, + 2^32 if replies follow, + 2^33 if records follow │ bytes items
@@ -30,8 +32,8 @@
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
 import type { MemberIndex } from './addressing.ts';
-import { COMMIT_RECORDS } from './commit-codec.ts';
-import type { CommitRecord } from './commit-messages.ts';
+import { COMMIT_RECORDS, INTENT_SUMMARY } from './commit-codec.ts';
+import type { CommitRecord, Intent } from './commit-messages.ts';
 import { readKeyspace, readMany } from './field-codec.ts';
 import { type GroupId, readGroupId, writeGroupId } from './group-id.ts';
 
@@ -66,6 +68,8 @@ export type LogRequest =
   | RenewRequest
   /** Asks how far the receiver has applied the group's log. Reply: `log-applied`. */
   | ({ readonly kind: 'log-progress' } & GroupId)
+  /** Asks for the open intent that has locked a key. Reply: `log-inspected`. */
+  | ({ readonly kind: 'log-inspect'; readonly key: Buffer } & GroupId)
   /** Fetches the next part of a long `log-executed`. Reply: `log-executed`. */
   | { readonly kind: 'log-results'; readonly token: number }
   /** Reads the state of the groups that sender and receiver share. Reply: `log-states`. */
@@ -138,6 +142,7 @@ export type LogReply =
   | CheckReply
   | ExecuteReply
   | RenewReply
+  | { readonly kind: 'log-inspected'; readonly intent: IntentSummary | undefined }
   | AppliedReply
   | { readonly kind: 'log-states'; readonly groups: readonly GroupState[] }
   /** `term` is the highest term of the keyspace that the node knows. */
@@ -191,6 +196,8 @@ export interface RenewReply {
   readonly missing: readonly number[];
 }
 
+export type IntentSummary = Pick<Intent, 'id' | 'loggedMs' | 'home'>;
+
 export interface AppliedReply {
   readonly kind: 'log-applied';
   /** The position up to which the member has durably applied or skipped the log. */
@@ -222,6 +229,10 @@ export function writeLogRequest(w: ByteWriter, request: LogRequest): void {
   }
   writeGroupId(w, request);
   if (request.kind === 'log-progress') return;
+  if (request.kind === 'log-inspect') {
+    w.bytes(request.key);
+    return;
+  }
   if (request.kind === 'log-execute') {
     w.varint(request.sentMs);
     w.u8(request.hops);
@@ -254,6 +265,7 @@ export function readLogRequest(r: ByteReader, kind: LogRequest['kind']): LogRequ
     return { kind, sentMs: r.varint(), sender: r.varint(), numbers: readMany(r, () => r.varint()) };
   }
   const { keyspace, members } = readGroupId(r);
+  if (kind === 'log-inspect') return { kind, keyspace, members, key: r.bytes() };
   if (kind === 'log-progress') return { kind, keyspace, members };
   if (kind === 'log-execute') {
     return { kind, keyspace, members, sentMs: r.varint(), hops: r.u8(), commands: r.bytes() };
@@ -289,6 +301,10 @@ export function writeLogReply(w: ByteWriter, reply: LogReply): void {
     w.u8(Number(reply.isRenewed));
     w.varint(reply.missing.length);
     for (const number of reply.missing) w.varint(number);
+    return;
+  }
+  if (reply.kind === 'log-inspected') {
+    INTENT_SUMMARY.write(w, reply.intent);
     return;
   }
   if (reply.kind === 'log-applied') {
@@ -327,6 +343,7 @@ export function readLogReply(r: ByteReader, kind: LogReply['kind']): LogReply {
   if (kind === 'log-renewed') {
     return { kind, isRenewed: r.u8() === 1, missing: readMany(r, () => r.varint()) };
   }
+  if (kind === 'log-inspected') return { kind, intent: INTENT_SUMMARY.read(r) };
   if (kind === 'log-applied') return { kind, applied: r.varint(), skipped: r.varint() };
   const term = r.varint();
   if (kind === 'log-fenced') return { kind, term };

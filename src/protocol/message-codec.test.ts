@@ -109,6 +109,7 @@ const REQUESTS: Request[] = [
   { kind: 'snapshot-scan', id: 2 ** 51, keyspace, from: { slot, after: key }, toSlot: slot },
   { kind: 'snapshot-read', id: 2 ** 51, keyspace, slot, keys: [key, key] },
   { kind: 'log-progress', keyspace, members: [0, 2, 300] },
+  { kind: 'log-inspect', keyspace, members: [0, 2], key },
   { kind: 'log-fence', keyspace, term: 2 ** 27 },
   { kind: 'log-renew', sentMs: 2 ** 45, sender: 2 ** 44, numbers: [1, 300] },
   { kind: 'read-clock' },
@@ -215,6 +216,7 @@ const REPLIES: Reply[] = [
   { kind: 'snapshot-surveyed', digests: undefined, incomplete: Buffer.alloc(2_048, 1), flushed: 9 },
   { kind: 'snapshot-objects', objects: [key, undefined] },
   { kind: 'log-applied', applied: 2 ** 52, skipped: 2 ** 40 },
+  { kind: 'log-inspected', intent: { id: 'a', loggedMs: 7, home: { keyspace, members: [1] } } },
   { kind: 'log-renewed', isRenewed: true, missing: [300] },
   {
     kind: 'got',

@@ -215,6 +215,7 @@ export class Responder {
       case 'log-append':
       case 'log-check':
       case 'log-execute':
+      case 'log-inspect':
       case 'log-progress':
       case 'log-renew':
       case 'log-results':

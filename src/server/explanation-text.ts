@@ -22,6 +22,11 @@ export function formatExplanation(explanation: Explanation): string {
     const { type, elements, bytes } = explanation.collection;
     lines.push(`type ${type}, length ${elements}, about ${bytes} bytes; versions of its head:`);
   }
+  if (explanation.transaction !== undefined) {
+    const { decidedBy, id, openMs } = explanation.transaction;
+    const nodes = decidedBy.join(', ');
+    lines.push(`locked for ${openMs} ms by transaction ${id}; a majority of ${nodes} decides it`);
+  }
   const isMultiDataCenter = new Set(replicas.map(({ dataCenter }) => dataCenter)).size > 1;
   for (const replica of replicas) {
     const where = isMultiDataCenter ? ` in ${replica.dataCenter}` : '';

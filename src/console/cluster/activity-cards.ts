@@ -1,5 +1,5 @@
-// Cards on what the cluster is doing at the moment: its large commands, and its autoscaler. Each is
-// left out if it has nothing to show.
+// Cards on what the cluster is doing at the moment: its large commands, its transactions, and its
+// autoscaler. Each is left out if it has nothing to show.
 
 import type { StatusResponse } from '../../api/status.ts';
 import type { Cluster } from '../shell/contexts.ts';
@@ -30,6 +30,28 @@ export function largeCommandsCard(cluster: Cluster, only?: string): Child {
       { ...numberColumn('Slot', ({ slot }) => slot, String), from: 'medium' },
       numberColumn('Running for', ({ runningMs }) => runningMs, formatDuration),
       numberColumn('Waiting commands', ({ waiting }) => waiting),
+    ]),
+  );
+}
+
+/** Lists the transactions across replica groups of all nodes, or only of `only`. */
+export function transactionsCard(cluster: Cluster, only?: string): Child {
+  const rows = cluster.nodes
+    .filter(({ name }) => only === undefined || name === only)
+    .flatMap(({ name, report }) => (report?.acrossGroups ? { ...report.acrossGroups, name } : []))
+    .filter(({ committed, conflicts, open }) => committed + conflicts + open > 0);
+  if (rows.length === 0) return null;
+  return card(
+    {
+      title: 'Transactions across replica groups',
+      note: 'A command is tried again after a conflict. An open transaction locks its keys.',
+    },
+    table(rows, [
+      { title: 'Node', cell: ({ name }) => nodeLink(cluster, name) },
+      { ...numberColumn('Committed', ({ committed }) => committed), from: 'medium' },
+      numberColumn('Conflicts', ({ conflicts }) => conflicts),
+      numberColumn('Open', ({ open }) => open),
+      numberColumn('Oldest open', ({ oldestOpenMs }) => oldestOpenMs, formatDuration),
     ]),
   );
 }

@@ -16,7 +16,7 @@ import {
 } from '../ui/components.ts';
 import { type Column, table } from '../ui/table.ts';
 import { a, type Child, code, div, section, use } from '../ui/tags.ts';
-import { autoscalingCard, largeCommandsCard } from './activity-cards.ts';
+import { autoscalingCard, largeCommandsCard, transactionsCard } from './activity-cards.ts';
 import { RecentEvents } from './events-page.ts';
 import {
   headlineTiles,
@@ -128,6 +128,7 @@ function NodePage({ name, history, recent, rangeButtons }: NodePageProps): Child
     },
     missing && notice('info', `${name} reports no figures: ${ABSENCE_TEXTS[missing]}.`),
     largeCommandsCard(cluster, name),
+    transactionsCard(cluster, name),
     report && headlineTiles([report], seriesOf(recent, name), 'node'),
     report &&
       div(

@@ -6,7 +6,7 @@ import { formatDuration, formatList } from '../text/formatting.ts';
 import { card, page, renderMissing } from '../ui/components.ts';
 import { icon } from '../ui/icons.ts';
 import { a, b, type Child, div, h2, li, p, section, span, ul, use } from '../ui/tags.ts';
-import { autoscalingCard, largeCommandsCard } from './activity-cards.ts';
+import { autoscalingCard, largeCommandsCard, transactionsCard } from './activity-cards.ts';
 import { collectAdvice, isDown, VERDICTS, verdictOf } from './advice.ts';
 import { RecentEvents } from './events-page.ts';
 import { headlineTiles, seriesOf, trafficCharts, useHistory } from './history-charts.ts';
@@ -33,6 +33,7 @@ export function OverviewPage(): Child {
     !cluster.isStale && renderVerdict(cluster),
     renderMissing({ missing }),
     largeCommandsCard(cluster),
+    transactionsCard(cluster),
     headlineTiles(reports, seriesOf(recent), 'cluster'),
     autoscalingCard(cluster.status),
     div({ class: 'grid' }, trafficCharts(history)),

@@ -40,10 +40,12 @@ export function Replicas({ keyspace, keyCode, version }: ReplicasProps): Child {
   const loaded = useLoaded(() => explainKey(keyspace, keyCode), [version]);
   const { data } = loaded;
   const hints = data?.hintsFor.length ? ` Hints are pending for ${formatList(data.hintsFor)}.` : '';
+  const deciders = data?.transaction && formatList(data.transaction.decidedBy);
+  const lock = deciders ? ` An open transaction has locked the key; ${deciders} decide it.` : '';
   return card(
     {
       title: 'Replicas',
-      note: data && `Slot ${formatCount(data.slot)}. ${describeAgreement(data)}${hints}`,
+      note: data && `Slot ${formatCount(data.slot)}. ${describeAgreement(data)}${hints}${lock}`,
       actions:
         useUser().may('info') && a({ href: ringAddress(keyspace, keyCode) }, 'Show on the ring'),
     },

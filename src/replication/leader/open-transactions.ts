@@ -1,6 +1,8 @@
-// Summarizes the open transactions across groups for the metrics of a node.
+// Reports the open transactions across groups, for the metrics and for `explain`.
 
 import { findOpenRecords } from '../../commit/open-records.ts';
+import type { Intent } from '../../protocol/commit-messages.ts';
+import type { LogState } from '../../raft/log-state.ts';
 import type { Group } from './group.ts';
 
 export interface OpenTransactionFigures {
@@ -25,4 +27,11 @@ export function summarizeOpenTransactions(
     }
   }
   return figures;
+}
+
+export function findIntentOfKey({ entries }: LogState, key: Buffer): Intent | undefined {
+  for (const { record } of findOpenRecords(entries)) {
+    if (record.kind === 'intent' && record.keys.some((each) => each.key.equals(key))) return record;
+  }
+  return undefined;
 }

@@ -60,7 +60,11 @@ import { Recovery } from './log/recovery.ts';
 import { RememberedReplies } from './log/remembered-replies.ts';
 import type { RunningTransaction } from './log-counters.ts';
 import { createLogCounters } from './log-counters.ts';
-import { type OpenTransactionFigures, summarizeOpenTransactions } from './open-transactions.ts';
+import {
+  findIntentOfKey,
+  type OpenTransactionFigures,
+  summarizeOpenTransactions,
+} from './open-transactions.ts';
 import { countCopies, reportApplied } from './routing/copy-count.ts';
 import { Forwarding } from './routing/forwarding.ts';
 import { Leaders } from './routing/leaders.ts';
@@ -458,6 +462,8 @@ export class ReplicatedLog {
     switch (request.kind) {
       case 'log-check':
         return respondToCheck({ context: this.#context, driver }, group, request, sender);
+      case 'log-inspect':
+        return { kind: 'log-inspected', intent: findIntentOfKey(group.log, request.key) };
       case 'log-progress':
         return reportApplied(this.#context, group);
       case 'log-vote':

@@ -17,6 +17,8 @@ import { covers, EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { ConflictRule, Keyspace } from '../../protocol/keyspace.ts';
+import type { IntentSummary } from '../../protocol/log-messages.ts';
+import { findIntentOfKey } from '../leader/open-transactions.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
 export interface ReplicaReport {
@@ -43,6 +45,8 @@ export interface KeyExplanation {
   readonly verdicts: readonly Verdict[];
   /** The value that reads return, if that is a collection. */
   readonly envelope: Buffer | undefined;
+  /** The open transaction across groups that has locked the key, according to any primary. */
+  readonly intent: IntentSummary | undefined;
 }
 
 /**
@@ -65,10 +69,11 @@ export async function explainKey(
       }),
     );
   };
-  const [reports, others, hinted] = await Promise.all([
+  const [reports, others, hinted, intent] = await Promise.all([
     collectReports(primaries),
     collectReports(view.fallbacks(keyspace, at.slot).filter((member) => view.isAlive(member))),
     findHintedPrimaries(context, primaries, at),
+    findIntent(context, primaries, at),
   ]);
   const fallbacks = others.filter(({ state }) => state === 'has');
   const versions = [...reports, ...fallbacks].flatMap(({ version }) => version ?? []);
@@ -80,7 +85,22 @@ export async function explainKey(
   const holder =
     logged && reports.find(({ version }) => version && has(version, logged.sibling.dot));
   const envelope = holder && (await fetchEnvelope(context, { keyspace, at }, holder.member));
-  return { reports, fallbacks, hinted, verdicts: fates, envelope };
+  return { reports, fallbacks, hinted, verdicts: fates, envelope, intent };
+}
+
+async function findIntent(
+  { logs, partitioning, peers, requestMs, view }: ReplicationContext,
+  primaries: readonly MemberIndex[],
+  { key, keyspace }: KeyAt,
+): Promise<IntentSummary | undefined> {
+  if (!partitioning.commitsAcrossGroups(keyspace)) return undefined;
+  const group = { keyspace, members: primaries.toSorted((a, b) => a - b) };
+  const inspections = primaries.map(async (member) => {
+    if (member === view.self) return findIntentOfKey(logs.logOf(group).state, key);
+    const reply = await callPeer(peers, member, { kind: 'log-inspect', ...group, key }, requestMs);
+    return reply.kind === 'log-inspected' ? reply.intent : undefined;
+  });
+  return (await Promise.all(inspections)).find((intent) => intent !== undefined);
 }
 
 /** Returns the newest value of a replica, if that is a collection and can be read. */

@@ -106,6 +106,12 @@ export function reportNode(
     scrubbedAsOfMs: engine.scrub.checkedAsOfMs,
     damagedFiles: engine.damaged.length,
     cache: { bytes: engine.blockCacheBytes, ...lookups },
+    acrossGroups: {
+      committed: metrics.log.acrossGroups.committed,
+      conflicts: metrics.log.acrossGroups.conflict,
+      open: metrics.openTransactions.records,
+      oldestOpenMs: Math.round(metrics.openTransactions.oldestMs),
+    },
     largeCommands: listLargeCommands(view, metrics),
   };
 }
