@@ -9,12 +9,13 @@
 // The clients use a node that stays up. Sidekiq and RQ remove a job from its queue as they fetch
 // it, so with any server they lose that job if their own connection breaks at that moment.
 //
-// A second test runs the libraries on six nodes, through a node that has none of their keys.
+// A second test runs the libraries on six nodes, through a node that has none of their keys. A
+// third test runs them in a keyspace that is spread.
 //
 // That is the size of the release suite. The long suite runs the first test only, with BullMQ,
 // 300 jobs and one kill.
 
-import { deepEqual, equal } from 'node:assert/strict';
+import { deepEqual, equal, ok } from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import type { StatusPage } from '../../src/server/http/status-routes.ts';
@@ -36,6 +37,7 @@ const JOBS = Number(process.env.KVORUM_JOBS ?? (isThorough ? 10_000 : 300));
 const KILLS = isThorough ? 2 : 1;
 /** On six nodes, each library runs batches of this size for as long as a change takes. */
 const BATCH_JOBS = 50;
+const SPREAD_JOBS = 300;
 
 test('job queues lose no job when the leader dies', requires(...TOOLS), async (t) => {
   const folder = join(installLibraries(t), 'jobs');
@@ -54,6 +56,33 @@ test('job queues lose no job when the leader dies', requires(...TOOLS), async (t
 });
 
 if (isThorough) test('job queues lose no job on six nodes', requires(...TOOLS), runOnSixNodes);
+
+if (isThorough) test('job queues lose no job when spread', requires(...TOOLS), runSpread);
+
+/** Each library has keys in several replica groups. Two of the five nodes are killed in turn. */
+async function runSpread(t: TestContext): Promise<void> {
+  const folder = join(installLibraries(t), 'jobs');
+  const cluster = await startCluster({ nodes: 5, owner: t });
+  const node = cluster.nodes[0] as RunningNode;
+  const { code, stderr } = await runKvorum(['keyspace', 'spread', 'default', '--url', node.url]);
+  equal(code, 0, stderr);
+  const runs = LIBRARIES.map((library) => new LibraryRun(t, library, folder));
+  const stops = runs.map((run) => run.startWorkers(node));
+  await Promise.all(runs.map((run) => run.runJobs(node, 0, 1)));
+  const killNodes = async () => {
+    for (const index of [1, 3]) {
+      await Promise.all(runs.map((run) => run.untilDone(index * 10)));
+      await cluster.kill(index);
+      await cluster.restart(index);
+      await node.sees(cluster.nodes.length);
+    }
+  };
+  await Promise.all([killNodes(), ...runs.map((run) => run.runJobs(node, 1, SPREAD_JOBS))]);
+  await Promise.all(stops.map((stop) => stop()));
+  ok((await metricsOf(node))('kvorum_cross_group_commits_total') > 0);
+  const numbers = new Set(Array.from({ length: SPREAD_JOBS }, (_, number) => number));
+  for (const run of runs) deepEqual(new Set(run.doneJobs()), numbers, run.name);
+}
 
 async function runOnSixNodes(t: TestContext): Promise<void> {
   const folder = join(installLibraries(t), 'jobs');

@@ -83,6 +83,12 @@ export class BankClients {
     }
   }
 
+  /** Checks only the sum, for example after a restore. */
+  async checkSum(): Promise<void> {
+    const [balances] = await this.#retry([['MGET', ...ACCOUNTS]]);
+    equal(sumOf(balances), SUM);
+  }
+
   async #runClient(number: number): Promise<void> {
     while (this.#isOpen) {
       const { nodes } = this.#cluster;
