@@ -8,6 +8,7 @@
 //
 // A leader may lack an intent that a majority has. So a member tells a candidate its pending slots
 // before it votes, and slots do not migrate to another group while any slot is pending.
+// The leader itself asks the members of release 0a0594dd (old-voter-intents.ts).
 
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { KvorumError } from '../base/errors.ts';
@@ -52,7 +53,7 @@ export class IntentMigration implements PendingIntents {
     for (const { keyspace, slot } of dead.all()) {
       try {
         const stored = await engine.get({ keyspace, slot, key: intentKeyOf(slot) });
-        if (stored && findIntent(decodeObject(stored.value))) this.#add({ keyspace, slot });
+        if (stored && findIntent(decodeObject(stored.value))) this.add({ keyspace, slot });
       } catch (error) {
         // The slot is damaged. It is rebuilt from the other replicas, which search too.
         if (!(error instanceof KvorumError)) throw error;
@@ -98,13 +99,13 @@ export class IntentMigration implements PendingIntents {
   #respond(request: Buffer): Buffer {
     const r = new ByteReader(request, 1);
     const keyspace = readKeyspace(r);
-    while (r.left > 0) this.#add({ keyspace, slot: readSlot(r) });
-    void this.#finishAll();
+    while (r.left > 0) this.add({ keyspace, slot: readSlot(r) });
     return Buffer.alloc(0);
   }
 
-  #add({ keyspace, slot }: SlotAt): void {
+  add({ keyspace, slot }: SlotAt): void {
     this.#pending.set(keyspace, (this.#pending.get(keyspace) ?? new Set<Slot>()).add(slot));
+    void this.#finishAll();
   }
 
   async #finishAll(): Promise<void> {

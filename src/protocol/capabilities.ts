@@ -13,6 +13,8 @@
 export const CAPABILITIES = {
   /** Snapshots of the cluster (snapshot-messages.ts). */
   snapshots: 38,
+  /** Oversized transactions, the replies of trial runs, and reports of pending intents. */
+  'leader-transactions': 39,
   /** Listings in the order of keys, and their cursors (listing-messages.ts). */
   'ordered-listings': 40,
   /**

@@ -80,6 +80,25 @@ export async function checkMixedCommands(nodes: readonly RunningNode[]): Promise
     }
   }
   await operator.close();
+  for (const node of nodes) await checkUnusualTransactions(node);
+}
+
+/** An old leader can run neither of these transactions itself. */
+async function checkUnusualTransactions(node: RunningNode): Promise<void> {
+  const key = `mixed:${runs++}`;
+  const connection = await node.connect();
+  await connection.send('SELECT', LED_BY_OLD.database);
+  const keyless = "return redis.call('INCR', ARGV[1] .. table.concat(redis.call('TIME')))";
+  equal(await connection.send('EVAL', keyless, 0, key), 1);
+  const word = 'x'.repeat(11 * 1024 * 1024);
+  const oversized = "return redis.call('INCRBY', KEYS[1], #ARGV)";
+  const replies = await Promise.all([
+    connection.send('INCR', key),
+    connection.send('EVAL', oversized, 1, key, word, word),
+    connection.send('INCR', key),
+  ]);
+  deepEqual(replies, [1, 3, 4]);
+  await connection.close();
 }
 
 /** Makes the node the leader of an unused database, by sending it the first logged command. */

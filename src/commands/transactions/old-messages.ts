@@ -1,17 +1,28 @@
-// An adapter for the two kinds of transaction that only a node of release 0a0594dd sends.
+// An adapter for the two kinds of transaction that a node of release 0a0594dd sends.
 //
 //   kind 1   head (transaction-message.ts) │ for each version:
 //            u8 0 read │ u8 1 deleted │ u8 2, bytes value, varint expiry
 //   kind 2   u8 2 │ u8 flags: 1 RESP3, 2 HTTP │ u32 seed │ one command (command-list.ts)
 //
 // Kind 1 commits the writes of a slow script that has run on that node, if its keys are unchanged.
+// This release sends it only beside such a node (server/resp/routing/old-leader-commit.ts).
 
-import { ByteReader, badBytes } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
+import type { Slot } from '../../base/ids.ts';
 import type { Clock } from '../../host/host.ts';
 import type { Execution } from '../../protocol/execution.ts';
-import type { Change } from '../../protocol/request.ts';
+import type { Change, LiveValue } from '../../protocol/request.ts';
+import { slotOf } from '../../ring/slot.ts';
 import { TimeSlices } from '../time-slices.ts';
-import { FLAG, readHead, readSingleCommand, TransactionMessage } from './transaction-message.ts';
+import type { KeyVersion } from './key-version.ts';
+import {
+  FLAG,
+  MESSAGE_KIND,
+  readHead,
+  readSingleCommand,
+  TransactionMessage,
+  writeHead,
+} from './transaction-message.ts';
 
 export class OldCommit extends TransactionMessage {
   /** The change of each key in `versions`; undefined if the key was only read. */
@@ -37,6 +48,29 @@ export class OldCommit extends TransactionMessage {
     });
     return null;
   }
+}
+
+interface CommittedKey extends KeyVersion {
+  /** The new value; empty for a delete, and undefined if the key was only read. */
+  readonly written: readonly LiveValue[] | undefined;
+}
+
+export function encodeOldCommit(slot: Slot, versions: readonly CommittedKey[]): Buffer {
+  const otherSlot = versions.map(({ key }) => slotOf(key)).find((each) => each !== slot);
+  const w = new ByteWriter();
+  w.u8(MESSAGE_KIND.oldCommit);
+  // Each key counts like a SET.
+  writeHead(w, { slot, otherSlot, wordCount: 3 * versions.length, versions });
+  for (const { written } of versions) {
+    const put = written?.[0];
+    if (put === undefined) w.u8(written === undefined ? 0 : 1);
+    else {
+      w.u8(2);
+      w.bytes(put.value);
+      w.varint(put.expiresAt);
+    }
+  }
+  return w.view();
 }
 
 function readChange(r: ByteReader): Change | undefined {

@@ -107,15 +107,7 @@ export class TransactionMessage implements Encodable {
     const { database, journal, queued, recordedReplies, subscriptions } = this;
     const w = new ByteWriter(this.length);
     w.u8(MESSAGE_KIND.commands);
-    w.varint(this.slot);
-    w.varint((this.otherSlot ?? -1) + 1);
-    w.varint(this.wordCount);
-    w.varint(this.versions.length);
-    for (const { key, version, context } of this.versions) {
-      w.bytes(key);
-      w.text(version);
-      writeVector(w, context);
-    }
+    writeHead(w, this);
     let { flags } = this;
     if (queued !== undefined) flags |= IS_MULTI;
     if (journal.isNoLoop) flags |= IS_NO_LOOP;
@@ -158,6 +150,22 @@ export function decodeMessage(bytes: Buffer): TransactionMessage {
   if (flags & IS_MULTI) message.queued = r.rest();
   else message.args = readSingleCommand(r);
   return message;
+}
+
+/** Writes the fields of the head that follow the kind. */
+export function writeHead(
+  w: ByteWriter,
+  head: Pick<TransactionMessage, 'slot' | 'otherSlot' | 'wordCount' | 'versions'>,
+): void {
+  w.varint(head.slot);
+  w.varint((head.otherSlot ?? -1) + 1);
+  w.varint(head.wordCount);
+  w.varint(head.versions.length);
+  for (const { key, version, context } of head.versions) {
+    w.bytes(key);
+    w.text(version);
+    writeVector(w, context);
+  }
 }
 
 /** Reads the fields of the head that follow the kind into `message`. */

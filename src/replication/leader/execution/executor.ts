@@ -36,6 +36,7 @@ import { Checker } from './check.ts';
 import { diskFullErrorOf, findHungWork } from './disk-health.ts';
 import { type BatchDependencies, type LeaderState, lastUsedPositionOf } from './leader-state.ts';
 import { LoggedBatches } from './logged-batches.ts';
+import { OldVoterIntents } from './old-voter-intents.ts';
 import { type EncodedWrites, Overlay } from './overlay.ts';
 
 /** A batch begins only while fewer entries than this are uncommitted. Meanwhile the queue grows. */
@@ -104,6 +105,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
         resume: (proposals, keys) => this.#resume(proposals, keys),
       }),
       log: new LeaderLog(dependencies, group, () => this.onProgress()),
+      oldVoterIntents: OldVoterIntents.openIfNeeded(context, group),
       overlay: new Overlay(),
       slowReads: new SlowReads(context, (keys) => this.#resume([], [keys])),
       waiters: new Waiters({

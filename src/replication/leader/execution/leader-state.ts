@@ -19,6 +19,7 @@ import type { ReplyFinder } from '../routing/reply-lookup.ts';
 import type { SlowReads } from './batch-loads.ts';
 import type { BatchRounds } from './batch-rounds.ts';
 import type { Checker } from './check.ts';
+import type { OldVoterIntents } from './old-voter-intents.ts';
 import type { Overlay } from './overlay.ts';
 import type { CollectionIds } from './write-set.ts';
 
@@ -46,6 +47,7 @@ export interface LeaderState extends BatchDependencies {
   readonly ids: CollectionIds;
   readonly large: LargeTransactions;
   readonly log: LeaderLog;
+  readonly oldVoterIntents: OldVoterIntents | undefined;
   readonly overlay: Overlay;
   readonly slowReads: SlowReads;
   readonly waiters: Waiters;

@@ -45,6 +45,7 @@ import { type ClientCall, SENT } from '../session/client-call.ts';
 import { recordWrite } from '../session/session.ts';
 import { awaitGathering, pauseWhileMoving, refusesSecondSlot, STILL_MOVING } from './gathering.ts';
 import { describeWork, extraMsOf, type LeaderWork, type SubmitWaiter } from './leader-work.ts';
+import { runAndCommit } from './old-leader-commit.ts';
 import { type Replay, replayJournal } from './replay-journal.ts';
 import { trialDependenciesOf } from './script-server-commands.ts';
 
@@ -59,11 +60,6 @@ const KEEPS_DECLINING = replyOf(
   'OVERLOADED',
   'the leader has other function libraries or databases than this node, or the script uses ' +
     'another undeclared key in each run; nothing was done',
-);
-const OLD_LEADER = replyOf(
-  'BAD_OPTION',
-  'the leader runs an earlier release, which cannot run this transaction (Nothing was done. ' +
-    'Upgrade all nodes.)',
 );
 
 /**
@@ -178,12 +174,27 @@ class LeaderCall implements TransactionRequest, Replay {
       void this.#submitWaiter(blocking);
       return SENT;
     }
-    if (message.length > TRANSACTION_BYTES_MAX) {
+    const isOversized = message.length > TRANSACTION_BYTES_MAX;
+    const needsThisRelease = isOversized || message.recordedReplies !== undefined;
+    if (needsThisRelease && this.call.store.servers.mayHaveOldLeader) {
+      void this.#submitToOldLeader();
+      return SENT;
+    }
+    if (isOversized) {
       message.flags |= FLAG.mayWait;
       this.#reference = this.call.server.oversizedMessages.offer(message, this.call.store);
     }
     this.call.store.transactions.submit(this);
     return SENT;
+  }
+
+  async #submitToOldLeader(): Promise<void> {
+    const committing = runAndCommit(this.call, this.#work, this.#message);
+    const outcome = await committing.catch((error) => ({ kind: 'failed', error }) as const);
+    if (outcome !== undefined) return this.onOutcome(outcome);
+    // The limits of the old release apply to a transaction that only a leader can run.
+    this.#message.recordedReplies = undefined;
+    this.call.store.transactions.submit(this);
   }
 
   #submitWithPromise(): Promise<Reply> {
@@ -256,9 +267,7 @@ class LeaderCall implements TransactionRequest, Replay {
 
   /** Returns a reply that helps more than the error, or throws the error. */
   #explain(error: unknown): Reply {
-    const { length, recordedReplies, script } = this.#message;
-    const needsThisRelease = length > TRANSACTION_BYTES_MAX || recordedReplies !== undefined;
-    if (needsThisRelease && hasCode(error, 'BAD_BYTES')) return OLD_LEADER;
+    const { script } = this.#message;
     const isCrossSlot = script !== undefined && hasCode(error, 'CROSS_SLOT');
     const reply = isCrossSlot ? unsupportedCommandOf(script.script) : undefined;
     if (reply === undefined) throw error;
