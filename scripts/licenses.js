@@ -3,6 +3,7 @@
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { ROOT } from './checkout.js';
 
 const LICENSE_FILE = /^(licen[cs]e|notice|copying)/i;
 const PACKAGE_FOLDER = /^.*[\\/]node_modules[\\/](@[^\\/]+[\\/])?[^\\/]+/;
@@ -44,5 +45,9 @@ function licenseOf(folder) {
 function namedLicense({ name, license, author }) {
   const owner = typeof author === 'object' ? author.name : author;
   if (license === 'MIT' && owner !== undefined) return `Copyright (c) ${owner}\n\n${MIT}`;
+  // Kvorum has the same licence, whose text names no owner.
+  if (license === 'Apache-2.0' && owner !== undefined) {
+    return `Copyright ${owner}\n\n${readFileSync(join(ROOT, 'LICENSE'), 'utf8').trim()}`;
+  }
   throw new Error(`the package ${name} has no licence text to include`);
 }

@@ -47,6 +47,8 @@ const words = args.filter((arg) => !SUITE_FLAG.test(arg));
 const checks = args.length === 0 || named.includes('checks') ? CHECKS : [];
 // See test/support/inputs/test-repeats.ts.
 if (suites.includes('release')) process.env.KVORUM_FUZZ ??= '3';
+// No test may ask the machine's metadata service for the credentials of its role.
+process.env.AWS_EC2_METADATA_DISABLED = 'true';
 const takesAllShapes = suites.includes('release') || suites.includes('shapes');
 const shapes = chooseShapes(process.env.TEST_SHAPE || (takesAllShapes ? 'all' : undefined));
 await ensureSetUp({ withTools: true });

@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import type { BackupStore } from '../admin/backup/backup-store.ts';
 import { DirectoryStore } from '../admin/backup/directory-store.ts';
 import type { HttpFlags } from '../admin/http-request.ts';
-import { resolveS3Settings, type S3Flags } from '../admin/s3/s3-settings.ts';
+import type { S3Flags } from '../admin/s3/s3-settings.ts';
 import { escapeControlsInLines } from '../base/byte-text.ts';
 import { badOption } from '../base/errors.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
@@ -13,8 +13,8 @@ import { printNote } from './output.ts';
 export interface LocationFlags extends HttpFlags, S3Flags {}
 
 export const S3_HELP =
-  'For s3://, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and perhaps AWS_SESSION_TOKEN, or\n' +
-  'use a profile in ~/.aws/credentials (AWS_PROFILE, AWS_SHARED_CREDENTIALS_FILE).';
+  'For s3://, credentials are found as by the AWS command line: AWS_ACCESS_KEY_ID and\n' +
+  'AWS_SECRET_ACCESS_KEY, a profile (AWS_PROFILE), or the role of the pod or instance.';
 
 export function addLocationOptions(command: Command): Command {
   return command
@@ -39,11 +39,13 @@ export async function openStore(location: string, flags: LocationFlags): Promise
     const fix = 'Give a directory, or s3://BUCKET/PREFIX with the server in --s3-endpoint.';
     throw badOption(`the location begins with "${scheme}:", and not with "s3://"`, fix);
   }
-  const settings = resolveS3Settings(location, flags, process.env);
-  const [{ S3Client }, { S3Store }] = await Promise.all([
+  // These modules load the AWS SDK, which no other command needs.
+  const [{ resolveS3Settings }, { S3Client }, { S3Store }] = await Promise.all([
+    import('../admin/s3/s3-settings.ts'),
     import('../admin/s3/s3-client.ts'),
     import('../admin/backup/s3-store.ts'),
   ]);
+  const settings = await resolveS3Settings(location, flags, process.env);
   const client = await S3Client.open(settings, { timeoutMs: parseTimeoutMs(flags.timeout) });
   return new S3Store(client, { notify: (text) => printNote(escapeControlsInLines(text)) });
 }

@@ -3,18 +3,21 @@
 import { deepEqual, doesNotMatch, equal, match, ok, rejects } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, request } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import { type AddressInfo, connect } from 'node:net';
+import { pipeline } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import { readBackups } from '../../src/admin/backup/backup-directory.ts';
 import { S3Store } from '../../src/admin/backup/s3-store.ts';
 import { S3Client } from '../../src/admin/s3/s3-client.ts';
 import { listUploads } from '../../src/admin/s3/s3-listing.ts';
 import { resolveS3Settings } from '../../src/admin/s3/s3-settings.ts';
+import { useAwsEnvironment } from '../support/aws-environment.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { TestAuthority } from '../support/host/test-certificates.ts';
 import { LONG_TIMEOUT } from '../support/load.ts';
-import { BUCKET, READER, startSeaweedFs } from '../support/seaweedfs.ts';
+import { BUCKET, READER, ROLE, startSeaweedFs } from '../support/seaweedfs.ts';
 import { requires } from '../support/tools.ts';
 
 type Fault = 'busy' | 'denied' | 'lost response' | 'cut response' | undefined;
@@ -52,6 +55,7 @@ test('backups in object storage', requires('seaweedfs', 'openssl'), async (t) =>
     startSeaweedFs(t, authority.issue('storage')),
     startCluster({ nodes: 1, owner: t }),
   ]);
+  useAwsEnvironment(t, storage.url, storage.env);
   const relay = await startRelay(t, storage.url);
   const node = cluster.nodes[0] as RunningNode;
   const redis = await cluster.connect(0, LONG_TIMEOUT);
@@ -67,7 +71,7 @@ test('backups in object storage', requires('seaweedfs', 'openssl'), async (t) =>
     return result;
   };
   const open = async (where: string, changes: Variables = {}, lockExpiryMs = 30_000) => {
-    const settings = resolveS3Settings(where, {}, { ...env, ...changes });
+    const settings = await resolveS3Settings(where, {}, { ...env, ...changes });
     const client = await S3Client.open(settings, { timeoutMs: 60_000, firstPauseMs: 1 });
     return { client, store: new S3Store(client, { notify: () => undefined, lockExpiryMs }) };
   };
@@ -79,7 +83,7 @@ test('backups in object storage', requires('seaweedfs', 'openssl'), async (t) =>
   for (let key = 0; key < 10; key++) equal(await redis.send('SET', `big:${key}`, value), 'OK');
 
   await t.test('a backup that fails before its manifest is none, and is resumed', async () => {
-    relay.faults.choose = ({ url }) => (url?.endsWith('.json') ? 'denied' : undefined);
+    relay.faults.choose = ({ url }) => (url?.includes('.json') ? 'denied' : undefined);
     const { code, stderr } = await run('backup');
     equal(code, 1);
     match(stderr, /OBJECT_STORAGE_FAILED: cannot write .*backup-0001\.json/);
@@ -117,6 +121,42 @@ test('backups in object storage', requires('seaweedfs', 'openssl'), async (t) =>
       deepEqual(await redis.send('GET', 'big:9'), value);
     },
   );
+
+  await t.test('a profile assumes a role, and reaches STS and S3 through a proxy', async (t) => {
+    const tunnels: unknown[] = [];
+    const { host, port } = new URL(storage.httpsUrl);
+    const proxy = createServer().on('connect', ({ url, headers }, socket) => {
+      if (headers['proxy-authorization'] !== `Basic ${btoa('me:right')}`) {
+        return void socket.end('HTTP/1.1 407 Proxy Authentication Required\r\n\r\n');
+      }
+      tunnels.push(url);
+      socket.write('HTTP/1.1 200 OK\r\n\r\n');
+      pipeline(socket, connect(Number(port), '127.0.0.1'), socket, () => socket.destroy());
+    });
+    await once(proxy.listen(0, '127.0.0.1'), 'listening');
+    t.after(() => proxy.close());
+    const file = `${authority.ca}.config`;
+    const config = [
+      `[default]\nrole_arn = ${ROLE}\nsource_profile = keys\nca_bundle = ${authority.ca}`,
+      `[profile keys]\naws_access_key_id = ${storage.env.AWS_ACCESS_KEY_ID}`,
+      `aws_secret_access_key = ${storage.env.AWS_SECRET_ACCESS_KEY}`,
+    ];
+    writeFileSync(file, config.join('\n'));
+    const list = (password: string) => {
+      const variables = {
+        AWS_ENDPOINT_URL: storage.httpsUrl,
+        AWS_CONFIG_FILE: file,
+        AWS_SHARED_CREDENTIALS_FILE: `${file}.absent`,
+        HTTPS_PROXY: `http://me:${password}@127.0.0.1:${(proxy.address() as AddressInfo).port}`,
+      };
+      return runKvorum(['restore', location, '--list'], { env: variables });
+    };
+    const { code, stderr } = await list('right');
+    deepEqual([code, stderr, tunnels[0]], [0, '', host]);
+    const refused = await list('mistyped');
+    match(refused.stderr, /no S3 credentials from the profile "default".*407/);
+    doesNotMatch(refused.stderr, /mistyped/);
+  });
 
   await t.test('an overwritten object is corruption, and its slots are fetched again', async () => {
     const path = `/${BUCKET}/night%20ly/sh%C3%B6p%2B%281%29/slots-000002.kvslots`;

@@ -151,6 +151,7 @@ export async function startLocalKubelet(t: TestContext, kubernetes: Kubernetes) 
       ...{ PATH: `${bin}:${dirname(process.execPath)}:/usr/bin:/bin`, HOME: root },
       ...{ KUBERNETES_SERVICE_HOST: '127.0.0.1', KUBERNETES_SERVICE_PORT: String(kubernetes.port) },
       TEST_HOSTS: hostsFile,
+      AWS_EC2_METADATA_DISABLED: 'true',
     });
     const portOf = (port: number | string) => {
       return ports[

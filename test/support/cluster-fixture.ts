@@ -377,9 +377,12 @@ export function addressOf(port: number): Address {
   return joinAddress('127.0.0.1', port);
 }
 
-/** Returns the environment without the user's own KVORUM_* variables. */
+/**
+ * Returns the environment without the user's own settings for Kvorum, AWS and proxies. The AWS SDK
+ * must not ask the machine's metadata service.
+ */
 function cleanEnvironment(): NodeJS.ProcessEnv {
-  const isOurs = ([name]: [string, unknown]) => name.startsWith('KVORUM_');
-  const entries = Object.entries(process.env).filter((entry) => !isOurs(entry));
-  return { ...Object.fromEntries(entries), NO_COLOR: '1' };
+  const isSetting = (name: string) => /^(KVORUM_|AWS_|(https?|no)_proxy$)/i.test(name);
+  const entries = Object.entries(process.env).filter(([name]) => !isSetting(name));
+  return { ...Object.fromEntries(entries), NO_COLOR: '1', AWS_EC2_METADATA_DISABLED: 'true' };
 }

@@ -31,7 +31,7 @@ export const BUCKET = 'backups';
 /** A key pair that may only read and list. */
 export const READER = { AWS_ACCESS_KEY_ID: 'reader-key', AWS_SECRET_ACCESS_KEY: 'reader-secret' };
 const ADMIN = { accessKeyId: 'admin-key', secretAccessKey: 'admin/secret+1' };
-const ROLE = 'arn:aws:iam::role/backup';
+export const ROLE = 'arn:aws:iam::role/backup';
 
 function identity(name: string, accessKey: string, secretKey: string, actions: string[]) {
   return { name, credentials: [{ accessKey, secretKey }], actions };
@@ -103,6 +103,8 @@ export async function startSeaweedFs(t: TestContext, tls?: Issued): Promise<Obje
     );
   });
   const env = {
+    AWS_EC2_METADATA_DISABLED: 'true',
+    AWS_ENDPOINT_URL: url,
     AWS_ENDPOINT_URL_S3: url,
     AWS_ACCESS_KEY_ID: ADMIN.accessKeyId,
     AWS_SECRET_ACCESS_KEY: ADMIN.secretAccessKey,

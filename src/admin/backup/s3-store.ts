@@ -1,11 +1,12 @@
 // Stores backups under a prefix in S3-compatible storage, with the same files as in a directory.
 // Nothing is written to the local disk.
 
+import { GetObjectCommand, HeadObjectCommand } from '@aws-sdk/client-s3';
 import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
-import type { S3Client, S3Request } from '../s3/s3-client.ts';
+import type { S3Client } from '../s3/s3-client.ts';
+import { S3Error, type S3Response } from '../s3/s3-error.ts';
 import { S3Lease } from '../s3/s3-lease.ts';
 import { listObjects, listUploads } from '../s3/s3-listing.ts';
-import { S3Error, type S3Response } from '../s3/s3-response.ts';
 import { abortUpload, deleteObject, S3Upload } from '../s3/s3-upload.ts';
 import { isBackupFile } from './backup-directory.ts';
 import {
@@ -40,15 +41,16 @@ export class S3Store implements BackupStore {
   }
 
   async sizeOf(name: string): Promise<number> {
-    const { headers } = await this.#fetch({ method: 'HEAD', name });
+    const command = new HeadObjectCommand(this.#client.locate(name));
+    const { headers } = await this.#receive(name, this.#client.send('read', command));
     return Number(headers['content-length']);
   }
 
   async read(name: string, offset: number, length: number): Promise<Buffer> {
     if (length === 0) return Buffer.alloc(0);
-    const headers = { range: `bytes=${offset}-${offset + length - 1}` };
-    const request = { method: 'GET', name, headers, responseBytesMax: length } as const;
-    const { status, body } = await this.#fetch(request);
+    const range = `bytes=${offset}-${offset + length - 1}`;
+    const command = new GetObjectCommand({ ...this.#client.locate(name), Range: range });
+    const { status, body } = await this.#receive(name, this.#client.send('read', command, length));
     if (status !== 206 && (offset > 0 || body.length > length)) {
       const fix = 'Check that no proxy removes the header Range.';
       const message = `${this.location} answered with all of ${name} instead of a range`;
@@ -105,13 +107,13 @@ export class S3Store implements BackupStore {
   }
 
   /** Only a missing or short object is corruption. An unreachable server proves nothing. */
-  async #fetch(request: S3Request & { readonly name: string }): Promise<S3Response> {
+  async #receive(name: string, response: Promise<S3Response>): Promise<S3Response> {
     try {
-      return await this.#client.send(request);
+      return await response;
     } catch (error) {
       if (!(error instanceof S3Error) || error.s3Code === 'NoSuchBucket') throw error;
-      if (error.status === 404) throw corruptionError(request.name, 'it is missing');
-      if (error.status === 416) throw corruptionError(request.name, 'it is truncated');
+      if (error.status === 404) throw corruptionError(name, 'it is missing');
+      if (error.status === 416) throw corruptionError(name, 'it is truncated');
       throw error;
     }
   }

@@ -1,29 +1,25 @@
-// Reads the chosen profile from the shared files of the AWS command line:
+// Loads the chosen profile from ~/.aws/config and ~/.aws/credentials through the AWS SDK.
 //
-//   ~/.aws/config                     ~/.aws/credentials
-//   [profile shop]                    [shop]
-//   services = local                  aws_access_key_id = …
-//   [services local]
-//   s3 =
-//     endpoint_url = https://…        an indented setting, named `s3.endpoint_url` here
-//
-// Whatever is named but cannot be found or understood is an error, because the defaults would send
-// a backup to AWS. The loader of the AWS SDK for JavaScript is not used for that reason: it takes
-// an unreadable or UTF-16 file for an empty file, and skips the lines that it does not understand.
+// The SDK takes an unknown profile or an unreadable file for an empty profile, and skips the lines
+// that it does not understand. Its defaults would then send a backup to AWS instead of the user's
+// own storage, so these mistakes are rejected here.
 
+import { readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
+import { loadSharedConfigFiles } from '@smithy/core/config';
 import { badOption, messageOf } from '../../base/errors.ts';
-import { readTextFile } from '../../config/text-file.ts';
 import { errnoOf } from '../../host/node-disk-file.ts';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** The settings of a section that have a value, by their names in lower case. */
+/** The settings of a section by name. An indented setting has a name like `s3.region`. */
 export type Section = ReadonlyMap<string, string>;
 
 export interface AwsProfile {
   readonly name: string;
+  /** The options with which the SDK reads the same files. */
+  readonly files: { filepath: string; configFilepath: string; ignoreCache: true };
   /** The settings of both files. The credentials file overrides the configuration file. */
   readonly settings: Section;
   readonly inCredentialsFile: Section;
@@ -34,45 +30,57 @@ export interface AwsProfile {
   findServices(): Section;
 }
 
-type Sections = ReadonlyMap<string, Section>;
-
-const EMPTY: Section = new Map();
-
 /**
- * Throws BAD_OPTION if a file is damaged, or if a variable names a profile that does not exist. If
- * the profile `isOptional`, a file that no variable asks for may be out of this user's reach.
+ * Rejects with BAD_OPTION if a file is damaged, or if a variable names a profile that does not
+ * exist. If the profile `isOptional`, a file that no variable asks for may be out of this user's
+ * reach.
  */
-export function readAwsProfile(env: Environment, { isOptional = false } = {}): AwsProfile {
+export async function loadAwsProfile(
+  env: Environment,
+  { isOptional = false } = {},
+): Promise<AwsProfile> {
   const variable = ['AWS_PROFILE', 'AWS_DEFAULT_PROFILE'].find((each) => env[each]);
   const name = (variable && env[variable]) ?? 'default';
   const configPath = expandPath(env.AWS_CONFIG_FILE || '~/.aws/config', env);
   const credentialsPath = expandPath(env.AWS_SHARED_CREDENTIALS_FILE || '~/.aws/credentials', env);
   const mayBeDenied = isOptional && variable === undefined;
-  const config = readSections(configPath, mayBeDenied && !env.AWS_CONFIG_FILE);
-  const credentials = readSections(
-    credentialsPath,
-    mayBeDenied && !env.AWS_SHARED_CREDENTIALS_FILE,
-  );
-  const inCredentialsFile = credentials?.get(name);
-  const inConfigFile = config && findProfile(config, name);
-  if (variable !== undefined && inCredentialsFile === undefined && inConfigFile === undefined) {
+  const config = checkFile(configPath, mayBeDenied && !env.AWS_CONFIG_FILE);
+  const credentials = checkFile(credentialsPath, mayBeDenied && !env.AWS_SHARED_CREDENTIALS_FILE);
+  if (!/^[\w@+.%:/-]+$/.test(name)) {
+    const why = `the AWS SDK cannot read a profile with the name "${name}"`;
+    throw badOption(why, 'Use only letters, digits and _-@+.%:/ in the name.');
+  }
+  const isInConfig = config?.has(name === 'default' ? name : `profile ${name}`);
+  if (!isInConfig && config?.has(name)) {
+    throw badOption(`[${name}] in ${configPath} is not a profile`, `Write [profile ${name}].`);
+  }
+  if (variable !== undefined && !isInConfig && !credentials?.has(name)) {
     throw badOption(
       `${variable} names the profile "${name}", which does not exist`,
       `Correct the name, or add [profile ${name}] to ${configPath} or [${name}] to ` +
         `${credentialsPath}.`,
     );
   }
-  const settings = new Map([...(inConfigFile ?? EMPTY), ...(inCredentialsFile ?? EMPTY)]);
+  const files = {
+    filepath: credentialsPath,
+    configFilepath: configPath,
+    ignoreCache: true,
+  } as const;
+  const { configFile, credentialsFile } = await loadSharedConfigFiles(files);
+  const inConfigFile = toSection(configFile[name]);
+  const inCredentialsFile = toSection(credentialsFile[name]);
+  const settings = new Map([...inConfigFile, ...inCredentialsFile]);
   return {
     name,
+    files,
     settings,
-    inCredentialsFile: inCredentialsFile ?? EMPTY,
-    inConfigFile: inConfigFile ?? EMPTY,
+    inCredentialsFile,
+    inConfigFile,
     missingConfigFile: env.AWS_CONFIG_FILE && config === undefined ? configPath : undefined,
     findServices() {
       const wanted = settings.get('services');
-      if (wanted === undefined) return EMPTY;
-      const services = config?.get(`services ${wanted}`) ?? EMPTY;
+      if (wanted === undefined) return new Map();
+      const services = toSection(configFile[`services.${wanted}`]);
       if (services.size > 0 && !services.has('s3') && !services.has('endpoint_url'))
         return services;
       const fault =
@@ -85,10 +93,11 @@ export function readAwsProfile(env: Environment, { isOptional = false } = {}): A
   };
 }
 
-/** The later of `[default]` and `[profile default]` counts. Other names may lack `profile` too. */
-function findProfile(config: Sections, name: string): Section | undefined {
-  const titles = name === 'default' ? [name, `profile ${name}`] : [`profile ${name}`];
-  return config.get([...config.keys()].findLast((title) => titles.includes(title)) ?? name);
+function toSection(settings: object = {}): Section {
+  const section = new Map(Object.entries(settings));
+  const ignored = [...section.keys()].find((name) => name !== name.toLowerCase());
+  if (ignored === undefined) return section;
+  throw badOption(`the AWS profile has the setting ${ignored}`, 'Write its name in lower case.');
 }
 
 /** Expands `~` and variables, which no shell has done in a systemd unit or a container. */
@@ -108,56 +117,49 @@ function findHome(): string {
   }
 }
 
-/** Returns undefined if the file does not exist, or if access `mayBeDenied` and is denied. */
-function readSections(path: string, mayBeDenied: boolean): Sections | undefined {
+/**
+ * Returns the titles of the file's sections. Returns undefined if the file does not exist, or if
+ * access `mayBeDenied` and is denied.
+ */
+function checkFile(path: string, mayBeDenied: boolean): Set<string> | undefined {
   try {
-    return parseSections(readTextFile(path));
+    return checkSyntax(readFileSync(path, 'utf8'));
   } catch (error) {
     const errno = errnoOf(error);
     if (errno === 'ENOENT' || errno === 'ENOTDIR') return undefined;
     if (mayBeDenied && (errno === 'EACCES' || errno === 'EPERM')) return undefined;
-    // The error for a wrong encoding quotes a line, which may contain the secret.
-    const why = errno === 'BAD_OPTION' ? 'it is not UTF-8 text' : messageOf(error);
     const fix = 'Correct the file, or set AWS_SHARED_CREDENTIALS_FILE or AWS_CONFIG_FILE.';
-    throw badOption(`cannot read ${path}: ${why}`, fix);
+    throw badOption(`cannot read ${path}: ${messageOf(error)}`, fix);
   }
 }
 
-/** Parses an INI file. Throws a SyntaxError, which quotes no line because of the secrets. */
-export function parseSections(text: string): Sections {
-  const sections = new Map<string, Map<string, string>>();
-  let section: Map<string, string> | undefined;
-  /** The last setting that is not part of another setting. */
-  let outer: { name: string; value: string; indent: number } | undefined;
+/** Returns the titles of the sections. Throws a SyntaxError, which quotes no secret. */
+export function checkSyntax(text: string): Set<string> {
+  const titles = new Set<string>();
+  const names = new Set<string>();
   for (const [index, line] of text.split('\n').entries()) {
     const fault = (what: string) => new SyntaxError(`line ${index + 1} ${what}`);
+    if (line.includes('\0')) throw fault('is not UTF-8 text');
     const content = line.replace(/(^|\s)[#;].*/s, '').trim();
     if (content === '') continue;
-    const [, header] = /^\[([^\]]+)\]/.exec(content) ?? [];
+    const [, header] = /^\[(\S+(?: \S+)*)\]$/.exec(content) ?? [];
     if (header !== undefined) {
-      const title = header.trim().replace(/^(profile|services)\s+(["']?)(.*)\2$/, '$1 $3');
-      if (sections.has(title)) throw fault('repeats a section');
-      section = new Map();
-      sections.set(title, section);
-      outer = undefined;
+      const title = header.replaceAll(/["']/g, '').replace(/^profile default$/, 'default');
+      if (title === 'DEFAULT') throw fault('is [DEFAULT], whose settings no profile inherits');
+      if (titles.has(title)) throw fault('repeats a section');
+      titles.add(title);
+      names.clear();
       continue;
     }
-    if (section === undefined) throw fault('comes before the first [section]');
-    const indent = line.search(/\S/);
-    const parent = outer !== undefined && indent > outer.indent ? outer : undefined;
-    const [, key, value = ''] = /^([\w.-]+)\s*[=:]\s*(.*)/s.exec(content) ?? [];
-    if (key === undefined) {
-      // A long value, such as that of credential_process, may continue on indented lines.
-      if (parent?.value) continue;
-      throw fault('is neither "[section]" nor "name = value"');
+    if (titles.size === 0) throw fault('comes before the first [section]');
+    const [, name, value] = /^([\w.-]+)\s*=(.*)/s.exec(content) ?? [];
+    if (name === undefined) throw fault('is neither "[section]" nor "name = value"');
+    if (/^\s/.test(line)) {
+      if (value === '') throw fault('is indented and has no value');
+      continue;
     }
-    const isNested = parent?.value === '';
-    const name = `${isNested ? `${parent.name}.` : ''}${key.toLowerCase()}`;
-    if (section.has(name)) throw fault('repeats a setting');
-    if (value !== '') section.set(name, value);
-    if (!isNested) outer = { name, value, indent };
+    if (names.has(name)) throw fault('repeats a setting');
+    names.add(name);
   }
-  // All sections inherit the settings of [DEFAULT], which is not the profile [default].
-  const inherited = sections.get('DEFAULT') ?? EMPTY;
-  return new Map([...sections].map(([title, own]) => [title, new Map([...inherited, ...own])]));
+  return titles;
 }

@@ -1,18 +1,21 @@
-// Tests the answers that the real server in test/cli/backup-s3.long.test.ts never gives.
+// Tests the answers that the real server in test/cli/backup-s3.long.test.ts never gives, and
+// the sources of credentials. One server on loopback stands for S3, STS, SSO and the container
+// agent.
 
 import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/strict';
+import { hash } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import fc from 'fast-check';
+import { useAwsEnvironment } from '../../../test/support/aws-environment.ts';
 import { mutants } from '../../../test/support/inputs/test-fuzz.ts';
 import { S3Client } from './s3-client.ts';
 import { listObjects } from './s3-listing.ts';
-import { explainResponse } from './s3-response.ts';
 import { resolveS3Settings } from './s3-settings.ts';
 import { S3Upload } from './s3-upload.ts';
 
@@ -26,22 +29,30 @@ function makeHome(t: TestContext): string {
 
 type Answer = readonly [status: number, body: string, headers?: Record<string, string>];
 
-async function connect(t: TestContext, env: object, answer: (asked: IncomingMessage) => Answer) {
+type Handler = (asked: IncomingMessage) => Answer;
+
+async function serve(t: TestContext, answer: Handler): Promise<string> {
   const server = createServer((asked, response) => {
-    const [status, body, headers] = answer(asked.resume());
-    response.writeHead(status, headers).end(body);
+    const [status, body, headers] = answer(asked);
+    asked.resume().on('end', () => response.writeHead(status, headers).end(body));
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.after(() => server.close().closeAllConnections());
-  const s3Endpoint = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const settings = resolveS3Settings(
-    's3://bucket/a',
-    { s3Endpoint },
-    { HOME: makeHome(t), ...env },
-  );
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+async function connect(t: TestContext, env: object, answer: Handler) {
+  useAwsEnvironment(t, await serve(t, answer), { HOME: makeHome(t), ...env });
+  return await open();
+}
+
+async function open() {
+  const settings = await resolveS3Settings('s3://bucket/a', {}, process.env);
   return await S3Client.open(settings, { timeoutMs: 60_000, firstPauseMs: 1 });
 }
 
+const EMPTY: Answer = [200, '<ListBucketResult></ListBucketResult>'];
+const listAll = (client: S3Client) => Array.fromAsync(listObjects(client));
 const errorXml = (code: string, rest = '') => `<Error><Code>${code}</Code>${rest}</Error>`;
 
 test('a wrong region is named, and a redirect is not followed', async (t) => {
@@ -51,7 +62,7 @@ test('a wrong region is named, and a redirect is not followed', async (t) => {
   ];
   const client = await connect(t, KEYS, () => answers.shift() as Answer);
   while (answers.length > 0) {
-    await rejects(client.send({ method: 'GET' }), /in the region eu-west-2, not us-east-1/);
+    await rejects(listAll(client), /in the region eu-west-2, not us-east-1/);
   }
 });
 
@@ -60,11 +71,11 @@ test('an expired session token is replaced from the credentials file', async (t)
   const keys = '[default]\naws_access_key_id=a\naws_secret_access_key=b\naws_session_token=';
   writeFileSync(file, `${keys}old`);
   const client = await connect(t, { AWS_SHARED_CREDENTIALS_FILE: file }, ({ headers }) => {
-    return headers['x-amz-security-token'] === 'new' ? [200, ''] : [400, errorXml('ExpiredToken')];
+    return headers['x-amz-security-token'] === 'new' ? EMPTY : [400, errorXml('ExpiredToken')];
   });
-  await rejects(client.send({ method: 'GET' }), /session token .* is expired/);
+  await rejects(listAll(client), /session token .* is expired/);
   writeFileSync(file, `${keys}new`);
-  equal((await client.send({ method: 'GET' })).status, 200);
+  deepEqual(await listAll(client), []);
 });
 
 test('a listing is read to its end, and a part of it is never taken for the whole', async (t) => {
@@ -87,26 +98,121 @@ test('a listing is read to its end, and a part of it is never taken for the whol
 
 test('an upload works without conditional writes, and fails on an error in a 200', async (t) => {
   let mark = '';
-  const client = await connect(t, KEYS, ({ method, headers }) => {
+  const client = await connect(t, KEYS, ({ method, url, headers }) => {
+    if (url?.includes('?uploads')) return [200, '<Result><UploadId>1</UploadId></Result>'];
     if (method === 'POST') return [200, `\n ${errorXml('InvalidPart')}`];
     if (headers['if-none-match']) return [501, errorXml('NotImplemented')];
     if (method === 'PUT') mark = String(headers['x-amz-meta-kvorum-upload']);
     return [200, '', { 'x-amz-meta-kvorum-upload': mark, etag: '"e"' }];
   });
   equal(await new S3Upload(client, 'x').commit(), 'e');
-  await rejects(client.send({ method: 'POST', name: 'x' }), /answered 200 InvalidPart/);
+  const large = new S3Upload(client, 'x');
+  await large.append(Buffer.alloc(8 * 1024 * 1024 + 1));
+  await rejects(large.commit(), /answered 200 InvalidPart/);
 });
 
-test('any error response is explained without the credentials that it quotes', (t) => {
-  const env = { ...KEYS, HOME: makeHome(t), AWS_SESSION_TOKEN: 'TOKEN' };
-  const settings = resolveS3Settings('s3://shop', {}, env);
-  const request = { action: 'read', settings, credentials: settings.loadCredentials() };
+test('any error response is explained without the credentials that it quotes', async (t) => {
+  let body = '';
+  const client = await connect(t, { ...KEYS, AWS_SESSION_TOKEN: 'TOKEN' }, () => [400, body]);
   const sample = Buffer.from(errorXml('Odd', '<Message>AKID &lt;SECRET&gt; TOKEN</Message>'));
-  const property = fc.property(mutants([sample]), (bytes) => {
-    const response = { status: 400, headers: {}, body: Buffer.from(bytes) };
-    const { message } = explainResponse(response, request);
-    match(message, /^cannot read: /);
-    doesNotMatch(message, /AKID|SECRET|TOKEN/);
+  const property = fc.asyncProperty(mutants([sample]), async (bytes) => {
+    body = Buffer.from(bytes).toString();
+    await rejects(listAll(client), ({ message }: Error) => {
+      match(message, sample.equals(bytes) ? /: … <…> … \(.* 400 Odd\)$/ : /^cannot list /);
+      doesNotMatch(message, /AKID|SECRET|TOKEN/);
+      return true;
+    });
   });
-  fc.assert(property, { examples: [[sample]] });
+  await fc.assert(property, { examples: [[sample]] });
+});
+
+test('a web page is not taken for an empty bucket', async (t) => {
+  const client = await connect(t, KEYS, () => [200, '<html><body>Welcome</body></html>']);
+  await rejects(listAll(client), /did not answer with the listing/);
+});
+
+test('an endpoint may have a path, and NO_PROXY exempts it from the proxy', async (t) => {
+  const paths: unknown[] = [];
+  const HTTP_PROXY = (await serve(t, () => [407, ''])).replace('http://', '');
+  const client = await connect(t, { ...KEYS, HTTP_PROXY }, ({ url }) => {
+    paths.push(url?.split('?')[0]);
+    return EMPTY;
+  });
+  await rejects(listAll(client), /answered 407/);
+  process.env.NO_PROXY = '127.0.0.1';
+  for (const path of ['/s3', '/s3/']) {
+    process.env.AWS_ENDPOINT_URL_S3 = `${process.env.AWS_ENDPOINT_URL}${path}`;
+    await listAll(await open());
+  }
+  deepEqual(paths, ['/s3/bucket/', '/s3/bucket/']);
+});
+
+test('credentials come from a pod, a container, SSO or a program', async (t) => {
+  const expiry = new Date(Date.now() + 3_600_000);
+  const issue = (id: string) => ({
+    AccessKeyId: id,
+    SecretAccessKey: 's',
+    SessionToken: 't',
+    Token: 't',
+    Expiration: expiry.toISOString(),
+  });
+  const signers: unknown[] = [];
+  const endpoint = await serve(t, ({ method, url, headers }) => {
+    if (url === '/container') return [200, JSON.stringify(issue('container'))];
+    if (headers['x-amz-sso_bearer_token'] === 'login') {
+      const roleCredentials = {
+        accessKeyId: 'sso',
+        secretAccessKey: 's',
+        sessionToken: 't',
+        expiration: expiry.getTime(),
+      };
+      return [200, JSON.stringify({ roleCredentials })];
+    }
+    if (method === 'POST') {
+      const wrap = (text: string, name: string) => `<${name}>${text}</${name}>`;
+      const fields = Object.entries(issue('pod')).map(([name, text]) => wrap(text, name));
+      const action = 'AssumeRoleWithWebIdentity';
+      return [
+        200,
+        ['Credentials', `${action}Result`, `${action}Response`].reduce(wrap, fields.join('')),
+      ];
+    }
+    signers.push(/Credential=(\w+)/.exec(headers.authorization ?? '')?.[1]);
+    return EMPTY;
+  });
+  const HOME = makeHome(t);
+  mkdirSync(join(HOME, '.aws/sso/cache'), { recursive: true });
+  const login = JSON.stringify({ accessToken: 'login', expiresAt: expiry });
+  writeFileSync(join(HOME, `.aws/sso/cache/${hash('sha1', 'work')}.json`), login);
+  writeFileSync(join(HOME, 'token'), 'token');
+  writeFileSync(join(HOME, 'keys'), JSON.stringify({ Version: 1, ...issue('program') }));
+  const config = [
+    `[sso-session work]\nsso_region = eu-west-1\nsso_start_url = ${endpoint}`,
+    '[profile sso]\nsso_session = work\nsso_account_id = 1\nsso_role_name = backup',
+    `[profile program]\ncredential_process = cat ${join(HOME, 'keys')}`,
+    '[profile broken]\ncredential_process = false',
+  ];
+  writeFileSync(join(HOME, '.aws/config'), config.join('\n'));
+  const container = { HOME, AWS_CONTAINER_CREDENTIALS_FULL_URI: `${endpoint}/container` };
+  const sources = {
+    container: {},
+    pod: {
+      AWS_WEB_IDENTITY_TOKEN_FILE: join(HOME, 'token'),
+      AWS_ROLE_ARN: 'arn:aws:iam::1:role/a',
+    },
+    sso: { AWS_PROFILE: 'sso' },
+    program: { AWS_DEFAULT_PROFILE: 'program' },
+  };
+  for (const [name, env] of Object.entries(sources)) {
+    await t.test(name, async (t) => {
+      useAwsEnvironment(t, endpoint, { ...container, ...env });
+      await listAll(await open());
+      deepEqual(signers.splice(0), [name]);
+    });
+  }
+  await t.test('a source that fails is not replaced by another identity', async (t) => {
+    useAwsEnvironment(t, endpoint, { ...container, AWS_PROFILE: 'broken' });
+    await rejects(listAll(await open()), /no S3 credentials from the profile "broken"/);
+    deepEqual(signers, []);
+  });
 });

@@ -1,36 +1,41 @@
-// Sends signed requests to one bucket of S3-compatible storage, and repeats those that fail for a
-// passing reason. Bodies are buffers of bounded size, so that every request can be repeated.
+// Sends the commands of the AWS SDK to one bucket, and repeats those that fail for a passing
+// reason. Bodies are buffers of bounded size, so that every request can be repeated. The SDK's own
+// retries are off, because they cover neither a download that is cut off nor a server's restart.
 //
 // Redirects are not followed: credentials go only to the endpoint that the user has named.
 
-import { hash } from 'node:crypto';
-import { Agent, type IncomingMessage, request as sendHttp } from 'node:http';
+import { Agent, type IncomingHttpHeaders } from 'node:http';
 import { Agent as TlsAgent } from 'node:https';
+import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
-import aws4 from 'aws4';
-import { KvorumError, messageOf } from '../../base/errors.ts';
+import {
+  type $Command,
+  type S3ClientResolvedConfig,
+  S3Client as SdkClient,
+  type ServiceInputTypes,
+  type ServiceOutputTypes,
+} from '@aws-sdk/client-s3';
+import { NodeHttpHandler } from '@smithy/node-http-handler';
+import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
 import { tlsFault } from '../../base/tls-fault.ts';
 import { errnoOf } from '../../host/node-disk-file.ts';
 import { readAuthorities } from '../../host/tls-files.ts';
-import type { S3Credentials } from './s3-credentials.ts';
-import {
-  ENDPOINT_FIX,
-  explainResponse,
-  parseDocument,
-  S3Error,
-  type S3Response,
-} from './s3-response.ts';
-import type { S3Settings } from './s3-settings.ts';
+import { CREDENTIALS_FIX, type CredentialSource, type S3Credentials } from './s3-credentials.ts';
+import { ENDPOINT_FIX, explainResponse, S3Error, type S3Response } from './s3-error.ts';
+import { describeServer, type S3Settings } from './s3-settings.ts';
 
-export interface S3Request {
-  readonly method: keyof typeof VERBS;
-  /** The name of the object after the prefix. Without it the request concerns the bucket. */
-  readonly name?: string;
-  readonly query?: Readonly<Record<string, string>>;
-  readonly headers?: Readonly<Record<string, string>>;
-  readonly body?: Buffer;
-  /** Maximum size of the response, if it may exceed that of a listing. */
-  readonly responseBytesMax?: number;
+type Command<Input extends ServiceInputTypes, Output extends ServiceOutputTypes> = $Command<
+  Input,
+  Output,
+  S3ClientResolvedConfig,
+  ServiceInputTypes,
+  ServiceOutputTypes
+>;
+
+interface SdkResponse {
+  readonly statusCode: number;
+  readonly headers: IncomingHttpHeaders;
+  body: Readable;
 }
 
 export interface S3Timing {
@@ -40,7 +45,6 @@ export interface S3Timing {
   readonly firstPauseMs?: number;
 }
 
-const VERBS = { GET: 'read', HEAD: 'read', PUT: 'write', POST: 'write', DELETE: 'delete' } as const;
 /** With the usual pauses, the attempts span about a minute, which outlasts a server's restart. */
 const ATTEMPTS = 9;
 /** A server that has never answered is more likely a wrong address, which is reported quickly. */
@@ -62,43 +66,70 @@ const PASSING_CODES = new Set([
 export class S3Client {
   readonly settings: S3Settings;
   readonly #timing: S3Timing;
-  readonly #agent: Agent;
-  #credentials: S3Credentials;
+  readonly #handler: NodeHttpHandler;
+  #source: CredentialSource;
+  #sdk: SdkClient;
   #hasAnswered = false;
 
-  private constructor(settings: S3Settings, timing: S3Timing, agent: Agent) {
+  private constructor(
+    settings: S3Settings,
+    timing: S3Timing,
+    access: { source: CredentialSource; ca: Buffer | undefined },
+  ) {
     this.settings = settings;
     this.#timing = timing;
-    this.#agent = agent;
-    this.#credentials = settings.loadCredentials();
+    this.#handler = createHandler(timing.timeoutMs, access.ca);
+    this.#source = access.source;
+    this.#sdk = this.#createSdk();
   }
 
-  /** Loads the credentials and certificate authorities. Rejects with BAD_OPTION. */
+  /** Selects the credentials and loads the certificate authorities. Rejects with BAD_OPTION. */
   static async open(settings: S3Settings, timing: S3Timing): Promise<S3Client> {
-    if (settings.bucketUrl.protocol === 'http:') {
-      return new S3Client(settings, timing, new Agent({ keepAlive: true }));
-    }
-    const ca = settings.ca && (await readAuthorities(settings.ca));
-    return new S3Client(settings, timing, new TlsAgent({ keepAlive: true, ca }));
+    const source = await settings.selectCredentials();
+    const isPlain = settings.endpoint?.protocol === 'http:';
+    const ca = isPlain ? undefined : settings.ca && (await readAuthorities(settings.ca));
+    return new S3Client(settings, timing, { source, ca });
   }
 
-  /** Resolves with a successful response. Rejects with OBJECT_STORAGE_FAILED. */
-  async send(request: S3Request): Promise<S3Response> {
-    const { bucket, prefix } = this.settings;
-    const verb = request.name === undefined ? 'list' : VERBS[request.method];
-    const action = `${verb} s3://${bucket}/${prefix}${request.name ?? ''}`;
-    for (let attempt = 1; ; attempt++) {
-      const credentials = this.#credentials;
-      try {
-        const response = await this.#sendOnce(request, credentials);
+  /** Returns the fields by which a command names the object `name` under the prefix. */
+  locate(name: string): { Bucket: string; Key: string } {
+    return { Bucket: this.settings.bucket, Key: `${this.settings.prefix}${name}` };
+  }
+
+  /**
+   * Resolves with a successful response. `downloadBytes` is the size of the requested data. Rejects
+   * with OBJECT_STORAGE_FAILED, or with BAD_OPTION if there are no credentials to begin with.
+   */
+  async send<Input extends ServiceInputTypes, Output extends ServiceOutputTypes>(
+    verb: 'list' | 'read' | 'write' | 'delete',
+    command: Command<Input, Output>,
+    downloadBytes = 0,
+  ): Promise<S3Response & { readonly output: Output }> {
+    const { settings } = this;
+    const key = 'Key' in command.input ? command.input.Key : settings.prefix;
+    const action = `${verb} s3://${settings.bucket}/${key}`;
+    const received: S3Response[] = [];
+    command.middlewareStack.add(
+      (next) => async (request) => {
+        const result = await next(request);
+        received.push(await bufferResponse(result.response as SdkResponse, downloadBytes));
         this.#hasAnswered = true;
-        // The completion of an upload can fail after its status 200 has been sent.
-        const isLateError = request.method === 'POST' && parseDocument(response, 'Error');
-        if (response.status < 300 && !isLateError) return response;
-        throw explainResponse(response, { action, settings: this.settings, credentials });
-      } catch (error) {
+        return result;
+      },
+      { step: 'deserialize', priority: 'low' },
+    );
+    for (let attempt = 1; ; attempt++) {
+      let credentials: S3Credentials | undefined;
+      try {
+        credentials = await this.#loadCredentials();
+        const output = await this.#sdk.send(command);
+        return { ...(received.pop() as S3Response), output };
+      } catch (cause) {
+        const response = received.pop();
+        const request = credentials && { action, settings, credentials, source: this.#source.name };
+        const error = response && request ? explainResponse(response, cause, request) : cause;
         const attempts = this.#hasAnswered ? ATTEMPTS : ATTEMPTS_AT_FIRST_CONTACT;
-        if (attempt >= attempts || !this.#mayPass(error, credentials)) {
+        if (attempt >= attempts || !(await this.#mayPass(error, credentials))) {
           throw error instanceof KvorumError ? error : this.#connectionError(action, error);
         }
       }
@@ -107,47 +138,49 @@ export class S3Client {
     }
   }
 
-  /** Returns whether another attempt may succeed. Loads renewed credentials if that helps. */
-  #mayPass(error: unknown, used: S3Credentials): boolean {
-    if (!(error instanceof S3Error)) return describeTlsFailure(error) === undefined;
-    const { status, s3Code } = error;
-    if (s3Code === 'ExpiredToken') {
-      this.#credentials = this.settings.loadCredentials();
-      return this.#credentials.sessionToken !== used.sessionToken;
-    }
-    const isBusy = status === 408 || status === 429 || (status >= 500 && status !== 501);
-    return isBusy || PASSING_CODES.has(s3Code);
-  }
-
-  #sendOnce(request: S3Request, credentials: S3Credentials): Promise<S3Response> {
-    const { method, body, responseBytesMax = 0 } = request;
-    const { timeoutMs } = this.#timing;
-    const options = { ...this.#sign(request, credentials), method, timeout: timeoutMs };
-    return new Promise((resolve, reject) => {
-      const sent = sendHttp(this.settings.bucketUrl, { ...options, agent: this.#agent });
-      sent.on('response', (response) => {
-        readResponse(response, RESPONSE_BYTES_MAX + responseBytesMax).then(resolve, reject);
-      });
-      sent.on('error', reject);
-      sent.on('timeout', () => sent.destroy(new Error(`no answer within ${timeoutMs} ms`)));
-      sent.end(body);
+  #createSdk(): SdkClient {
+    const { endpoint, addressing, region } = this.settings;
+    return new SdkClient({
+      ...addressing,
+      ...(endpoint && { endpoint: endpoint.href }),
+      // The settings already include the configured endpoint.
+      ignoreConfiguredEndpointUrls: true,
+      region,
+      credentials: this.#source.createProvider(this.#handler),
+      requestHandler: this.#handler,
+      maxAttempts: 1,
+      // A wrong clock is reported, because backups are chosen by their time.
+      disableClockSkewCorrection: true,
+      // Many compatible servers and proxies lack these features. Uploads have Content-MD5 instead.
+      requestChecksumCalculation: 'WHEN_REQUIRED',
+      responseChecksumValidation: 'WHEN_REQUIRED',
+      expectContinueHeader: false,
     });
   }
 
-  #sign({ method, name, query = {}, headers, body }: S3Request, credentials: S3Credentials) {
-    const { bucketUrl, prefix, region } = this.settings;
-    const key = name === undefined ? '' : `${prefix}${name}`.split('/').map(encode).join('/');
-    const search = Object.entries(query).map(([field, value]) => `${field}=${encode(value)}`);
-    const path = `${bucketUrl.pathname}${key}${search.length > 0 ? '?' : ''}${search.join('&')}`;
-    // Buckets with Object Lock accept no upload without Content-MD5.
-    const content = body && {
-      'content-type': 'application/octet-stream',
-      'content-md5': hash('md5', body, 'base64'),
-      'content-length': String(body.length),
-    };
-    const target = { service: 's3', region, host: bucketUrl.host, method, path };
-    const signed = aws4.sign({ ...target, headers: { ...content, ...headers }, body }, credentials);
-    return { path: signed.path, headers: signed.headers };
+  async #loadCredentials(): Promise<S3Credentials> {
+    try {
+      return await this.#sdk.config.credentials();
+    } catch (error) {
+      const why = `there are no S3 credentials from ${this.#source.name}: ${describeFailure(error)}`;
+      const code = this.#hasAnswered ? 'OBJECT_STORAGE_FAILED' : 'BAD_OPTION';
+      throw new KvorumError(code, why, CREDENTIALS_FIX);
+    }
+  }
+
+  /** Returns whether another attempt may succeed. Loads renewed credentials if that helps. */
+  async #mayPass(error: unknown, used: S3Credentials | undefined): Promise<boolean> {
+    if (used === undefined) return this.#hasAnswered;
+    if (!(error instanceof S3Error)) return describeTlsFailure(error) === undefined;
+    const { status, s3Code } = error;
+    // The response to HEAD has no body, so an expired token shows only in its status.
+    if (s3Code === 'ExpiredToken' || (status === 400 && s3Code === '')) {
+      this.#source = await this.settings.selectCredentials();
+      this.#sdk = this.#createSdk();
+      return (await this.#loadCredentials()).sessionToken !== used.sessionToken;
+    }
+    const isBusy = status === 408 || status === 429 || (status >= 500 && status !== 501);
+    return isBusy || PASSING_CODES.has(s3Code);
   }
 
   #connectionError(action: string, cause: unknown): KvorumError {
@@ -157,11 +190,48 @@ export class S3Client {
         'AWS_CA_BUNDLE.'
       : this.#hasAnswered
         ? 'Check the storage and the network, and try again.'
-        : ENDPOINT_FIX;
-    const why = fault ?? (messageOf(cause) || errnoOf(cause));
-    const message = `cannot ${action} at ${this.settings.bucketUrl.origin}: ${why}`;
+        : `${ENDPOINT_FIX} Check HTTPS_PROXY, HTTP_PROXY and NO_PROXY too.`;
+    const why = fault ?? describeFailure(cause);
+    const message = `cannot ${action} at ${describeServer(this.settings)}: ${why}`;
     return new KvorumError('OBJECT_STORAGE_FAILED', message, fix);
   }
+}
+
+/** The agents of Node.js apply HTTPS_PROXY, HTTP_PROXY and NO_PROXY. Throws BAD_OPTION. */
+function createHandler(timeoutMs: number, ca: Buffer | undefined): NodeHttpHandler {
+  const proxyEnv = {
+    http_proxy: readProxy('HTTP_PROXY'),
+    https_proxy: readProxy('HTTPS_PROXY'),
+    no_proxy: process.env.no_proxy || process.env.NO_PROXY,
+  };
+  const options = { keepAlive: true, timeout: timeoutMs, proxyEnv };
+  return new NodeHttpHandler({
+    httpAgent: new Agent(options),
+    httpsAgent: new TlsAgent({ ...options, ca }),
+    connectionTimeout: timeoutMs,
+    socketTimeout: timeoutMs,
+  });
+}
+
+/** Node.js would ignore a proxy without a scheme, which the AWS command line accepts. */
+function readProxy(variable: string): string | undefined {
+  const value = process.env[variable.toLowerCase()] || process.env[variable];
+  if (!value) return undefined;
+  const url = URL.parse(value.includes('://') ? value : `http://${value}`);
+  if (url !== null && /^https?:$/.test(url.protocol)) return url.href;
+  throw badOption(
+    `${variable} is not an HTTP or HTTPS URL`,
+    'Write http://HOST:PORT, or unset it.',
+  );
+}
+
+/** Leaves out the login of a proxy, which Node.js quotes, and the name of the SDK's package. */
+function describeFailure(error: unknown): string | undefined {
+  return (
+    messageOf(error)
+      .replace(/\/\/\S*@/, '//')
+      .replace(/^@smithy\S+ - /, '') || errnoOf(error)
+  );
 }
 
 function describeTlsFailure(error: unknown): string | undefined {
@@ -171,22 +241,17 @@ function describeTlsFailure(error: unknown): string | undefined {
   return tlsFault(code);
 }
 
-/** Rejects if the response is cut off or too large. */
-async function readResponse(response: IncomingMessage, bytesMax: number): Promise<S3Response> {
+/** Reads the body before the SDK parses it. Rejects if it is cut off or too large. */
+async function bufferResponse(response: SdkResponse, downloadBytes: number): Promise<S3Response> {
+  const bytesMax = RESPONSE_BYTES_MAX + downloadBytes;
   const chunks: Buffer[] = [];
   let bytes = 0;
-  for await (const chunk of response) {
+  for await (const chunk of response.body) {
     bytes += chunk.length;
     if (bytes > bytesMax) throw new Error('the response is larger than what was requested');
     chunks.push(chunk);
   }
-  const { statusCode: status = 0, headers } = response;
-  return { status, headers, body: Buffer.concat(chunks, bytes) };
-}
-
-/** Percent-encodes all but the unreserved characters of RFC 3986, as the signature does. */
-function encode(text: string): string {
-  return encodeURIComponent(text).replaceAll(/[!'()*]/g, (character) => {
-    return `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
-  });
+  const body = Buffer.concat(chunks, bytes);
+  response.body = Readable.from([body], { objectMode: false });
+  return { status: response.statusCode, headers: response.headers, body };
 }

@@ -1,19 +1,28 @@
-// Finds the credentials for S3 in the order of the AWS command line. Only access keys in variables
-// and files are supported. If the AWS command line would use a role, SSO or a program instead, that
-// is an error, because keys that come later in the order belong to another identity.
+// Selects the source of the credentials for S3, in the order of the AWS command line. The AWS SDK
+// obtains and renews those of roles, SSO and programs.
 //
-// No metadata service is asked, and there is no flag for credentials, because other users of a
-// machine can read a command line.
+// The SDK's default chain goes on to the next source when a source fails, and so to another
+// identity. It is therefore used only if nothing is configured, for the role of the container or
+// the instance. There is no flag for credentials, because other users can read a command line.
 
+import { fromIni } from '@aws-sdk/credential-provider-ini';
+import { defaultProvider } from '@aws-sdk/credential-provider-node';
+import { fromTokenFile } from '@aws-sdk/credential-provider-web-identity';
+import type { NodeHttpHandler } from '@smithy/node-http-handler';
 import { badOption } from '../../base/errors.ts';
-import { type Environment, readAwsProfile, type Section } from './aws-profile.ts';
+import { type Environment, loadAwsProfile, type Section } from './aws-profile.ts';
 
 export interface S3Credentials {
   readonly accessKeyId: string;
   readonly secretAccessKey: string;
-  readonly sessionToken: string | undefined;
-  /** Where the credentials were found, for error messages. */
-  readonly source: string;
+  readonly sessionToken?: string;
+}
+
+export interface CredentialSource {
+  /** Where the credentials come from, for error messages. */
+  readonly name: string;
+  /** Requests to STS and SSO go through `requestHandler`, which knows the proxy. */
+  createProvider(requestHandler: NodeHttpHandler): () => Promise<S3Credentials>;
 }
 
 /** Settings that select other credentials than the keys in either file. */
@@ -26,37 +35,43 @@ const BEFORE_CREDENTIALS_FILE = [
 /** Settings that select other credentials than the keys in the configuration file. */
 const BEFORE_CONFIG_FILE = ['login_session', 'credential_process'];
 
-const FIX =
-  'Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE. For a role ' +
-  'or SSO, "aws configure export-credentials --format env" prints these variables.';
+export const CREDENTIALS_FIX =
+  'Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, choose a profile with AWS_PROFILE, or give ' +
+  'the pod or instance a role. "aws sts get-caller-identity" tests the same credentials.';
 
-/** Throws BAD_OPTION. */
-export function loadS3Credentials(env: Environment): S3Credentials {
+/** Sends no request. Rejects with BAD_OPTION. */
+export async function selectCredentials(env: Environment): Promise<CredentialSource> {
   const fromVariables = readKeys((variable) => env[variable], 'the environment');
   if (fromVariables !== undefined) return fromVariables;
-  const { name, settings, inCredentialsFile, inConfigFile } = readAwsProfile(env);
+  const { name, files, settings, inCredentialsFile, inConfigFile } = await loadAwsProfile(env);
   const source = `the profile "${name}"`;
-  const unsupported = (what: string) => {
-    return badOption(`${what} selects credentials that Kvorum cannot obtain`, FIX);
-  };
+  const useSdk = (description: string, create: typeof fromIni): CredentialSource => ({
+    name: description,
+    createProvider: (requestHandler) =>
+      create({ ...files, profile: name, clientConfig: { requestHandler } }),
+  });
   const readFile = (section: Section, overriding: readonly string[]) => {
     const setting = overriding.find((each) => settings.has(each));
-    if (setting !== undefined) throw unsupported(`${setting} in ${source}`);
-    return readKeys((variable) => section.get(variable.toLowerCase()), source);
+    if (setting === undefined) return readKeys((key) => section.get(key.toLowerCase()), source);
+    if (!settings.has('aws_access_key_id')) return useSdk(source, fromIni);
+    // The SDK would take the keys, and the AWS command line the other identity.
+    throw badOption(`${source} has both ${setting} and access keys`, 'Remove one of them.');
   };
-  if (env.AWS_WEB_IDENTITY_TOKEN_FILE) throw unsupported('AWS_WEB_IDENTITY_TOKEN_FILE');
-  const fromFiles =
+  const hasRoleSource = settings.has('source_profile') !== settings.has('credential_source');
+  if (settings.has('role_arn') && hasRoleSource) return useSdk(source, fromIni);
+  if (env.AWS_WEB_IDENTITY_TOKEN_FILE) return useSdk('AWS_WEB_IDENTITY_TOKEN_FILE', fromTokenFile);
+  return (
     readFile(inCredentialsFile, BEFORE_CREDENTIALS_FILE) ??
-    readFile(inConfigFile, BEFORE_CONFIG_FILE);
-  if (fromFiles !== undefined) return fromFiles;
-  throw badOption(`there are no S3 credentials in the environment or in ${source}`, FIX);
+    readFile(inConfigFile, BEFORE_CONFIG_FILE) ??
+    useSdk('the role of this container or instance', defaultProvider)
+  );
 }
 
 /** Takes all parts of the credentials from one place. Returns undefined if it has no keys. */
 function readKeys(
   lookUp: (variable: string) => string | undefined,
   source: string,
-): S3Credentials | undefined {
+): CredentialSource | undefined {
   const read = (variable: string) => {
     // A secret that was created with `echo` ends in a newline.
     const value = lookUp(variable)?.trim();
@@ -69,8 +84,9 @@ function readKeys(
   if (accessKeyId === undefined && secretAccessKey === undefined) return undefined;
   if (accessKeyId === undefined || secretAccessKey === undefined) {
     const missing = accessKeyId === undefined ? 'AWS_ACCESS_KEY_ID' : 'AWS_SECRET_ACCESS_KEY';
-    throw badOption(`${missing} is not set in ${source}`, FIX);
+    throw badOption(`${missing} is not set in ${source}`, CREDENTIALS_FIX);
   }
   const sessionToken = read('AWS_SESSION_TOKEN') ?? read('AWS_SECURITY_TOKEN');
-  return { accessKeyId, secretAccessKey, sessionToken, source };
+  const keys = { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) };
+  return { name: source, createProvider: () => async () => keys };
 }

@@ -12,7 +12,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { KvorumError } from '../../base/errors.ts';
 import type { S3Client } from './s3-client.ts';
 import { type ListedObject, listObjects } from './s3-listing.ts';
-import { deleteObject } from './s3-upload.ts';
+import { deleteObject, putObject } from './s3-upload.ts';
 
 const LOCK = 'lock.';
 const EXPIRY_MS = 30_000;
@@ -101,7 +101,7 @@ export class S3Lease {
 
   async #write(): Promise<void> {
     const body = Buffer.from(`process ${process.pid} on ${hostname()}\n`);
-    await this.#client.send({ method: 'PUT', name: this.#name, body });
+    await putObject(this.#client, this.#name, body);
   }
 
   #lockedError(state: string): KvorumError {

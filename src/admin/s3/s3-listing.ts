@@ -1,9 +1,10 @@
 // Lists the objects and the unfinished uploads directly under the client's prefix.
 
-import type { XmlElement } from '@rgrove/parse-xml';
+import { ListMultipartUploadsCommand, ListObjectsV2Command } from '@aws-sdk/client-s3';
 import { KvorumError } from '../../base/errors.ts';
 import type { S3Client } from './s3-client.ts';
-import { childrenOf, ENDPOINT_FIX, parseDocument, textOf } from './s3-response.ts';
+import { ENDPOINT_FIX } from './s3-error.ts';
+import { describeServer } from './s3-settings.ts';
 
 export interface ListedObject {
   /** The key without the prefix. */
@@ -17,39 +18,37 @@ export interface ListedObject {
 
 /** Yields the objects whose names begin with `start`. Rejects with OBJECT_STORAGE_FAILED. */
 export async function* listObjects(client: S3Client, start = ''): AsyncGenerator<ListedObject> {
-  const { prefix, bucketUrl } = client.settings;
-  let token = '';
+  const { bucket, prefix } = client.settings;
+  const folder = { Bucket: bucket, Prefix: `${prefix}${start}`, Delimiter: '/' };
+  let token: string | undefined;
   do {
-    const position = token !== '' && { 'continuation-token': token };
-    const query = { 'list-type': '2', prefix: `${prefix}${start}`, delimiter: '/', ...position };
-    const response = await client.send({ method: 'GET', query });
-    const page = parseDocument(response, 'ListBucketResult');
-    const isTruncated = textOf(page, 'IsTruncated') === 'true';
-    const next = isTruncated ? textOf(page, 'NextContinuationToken') : '';
+    const command = new ListObjectsV2Command({ ...folder, ContinuationToken: token });
+    const { output: page, headers, body } = await client.send('list', command);
+    const next = page.IsTruncated ? page.NextContinuationToken : undefined;
     // Taking a part of the listing for the whole would delete files that a backup needs.
-    if (page === undefined || (isTruncated && (next === '' || next === token))) {
-      const message = `${bucketUrl.origin} did not answer with the listing of a bucket`;
+    if (!body.includes('</ListBucketResult>') || (page.IsTruncated && (!next || next === token))) {
+      const message = `${describeServer(client.settings)} did not answer with the listing of a bucket`;
       throw new KvorumError('OBJECT_STORAGE_FAILED', message, ENDPOINT_FIX);
     }
-    const nowMs = Date.parse(response.headers.date ?? '') || Date.now();
-    for (const object of childrenOf(page, 'Contents')) {
+    const nowMs = Date.parse(headers.date ?? '') || Date.now();
+    for (const object of page.Contents ?? []) {
       const name = nameOf(object, prefix);
-      const modifiedMs = Date.parse(textOf(object, 'LastModified'));
-      const etag = unquote(textOf(object, 'ETag'));
+      const modifiedMs = Number(object.LastModified);
+      const etag = unquote(object.ETag ?? '');
       if (name !== undefined) yield { name, etag, modifiedMs, ageMs: nowMs - modifiedMs };
     }
     token = next;
-  } while (token !== '');
+  } while (token !== undefined);
 }
 
 /** Returns the first 1,000 unfinished multipart uploads. Rejects with OBJECT_STORAGE_FAILED. */
 export async function listUploads(client: S3Client): Promise<{ name: string; id: string }[]> {
-  const { prefix } = client.settings;
-  const response = await client.send({ method: 'GET', query: { uploads: '', prefix } });
-  const uploads = childrenOf(parseDocument(response, 'ListMultipartUploadsResult'), 'Upload');
-  return uploads.flatMap((upload) => {
+  const { bucket, prefix } = client.settings;
+  const command = new ListMultipartUploadsCommand({ Bucket: bucket, Prefix: prefix });
+  const { output } = await client.send('list', command);
+  return (output.Uploads ?? []).flatMap((upload) => {
     const name = nameOf(upload, prefix);
-    return name === undefined ? [] : [{ name, id: textOf(upload, 'UploadId') }];
+    return name === undefined ? [] : [{ name, id: upload.UploadId ?? '' }];
   });
 }
 
@@ -59,8 +58,8 @@ export function unquote(etag: string): string {
 }
 
 /** Returns undefined for keys in other folders, and for the object that marks the folder itself. */
-function nameOf(entry: XmlElement, prefix: string): string | undefined {
-  const key = textOf(entry, 'Key');
+function nameOf(entry: { Key?: string | undefined }, prefix: string): string | undefined {
+  const key = entry.Key ?? '';
   const name = key.slice(prefix.length);
   return key.startsWith(prefix) && name !== '' && !name.includes('/') ? name : undefined;
 }

@@ -3,8 +3,8 @@
 
 import { badOption } from '../../base/errors.ts';
 import type { TlsPath } from '../../host/tls-files.ts';
-import { type AwsProfile, type Environment, readAwsProfile } from './aws-profile.ts';
-import { loadS3Credentials, type S3Credentials } from './s3-credentials.ts';
+import { type AwsProfile, type Environment, loadAwsProfile } from './aws-profile.ts';
+import { type CredentialSource, selectCredentials } from './s3-credentials.ts';
 
 export interface S3Flags {
   readonly s3Endpoint?: string | undefined;
@@ -17,13 +17,22 @@ export interface S3Settings {
   readonly bucket: string;
   /** The common start of all keys: empty, or ending in a slash. */
   readonly prefix: string;
-  /** The URL of the bucket. Its path ends in a slash. */
-  readonly bucketUrl: URL;
+  /** The URL of the storage. Without it, the SDK chooses an endpoint of AWS. */
+  readonly endpoint: URL | undefined;
+  readonly addressing: Addressing;
   readonly region: string;
   /** The certificate authorities to trust instead of those of Node.js. */
   readonly ca: TlsPath | undefined;
   /** Reads the credentials again, because a file with temporary credentials may be renewed. */
-  loadCredentials(): S3Credentials;
+  selectCredentials(): Promise<CredentialSource>;
+}
+
+/** The options from which the SDK builds the URL of the bucket. */
+interface Addressing {
+  readonly forcePathStyle: boolean;
+  readonly useFipsEndpoint: boolean;
+  readonly useDualstackEndpoint: boolean;
+  readonly useAccelerateEndpoint: boolean;
 }
 
 interface Sources {
@@ -32,19 +41,19 @@ interface Sources {
 }
 
 const DEFAULT_REGION = 'us-east-1';
-/** The domains of the regions outside amazonaws.com, by the first part of a region's name. */
-const DOMAINS: Readonly<Record<string, string>> = { cn: 'amazonaws.com.cn', eusc: 'amazonaws.eu' };
 /** S3 limits a key to 1,024 bytes. The remainder is for the names of files. */
 const PREFIX_BYTES_MAX = 900;
-/** Bucket names that can be the first label of a host name under a wildcard certificate. */
-const HOST_LABEL = /^[a-z0-9][a-z0-9-]*$/;
 
-/** Resolves `s3://bucket/prefix` without any request. Throws BAD_OPTION. */
-export function resolveS3Settings(location: string, flags: S3Flags, env: Environment): S3Settings {
+/** Resolves `s3://bucket/prefix` without any request. Rejects with BAD_OPTION. */
+export async function resolveS3Settings(
+  location: string,
+  flags: S3Flags,
+  env: Environment,
+): Promise<S3Settings> {
   const { bucket, prefix } = parseLocation(location);
   // Without the endpoint, a file that cannot be read might name another destination than AWS.
   const hasEndpoint = flags.s3Endpoint || env.AWS_ENDPOINT_URL_S3 || env.AWS_ENDPOINT_URL;
-  const profile = readAwsProfile(env, {
+  const profile = await loadAwsProfile(env, {
     isOptional: Boolean(hasEndpoint && env.AWS_ACCESS_KEY_ID),
   });
   const { settings } = profile;
@@ -54,19 +63,25 @@ export function resolveS3Settings(location: string, flags: S3Flags, env: Environ
   if (!/^[\w-]{1,64}$/.test(region)) {
     throw badOption(`"${region}" is not a region`, 'Give a name such as eu-west-1 to --s3-region.');
   }
-  const endpoint = flags.s3Endpoint ?? findEndpoint({ env, profile });
-  const bucketUrl =
-    endpoint === undefined ? awsEndpoint(region, { env, profile }) : parseEndpoint(endpoint);
-  const usualStyle = endpoint === undefined && HOST_LABEL.test(bucket) ? 'virtual' : 'path';
+  const named = flags.s3Endpoint ?? findEndpoint({ env, profile });
+  const endpoint = named === undefined ? undefined : parseEndpoint(named);
   const style =
     flags.s3Addressing ?? settings.get('s3.addressing_style') ?? settings.get('addressing_style');
-  addBucket(bucketUrl, bucket, style, usualStyle);
+  const addressing = chooseAddressing(endpoint, style ?? 'auto', { env, profile });
   const ca = [
     { path: flags.s3Ca, from: '--s3-ca' },
     { path: env.AWS_CA_BUNDLE, from: 'AWS_CA_BUNDLE' },
     { path: settings.get('ca_bundle'), from: 'ca_bundle' },
   ].find((each): each is TlsPath => Boolean(each.path));
-  return { bucket, prefix, bucketUrl, region, ca, loadCredentials: () => loadS3Credentials(env) };
+  return {
+    bucket,
+    prefix,
+    endpoint,
+    addressing,
+    region,
+    ca,
+    selectCredentials: () => selectCredentials(env),
+  };
 }
 
 /** As in the AWS command line, the prefix is taken literally and not percent-decoded. */
@@ -109,18 +124,32 @@ function findEndpoint(sources: Sources): string | undefined {
   );
 }
 
-function awsEndpoint(region: string, sources: Sources): URL {
-  const isFips = readSwitch('use_fips_endpoint', sources);
-  const isDualStack =
-    readSwitch('s3.use_dualstack_endpoint', sources) ||
-    readSwitch('use_dualstack_endpoint', sources);
-  const stack = isDualStack ? '.dualstack' : '';
-  const domain = DOMAINS[region.replace(/-.*/, '')] ?? 'amazonaws.com';
-  if (!readSwitch('s3.use_accelerate_endpoint', sources)) {
-    return new URL(`https://s3${isFips ? '-fips' : ''}${stack}.${region}.${domain}`);
+function chooseAddressing(endpoint: URL | undefined, style: string, sources: Sources): Addressing {
+  if (!['auto', 'path', 'virtual'].includes(style)) {
+    const why = `--s3-addressing or addressing_style cannot be "${style}"`;
+    throw badOption(why, 'Choose path or virtual.');
   }
-  if (!isFips) return new URL(`https://s3-accelerate${stack}.${domain}`);
-  throw badOption('AWS has no endpoint with both FIPS and acceleration', 'Turn one of them off.');
+  if (style === 'virtual' && endpoint && !URL.canParse(`http://bucket.${endpoint.hostname}`)) {
+    throw badOption(`${endpoint.hostname} is not a host name`, 'Use --s3-addressing path.');
+  }
+  // These settings choose among the endpoints of AWS. The SDK rejects them for other storage.
+  const isOn = (setting: string) => endpoint === undefined && readSwitch(setting, sources);
+  const addressing = {
+    forcePathStyle: style === 'auto' ? endpoint !== undefined : style === 'path',
+    useFipsEndpoint: isOn('use_fips_endpoint'),
+    useDualstackEndpoint: isOn('s3.use_dualstack_endpoint') || isOn('use_dualstack_endpoint'),
+    useAccelerateEndpoint: isOn('s3.use_accelerate_endpoint'),
+  };
+  if (addressing.useAccelerateEndpoint && (addressing.useFipsEndpoint || style === 'path')) {
+    const why = 'acceleration works neither with FIPS nor with path addressing';
+    throw badOption(why, 'Turn use_accelerate_endpoint off.');
+  }
+  return addressing;
+}
+
+/** Names the storage in a message. */
+export function describeServer({ endpoint, region }: S3Settings): string {
+  return endpoint?.origin ?? `AWS (${region})`;
 }
 
 /** Reads a Boolean setting of the profile, or the variable AWS_… of the same name. */
@@ -140,27 +169,5 @@ function parseEndpoint(text: string): URL {
       'Set --s3-endpoint or AWS_ENDPOINT_URL to a URL like https://storage.example.com:9000.';
     throw badOption('the S3 endpoint must be an HTTP or HTTPS URL without login or query', fix);
   }
-  if (!url.pathname.endsWith('/')) url.pathname += '/';
   return url;
-}
-
-function addBucket(url: URL, bucket: string, wanted: string | undefined, usual: string): void {
-  const style = wanted === undefined || wanted === 'auto' ? usual : wanted;
-  if (style === 'path') {
-    if (/^s3-accelerate\.(dualstack\.)?amazonaws\./.test(url.hostname)) {
-      const why = 'acceleration needs virtual addressing, and a bucket name without dots';
-      throw badOption(why, 'Turn use_accelerate_endpoint off.');
-    }
-    url.pathname += `${bucket}/`;
-    return;
-  }
-  if (style !== 'virtual') {
-    const why = `--s3-addressing or addressing_style cannot be "${style}"`;
-    throw badOption(why, 'Choose path or virtual.');
-  }
-  const host = `${bucket}.${url.hostname}`;
-  url.hostname = host;
-  if (url.hostname !== host) {
-    throw badOption(`${host} is not a host name`, 'Use --s3-addressing path.');
-  }
 }

@@ -3,18 +3,28 @@
 //
 // An existing object is never overwritten, if the server supports If-None-Match.
 
-import { randomUUID } from 'node:crypto';
+import { hash, randomUUID } from 'node:crypto';
+import {
+  AbortMultipartUploadCommand,
+  CompleteMultipartUploadCommand,
+  CreateMultipartUploadCommand,
+  DeleteObjectCommand,
+  HeadObjectCommand,
+  PutObjectCommand,
+  UploadPartCommand,
+} from '@aws-sdk/client-s3';
 import { KvorumError } from '../../base/errors.ts';
-import type { S3Client, S3Request } from './s3-client.ts';
+import type { S3Client } from './s3-client.ts';
+import { ENDPOINT_FIX, S3Error } from './s3-error.ts';
 import { unquote } from './s3-listing.ts';
-import { ENDPOINT_FIX, parseDocument, S3Error, textOf } from './s3-response.ts';
+import { describeServer } from './s3-settings.ts';
 
 /** All parts but the last have this size, because some servers require equal parts. */
 const PART_BYTES = 8 * 1024 * 1024;
 const PARTS_MAX = 10_000;
 const CONCURRENT_PARTS = 3;
 /** Metadata by which an upload recognizes its own object after a lost response. */
-const MARK = 'x-amz-meta-kvorum-upload';
+const MARK = 'kvorum-upload';
 
 export class S3Upload {
   readonly #client: S3Client;
@@ -46,26 +56,27 @@ export class S3Upload {
 
   /** Makes the object visible and returns its ETag. Rejects with OBJECT_STORAGE_FAILED. */
   async commit(): Promise<string> {
-    const name = this.#name;
+    const client = this.#client;
+    const object = client.locate(this.#name);
     const rest = Buffer.concat(this.#unsent);
     if (this.#uploadId === undefined) {
-      await this.#create({ method: 'PUT', name, headers: this.#mark, body: rest });
+      const input = { ...object, ...describeBody(rest), Metadata: this.#mark };
+      await this.#create((condition) => {
+        return client.send('write', new PutObjectCommand({ ...input, ...condition }));
+      });
     } else {
       await this.#startPart(rest);
-      const parts = (await Promise.all(this.#parts)).map((etag, index) => {
-        const escaped = etag.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
-        return `<Part><PartNumber>${index + 1}</PartNumber><ETag>${escaped}</ETag></Part>`;
+      const etags = await Promise.all(this.#parts);
+      const parts = etags.map((etag, index) => ({ PartNumber: index + 1, ETag: etag }));
+      const input = { ...object, UploadId: this.#uploadId, MultipartUpload: { Parts: parts } };
+      await this.#create((condition) => {
+        return client.send('write', new CompleteMultipartUploadCommand({ ...input, ...condition }));
       });
-      const list = `<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`;
-      const query = { uploadId: this.#uploadId };
-      const headers = { 'content-type': 'application/xml' };
-      await this.#create({ method: 'POST', name, query, headers, body: Buffer.from(list) });
       this.#uploadId = undefined;
     }
-    const { headers } = await this.#client.send({ method: 'HEAD', name });
-    if (headers[MARK] === this.#mark[MARK]) return unquote(headers.etag ?? '');
-    const { bucket, prefix } = this.#client.settings;
-    const message = `another process has written s3://${bucket}/${prefix}${name}`;
+    const { output } = await client.send('read', new HeadObjectCommand(object));
+    if (output.Metadata?.[MARK] === this.#mark[MARK]) return unquote(output.ETag ?? '');
+    const message = `another process has written s3://${object.Bucket}/${object.Key}`;
     throw new KvorumError('OBJECT_STORAGE_FAILED', message, 'Run one backup at a time.');
   }
 
@@ -76,14 +87,16 @@ export class S3Upload {
   }
 
   /** Sends the request that creates the object. commit() then checks whose object exists. */
-  async #create(request: S3Request, isConditional = true): Promise<void> {
-    const headers = { ...request.headers, ...(isConditional && { 'if-none-match': '*' }) };
+  async #create(
+    send: (condition: object) => Promise<unknown>,
+    isConditional = true,
+  ): Promise<void> {
     try {
-      await this.#client.send({ ...request, headers });
+      await send(isConditional ? { IfNoneMatch: '*' } : {});
     } catch (error) {
       if (!(error instanceof S3Error)) throw error;
       const isUnsupported = error.status === 501 || error.s3Code === 'NotImplemented';
-      if (isConditional && isUnsupported) return await this.#create(request, false);
+      if (isConditional && isUnsupported) return await this.#create(send, false);
       // These are also the answers to a repeated request whose first attempt has succeeded.
       if (error.status !== 412 && error.s3Code !== 'NoSuchUpload') throw error;
     }
@@ -97,31 +110,48 @@ export class S3Upload {
     }
     this.#uploadId ??= await this.#begin();
     await this.#parts.at(-CONCURRENT_PARTS);
-    const query = { partNumber: String(this.#parts.length + 1), uploadId: this.#uploadId };
-    const sending = this.#client.send({ method: 'PUT', name, query, body });
-    const part = sending.then(({ headers }) => headers.etag ?? '');
+    const command = new UploadPartCommand({
+      ...this.#client.locate(name),
+      ...describeBody(body),
+      PartNumber: this.#parts.length + 1,
+      UploadId: this.#uploadId,
+    });
+    const part = this.#client.send('write', command).then(({ output }) => output.ETag ?? '');
     // A later append() or commit() awaits the part and reports its failure.
     part.catch(() => undefined);
     this.#parts.push(part);
   }
 
   async #begin(): Promise<string> {
-    const request = { name: this.#name, query: { uploads: '' }, headers: this.#mark };
-    const response = await this.#client.send({ method: 'POST', ...request });
-    const id = textOf(parseDocument(response, 'InitiateMultipartUploadResult'), 'UploadId');
-    if (id !== '') return id;
-    const message = `${this.#client.settings.bucketUrl.origin} did not start a multipart upload`;
+    const input = { ...this.#client.locate(this.#name), Metadata: this.#mark };
+    const { output } = await this.#client.send('write', new CreateMultipartUploadCommand(input));
+    if (output.UploadId) return output.UploadId;
+    const message = `${describeServer(this.#client.settings)} did not start a multipart upload`;
     throw new KvorumError('OBJECT_STORAGE_FAILED', message, ENDPOINT_FIX);
   }
 }
 
 export async function abortUpload(client: S3Client, name: string, uploadId: string): Promise<void> {
-  await client.send({ method: 'DELETE', name, query: { uploadId } }).catch(ignoreMissing);
+  const command = new AbortMultipartUploadCommand({ ...client.locate(name), UploadId: uploadId });
+  await client.send('delete', command).catch(ignoreMissing);
 }
 
 /** Deletes an object, which may be missing. Rejects with OBJECT_STORAGE_FAILED. */
 export async function deleteObject(client: S3Client, name: string): Promise<void> {
-  await client.send({ method: 'DELETE', name }).catch(ignoreMissing);
+  await client.send('delete', new DeleteObjectCommand(client.locate(name))).catch(ignoreMissing);
+}
+
+/** Writes or overwrites a small object. Rejects with OBJECT_STORAGE_FAILED. */
+export async function putObject(client: S3Client, name: string, body: Buffer): Promise<void> {
+  await client.send(
+    'write',
+    new PutObjectCommand({ ...client.locate(name), ...describeBody(body) }),
+  );
+}
+
+/** Buckets with Object Lock accept no upload without a checksum. */
+function describeBody(body: Buffer): { Body: Buffer; ContentMD5: string } {
+  return { Body: body, ContentMD5: hash('md5', body, 'base64') };
 }
 
 function ignoreMissing(error: unknown): void {

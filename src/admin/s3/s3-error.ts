@@ -1,10 +1,9 @@
-// Reads the responses of S3-compatible storage, and explains its errors.
+// Explains the error responses of S3-compatible storage.
 
 import type { IncomingHttpHeaders } from 'node:http';
-import { parseXml, XmlElement } from '@rgrove/parse-xml';
 import { KvorumError } from '../../base/errors.ts';
 import type { S3Credentials } from './s3-credentials.ts';
-import type { S3Settings } from './s3-settings.ts';
+import { describeServer, type S3Settings } from './s3-settings.ts';
 
 export interface S3Response {
   readonly status: number;
@@ -33,27 +32,10 @@ export const ENDPOINT_FIX =
 const CLOCK_SKEW_MS_MAX = 15 * 60_000;
 const QUOTED_CHARACTERS_MAX = 300;
 
-/** Returns the root element of the body, or undefined if it is not XML with a root of that name. */
-export function parseDocument({ body }: S3Response, name: string): XmlElement | undefined {
-  try {
-    // A server may send blanks before the document, to keep a slow request alive.
-    const { root } = parseXml(body.toString('utf8').trimStart());
-    return root?.name === name ? root : undefined;
-  } catch {
-    // Proxies and other servers answer with HTML or plain text. The caller reports that.
-    return undefined;
-  }
-}
-
-export function childrenOf(parent: XmlElement | undefined, name: string): XmlElement[] {
-  return (parent?.children ?? []).filter((child): child is XmlElement => {
-    return child instanceof XmlElement && child.name === name;
-  });
-}
-
-/** Returns the text of the first child of that name; it is empty if there is no such child. */
-export function textOf(parent: XmlElement | undefined, name: string): string {
-  return childrenOf(parent, name)[0]?.text ?? '';
+/** The SDK copies the elements of an error response into its exception. */
+function textOf(exception: unknown, element: string): string {
+  const text = (exception as Record<string, unknown>)[element];
+  return typeof text === 'string' ? text : '';
 }
 
 export interface FailedRequest {
@@ -61,22 +43,27 @@ export interface FailedRequest {
   readonly action: string;
   readonly settings: S3Settings;
   readonly credentials: S3Credentials;
+  /** Where the credentials come from. */
+  readonly source: string;
 }
 
 /** Converts an error response. The result quotes no credentials, even if the server does. */
-export function explainResponse(response: S3Response, request: FailedRequest): S3Error {
+export function explainResponse(
+  response: S3Response,
+  exception: unknown,
+  request: FailedRequest,
+): S3Error {
   const { status } = response;
-  const document = parseDocument(response, 'Error');
   const { accessKeyId, secretAccessKey, sessionToken = accessKeyId } = request.credentials;
   const quote = (name: string) => {
     return [sessionToken, secretAccessKey, accessKeyId]
-      .reduce((text, secret) => text.replaceAll(secret, '…'), textOf(document, name))
+      .reduce((text, secret) => text.replaceAll(secret, '…'), textOf(exception, name))
       .slice(0, QUOTED_CHARACTERS_MAX);
   };
-  const s3Code = textOf(document, 'Code');
-  const answer = `${request.settings.bucketUrl.origin} answered ${status} ${quote('Code')}`.trim();
-  const [why, fix] = diagnose(response, document, request);
-  const details = why ?? quote('Message');
+  const s3Code = textOf(exception, 'Code');
+  const answer = `${describeServer(request.settings)} answered ${status} ${quote('Code')}`.trim();
+  const [why, fix] = diagnose(response, exception, request);
+  const details = why ?? (s3Code && quote('message').replace(/^Unknown(Error)?$/, ''));
   const message = `cannot ${request.action}: ${details ? `${details} (${answer})` : answer}`;
   return new S3Error(message, fix, { status, s3Code });
 }
@@ -84,10 +71,10 @@ export function explainResponse(response: S3Response, request: FailedRequest): S
 /** Returns the reason, unless the server's own message is clearer, and the fix. */
 function diagnose(
   { status, headers }: S3Response,
-  document: XmlElement | undefined,
-  { settings: { bucket, region }, credentials: { source } }: FailedRequest,
+  exception: unknown,
+  { settings: { bucket, region }, source }: FailedRequest,
 ): readonly [why: string | undefined, fix: string] {
-  const code = textOf(document, 'Code');
+  const code = textOf(exception, 'Code');
   const skewMs = Date.now() - Date.parse(headers.date ?? '');
   if (code === 'RequestTimeTooSkewed' || (status === 403 && Math.abs(skewMs) > CLOCK_SKEW_MS_MAX)) {
     const minutes = Math.round(Math.abs(skewMs) / 60_000);
@@ -95,7 +82,7 @@ function diagnose(
       minutes > 0 ? `${minutes} minutes ${skewMs > 0 ? 'ahead of' : 'behind'}` : 'far from';
     return [`the clock of this machine is ${how} the server's`, 'Synchronize both clocks.'];
   }
-  const actual = String(headers['x-amz-bucket-region'] ?? textOf(document, 'Region'));
+  const actual = String(headers['x-amz-bucket-region'] ?? textOf(exception, 'Region'));
   if (status < 403 && /^[\w-]{1,64}$/.test(actual) && actual !== region) {
     const why = `the bucket is in the region ${actual}, not ${region}`;
     return [why, `Set --s3-region or AWS_REGION to ${actual}.`];
