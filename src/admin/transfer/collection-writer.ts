@@ -28,7 +28,7 @@ import {
 } from './collection-reader.ts';
 import type { StagedCollection } from './entry.ts';
 import type { ImportTarget } from './import-target.ts';
-import { scoreWord } from './json-items.ts';
+import { scoreWord } from '../../server/export-format/json-items.ts';
 import { excerpt } from './omissions.ts';
 import { stagedParts } from './staged-collections.ts';
 import type { StagingArea } from './staging-area.ts';

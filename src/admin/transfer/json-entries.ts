@@ -19,9 +19,9 @@ import {
   type UnsupportedKey,
   VALUE_BYTES_MAX,
 } from './entry.ts';
-import { formatItem, ITEM_FORMS, parseItem } from './json-items.ts';
+import { formatItem, ITEM_FORMS, parseItem } from '../../server/export-format/json-items.ts';
 import type { RawJsonObject } from './json-splitter.ts';
-import { formatExpiry, parseExpiry } from './json-times.ts';
+import { formatExpiry, parseExpiry } from '../../server/export-format/json-times.ts';
 import { excerpt } from './omissions.ts';
 
 /**
