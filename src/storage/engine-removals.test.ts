@@ -9,7 +9,7 @@ import {
   textAt,
 } from '../../test/support/storage/test-engine.ts';
 import { hasCode, type KvorumError } from '../base/errors.ts';
-import type { Engine } from './engine.ts';
+import type { Engine, Reader } from './engine.ts';
 import type { EngineOptions } from './open-engine.ts';
 
 /** With these options, a memtable holds five of the writes that these tests make. */
@@ -138,4 +138,65 @@ test('while space is low, every removal is flushed, even one made during a flush
   await remove('b');
   await server.world.runFor(10_000);
   equal(engine.stats().memtableEntries, 0);
+});
+
+/** Returns the changed keys that have one letter. A removal has a minus sign. */
+async function listChanges(server: TestServer, reader: Reader, changedSince: number) {
+  const limits = { entriesMax: 1_000, bytesMax: 1e6, changedSince };
+  const { entries } = await server.settle(Promise.resolve(reader.scan(EVERYTHING, limits)));
+  const short = entries.filter(({ key }) => key.length === 1);
+  return short.map(({ key, value }) => `${value.length === 0 ? '-' : ''}${key}`).sort();
+}
+
+test('a scan of changes has the later writes and the retained removals', async () => {
+  const server = new TestServer();
+  let engine = await server.restart(TINY);
+  await server.fill(engine, ['a', 'b', 'c', 'd']);
+  const since = engine.write([removal('d')]).sequence;
+  const retention = { [EVERYTHING.keyspace]: since };
+  engine.retainRemovals(retention);
+  engine.write([removal('a'), put('b', 'new')]);
+  deepEqual(await listChanges(server, engine, since), ['-a', 'b']);
+  const snapshot = engine.snapshot();
+  engine.write([put('e', 'later')]);
+  deepEqual(await listChanges(server, snapshot, since), ['-a', 'b']);
+  snapshot.release();
+  await flushAndCompact(server, engine, 'x');
+  engine = await server.restart({ ...TINY, retentionAtStart: () => retention });
+  await flushAndCompact(server, engine, 'y');
+  deepEqual(await listChanges(server, engine, since), ['-a', 'b', 'e']);
+  deepEqual(await listChanges(server, engine, 0), ['-a', 'b', 'c', 'e']);
+});
+
+test('released removals are freed without a further write', async () => {
+  const server = new TestServer();
+  const engine = await server.restart(TINY);
+  engine.retainRemovals({ [EVERYTHING.keyspace]: 0 });
+  engine.write([...'abcdefgh'].map((key) => removal(key)));
+  engine.snapshot().release();
+  await server.world.runFor(5_000);
+  equal(engine.stats().entries, 8);
+  engine.retainRemovals({});
+  await server.world.runFor(5_000);
+  equal(engine.stats().entries, 0);
+});
+
+test('the recent keys are complete or unknown, and are not recorded without a reader', async () => {
+  const engine = await new TestServer().restart();
+  const list = (since: number) => {
+    const keys = engine.recentKeys(EVERYTHING, since);
+    return keys && Array.from(keys, ({ key }) => String(key)).sort();
+  };
+  const writeMegabytes = (count: number) => {
+    for (let n = 0; n < 100 * count; n++) engine.write([put('k'.repeat(10_000), '')]);
+  };
+  const first = engine.write([put('a', '1')]).sequence;
+  equal(list(0), undefined);
+  engine.write([put('c', '1'), removal('b'), put('c', '2')]);
+  deepEqual(list(first), ['b', 'c']);
+  writeMegabytes(5);
+  equal(list(first), undefined);
+  equal(list(engine.lastSequence() - 1)?.length, 1);
+  writeMegabytes(5);
+  equal(list(engine.lastSequence() - 1), undefined);
 });

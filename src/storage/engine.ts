@@ -78,7 +78,18 @@ export interface ScanLimits {
    * start. That is faster if most entries are in tables, but the page sees more later writes.
    */
   readonly copiesLazily?: boolean;
+  /**
+   * Limits the scan to the entries with a greater sequence, and skips older tables unread. The page
+   * then also has the removals that still exist (Engine.retainRemovals), with empty values.
+   */
+  readonly changedSince?: number;
 }
+
+/**
+ * Maps a keyspace number to the sequence after which its removals are retained. Other keyspaces
+ * retain none.
+ */
+export type RemovalRetention = Readonly<Record<number, number>>;
 
 export interface SampleRequest {
   readonly keyspace: KeyspaceNumber;
@@ -207,6 +218,14 @@ export interface Engine extends Reader {
   /** Resolves when durableSequence() has reached `sequence`; rejects as Written.durable does. */
   whenDurable(sequence: number): Promise<void>;
   snapshot(): Snapshot;
+  /**
+   * Returns the keys that were written or removed after the sequence `since`, in the order of a
+   * scan. Returns undefined unless these writes are recent and follow an earlier call for the
+   * keyspace; the caller must then scan with `changedSince`.
+   */
+  recentKeys(range: ScanRange, since: number): Iterable<EngineKey> | undefined;
+  /** Sets which removals compactions keep. A drop ends the removals of its slots regardless. */
+  retainRemovals(retention: RemovalRetention): void;
   /**
    * Makes flushes and compactions strip values that have expired by `horizonMs()`, in milliseconds
    * since 1970 (expiry-filter.ts). Until this method is called, they strip nothing.

@@ -194,12 +194,15 @@ export class LayeredView implements Reader {
 
   #merge(range: ScanRange, limits: ScanLimits, largeValues: LargeValueReads): PageMerge {
     const bounds = boundsOf(range);
-    const sources: EntrySource[] = this.#memtables.map((memtable) => {
+    const { changedSince = -1 } = limits;
+    const memtables = this.#memtables.filter(({ lastSequence }) => lastSequence > changedSince);
+    const sources: EntrySource[] = memtables.map((memtable) => {
       return new MemtableSource(memtable, range, limits);
     });
     const { level0, levels } = this.tables;
     const suspects = limits.skipsCorrupt ? [] : this.tables.suspects;
     const reaches = (table: LiveTable) => {
+      if (table.info.sequenceMax <= changedSince) return false;
       return overlaps(table, bounds) && this.#firstVisible(table, range) !== undefined;
     };
     for (const table of [...level0, ...suspects].filter(reaches)) {

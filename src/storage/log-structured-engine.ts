@@ -12,6 +12,7 @@ import { crc32 } from '../base/checksum.ts';
 import type { KvorumError } from '../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { type DiskLock, type Host, sleep, type Timer } from '../host/host.ts';
+import { ChangeTail } from './change-tail.ts';
 import { Compactor, type CompactorOptions } from './compaction/compactor.ts';
 import { paceOfWrites } from './compaction/paced-job.ts';
 import { Reclaimer } from './compaction/reclaimer.ts';
@@ -22,6 +23,7 @@ import type {
   EngineStats,
   Identity,
   PeekResult,
+  RemovalRetention,
   SampledKey,
   SampleRequest,
   ScanLimits,
@@ -71,6 +73,7 @@ export interface EngineLimits extends CommitLogOptions {
   readonly compaction: CompactorOptions;
   readonly scrubPeriodMs: number;
   readonly releasedWaitMs: number;
+  readonly retentionAtStart?: (identity: Identity) => RemovalRetention;
 }
 
 /**
@@ -99,6 +102,7 @@ export class LogStructuredEngine implements Engine {
   readonly #scrubber: Scrubber;
   readonly #identity: OwnIdentity;
   readonly #change = new ChangeView();
+  readonly #tail = new ChangeTail();
   /**
    * Errors for rejected writes. They are created once because, when thousands of writes are
    * rejected, creating an error for each costs more than a write.
@@ -106,6 +110,7 @@ export class LogStructuredEngine implements Engine {
   readonly #rejections: Readonly<Record<'diskFull' | 'overloaded', KvorumError>>;
   #view: LayeredView;
   #horizonMs = () => 0;
+  #retention: RemovalRetention;
   #closing: Promise<void> | undefined;
   /** The timer that starts the flush of drops, and of deletes while space is low. */
   #pendingFlush: { readonly timer: Timer; readonly isLate: boolean } | undefined;
@@ -119,6 +124,7 @@ export class LogStructuredEngine implements Engine {
     this.#limits = limits;
     this.#rejections = { diskFull: diskFull(), overloaded: overloaded(limits.sealedMax) };
     this.#identity = new OwnIdentity(host, recovered.identity);
+    this.#retention = limits.retentionAtStart?.(this.identity) ?? {};
     this.#memtables = recovered.memtables;
     this.#tables = recovered.tables;
     this.#log = new CommitLog({
@@ -168,6 +174,7 @@ export class LogStructuredEngine implements Engine {
       reclaimer: this.#reclaimer,
       largeValueBytes: limits.largeValueBytes,
       horizonMs,
+      retention: () => this.#retention,
       bytesMax: () => recovered.space.compactionBytesMax,
       isSpaceLow: () => recovered.space.isLow,
       leastPace: () => Math.max(compactionPace(), this.#reclaimer.leastPace),
@@ -213,6 +220,7 @@ export class LogStructuredEngine implements Engine {
     this.#memtables.noteTime(time);
     for (const change of changes) {
       this.#memtables.apply(this.#change.of(change), written.sequence);
+      this.#tail.note(this.#change.key, written.sequence);
       this.onChange?.(this.#change);
     }
     if (use !== 'data' && this.#recovered.space.isLow) this.#flushSoon();
@@ -224,6 +232,7 @@ export class LogStructuredEngine implements Engine {
     const sequence = this.#log.appendOne(change, time);
     this.#memtables.noteTime(time);
     this.#memtables.apply(change, sequence);
+    this.#tail.note(change.key, sequence);
     this.onChange?.(change);
     return sequence;
   }
@@ -264,6 +273,7 @@ export class LogStructuredEngine implements Engine {
     this.#memtables.drop(range, written.sequence - 1);
     for (const change of changes) {
       this.#memtables.apply(this.#change.of(change), written.sequence);
+      this.#tail.note(this.#change.key, written.sequence);
     }
     this.#renewView();
     this.#flushDrops();
@@ -317,6 +327,17 @@ export class LogStructuredEngine implements Engine {
     const { set, drops } = this.#tables;
     const layers = { memtables: sealed, tables: set, drops: drops.visible };
     return new PinnedSnapshot(new LayeredView(layers, this.#reportError));
+  }
+
+  recentKeys(range: ScanRange, since: number): Iterable<EngineKey> | undefined {
+    this.#tail.record(range.keyspace, this.#log.lastSequence);
+    return this.#tail.list(range, since);
+  }
+
+  retainRemovals(retention: RemovalRetention): void {
+    const mayRelease = Object.keys(this.#retention).length > 0;
+    this.#retention = retention;
+    if (mayRelease) this.#compactor.poke();
   }
 
   setExpiryHorizon(horizonMs: () => number): void {

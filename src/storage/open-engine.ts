@@ -22,7 +22,11 @@ import {
 import { segmentNumberOf } from './log/log-format.ts';
 import { type LogExpectation, type RecoveredLog, recoverLog } from './log/log-recovery.ts';
 import { UNFINISHED_NAME } from './log/log-segment.ts';
-import { type EngineHost, LogStructuredEngine } from './log-structured-engine.ts';
+import {
+  type EngineHost,
+  type EngineLimits,
+  LogStructuredEngine,
+} from './log-structured-engine.ts';
 import { MemoryBudget } from './memory-budget.ts';
 import { MemtableStack } from './memtable/memtable-stack.ts';
 import { readScrubProgress, SCRUB_NAME } from './scrub/scrub-job.ts';
@@ -113,6 +117,8 @@ export interface EngineOptions {
    * released. The actual wait is up to twice as long. Defaults to 30 s.
    */
   readonly releasedWaitMs?: number;
+  /** Returns the removals that are retained until Engine.retainRemovals(); none by default. */
+  readonly retentionAtStart?: EngineLimits['retentionAtStart'];
 }
 
 /**

@@ -77,7 +77,7 @@ export class PageMerge {
   readonly #largeValues: LargeValueReads;
   readonly #entries: Entry[] = [];
   #bytes = 0;
-  /** Number of keys skipped because they were removed or dropped. */
+  /** Number of keys skipped because they were removed or dropped, or have not changed. */
   #hidden = 0;
   /** Sources from this index on have not delivered their first entry yet. */
   #primed = 0;
@@ -141,7 +141,9 @@ export class PageMerge {
   }
 
   #isVisible({ key, kind, sequence }: TableEntry): boolean {
-    return kind !== REMOVAL && !this.#drops.hides(key, sequence);
+    const { changedSince } = this.#limits;
+    const isWanted = changedSince === undefined ? kind !== REMOVAL : sequence > changedSince;
+    return isWanted && !this.#drops.hides(key, sequence);
   }
 
   /**
@@ -259,10 +261,10 @@ export class MemtableSource implements EntrySource {
   }
 
   #copy(range: ScanRange): MemtablePage {
-    const { bytesMax, copiesLazily } = this.#limits;
+    const { bytesMax, changedSince, copiesLazily } = this.#limits;
     if (!copiesLazily) return this.#memtable.scan(range, this.#limits);
     const entriesMax = Math.max(LAZY_ENTRIES_MIN, this.#copied >> 1);
-    const page = this.#memtable.scan(range, { entriesMax, bytesMax });
+    const page = this.#memtable.scan(range, { entriesMax, bytesMax, changedSince });
     this.#copied += page.entries.length;
     return page;
   }

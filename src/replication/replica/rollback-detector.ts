@@ -115,6 +115,15 @@ export class RollbackDetector {
     return { run: this.#run, sequence: this.#context.engine.lastSequence() };
   }
 
+  /**
+   * Returns the sequence of an earlier `state` of this node, or undefined if the directory is not
+   * known to continue that state. Its sequence numbers may then stand for other writes.
+   */
+  sequenceOf({ run, sequence }: DiskState): number | undefined {
+    const end = run === this.#run ? this.state : this.#history.find((ended) => ended.run === run);
+    return end !== undefined && sequence <= end.sequence ? sequence : undefined;
+  }
+
   /** Whether a frame has shown what the member has seen of this node's disk. */
   isComparedWith(member: MemberIndex): boolean {
     return this.#compared.has(member);

@@ -16,6 +16,7 @@
 import { hasCode } from '../../base/errors.ts';
 import type { Clock, Host, Job, Jobs } from '../../host/host.ts';
 import { BackgroundLoop } from '../background-loop.ts';
+import type { RemovalRetention } from '../engine.ts';
 import type { ScrubRequest, ScrubVerdict } from '../scrub/scrub-job.ts';
 import { fileOf } from '../storage-errors.ts';
 import { restoreTableInfo, type TableInfo, tableName } from '../table-entry.ts';
@@ -39,6 +40,7 @@ import {
   planRelocation,
   stepsOf,
 } from './relocation.ts';
+import { planRelease } from './removal-retention.ts';
 
 export interface CompactorDependencies {
   readonly host: Pick<Host, 'clock' | 'log' | 'jobs'>;
@@ -49,6 +51,7 @@ export interface CompactorDependencies {
   readonly largeValueBytes: number;
   /** Returns the time up to which expired values are stripped (see Engine.setExpiryHorizon). */
   readonly horizonMs: () => number;
+  readonly retention: () => RemovalRetention;
   /** Disk space that one compaction may use, in bytes. */
   readonly bytesMax: () => number;
   /** Whether freeing space has priority. */
@@ -164,7 +167,7 @@ export class Compactor {
    * space.
    */
   #dueSteps(): CompactionStep[] {
-    const { isSpaceLow, options, reclaimer, tables } = this.#dependencies;
+    const { isSpaceLow, options, reclaimer, retention, tables } = this.#dependencies;
     // Intact tables and suspects must come from the same table set. A removal is omitted where no
     // suspect overlaps it, so no suspect may be missing from the list.
     const sound = tables.set.sound.map(({ info }) => info);
@@ -172,7 +175,8 @@ export class Compactor {
     const plan = planCompaction({ sound, suspects, drops: tables.drops.settled }, options);
     const relocation = planRelocation(sound, suspects, tables.values.readable);
     const usual = [...stepsOf(reclaimer.planBefore(plan), undefined), ...stepsOf(plan, relocation)];
-    const reclaim = stepsOf(reclaimer.plan(), undefined);
+    const release = planRelease({ sound, suspects }, retention(), options.lastLevel);
+    const reclaim = stepsOf(reclaimer.plan() ?? release, undefined);
     return isSpaceLow() ? [...reclaim, ...usual] : [...usual, ...reclaim];
   }
 
@@ -252,6 +256,7 @@ export class Compactor {
       drops: tables.drops.settled.drops(),
       droppedUpTo: tables.drops.settledUpTo,
       horizonMs: horizonMs(),
+      retention: this.#dependencies.retention(),
     };
   }
 

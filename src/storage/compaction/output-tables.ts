@@ -4,6 +4,7 @@
 
 import type { Disk, DiskFile } from '../../host/host.ts';
 import { type Drop, type DropMap, NO_DROPS } from '../drop-map.ts';
+import type { RemovalRetention } from '../engine.ts';
 import type { ExpiryStripper } from '../expiry-filter.ts';
 import { TableWriter } from '../sstable/table-writer.ts';
 import {
@@ -15,6 +16,7 @@ import {
 } from '../table-entry.ts';
 import { type MovedValues, ValueMover, type ValueMoves } from '../values/value-mover.ts';
 import type { PlannedOutput } from './compaction-plan.ts';
+import { isRetained } from './removal-retention.ts';
 
 /** The part of a compaction job that determines its outputs. */
 export interface OutputRequest {
@@ -39,6 +41,8 @@ export interface OutputRequest {
   readonly drops: readonly Drop[];
   /** `drops` contains all drops up to this sequence. */
   readonly droppedUpTo: number;
+  /** The removals that stay although they have nothing left to hide. */
+  readonly retention?: RemovalRetention;
 }
 
 export interface Outputs {
@@ -88,7 +92,8 @@ export class OutputTables {
   add(entry: TableEntry): void | Promise<void> {
     if (this.#isBeyondRange(entry)) return this.#addToItsRange(entry);
     const isDone = entry.kind === REMOVAL && this.#output.isBottom;
-    if (isDone || this.#drops.hides(entry.key, entry.sequence)) {
+    const isUnneeded = isDone && !isRetained(this.#job.retention ?? {}, entry);
+    if (isUnneeded || this.#drops.hides(entry.key, entry.sequence)) {
       this.dropped += 1;
       return;
     }

@@ -173,6 +173,7 @@ export class Memtable {
   /** Returns one page of entries, including removed keys. */
   scan(range: ScanRange, limits: ScanLimits): MemtablePage {
     const { keyspace, fromSlot, toSlot, after } = range;
+    const { changedSince = -1 } = limits;
     const entries: TableEntry[] = [];
     let bytes = 0;
     for (let slot = fromSlot; slot <= toSlot; slot++) {
@@ -181,7 +182,9 @@ export class Memtable {
       const isFirst = slot === fromSlot && after !== undefined;
       const first = isFirst ? this.#orders.indexAfter(keys, after) : 0;
       for (let index = first; index < keys.length; index++) {
-        const entry = this.#arena.entryCopyAt(keys[index] as number);
+        const address = keys[index] as number;
+        if (this.#arena.sequenceAt(this.#arena.valueOf(address)) <= changedSince) continue;
+        const entry = this.#arena.entryCopyAt(address);
         bytes += entry.key.length - TABLE_KEY_PREFIX_BYTES + entry.value.length;
         const isFull = entries.length >= limits.entriesMax || bytes > limits.bytesMax;
         if (isFull && entries.length > 0) {
