@@ -19,6 +19,7 @@ import { NAME_HASHES } from '../../datatypes/tree/name-hash.ts';
 import { dumpOfCollection } from '../../rdb/dump.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { ContentDigest } from '../../server/content-digest.ts';
+import { scoreWord } from '../../server/export-format/json-items.ts';
 import {
   BATCH_LIMITS,
   CollectionReader,
@@ -28,7 +29,6 @@ import {
 } from './collection-reader.ts';
 import type { StagedCollection } from './entry.ts';
 import type { ImportTarget } from './import-target.ts';
-import { scoreWord } from '../../server/export-format/json-items.ts';
 import { excerpt } from './omissions.ts';
 import { stagedParts } from './staged-collections.ts';
 import type { StagingArea } from './staging-area.ts';

@@ -1,35 +1,11 @@
 // The unit that `kvorum export` and `kvorum import` transfer: one key with its values. A source
 // yields entries, collections, and unsupported keys, which Kvorum cannot store.
 
-import type { CollectionPart } from '../../datatypes/collection-part.ts';
 import type { CollectionType } from '../../datatypes/head.ts';
 import type { Obstacle } from '../../rdb/value-input.ts';
+import type { CollectionPiece, Entry, MovedValue } from '../../server/export-format/entries.ts';
 
-/** A value and its expiry time in Unix milliseconds; 0 means no expiry. */
-export interface MovedValue {
-  readonly value: Buffer;
-  readonly expiresAt: number;
-}
-
-export interface Entry {
-  /** Name or number of the keyspace. */
-  readonly keyspace: string;
-  readonly key: Buffer;
-  /** The key's values, newest first. Never empty. */
-  readonly values: readonly MovedValue[];
-}
-
-/** A collection in an export, or one of the pieces into which a large collection is split. */
-export interface CollectionPiece {
-  readonly keyspace: string;
-  readonly key: Buffer;
-  readonly type: CollectionType;
-  readonly expiresAt: number;
-  readonly parts: readonly CollectionPart[];
-  /** The pieces of a key are numbered from 1. */
-  readonly number: number;
-  readonly hasMore: boolean;
-}
+export type { CollectionPiece, Entry, MovedValue };
 
 /** A collection whose elements are in the staging area. */
 export interface StagedCollection {

@@ -11,6 +11,8 @@ import { isUtf8 } from 'node:buffer';
 import { escapeControls } from '../../base/byte-text.ts';
 import { badOption, messageOf } from '../../base/errors.ts';
 import { COLLECTION_TYPES } from '../../datatypes/head.ts';
+import { ITEM_FORMS, parseItem } from '../../server/export-format/json-items.ts';
+import { parseExpiry } from '../../server/export-format/json-times.ts';
 import {
   type CollectionPiece,
   type Entry,
@@ -19,50 +21,16 @@ import {
   type UnsupportedKey,
   VALUE_BYTES_MAX,
 } from './entry.ts';
-import { formatItem, ITEM_FORMS, parseItem } from '../../server/export-format/json-items.ts';
 import type { RawJsonObject } from './json-splitter.ts';
-import { formatExpiry, parseExpiry } from '../../server/export-format/json-times.ts';
 import { excerpt } from './omissions.ts';
+
+export { formatEntryLine, toJsonBytes } from '../../server/export-format/entry-lines.ts';
 
 /**
  * The last line of a failed export to a pipe, so that the reader does not mistake the export for
  * complete.
  */
 export const INCOMPLETE_LINE = '{"error":"this export is incomplete"}\n';
-
-type Text = string | { readonly base64: string };
-
-/** Formats an entry as a JSON line, including the newline. */
-export function formatEntryLine(entry: Entry | CollectionPiece): string {
-  if (!('values' in entry)) return formatPieceLine(entry);
-  const { keyspace, key, values } = entry;
-  const [newest, ...siblings] = values.map(({ value, expiresAt }) => {
-    return {
-      value: toJsonBytes(value),
-      ...(expiresAt === 0 ? {} : { expiresAt: formatExpiry(expiresAt) }),
-    };
-  });
-  const others = siblings.length === 0 ? {} : { siblings };
-  return `${JSON.stringify({ keyspace, key: toJsonBytes(key), ...newest, ...others })}\n`;
-}
-
-function formatPieceLine(piece: CollectionPiece): string {
-  const { keyspace, key, type, expiresAt, parts, number, hasMore } = piece;
-  const line = {
-    keyspace,
-    key: toJsonBytes(key),
-    type,
-    ...(expiresAt !== 0 && { expiresAt: formatExpiry(expiresAt) }),
-    ...((number > 1 || hasMore) && { piece: number, more: hasMore }),
-    items: parts.map((part) => formatItem(part, toJsonBytes)),
-  };
-  return `${JSON.stringify(line)}\n`;
-}
-
-/** Encodes bytes for JSON: as a string if they are valid UTF-8, otherwise as base64. */
-export function toJsonBytes(bytes: Buffer): Text {
-  return isUtf8(bytes) ? bytes.toString('utf8') : { base64: bytes.toString('base64') };
-}
 
 const FIELDS = ['keyspace', 'key', 'value', 'expiresAt', 'siblings'];
 const PIECE_FIELDS = ['keyspace', 'key', 'type', 'items', 'expiresAt', 'piece', 'more'];

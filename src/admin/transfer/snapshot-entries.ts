@@ -3,15 +3,12 @@
 // if the collection has several chunks.
 
 import { assert } from '../../base/assert.ts';
-import { Collection } from '../../datatypes/collection.ts';
-import { batchesOf, type CollectionPart, isLivePart } from '../../datatypes/collection-part.ts';
-import { partsOf } from '../../datatypes/content.ts';
 import { decodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
 import type { PageNumber, Pages } from '../../datatypes/tree/pages.ts';
 import { type Chunk, readContents } from '../../node/store.ts';
+import { decodeCollection } from '../../server/export-format/entries.ts';
 import type { ClusterKeyspace } from '../backup/cluster-copies.ts';
 import type { ClusterSnapshot } from '../backup/cluster-snapshot.ts';
-import { BATCH_LIMITS } from './collection-reader.ts';
 import type { CollectionPiece, Entry } from './entry.ts';
 import { StagingArea } from './staging-area.ts';
 
@@ -90,19 +87,9 @@ class EntryDecoder {
     else yield { keyspace, key, values: values.filter(({ isCollection }) => !isCollection) };
   }
 
-  *#decodeCollection(key: Buffer, { expiresAt, value }: Value): Entries {
-    const collection = Collection.open(decodeEnvelope(value).head, this.#pages);
-    const about = { keyspace: this.#keyspace.name, key, type: collection.type, expiresAt };
-    const live = partsOf(collection).filter((part) => isLivePart(part, this.#nowMs));
-    // Each piece waits for the next piece, which shows that it is not the last.
-    let held: CollectionPart[] | undefined;
-    let number = 0;
-    for (const parts of batchesOf(live, BATCH_LIMITS)) {
-      if (held !== undefined) yield { ...about, parts: held, number, hasMore: true };
-      held = parts;
-      number += 1;
-    }
-    if (held !== undefined) yield { ...about, parts: held, number, hasMore: false };
+  #decodeCollection(key: Buffer, { expiresAt, value }: Value): Entries {
+    const stored = { keyspace: this.#keyspace.name, key, value, expiresAt };
+    return decodeCollection(stored, this.#pages, this.#nowMs);
   }
 }
 
