@@ -162,7 +162,7 @@ export class S3Client {
     try {
       return await this.#sdk.config.credentials();
     } catch (error) {
-      const why = `there are no S3 credentials from ${this.#source.name}: ${describeFailure(error)}`;
+      const why = `got no S3 credentials from ${this.#source.name}: ${describeFailure(error)}`;
       const code = this.#hasAnswered ? 'OBJECT_STORAGE_FAILED' : 'BAD_OPTION';
       throw new KvorumError(code, why, CREDENTIALS_FIX);
     }

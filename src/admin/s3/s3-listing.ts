@@ -27,7 +27,8 @@ export async function* listObjects(client: S3Client, start = ''): AsyncGenerator
     const next = page.IsTruncated ? page.NextContinuationToken : undefined;
     // Taking a part of the listing for the whole would delete files that a backup needs.
     if (!body.includes('</ListBucketResult>') || (page.IsTruncated && (!next || next === token))) {
-      const message = `${describeServer(client.settings)} did not answer with the listing of a bucket`;
+      const server = describeServer(client.settings);
+      const message = `${server} did not answer with the listing of a bucket`;
       throw new KvorumError('OBJECT_STORAGE_FAILED', message, ENDPOINT_FIX);
     }
     const nowMs = Date.parse(headers.date ?? '') || Date.now();

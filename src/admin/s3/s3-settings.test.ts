@@ -241,7 +241,7 @@ test('any file is parsed, or rejected without quoting it', () => {
   fc.assert(property);
 });
 
-test('a home directory without access is ignored only if keys and endpoint are given', async (t) => {
+test('an inaccessible home directory is ignored only if keys and endpoint are given', async (t) => {
   const HOME = makeHome(t);
   const resolve = (env: Environment) => resolveS3Settings('s3://shop', {}, { HOME, ...env });
   const given = { ...KEYS, AWS_ENDPOINT_URL: 'http://given.test' };
