@@ -2,7 +2,7 @@
 // that already has data.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
-import { test } from 'node:test';
+import { mock, test } from 'node:test';
 import { ByteReader } from '../../src/base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../src/base/ids.ts';
 import { fromMillis } from '../../src/causality/hybrid-clock.ts';
@@ -14,6 +14,7 @@ import {
   readPart,
   type VersionVector,
 } from '../../src/node/store.ts';
+import { RestoreBatches, type SavedKey } from '../../src/replication/scan/restore-batches.ts';
 import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { KEYSPACES, LATEST, SIBLINGS, SimCluster } from '../cluster/cluster.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
@@ -215,6 +216,33 @@ test('a write with a pre-restore context is concurrent with the restored value',
   equal(await site.put('k', 'late', { ...there, context, condition }), 'condition-failed');
   equal(await site.put('k', 'late', { ...there, context }), 'ok');
   deepEqual((await site.read('k', SIBLINGS))[0], ['late', 'saved']);
+});
+
+test('a restore writes strings in batches, also through a node that is not their primary', async () => {
+  const site = await new BackupScenario(1).open();
+  for (let i = 0; i < 200; i++) await site.put(`k${i}`, 'saved');
+  const other = await new BackupScenario(6, 2).open();
+  await other.world.runUntil(() => other.cluster.isRebuilt(), 60_000);
+  const write = mock.method(other.node('n1'), 'write');
+  equal((await other.restore(await site.backup(), 'missing')).written, 200);
+  equal(write.mock.callCount(), 0);
+  for (let i = 0; i < 200; i++) deepEqual((await other.read(`k${i}`))[0], ['saved']);
+});
+
+test('a restore keeps a write that arrives after it has read the key', async (t) => {
+  const site = await new BackupScenario(3).open();
+  await site.put('k', 'saved');
+  const saved = await site.backup();
+  await site.write('k', { kind: 'delete' });
+  const { write } = RestoreBatches.prototype;
+  const change = { kind: 'put', value: Buffer.from('client'), expiresAt: 0 } as const;
+  async function writeLate(this: RestoreBatches, keys: readonly SavedKey[], before: number) {
+    for (const { at } of keys) await site.node('n1').write({ ...at, change });
+    return await write.call(this, keys, before);
+  }
+  t.mock.method(RestoreBatches.prototype, 'write', writeLate);
+  deepEqual(await site.restore(saved, 'all'), { written: 0, deleted: 0, left: 1 });
+  deepEqual((await site.read('k'))[0], ['client']);
 });
 
 test('a second attempt completes an interrupted restore', async () => {

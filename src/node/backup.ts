@@ -17,6 +17,7 @@ import {
   type CopiesRequest,
   QuorumCopies,
 } from '../replication/scan/quorum-copies.ts';
+import { RestoreBatches } from '../replication/scan/restore-batches.ts';
 import {
   type RestoreCounts,
   type RestoreRequest,
@@ -46,7 +47,8 @@ export class Backup {
       createLiveSource(context.view, sendRequest),
       context.digestSeed,
     );
-    this.#restorer = new Restorer(context.view, this.#copies, writers);
+    const batches = new RestoreBatches(context, sendRequest);
+    this.#restorer = new Restorer(context.view, this.#copies, { ...writers, batches });
   }
 
   /**

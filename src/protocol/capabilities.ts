@@ -17,6 +17,8 @@ export const CAPABILITIES = {
   'leader-transactions': 39,
   /** Listings in the order of keys, and their cursors (listing-messages.ts). */
   'ordered-listings': 40,
+  /** Batches of restored keys (replication/scan/restore-batches.ts). */
+  'restore-batches': 42,
   /**
    * Direct writes with every edit, in every keyspace (replication/coordinator/old-node-edits.ts).
    */

@@ -315,6 +315,7 @@ const REQUESTS: Formats<Request> = {
   'snapshot-scan': [75, SCAN_REQUEST],
   'snapshot-read': [76, READ_REQUEST],
   'snapshot-settle': [77, SETTLE_REQUEST],
+  'restore-many': [79, record({ keyspace: KEYSPACE, before: VARINT, items: BYTES })],
   'compare-range-buckets': [
     90,
     record({ keyspace: KEYSPACE, ...KEY_RANGE, digests: raw(BUCKETS_BYTES) }),
@@ -419,6 +420,7 @@ const REPLIES: Formats<Reply> = {
   'snapshot-confirmed': [71, NOTHING],
   'snapshot-surveyed': [72, SURVEY_REPLY],
   'snapshot-objects': [73, OBJECTS_REPLY],
+  'restored-many': [79, record({ declined: list(VARINT) })],
   ranges: [
     91,
     record({

@@ -105,6 +105,7 @@ export type Request =
    */
   | (ItemsRequest & { readonly kind: 'read-many' })
   | HintsRequest
+  | RestoreManyRequest
   | ReservationRequest
   | BacklogRequest
   | UsageRequest
@@ -112,6 +113,13 @@ export type Request =
   | SnapshotRequest
   /** Reads the receiver's monotonic clock (quorum/leader-clocks.ts). Reply: `clock`. */
   | { readonly kind: 'read-clock' };
+
+/** Writes the values of objects from a backup (scan/restore-batches.ts). Reply: `restored-many`. */
+export interface RestoreManyRequest extends ItemsRequest {
+  readonly kind: 'restore-many';
+  /** See WriteRequest.before. */
+  readonly before: number;
+}
 
 /** Records that a node may stop (node/control/stop-reservations.ts). Reply: `reserved`. */
 export interface ReservationRequest {
@@ -351,6 +359,7 @@ export type Reply =
   | { readonly kind: 'server-says'; readonly response: Buffer }
   | ReservationReply
   | BacklogReply
+  | { readonly kind: 'restored-many'; readonly declined: readonly number[] }
   | UsageReply
   | LogReply
   | SnapshotReply

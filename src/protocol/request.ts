@@ -258,6 +258,8 @@ export interface PreparedReplies {
   readonly follows?: OrderedBatch | undefined;
   /** Whether the request belongs to a command that has requests for other keys in flight. */
   readonly isFurtherKey?: boolean;
+  /** WriteRequest.before for a put that must be repeated. The client checks the first attempt. */
+  readonly before?: HybridTime;
   /**
    * The three expect methods record a speculative result and return its number. They copy their
    * arguments: only the receipt remains valid after the call, and it is complete once the result is

@@ -42,6 +42,7 @@ import { handleCopySlots } from './repair/slot-copier.ts';
 import type { ReplicationContext } from './replica/context.ts';
 import { countLocalKeys } from './replica/local-keys.ts';
 import type { MergeResult } from './replica/replica.ts';
+import { restoreMany } from './scan/restore-batches.ts';
 import type { SnapshotMember } from './snapshot/snapshot-member.ts';
 import type { FlushMember } from './tombstone-gc/flush-round.ts';
 import type { RoundMember } from './tombstone-gc/round-member.ts';
@@ -163,6 +164,8 @@ export class Responder {
         return stalls.run(request.items.length, () => storeHints(this.#context, request));
       case 'coordinate-many':
         return coordinateMany(this.#services.forwarded, admission, request);
+      case 'restore-many':
+        return restoreMany(this.#context, this.#services.forwarded, request);
       case 'compare-digests':
         return admission.run('comparison', 0, () => comparison.digestsFor(request));
       case 'compare-range-buckets':

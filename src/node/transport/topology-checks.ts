@@ -26,6 +26,7 @@ const COORDINATED_REQUESTS: ReadonlySet<Request['kind']> = new Set([
   'coordinate-get',
   'coordinate-write',
   'coordinate-many',
+  'restore-many',
 ]);
 
 /** Reads of many keys, whose slots this node may have given up. */

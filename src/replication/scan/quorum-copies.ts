@@ -92,7 +92,7 @@ export class QuorumCopies {
 
   /** Reads one page of slots. Rejects with NO_ANSWER, or with the error of a replica. */
   async page({ keyspace, slots, from }: CopiesRequest): Promise<CopiesPage> {
-    const w = new ByteWriter(PAGE_BYTES);
+    const w = new ByteWriter();
     const wanted = from === undefined ? slots : slots.filter((slot) => slot >= from.slot);
     let next = from !== undefined && from.slot === wanted[0] ? from : startOf(wanted[0]);
     let index = 0;

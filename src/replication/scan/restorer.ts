@@ -23,6 +23,7 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { decodeObject } from '../../causality/object-format.ts';
+import { PlainObject } from '../../causality/plain-object.ts';
 import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
 import type { Sibling } from '../../causality/stored-object.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
@@ -38,6 +39,7 @@ import type { WriteOutcome, WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { idOf } from '../pages/anchor.ts';
 import type { QuorumCopies } from './quorum-copies.ts';
+import { type RestoreBatches, type SavedKey, unconfirmedWriteError } from './restore-batches.ts';
 import { readPart, type SlotPart } from './slot-part.ts';
 
 /**
@@ -95,8 +97,15 @@ export class Restorer {
   readonly #view: ClusterView;
   readonly #copies: QuorumCopies;
   readonly #write: Write;
+  readonly #batches: RestoreBatches;
+  readonly #plain = new PlainObject();
 
-  constructor(view: ClusterView, copies: QuorumCopies, { write, runOnPages }: Writers) {
+  constructor(
+    view: ClusterView,
+    copies: QuorumCopies,
+    { batches, write, runOnPages }: Writers & { readonly batches: RestoreBatches },
+  ) {
+    this.#batches = batches;
     this.#runOnPages = runOnPages;
     this.#view = view;
     this.#copies = copies;
@@ -156,10 +165,8 @@ export class Restorer {
     restored: RestoreCounts,
   ): Promise<void> {
     const { keyspace } = request;
-    const saved = new Map<string, KeyPair>();
-    for (const { at, object } of parts.flatMap((part) => decodeKeys(keyspace, part))) {
-      saved.set(nameOf(at), { at, saved: object, present: undefined });
-    }
+    const saved = parts.flatMap((part) => decodeKeys(keyspace, part));
+    let savedIndex = 0;
     const slots = parts.map(({ slot }) => slot);
     const end = endOf(keyspace, parts);
     let from: CopyPosition | undefined = startOf(parts);
@@ -167,18 +174,35 @@ export class Restorer {
       const page = await this.#copies.page({ keyspace, slots, from });
       const present = decodeParts(page.parts).flatMap((part) => decodeKeys(keyspace, part));
       const within = present.filter(({ at }) => !isBeyond(end, at));
-      const pairs = within.map(({ at, object }): KeyPair => {
-        return { at, saved: saved.get(nameOf(at))?.saved, present: object };
-      });
-      for (const { at } of within) saved.delete(nameOf(at));
+      const pairs: KeyPair[] = [];
+      for (const { at, object } of within) {
+        while (savedIndex < saved.length && compareKeys(saved[savedIndex]!.at, at) < 0) {
+          pairs.push(asAbsent(saved[savedIndex++]!));
+        }
+        const isSaved = savedIndex < saved.length && compareKeys(saved[savedIndex]!.at, at) === 0;
+        pairs.push({
+          at,
+          saved: isSaved ? saved[savedIndex++]!.object : undefined,
+          present: object,
+        });
+      }
       await this.#restoreKeys(request, pairs, restored);
       from = page.next;
     }
-    await this.#restoreKeys(request, [...saved.values()], restored);
+    await this.#restoreKeys(request, saved.slice(savedIndex).map(asAbsent), restored);
   }
 
   async #restoreKeys(request: RestoreRequest, pairs: readonly KeyPair[], restored: RestoreCounts) {
-    await fanOut(pairs, WRITE_CONCURRENCY, async (pair) => {
+    const batched: (KeyPair & SavedKey)[] = [];
+    const others: KeyPair[] = [];
+    const nowMs = this.#view.wallMs();
+    for (const pair of pairs) {
+      if (this.#needsPlainPut(request, pair, nowMs)) batched.push(pair);
+      else others.push(pair);
+    }
+    const declined = await this.#batches.write(batched, request.time);
+    restored.written += batched.length - declined.length;
+    await fanOut(others.concat(declined), WRITE_CONCURRENCY, async (pair) => {
       // A collection with pages is restored from its chunks.
       const saved = pair.saved === undefined ? [] : decodeObject(pair.saved).siblings;
       if (isPage(pair.at) || saved.some((sibling) => idOf(sibling) !== NO_PAGES)) return;
@@ -187,6 +211,25 @@ export class Restorer {
       if (result === 'left' && this.#hasExpired(pair))
         restored.expired = (restored.expired ?? 0) + 1;
     });
+  }
+
+  /** Whether the backup has one live string, which must replace an older state of the key. */
+  #needsPlainPut(
+    { extent, time }: RestoreRequest,
+    pair: KeyPair,
+    nowMs: number,
+  ): pair is KeyPair & SavedKey {
+    const { at, present, saved } = pair;
+    const plain = this.#plain;
+    if (saved === undefined || isPage(at) || !plain.read(saved, 0, saved.length)) return false;
+    if (plain.isTombstone || hasExpired(plain.expiresAt, nowMs)) return false;
+    if (this.#view.keyspace(at.keyspace).isLinearizable) return false;
+    if (present === undefined) return true;
+    const object = decodeObject(present);
+    if (object.siblings.some((sibling) => sibling.time > time)) return false;
+    const [live] = liveSiblings(object, nowMs);
+    if (live === undefined) return true;
+    return extent === 'all' && !isSame(live, decodeObject(saved).siblings[0] as Sibling);
   }
 
   async #restoreKey(request: RestoreRequest, pair: KeyPair): Promise<Result> {
@@ -266,13 +309,7 @@ function isDone(outcome: WriteOutcome): boolean {
   if (outcome.kind === 'ok') return true;
   if (outcome.kind === 'condition-failed') return false;
   const fix = 'Run the restore again; keys that were already restored are left unchanged.';
-  if (outcome.kind === 'indeterminate') {
-    throw new KvorumError(
-      'NO_ANSWER',
-      'the write of a restored key was not confirmed in time',
-      fix,
-    );
-  }
+  if (outcome.kind === 'indeterminate') throw unconfirmedWriteError();
   const { got, needed } = outcome;
   const tooFew = `${got} of the ${needed} replicas that a restored key needs are reachable`;
   const { code, message: why } =
@@ -348,6 +385,10 @@ function isSame(a: Sibling, b: Sibling): boolean {
   );
 }
 
-function nameOf({ slot, key }: KeyAt): string {
-  return `${slot}:${key.toString('latin1')}`;
+function compareKeys(a: KeyAt, b: KeyAt): number {
+  return a.slot - b.slot || Buffer.compare(a.key, b.key);
+}
+
+function asAbsent({ at, object }: FoundKey): KeyPair {
+  return { at, saved: object, present: undefined };
 }
