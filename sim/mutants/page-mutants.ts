@@ -35,6 +35,18 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
+    name: 'a half-saved collection is opened again',
+    file: 'src/replication/leader/execution/write-set.ts',
+    text: 'this.#halfSaved?.has(id)',
+    becomes: 'false',
+  },
+  {
+    name: 'a discarded run undoes the edits of a transaction that still runs',
+    file: 'src/replication/leader/execution/write-set.ts',
+    text: 'its nodes.\n    this.dirtyNodes.keepEdits();',
+    becomes: 'its nodes.',
+  },
+  {
     name: 'a leader does not have the pages of earlier terms checked',
     file: 'src/replication/leader/execution/batch-reads.ts',
     text: 'if (!isTrusted || !this.isOwnWrite(record))',

@@ -5,7 +5,12 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { DirtyNodes } from '../../src/datatypes/tree/dirty-nodes.ts';
-import { WriteSet } from '../../src/replication/leader/execution/write-set.ts';
+import { PAGE_NOT_LOADED } from '../../src/datatypes/tree/pages.ts';
+import {
+  WriteSet,
+  type WriteSetOptions,
+} from '../../src/replication/leader/execution/write-set.ts';
+import { BatchPages } from '../../src/replication/pages/batch-pages.ts';
 import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import type { Value } from './redis-client.ts';
 import { QueueScenario } from './test-queue-scenario.ts';
@@ -110,4 +115,46 @@ test('a copy does not follow later edits of its source in the same batch', async
   const edits = ['LSET {l}a 0 one', 'COPY {l}a {l}b', 'LSET {l}a 0 two'];
   const replies = await s.pipeline('n1', 'MULTI', ...edits, 'EXEC', 'LINDEX {l}b 0');
   equal(String(replies.at(-1)), 'one');
+});
+
+test('no command edits a collection of which only some pages were saved', async (t) => {
+  const s = await QueueScenario.start(1);
+  const members = Array.from({ length: 200 }, (_, n) => [`${n}`, `member-${n}`]);
+  await s.send('n1', 'ZADD', 'z', ...members.flat());
+  let writesUntilMiss = 0;
+  const { write } = BatchPages.prototype;
+  t.mock.method(
+    BatchPages.prototype,
+    'write',
+    function (this: BatchPages, ...args: Parameters<typeof write>) {
+      write.apply(this, args);
+      if (--writesUntilMiss !== 0) return;
+      this.writeSet.isIncomplete = true;
+      throw PAGE_NOT_LOADED;
+    },
+  );
+  const edits = t.mock.method(DirtyNodes.prototype, 'openGap');
+  const commands = [1, 2, 3].flatMap(() => ['ZADD z 5 new', 'ZREM z new']);
+  for (let missedWrite = 1; missedWrite <= 10; missedWrite++) {
+    writesUntilMiss = missedWrite;
+    const replies = await s.pipeline('n1', 'MULTI', ...commands, 'EXEC', 'ZCARD z');
+    deepEqual(replies.slice(-2), [[1, 1, 1, 1, 1, 1], 200]);
+    ok(writesUntilMiss < 0, 'a save has failed');
+  }
+  deepEqual(
+    edits.mock.calls.flatMap(({ error }) => error ?? []),
+    [],
+  );
+});
+
+test('a transaction that outlives its run can still edit the nodes that it holds', () => {
+  const reads = { context: { view: { wallMs: () => 0 } } };
+  const writeSet = new WriteSet({ reads, guard: { isLarge: false }, start: 0 } as WriteSetOptions);
+  const { dirtyNodes } = writeSet;
+  const shorten = (node: Buffer) =>
+    dirtyNodes.openGap({ node, from: 0, to: 1 }, 0, dirtyNodes.newEditor());
+  const held = shorten(shorten(Buffer.from('abcde')));
+  writeSet.discard();
+  writeSet.undoCommand();
+  equal(String(shorten(held)), 'de');
 });

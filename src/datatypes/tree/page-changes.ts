@@ -68,8 +68,13 @@ export class PageChanges {
   save(): void {
     const pages = this.#pages;
     if (pages.dirtyNodes === undefined) this.#dirtyNodes.close();
-    this.#changed?.forEach(savePage, pages);
-    if (this.#detached !== undefined) for (const page of this.#detached) pages.detach(page);
+    try {
+      this.#changed?.forEach(savePage, pages);
+      if (this.#detached !== undefined) for (const page of this.#detached) pages.detach(page);
+    } catch (error) {
+      pages.noteHalfSaved?.();
+      throw error;
+    }
   }
 
   /** Restores the nodes that were edited in place. */

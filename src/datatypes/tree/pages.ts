@@ -24,6 +24,8 @@ export type PageNumber = number;
 export interface Pages {
   /** Set if saved nodes may be edited in place. Storage must then keep the buffers that it gets. */
   readonly dirtyNodes?: DirtyNodes | undefined;
+  /** Reports that a save has failed, so that the pages may not match the head. */
+  noteHalfSaved?(): void;
   /** May throw PAGE_NOT_LOADED. The caller then abandons the open collection. */
   read(page: PageNumber): Buffer;
   /** Starts to load a page that will be read, and returns whether it can be read already. */

@@ -1,6 +1,5 @@
 // Executes the commands of protocol/page-commands.ts on the leader.
 
-import { PAGE_NOT_LOADED } from '../../datatypes/tree/pages.ts';
 import { FIELD_EXPIRIES, type PageCommand, SWEEP_STATES } from '../../protocol/page-commands.ts';
 import type { BatchKeys } from '../leader/execution/batch-keys.ts';
 import { finishIntent, intentKeyOf } from '../leader/execution/old-intents.ts';
@@ -27,9 +26,6 @@ export function runPageTask(
         finishIntent(keys, slot, watermarks.watermarkOf({ keyspace, slot }));
         return Buffer.of(FIELD_EXPIRIES.indexOf('unchanged'));
       }
-      // A transaction that missed a page may have saved half of this hash. The run is repeated.
-      const isChanged = keys.objectOf(slot, task.key) !== keys.objectBefore(slot, task.key);
-      if (isChanged && keys.writeSet.isIncomplete) throw PAGE_NOT_LOADED;
       const expiry = expireFields(keys, { slot, key: task.key }, 'background');
       return Buffer.of(FIELD_EXPIRIES.indexOf(expiry));
     }

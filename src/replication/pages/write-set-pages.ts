@@ -35,6 +35,7 @@ export class WriteSetPages implements StoredPages {
   #freedCount = 0;
 
   constructor(pages: BatchPages, { slot, key }: { slot: Slot; key: Buffer }, id: CollectionId) {
+    pages.writeSet.checkIntact(id);
     this.id = id;
     this.#pages = pages;
     this.slot = slot;
@@ -76,6 +77,10 @@ export class WriteSetPages implements StoredPages {
     if (detached.length === 0) return;
     const anchor = this.#anchor();
     this.#putAnchor({ ...anchor, detached: [...anchor.detached, ...detached] });
+  }
+
+  noteHalfSaved(): void {
+    if (this.id !== NO_PAGES) this.#pages.writeSet.noteHalfSaved(this.id);
   }
 
   /** Frees up to `count` of the anchor's detached pages. Returns whether any are left. */

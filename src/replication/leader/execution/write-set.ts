@@ -13,6 +13,7 @@ import { LOG, lastPositionOf, provisionalStartOf, termOf } from '../../../causal
 import { commandLimits } from '../../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../../datatypes/envelope.ts';
 import { DirtyNodes } from '../../../datatypes/tree/dirty-nodes.ts';
+import { PAGE_NOT_LOADED } from '../../../datatypes/tree/pages.ts';
 import type { KeyAt } from '../../../protocol/addressing.ts';
 import {
   type FieldExpiry,
@@ -97,6 +98,8 @@ export class WriteSet implements Author {
   #bytesBeforeCommand = 0;
   #expiriesBeforeCommand = 0;
   #hasCreatedCollection = false;
+  /** The collections of which only some changed pages were written. */
+  #halfSaved: Set<CollectionId> | undefined;
 
   readonly #options: WriteSetOptions;
   /** The writes since the latest savepoint, and the lengths of both undo logs at that time. */
@@ -149,6 +152,8 @@ export class WriteSet implements Author {
   }
 
   beginCommand(): void {
+    // In a complete run, a command that could not save a collection has been undone.
+    if (!this.isIncomplete) this.#halfSaved = undefined;
     this.dirtyNodes.keepEdits();
     this.undo.truncate(0);
     this.#checkpoint += 1;
@@ -179,6 +184,19 @@ export class WriteSet implements Author {
   claim(name: string): void {
     const obstacle = this.#state === 'discarded' ? 'large' : this.#options.guard.claim(name);
     if (obstacle !== undefined) throw this.#obstruct(obstacle);
+  }
+
+  noteHalfSaved(id: CollectionId): void {
+    (this.#halfSaved ??= new Set()).add(id);
+  }
+
+  /**
+   * Throws if the head and the pages of a collection may not match. A transaction can go on after a
+   * failed save, although it will be undone or repeated.
+   */
+  checkIntact(id: CollectionId): void {
+    if (this.failure !== undefined) throw this.failure;
+    if (this.#halfSaved?.has(id)) throw PAGE_NOT_LOADED;
   }
 
   #obstruct(obstacle: Obstacle): KvorumError {
@@ -295,6 +313,7 @@ export class WriteSet implements Author {
     this.#undoTo(this.#savepoint.undo, 0, this.#savepoint.editCount);
     this.undo.truncate(this.#savepoint.undoLength);
     this.isIncomplete = false;
+    this.#halfSaved = undefined;
     this.failure = undefined;
     return true;
   }
