@@ -9,6 +9,8 @@ import { PutBatch } from '../../src/replication/fast-path/put-batch.ts';
 import { Forwarder, GRACE_MS } from '../../src/replication/quorum/forwarder.ts';
 import { LeaderClocks } from '../../src/replication/quorum/leader-clocks.ts';
 import { Replica } from '../../src/replication/replica/replica.ts';
+import type { StoredSpan } from '../../src/storage/engine.ts';
+import { LogStructuredEngine } from '../../src/storage/log-structured-engine.ts';
 import { ValueFiles } from '../../src/storage/values/value-files.ts';
 import { PageScenario } from './test-page-scenario.ts';
 
@@ -47,6 +49,32 @@ test('a SET of a large value is batched, and no replica reads the old value', as
   equal(await scenario.send('n2', 'DBSIZE'), 22);
   ok((await scenario.send('n3', 'GET', 'a7')) === 'new'.repeat(7 * KIB));
   ok((await scenario.send('n2', 'GET', 'b0')) === 'new'.repeat(341 * KIB));
+});
+
+test('a GET of a large value uses no peeked bytes after the next call to the engine', async (t) => {
+  const scenario = await PageScenario.begin(3, { storage: { memtableBytesMax: 256 * KIB } });
+  const value = 'x'.repeat(21 * KIB);
+  await scenario.send('n1', 'SET', 'large', value);
+  for (let round = 0; round < 5; round++) {
+    await scenario.send('n1', 'SET', 'filler', '.'.repeat(256 * KIB));
+    await scenario.world.runFor(100);
+  }
+  for (const name of scenario.cluster.names)
+    scenario.world.node(name).directory.setPace({ memoryShare: 1 });
+  const engine = LogStructuredEngine.prototype;
+  const { get } = engine;
+  const peeks = t.mock.method(engine, 'peekPrefix').mock;
+  const gets = t.mock.method(
+    engine,
+    'get',
+    function (this: typeof engine, ...args: Parameters<typeof get>) {
+      const peeked: StoredSpan | undefined = peeks.calls.at(-1)?.arguments[1];
+      peeked?.pointAt(Buffer.alloc(peeked.length));
+      return get.apply(this, args);
+    },
+  );
+  ok((await scenario.send('n1', 'GET', 'large')) === value);
+  equal(gets.mock.callCount(), 1, 'a replica confirms the version, so the read is not repeated');
 });
 
 test('large values count toward the memory of a pipeline', async (t) => {

@@ -117,6 +117,8 @@ export class FastPathCopies implements FoundCopy {
    */
   addValue(stored: Stored | undefined): boolean {
     if (stored?.sequence !== this.sequence) return false;
+    // The bytes of peek() were valid only until the engine was asked for the whole object.
+    this.#found.pointAt(stored.value);
     this.isValueStable = this.copy.read(stored.value, 0, stored.value.length) && this.loadValue();
     return this.isValueStable;
   }
@@ -305,7 +307,7 @@ export class FastPathCopies implements FoundCopy {
     this.#replica.noteWritten(key, before, after);
     if (dies) dead.note(key, isTombstone ? 0 : expiresAt);
     if (dies || (before !== undefined && before.expiresAt !== 0)) {
-      this.#context.expiring.note(key, versionOf(before), versionOf(after));
+      this.#context.expiring.note(key, versionBefore.read(before), versionAfter.read(after));
     }
     return sequence;
   }
@@ -332,13 +334,30 @@ export class FastPathCopies implements FoundCopy {
   }
 }
 
-/** Returns the version metadata of a copy, for ExpiringKeys. */
-function versionOf(copy: PlainObject | undefined): ObjectVersion {
-  if (copy === undefined) return EMPTY_OBJECT;
-  const { dotActor, dotCounter, time, expiresAt, isTombstone } = copy;
-  const dot = { actor: dotActor as Actor, counter: dotCounter };
-  return { context: EMPTY_VECTOR, siblings: [{ dot, time, expiresAt, isTombstone }] };
+/** The version of a copy for ExpiringKeys, which does not retain it. */
+class ReusedVersion {
+  readonly #facts = {
+    dot: { actor: 0 as Actor, counter: 0 },
+    time: 0,
+    expiresAt: 0,
+    isTombstone: false,
+  };
+  readonly #version = { context: EMPTY_VECTOR, siblings: [this.#facts] };
+
+  read(copy: PlainObject | undefined): ObjectVersion {
+    if (copy === undefined) return EMPTY_OBJECT;
+    const facts = this.#facts;
+    facts.dot.actor = copy.dotActor as Actor;
+    facts.dot.counter = copy.dotCounter;
+    facts.time = copy.time;
+    facts.expiresAt = copy.expiresAt;
+    facts.isTombstone = copy.isTombstone;
+    return this.#version;
+  }
 }
+
+const versionBefore = new ReusedVersion();
+const versionAfter = new ReusedVersion();
 
 function haveSameVersion(a: PlainObject, b: PlainObject): boolean {
   if (a.dotCounter !== b.dotCounter) return false;
