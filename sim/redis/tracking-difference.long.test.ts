@@ -16,6 +16,7 @@ const CONVERSATIONS: readonly (readonly string[])[] = [
   ['CLIENT TRACKING ON', 'MGET a b c', '2> MSET a 1 c 1', 'SET b 1', '2> INCR b', 'GET b'],
   ['CLIENT TRACKING ON NOLOOP', 'GET a', 'SET a 1', 'GET a', '2> APPEND a x', 'GET a', 'INCR n'],
   ['CLIENT TRACKING ON BCAST PREFIX a: PREFIX b:', '2> SET a:1 x', '2> SET c:1 x', 'SET b:1 x'],
+  ['CLIENT TRACKING ON NOLOOP', 'MGET a b', 'MSET a 1 b 2', 'MGET a b', '2> SET b 3'],
   ['CLIENT TRACKING ON BCAST NOLOOP', 'SET a x', '2> SET b x', 'DEL a', '2> DEL b'],
   ['CLIENT TRACKING ON OPTIN', 'GET a', '2> SET a 1', 'CLIENT CACHING YES', 'GET a', '2> SET a 2'],
   ['CLIENT TRACKING ON OPTOUT', 'CLIENT CACHING NO', 'GET a', '2> SET a 1', 'GET a', '2> DEL a'],

@@ -282,6 +282,16 @@ export class ByteReader {
     return this.#bytes.subarray(start, start + length);
   }
 
+  /** Like raw(), but returns a copy. */
+  rawCopy(length: number): Buffer {
+    if (length === 0) return EMPTY;
+    const start = this.#take(length);
+    const copy = Buffer.allocUnsafe(length);
+    if (length > LOOP_BYTES_MAX) this.#bytes.copy(copy, 0, start, start + length);
+    else for (let at = 0; at < length; at++) copy[at] = this.#bytes[start + at] as number;
+    return copy;
+  }
+
   /** Skips `expected` if these bytes come next, and returns whether they did. */
   skipIfNext(expected: Buffer): boolean {
     const end = this.#at + expected.length;

@@ -3,11 +3,12 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { mutants, refuseLargeAllocations } from '../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../test/support/inputs/test-repeats.ts';
-import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { ByteReader, ByteSpan, ByteWriter } from '../base/bytes.ts';
 import { hasCode } from '../base/errors.ts';
 import { actorOf } from './dot.ts';
 import {
   decodeObject,
+  decodeObjectCopy,
   encodeObject,
   readObject,
   readVersion,
@@ -78,6 +79,23 @@ test('any object survives an encode/decode round trip', () => {
     }),
   );
   assert.deepEqual(decodeObject(encodeObject(EMPTY_OBJECT)), EMPTY_OBJECT);
+});
+
+test('an object that is decoded from a span outlasts its bytes, and must fill the span', () => {
+  const property = fc.property(anyObject, (object) => {
+    const bytes = Buffer.concat([Buffer.of(9), encodeObject(object), Buffer.of(9)]);
+    const decode = (length: number) => {
+      const span = new ByteSpan();
+      span.pointAt(bytes, 1, length);
+      return decodeObjectCopy(span);
+    };
+    assert.throws(() => decode(bytes.length - 1), { code: 'BAD_BYTES' });
+    assert.throws(() => decode(bytes.length - 3), { code: 'BAD_BYTES' });
+    const decoded = decode(bytes.length - 2);
+    bytes.fill(0);
+    assert.deepEqual(decoded, object);
+  });
+  fc.assert(property);
 });
 
 test('a message can contain several objects and versions in a row', () => {

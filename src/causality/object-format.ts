@@ -37,7 +37,7 @@
 // does not cover, or a tombstone with a value.
 
 import { assert } from '../base/assert.ts';
-import { ByteReader, ByteWriter, badBytes } from '../base/bytes.ts';
+import { ByteReader, type ByteSpan, ByteWriter, badBytes } from '../base/bytes.ts';
 import { hasCounter } from './counter.ts';
 import { readCounter, writeCounter } from './counter-format.ts';
 import { compareDots, type Dot } from './dot.ts';
@@ -96,6 +96,14 @@ export function decodeObject(bytes: Buffer): StoredObject {
   return object;
 }
 
+/** Like decodeObject(), for bytes that are valid only during the call. It copies the values. */
+export function decodeObjectCopy({ bytes, from, length }: ByteSpan): StoredObject {
+  const r = new ByteReader(bytes, from);
+  const object = readObject(r, 'copies');
+  if (r.at !== from + length) throw badBytes(`an object of ${length} bytes has another length`);
+  return object;
+}
+
 export function writeObject(w: ByteWriter, object: StoredObject): void {
   writeMetadata(w, object);
   for (const { value } of object.siblings) w.raw(value);
@@ -106,18 +114,17 @@ function writeCounters(w: ByteWriter, object: StoredObject): void {
   if (hasCounter(object)) for (const sibling of object.siblings) writeCounter(w, sibling);
 }
 
-/**
- * Reads an object whose values are views of the reader's buffer. Throws BAD_BYTES if the input is
- * malformed.
- */
-export function readObject(r: ByteReader): StoredObject {
+/** Reads an object. Throws BAD_BYTES if the input is malformed. */
+export function readObject(r: ByteReader, values: 'views' | 'copies' = 'views'): StoredObject {
   const format = readFormat(r);
   const object = readAfterFormat(r, format);
   const { siblings } = object;
   for (let i = 0; i < siblings.length; i++) {
     valueLengths[i] = siblings[i]!.isTombstone ? 0 : r.varint();
   }
-  for (let i = 0; i < siblings.length; i++) siblings[i]!.value = r.raw(valueLengths[i]!);
+  for (let i = 0; i < siblings.length; i++) {
+    siblings[i]!.value = values === 'views' ? r.raw(valueLengths[i]!) : r.rawCopy(valueLengths[i]!);
+  }
   if (isCountedFormat(format)) {
     for (const sibling of siblings) sibling.counter = readCounter(r, sibling);
   }

@@ -63,6 +63,8 @@ export interface Keys {
    * undefined if they must go to the leader. Absent in a transaction.
    */
   batch?(keyspace: KeyspaceNumber, keys: KeyList): KeyRequests | undefined;
+  /** Whether client tracking needs the dots of the batched requests. */
+  readonly isTracking?: boolean;
   /**
    * Whether a request that was rejected with OVERLOADED may be sent again. Absent in a transaction,
    * which was admitted as a whole.

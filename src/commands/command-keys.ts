@@ -104,9 +104,17 @@ export function keysOf(command: CommandSpec, args: readonly Buffer[]): readonly 
   if (countAt !== undefined) return countedKeys(args, command.keys, countAt);
   if (last === first) return [args[first] as Buffer];
   const end = last < 0 ? args.length + last : last;
-  const keys: Buffer[] = [];
-  for (let at = first; at <= end; at += step) keys.push(args[at] as Buffer);
+  const keys = new Array<Buffer>(Math.max(0, Math.floor((end - first) / step) + 1));
+  for (let at = 0; at < keys.length; at++) keys[at] = args[first + at * step] as Buffer;
   return keys;
+}
+
+/** Returns the key of a command that always has exactly one key, without making a list. */
+export function onlyKeyOf({ keys }: CommandSpec, args: readonly Buffer[]): Buffer | undefined {
+  const hasFixedPlace = (keys.find ?? keys.streamsFrom ?? keys.countAt) === undefined;
+  return hasFixedPlace && keys.first !== 0 && keys.last === keys.first
+    ? args[keys.first]
+    : undefined;
 }
 
 /**

@@ -111,7 +111,10 @@ function expireConditions(
     }
     given.add(option);
   }
-  const [nx, xx, gt, lt] = ['nx', 'xx', 'gt', 'lt'].map((option) => given.has(option));
+  const nx = given.has('nx');
+  const xx = given.has('xx');
+  const gt = given.has('gt');
+  const lt = given.has('lt');
   if (nx && (xx || gt || lt)) {
     const text = 'ERR NX and XX, GT or LT options at the same time are not compatible';
     return { refused: error(text) };

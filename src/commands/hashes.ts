@@ -14,6 +14,7 @@ import { scanElements } from './element-scan.ts';
 import { oneKey } from './key-specs.ts';
 import { sampleElements } from './random-elements.ts';
 import { type Elements, elementsReply } from './replies/elements-reply.ts';
+import { encodeEntries, type ListedPart } from './replies/encoded-entries.ts';
 import { map, OK, type Reply } from './replies/reply.ts';
 
 type Args = readonly [name: Buffer, key: Buffer, field: Buffer, value: Buffer];
@@ -81,11 +82,14 @@ class Listing implements Elements {
 }
 
 /** Returns the handler of a command that lists all entries. */
-function listing(shape: 'array' | 'map', replyOf: EntryReader<Reply>) {
+function listing(part: ListedPart, replyOf: EntryReader<Reply>) {
+  const shape = part === 'entries' ? 'map' : 'array';
   const empty = shape === 'map' ? map([]) : [];
   return onLeader((call, keys) => {
-    const hash = readHash(call, keys);
-    return hash === undefined ? empty : elementsReply(call, new Listing(hash, shape, replyOf));
+    const collection = keys.read(call.args[1] as Buffer, 'hash');
+    if (collection === undefined) return empty;
+    const encoded = encodeEntries(call, collection, part);
+    return encoded ?? elementsReply(call, new Listing(new Hash(collection), shape, replyOf));
   });
 }
 
@@ -267,19 +271,19 @@ export const HASH_COMMANDS = commandGroup('hash', [
     ...READ_ALL,
     name: 'hgetall',
     summary: 'Returns all fields with their values.',
-    run: listing('map', (entry, skipped) => [entry.key(skipped), entry.value()]),
+    run: listing('entries', (entry, skipped) => [entry.key(skipped), entry.value()]),
   },
   {
     ...READ_ALL,
     name: 'hkeys',
     summary: 'Returns all fields.',
-    run: listing('array', keyAt),
+    run: listing('names', keyAt),
   },
   {
     ...READ_ALL,
     name: 'hvals',
     summary: 'Returns the values of all fields.',
-    run: listing('array', valueAt),
+    run: listing('values', valueAt),
   },
   {
     ...READ_MANY,

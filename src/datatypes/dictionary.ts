@@ -95,7 +95,7 @@ export class Dictionary {
 
   /** Like slice(), but returns what `read` takes from each entry. */
   map<Item>(start: number, end: number, read: CellReader<Item>): Item[] {
-    return this.#tree.map(start, end, read, this.#collection.metadata.length > 0 ? HASH_BYTES : 0);
+    return this.#tree.map(start, end, read, hashBytesOf(this.#collection));
   }
 
   /** Returns the entries at the indexes. */
@@ -136,4 +136,9 @@ export class Dictionary {
     this.#collection.metadata = IS_HASHED;
     return new HashedTree(this.#collection, 0).fill(entries);
   }
+}
+
+/** Returns the number of bytes that precede the name in each key of a dictionary's tree. */
+export function hashBytesOf({ metadata }: Collection): number {
+  return metadata.length > 0 ? HASH_BYTES : 0;
 }

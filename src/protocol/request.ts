@@ -397,6 +397,11 @@ export type KeyOutcome = GetOutcome | WriteOutcome | Failure;
  */
 export interface KeyList {
   readonly count: number;
+  /**
+   * If false, an outcome may lack its dot, context, time and expiry, and only its value outlasts
+   * the call of onOutcome().
+   */
+  readonly needsVersions: boolean;
   keyAt(index: number): Buffer;
   /** Whether the command still needs the outcome of a read that has had to wait. */
   isWanted(index: number): boolean;

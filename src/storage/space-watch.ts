@@ -240,6 +240,7 @@ function diskExhaustedError(space: DiskSpace, reserved: number): KvorumError {
 }
 
 function formatFreeSpace({ freeBytes, totalBytes }: DiskSpace): string {
-  const [free, total] = [freeBytes, totalBytes].map((bytes) => formatByteSize(bytes));
+  const free = formatByteSize(freeBytes);
+  const total = formatByteSize(totalBytes);
   return `${free} of ${total} are free on this node's disk`;
 }

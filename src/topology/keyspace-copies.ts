@@ -32,7 +32,8 @@ export function checkReplicationFactors(
   const isRecorded = ({ number }: KeyspaceCopies) => findRecord(records, number) !== undefined;
   const node = [...cluster.filter(isRecorded), ...configured.filter((each) => !isRecorded(each))];
   for (const { number, name } of [...cluster, ...node]) {
-    const [agreed, own] = [cluster, node].map((each) => formatReplication(each, number));
+    const agreed = formatReplication(cluster, number);
+    const own = formatReplication(node, number);
     if (agreed === own) continue;
     const why = `keyspace ${number} ("${name}") has ${agreed} copies in the cluster, not ${own}`;
     throw new KvorumError(

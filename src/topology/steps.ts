@@ -356,7 +356,8 @@ function revertQuorums(
  */
 function revertChoice(choice: PartitionChoice, { homes, moving }: Placement): PartitionChoice[] {
   const { keyspace, partition, by } = choice;
-  const [had, gets] = [homes, moving?.homes].map((each) => each?.[keyspace] !== undefined);
+  const had = homes?.[keyspace] !== undefined;
+  const gets = moving?.homes?.[keyspace] !== undefined;
   if (had === gets || gets !== (partition === 'none') || by === 'request') return [choice];
   if (by === 'operator') return had ? [{ ...choice, partition: 'none' }] : [];
   const why = `the migration follows partition = "${partition}" of keyspace ${keyspace}`;

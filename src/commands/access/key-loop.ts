@@ -28,7 +28,10 @@ export interface KeyTask {
   changeAt?(index: number): Change;
   /** Whether the key needs a request. For writes it is called once for each key, in order. */
   isWanted(index: number): boolean;
-  /** If this throws, no further request starts and the loop fails with the error. */
+  /**
+   * The outcome has no version (KeyList.needsVersions). If this throws, no further request starts
+   * and the loop fails with the error.
+   */
   onOutcome(index: number, outcome: KeyOutcome): void;
 }
 
@@ -56,6 +59,10 @@ export class KeyLoop implements KeyList {
     // The event for a new key needs the previous value, which a batched write does not return.
     const needsPrevious = task.changeAt !== undefined && call.effects.events.wants('new');
     this.#batched = needsPrevious ? undefined : call.keys.batch?.(call.keyspace, this);
+  }
+
+  get needsVersions(): boolean {
+    return this.#call.keys.isTracking === true;
   }
 
   /** Runs the loop. No request outlasts it, because a transaction may undo and repeat a command. */
@@ -112,12 +119,15 @@ export class KeyLoop implements KeyList {
     } catch (error) {
       outcome = { kind: 'failed', error };
     }
-    if (outcome instanceof Promise) {
-      outcome.then(
-        (each) => this.onOutcome(index, each),
-        (error) => this.onOutcome(index, { kind: 'failed', error }),
-      );
-    } else this.onOutcome(index, outcome);
+    if (outcome instanceof Promise) this.#awaitOutcome(index, outcome);
+    else this.onOutcome(index, outcome);
+  }
+
+  #awaitOutcome(index: number, outcome: Promise<KeyOutcome>): void {
+    outcome.then(
+      (each) => this.onOutcome(index, each),
+      (error) => this.onOutcome(index, { kind: 'failed', error }),
+    );
   }
 
   keyAt(index: number): Buffer {
@@ -144,9 +154,11 @@ export class KeyLoop implements KeyList {
   #report(index: number, outcome: KeyOutcome): void {
     if (this.#batched !== undefined && outcome.kind !== 'failed') {
       const key = this.keyAt(index);
-      const change = this.#task.changeAt?.(index);
-      if (change === undefined) this.#access.recordRead(key, outcome as GetOutcome);
-      else this.#access.recordWrite(key, change, outcome as WriteOutcome);
+      const { effects } = this.#call;
+      if (this.#task.changeAt === undefined) this.#access.recordRead(key, outcome as GetOutcome);
+      else if (effects.events.isOn) {
+        this.#access.recordWrite(key, this.#task.changeAt(index), outcome as WriteOutcome);
+      } else if (outcome.kind === 'ok') effects.afterWrite(this.#call, key, outcome);
     }
     this.#task.onOutcome(index, outcome);
   }

@@ -21,6 +21,9 @@ const PIECE_BYTES = 4 * 1024 * 1024;
 const FIRST_PIECE_BYTES = 1024 * 1024;
 /** SeenKeys uses one set for about this many keys. */
 const KEYS_PER_SET = 1024;
+/** Up to this many keys, comparing all pairs of hashes is cheaper than a set. */
+const COMPARED_KEYS_MAX = 128;
+const hashes = new Int32Array(COMPARED_KEYS_MAX);
 
 export class ManyKeys {
   readonly #call: Call;
@@ -42,7 +45,7 @@ export class ManyKeys {
     const { args } = this.#call;
     const summary = new WriteSummary();
     const count = (args.length - 1) / step;
-    const seen = count > 1 ? new SeenKeys(count) : undefined;
+    const seen = mayRepeatKey(args, step) ? new SeenKeys(count) : undefined;
     const positionOf = (index: number) => args.length - step * (index + 1);
     const keyAt = (index: number) => args[positionOf(index)] as Buffer;
     const written = this.#run({
@@ -98,7 +101,8 @@ export class ManyKeys {
       if (from === keys.length) return undefined;
       if (rights !== account.rights) denial ??= recheckPermission(this.#call);
       rights = account.rights;
-      const wanted = keys.slice(from, from + pieceKeys);
+      const isWhole = from === 0 && keys.length <= pieceKeys;
+      const wanted = isWhole ? keys : keys.slice(from, from + pieceKeys);
       const isFirst = from === 0 && this.#call.transaction === undefined;
       const piece = new ReplyPiece(wanted, toReply, isFirst);
       if (denial !== undefined) piece.items.fill(denial);
@@ -232,6 +236,18 @@ class ReplyPiece implements KeyTask {
     const fitting = Math.ceil((length * PIECE_BYTES) / (2 * this.#bytes + 1));
     return Math.min(fitting, PIECE_KEYS);
   }
+}
+
+/** Returns false only if all keys differ. Every `step`-th argument is a key. */
+function mayRepeatKey(args: readonly Buffer[], step: number): boolean {
+  const count = (args.length - 1) / step;
+  if (count > COMPARED_KEYS_MAX) return true;
+  for (let index = 0; index < count; index++) {
+    const hash = keyHash(args[1 + index * step] as Buffer);
+    for (let earlier = 0; earlier < index; earlier++) if (hashes[earlier] === hash) return true;
+    hashes[index] = hash;
+  }
+  return false;
 }
 
 /** A set of keys, divided among many sets because a Set of a million strings stalls as it grows. */

@@ -39,7 +39,7 @@ export type ReplyNode =
   /** No reply is sent (CLIENT REPLY OFF). */
   | { readonly kind: 'silence' };
 
-/** A large reply that is encoded already, in parts that need no copy. It is never an error. */
+/** A reply that is encoded already. Its large parts are not copied. It is never an error. */
 export interface EncodedReply {
   readonly kind: 'encoded';
   readonly resp2: readonly Uint8Array[];

@@ -125,6 +125,14 @@ export class RespWriter {
     return batch;
   }
 
+  /** Like take(), but the writer keeps its buffer for the next reply. */
+  takeCopy(): Buffer {
+    const copy = Buffer.allocUnsafe(this.#length);
+    this.#bytes.copy(copy, 0, 0, this.#length);
+    this.#length = 0;
+    return copy;
+  }
+
   #beginBatch(): void {
     const rounded = this.#length <= FIRST_CAPACITY ? FIRST_CAPACITY : this.#length * 2;
     this.#nextCapacity = Math.min(rounded, FIRST_CAPACITY_MAX);
@@ -232,7 +240,9 @@ export class RespWriter {
         break;
       case 'encoded':
         for (const part of isResp3 && reply.resp3.length > 0 ? reply.resp3 : reply.resp2) {
-          this.#appendWithoutCopy(part);
+          if (part.length > COPIED_BYTES_MAX || this.#length >= PART_BYTES) {
+            this.#appendWithoutCopy(part);
+          } else this.append(part);
         }
         break;
       case 'streamed-array':

@@ -79,7 +79,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   /** The script's input, which is identical for all attempts. */
   readonly #input: ScriptSource & ScriptInput;
   /** The replies to the commands of all attempts so far. */
-  readonly #replies: ScriptValue[] = [];
+  #replies: ScriptValue[] = [];
   readonly #clockReadings: number[] = [];
   #replyBytes = 0;
   #loggedLineCount = 0;
@@ -191,7 +191,9 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   }
 
   #record(value: ScriptValue): void {
-    this.#replies.push(value);
+    // Many scripts call one command, and push() would reserve room for seventeen.
+    if (this.#replies.length === 0) this.#replies = [value];
+    else this.#replies.push(value);
     this.#replyBytes += sizeOf(value);
   }
 

@@ -51,6 +51,14 @@ interface Change {
   readonly growth: Growth;
 }
 
+interface CellFormat<Item> {
+  bytesOf(item: Item): number;
+  store(node: Buffer, at: number, item: Item): number;
+}
+
+const ENTRY_FORMAT: CellFormat<Entry> = { bytesOf: bytesOfEntry, store: storeEntry };
+const CHILD_FORMAT: CellFormat<Child> = { bytesOf: bytesOfChild, store: storeChild };
+
 /** The methods widen or narrow the cell that they get to the bytes that they replace. */
 export class TreeEditor implements Root {
   node: Buffer;
@@ -128,21 +136,20 @@ export class TreeEditor implements Root {
 
   /** Replaces the bytes of a cell, and returns the new leaf. */
   #putEntries(cell: Cell, entries: readonly Entry[]): Buffer {
-    let length = 0;
-    for (const entry of entries) length += bytesOfEntry(entry);
-    const leaf = this.#pages.changes.openGap(cell, length);
-    let at = cell.from;
-    for (const entry of entries) at = storeEntry(leaf, at, entry);
-    return this.#store(cell, leaf);
+    return this.#putCells(cell, entries, ENTRY_FORMAT);
   }
 
   /** Replaces the bytes of a cell, and returns the new inner node. */
   #putChildren(cell: Cell, children: readonly Child[]): Buffer {
+    return this.#putCells(cell, children, CHILD_FORMAT);
+  }
+
+  #putCells<Item>(cell: Cell, items: readonly Item[], format: CellFormat<Item>): Buffer {
     let length = 0;
-    for (const child of children) length += bytesOfChild(child);
+    for (const item of items) length += format.bytesOf(item);
     const node = this.#pages.changes.openGap(cell, length);
     let at = cell.from;
-    for (const child of children) at = storeChild(node, at, child);
+    for (const item of items) at = format.store(node, at, item);
     return this.#store(cell, node);
   }
 

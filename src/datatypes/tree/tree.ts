@@ -226,6 +226,16 @@ export class Tree {
     return items;
   }
 
+  /** Like map() for all cells, without a result. */
+  visitAll(visit: CellReader<void>, skipped: number): void {
+    const { count } = this;
+    for (let index = 0; index < count; ) {
+      const cell = this.#seekForScan(index, index, count);
+      do visit(cell, skipped);
+      while (++index < count && cell.next());
+    }
+  }
+
   /** Iterates over the cells of a range, for a caller that may stop early and does not edit. */
   *cells(start = 0, end = this.count): Generator<Cell, void> {
     const stop = Math.min(end, this.count);

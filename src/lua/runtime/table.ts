@@ -22,7 +22,7 @@ const NO_ENTRIES: LuaValue[] = [];
 
 export class LuaTable {
   /** The array part: the values of the keys from 1 on. Invariant: the last item is not nil. */
-  array: LuaValue[] = [];
+  array: LuaValue[];
   /**
    * The hash part: alternating keys and values. A removed key stays with a nil value, so that
    * `next` can continue.
@@ -44,8 +44,9 @@ export class LuaTable {
   /** Maps a key to its index in `entries`; undefined while there are few entries. */
   #indexes: Map<LuaValue, number> | undefined = undefined;
 
-  constructor(arraySize = 0, hashSize = 0) {
+  constructor(arraySize = 0, hashSize = 0, array: LuaValue[] = []) {
     allocate(OBJECT_BYTES.table);
+    this.array = array;
     this.#arraySize = arraySize;
     this.#hashSize = ceilPowerOfTwo(hashSize);
   }
@@ -55,10 +56,9 @@ export class LuaTable {
    */
   static fromArray(items: LuaValue[], arraySize = items.length): LuaTable {
     allocate(OBJECT_BYTES.arrayItem * items.length);
-    const table = new LuaTable(arraySize);
+    const table = new LuaTable(arraySize, 0, items);
     while (items.length > 0 && items[items.length - 1] === undefined) items.pop();
     for (let at = 0; at < items.length; at++) if (items[at] === undefined) table.#holes++;
-    table.array = items;
     return table;
   }
 

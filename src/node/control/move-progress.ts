@@ -100,7 +100,8 @@ export class MoveProgress {
     const moves = movesIn(topology);
     const slotsLeft = slotsLeftOf(moves);
     const sizes = this.#slotSizes(topology);
-    const [initialBytes, bytesLeft] = [initialMoves, moves].map((each) => bytesLeftOf(each, sizes));
+    const initialBytes = bytesLeftOf(initialMoves, sizes);
+    const bytesLeft = bytesLeftOf(moves, sizes);
     const bytesDone = initialBytes && initialBytes - (bytesLeft ?? 0);
     const tookMs = this.#clock.monotonicMs() - sinceMs;
     const done = slotsLeftOf(initialMoves) - slotsLeft;

@@ -25,6 +25,7 @@ import {
   type WriteReceipt,
   type WriteRequest,
 } from '../../protocol/request.ts';
+import { UnversionedOutcomes } from './unversioned-outcomes.ts';
 
 /** The part of Store that runs requests. */
 export interface RequestTarget {
@@ -53,8 +54,9 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
   readonly #target: RequestTarget;
   readonly #keyspace: KeyspaceNumber;
   readonly #keys: KeyList;
-  /** The outcomes that wait for confirmation, by index. */
-  readonly #expected: (KeyOutcome | undefined)[];
+  /** The outcomes that wait for confirmation, by index. A value stands for an unversioned read. */
+  readonly #expected: (KeyOutcome | Buffer | undefined)[];
+  readonly #unversioned: UnversionedOutcomes | undefined;
   #copiedBytes = 0;
   /** Number of requests without an outcome. */
   #openCount = 0;
@@ -69,6 +71,7 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
   #unbatchedReadsMax = UNBATCHED_READS_MIN;
 
   constructor(target: RequestTarget, keyspace: KeyspaceNumber, keys: KeyList) {
+    this.#unversioned = keys.needsVersions ? undefined : new UnversionedOutcomes();
     this.#target = target;
     this.#keyspace = keyspace;
     this.#keys = keys;
@@ -183,21 +186,29 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
 
   expectValue(copy: FoundCopy, receipt: Receipt, isFinal: boolean): number {
     this.#copiedBytes += copy.value.length;
-    return this.#expect(foundOutcome(copy, receipt), isFinal);
+    if (this.#unversioned === undefined) return this.#expect(foundOutcome(copy, receipt), isFinal);
+    this.#unversioned.noteFound(receipt);
+    return this.#expect(stableValueOf(copy), isFinal);
   }
 
   expectMissing(known: VersionVector | ByteSpan, receipt: Receipt, isFinal: boolean): number {
-    return this.#expect(missingOutcome(known, receipt), isFinal);
+    const outcome = this.#unversioned?.missingOutcome(receipt) ?? missingOutcome(known, receipt);
+    return this.#expect(outcome, isFinal);
   }
 
-  expectWritten(receipt: WriteReceipt, { actor, counter }: Dot, known: ByteSpan): number {
-    const dot = { actor, counter };
+  expectWritten(receipt: WriteReceipt, written: Dot, known: ByteSpan): number {
+    if (this.#unversioned !== undefined) {
+      return this.#expect(this.#unversioned.writtenOutcome(receipt), false);
+    }
+    const dot = { actor: written.actor, counter: written.counter };
     const context = vectorOf(known);
     return this.#expect({ kind: 'ok', dot, context, previous: undefined, receipt }, false);
   }
 
   confirm(index: number): void {
-    this.correct(index, this.#expected[index]);
+    const expected = this.#expected[index];
+    const isValue = expected instanceof Uint8Array;
+    this.correct(index, isValue ? this.#unversioned?.foundOutcome(expected) : expected);
   }
 
   correct(index: number, outcome: KeyOutcome | undefined): void {
@@ -207,7 +218,7 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
     this.#keys.onOutcome(index, outcome);
   }
 
-  #expect(expected: KeyOutcome, isFinal: boolean): number {
+  #expect(expected: KeyOutcome | Buffer, isFinal: boolean): number {
     this.#expected[this.#index] = expected;
     this.#isFinal = isFinal;
     return this.#index;
@@ -238,6 +249,7 @@ export function writeBatched(
 /** A list of one key, whose outcome becomes the result of a call. */
 class SingleKey implements KeyList {
   readonly count = 1;
+  readonly needsVersions = true;
   readonly #key: Buffer;
   #outcome: KeyOutcome | undefined;
   #completion: PromiseWithResolvers<KeyOutcome> | undefined;
@@ -276,15 +288,15 @@ function isBatchable(change: Change): boolean {
   return expiresAt !== 'keep' && expiresAt !== 0 && value.length <= BATCHED_VALUE_BYTES_MAX;
 }
 
-function valueBytesOf(outcome: KeyOutcome | undefined): number {
+function valueBytesOf(outcome: KeyOutcome | Buffer | undefined): number {
+  if (outcome instanceof Uint8Array) return outcome.length;
   return outcome?.kind === 'found' ? (outcome.values[0]?.value.length ?? 0) : 0;
 }
 
 /** Copies the result of a fast-path read that has found a value. */
 export function foundOutcome(copy: FoundCopy, receipt: Receipt): GetOutcome {
   const { expiresAt, dot, time } = copy;
-  const value = copy.isValueStable ? copy.value.view() : copyOf(copy.value);
-  const found = { value, expiresAt, dot, time };
+  const found = { value: stableValueOf(copy), expiresAt, dot, time };
   return { kind: 'found', values: [found], context: vectorOf(copy.context), receipt };
 }
 
@@ -292,9 +304,10 @@ export function missingOutcome(context: VersionVector | ByteSpan, receipt: Recei
   return { kind: 'missing', context: vectorOf(context), receipt };
 }
 
-function copyOf(span: ByteSpan): Buffer {
-  const copy = Buffer.allocUnsafe(span.length);
-  span.copyTo(copy, 0);
+function stableValueOf({ isValueStable, value }: FoundCopy): Buffer {
+  if (isValueStable) return value.view();
+  const copy = Buffer.allocUnsafe(value.length);
+  value.copyTo(copy, 0);
   return copy;
 }
 

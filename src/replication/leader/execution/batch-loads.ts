@@ -156,7 +156,7 @@ export class BatchLoads<Request extends CopyRequest> {
   }
 
   #peek({ at }: Request): Copy | 'on-disk' {
-    return peekCopy(this.#context, at, at.key);
+    return peekCopy(this.#context, at);
   }
 
   #start(request: Request): Copy | 'loading' {

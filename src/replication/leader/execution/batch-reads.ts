@@ -8,7 +8,7 @@ import { ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { hasCounter } from '../../../causality/counter.ts';
 import { isSameDot } from '../../../causality/dot.ts';
-import { decodeObject } from '../../../causality/object-format.ts';
+import { decodeObject, decodeObjectCopy } from '../../../causality/object-format.ts';
 import { LOG, positionIn, termOf } from '../../../causality/position.ts';
 import { EMPTY_OBJECT, latestOf } from '../../../causality/siblings.ts';
 import type { StoredObject } from '../../../causality/stored-object.ts';
@@ -19,10 +19,11 @@ import type { KeyAt } from '../../../protocol/addressing.ts';
 import { ItemReader } from '../../../protocol/batch-items.ts';
 import { type Keyspace, mergeCopies } from '../../../protocol/keyspace.ts';
 import { pageAt } from '../../../protocol/page-keys.ts';
+import { StoredSpan } from '../../../storage/engine.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
 import { BatchLoads, type CopyRequest, type SlowReads } from './batch-loads.ts';
 import { type BatchRecord, nameOfKey, nameOfPage } from './batch-record.ts';
-import { type Copy, peekCopy } from './local-copies.ts';
+import { type Copy, peekSpan } from './local-copies.ts';
 import type { LoggedObject, Overlay } from './overlay.ts';
 
 /** A part of a check takes no further key once it has this size. */
@@ -98,7 +99,7 @@ export class BatchReads {
     assert(record.state === 'unread', 'a batch reads a key once');
     const { name } = record;
     const logged = this.#options.overlay.find(name);
-    const peeked = peekCopy(this.context, record, key);
+    const peeked = peekSpan(this.context, record, key);
     record.state = 'loading';
     const copy =
       peeked === 'on-disk'
@@ -157,11 +158,15 @@ export class BatchReads {
     return this.#loads;
   }
 
-  #complete(record: BatchRecord, copy: Copy, logged: LoggedObject | undefined): void {
+  #complete(record: BatchRecord, copy: Copy | StoredSpan, logged: LoggedObject | undefined): void {
     const { rebuild, replica } = this.context;
     const isUnreadable = copy === 'unreadable';
     const stored = isUnreadable ? undefined : copy;
-    let object = isUnreadable ? EMPTY_OBJECT : replica.objectOf(record, stored?.value);
+    const isSpan = stored instanceof StoredSpan;
+    const bytes = isSpan ? stored.length : (stored?.value.length ?? 0);
+    let object: StoredObject;
+    if (isSpan) object = decodeObjectCopy(stored);
+    else object = isUnreadable ? EMPTY_OBJECT : replica.objectOf(record, stored?.value);
     const isTrusted = !isUnreadable && !rebuild.isRebuilding(record);
     this.isTrusted &&= isTrusted;
     this.hasUnreadable ||= isUnreadable;
@@ -169,7 +174,7 @@ export class BatchReads {
     if (logged !== undefined) {
       object = mergeCopies(this.keyspace, logged.object, object);
     }
-    this.adopt(record, object, Math.max(stored?.value.length ?? 0, logged?.bytes ?? 0));
+    this.adopt(record, object, Math.max(bytes, logged?.bytes ?? 0));
     if (!isTrusted || !this.isOwnWrite(record)) this.#unchecked.push(record);
   }
 

@@ -14,21 +14,27 @@ const found = new StoredSpan();
 
 export type Copy = Stored | undefined | 'unreadable';
 
-/** Returns a small copy that is in memory. */
-export function peekCopy(
+/** Returns a small copy that is in memory. It is valid until the next call to the engine. */
+export function peekSpan(
   { engine }: Pick<ReplicationContext, 'engine'>,
   { keyspace, slot }: SlotAt,
   key: Buffer,
-): Copy | 'on-disk' {
+): StoredSpan | undefined | 'on-disk' {
   wanted.keyspace = keyspace;
   wanted.slot = slot;
   wanted.pointAt(key);
   const peeked = engine.peek(wanted, found);
   if (peeked === 'absent') return undefined;
-  if (peeked === 'on-disk' || found.length > PEEKED_BYTES_MAX) return 'on-disk';
-  const value = Buffer.allocUnsafe(found.length);
-  found.copyTo(value, 0);
-  return { value, sequence: found.sequence };
+  return peeked === 'on-disk' || found.length > PEEKED_BYTES_MAX ? 'on-disk' : found;
+}
+
+/** Like peekSpan(), but the result stays valid. */
+export function peekCopy(context: Pick<ReplicationContext, 'engine'>, at: KeyAt): Copy | 'on-disk' {
+  const span = peekSpan(context, at, at.key);
+  if (span === undefined || span === 'on-disk') return span;
+  const value = Buffer.allocUnsafe(span.length);
+  span.copyTo(value, 0);
+  return { value, sequence: span.sequence };
 }
 
 export function readCopy(

@@ -98,8 +98,9 @@ export class CommandOrder {
     if (claim === 'transaction') this.#transactions--;
     if (claim === 'barrier') this.#isBarrierRunning = false;
     command.groups = undefined;
-    if (Array.isArray(groups)) for (const group of groups) ready = this.#leave(group, ready);
-    else if (groups !== undefined) ready = this.#leave(groups, ready);
+    if (Array.isArray(groups)) {
+      for (let at = 0; at < groups.length; at++) ready = this.#leave(groups[at]!, ready);
+    } else if (groups !== undefined) ready = this.#leave(groups, ready);
     return this.#held.length === 0 ? ready : [...ready, ...this.#admitHeld()];
   }
 
@@ -165,9 +166,15 @@ export class CommandOrder {
   }
 
   #joinAll(command: ClientCommand): KeyGroup[] {
-    return command.keys
-      .map((key) => this.#join(command, key))
-      .filter((group) => group !== undefined);
+    const { keys } = command;
+    const groups = new Array<KeyGroup>(keys.length);
+    let count = 0;
+    for (let at = 0; at < keys.length; at++) {
+      const group = this.#join(command, keys[at] as Buffer);
+      if (group !== undefined) groups[count++] = group;
+    }
+    groups.length = count;
+    return groups;
   }
 
   /** Adds the command to a group of the key. Returns undefined if it is already in that group. */

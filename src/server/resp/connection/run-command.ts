@@ -78,7 +78,7 @@ function checkAndRun(
   if (session.clientDetector.isUndecided) {
     for (const key of sampleKeys(call)) session.clientDetector.record(slotOf(key), server.ownSlots);
   }
-  const earlyReply = replyWithoutRunning(call);
+  const earlyReply = replyWithoutRunning(call, received.record);
   if (earlyReply !== undefined) {
     if (isError(earlyReply)) callsOf(server.counters, command).rejected += 1;
     return earlyReply;
@@ -109,7 +109,10 @@ function runWithRoom(call: ClientCall, bytes: number): MaybePromise<Reply> {
 }
 
 /** Returns an error or QUEUED, or undefined if the command should run. */
-function replyWithoutRunning(call: ClientCall): Reply | undefined {
+function replyWithoutRunning(
+  call: ClientCall,
+  record: ClientCommand | undefined,
+): Reply | undefined {
   const { command, session } = call;
   const denied = checkPermission(call);
   if (denied !== undefined) {
@@ -132,7 +135,7 @@ function replyWithoutRunning(call: ClientCall): Reply | undefined {
   if (refused !== undefined) return refused;
   if (command.run === undefined) return error(`ERR ${command.name} needs a subcommand`);
   if (command.keys.first === 0) return undefined;
-  const keys = keysOf(command, call.args);
+  const keys = record?.keys.length ? record.keys : keysOf(command, call.args);
   return checkKeyAndValueSizes(call, keys) ?? maybeMoved(call, keys);
 }
 

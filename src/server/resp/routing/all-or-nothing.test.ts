@@ -6,7 +6,8 @@ import { test } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { usesKeys } from '../../../commands/command-keys.ts';
-import { isError, type Reply } from '../../../commands/replies/reply.ts';
+import { isError, type Reply, type ReplyNode } from '../../../commands/replies/reply.ts';
+import { RespWriter } from '../../../commands/replies/resp-writer.ts';
 import { sha1Of } from '../../../commands/scripts/script-cache.ts';
 import { COMMANDS } from '../command-table.ts';
 import type { ServerCommand } from '../session/client-call.ts';
@@ -113,7 +114,11 @@ test('every command runs in its place in a transaction, or nothing runs', async 
       const outside = await runFrom(setup, lines);
       deepEqual(inside.state, outside.state, call);
       const isVarying = VARYING.test(name) || tips.includes('nondeterministic_output');
-      const compared = (replies: readonly Reply[]) => (isVarying ? replies.map(isError) : replies);
+      const isEncoded = (outside.replies[1] as ReplyNode | null)?.kind === 'encoded';
+      const compared = (replies: readonly Reply[]) => {
+        if (isVarying) return replies.map(isError);
+        return isEncoded ? RespWriter.encode(replies, 2) : replies;
+      };
       deepEqual(compared(reply as Reply[]), compared(outside.replies), call);
     }
   }

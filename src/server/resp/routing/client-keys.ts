@@ -67,16 +67,24 @@ export function clientCall(received: ReceivedCommand, isTracked = false): Client
 }
 
 class ClientKeys implements Keys, Effects {
-  readonly events: EventSink;
-  readonly hits: HitCounts;
   readonly #received: ReceivedCommand;
   /** The command's write with the fewest replicas, because WAIT must hold for all its keys. */
   #leastReplicated: WriteReceipt | undefined;
 
   constructor(received: ReceivedCommand) {
     this.#received = received;
-    this.events = received.server.events;
-    this.hits = received.server.counters;
+  }
+
+  get events(): EventSink {
+    return this.#received.server.events;
+  }
+
+  get hits(): HitCounts {
+    return this.#received.server.counters;
+  }
+
+  get isTracking(): boolean {
+    return this.#received.session.tracking !== undefined;
   }
 
   get mayRetry(): boolean {

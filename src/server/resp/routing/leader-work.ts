@@ -1,7 +1,7 @@
 // Describes a command, a script or an EXEC for its leader: the message, and the time that it gets.
 
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import { isOnOneString, keysOf } from '../../../commands/command-keys.ts';
+import { isOnOneString, keysOf, onlyKeyOf } from '../../../commands/command-keys.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import {
   isLongText,
@@ -79,7 +79,9 @@ export function describeWork(call: ClientCall, work: LeaderWork): TransactionMes
     message.command = command;
     message.script = script;
     message.wordCount = args.length;
-    declareKeys(message, keysOf(command, args));
+    const key = onlyKeyOf(command, args);
+    if (key === undefined) declareKeys(message, keysOf(command, args));
+    else message.slot = slotOf(key);
   } else {
     const { commands, watched } = multi;
     message.queued = commands.content;
