@@ -13,8 +13,12 @@
 export const CAPABILITIES = {
   /** Snapshots of the cluster (snapshot-messages.ts). */
   snapshots: 38,
+  /** Oversized transactions, the replies of trial runs, and reports of pending intents. */
+  'leader-transactions': 39,
   /** Listings in the order of keys, and their cursors (listing-messages.ts). */
   'ordered-listings': 40,
+  /** Batches of restored keys (replication/scan/restore-batches.ts). */
+  'restore-batches': 42,
   /**
    * Direct writes with every edit, in every keyspace (replication/coordinator/old-node-edits.ts).
    */

@@ -260,6 +260,8 @@ export interface PreparedReplies {
   readonly follows?: OrderedBatch | undefined;
   /** Whether the request belongs to a command that has requests for other keys in flight. */
   readonly isFurtherKey?: boolean;
+  /** WriteRequest.before for a put that must be repeated. The client checks the first attempt. */
+  readonly before?: HybridTime;
   /**
    * The three expect methods record a speculative result and return its number. They copy their
    * arguments: only the receipt remains valid after the call, and it is complete once the result is
@@ -401,6 +403,11 @@ export type KeyOutcome = GetOutcome | WriteOutcome | Failure;
  */
 export interface KeyList {
   readonly count: number;
+  /**
+   * If false, an outcome may lack its dot, context, time and expiry, and only its value outlasts
+   * the call of onOutcome().
+   */
+  readonly needsVersions: boolean;
   keyAt(index: number): Buffer;
   /** Whether the command still needs the outcome of a read that has had to wait. */
   isWanted(index: number): boolean;

@@ -23,6 +23,7 @@ import type { ReplyFinder } from '../routing/reply-lookup.ts';
 import type { SlowReads } from './batch-loads.ts';
 import type { BatchRounds } from './batch-rounds.ts';
 import type { Checker } from './check.ts';
+import type { OldVoterIntents } from './old-voter-intents.ts';
 import type { Overlay } from './overlay.ts';
 import type { CollectionIds } from './write-set.ts';
 
@@ -62,6 +63,7 @@ export interface LeaderState extends BatchDependencies {
   readonly large: LargeTransactions;
   readonly locks: LockTable;
   readonly log: LeaderLog;
+  readonly oldVoterIntents: OldVoterIntents | undefined;
   readonly overlay: Overlay;
   readonly participation: OpenTransactions;
   readonly slowReads: SlowReads;

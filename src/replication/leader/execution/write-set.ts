@@ -14,6 +14,7 @@ import { LOG, lastPositionOf, termOf } from '../../../causality/position.ts';
 import { commandLimits } from '../../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../../datatypes/envelope.ts';
 import { DirtyNodes } from '../../../datatypes/tree/dirty-nodes.ts';
+import { PAGE_NOT_LOADED } from '../../../datatypes/tree/pages.ts';
 import type { KeyAt } from '../../../protocol/addressing.ts';
 import {
   type FieldExpiry,
@@ -110,6 +111,8 @@ export class WriteSet implements Author {
   #bytesBeforeCommand = 0;
   #expiriesBeforeCommand = 0;
   #hasCreatedCollection = false;
+  /** The collections of which only some changed pages were written. */
+  #halfSaved: Set<CollectionId> | undefined;
 
   readonly #options: WriteSetOptions;
   /** The writes since the latest savepoint, and the lengths of both undo logs at that time. */
@@ -162,6 +165,8 @@ export class WriteSet implements Author {
   }
 
   beginCommand(): void {
+    // In a complete run, a command that could not save a collection has been undone.
+    if (!this.isIncomplete) this.#halfSaved = undefined;
     this.dirtyNodes.keepEdits();
     this.undo.truncate(0);
     this.#checkpoint += 1;
@@ -204,6 +209,19 @@ export class WriteSet implements Author {
     const obstacle = this.#state === 'discarded' ? 'large' : this.#options.guard.claim(name);
     if (obstacle === undefined) return;
     throw typeof obstacle === 'string' ? this.#obstruct(obstacle) : (this.failure ??= obstacle);
+  }
+
+  noteHalfSaved(id: CollectionId): void {
+    (this.#halfSaved ??= new Set()).add(id);
+  }
+
+  /**
+   * Throws if the head and the pages of a collection may not match. A transaction can go on after a
+   * failed save, although it will be undone or repeated.
+   */
+  checkIntact(id: CollectionId): void {
+    if (this.failure !== undefined) throw this.failure;
+    if (this.#halfSaved?.has(id)) throw PAGE_NOT_LOADED;
   }
 
   #obstruct(obstacle: Obstacle): KvorumError {
@@ -332,6 +350,7 @@ export class WriteSet implements Author {
     this.#undoTo(this.#savepoint.undo, 0, this.#savepoint.editCount);
     this.undo.truncate(this.#savepoint.undoLength);
     this.isIncomplete = false;
+    this.#halfSaved = undefined;
     this.failure = undefined;
     return true;
   }
