@@ -57,6 +57,7 @@ import { Backup } from './backup.ts';
 import { LiveClusterInfo, memberHealth } from './cluster-info.ts';
 import { ClusterMap, notAMember } from './cluster-map.ts';
 import { clusterWarnings, copiesMissing } from './cluster-warnings.ts';
+import { CommitSupport } from './control/commit-support.ts';
 import { ControlPlane } from './control/control-plane.ts';
 import type { Outcome } from './control/controller.ts';
 import { DatabaseSwapper } from './control/database-swapper.ts';
@@ -205,7 +206,8 @@ export class Node implements Store {
     const replica = new Replica(loaded);
     const peers = new RemotePeers({ ...loaded, map, identity, replica });
     this.servers = options.servers ?? new ServerLink();
-    this.partitioning = this.#createPartitioner(loaded, options.gatherBytesMax);
+    const commitSupport = new CommitSupport(map, peers);
+    this.partitioning = this.#createPartitioner(loaded, commitSupport, options.gatherBytesMax);
     const traffic = new SlotTraffic();
     const contacts = new FirstContacts(loaded, peers);
     const runOnPages: RunOnPages = (keyspace, task) => replicatedLog.runOnPages(keyspace, task);
@@ -258,6 +260,7 @@ export class Node implements Store {
       map,
       identity,
       voter,
+      commitSupport,
       reservations,
       requestWithin,
       follower: this.#follower,
@@ -304,6 +307,7 @@ export class Node implements Store {
 
   #createPartitioner(
     { clock, engine, log }: ReplicaContext,
+    commitSupport: CommitSupport,
     bytesMax = GATHER_BYTES_MAX,
   ): Partitioner {
     const map = this.#map;
@@ -311,6 +315,7 @@ export class Node implements Store {
       map,
       clock,
       log,
+      commitSupport,
       sizes: new KeyspaceSizes({ map, clock, engine, servers: this.servers, bytesMax }),
       change: (to) => this.changeTopology(to),
     });

@@ -21,6 +21,8 @@ export const CAPABILITIES = {
   'direct-edits': 45,
   /** The comparison of a slot in ranges of keys (range-messages.ts). */
   'key-ranges': 46,
+  /** Transactions across replica groups (commit-messages.ts). */
+  'two-phase-commit': 47,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

@@ -54,6 +54,7 @@ export function encodeTopology(topology: AgreedTopology): Buffer {
     closing,
     definitions,
     isUpgraded,
+    hasTwoPhaseCommit: topology.hasTwoPhaseCommit,
     quorums,
     nextQuorums: moving?.quorums,
     owners: encodeRuns(owners),
@@ -92,6 +93,7 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
     libraries,
     ...(partitions && { partitions }),
     ...(json.isUpgraded === true && { isUpgraded: true as const }),
+    ...(json.hasTwoPhaseCommit === true && { hasTwoPhaseCommit: true as const }),
     ...parseRecords(json.definitions),
     ...parseClosing(json.closing),
   };

@@ -163,6 +163,8 @@ export interface AgreedTopology {
    * rejects the commands of Redis 8 until it has had a frame from each new member.
    */
   readonly isUpgraded?: true | undefined;
+  /** Whether all members had the capability `two-phase-commit` when the topology was decided. */
+  readonly hasTwoPhaseCommit?: true | undefined;
   /** The choices that the homes follow. A keyspace without a choice is partitioned. */
   readonly partitions?: readonly PartitionChoice[] | undefined;
   /**
@@ -228,6 +230,7 @@ export class PlacedTopology implements AgreedTopology {
   readonly users: readonly UserRecord[];
   readonly libraries: readonly string[];
   readonly isUpgraded: true | undefined;
+  readonly hasTwoPhaseCommit: true | undefined;
   readonly partitions: readonly PartitionChoice[] | undefined;
   /** The members that own slots, before or after the current migration. */
   readonly slotHolders: readonly MemberIndex[];
@@ -272,6 +275,7 @@ export class PlacedTopology implements AgreedTopology {
     this.users = topology.users ?? [];
     this.libraries = topology.libraries ?? [];
     this.isUpgraded = topology.isUpgraded;
+    this.hasTwoPhaseCommit = topology.hasTwoPhaseCommit;
     this.partitions = topology.partitions;
     this.copies = topology.copies ?? copiesOf(keyspaces);
     this.members =

@@ -24,6 +24,8 @@ export interface Script {
   isSlow: boolean;
   /** How many runs in a row have exceeded the budget of the main thread. */
   overrunCount: number;
+  /** How many further runs are expected to compute a key of another replica group. */
+  runsAcrossGroups?: number;
 }
 
 /**

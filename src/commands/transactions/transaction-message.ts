@@ -50,6 +50,8 @@ export const FLAG = {
   isWaiting: 1 << 11,
   /** The result for a refused slot is `across-slots` instead of an error. */
   awaitsGathering: 1 << 12,
+  /** The transaction is expected to compute a key of another replica group. It is not encoded. */
+  isAcrossGroups: 1 << 16,
 } as const;
 /** These flags exist only in the encoding. Release 0a0594dd rejects the last with BAD_BYTES. */
 const IS_MULTI = 1;
@@ -116,7 +118,7 @@ export class TransactionMessage implements Encodable {
       w.text(version);
       writeVector(w, context);
     }
-    let { flags } = this;
+    let flags = this.flags & ~FLAG.isAcrossGroups;
     if (queued !== undefined) flags |= IS_MULTI;
     if (journal.isNoLoop) flags |= IS_NO_LOOP;
     if (recordedReplies !== undefined) flags |= HAS_REPLIES;

@@ -11,6 +11,7 @@ import type { NodeOptions } from '../node-options.ts';
 import type { ServerLink } from '../server-link.ts';
 import type { ClusterWarning } from '../status.ts';
 import { AddressUpdater } from './address-updater.ts';
+import type { CommitSupport } from './commit-support.ts';
 import { Controller } from './controller.ts';
 import { createEmptyClusterCheck } from './empty-cluster.ts';
 import { HotNodeDetector } from './hot-node-detector.ts';
@@ -26,6 +27,7 @@ export interface ControlPlaneDependencies {
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
   readonly voter: Acceptor;
+  readonly commitSupport: CommitSupport;
   readonly follower: TopologyFollower;
   readonly reservations: StopReservations;
   readonly servers: ServerLink;
@@ -67,6 +69,7 @@ export class ControlPlane {
       log,
       follower,
       proposer: this.proposer,
+      commitSupport: dependencies.commitSupport,
       sendRequest: requestWithin(requestMs),
       vote: () => voter.vote(),
       slotBytes: () => this.#moves.slotBytes,

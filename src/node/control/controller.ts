@@ -47,6 +47,7 @@ import {
 } from '../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../topology/topology-codec.ts';
 import type { ClusterMap } from '../cluster-map.ts';
+import type { CommitSupport } from './commit-support.ts';
 import type { TopologyFollower } from './topology-follower.ts';
 
 /** Interval between two controller rounds. */
@@ -68,6 +69,7 @@ export interface ControllerDependencies {
   readonly log: Log;
   readonly follower: TopologyFollower;
   readonly proposer: TopologyProposer;
+  readonly commitSupport: CommitSupport;
   /** Returns what this node has promised and accepted as a voter. */
   readonly vote: () => Promise<Vote | undefined>;
   /** Returns the average size of a slot on this node; undefined if it has no slots. */
@@ -188,7 +190,7 @@ export class Controller {
       map.present.filter((member) => map.isAlive(member)),
     );
     const next = withLastIncarnations(change(map.topology), map.beyondIncarnation);
-    follower.adopt(encodeTopology(withVoters({ ...next, voters: [] }, diskIds)));
+    follower.adopt(this.#encode(withVoters({ ...next, voters: [] }, diskIds)));
     await Promise.all([this.#pollStates(), follower.hasStored(next.epoch)]);
   }
 
@@ -420,7 +422,7 @@ export class Controller {
     const diskIds = await this.#collectDiskIds(voters, limitMs);
     if (diskIds === undefined) return { kind: 'no-majority' };
     const complete = withLastIncarnations(withVoters(next, diskIds), map.beyondIncarnation);
-    const value = encodeTopology(complete);
+    const value = this.#encode(complete);
     const proposal = { epoch: next.epoch, value, voters };
     const decision = await proposer.decide(proposal, limitMs);
     if (decision.kind !== 'decided') return decision;
@@ -430,6 +432,11 @@ export class Controller {
     // nodes.
     await Promise.all([this.#pollStates(), follower.hasStored(decision.epoch)]);
     return { kind: 'decided', topology: decided, isOurs: decision.value.equals(value) };
+  }
+
+  #encode(next: AgreedTopology): Buffer {
+    const { isComplete } = this.#dependencies.commitSupport;
+    return encodeTopology({ ...next, hasTwoPhaseCommit: isComplete || undefined });
   }
 
   /**

@@ -1,6 +1,9 @@
 // Decides whether a transaction or script may span slots (topology/partitions.ts).
 //
-// With `partition = "auto"`, the first such request makes its keyspace unpartitioned.
+// It may, unless the keyspace has `partition = "slots"`. With `partition = "auto"`, the first such
+// request also keeps the keyspace together, if every node holds every slot.
+//
+// While a member runs release 0a0594dd, a transaction must stay in one replica group:
 //
 // - While every node holds every slot, the request is atomic without that topology change, because
 //   its slots are in one replica group already. The change only keeps them there when the cluster
@@ -16,8 +19,10 @@ import { type Keyspace, refuseDropped } from '../../protocol/keyspace.ts';
 import type { Partitioning } from '../../protocol/partitioning.ts';
 import { findRecord } from '../../topology/keyspace-records.ts';
 import { findChoice, isOnAllOwners, isOneGroup, withChoice } from '../../topology/partitions.ts';
+import { withNextEpoch } from '../../topology/steps.ts';
 import type { AgreedTopology, PartitionChoice, PlacedTopology } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
+import type { CommitSupport } from './commit-support.ts';
 import type { Outcome } from './controller.ts';
 import type { KeyspaceSizes } from './keyspace-sizes.ts';
 
@@ -40,6 +45,7 @@ interface PartitionerDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly log: Log;
+  readonly commitSupport: CommitSupport;
   readonly sizes: KeyspaceSizes;
   /** See Controller.change(). */
   change(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome>;
@@ -47,6 +53,7 @@ interface PartitionerDependencies {
 
 /** What a topology allows for the atomic requests across slots of one keyspace. */
 interface Verdict {
+  readonly commitsAcrossGroups: boolean;
   readonly refusal: KvorumError | undefined;
   /** Whether such a request makes the keyspace unpartitioned, whatever its size. */
   readonly isChoosing: boolean;
@@ -73,9 +80,12 @@ interface Wait {
 
 export class Partitioner implements Partitioning {
   readonly #dependencies: PartitionerDependencies;
-  /** The verdicts of `#epoch`, by keyspace number. */
+  /** The verdicts of `#epoch` and `#isUpgraded`, by keyspace number. */
   #verdicts: (Verdict | undefined)[] = [];
   #epoch = 0;
+  #isUpgraded = false;
+  /** The monotonic time before which this node does not propose to record the upgrade. */
+  #recordAfterMs = 0;
   /** The keyspaces whose choice is being proposed, each with its wait while that lasts. */
   readonly #choosing = new Map<KeyspaceNumber, Promise<void> | undefined>();
   readonly #measurements = new Map<KeyspaceNumber, Measurement>();
@@ -97,19 +107,37 @@ export class Partitioner implements Partitioning {
 
   admit(keyspace: KeyspaceNumber): KvorumError | Promise<void> | undefined {
     const { isChoosing, refusal } = this.#verdictOf(keyspace);
+    if (this.commitsAcrossGroups(keyspace)) this.recordUpgrade();
     if (!isChoosing) return refusal;
     if (!this.#choosing.has(keyspace)) this.#startChoosing(keyspace);
-    return refusal ?? this.#choosing.get(keyspace);
+    return this.#isUpgraded ? undefined : (refusal ?? this.#choosing.get(keyspace));
+  }
+
+  /** Proposes a topology, unless the current topology says whether all members are upgraded. */
+  recordUpgrade(): void {
+    const { clock, commitSupport } = this.#dependencies;
+    if (!commitSupport.isUnrecorded || clock.monotonicMs() < this.#recordAfterMs) return;
+    void this.#proposeUpgrade();
+  }
+
+  async #proposeUpgrade(): Promise<void> {
+    const { change, clock, commitSupport, log } = this.#dependencies;
+    this.#recordAfterMs = Number.POSITIVE_INFINITY;
+    try {
+      await change((latest) => (commitSupport.isUnrecorded ? withNextEpoch(latest) : latest));
+    } catch (error) {
+      log.warn('topology not changed', { why: messageOf(error) });
+    }
+    this.#recordAfterMs = clock.monotonicMs() + RETRY_MS;
   }
 
   commitsAcrossGroups(keyspace: KeyspaceNumber): boolean {
-    const { topology } = this.#dependencies.map;
-    return !isOneGroup(topology, topology.keyspace(keyspace));
+    return this.#verdictOf(keyspace).commitsAcrossGroups;
   }
 
   isGathered(keyspace: KeyspaceNumber): boolean {
     const { isChoosing, refusal } = this.#verdictOf(keyspace);
-    return !isChoosing && refusal === undefined;
+    return (this.#isUpgraded || !isChoosing) && refusal === undefined;
   }
 
   mayWait(keyspace: KeyspaceNumber): boolean {
@@ -169,10 +197,13 @@ export class Partitioner implements Partitioning {
 
   #verdictOf(number: KeyspaceNumber): Verdict {
     const { topology } = this.#dependencies.map;
-    if (topology.epoch !== this.#epoch) {
+    const isUpgraded = this.#dependencies.commitSupport.isComplete;
+    if (topology.epoch !== this.#epoch || isUpgraded !== this.#isUpgraded) {
+      this.#isUpgraded = isUpgraded;
       this.#epoch = topology.epoch;
       this.#verdicts = [];
     }
+    const judge = isUpgraded ? judgeUpgraded : judgeMixed;
     return (this.#verdicts[number] ??= judge(topology, topology.keyspace(number)));
   }
 
@@ -218,19 +249,32 @@ export class Partitioner implements Partitioning {
   }
 }
 
-function judge(topology: PlacedTopology, keyspace: Keyspace): Verdict {
+function judgeUpgraded(topology: PlacedTopology, keyspace: Keyspace): Verdict {
+  const { number, partition = 'auto' } = keyspace;
+  const isUndecided = partition === 'auto' && findChoice(topology, number) === undefined;
+  return {
+    commitsAcrossGroups: !isOneGroup(topology, keyspace),
+    refusal: partition === 'slots' ? crossSlot(keyspace) : undefined,
+    isChoosing: isUndecided && isOnAllOwners(topology.layouts, keyspace),
+    needsSize: false,
+    isFinal: partition === 'slots',
+  };
+}
+
+function judgeMixed(topology: PlacedTopology, keyspace: Keyspace): Verdict {
   const { number, partition = 'auto' } = keyspace;
   const choice = findChoice(topology, number);
   const chosen = partition === 'auto' ? choice?.partition : partition;
   const isChoosing = chosen === undefined && isOnAllOwners(topology.layouts.slice(-1), keyspace);
   const needsSize = chosen === undefined && !isChoosing;
+  const verdict = { commitsAcrossGroups: false, isChoosing, needsSize };
   if (chosen === 'slots' || needsSize) {
-    return { refusal: crossSlot(keyspace), isChoosing, needsSize, isFinal: !needsSize };
+    return { ...verdict, refusal: crossSlot(keyspace), isFinal: !needsSize };
   }
   const refusal = isOneGroup(topology, keyspace) ? undefined : stillGathering(keyspace, []);
   // An operator gathers keyspaces of any size, for which no request could wait.
   const isByOperator = choice?.partition === 'none' && choice.by === 'operator';
-  return { refusal, isChoosing, needsSize, isFinal: refusal !== undefined && isByOperator };
+  return { ...verdict, refusal, isFinal: refusal !== undefined && isByOperator };
 }
 
 function crossSlot({ name, partition }: Keyspace, state = 'is partitioned'): KvorumError {

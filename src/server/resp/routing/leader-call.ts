@@ -8,6 +8,8 @@
 //
 // A transaction holds up its batch, so the leader declines a transaction that would have to wait,
 // such as a slow script. The next attempt has more time, and runs beside the batches with locks.
+// A leader also declines a transaction that computes a key of another replica group. This node
+// then coordinates the next attempt.
 
 import { assert } from '../../../base/assert.ts';
 import { hasCode } from '../../../base/errors.ts';
@@ -55,6 +57,8 @@ export const WAITED: Reply = { kind: 'null-array' };
 const DECLINE_PAUSE_MS = 100;
 /** The second attempt may wait, and the third has the replies of its trial run. */
 const PROMPT_ATTEMPTS = 3;
+/** After a leader has refused a slot of a script, this many runs of it skip the leader. */
+const RUNS_ACROSS_GROUPS = 256;
 const KEEPS_DECLINING = replyOf(
   'OVERLOADED',
   'the leader has other function libraries or databases than this node, or the script uses ' +
@@ -123,6 +127,17 @@ class LeaderCall implements TransactionRequest, Replay {
     return this.#work.multi === undefined && this.#work.script === undefined && this.#isReadOnly;
   }
 
+  get otherSlots(): TransactionRequest['otherSlots'] {
+    if (this.#message.has(FLAG.isAcrossGroups)) return 'refused';
+    return this.#message.otherSlot === undefined ? undefined : 'declared';
+  }
+
+  *listKeys(): Iterable<Buffer> {
+    const { args, queued = [args], versions } = this.#message;
+    for (const { key } of versions) yield key;
+    yield* declaredKeys(this.call.server, queued);
+  }
+
   get runDirectly(): (() => Promise<unknown>) | undefined {
     return this.#work.runDirectly === undefined ? undefined : this.#runDirectly;
   }
@@ -137,6 +152,11 @@ class LeaderCall implements TransactionRequest, Replay {
   }
 
   attempt(receiver?: ReplyReceiver): MaybePromise<Reply> {
+    const script = this.#work.script?.script;
+    if (script?.runsAcrossGroups && this.#mayCoordinate()) {
+      script.runsAcrossGroups--;
+      this.#message.flags |= FLAG.isAcrossGroups;
+    }
     if (this.#message.otherSlot === undefined) return this.#send(receiver);
     const { call, keyspace } = this;
     const { runDirectly } = this.#work;
@@ -152,7 +172,9 @@ class LeaderCall implements TransactionRequest, Replay {
   }
 
   #sendAgain(): MaybePromise<Reply> {
+    const keptFlags = this.#message.flags & FLAG.isAcrossGroups;
     this.#message = describeWork(this.call, this.#work);
+    this.#message.flags |= keptFlags;
     if (this.#declineCount > 0) this.#message.flags |= FLAG.mayWait;
     return this.#send();
   }
@@ -249,9 +271,22 @@ class LeaderCall implements TransactionRequest, Replay {
       case 'declined':
         return this.#retryDeclined();
       case 'across-slots':
-        if (this.#work.runDirectly !== undefined) return this.#work.runDirectly(this.call);
-        return refusesSecondSlot(this.call) ? this.#gather() : this.#awaitTopology();
+        return this.#retryAcrossSlots();
     }
+  }
+
+  #retryAcrossSlots(): MaybePromise<Reply> {
+    const { runDirectly, script } = this.#work;
+    if (refusesSecondSlot(this.call)) return runDirectly ? runDirectly(this.call) : this.#gather();
+    if (this.otherSlots === 'refused' || !this.#mayCoordinate()) return this.#awaitTopology();
+    if (script !== undefined) script.script.runsAcrossGroups = RUNS_ACROSS_GROUPS;
+    this.#message.flags |= FLAG.isAcrossGroups;
+    return this.#sendAgain();
+  }
+
+  #mayCoordinate(): boolean {
+    const { call } = this;
+    return call.store.partitioning.commitsAcrossGroups(call.keyspace) && !refusesSecondSlot(call);
   }
 
   /** Returns a reply that helps more than the error, or throws the error. */
