@@ -85,6 +85,10 @@ export class Participant {
     }
   }
 
+  get isEmpty(): boolean {
+    return this.#active.size + this.#intents.size + this.#decisions.size === 0;
+  }
+
   listOpenRecords(): (Intent | Decision)[] {
     const intents = Array.from(this.#intents.values(), ({ intent }) => intent);
     return [...intents, ...this.#decisions.values()];
@@ -105,8 +109,9 @@ export class Participant {
 
   /** Locks the keys that are free. Returns undefined if the transaction must begin again. */
   lock(request: LockRequest): Locked | undefined {
+    if (!this.#executesAll(request.keys)) return undefined;
     const active = this.#find(request) ?? this.#begin(request);
-    if (active === undefined || !this.#executesAll(request.keys)) return undefined;
+    if (active === undefined) return undefined;
     const { grant, holder, keys } = active;
     const obstacles = request.keys.map((key) => {
       const obstacle = this.#locks.acquire(holder, this.#view.nameOf(key));
@@ -116,7 +121,15 @@ export class Participant {
     return { grant, obstacles };
   }
 
+  /** After the answer `yes` to any request but `inquire`, the transaction needs no lease. */
   handle(request: Exclude<CommitRequest, LockRequest>): Effect {
+    const effect = this.#execute(request);
+    // A late copy of the first request may have locked keys again.
+    if (effect.answer === 'yes' && request.kind !== 'inquire') this.expire(request.id);
+    return effect;
+  }
+
+  #execute(request: Exclude<CommitRequest, LockRequest>): Effect {
     const { id } = request;
     switch (request.kind) {
       case 'prepare':
@@ -231,7 +244,6 @@ export class Participant {
   }
 
   #resolve(id: TransactionId, outcome: 'commit' | 'abort'): Effect {
-    this.expire(id);
     const prepared = this.#intents.get(id);
     if (prepared === undefined) return YES;
     const { holder, intent } = prepared;

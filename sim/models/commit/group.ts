@@ -1,0 +1,223 @@
+// A replica group of the commit model: the real participant and lock table on an abstract log. The
+// log has what Raft guarantees (../raft/) and no more: a new leader has the committed entries that
+// are not settled, and any prefix of the other entries.
+//
+//   request ─► batch ─► entry ─► committed: applied and answered ─► settled: trimmed
+
+import type { KeyspaceNumber, Slot } from '../../../src/base/ids.ts';
+import { LockTable } from '../../../src/commit/lock-table.ts';
+import { findOpenRecords, findSettleLimit } from '../../../src/commit/open-records.ts';
+import { Participant, type ParticipantView } from '../../../src/commit/participant.ts';
+import type {
+  CommitRecord,
+  Decision,
+  Intent,
+  LockRequest,
+  SlotKey,
+  TransactionId,
+} from '../../../src/protocol/commit-messages.ts';
+import type { GroupId } from '../../../src/protocol/group-id.ts';
+import { type History, KEYS, type Key, keysOf, merge, type Writes } from './history.ts';
+import type { Exchange, Network, Reply } from './network.ts';
+
+export interface Surroundings {
+  readonly history: History;
+  readonly network: Network;
+  readonly flushedTerm: number;
+  executes(group: Group, key: Key): boolean;
+}
+
+interface Batch {
+  readonly records: CommitRecord[];
+  readonly writes: Writes[];
+  /** Each is called once: at the commit, or with false when the term ends before it. */
+  readonly replies: ((isCommitted: boolean) => void)[];
+}
+
+interface Entry extends Batch {
+  readonly position: number;
+}
+
+/** What is lost at the end of a term. */
+interface Leader {
+  readonly term: number;
+  readonly locks: LockTable;
+  readonly participant: Participant;
+  readonly leases: Set<TransactionId>;
+  batch: Batch | undefined;
+}
+
+export function slotKeyOf(key: Key): SlotKey {
+  return { slot: KEYS.indexOf(key) as Slot, key: Buffer.from(key) };
+}
+
+export function encodeWrites(writes: Writes): Buffer {
+  return Buffer.from(keysOf(writes.values).length === 0 ? '' : JSON.stringify(writes));
+}
+
+function decodeWrites(bytes: Buffer | undefined): Writes[] {
+  return bytes?.length ? [JSON.parse(bytes.toString())] : [];
+}
+
+export class Group {
+  readonly id: GroupId;
+  readonly name: string;
+  epoch = 0;
+  /** Whether all members have left the cluster. */
+  hasLeft = false;
+  leader: Leader;
+  readonly #surroundings: Surroundings;
+  #entries: Entry[] = [];
+  #committed = 0;
+  #last = 0;
+
+  constructor(surroundings: Surroundings, index: number) {
+    this.id = { keyspace: 0 as KeyspaceNumber, members: [index] };
+    this.name = `g${index}`;
+    this.#surroundings = surroundings;
+    this.leader = this.#beginTerm(1);
+  }
+
+  get uncommittedCount(): number {
+    return this.#last - this.#committed;
+  }
+
+  get isIdle(): boolean {
+    return this.leader.batch === undefined && this.uncommittedCount === 0;
+  }
+
+  get hasEntries(): boolean {
+    return this.#entries.length > 0;
+  }
+
+  listCommittedRecords(): (Intent | Decision)[] {
+    return findOpenRecords(this.#entries, this.#committed).map(({ record }) => record);
+  }
+
+  /** Whether the replicas hold plain requests for the key. */
+  marks(key: Key): boolean {
+    return this.listCommittedRecords().some((record) => {
+      if (record.kind === 'decision') return false;
+      return decodeWrites(record.writes).some(({ values }) => key in values);
+    });
+  }
+
+  handle(exchange: Exchange): void {
+    const { network } = this.#surroundings;
+    const { request } = exchange;
+    const isRepeatedDecide = request.kind === 'decide' && exchange.isExecuted;
+    exchange.isExecuted = true;
+    if (this.hasLeft) {
+      if (!isRepeatedDecide) network.send(exchange, request.kind === 'commit' ? 'yes' : 'no');
+      return;
+    }
+    const { leases, participant } = this.leader;
+    const batch = this.#openBatch();
+    let reply: Reply;
+    if (request.kind === 'lock') reply = this.#lock(request);
+    else {
+      const { answer, record, writes } = participant.handle(request);
+      if (answer === 'yes' && request.kind !== 'inquire') leases.delete(request.id);
+      if (record !== undefined) batch.records.push(record);
+      batch.writes.push(...decodeWrites(writes));
+      reply = answer;
+    }
+    if (isRepeatedDecide) return;
+    batch.replies.push((isCommitted) => {
+      if (isCommitted) network.send(exchange, reply);
+      else if (request.kind === 'decide') network.send(exchange, 'unknown');
+      else network.send(exchange);
+    });
+  }
+
+  /** Executes an ordinary command. It precedes the requests of the open batch. */
+  append(key: Key): void {
+    const { history } = this.#surroundings;
+    const operation = history.begin('APPEND');
+    const { name, reads, writes } = operation;
+    reads[key] = this.#read(key);
+    writes[key] = `${reads[key]}${name};`;
+    const reply = (isCommitted: boolean) => isCommitted && history.end(operation, 'committed');
+    this.#log({ records: [], writes: [{ name, values: writes }], replies: [reply] });
+  }
+
+  expire(id: TransactionId): void {
+    this.leader.leases.delete(id);
+    this.leader.participant.expire(id);
+  }
+
+  repeatRecords(): void {
+    this.#openBatch().records.push(...this.leader.participant.listOpenRecords());
+  }
+
+  logBatch(): void {
+    this.#log(this.#openBatch());
+    this.leader.batch = undefined;
+    this.leader.participant.releaseEnded();
+  }
+
+  commitEntry(): void {
+    const entry = this.#entries.at(-this.uncommittedCount) as Entry;
+    this.#committed += 1;
+    for (const writes of entry.writes) this.#surroundings.history.apply(writes);
+    for (const reply of entry.replies.splice(0)) reply(true);
+  }
+
+  settle(): void {
+    const limit = findSettleLimit(this.#entries, this.#committed);
+    this.#entries = this.#entries.filter(({ position }) => position > limit);
+  }
+
+  /** The new leader has `keptCount` of the uncommitted entries, and commits them first. */
+  changeLeader({ keptCount, term }: { keptCount: number; term: number }): void {
+    for (const { replies } of [...this.#entries, this.#openBatch()]) {
+      for (const reply of replies.splice(0)) reply(false);
+    }
+    this.#last = this.#committed + keptCount;
+    this.#entries = this.#entries.filter(({ position }) => position <= this.#last);
+    while (this.uncommittedCount > 0) this.commitEntry();
+    this.leader = this.#beginTerm(term);
+  }
+
+  #beginTerm(term: number): Leader {
+    const view: ParticipantView = {
+      term,
+      epoch: () => this.epoch,
+      // Every transaction has begun before any record is logged.
+      wallMs: () => Number.MAX_SAFE_INTEGER,
+      flushedTerm: () => this.#surroundings.flushedTerm,
+      executes: (slot) => this.#surroundings.executes(this, KEYS[slot] as Key),
+      nameOf: ({ slot }) => KEYS[slot] as Key,
+    };
+    const locks = new LockTable(() => undefined);
+    const participant = new Participant(view, locks, this.listCommittedRecords());
+    return { term, locks, participant, leases: new Set(), batch: undefined };
+  }
+
+  #openBatch(): Batch {
+    this.leader.batch ??= { records: [], writes: [], replies: [] };
+    return this.leader.batch;
+  }
+
+  #log({ records, replies, writes }: Batch): void {
+    this.#entries.push({ records, writes, replies, position: ++this.#last });
+  }
+
+  #lock(request: LockRequest): Reply {
+    const locked = this.leader.participant.lock(request);
+    if (locked === undefined) return 'no';
+    this.leader.leases.add(request.id);
+    const key = KEYS[(request.keys[0] as SlotKey).slot] as Key;
+    return { grant: locked.grant, value: locked.obstacles[0] ? undefined : this.#read(key) };
+  }
+
+  /** A leader reads the replicas and its own entries, but not the writes of the open batch. */
+  #read(key: Key): string {
+    let value = this.#surroundings.history.values[key];
+    for (const { position, writes } of this.#entries) {
+      if (position <= this.#committed) continue;
+      for (const { values } of writes) value = merge(value, values[key] ?? value);
+    }
+    return value;
+  }
+}
