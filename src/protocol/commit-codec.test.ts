@@ -64,7 +64,7 @@ const LOCKED: LockReply = {
 
 const PLAIN_ENTRY = { position: 2 ** 40, epoch: 2 ** 32 - 1, items: writes };
 
-function testCodec<T>(name: string, codec: Codec<T>, samples: readonly T[]): void {
+function testCodec<T>(name: string, codec: Codec<T>, samples: readonly NoInfer<T>[]): void {
   const encoded = samples.map((sample) => encodeWith(codec, sample));
 
   test(`${name} survive a round trip, and are refused if they are cut off or too long`, () => {

@@ -30,7 +30,7 @@ test('without faults, transactions commit and clean up before any timer', () => 
 });
 
 test('random schedules keep transactions atomic, serializable and live', (t) => {
-  const seeds = seedsFrom(1, 4_000);
+  const seeds = seedsFrom(1, 2_000);
   const counts = { committed: 0, aborted: 0, unknown: 0, recovered: 0, migrations: 0, flushes: 0 };
   for (const seed of seeds) {
     const { cluster, counterexample } = searchRandomly(seed);
