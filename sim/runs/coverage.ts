@@ -12,6 +12,8 @@ import type { LogLine } from '../world/sim-machine.ts';
 /** Maps a situation name to its number of occurrences. */
 export type CoverageCounts = Record<string, number>;
 
+export const COMMIT_ACROSS_GROUPS = 'a transaction commits across groups';
+
 /** Maps a log event to the situation that it indicates. */
 const SITUATION_BY_LOG_EVENT: Readonly<Record<string, string>> = {
   'node suspect': 'a member is suspected',
@@ -55,6 +57,9 @@ const COUNTERS: Readonly<Record<string, (metrics: NodeMetrics) => number>> = {
   'a batch waits for the disk': ({ log }) => log.reruns.disk,
   'a check finds a newer value': ({ log }) => log.reruns.newer,
   'a transaction is set apart': ({ log }) => log.largeTransactions,
+  [COMMIT_ACROSS_GROUPS]: ({ log }) => log.acrossGroups.commits,
+  'a transaction across groups has a conflict': ({ log }) => log.acrossGroups.conflict,
+  'a leader recovers a transaction across groups': ({ log }) => log.acrossGroups.recovered,
   'a command runs without a majority': ({ log }) => log.direct,
   'a context is closed': ({ objects }) => objects.contextsClosed,
   'digests differ, and lead to keys': ({ antiEntropy }) => antiEntropy.slotsRepaired,
