@@ -9,6 +9,7 @@
 //   npm run sim -- --keyspaces          like --moves, and keyspaces change in every run
 //   npm run sim -- --nodes 12           a cluster of this size; with --moves and --serial too
 //   npm run sim -- --short              much shorter runs with few clients; with --moves too
+//   npm run sim -- --feed               consumers of the change feed under all faults
 //   npm run sim -- --backups            backups under all faults; with --moves too
 //   npm run sim -- --trees              the pages of collections under all faults; with --moves too
 //   npm run sim -- --redis              clients speak RESP: transactions, scripts, pub/sub, caches
@@ -46,6 +47,7 @@ interface Options {
   readonly short?: boolean;
   readonly redis?: boolean;
   readonly serial?: boolean;
+  readonly feed?: boolean;
   readonly backups?: boolean;
   readonly trees?: boolean;
   readonly raft?: boolean;
@@ -74,6 +76,7 @@ const program = new Command('sim')
   .option('--short', 'much shorter runs with a few linearizable and counter clients')
   .option('--redis', 'clients speak RESP: transactions, scripts, pub/sub, events and caches')
   .option('--serial', 'check that transactions, scripts and counters are strictly serializable')
+  .option('--feed', 'check that a copy from the change feed equals its keyspace')
   .option('--backups', 'check that each backup is a state that the cluster has had')
   .option('--trees', 'check that collections keep their members and leave no pages behind')
   .option('--raft', 'check only the Raft core, in its model, and print a short trace of a failure')
@@ -102,6 +105,7 @@ const order: WorkerRequest = {
   isShort: options.short,
   isRedis: options.redis,
   isSerial: options.serial,
+  isFeed: options.feed,
   isBackups: options.backups,
   isTrees: options.trees,
   ...(options.mutant === undefined ? {} : workerRequestFor(mutantNamed(options.mutant))),
@@ -162,6 +166,7 @@ function print(report: Report): void {
   const kinds = [
     redis && '--redis',
     serial && '--serial',
+    options.feed && '--feed',
     backups && '--backups',
     trees && '--trees',
     short && '--short',

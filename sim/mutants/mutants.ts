@@ -3,6 +3,7 @@
 import { BATCH_MUTANTS } from './batch-mutants.ts';
 import { CAUSALITY_MUTANTS } from './causality-mutants.ts';
 import { EVICTION_MUTANTS } from './eviction-mutants.ts';
+import { FEED_MUTANTS } from './feed-mutants.ts';
 import { FIELD_MUTANTS } from './field-mutants.ts';
 import { FORWARD_MUTANTS } from './forward-mutants.ts';
 import { KEYSPACE_MUTANTS } from './keyspace-mutants.ts';
@@ -28,6 +29,7 @@ import { STORAGE_MUTANTS } from './storage-mutants.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...BATCH_MUTANTS,
+  ...FEED_MUTANTS,
   ...FIELD_MUTANTS,
   ...FORWARD_MUTANTS,
   ...CAUSALITY_MUTANTS,

@@ -16,6 +16,8 @@ export interface WorkerRequest {
   readonly isRedis?: boolean | undefined;
   /** Whether to use the runs of redis/serial-run.ts. */
   readonly isSerial?: boolean | undefined;
+  /** Whether to use the runs of feed/feed-run.ts. */
+  readonly isFeed?: boolean | undefined;
   /** Whether to use the runs of backup/backup-run.ts. */
   readonly isBackups?: boolean | undefined;
   /** Whether to use the runs of redis/tree-run.ts. */
@@ -32,6 +34,10 @@ async function loadRun(): Promise<(seed: number) => Promise<Report>> {
   if (workerRequest.isSerial) {
     const { runSerial } = await import('../redis/serial-run.ts');
     return (seed) => runSerial(seed, workerRequest.scenario);
+  }
+  if (workerRequest.isFeed) {
+    const { runFeed } = await import('../feed/feed-run.ts');
+    return (seed) => runFeed(seed, workerRequest.scenario);
   }
   if (workerRequest.isBackups) {
     const { runBackups } = await import('../backup/backup-run.ts');

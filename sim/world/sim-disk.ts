@@ -169,6 +169,10 @@ class SimDiskFile implements DiskFile {
 
   readNow(into: Buffer, offset: number): number | undefined {
     if (!this.#process.isAlive || !this.#directory.randomIsInMemory()) return undefined;
+    return this.readBlocking(into, offset);
+  }
+
+  readBlocking(into: Buffer, offset: number): number {
     if (this.#isClosed) throw failure(this.name, 'EBADF');
     if (this.#directory.takeReadFault(this.name)) throw failure(this.name, 'EIO');
     this.#directory.countRead(this.name);

@@ -1,6 +1,7 @@
 // The state of a node, and of the cluster as that node sees it.
 
 import Type from 'typebox';
+import { ConsumerStatus } from './feed.ts';
 import { boolean, integer, type Json, number, optional, text } from './schema.ts';
 
 const Extent = Type.Enum(['all', 'some', 'none']);
@@ -142,6 +143,7 @@ export const StatusResponse = Type.Object({
   moves: optional(MovesResponse),
   partitions: PartitionsResponse,
   scale: optional(ScaleResponse),
+  consumers: optional(Type.Array(ConsumerStatus)),
 });
 
 export type ReadinessResponse = Json<typeof ReadinessResponse>;

@@ -50,6 +50,7 @@ export const ERROR_CODES = [
   'OBJECT_STORAGE_FAILED',
   'NOT_UPGRADED',
   'SNAPSHOT_LOST',
+  'CURSOR_EXPIRED',
 ] as const;
 
 export type ErrorCode = (typeof ERROR_CODES)[number];

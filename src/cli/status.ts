@@ -104,6 +104,7 @@ function formatStatus(page: StatusPage): string {
     ...scaleLines(page),
     ...largeCommandLines(members),
     ...formatPartitions(page.partitions),
+    ...consumerLines(page),
     ...totalLines(members),
     ...storageLines(page),
     ...syncLines(page),
@@ -124,6 +125,17 @@ export function machineLines({ members }: Pick<StatusPage, 'members'>): string[]
     ...(counts.length > 0 ? [`Processes: ${counts.join(', ')}`] : []),
     ...(machines.length === 1 ? [`Copies: one of each key, on ${machines[0]?.[0]} alone`] : []),
   ];
+}
+
+/** Returns a line for each consumer of changes. A node of release 0a0594dd reports none. */
+function consumerLines({ consumers = [] }: Partial<StatusPage>): string[] {
+  return consumers.map(({ name, keyspace, lagSeconds, retentionSeconds }) => {
+    const source = keyspace === null ? 'all keyspaces' : `keyspace ${keyspace}`;
+    const line = `Consumer ${name} of ${source}: ${formatSilence(1000 * lagSeconds)} behind`;
+    if (lagSeconds < retentionSeconds / 2) return line;
+    const warning = `${line}; it is removed at ${formatSilence(1000 * retentionSeconds)}`;
+    return styled('yellow', warning, process.stdout);
+  });
 }
 
 /** Returns lines on the autoscaler. A node of release 13e39e46 reports no `scale`. */

@@ -124,6 +124,8 @@ export interface DiskFile {
    * may be needed: use read() or readLater() then. Throws the errors with which read() rejects.
    */
   readNow(into: Buffer, offset: number): number | undefined;
+  /** Like readNow(), but waits for the disk if it must. Only for bytes that were just written. */
+  readBlocking(into: Buffer, offset: number): number;
   /**
    * Like read(), for many small reads at once. They need no promise, and only a bounded number of
    * them is in flight. Calls `listener` once, and never synchronously.

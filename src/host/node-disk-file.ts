@@ -89,6 +89,12 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
     }
     const fromMs = performance.now();
     if (!direct.allows(fromMs, into.length)) return undefined;
+    const length = this.readBlocking(into, offset);
+    direct.recordRead(fromMs, performance.now());
+    return length;
+  }
+
+  readBlocking(into: Buffer, offset: number): number {
     let done = 0;
     try {
       while (done < into.length) {
@@ -100,7 +106,6 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
     } catch (error) {
       throw diskError(this.name, error);
     }
-    direct.recordRead(fromMs, performance.now());
     return done;
   }
 

@@ -14,6 +14,7 @@ import type { ObjectCounters } from '../replication/replica/copy-writer.ts';
 import type { HintCounters, PendingHints } from '../replication/replica/hint-store.ts';
 import type { PurgeCounters } from '../replication/tombstone-gc/eraser.ts';
 import type { EngineStats } from '../storage/engine.ts';
+import type { ConsumerReport } from './feed/consumers.ts';
 import type { MemberHealth } from './store.ts';
 import type { PeerCounters } from './transport/remote-peers.ts';
 
@@ -60,6 +61,7 @@ export interface NodeMetrics {
   readonly purging: PurgeCounters & { readonly slots: number };
   /** Number of slots that cannot be purged because a node is down, by the name of that node. */
   readonly purgeWaits: ReadonlyMap<string, number>;
+  readonly consumers: readonly ConsumerReport[];
   readonly peers: PeerCounters;
   readonly engine: EngineStats;
   /** Number of gossip exchanges started by this node that got no response in time. */

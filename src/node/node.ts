@@ -72,6 +72,8 @@ import { StopReservations } from './control/stop-reservations.ts';
 import { TopologyFollower } from './control/topology-follower.ts';
 import { startExpiryHorizon } from './expiry/expiry-horizon.ts';
 import { type Explanation, explanationOf } from './explanation.ts';
+import { ChangeFeed } from './feed/change-feed.ts';
+import { retentionAtStart } from './feed/retention.ts';
 import { GossipAgent, type LoadSnapshot } from './gossip-agent.ts';
 import { ClusterIdentity } from './identity/cluster-identity.ts';
 import { ForeignClusters } from './identity/foreign-clusters.ts';
@@ -124,7 +126,7 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
   const preset = GOSSIP_PRESETS[options.gossip ?? 'lan'];
   const owner = { clusterId: configured.clusterId, nodeId: self };
   if (!configured.members.some(({ id }) => id === self)) throw notAMember(self);
-  const engine = await openEngine(host, owner, options.storage);
+  const engine = await openEngine(host, owner, { ...options.storage, retentionAtStart });
   try {
     const known = { directory: engine.identity, joined: options.clusterUuid };
     const topology = await loadTopology(engine, configured);
@@ -163,6 +165,7 @@ export class Node implements Store {
   readonly transactions: Transactions;
   readonly backup: Backup;
   readonly snapshots: Snapshots;
+  readonly feed: ChangeFeed;
   readonly limits: SizeLimits;
   readonly servers: ServerLink;
   /** The proposer through which the cluster decides its next topology. */
@@ -249,6 +252,8 @@ export class Node implements Store {
       ownBacklog: () => this.#loadSnapshot(),
     });
     const flushes = new FlushMember(context);
+    this.feed = new ChangeFeed(context, { map, merger: this.#merger, flushes, node: this });
+    this.repairScheduler.comparison.beforeRebuilt = (rebuilt) => this.feed.copyRemovals(rebuilt);
     this.#snapshotMember = this.#createSnapshotMember(flushes);
     this.#cursors = new SavedCursors(context);
     this.#responder = this.#createResponder(voter, reservations, flushes);
@@ -342,6 +347,7 @@ export class Node implements Store {
   ): Responder {
     return new Responder(this.#context, {
       cursors: this.#cursors,
+      feed: this.feed.member,
       reservations,
       servers: this.servers,
       limits: this.limits,
@@ -372,6 +378,7 @@ export class Node implements Store {
     this.#context.admission.recordTick(nowMs);
     this.#control.controller.tick(nowMs);
     this.#identity.tick(nowMs);
+    this.feed.consumers.tick(nowMs);
     this.#context.rollback.save();
   }
 
@@ -464,6 +471,7 @@ export class Node implements Store {
       topology: this.#follower,
       foreignClusters: this.foreignClusters,
     };
+    await this.feed.retention.load();
     await this.#intents.search();
     this.#sweeper.start();
     await this.#peers.open(network, handlers, peerBind);
@@ -517,6 +525,7 @@ export class Node implements Store {
   /** Updates the components after routing has switched to a new topology. */
   #followTopology(): void {
     const { expiring, view } = this.#context;
+    this.feed.retention.follow();
     this.repairScheduler.comparison.follow();
     this.#coordinator.extend();
     this.#coordinator.log.followTopology();
@@ -726,6 +735,7 @@ export class Node implements Store {
       hintsPending: this.#hintsPending(),
       purging: { ...this.#rounds.counters, slots: dead.size },
       purgeWaits: this.#purgeWaits(),
+      consumers: this.feed.consumers.list(),
       peers: this.#peers.counters,
       engine: engine.stats(),
       members: present.length,

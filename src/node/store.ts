@@ -169,6 +169,7 @@ export type { PartitionReport } from './control/partition-report.ts';
 export type { ScaleReport } from './control/scaler.ts';
 export type { StopAdvice } from './control/stop-advice.ts';
 export type { Explanation } from './explanation.ts';
+export type { ChangeFeed, FeedEvent } from './feed/change-feed.ts';
 export type { NamedRepair, RepairScheduler } from './repair-scheduler.ts';
 export { EXTENTS, type Extent, type ServedRequests } from './served-requests.ts';
 export type { ServerLink } from './server-link.ts';

@@ -17,6 +17,8 @@ export const CAPABILITIES = {
   'leader-transactions': 39,
   /** Listings in the order of keys, and their cursors (listing-messages.ts). */
   'ordered-listings': 40,
+  /** The change feed and its consumers (feed-messages.ts). */
+  'change-feed': 41,
   /** Batches of restored keys (replication/scan/restore-batches.ts). */
   'restore-batches': 42,
   /**

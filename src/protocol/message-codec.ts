@@ -10,6 +10,17 @@ import { readVector, type VersionVector, writeVector } from '../causality/versio
 import { EDIT_NAMES } from '../datatypes/strings/edit.ts';
 import { ACCEPTED, BALLOT } from './consensus-messages.ts';
 import {
+  FEED_LIST,
+  FEED_LIST_REMOVALS,
+  FEED_LISTED,
+  FEED_READ,
+  FEED_REMOVALS,
+  FEED_SHARE,
+  FEED_SHARED,
+  FEED_STATES,
+  FEED_STORE,
+} from './feed-messages.ts';
+import {
   BYTES,
   type Codec,
   checked,
@@ -308,6 +319,11 @@ const REQUESTS: Formats<Request> = {
   'read-backlog': [57, NOTHING],
   'log-inspect': [120, logRequest('log-inspect')],
   'log-progress': [58, logRequest('log-progress')],
+  'feed-list': [110, FEED_LIST],
+  'feed-read': [111, FEED_READ],
+  'feed-store': [112, FEED_STORE],
+  'feed-share': [113, FEED_SHARE],
+  'feed-list-removals': [114, FEED_LIST_REMOVALS],
   'snapshot-pause': [70, PAUSE_REQUEST],
   'snapshot-take': [71, TAKE_REQUEST],
   'snapshot-resume': [72, RESUME_REQUEST],
@@ -418,6 +434,11 @@ const REPLIES: Formats<Reply> = {
   backlog: [49, record({ hints: VARINT, isRebuilding: indexIn<boolean>([false, true], 'flag') })],
   'log-inspected': [120, logReply('log-inspected')],
   'log-applied': [50, logReply('log-applied')],
+  'feed-listed': [110, FEED_LISTED],
+  'feed-states': [111, FEED_STATES],
+  'feed-stored': [112, NOTHING],
+  'feed-shared': [113, FEED_SHARED],
+  'feed-removals': [114, FEED_REMOVALS],
   'snapshot-logs': [70, LOGS_REPLY],
   'snapshot-confirmed': [71, NOTHING],
   'snapshot-surveyed': [72, SURVEY_REPLY],

@@ -10,6 +10,7 @@ import type { ObjectVersion } from '../causality/siblings.ts';
 import type { VersionVector } from '../causality/version-vector.ts';
 import type { KeyAt } from './addressing.ts';
 import type { ConsensusReply, ConsensusRequest } from './consensus-messages.ts';
+import type { FeedReply, FeedRequest } from './feed-messages.ts';
 import type { NodeDigests } from './hash-tree.ts';
 import type { ListingReply, ListingRequest } from './listing-messages.ts';
 import type { LogReply, LogRequest } from './log-messages.ts';
@@ -110,6 +111,7 @@ export type Request =
   | BacklogRequest
   | UsageRequest
   | LogRequest
+  | FeedRequest
   | SnapshotRequest
   /** Reads the receiver's monotonic clock (quorum/leader-clocks.ts). Reply: `clock`. */
   | { readonly kind: 'read-clock' };
@@ -362,6 +364,7 @@ export type Reply =
   | { readonly kind: 'restored-many'; readonly declined: readonly number[] }
   | UsageReply
   | LogReply
+  | FeedReply
   | SnapshotReply
   | { readonly kind: 'clock'; readonly ms: number }
   | Refused;

@@ -10,6 +10,7 @@ import { EMPTY_OBJECT, type ObjectVersion } from '../causality/siblings.ts';
 import type { StoredObject } from '../causality/stored-object.ts';
 import type { KeyAt, MemberIndex } from '../protocol/addressing.ts';
 import type { ConsensusReply, ConsensusRequest } from '../protocol/consensus-messages.ts';
+import { type FeedRequest, isFeedRequest } from '../protocol/feed-messages.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { PickKeyRequest } from '../protocol/listing-messages.ts';
 import type {
@@ -64,6 +65,7 @@ export interface Services {
   readonly flushes: FlushMember;
   readonly snapshots: SnapshotMember;
   readonly cursors: SavedCursors;
+  readonly feed: { respond(request: FeedRequest, senderNode: number): Promise<Reply> };
   readonly voter: ConsensusVoter;
   readonly topologies: Topologies;
   readonly reservations: { respond(request: ReservationRequest): Reply; backlog(): Reply };
@@ -251,6 +253,7 @@ export class Responder {
       case 'count-keys':
         return admission.run('scan', 0, () => this.#countKeys(request));
       default:
+        if (isFeedRequest(request)) return this.#services.feed.respond(request, senderNode);
         return this.#services.snapshots.respond(request);
     }
   }

@@ -341,6 +341,7 @@ class FaultyDisk implements Disk {
         this.#count(file.name);
         return file.readNow(into, offset);
       },
+      readBlocking: (into, offset) => file.readBlocking(into, offset),
       readLater(offset, length, listener) {
         this.read(offset, length).then(listener, listener);
       },

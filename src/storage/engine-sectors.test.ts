@@ -39,6 +39,7 @@ function withBadSectors(disk: Disk, bad: ReadonlySet<string>, lost: ReadonlySet<
       check(file.name, offset);
       return file.readNow(into, offset);
     },
+    readBlocking: (into, offset) => file.readBlocking(into, offset),
     readLater(offset, length, listener) {
       this.read(offset, length).then(listener, listener);
     },

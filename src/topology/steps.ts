@@ -599,6 +599,7 @@ function next(topology: AgreedTopology, change: Partial<AgreedTopology>): Agreed
   const { closing, definitions, isUpgraded, libraries, partitions, users } = topology;
   const optional = {
     ...(closing && { closing }),
+    ...(topology.consumers && { consumers: topology.consumers }),
     ...(definitions && { definitions }),
     ...(isUpgraded && { isUpgraded }),
   };

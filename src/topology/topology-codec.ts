@@ -8,6 +8,7 @@
 //   definitions    [{ keyspace, since, erasing }, …]; see keyspace-codec.ts
 //   closing        { keyspaces, id, since }, during SWAPDB
 //   quorums, nextQuorums   { keyspace number: { n, copies, r, w }, … }
+//   consumers      [{ id, name, user, database, retentionMs, registeredMs }, …]
 //   users          [{ name, rules }, …]; a deleted user has no rules
 //   libraries      [text, …], one character per byte
 //
@@ -17,6 +18,7 @@ import type { UserRecord } from '../access/user.ts';
 import { badBytes } from '../base/bytes.ts';
 import { asClusterId, asNodeId, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { uniformSpans } from '../base/slot-set.ts';
+import { parseConsumers } from './consumer-records.ts';
 import { parseClosing, parsePins, parseRecords } from './keyspace-codec.ts';
 import type { KeyspaceCopies } from './keyspace-copies.ts';
 import {
@@ -52,6 +54,7 @@ export function encodeTopology(topology: AgreedTopology): Buffer {
     homes,
     nextHomes: moving?.homes,
     closing,
+    consumers: topology.consumers,
     definitions,
     isUpgraded,
     hasTwoPhaseCommit: topology.hasTwoPhaseCommit,
@@ -96,6 +99,7 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
     ...(json.hasTwoPhaseCommit === true && { hasTwoPhaseCommit: true as const }),
     ...parseRecords(json.definitions),
     ...parseClosing(json.closing),
+    ...parseConsumers(json.consumers),
   };
   return { clusterId, epoch, members, placement, voters, wanted, copies, ...definitions };
 

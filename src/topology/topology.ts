@@ -54,6 +54,7 @@ import {
 } from '../ring/preference-list.ts';
 import type { Replication } from '../ring/replica-rule.ts';
 import { type Member, ownersIn } from '../ring/ring.ts';
+import type { ConsumerRecord } from './consumer-records.ts';
 import { copiesOf, type KeyspaceCopies } from './keyspace-copies.ts';
 import {
   applyPins,
@@ -173,6 +174,7 @@ export interface AgreedTopology {
    */
   readonly definitions?: readonly KeyspaceRecord[] | undefined;
   readonly closing?: Closing | undefined;
+  readonly consumers?: readonly ConsumerRecord[] | undefined;
 }
 
 /** Two keyspaces in which no command starts, because they are being swapped (database-swap.ts). */
@@ -217,6 +219,7 @@ export class PlacedTopology implements AgreedTopology {
   readonly local: readonly Keyspace[];
   readonly definitions: readonly KeyspaceRecord[] | undefined;
   readonly closing: Closing | undefined;
+  readonly consumers: readonly ConsumerRecord[] | undefined;
   /** All keyspaces as they are defined, by a record or else by the configuration. */
   readonly configured: readonly Keyspace[];
   /** All keyspaces with the N, R and W that the current layout serves. */
@@ -273,6 +276,7 @@ export class PlacedTopology implements AgreedTopology {
     this.configured = keyspaces;
     this.wanted = topology.wanted;
     this.users = topology.users ?? [];
+    this.consumers = topology.consumers;
     this.libraries = topology.libraries ?? [];
     this.isUpgraded = topology.isUpgraded;
     this.hasTwoPhaseCommit = topology.hasTwoPhaseCommit;

@@ -13,9 +13,10 @@
 
 import { assert } from '../../base/assert.ts';
 import { fanOut } from '../../base/fan-out.ts';
-import type { Slot } from '../../base/ids.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import { sleep } from '../../host/host.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
 import {
   DIGEST_BYTES,
@@ -123,7 +124,16 @@ const IN_SYNC: ComparisonResult = {
  */
 const DATABASE_MISSING: ComparisonResult = { ...IN_SYNC, isComplete: false };
 
+/** Slots that this node is rebuilding, and in which it has all keys of the member. */
+export interface RebuiltSlots {
+  readonly member: MemberIndex;
+  readonly keyspace: KeyspaceNumber;
+  readonly slots: SlotSet;
+}
+
 export class Comparison {
+  /** May copy further state of the slots. If it resolves with false, they are compared again. */
+  beforeRebuilt: ((rebuilt: RebuiltSlots) => Promise<boolean> | undefined) | undefined;
   readonly sharing: SlotSharing;
   readonly syncTimes: SyncTimes;
   readonly handOver: Handover;
@@ -219,6 +229,10 @@ export class Comparison {
     if (watermarks !== undefined)
       await this.handOver.end(compared, watermarks, result.slotsMissingData);
     const inSync = { except: result.slotsMissingData, fromMs, fromSlot, toSlot };
+    const slots = rebuild.slotsGainedBy(keyspace, member, inSync);
+    const copying =
+      slots.size > 0 && this.beforeRebuilt?.({ member, keyspace: keyspace.number, slots });
+    if (copying && !(await copying)) return undefined;
     const recovered = rebuild.noteInSync(keyspace, member, inSync);
     if (result !== DATABASE_MISSING) this.syncTimes.note(compared, result.outOfSync, startedMs);
     return { ...result, recovered };

@@ -141,6 +141,13 @@ export class RebuildState {
     return (this.#progress[number]?.byMember.get(member)?.size ?? 0) > 0;
   }
 
+  /** Returns the slots for which noteInSync() would count this comparison. */
+  slotsGainedBy({ number }: Keyspace, member: MemberIndex, comparison: SyncedSlots): SlotSet {
+    const missing = this.#progress[number]?.byMember.get(member);
+    if (missing === undefined || this.#isTooEarly(comparison.fromMs)) return SlotSet.NONE;
+    return missing.within({ ...ALL_SLOTS, ...comparison }).without(SlotSet.of(comparison.except));
+  }
+
   /**
    * Records that the slots shared with `member` were in sync. The record becomes durable together
    * with the data that filled the slots. Returns the number of slots that were in sync with

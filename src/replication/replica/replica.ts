@@ -484,6 +484,16 @@ export class Replica {
     });
   }
 
+  /**
+   * Makes an absent key appear among the changes of the engine. Throws or rejects with the errors
+   * of Engine.write.
+   */
+  recordRemoval(at: KeyAt): MaybePromise<void> {
+    return this.#withKeyLock(at, (stored) => {
+      if (stored === undefined) this.#engine.write([{ ...at, kind: 'removal', growth: 0 }]);
+    });
+  }
+
   /** Starts to record the writes to the keyspace, or to one of its slots, until endRecord(). */
   beginRecord(keyspace: KeyspaceNumber, onlySlot?: Slot): SlotRecord {
     return this.#writtenSlots.begin(keyspace, onlySlot);

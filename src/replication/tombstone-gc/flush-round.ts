@@ -124,6 +124,8 @@ export class FlushMember {
     const { engine, watermarks, replica } = this.#context;
     const begun = this.#startedFlushes.get(keyspace);
     if (begun?.token !== token) return refused(NOT_BEGUN);
+    // Readers have relied on wasActiveSince(), which gives up on an overdue flush.
+    if (this.#context.clock.monotonicMs() > begun.overdueMs) return refused(OVERDUE);
     this.#startedFlushes.delete(keyspace);
     this.#runningFlushes.add(begun);
     try {
@@ -232,6 +234,7 @@ export class FlushMember {
 }
 
 const NOT_BEGUN = 'another flush has started, or this node has restarted';
+const OVERDUE = 'the last step of the flush has arrived too late';
 const OVERTAKEN = 'a write during the flush may have carried an old value over';
 
 function refused(why: string): Reply {

@@ -21,6 +21,7 @@ const TAGS = [
   { name: 'keys', description: 'Values and their metadata.' },
   { name: 'keyspaces', description: 'Keyspaces and the guarantees that each provides.' },
   { name: 'redis', description: 'Redis commands, in the format of @upstash/redis.' },
+  { name: 'changes', description: 'The change feed and its consumers.' },
   { name: 'cluster', description: 'For probes, dashboards and operators.' },
   { name: 'members', description: 'Adding and removing nodes.' },
   { name: 'repair', description: 'Repair of replicas that differ.' },

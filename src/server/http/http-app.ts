@@ -16,6 +16,7 @@ import { BACKUP_ROUTES } from './backup-routes.ts';
 import { addConsole } from './console-routes.ts';
 import { guardOrigins } from './cross-origin.ts';
 import { DEFINITION_ROUTES } from './definition-routes.ts';
+import { FEED_ROUTES } from './feed/feed-routes.ts';
 import { rejectUnsupportedHeaders } from './keys/key-request.ts';
 import { KEY_ROUTES } from './keys/key-routes.ts';
 import { LIST_ROUTES } from './keys/list-routes.ts';
@@ -152,6 +153,7 @@ async function addRoutes(
   add('cluster', [STATUS_ROUTE, ...SETTING_ROUTES], acceptJson);
   add('redis', [COMMANDS_ROUTE]);
   app.register(async (scope) => addRedisRoutes(scope, shared));
+  add('changes', FEED_ROUTES, acceptJson);
   add('members', MEMBER_ROUTES, acceptJson);
   add('keyspaces', keyspaceRoutes(view.keyspaceFormat), acceptJson);
   add('repair', REPAIR_ROUTES);

@@ -4,6 +4,7 @@
 import type { NodeMetrics } from '../../node/metrics.ts';
 import type {
   Backup,
+  ChangeFeed,
   ClusterInfo,
   ClusterWarning,
   KeyspaceChanges,
@@ -72,6 +73,7 @@ export interface RunningNode {
   served(): ServedRequests;
   warnings(): readonly ClusterWarning[];
   readonly scale: ScaleReport;
+  readonly feed: Pick<ChangeFeed, 'read' | 'consumers'>;
   readonly members: MemberChanges;
   readonly keyspaceChanges: KeyspaceChanges;
   readonly snapshots: Snapshots;

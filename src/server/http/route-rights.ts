@@ -193,7 +193,8 @@ function loginRefused(hasTried: boolean): Problem {
   return new Problem({ status: 401, code: 'LOGIN_REFUSED', message, fix });
 }
 
-function recordDenial(
+/** Adds a denial to the ACL log, and returns its NOT_PERMITTED. */
+export function recordDenial(
   request: FastifyRequest,
   access: AccessControl,
   { account, reason, object }: Pick<Denied, 'reason' | 'object'> & { readonly account: Account },

@@ -95,6 +95,8 @@ interface RouteSpec<Params, Query, Body, Response>
   readonly right?: string;
   /** Whether a GET that requires an administrator is logged, as the other methods are. */
   readonly isLogged?: boolean;
+  /** Whether the handler notices a SWAPDB itself, so that the swap need not wait for it. */
+  readonly followsSwaps?: boolean;
   readonly params?: Params;
   readonly query?: Query;
   readonly headers?: Type.TObject;
@@ -158,7 +160,7 @@ export function route<Params, Query, Body, Response extends BodySchema>(
     const [description, body, headers] = each;
     response[code] = withoutUndefined({ description, headers, ...body });
   }
-  const usesKeyspace = url.includes('/:keyspace/');
+  const usesKeyspace = url.includes('/:keyspace/') && !spec.followsSwaps;
   return (app, tag, shared) => {
     app.route({
       method,

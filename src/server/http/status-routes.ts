@@ -64,7 +64,7 @@ export type StatusPage = ReturnType<typeof statusPage>;
 function statusPage(node: RunningNode, view: NodeView) {
   const { name, security } = view;
   const status = node.cluster.status();
-  const { engine, sync, slotsRebuilding } = node.metrics();
+  const { consumers, engine, sync, slotsRebuilding } = node.metrics();
   const { moves, partitions } = node.members.report();
   const names = new Map(status.members.map(({ id, name }) => [id, name]));
   return {
@@ -91,5 +91,6 @@ function statusPage(node: RunningNode, view: NodeView) {
     moves,
     partitions,
     scale: node.scale,
+    consumers,
   };
 }

@@ -239,6 +239,15 @@ const NODE_ROWS = defineMetrics((_, node) => node, {
     'Keyspace slots that cannot be purged because a node is down, by node.',
     (node) => mapValues(node.purgeWaits, (slots) => slots),
   ],
+  'kvorum_consumer_lag_seconds{consumer}': [
+    'Time since the changes that a consumer of the feed, or a backup, has last confirmed.',
+    ({ consumers }) => Object.fromEntries(consumers.map((each) => [each.name, each.lagSeconds])),
+  ],
+  'kvorum_consumer_retention_seconds{consumer}': [
+    'The lag at which a consumer is removed.',
+    ({ consumers }) =>
+      Object.fromEntries(consumers.map((each) => [each.name, each.retentionSeconds])),
+  ],
   'kvorum_objects_grown_total{what}': [
     'Objects that grew too large: many siblings, a long context, or a truncated context.',
     ({ objects }) => ({

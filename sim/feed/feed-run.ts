@@ -1,0 +1,130 @@
+// A simulation run in which consumers follow the change feed under random faults and changes of
+// membership. Each database has a consumer that reads all the time and often crashes, and a
+// consumer that is away during the faults. In the end each copy must equal its database.
+
+import { isDeepStrictEqual } from 'node:util';
+import { KvorumError } from '../../src/base/errors.ts';
+import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { DiskLossGuard } from '../faults/disk-loss-guard.ts';
+import { describeFaults, generateFaultProfile } from '../faults/fault-profile.ts';
+import { Faults } from '../faults/faults.ts';
+import { DiskInspector } from '../oracles/disk-inspector.ts';
+import { History } from '../oracles/history.ts';
+import { RedisCluster } from '../redis/redis-cluster.ts';
+import { EXCLUDED, type SerialRunOptions, waitUntilRebuilt } from '../redis/serial-run.ts';
+import { SMALL_STORAGE } from '../redis/tree-run.ts';
+import { sendDueRequests, watchProgress } from '../redis/workload.ts';
+import { Coverage } from '../runs/coverage.ts';
+import { compareAll, deliverHints, waitForPurge, waitForRecovery } from '../runs/recovery.ts';
+import type { Report } from '../runs/scenario.ts';
+import { SimWorld } from '../world/sim-host.ts';
+import { FeedConsumer } from './feed-consumer.ts';
+import { DATABASES, FeedWorkload } from './feed-workload.ts';
+
+/** Removals must reach the last level of the tables within a run. */
+export const COMPACTING_STORAGE = { ...SMALL_STORAGE, memtableBytesMax: 24 * 1024 };
+const FILL_MS = 1_500;
+const FAULTS_MS = 8_000;
+const CRASH_CHANCE = 0.2;
+
+/** In the report, `reads` counts the pages that were requested during the faults. */
+export async function runFeed(seed: number, options: SerialRunOptions = {}): Promise<Report> {
+  const coverage = new Coverage();
+  const world = new SimWorld(seed, { hear: (line) => coverage.addLogLine(line) });
+  const random = world.random.fork('scenario');
+  const profile = { ...generateFaultProfile(random), ...options.faultProfile, ...EXCLUDED };
+  const cluster = await RedisCluster.started(world, options.nodes ?? random.pick([3, 4, 5, 6]), {
+    keyspaces: [DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE],
+    storage: random.chance(0.7) ? COMPACTING_STORAGE : {},
+    onEnd: (node, name) => {
+      coverage.addMetrics(node.metrics());
+      if (node.metrics().slotsRebuilding > 0) lossGuard.noteRebuilding(name);
+    },
+  });
+  const progress = watchProgress(cluster);
+  const history = new History();
+  const parts = { world, cluster, history, inspector: new DiskInspector(cluster, history) };
+  const lossGuard: DiskLossGuard = new DiskLossGuard(parts);
+  const faults = new Faults({ ...parts, lossGuard, dataCenters: undefined }, profile);
+  const workload = new FeedWorkload(cluster);
+  const createConsumers = (kind: string) => {
+    return DATABASES.map(
+      (database) => new FeedConsumer(cluster, { name: kind + database, database }),
+    );
+  };
+  const eager = createConsumers('eager');
+  const consumers = [...eager, ...createConsumers('absent')];
+  const pages = { reads: 0, readsFailed: 0 };
+  const follow = async (consumer: FeedConsumer, isFinished: () => boolean) => {
+    while (!isFinished()) {
+      pages.reads += 1;
+      const linesMax = random.chance(CRASH_CHANCE) ? random.between(0, 5) : undefined;
+      await consumer.readPage(random.pick(cluster.names), linesMax).catch((error) => {
+        if (!(error instanceof KvorumError)) throw error;
+        pages.readsFailed += 1;
+      });
+      await world.sleep(random.between(0, 200));
+    }
+  };
+  const endsAt = (endMs: number) => () => world.nowMs >= endMs;
+  const findings: string[] = [];
+  try {
+    await world.settle(workload.run(endsAt(world.nowMs + FILL_MS)));
+    for (const consumer of consumers) await world.settle(consumer.catchUp('n1'));
+    faults.start();
+    const isFinished = endsAt(world.nowMs + FAULTS_MS);
+    const running = Promise.all([
+      workload.run(isFinished),
+      ...eager.map((each) => follow(each, isFinished)),
+    ]);
+    await world.runFor(FAULTS_MS);
+    await world.settle(Promise.all([faults.stop(), running]));
+    const nodes = { world, cluster, history, names: cluster.names };
+    await waitForRecovery(nodes);
+    await faults.moves.settle();
+    await waitUntilRebuilt(nodes);
+    await deliverHints(nodes);
+    await compareAll(nodes);
+    await waitForPurge(nodes);
+    await progress.waitUntilDue();
+    for (const consumer of consumers) {
+      await world.settle(consumer.catchUp(random.pick(cluster.names)));
+      const expected = await world.settle(workload.readDatabase(consumer.request.database));
+      findings.push(...compareCopy(consumer, expected));
+    }
+    await sendDueRequests(cluster, progress, [workload]);
+    await world.settle(cluster.closeAll());
+  } catch (error) {
+    findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
+  }
+  findings.push(...consumers.flatMap((each) => each.findings));
+  findings.push(...history.violations, ...progress.findings());
+  return {
+    seed,
+    hash: world.traceHash(),
+    faultProfile: describeFaults(profile),
+    findings,
+    nodes: cluster.names.length,
+    acknowledged: workload.counts.acknowledged,
+    writes: workload.counts.sent,
+    progress: progress.counts(),
+    ...pages,
+    sessionReads: 0,
+    inspections: 0,
+    faults: faults.counts,
+    coverage: coverage.counts,
+    events: world.eventCount(),
+    virtualMs: world.nowMs,
+    tail: findings.length === 0 ? [] : world.traceLines(),
+  };
+}
+
+function compareCopy({ copy, request }: FeedConsumer, expected: Map<string, string[]>): string[] {
+  const show = (values: string[] = []) => `[${values.map((value) => value.slice(0, 20))}]`;
+  return [...new Set([...copy.keys(), ...expected.keys()])]
+    .filter((key) => !isDeepStrictEqual(copy.get(key), expected.get(key)))
+    .map((key) => {
+      const states = `${show(copy.get(key))} instead of ${show(expected.get(key))}`;
+      return `feed copy differs: ${request.name} has ${key} = ${states}`;
+    });
+}

@@ -1,0 +1,105 @@
+// What a cursor of the change feed survives, how long it does, and a run under random faults.
+
+import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
+import { test } from 'node:test';
+import { START_GRACE_MS } from '../../src/node/feed/consumers.ts';
+import { RELEASE_DELAY_MS } from '../../src/node/feed/retention.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
+import { membersFrom } from '../redis/test-page-scenario.ts';
+import { COMPACTING_STORAGE, runFeed } from './feed-run.ts';
+import { beginFeed } from './test-feed-scenario.ts';
+
+const ONE_REPLICA = { keyspaces: [{ ...DEFAULT_KEYSPACE, n: 1, r: 1, w: 1 }] };
+
+for (const seed of seedsFrom(1, 1)) {
+  test(`a copy from the feed equals its keyspace after faults, seed ${seed}`, async () => {
+    const { findings, reads, readsFailed } = await runFeed(seed, { nodes: 3 });
+    deepEqual(findings, [], `replay: npm run sim -- --feed --nodes 3 --seed ${seed}`);
+    ok(reads > readsFailed, 'no page has succeeded during the faults');
+  });
+}
+
+test('a delete outlasts its purge, compactions and a restart', async () => {
+  const { scenario, world, consumer, read, deleteAndPurge } = await beginFeed(1, {
+    storage: COMPACTING_STORAGE,
+  });
+  await deleteAndPurge();
+  for (const key of membersFrom(0, 30, 8)) await scenario.send('n1', 'SET', key, 'v'.repeat(4_000));
+  await world.runFor(1_000);
+  await scenario.crash('n1');
+  await scenario.start('n1');
+  equal((await read('n1')).length, 31);
+  ok(!consumer.copy.has('gone'));
+});
+
+test('a purged delete moves with its slot, and the move deletes nothing', async () => {
+  const { consumer, expectCopy, deleteAndPurge, replace } = await beginFeed(1, ONE_REPLICA);
+  await deleteAndPurge();
+  await replace('n1', 'n2');
+  await expectCopy('n2', { kept: 'old' });
+  deepEqual(consumer.resets, ['start']);
+});
+
+test('a cursor continues after a lost disk', async () => {
+  const { scenario, cluster, world, consumer, expectCopy, deleteAndPurge } = await beginFeed();
+  await deleteAndPurge();
+  await scenario.crash('n1');
+  world.node('n1').wipeDisk();
+  await scenario.start('n1');
+  while (!cluster.isRebuilt()) await world.runFor(200);
+  await scenario.crash('n2');
+  await expectCopy('n1', { kept: 'old' });
+  deepEqual(consumer.resets, ['start']);
+});
+
+test('the copy begins again if the only replica returns to an earlier disk', async () => {
+  const { scenario, world, consumer, expectCopy } = await beginFeed(1);
+  const { directory } = world.node('n1');
+  const earlier = directory.backup();
+  await scenario.send('n1', 'SET', 'lost', 1);
+  await expectCopy('n1', { kept: 'old', gone: 'old', lost: '1' });
+  await scenario.crash('n1');
+  directory.restore(earlier);
+  await scenario.start('n1');
+  await expectCopy('n1', { kept: 'old', gone: 'old' });
+  deepEqual(consumer.resets, ['start', 'data-loss']);
+});
+
+test('a large slot is sent in pages, each key once, and then only its changes', async () => {
+  const { scenario, world, consumer, read } = await beginFeed(1);
+  const keys = membersFrom(0, 2_500, 8).map((key) => `{tag}${key}`);
+  await scenario.sendAll(
+    'n1',
+    keys.map((key) => ['SET', key, 'old']),
+  );
+  equal(await world.settle(consumer.readPage('n1')), false);
+  equal(consumer.copy.size, 1_002);
+  // The pass is beyond this key. The restart also moves the listing from the tail to a scan.
+  await scenario.send('n1', 'SET', keys[0] as string, 'new');
+  await scenario.crash('n1');
+  await scenario.start('n1');
+  equal((await read('n1')).length, 1_501);
+  deepEqual(consumer.copy.get(keys[0] as string), ['new']);
+});
+
+test('an earlier cursor expires at the release, and the last at the retention', async () => {
+  const retentionMs = RELEASE_DELAY_MS + 60_000;
+  const options = { purgePauseMs: 60_000, antiEntropyMs: 60_000 };
+  const { scenario, world, consumer, nodeOf, read } = await beginFeed(1, options, { retentionMs });
+  const earlier = consumer.cursor;
+  await read('n1');
+  const latest = consumer.cursor;
+  await world.runFor(RELEASE_DELAY_MS + 30_000);
+  await scenario.crash('n1');
+  await scenario.start('n1');
+  ok((nodeOf('n1').metrics().consumers[0]?.lagSeconds ?? 0) > RELEASE_DELAY_MS / 1000);
+  consumer.cursor = earlier;
+  await rejects(read('n1'), { code: 'CURSOR_EXPIRED' });
+  consumer.cursor = latest;
+  await world.settle(consumer.readPage('n1'));
+  await world.runFor(START_GRACE_MS + 30_000);
+  await rejects(read('n1'), { code: 'CURSOR_EXPIRED' });
+  deepEqual(nodeOf('n1').metrics().consumers, []);
+  equal(nodeOf('n1').feed.retention.retainedSince(DEFAULT_KEYSPACE.number), undefined);
+});

@@ -1,0 +1,35 @@
+// What the parts of the change feed share, and how they reach the members.
+
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { Merger } from '../../merge/merger.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { PeerResponse } from '../../protocol/cluster-view.ts';
+import type { FeedRequest } from '../../protocol/feed-messages.ts';
+import type { ReplicationContext } from '../../replication/replica/context.ts';
+import type { ChunkPage } from '../../replication/scan/collection-parts.ts';
+import type { FlushMember } from '../../replication/tombstone-gc/flush-round.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import type { Controller } from '../control/controller.ts';
+
+export interface FeedDependencies {
+  readonly map: ClusterMap;
+  readonly merger: Merger;
+  readonly flushes: FlushMember;
+  /** The node, which is not fully constructed before it opens. */
+  readonly node: {
+    readonly changeTopology: Controller['change'];
+    readonly backup: { chunk(keyspace: KeyspaceNumber, cursor: Buffer): Promise<ChunkPage> };
+  };
+}
+
+export interface FeedContext extends ReplicationContext, FeedDependencies {
+  /** Sends a request to any member, including this node. Never rejects. */
+  send(member: MemberIndex, request: FeedRequest): Promise<PeerResponse>;
+}
+
+/** Returns this node, and the live members that know the feed. */
+export function listReachable({ map, peers }: FeedContext): MemberIndex[] {
+  return map.present.filter((member) => {
+    return member === map.self || (map.isAlive(member) && peers.supports(member, 'change-feed'));
+  });
+}

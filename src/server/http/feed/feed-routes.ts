@@ -1,0 +1,131 @@
+// Routes that read the change feed of a keyspace, and list and remove its consumers.
+
+import Type from 'typebox';
+import { ChangesRequest, ConsumersResponse, type JsonBytes } from '../../../api/feed.ts';
+import { text } from '../../../api/schema.ts';
+import { databaseOf } from '../../../node/store.ts';
+import { badRequest, Problem } from '../problem.ts';
+import { onResponseFinished } from '../request-memory.ts';
+import { sendPieces } from '../response-body.ts';
+import { KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
+import { accountOf, recordDenial } from '../route-rights.ts';
+import { formatChanges } from './change-lines.ts';
+
+const LINES_TYPE = 'application/x-ndjson';
+/** The feed shows what these commands show, one for each type. */
+const VALUE_COMMANDS = ['get', 'hgetall', 'lrange', 'smembers', 'zrange', 'xrange'];
+const BODY_BYTES_MAX = 512 * 1024;
+const PREFIX_BYTES_MAX = 16 * 1024;
+/** Up to this size a page is complete before it is sent, so that a failure has a status. */
+const HELD_BYTES_MAX = 1024 * 1024;
+/** A client that reads nothing for this long loses its connection, and with it its spool. */
+const STALL_MS = 5 * 60_000;
+
+const ConsumerName = Type.Object({ name: text('The name of the consumer.') });
+
+export const FEED_ROUTES = [
+  route('POST /v1/keyspaces/:keyspace/changes', {
+    id: 'readChanges',
+    summary: 'Read the latest states of the changed keys, one page at a time',
+    description:
+      'A line is a key as in an export, a key with `deleted`, or a `reset`, after which all keys ' +
+      'follow. The last line has the next `cursor`; without it, repeat the request.',
+    right: 'scan',
+    followsSwaps: true,
+    params: KeyspaceParams,
+    body: ChangesRequest,
+    bodyLimit: BODY_BYTES_MAX,
+    returns: ['JSON lines.', { content: { [LINES_TYPE]: { schema: text() } } }],
+    problems: {
+      ...NO_KEYSPACE,
+      409: 'A member runs a release without the change feed.',
+      410: 'The cursor has expired. Start without a cursor.',
+    },
+    run({ node, view, keyspace, body, request, reply, shared }) {
+      const { values: hasValues = true, from = 'copy', waitMs = 0, retentionSeconds } = body;
+      const account = accountOf(request);
+      const database = databaseOf(keyspace);
+      const keyspaces = [database];
+      const commands = hasValues ? VALUE_COMMANDS : ['scan'];
+      const authorize = () => {
+        const object = commands.find((command) => account.rights.denial({ command, keyspaces }));
+        if (object === undefined) return account.rights;
+        throw recordDenial(request, view.resp.info.access, { account, reason: 'command', object });
+      };
+      let rights = authorize();
+      const events = node.feed.read({
+        name: body.consumer,
+        user: account.name,
+        database,
+        retentionMs: retentionSeconds && 1000 * retentionSeconds,
+        cursor: body.cursor,
+        from,
+        waitMs,
+        prefix: parsePrefix(body.prefix ?? ''),
+        hasValues,
+        mayRead(key) {
+          // The user may have changed while the request was waiting.
+          if (rights !== account.rights) rights = authorize();
+          const keys = [{ key, reads: true, writes: false }];
+          return commands.every((command) => !rights.denial({ command, keys, keyspaces }));
+        },
+        isCancelled: () => request.socket.destroyed || view.stage() === 'stopping',
+      });
+      const batches = formatChanges(events, {
+        keyspace: keyspace.name,
+        hasValues,
+        spools: view.resp.spools,
+      });
+      reply.raw.setTimeout(STALL_MS, () => reply.raw.destroy());
+      // The response is over, so nobody could be told that its spool has failed to close.
+      onResponseFinished(reply, () => void batches.return().catch(() => undefined));
+      return sendPieces(reply, { type: LINES_TYPE, batches, heldBytesMax: HELD_BYTES_MAX }, shared);
+    },
+  }),
+  route('GET /v1/consumers', {
+    id: 'listConsumers',
+    summary: 'List the consumers of changes, with their lag',
+    right: 'info',
+    returns: ['All consumers of the cluster.', ConsumersResponse],
+    run: ({ node }) => ({ consumers: node.feed.consumers.list() }),
+  }),
+  route('DELETE /v1/consumers/:name', {
+    id: 'removeConsumer',
+    summary: 'Remove a consumer, which frees its space and ends its cursors',
+    description:
+      'The user who has registered the consumer may remove it, and so may an administrator.',
+    right: 'login',
+    params: ConsumerName,
+    returns: ['The consumer is removed.', ConsumerName],
+    problems: { 404: 'There is no such consumer.' },
+    async run({ node, view, params, request, shared }) {
+      const consumer = node.feed.consumers.find(params.name);
+      if (consumer === undefined) {
+        const message = `there is no consumer "${params.name}"`;
+        const fix = '"kvorum status" and GET /v1/consumers list the consumers.';
+        throw new Problem({ status: 404, code: 'NO_SUCH_CONSUMER', message, fix });
+      }
+      const account = accountOf(request);
+      if (consumer.user !== account.name && !account.rights.isAdmin) {
+        throw recordDenial(request, view.resp.info.access, {
+          account,
+          reason: 'command',
+          object: '@admin',
+        });
+      }
+      await node.feed.consumers.remove(consumer.id);
+      shared.log.info('consumer removed', { name: consumer.name, by: account.name });
+      return params;
+    },
+  }),
+];
+
+/** Throws BAD_REQUEST. */
+function parsePrefix(prefix: JsonBytes): Buffer {
+  const isText = typeof prefix === 'string';
+  const bytes = isText ? Buffer.from(prefix) : Buffer.from(prefix.base64, 'base64');
+  const isExact = isText ? prefix.isWellFormed() : bytes.toString('base64') === prefix.base64;
+  if (isExact && bytes.length <= PREFIX_BYTES_MAX) return bytes;
+  const fix = `Send up to ${PREFIX_BYTES_MAX} bytes, as text or as {"base64":"…"} with padding.`;
+  throw badRequest('the prefix is malformed or too long', fix);
+}
