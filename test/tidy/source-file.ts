@@ -33,7 +33,8 @@ export interface Finding {
   readonly rule: string;
 }
 
-const IMPORT = /\b(?:import|export)\s(type\s)?[^;'"]*?\bfrom\s*['"]([^'"\n]+)['"]/g;
+/** A match must not begin in a line comment, from where it would swallow the next import. */
+const IMPORT = /\b(?:import|export)(?<!\/\/.*)\s(type\s)?[^;'"]*?\bfrom\s*['"]([^'"\n]+)['"]/g;
 /** Matches `import 'x'` and `import('x')`. */
 const BARE_IMPORT = /\bimport\s*\(?\s*()['"]([^'"\n]+)['"]/g;
 /** URL of a module for a worker thread, which counts as an import. */
