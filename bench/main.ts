@@ -25,6 +25,7 @@ import { soak } from './cluster/soak.ts';
 import { USAGE as COST_USAGE, run as cost } from './cost/cost.ts';
 import { run as engine } from './engine/engine.ts';
 import { run as filters } from './filters.ts';
+import { run as follow } from './follow.ts';
 import { run as gossip } from './gossip.ts';
 import { run as idle } from './idle.ts';
 import { describeMachine } from './machine.ts';
@@ -75,6 +76,11 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
     run: backup,
     summary: 'the time of a backup and an export, and the pause of writers',
     usage: '[--keys 520000] [--nodes 3] [--snapshots 20]',
+  },
+  follow: {
+    run: follow,
+    summary: 'the rate, cutover time and memory of an import that follows Valkey',
+    usage: '[--keys 1000000] [--commands 300000] [--nodes 3]',
   },
   restart: { run: restart, summary: 'the time from kill -9 to the first reply' },
   engine: { run: engine, summary: 'the storage engine compared with LevelDB, LMDB and RocksDB' },

@@ -1,10 +1,10 @@
 // `kvorum import` loads keys into a cluster from a file of `kvorum export`, from the RDB or
 // append-only files of a Redis server, or from a running server. It reads the whole source first,
 // and writes nothing if the source is invalid. Exit code 0 means that everything in the source was
-// imported.
+// imported. The modes --follow, --cutover and --check are in import/.
 
-import { createSecureContext } from 'node:tls';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
+import { type LiveSource, resolveAddress } from '../admin/follow/source-primaries.ts';
 import { formatInteger, Progress } from '../admin/progress.ts';
 import { prepareCollection } from '../admin/transfer/collection-writer.ts';
 import type { Entry } from '../admin/transfer/entry.ts';
@@ -14,19 +14,17 @@ import { ImportPlan, isExpiredKey } from '../admin/transfer/import-plan.ts';
 import { ImportReport } from '../admin/transfer/import-report.ts';
 import { ImportTarget } from '../admin/transfer/import-target.ts';
 import { writeLibraries } from '../admin/transfer/library-writer.ts';
-import { readLiveSource } from '../admin/transfer/redis-source.ts';
+import { type NamedKey, readLiveSource } from '../admin/transfer/redis-source.ts';
 import { SourceContent } from '../admin/transfer/source-content.ts';
-import { isUrl, parseSourceUrl } from '../admin/transfer/source-url.ts';
 import { findSurplusKeys, type Surplus } from '../admin/transfer/surplus-keys.ts';
-import { loadTrustedAuthorities } from '../admin/trusted-certificates.ts';
-import { badOption, messageOf } from '../base/errors.ts';
-import type { TlsTrust } from '../client/open-socket.ts';
-import { parseTimeoutMs } from '../config/node-setting.ts';
+import { badOption } from '../base/errors.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
-import { readAuthorities, readTlsFile } from '../host/tls-files.ts';
 import { EXIT, exitBySignal } from './exit-code.ts';
+import { runCheck } from './import/check.ts';
+import { EXPIRY_MARGIN, type FollowFlags, runCutover, runFollow } from './import/follow.ts';
+import { parseLiveSource, type SourceFlags } from './import/live-source.ts';
 import { printDryRun, printResult } from './import-summary.ts';
-import { addKeyOptions, type KeyFlags, resolveDestination } from './key-command.ts';
+import { addKeyOptions, resolveDestination } from './key-command.ts';
 import { printNote } from './output.ts';
 
 const HELP = `
@@ -37,20 +35,24 @@ Examples:
   $ kvorum import keys.jsonl                     what kvorum export has written
   $ redis-cli --rdb - | kvorum import
 
-Existing keys are not changed, so an import can be stopped and repeated.
+Moving from a live server (kvorum docs migration):
+  $ kvorum import redis://10.0.0.5 --follow      copy it, and keep applying its writes
+  $ kvorum import redis://10.0.0.5 --check       list the differences
+  $ kvorum import redis://10.0.0.5 --cutover     after its writers have stopped
+
+By default, existing keys are not changed, so an import can be stopped and repeated.
 Exit code 0 means that everything arrived, and ${EXIT.partial} that the output names what did not.
 Databases of Redis become the keyspaces with their numbers: kvorum keyspace list.
 KVORUM_URL is the default for --url.`;
 
-interface ImportFlags extends KeyFlags {
+interface ImportFlags extends FollowFlags, SourceFlags {
   readonly overwrite?: boolean;
-  readonly mirror?: boolean;
   readonly skipUnsupported?: boolean;
   readonly dryRun?: boolean;
   readonly report?: string;
-  readonly sourceCa?: string;
-  readonly sourceCert?: string;
-  readonly sourceKey?: string;
+  readonly follow?: boolean;
+  readonly cutover?: boolean;
+  readonly check?: boolean;
 }
 
 interface Job {
@@ -63,6 +65,11 @@ interface Job {
 
 export function defineImport(command: Command): void {
   const source = 'a file, a directory or redis://host:port/database; without it standard input';
+  const follow = new Option('--follow', 'keep applying the changes of the source');
+  const cutover = new Option('--cutover', 'wait until --follow has applied everything, and end it');
+  const check = new Option('--check', 'compare types, values and expiries, and write nothing');
+  const ofSingleImport = ['overwrite', 'skipUnsupported', 'dryRun'];
+  const append = (url: string, earlier: readonly string[] = []) => [...earlier, url];
   addKeyOptions(command, '30s')
     .argument('[source]', source, '-')
     .option('--overwrite', 'replace the values of existing keys')
@@ -70,6 +77,14 @@ export function defineImport(command: Command): void {
     .option('--skip-unsupported', 'skip values of modules and other data that Kvorum cannot store')
     .option('--dry-run', 'read everything and write nothing')
     .option('--report <file>', 'write the outcome for each key to a file, as JSON lines')
+    .addOption(follow.conflicts([...ofSingleImport, 'report']))
+    .addOption(cutover.conflicts([...ofSingleImport, 'report', 'mirror', 'follow']))
+    .addOption(check.conflicts([...ofSingleImport, 'mirror', 'follow', 'cutover']))
+    .option(
+      '--expiry-margin <duration>',
+      `how long --follow may stall without a new snapshot (${EXPIRY_MARGIN})`,
+    )
+    .option('--sentinel <url>', 'a sentinel that knows the source redis://NAME; repeatable', append)
     .option('--source-ca <file>', 'PEM file with the authority of a rediss:// source (--ca)')
     .option('--source-cert <file>', 'PEM file with a client certificate for a rediss:// source')
     .option('--source-key <file>', 'PEM file with the key of that certificate')
@@ -78,6 +93,19 @@ export function defineImport(command: Command): void {
 }
 
 async function runImport(from: string, flags: ImportFlags): Promise<void> {
+  const server = await parseLiveSource(from, flags);
+  if (server !== undefined && flags.follow) return await runFollow(server, flags);
+  if (flags.expiryMargin !== undefined) {
+    throw badOption('--expiry-margin applies only to following a server', 'Remove it.');
+  }
+  if (server !== undefined && flags.cutover) return await runCutover(server, flags);
+  if (flags.follow || flags.cutover) {
+    throw badOption('the source is not a running server', 'Write it as redis://HOST:PORT.');
+  }
+  await importOnce(from, server, flags);
+}
+
+async function importOnce(from: string, server: LiveSource | undefined, flags: ImportFlags) {
   const { keyspace, addresses: nodes, ...options } = await resolveDestination(flags);
   const progress = new Progress('read');
   const content = new SourceContent((keys) => progress.show({ keys }));
@@ -85,10 +113,17 @@ async function runImport(from: string, flags: ImportFlags): Promise<void> {
   const isMirror = flags.mirror === true;
   const overwrites = flags.overwrite === true || isMirror;
   try {
-    await readSource(from, content, flags).finally(() => progress.end());
+    const reading = server === undefined ? readFile(from, content) : readServer(server, content);
+    await reading.finally(() => progress.end());
     for (const note of content.notes) printNote(note);
     if (content.gap !== undefined) printNote(`${content.name} may be incomplete: ${content.gap}.`);
-    const plan = await ImportPlan.make(content, target, { keyspace, compares: overwrites });
+    const compares = overwrites || flags.check === true;
+    const plan = await ImportPlan.make(content, target, { keyspace, compares });
+    if (flags.check) {
+      const coversAllDatabases = server !== undefined && !(keyspace ?? content.database);
+      const readAgain = server && readServer.bind(undefined, server);
+      return await runCheck({ content, plan, target, coversAllDatabases, readAgain }, flags);
+    }
     if (flags.skipUnsupported !== true) plan.refuseOmissions(content);
     if (isMirror) refuseUnsafeMirror(content, plan);
     // Like Redis, an import ignores a truncated tail. Unlike Redis, it reports the result as
@@ -106,35 +141,14 @@ async function runImport(from: string, flags: ImportFlags): Promise<void> {
   }
 }
 
-async function readSource(from: string, content: SourceContent, flags: ImportFlags): Promise<void> {
-  const url = isUrl(from) ? parseSourceUrl(from) : undefined;
-  if (url?.isEncrypted !== true && (flags.sourceCa ?? flags.sourceCert ?? flags.sourceKey)) {
-    throw badOption('certificates are given for a source without TLS', 'Write rediss://HOST:PORT.');
-  }
-  if (url !== undefined) {
-    const tls = url.isEncrypted ? await readSourceTls(flags) : undefined;
-    return readLiveSource(url, content, { tls, timeoutMs: parseTimeoutMs(flags.timeout) });
-  }
-  if (from !== '-' || !process.stdin.isTTY) return readFileSource(from, content);
-  throw badOption('there is nothing to import', 'Name a file: kvorum import dump.rdb');
+async function readServer(source: LiveSource, content: SourceContent, keys?: readonly NamedKey[]) {
+  const url = { ...source.url, address: await resolveAddress(source) };
+  await readLiveSource(url, content, { ...source, keys });
 }
 
-async function readSourceTls({ sourceCa, sourceCert, sourceKey }: ImportFlags): Promise<TlsTrust> {
-  const ca = await (sourceCa
-    ? readAuthorities({ path: sourceCa, from: '--source-ca' })
-    : loadTrustedAuthorities());
-  if (sourceCert === undefined && sourceKey === undefined) return { ca };
-  if (sourceCert === undefined)
-    throw badOption('--source-key is given without a certificate', 'Add --source-cert.');
-  const cert = await readTlsFile({ path: sourceCert, from: '--source-cert' });
-  const key = sourceKey ? await readTlsFile({ path: sourceKey, from: '--source-key' }) : cert;
-  try {
-    createSecureContext({ cert, key });
-  } catch (error) {
-    const fix = 'Give the certificate and its unencrypted key (--source-key) as PEM files.';
-    throw badOption(`the client certificate cannot be used: ${messageOf(error)}`, fix, error);
-  }
-  return { ca, cert, key };
+async function readFile(from: string, content: SourceContent): Promise<void> {
+  if (from !== '-' || !process.stdin.isTTY) return await readFileSource(from, content);
+  throw badOption('there is nothing to import', 'Name a file: kvorum import dump.rdb');
 }
 
 function refuseUnsafeMirror(content: SourceContent, plan: ImportPlan): void {

@@ -11,7 +11,7 @@ import { ReplayedKeys } from './replayed-keys.ts';
 import { LIBRARY_BYTES_MAX, type SourceContent } from './source-content.ts';
 
 const HANDLERS: ReadonlyMap<string, Handler> = new Map(Object.entries(KEY_COMMANDS));
-const WITHOUT_EFFECT = new Set(['ping', 'publish', 'spublish', 'script', 'replconf']);
+export const WITHOUT_EFFECT = new Set(['ping', 'publish', 'spublish', 'script', 'replconf']);
 
 /**
  * Maximum size of a queued transaction. A larger transaction is applied before its EXEC is read and
@@ -77,7 +77,7 @@ export class AofReplay {
     const { name } = command;
     const handler = HANDLERS.get(name) ?? findDataHandler(command);
     if (handler) handler(command, this.#keys);
-    else if (name === 'function') this.#changeLibraries(command);
+    else if (name === 'function') changeLibraries(this.#content, command);
     else if (name.startsWith('ft.'))
       this.#content.omissions.add('search command', command.bytes(0));
     else if (!WITHOUT_EFFECT.has(name)) {
@@ -89,18 +89,18 @@ export class AofReplay {
     }
     this.#content.countKey();
   }
+}
 
-  #changeLibraries(command: LoggedCommand): void {
-    const content = this.#content;
-    const action = command.keyword(1);
-    if (action === 'load') content.addLibrary(command.bytes(Math.max(2, command.words.length - 1)));
-    else if (action === 'delete') content.deleteLibrary(command.bytes(2).toString('latin1'));
-    else if (action === 'flush') content.deleteAllLibraries();
-    else if (action === 'restore') {
-      const libraries = parseDumpedLibraries(command.bytes(2), LIBRARY_BYTES_MAX);
-      if (libraries === 'seal' || libraries === 'content') throw command.malformed();
-      if (command.keyword(3) === 'flush') content.deleteAllLibraries();
-      for (const code of libraries === 'size' ? [undefined] : libraries) content.addLibrary(code);
-    } else throw command.malformed();
-  }
+/** Applies a FUNCTION command to the libraries of a source. */
+export function changeLibraries(content: SourceContent, command: LoggedCommand): void {
+  const action = command.keyword(1);
+  if (action === 'load') content.addLibrary(command.bytes(Math.max(2, command.words.length - 1)));
+  else if (action === 'delete') content.deleteLibrary(command.bytes(2).toString('latin1'));
+  else if (action === 'flush') content.deleteAllLibraries();
+  else if (action === 'restore') {
+    const libraries = parseDumpedLibraries(command.bytes(2), LIBRARY_BYTES_MAX);
+    if (libraries === 'seal' || libraries === 'content') throw command.malformed();
+    if (command.keyword(3) === 'flush') content.deleteAllLibraries();
+    for (const code of libraries === 'size' ? [undefined] : libraries) content.addLibrary(code);
+  } else throw command.malformed();
 }

@@ -44,7 +44,7 @@ export async function writeLibraries(
   return loaded;
 }
 
-async function readLibrary(target: ImportTarget, name: string): Promise<Buffer | undefined> {
+export async function readLibrary(target: ImportTarget, name: string): Promise<Buffer | undefined> {
   const words = ['FUNCTION', 'LIST', 'WITHCODE', 'LIBRARYNAME', name];
   const reply = await target.sendToAny({ words, isRead: true });
   const libraries = reply as readonly ReadonlyMap<RespValue, RespValue>[];

@@ -107,7 +107,7 @@ function* peek(input: ByteInput): Reading<string> {
 }
 
 /** Reads one command. Returns undefined for an annotation, such as a timestamp. */
-function* readCommand(input: ByteInput): Reading<Buffer[] | undefined> {
+export function* readCommand(input: ByteInput): Reading<Buffer[] | undefined> {
   if ((yield* peek(input)) === '#') {
     yield* input.line(LINE_BYTES_MAX);
     return undefined;

@@ -31,7 +31,14 @@ const PAGED_NOTE =
   'Some collections were read in several steps. Their copies are exact only if no client changed ' +
   'them meanwhile.';
 
+export interface NamedKey {
+  readonly database: string;
+  readonly key: Buffer;
+}
+
 interface LiveOptions {
+  /** The only keys to read, from Redis 7 or later. */
+  readonly keys?: readonly NamedKey[];
   readonly tls: TlsTrust | undefined;
   readonly timeoutMs: number;
 }
@@ -46,7 +53,8 @@ export async function readLiveSource(
   content.name = url.address;
   content.database = url.database;
   try {
-    await new LiveReader(servers, content).read(url.address);
+    const reader = new LiveReader(servers, content);
+    await (options.keys ? reader.readKeys(url.address, options.keys) : reader.read(url.address));
   } finally {
     await servers.close();
   }
@@ -83,6 +91,14 @@ class LiveReader {
     if (!after.isCovered) this.#content.gap ??= 'some slots of its cluster have no owner';
     if (before.isMigrating || after.isMigrating || before.fingerprint !== after.fingerprint) {
       await this.#readServers(after.primaries, 'missing');
+    }
+  }
+
+  async readKeys(address: Address, keys: readonly NamedKey[]): Promise<void> {
+    this.#hasAbsoluteExpiry = true;
+    for (const [database, named] of Map.groupBy(keys, (each) => each.database)) {
+      const page = named.map(({ key }) => key);
+      await this.#readPage({ address, database }, page);
     }
   }
 
@@ -209,7 +225,7 @@ class LiveReader {
     // The key was deleted, or has expired, since it was listed.
     if (!Buffer.isBuffer(value)) return;
     if (value.length > VALUE_BYTES_MAX) return this.#addUnsupportedKey(shard, key, LONG_VALUE);
-    const expiresAt = toExpiry(Number(time), isAbsolute);
+    const expiresAt = this.#toExpiry(Number(time), isAbsolute);
     this.#content.add({ keyspace: shard.database, key, values: [{ value, expiresAt }] });
   }
 
@@ -252,7 +268,7 @@ class LiveReader {
     const isAbsolute = typeof time === 'number' || typeof time === 'bigint';
     const ms = Number(isAbsolute ? time : await send('PTTL', key));
     const value = ms === MISSING_KEY ? undefined : builder.finish();
-    const expiresAt = toExpiry(ms, isAbsolute);
+    const expiresAt = this.#toExpiry(ms, isAbsolute);
     if (value !== undefined)
       this.#content.add({ keyspace: shard.database, key, expiresAt, ...value });
   }
@@ -264,20 +280,21 @@ class LiveReader {
   #addUnsupportedKey({ database }: Shard, key: Buffer, misfit: string): void {
     this.#content.add({ keyspace: database, key, misfit, expiresAt: 0 });
   }
+
+  /** Converts the reply to PEXPIRETIME or PTTL. */
+  #toExpiry(ms: number, isAbsolute: boolean): number {
+    this.#content.hasRelativeExpiries ||= !isAbsolute;
+    return ms < 0 ? 0 : clampExpiry(isAbsolute ? ms : Date.now() + ms);
+  }
 }
 
-/** Converts the reply to PEXPIRETIME or PTTL. */
-function toExpiry(ms: number, isAbsolute: boolean): number {
-  return ms < 0 ? 0 : clampExpiry(isAbsolute ? ms : Date.now() + ms);
-}
-
-function refuseOtherServers(address: Address, info: string): void {
+export function refuseOtherServers(address: Address, info: string): void {
   if (infoField(info, 'kvorum_version') !== undefined) {
     const fix = `Use kvorum export --url ${address} | kvorum import`;
     throw badOption(`${address} is a Kvorum node`, fix);
   }
   if (infoField(info, '(?:redis|server)_mode') === 'sentinel') {
-    const fix = 'Specify the primary: SENTINEL GET-MASTER-ADDR-BY-NAME returns its address.';
+    const fix = `Name the primary: kvorum import redis://NAME --sentinel redis://${address}`;
     throw badOption(`${address} is a sentinel, which has no keys`, fix);
   }
 }

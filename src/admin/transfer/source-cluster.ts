@@ -3,7 +3,11 @@
 import { type Address, SLOT_COUNT } from '../../base/ids.ts';
 import { announcedAddress, type SourceServers } from './source-servers.ts';
 
+export type SlotRange = readonly [first: number, last: number];
+
 export interface ClusterLayout {
+  /** The slots of each primary in ascending order. They overlap while the primaries disagree. */
+  readonly slotsByOwner: ReadonlyMap<Address, readonly SlotRange[]>;
   /** The primaries that own slots, and those that are receiving their first slot. */
   readonly primaries: readonly Address[];
   /** A fingerprint of the slot assignment. It changes when a slot changes owner. */
@@ -18,7 +22,7 @@ type SlotRow = readonly [first: number, last: number, owner: readonly [Buffer | 
 
 export async function readLayout(servers: SourceServers, seed: Address): Promise<ClusterLayout> {
   const primaries = new Set<Address>();
-  const ranges = new Set<string>();
+  const ranges = new Map<string, { readonly owner: Address; readonly range: SlotRange }>();
   const owned = new Uint8Array(SLOT_COUNT);
   let isMigrating = false;
   const addOwnersKnownTo = async (address: Address) => {
@@ -27,7 +31,7 @@ export async function readLayout(servers: SourceServers, seed: Address): Promise
       const owner = announcedAddress(String(host ?? ''), port, address);
       primaries.add(owner);
       owned.fill(1, first, last + 1);
-      ranges.add(`${first}-${last} ${owner}`);
+      ranges.set(`${first}-${last} ${owner}`, { owner, range: [first, last] });
     }
   };
   await addOwnersKnownTo(seed);
@@ -40,8 +44,20 @@ export async function readLayout(servers: SourceServers, seed: Address): Promise
     for (const target of targets ?? []) primaries.add(target);
     isMigrating ||= targets === undefined || targets.length > 0;
   }
-  const fingerprint = [...ranges].sort().join();
-  return { primaries: [...primaries], fingerprint, isMigrating, isCovered: !owned.includes(0) };
+  const fingerprint = [...ranges.keys()].sort().join();
+  const slotsByOwner = new Map<Address, SlotRange[]>();
+  for (const { owner, range } of [...ranges.values()].sort((a, b) => a.range[0] - b.range[0])) {
+    const slots = slotsByOwner.get(owner) ?? [];
+    slots.push(range);
+    slotsByOwner.set(owner, slots);
+  }
+  return {
+    primaries: [...primaries],
+    slotsByOwner,
+    fingerprint,
+    isMigrating,
+    isCovered: !owned.includes(0),
+  };
 }
 
 /**

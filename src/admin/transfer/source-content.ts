@@ -31,6 +31,8 @@ export class SourceContent {
   truncatedTail: string | undefined;
   /** The database that the URL of a live source names. */
   database: string | undefined;
+  /** Whether expiries were read as times to live, which makes them inexact. */
+  hasRelativeExpiries = false;
   readonly #libraries = new Map<string, Buffer>();
   readonly #onProgress: (keys: number) => void;
   #libraryBytes = 0;
