@@ -12,7 +12,7 @@ import { assertSameKeys, keysOf, ListingScenario } from './test-listing-scenario
 type Asked = Parameters<RemotePeers['supports']>;
 
 const JOBS = keysOf(`{mail}:${'a-long-common-prefix:'.repeat(10)}`, 750);
-/** Release 0a0594dd takes a larger cursor for the end of the scan. */
+/** Release 0.1.0 takes a larger cursor for the end of the scan. */
 const EARLIER_CURSOR_MAX = 2 ** 46;
 
 async function startWithJobs(size: number): Promise<ListingScenario> {

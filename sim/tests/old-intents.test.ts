@@ -1,4 +1,4 @@
-// Tests the migration that finishes the transactions that release 967a4e78 left unfinished
+// Tests the migration that finishes the transactions that build 967a4e78 left unfinished
 // (node/intent-migration.ts). Such a transaction is stored as one value, its intent.
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';

@@ -396,7 +396,7 @@ function isOneWrite(parts: CounterOrder & Pick<Counter, 'baseTime' | 'expiryTime
 
 /**
  * Deletes a text base if a concurrent counter has set a later expiry. Objects without origins keep
- * the text, as they do on nodes of release 967a4e78, unless its bytes are gone.
+ * the text, as they do on nodes of an early build of 0.1.0, unless its bytes are gone.
  */
 function withoutOutdatedText(parts: Components): Components {
   const { hasOrigins, isStripped, ownsExpiry } = parts;

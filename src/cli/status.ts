@@ -27,8 +27,8 @@ Examples:
   $ kvorum status
   Cluster 554aac8ab1cb, epoch 1, as n1 sees it
   Node  State         Address         Release    Keys  Data on disk  Busy  Slots held
-  n1    up            127.0.0.1:7001  0.1.0    10,014        2.1 MB   34%      100.0%
-  n2    up            127.0.0.1:7002  0.1.0    10,014        2.1 MB   31%      100.0%
+  n1    up            127.0.0.1:7001  0.2.0    10,014        2.1 MB   34%      100.0%
+  n2    up            127.0.0.1:7002  0.2.0    10,014        2.1 MB   31%      100.0%
   n3    down for 3 s  127.0.0.1:7003  –             –             –     –           –
   Degraded: 2 of 3 nodes up, every slot is served
   Data: 10,014 keys, each counted once; 4.2 MB with all copies
@@ -127,7 +127,7 @@ export function machineLines({ members }: Pick<StatusPage, 'members'>): string[]
   ];
 }
 
-/** Returns a line for each consumer of changes. A node of release 0a0594dd reports none. */
+/** Returns a line for each consumer of changes. A node of release 0.1.0 reports none. */
 function consumerLines({ consumers = [] }: Partial<StatusPage>): string[] {
   return consumers.map(({ name, keyspace, lagSeconds, retentionSeconds }) => {
     const source = keyspace === null ? 'all keyspaces' : `keyspace ${keyspace}`;
@@ -138,7 +138,7 @@ function consumerLines({ consumers = [] }: Partial<StatusPage>): string[] {
   });
 }
 
-/** Returns lines on the autoscaler. A node of release 13e39e46 reports no `scale`. */
+/** Returns lines on the autoscaler. An early build of 0.1.0 reports no `scale`. */
 export function scaleLines({ scale }: Partial<Pick<StatusPage, 'scale'>>): string[] {
   if (scale?.range === undefined) return [];
   const { nodes, wanted, range, why = 'no decision is known yet', problem } = scale;

@@ -1,5 +1,5 @@
 // Restores backups, and reads the current contents of slots from a quorum. Backups read a snapshot
-// instead (replication/snapshot/), unless a node or the command line is of release 0a0594dd or
+// instead (replication/snapshot/), unless a node or the command line is of release 0.1.0 or
 // older. Clients have priority: this work pauses while the node rejects requests.
 
 import { ByteReader } from '../base/bytes.ts';

@@ -165,7 +165,8 @@ export class ClusterMap implements ClusterView {
   /** Returns a version vector that covers all writes of the members that have left permanently. */
   formerWrites(): VersionVector {
     const former = [...this.#absent].map((index): VectorEntry => {
-      // Topologies that release 967a4e78 has stored have no last incarnation for lost members.
+      // Topologies that an early build of 0.1.0 has stored have no last incarnation for lost
+      // members.
       const { lastIncarnation = this.beyondIncarnation } = this.members[index] as ClusterMember;
       const actor = actorOf(this.nodeNumber(index), lastIncarnation + 1);
       return { actor, counter: 0, isClosed: true };

@@ -1,4 +1,4 @@
-// Migrates a data directory that may have intents, the stored transactions of release 967a4e78
+// Migrates a data directory that may have intents, the stored transactions of build 967a4e78
 // (replication/leader/execution/old-intents.ts).
 //
 // 1. A starting node looks for intents in its own copies. Their slots are _pending_. Once a search
@@ -8,7 +8,7 @@
 //
 // A leader may lack an intent that a majority has. So a member tells a candidate its pending slots
 // before it votes, and slots do not migrate to another group while any slot is pending.
-// The leader itself asks the members of release 0a0594dd (old-voter-intents.ts).
+// The leader itself asks the members of release 0.1.0 (old-voter-intents.ts).
 
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { KvorumError } from '../base/errors.ts';
@@ -88,7 +88,7 @@ export class IntentMigration implements PendingIntents {
     w.u8(keyspace);
     for (const slot of slots) w.u16(slot);
     const id = this.#context.view.nodeId(candidate);
-    // Release 0a0594dd refuses the request, but looks for intents itself when it leads.
+    // Release 0.1.0 refuses the request, but looks for intents itself when it leads.
     return this.#servers.requestIfSupported(id, w.view()).then((response) => {
       if (response !== undefined) return;
       const why = 'the candidate has not confirmed the slots with unfinished transactions';

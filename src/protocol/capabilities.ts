@@ -34,7 +34,7 @@ export const CAPABILITIES = {
 export type Capability = keyof typeof CAPABILITIES;
 
 /**
- * The capabilities of release 0a0594dd, the oldest that can share a cluster with this release:
+ * The capabilities of release 0.1.0, the oldest that can share a cluster with this release:
  * numbers 0 to 12, 14 to 16, 19, 21, 23 to 26, 28 and 30 to 37. Every frame announces them, because
  * that release checks for them. Frames without them are rejected, so no other code checks for them.
  */

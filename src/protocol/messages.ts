@@ -74,7 +74,7 @@ export type Request =
    * `wrote` or `refused`.
    */
   | (WriteRequest & Sent & { readonly kind: 'coordinate-write' })
-  /** Lists the receiver's keys in hash order, as release 0a0594dd does. Reply: `listing`. */
+  /** Lists the receiver's keys in hash order, as release 0.1.0 does. Reply: `listing`. */
   | SlotsRequest
   /** Counts the receiver's live keys in a set of slots. Reply: `count`. */
   | CountRequest

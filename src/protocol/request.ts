@@ -380,7 +380,7 @@ export interface ListRequest extends KeyFilter {
  */
 export interface KeyPosition {
   readonly slot: Slot;
-  /** 0, unless a part of the slot was listed in the hash order of release 0a0594dd. */
+  /** 0, unless a part of the slot was listed in the hash order of release 0.1.0. */
   readonly hash: number;
   readonly after?: Buffer | undefined;
 }

@@ -190,7 +190,7 @@ test('a backup is restored into another cluster', async (t) => {
       const { clusterId } = (await (await fetch(`${target.httpUrl}/v1/status`)).json()) as {
         clusterId: string;
       };
-      // The manifest of release 967a4e78, from a cluster with the same configuration as the target.
+      // The manifest of build 967a4e78, from a cluster with the same configuration as the target.
       const asPrevious = (id: unknown) => (all: Record<string, unknown>) => {
         const { format, number, release, begunAt, endedAt, keyspaces, files } = all;
         return {

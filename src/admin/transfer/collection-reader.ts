@@ -32,7 +32,9 @@ const FIRST_PAGE_COUNT = 4;
 /** The reply of HPEXPIRETIME for a field without an expiry. For a missing field it is lower. */
 const NO_EXPIRY = -1;
 const REFUSALS: readonly string[] = ['BAD_OPTION', 'NOT_PERMITTED', 'VALUE_TOO_LARGE'];
-/** The errors of a server that lacks a command, and of a key's leader of release 13e39e46. */
+/**
+ * The errors of a server that lacks a command, and of a key's leader of an early build of 0.1.0.
+ */
 const MISSING_COMMAND = /(unknown|unsupported) command|the leader runs an earlier release/i;
 
 export const UNREAD_MESSAGES_NOTE =

@@ -1,4 +1,4 @@
-// An adapter for the two kinds of transaction that a node of release 0a0594dd sends.
+// An adapter for the two kinds of transaction that a node of release 0.1.0 sends.
 //
 //   kind 1   head (transaction-message.ts) │ for each version:
 //            u8 0 read │ u8 1 deleted │ u8 2, bytes value, varint expiry

@@ -1,4 +1,4 @@
-// An adapter for an upgrade from release 0a0594dd, whose nodes lack the capability `direct-edits`.
+// An adapter for an upgrade from release 0.1.0, whose nodes lack the capability `direct-edits`.
 // As the first live primary, such a node neither knows the edit `set-if`, nor applies an edit to
 // the result of a merge function. It gets the result of the edit as a conditional write instead,
 // which is repeated after a conflict. So does any node if the two values of a SET … IFEQ do not fit

@@ -5,7 +5,7 @@
 // A page covers slots with the same primaries. It queries as many replicas as a read would and
 // merges their versions, so that it lists exactly the keys that a quorum read would find.
 //
-// Release 0a0594dd orders the keys of a slot by hash, and understands no other cursors. While a
+// Release 0.1.0 orders the keys of a slot by hash, and understands no other cursors. While a
 // member runs it, all nodes list in that order (replica/local-keys.ts).
 
 import { assert } from '../../base/assert.ts';

@@ -6,7 +6,7 @@
 // Freezes end with the term. The backup then begins that collection again.
 //
 // Only backups without a snapshot need freezes: a node or the command line is then of release
-// 0a0594dd or older.
+// 0.1.0 or older.
 
 import type { Slot } from '../../base/ids.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';

@@ -1,4 +1,4 @@
-// Counts the keys that this node stores, and lists them in the order of release 0a0594dd: by slot,
+// Counts the keys that this node stores, and lists them in the order of release 0.1.0: by slot,
 // hash and key. The engine keeps the keys of a slot in byte order, so each page reads the whole
 // slot, in small steps, and keeps the `count` keys with the smallest hashes. An upgraded cluster
 // lists keys with listing/replica-scan.ts instead.

@@ -1,6 +1,6 @@
 // Nodes of different releases must compute the same bytes from the same writes and merges, because
 // copies with equal contexts count as equal. This test compares seeded histories with the digests
-// that release 0a0594dd computes for them.
+// that release 0.1.0 computes for them.
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';

@@ -1,4 +1,4 @@
-// Finishes the transactions that release 967a4e78 left unfinished. That release stored the writes
+// Finishes the transactions that build 967a4e78 left unfinished. That build stored the writes
 // of a transaction as one value, the intent, before it changed any key. Each slot has one reserved
 // key for it, and the value was written as already expired, so that clients never see it.
 //

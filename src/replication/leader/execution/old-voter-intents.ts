@@ -1,4 +1,4 @@
-// An adapter for an upgrade from release 0a0594dd, whose voters do not report their intents
+// An adapter for an upgrade from release 0.1.0, whose voters do not report their intents
 // (node/intent-migration.ts). A leader with such a member asks a majority for the intent of each
 // slot, before the first batch in that slot counts.
 

@@ -30,7 +30,7 @@ import type { Engine, Entry } from '../../../storage/engine.ts';
 import type { Change, Put, SpaceUse } from '../../../storage/engine-key.ts';
 import { Retention } from './retention.ts';
 
-/** The term that release 967a4e78 promised for a slot of a linearizable keyspace. */
+/** The term that build 967a4e78 promised for a slot of a linearizable keyspace. */
 const SLOT_TERM = 6;
 const NODE = 7;
 const HEADER = 8;

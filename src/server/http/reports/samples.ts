@@ -17,7 +17,7 @@ export interface Sample {
   /** Processor time of all threads. */
   readonly cpuMs: number;
   readonly commands: CommandCalls;
-  /** Lookups in the block cache. A node of release 13e39e46 reports none of the optional fields. */
+  /** Lookups in the block cache. An early build of 0.1.0 reports none of the optional fields. */
   readonly cache?: CacheLookups | undefined;
   readonly keys: number;
   readonly storedKeys?: number;

@@ -122,7 +122,7 @@ interface Options extends Pick<Tracker, 'redirect' | 'choice' | 'isNoLoop'> {
   readonly prefixes: readonly string[];
 }
 
-/** A node of release 0a0594dd reports its connections, but takes no invalidations for them. */
+/** A node of release 0.1.0 reports its connections, but takes no invalidations for them. */
 async function rejectRedirect({ store }: ClientCall, id: number): Promise<Reply> {
   const node = await nodeOfClient(store, id);
   if (node === undefined) return error(NO_TARGET);

@@ -1,4 +1,4 @@
-// An adapter for an upgrade from release 0a0594dd, whose leaders accept neither the reference to an
+// An adapter for an upgrade from release 0.1.0, whose leaders accept neither the reference to an
 // oversized message nor the replies of a trial run. While the cluster has such a node, a
 // transaction that needs either runs on the client's node, on private copies of its strings. The
 // leader then commits the writes if those keys are unchanged (OldCommit).
