@@ -141,6 +141,7 @@ export class CoordinatedBatch implements KeyGuard {
     for (;;) {
       const isFull = reads.bytes >= BATCH_READ_BYTES;
       await reads.load(isFull ? commandLimits().heldBytesMax : BATCH_READ_BYTES);
+      if (this.#hasBeenPaused) reads.loss ??= 'failure';
       if (reads.loss !== undefined) return undefined;
       const keys = this.#beginRun();
       const { writeSet } = keys;
@@ -235,17 +236,23 @@ export class CoordinatedBatch implements KeyGuard {
     return obstacle === undefined;
   }
 
+  /** After a pause of the process, the clients may have given up and written elsewhere. */
+  get #hasBeenPaused(): boolean {
+    return this.#dependencies.context.admission.afterStop !== undefined;
+  }
+
   #retry(proposal: Proposal, cause: RetryCause): void {
     const { context, counters } = this.#dependencies;
     counters.acrossGroups[cause] += 1;
     const extraMs = cause === 'conflict' ? LARGE_EXTRA_MS : FAILURE_TIMEOUTS * context.requestMs;
-    if (cause === 'conflict' && proposal.isLarge) proposal.refuseAsLarge();
+    if (cause === 'conflict' && proposal.isLarge && !this.#hasBeenPaused) proposal.refuseAsLarge();
     else this.#sendBack(proposal, extraMs);
   }
 
   /** The time in this batch does not count against the proposal, up to `extraMs` in all. */
   #sendBack(proposal: Proposal, extraMs: number): void {
     proposal.refuse();
+    if (this.#hasBeenPaused) return;
     const nowMs = this.#dependencies.context.clock.monotonicMs();
     const fromMs = Math.min(nowMs, proposal.activeSinceMs + extraMs);
     proposal.deadlineMs = Math.max(proposal.deadlineMs, fromMs + proposal.budgetMs);

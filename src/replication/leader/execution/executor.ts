@@ -164,7 +164,8 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
 
   get expectsEntry(): boolean {
     if (this.leader.rounds.isPaused) return false;
-    if (this.#isIdle && !this.#pacer.isInSeries && !this.#waitsForRound) return false;
+    const hasPaused = this.#isIdle && !this.#pacer.isInSeries && !this.#waitsForRound;
+    if (hasPaused && !this.#hasOnlyPrepared) return false;
     return this.#retirement === undefined && mayExecute(this.#group.raft);
   }
 
@@ -174,7 +175,15 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
 
   get isEntryDelayed(): boolean {
     if (this.leader.rounds.isPaused) return false;
+    if (this.#hasOnlyPrepared) return true;
     return !this.#pacer.mayOverlap && !this.#isIdle && !this.#wasReadOnly;
+  }
+
+  /** Whether the unapplied entries have an intent and no writes. Its end can carry their commit. */
+  get #hasOnlyPrepared(): boolean {
+    const { applied, log } = this.#group.raft;
+    if (!log.entries.at(-1)?.records?.some(({ kind }) => kind === 'intent')) return false;
+    return log.entries.every(({ items, position }) => position <= applied || items.length === 0);
   }
 
   get #isIdle(): boolean {
