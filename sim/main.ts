@@ -14,6 +14,7 @@
 //   npm run sim -- --trees              the pages of collections under all faults; with --moves too
 //   npm run sim -- --redis              clients speak RESP: transactions, scripts, pub/sub, caches
 //   npm run sim -- --serial             strict serializability under all faults; with --moves too
+//   npm run sim -- --serial --spread    transactions across groups, on six nodes; also with --trees
 //   npm run sim -- --raft               random schedules of the Raft model, on one core
 //   npm run sim -- --mutants            puts each known bug into the code; a test or one of --seeds
 //                                       seeds (40) must notice it
@@ -50,6 +51,7 @@ interface Options {
   readonly feed?: boolean;
   readonly backups?: boolean;
   readonly trees?: boolean;
+  readonly spread?: boolean;
   readonly raft?: boolean;
   readonly mutant?: string;
   readonly mutants?: boolean;
@@ -79,6 +81,7 @@ const program = new Command('sim')
   .option('--feed', 'check that a copy from the change feed equals its keyspace')
   .option('--backups', 'check that each backup is a state that the cluster has had')
   .option('--trees', 'check that collections keep their members and leave no pages behind')
+  .option('--spread', 'with --serial or --trees: six nodes, and transactions across their groups')
   .option('--raft', 'check only the Raft core, in its model, and print a short trace of a failure')
   .option('--mutant <name>', 'inject this known bug into the code first')
   .option('--mutants', 'try all known bugs, and print what detected each')
@@ -108,6 +111,7 @@ const order: WorkerRequest = {
   isFeed: options.feed,
   isBackups: options.backups,
   isTrees: options.trees,
+  isSpread: options.spread,
   ...(options.mutant === undefined ? {} : workerRequestFor(mutantNamed(options.mutant))),
 };
 if (options.raft) runRaftModel();
@@ -169,6 +173,7 @@ function print(report: Report): void {
     options.feed && '--feed',
     backups && '--backups',
     trees && '--trees',
+    options.spread && '--spread',
     short && '--short',
     options.keyspaces && '--keyspaces',
     options.nodes && `--nodes ${options.nodes}`,

@@ -150,6 +150,21 @@ export class Faults {
     }
   }
 
+  /** Crashes, pauses or cuts off a node after a delay, whatever the profile says. */
+  interrupt(name: string, delayMs: number): void {
+    const { cluster, world } = this.#dependencies;
+    this.#later(delayMs, `interrupt ${name}`, () => {
+      if (!cluster.names.includes(name)) return;
+      const kind = this.#secondaryRandom.pick(['crash', 'crash', 'pause', 'cut']);
+      if (kind === 'crash') this.#crash([name]);
+      else if (kind === 'pause') this.#pause(name);
+      else {
+        world.network.cutAll([name], cluster.names);
+        this.#later(this.#random.exponential(1_500), 'heal', () => world.network.healAll());
+      }
+    });
+  }
+
   #generateLinkQuality(): Partial<LinkQuality> {
     const random = this.#random;
     const { hasLossyNetwork, hasSlowNetwork } = this.#faultProfile;
@@ -275,8 +290,8 @@ export class Faults {
     });
   }
 
-  #pause(): void {
-    const machine = this.#dependencies.world.node(this.#pickNode());
+  #pause(name = this.#pickNode()): void {
+    const machine = this.#dependencies.world.node(name);
     machine.pause();
     this.#later(this.#random.exponential(1_500), 'resume', () => machine.resume());
   }

@@ -1,4 +1,4 @@
-// A workload for transactions and scripts. A ledger is two keys in one slot, and each operation
+// A workload for transactions and scripts. A ledger is two keys, and each operation
 // appends its unique id to both: by MULTI … EXEC, by WATCH and SET, or by a script. Each operation
 // also reads both keys. The final value shows the order of operations, and every read must be a
 // prefix of it (the list-append workload of Kingsbury and Alvaro, "Elle", VLDB 2020).
@@ -45,12 +45,12 @@ export class LedgerWorkload implements Workload {
   readonly #subscribers: RedisClient[] = [];
   #nextId = 1;
 
-  constructor(cluster: RedisCluster, database: number) {
+  constructor(cluster: RedisCluster, database: number, isSpread = false) {
     this.#cluster = cluster;
     this.#database = database;
     this.#random = cluster.world.random.fork(`ledger ${database}`);
     const tag = `{ledger${this.#random.between(0, 99)}}${database}`;
-    this.#keys = [`${tag}a`, `${tag}b`];
+    this.#keys = [`${tag}a`, `${isSpread ? '{other}' : ''}${tag}b`];
   }
 
   async prepare(): Promise<void> {

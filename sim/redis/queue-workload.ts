@@ -15,6 +15,8 @@ const PRODUCERS = 2;
 const CONSUMERS = 4;
 const SLEEPERS = 3;
 const PAUSE_MS = 60;
+/** The pause of a fast producer for each command that its pipelines may have. */
+const PUSH_MS = 20;
 const FINAL_ATTEMPTS = 20;
 const WAKE_MS_MAX = 5_000;
 /** Some values are long, so that the queues have pages. */
@@ -31,17 +33,23 @@ export class QueueWorkload implements Workload {
   readonly #random: SimRandom;
   readonly #database: number;
   readonly #keys: Readonly<Record<'first' | 'second' | 'stream' | 'idle', string>>;
+  /** The sleepers also wait for these keys, which never get an element. */
+  readonly #emptyKeys: readonly string[];
+  readonly #pipelineMax: number;
   readonly #sleepers = new Set<RedisClient>();
   /** The number of sleepers that have got a value, or whose outcome is unknown. */
   #woken = 0;
   #connections = 0;
 
-  constructor(cluster: RedisCluster, database: number) {
+  constructor(cluster: RedisCluster, database: number, isSpread = false) {
     this.#cluster = cluster;
     this.#database = database;
     this.#random = cluster.world.random.fork(`queues ${database}`);
     const tag = `{queue${this.#random.between(0, 999)}}`;
-    this.#keys = { first: `${tag}1`, second: `${tag}2`, stream: `${tag}s`, idle: `${tag}i` };
+    const keyOf = (name: string) => (isSpread ? tag.replace('}', `${name}}`) : tag + name);
+    this.#keys = { first: keyOf('1'), second: keyOf('2'), stream: keyOf('s'), idle: keyOf('i') };
+    this.#emptyKeys = isSpread ? [keyOf('e')] : [];
+    this.#pipelineMax = isSpread ? 8 : 3;
   }
 
   async prepare(): Promise<void> {
@@ -66,7 +74,7 @@ export class QueueWorkload implements Workload {
       }
     };
     // With slow producers the queues are mostly empty, so that most values go to blocked clients.
-    const producerPauseMs = this.#random.pick([PAUSE_MS, 4 * PAUSE_MS]);
+    const producerPauseMs = this.#random.pick([1, 4]) * PUSH_MS * this.#pipelineMax;
     const runProducer = () => runClient(producerPauseMs, (...each) => this.#produce(...each));
     const runConsumer = () => runClient(PAUSE_MS, (...each) => this.#consume(...each));
     await Promise.all([
@@ -111,7 +119,7 @@ export class QueueWorkload implements Workload {
 
   async #produce(client: RedisClient, state: ClientState): Promise<void> {
     const { first, second, stream } = this.#keys;
-    const pushing = Array.from({ length: this.#random.between(1, 3) }, async () => {
+    const pushing = Array.from({ length: this.#random.between(1, this.#pipelineMax) }, async () => {
       const key = this.#random.pick([first, second, stream]);
       const value = `${key} ${state.name} ${++state.count}`;
       const padded = this.#random.chance(0.3) ? value + PADDING : value;
@@ -165,7 +173,7 @@ export class QueueWorkload implements Workload {
       if (this.#sleepers.size === SLEEPERS) continue;
       const client = await this.#connect();
       this.#sleepers.add(client);
-      void client.send('BLPOP', this.#keys.idle, 0).then((reply) => {
+      void client.send('BLPOP', ...this.#emptyKeys, this.#keys.idle, 0).then((reply) => {
         if (reply !== null && outcomeOf(reply) !== 'refused') this.#woken += 1;
         this.#sleepers.delete(client);
         client.close();

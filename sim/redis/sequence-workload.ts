@@ -14,6 +14,9 @@ const CLIENTS = 2;
 const THINK_MS = 60;
 const READ_SCRIPT = "return redis.call('GET', KEYS[1])";
 const WRITE_SCRIPT = "return redis.call('SET', KEYS[1], ARGV[1])";
+/** The second key gets the larger write, so the first key is written through an intent. */
+const SWAP_SCRIPT = `redis.call('SET', KEYS[2], string.rep('.', 300))
+return redis.call('GETSET', KEYS[1], ARGV[1])`;
 
 /** A command, the reply that it must get, and the value that it leaves. */
 type Expectation = readonly [words: readonly string[], reply: Value, value: string | null];
@@ -47,12 +50,15 @@ export class SequenceWorkload implements Workload {
   /** Uses a key until a write has an unknown outcome, after which the key's value is unknown. */
   async #useKey(key: string, isFinished: () => boolean): Promise<void> {
     const { world } = this.#cluster;
-    const { areDisksIntact, keyspace } = this.#options;
+    const { areDisksIntact, isSpread, keyspace } = this.#options;
     const recent: string[] = [];
     let value: string | null = null;
     for (let count = 1; !isFinished(); count++) {
       await world.sleep(this.#random.chance(0.5) ? 0 : this.#random.exponential(2 * THINK_MS));
-      const [words, expected, next]: Expectation = this.#random.pick(choices(key, value, count));
+      const listChoices = isSpread && this.#random.chance(0.3) ? choicesAcrossSlots : choices;
+      const [words, expected, next]: Expectation = this.#random.pick(
+        listChoices(key, value, count),
+      );
       const client = await connectToAny(this.#cluster, this.#random, keyspace.number);
       const reply = await withinTimeout(world, client, client.send(...words));
       client.close();
@@ -69,6 +75,18 @@ export class SequenceWorkload implements Workload {
       return;
     }
   }
+}
+
+function choicesAcrossSlots(key: string, value: string | null, count: number): Expectation[] {
+  const fresh = String(1_000 * count);
+  const other = `${key}:${count}`;
+  const swap: Expectation = [['EVAL', SWAP_SCRIPT, '2', key, other, fresh], value, fresh];
+  return [
+    swap,
+    swap,
+    [['EVAL', READ_SCRIPT, '2', key, other], value, value],
+    [['MSETNX', other, fresh, key, fresh], Number(value === null), value ?? fresh],
+  ];
 }
 
 function choices(key: string, value: string | null, count: number): Expectation[] {

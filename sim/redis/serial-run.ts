@@ -6,6 +6,7 @@
 import { crc32 } from 'node:zlib';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
 import { TINY_STORAGE } from '../cluster/cluster.ts';
+import { aimAtCommits } from '../faults/commit-faults.ts';
 import { DiskLossGuard, isHealthy } from '../faults/disk-loss-guard.ts';
 import {
   describeFaults,
@@ -20,10 +21,12 @@ import { type RecoveredNodes, waitForRecovery } from '../runs/recovery.ts';
 import type { Report, ScenarioOptions } from '../runs/scenario.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
+import { LedgerWorkload } from './ledger-workload.ts';
 import { RedisCluster } from './redis-cluster.ts';
 import { SequenceWorkload } from './sequence-workload.ts';
 import { SerialWorkload } from './serial-workload.ts';
-import { sendDueRequests, watchProgress } from './workload.ts';
+import { findLeftovers, keepSpread, SPREAD_NODES, watchSpread } from './spread-keyspaces.ts';
+import { sendDueRequests, type Workload, watchProgress } from './workload.ts';
 
 const FAULTS_MS = 10_000;
 const SAMPLE_MS = 700;
@@ -39,9 +42,13 @@ export const EXCLUDED: Partial<FaultProfile> = { hasHiddenRollbacks: false, hasR
 /** The nodes are busy in the runs whose seeds are multiples of this. */
 const BUSY_EVERY = 3;
 
-export type SerialRunOptions = Pick<ScenarioOptions, 'faultProfile' | 'nodes'>;
+export interface SerialRunOptions extends Pick<ScenarioOptions, 'faultProfile' | 'nodes'> {
+  /** Whether the keys of the workloads stay in several replica groups (spread-keyspaces.ts). */
+  readonly isSpread?: boolean | undefined;
+}
 
 export async function runSerial(seed: number, options: SerialRunOptions = {}): Promise<Report> {
+  const { isSpread = false } = options;
   const coverage = new Coverage();
   let lossGuard: DiskLossGuard | undefined;
   const world = new SimWorld(seed, {
@@ -54,9 +61,9 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
   const profile = { ...generateFaultProfile(random), ...options.faultProfile, ...EXCLUDED };
   const conflictRule = random.pick(['latest', 'latest', 'siblings'] as const);
   const keyspaces: Keyspace[] = [{ ...DEFAULT_KEYSPACE, conflictRule, isSloppy: false }, LINEAR];
-  const size = random.pick([3, 3, 3, 4, 5]);
+  const size = isSpread ? SPREAD_NODES : random.pick([3, 3, 3, 4, 5]);
   const cluster = await RedisCluster.started(world, options.nodes ?? size, {
-    keyspaces,
+    keyspaces: isSpread ? keyspaces.map(keepSpread) : keyspaces,
     storage: random.chance(TINY_CHANCE) ? { ...TINY_STORAGE, sealedMax: 6 } : {},
     runMsOf,
     onEnd: (node, name) => {
@@ -66,31 +73,37 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
   });
   // Busy leaders run their batches in rounds, and hold their commits longer.
   if (seed % BUSY_EVERY === 0) for (const machine of world.nodes()) machine.quartz.setBusy(0.5);
-  const progress = watchProgress(cluster);
+  const progress = watchProgress(cluster, isSpread);
+  const listSpreadFindings = isSpread ? watchSpread(cluster, coverage) : () => [];
   const history = new History();
   const parts = { world, cluster, history, inspector: new DiskInspector(cluster, history) };
   lossGuard = new DiskLossGuard(parts);
   const faults = new Faults({ ...parts, lossGuard, dataCenters: undefined }, profile);
   const areDisksIntact = () => !faults.hasDestroyed;
   const serial = keyspaces.map(
-    (keyspace) => new SerialWorkload(cluster, { keyspace, areDisksIntact }),
+    (keyspace) => new SerialWorkload(cluster, { keyspace, areDisksIntact, isSpread }),
   );
   const sequence = new SequenceWorkload(cluster, {
     keyspace: keyspaces[0] as Keyspace,
     areDisksIntact,
+    isSpread,
   });
-  const workloads = [...serial, sequence];
+  const workloads: Workload[] = [...serial, sequence];
+  if (isSpread)
+    workloads.push(new LedgerWorkload(cluster, random.pick(keyspaces).number, isSpread));
   const findings: string[] = [];
   try {
-    // On more than three nodes, an operator chooses most modes, and requests gather the rest.
+    // On more than three nodes, an operator chooses most modes.
     const modes = world.random.fork('modes');
     for (const { name } of keyspaces) {
-      if (cluster.names.length === 3) continue;
+      if (cluster.names.length === 3 || isSpread) continue;
       const mode = random.chance(0.3) ? modes.pick(['slots', 'auto'] as const) : 'none';
       if (mode === 'auto') continue;
       await world.settle(Promise.resolve(cluster.running()[0]?.members.setPartition(name, mode)));
     }
+    if (isSpread) await world.settle(Promise.all(workloads.map((each) => each.prepare())));
     faults.start();
+    if (isSpread) aimAtCommits(world, faults);
     const endMs = world.nowMs + FAULTS_MS;
     const isFinished = () => world.nowMs >= endMs;
     const running = Promise.all([
@@ -106,12 +119,14 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
     cluster.crash(random.pick(cluster.names));
     await sendDueRequests(cluster, progress, workloads);
     await world.settle(Promise.all(workloads.map((each) => each.check())));
+    findings.push(...(await findLeftovers(cluster)));
     await world.settle(cluster.closeAll());
   } catch (error) {
     findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
   }
   findings.push(...workloads.flatMap((each) => each.findings), ...progress.findings());
   findings.push(...history.violations, ...cluster.topologyHistory.violations);
+  findings.push(...listSpreadFindings());
   const { counts, moves, wiped } = faults;
   coverage.addEvidence({ history, faults: counts, disks: new Map(), wiped, moves: moves.counts });
   const transactions = serial.flatMap((each) => each.history);

@@ -18,6 +18,10 @@ import { connectToAny, outcomeOf, type Workload, withinTimeout } from './workloa
 const CLIENTS = 3;
 const THINK_MS = 250;
 const PIPELINE_MAX = 4;
+/**
+ * Such a pipeline of single commands changes groups so often that it commits as one transaction.
+ */
+const LONG_PIPELINE = { length: 10, chance: 0.15 };
 /** The final reads are retried for this long, because a leader may have to be elected. */
 const FINAL_MS_MAX = 20_000;
 const FORMS = ['multi', 'script', 'single', 'single'] as const;
@@ -28,6 +32,7 @@ export interface SerialOptions {
   readonly keyspace: Keyspace;
   /** Whether quorum reads still overlap with all writes; see docs/concepts/guarantees.md. */
   readonly areDisksIntact: () => boolean;
+  readonly isSpread: boolean;
 }
 
 export class SerialWorkload implements Workload {
@@ -113,20 +118,27 @@ export class SerialWorkload implements Workload {
     return connectToAny(this.#cluster, this.#random, this.#options.keyspace.number);
   }
 
-  /** Sends several requests without waiting. Requests that share a key must keep their order. */
+  /**
+   * Sends several requests without waiting. They must keep their order, except that a plain GET is
+   * ordered only with the requests on its key.
+   */
   async #pipeline(client: RedisClient): Promise<void> {
     const random = this.#random;
-    const sent: { readonly id: number; readonly steps: readonly Step[] }[] = [];
-    const replies = Array.from({ length: random.between(1, PIPELINE_MAX) }, async () => {
-      const [id, form] = [this.#nextId++, random.pick(FORMS)];
+    const sent: { id: number; steps: readonly Step[]; isGet: boolean }[] = [];
+    const isLong = this.#options.isSpread && random.chance(LONG_PIPELINE.chance);
+    const length = isLong ? LONG_PIPELINE.length : random.between(1, PIPELINE_MAX);
+    const replies = Array.from({ length }, async () => {
+      const id = this.#nextId++;
+      const form = isLong ? 'single' : random.pick(FORMS);
       const steps = generateSteps(random, id, form === 'single' ? 1 : undefined);
+      const isGet = form === 'single' && commandOf(steps[0] as Step, id)[0] === 'GET';
+      const isShared = ({ key }: Step) => steps.some((own) => own.key === key);
       const follows = sent
-        .filter((earlier) => earlier.steps.some(({ key }) => steps.some((own) => own.key === key)))
+        .filter((earlier) => (!isGet && !earlier.isGet) || earlier.steps.some(isShared))
         .map((earlier) => earlier.id);
-      sent.push({ id, steps });
+      sent.push({ id, steps, isGet });
       const startMs = this.#cluster.world.nowMs;
       const reply = await send(client, form, { id, steps });
-      const isGet = form === 'single' && commandOf(steps[0] as Step, id)[0] === 'GET';
       const isWeak = isGet && !this.#options.keyspace.isLinearizable;
       if (isWeak && !this.#options.areDisksIntact()) return;
       const results = form === 'single' ? [reply] : reply;

@@ -4,6 +4,7 @@
 
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
 import type { EngineOptions } from '../../src/storage/open-engine.ts';
+import { aimAtCommits } from '../faults/commit-faults.ts';
 import { DiskLossGuard } from '../faults/disk-loss-guard.ts';
 import { describeFaults, generateFaultProfile } from '../faults/fault-profile.ts';
 import { Faults } from '../faults/faults.ts';
@@ -18,6 +19,7 @@ import { SimWorld } from '../world/sim-host.ts';
 import { QueueWorkload } from './queue-workload.ts';
 import { RedisCluster } from './redis-cluster.ts';
 import { EXCLUDED, type SerialRunOptions, waitUntilRebuilt } from './serial-run.ts';
+import { findLeftovers, keepSpread, SPREAD_NODES, watchSpread } from './spread-keyspaces.ts';
 import { TreeWorkload } from './tree-workload.ts';
 import { sendDueRequests, watchProgress } from './workload.ts';
 
@@ -32,31 +34,36 @@ export const SMALL_STORAGE: EngineOptions = {
 };
 
 export async function runTrees(seed: number, options: SerialRunOptions = {}): Promise<Report> {
+  const { isSpread = false } = options;
   const coverage = new Coverage();
   const world = new SimWorld(seed, { hear: (line) => coverage.addLogLine(line) });
   const random = world.random.fork('scenario');
   const profile = { ...generateFaultProfile(random), ...options.faultProfile, ...EXCLUDED };
   const conflictRule = random.pick(['latest', 'latest', 'siblings'] as const);
   const keyspaces: Keyspace[] = [{ ...DEFAULT_KEYSPACE, conflictRule }, LINEAR];
-  const cluster = await RedisCluster.started(world, options.nodes ?? random.pick([3, 3, 4, 5]), {
-    keyspaces,
+  const size = options.nodes ?? (isSpread ? SPREAD_NODES : random.pick([3, 3, 4, 5]));
+  const cluster = await RedisCluster.started(world, size, {
+    keyspaces: isSpread ? keyspaces.map(keepSpread) : keyspaces,
     storage: random.chance(0.5) ? SMALL_STORAGE : {},
     onEnd: (node, name) => {
       coverage.addMetrics(node.metrics());
       if (node.metrics().slotsRebuilding > 0) lossGuard.noteRebuilding(name);
     },
   });
-  const progress = watchProgress(cluster);
+  const progress = watchProgress(cluster, isSpread);
+  const listSpreadFindings = isSpread ? watchSpread(cluster, coverage) : () => [];
   const history = new History();
   const parts = { world, cluster, history, inspector: new DiskInspector(cluster, history) };
   const lossGuard: DiskLossGuard = new DiskLossGuard(parts);
   const faults = new Faults({ ...parts, lossGuard, dataCenters: undefined }, profile);
-  const workload = new TreeWorkload(cluster, random.pick([...keyspaces, DEFAULT_KEYSPACE]).number);
-  const queues = new QueueWorkload(cluster, random.pick([...keyspaces, DEFAULT_KEYSPACE]).number);
+  const pickDatabase = () => random.pick([...keyspaces, DEFAULT_KEYSPACE]).number;
+  const workload = new TreeWorkload(cluster, pickDatabase(), isSpread);
+  const queues = new QueueWorkload(cluster, pickDatabase(), isSpread);
   const findings: string[] = [];
   try {
     await world.settle(queues.prepare());
     faults.start();
+    if (isSpread) aimAtCommits(world, faults);
     const endMs = world.nowMs + FAULTS_MS;
     const stopping = world.sleep(FAULTS_MS).then(() => faults.stop());
     const running = [workload, queues].map((each) => each.run(() => world.nowMs >= endMs));
@@ -67,13 +74,13 @@ export async function runTrees(seed: number, options: SerialRunOptions = {}): Pr
     await waitUntilRebuilt(nodes);
     await sendDueRequests(cluster, progress, [workload]);
     await world.settle(Promise.all([workload.check(), queues.check()]));
-    findings.push(...(await checkPagesAtRest(cluster)));
+    findings.push(...(await findLeftovers(cluster)), ...(await checkPagesAtRest(cluster)));
     await world.settle(cluster.closeAll());
   } catch (error) {
     findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
   }
   findings.push(...workload.findings, ...history.violations, ...cluster.topologyHistory.violations);
-  findings.push(...queues.findings, ...progress.findings());
+  findings.push(...queues.findings, ...progress.findings(), ...listSpreadFindings());
   const { operations } = workload;
   return {
     ...{ seed, hash: world.traceHash(), faultProfile: describeFaults(profile), findings },

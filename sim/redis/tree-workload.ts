@@ -39,17 +39,21 @@ export class TreeWorkload implements Workload {
   readonly #cluster: RedisCluster;
   readonly #random: SimRandom;
   readonly #database: number;
-  readonly #tag: string;
+  readonly #isSpread: boolean;
+  readonly #keys: Readonly<Record<'order' | 'set' | 'other', string>>;
   readonly #contested: readonly string[];
   #nextId = 1;
 
-  constructor(cluster: RedisCluster, database: number) {
+  constructor(cluster: RedisCluster, database: number, isSpread = false) {
     this.#cluster = cluster;
     this.#database = database;
     this.#random = cluster.world.random.fork(`trees ${database}`);
     const tag = () => `{tree${this.#random.between(0, 999)}}`;
-    this.#tag = tag();
-    this.#contested = [`${this.#tag}contested`, `${tag()}contested`];
+    const sharedTag = tag();
+    const keyOf = (name: string) => (isSpread ? tag() : sharedTag) + name;
+    this.#isSpread = isSpread;
+    this.#keys = { order: keyOf('order'), set: keyOf('set'), other: keyOf('other') };
+    this.#contested = [keyOf('contested'), `${tag()}contested`];
   }
 
   async prepare(): Promise<void> {}
@@ -102,8 +106,9 @@ export class TreeWorkload implements Workload {
 
   /** Returns the order of all transactions so far, if this one has succeeded. */
   async #transact(client: RedisClient, change: Change, isReading: boolean) {
-    const [id, order] = [String(this.#nextId++), `${this.#tag}order`];
-    const reads = isReading ? readsOf(`${this.#tag}set`) : [];
+    const id = String(this.#nextId++);
+    const { order, set } = this.#keys;
+    const reads = isReading ? readsOf(set) : [];
     const commands = [['APPEND', order, `${id},`], ...change.commands, ['GET', order], ...reads];
     const reply = await exec(client, commands);
     const outcome = this.#outcomeOf(reply);
@@ -115,7 +120,7 @@ export class TreeWorkload implements Workload {
 
   #randomChange(): Change {
     const random = this.#random;
-    const [key, other] = [`${this.#tag}set`, `${this.#tag}other`];
+    const { other, set: key } = this.#keys;
     const kind = random.pick(['add', 'add', 'add', 'add', 'trim', 'move', 'delete'] as const);
     if (kind === 'delete' && random.chance(0.3)) {
       return { commands: [['DEL', key]], apply: (model) => model.clear() };
@@ -131,7 +136,12 @@ export class TreeWorkload implements Workload {
     const added = this.#randomMembers();
     const commands: Word[][] = [zadd(key, added)];
     if (kind === 'move') {
-      commands.push([random.pick(['COPY', 'RENAME']), key, other], ['RENAME', other, key]);
+      const copies: Word[][] = [
+        ['COPY', key, other],
+        ['RENAME', key, other],
+      ];
+      if (this.#isSpread) copies.push(['ZUNIONSTORE', other, 1, key]);
+      commands.push(random.pick(copies), ['RENAME', other, key]);
     }
     const apply = (model: Model) => {
       for (const [member, score] of added) model.set(member, score);
@@ -162,6 +172,12 @@ export class TreeWorkload implements Workload {
       ['INCR', key],
       ['GET', key],
     ];
+    if (this.#isSpread) {
+      const sources = [this.#keys.set, ...this.#contested].filter((each) => each !== key);
+      for (const source of sources) {
+        others.push(['COPY', source, key, 'REPLACE'], ['ZUNIONSTORE', key, 2, key, source]);
+      }
+    }
     const words = random.chance(0.6) ? zadd(key, this.#randomMembers()) : random.pick(others);
     const reply = await client.send(...words);
     this.#outcomeOf(reply);

@@ -71,8 +71,11 @@ const TRANSACTIONS = /^(exec|eval|evalsha)$/;
 /** The time for which the clients of a recovered cluster send due requests. */
 const DUE_MS = 1_500;
 
-/** Returns a progress oracle that records the commands of all later connections. */
-export function watchProgress(cluster: RedisCluster): ProgressOracle {
+/**
+ * Returns a progress oracle that records the commands of all later connections. If the keyspaces
+ * stay spread, no refusal of keys in several slots is excused.
+ */
+export function watchProgress(cluster: RedisCluster, isSpread = false): ProgressOracle {
   const progress = new ProgressOracle(cluster.world, cluster);
   const isMoving = () => cluster.topology.placement.moving !== undefined;
   const isGatheringForRequest = (database: string) => {
@@ -96,7 +99,9 @@ export function watchProgress(cluster: RedisCluster): ProgressOracle {
         if (LOCAL_COMMANDS.test(command) || reply === 'QUEUED') return;
         const code = reply instanceof ReplyError ? reply.text.split(' ')[0] : undefined;
         // These refusals are the right replies to keys that the topology keeps apart.
-        if (code === 'CROSSSLOT' || (code === 'TRYAGAIN' && (wasMoving || isMoving()))) return;
+        const isKeptApart =
+          code === 'CROSSSLOT' || (code === 'TRYAGAIN' && (wasMoving || isMoving()));
+        if (isKeptApart && !isSpread) return;
         // A transaction and the commands behind it wait while their keyspace is gathered. Any
         // faulty node can block that migration for longer than the client waits.
         if (code === 'LOST' && mayWait && isGatheringForRequest(selected)) {

@@ -22,6 +22,8 @@ export interface WorkerRequest {
   readonly isBackups?: boolean | undefined;
   /** Whether to use the runs of redis/tree-run.ts. */
   readonly isTrees?: boolean | undefined;
+  /** See SerialRunOptions. */
+  readonly isSpread?: boolean | undefined;
 }
 
 const workerRequest = JSON.parse(process.argv[2] as string) as WorkerRequest;
@@ -30,10 +32,11 @@ if (mutant !== undefined) loadWithMutant(mutant);
 const run = await loadRun();
 
 async function loadRun(): Promise<(seed: number) => Promise<Report>> {
+  const { isSpread } = workerRequest;
   if (workerRequest.isRedis) return (await import('../redis/redis-run.ts')).runRedis;
   if (workerRequest.isSerial) {
     const { runSerial } = await import('../redis/serial-run.ts');
-    return (seed) => runSerial(seed, workerRequest.scenario);
+    return (seed) => runSerial(seed, { ...workerRequest.scenario, isSpread });
   }
   if (workerRequest.isFeed) {
     const { runFeed } = await import('../feed/feed-run.ts');
@@ -45,7 +48,7 @@ async function loadRun(): Promise<(seed: number) => Promise<Report>> {
   }
   if (workerRequest.isTrees) {
     const { runTrees } = await import('../redis/tree-run.ts');
-    return (seed) => runTrees(seed, workerRequest.scenario);
+    return (seed) => runTrees(seed, { ...workerRequest.scenario, isSpread });
   }
   if (workerRequest.isShort) {
     const { ShortRun } = await import('./short-run.ts');
