@@ -10,7 +10,7 @@ import { formatChanges } from '../../src/server/http/feed/change-lines.ts';
 import type { RedisCluster } from '../redis/redis-cluster.ts';
 
 /** A node that crashes never ends its request. */
-const REQUEST_TIMEOUT_MS = 5_000;
+const REQUEST_TIMEOUT_MS = 2_500;
 const NO_RESPONSE = new KvorumError('NO_ANSWER', 'the node did not respond', 'Try another node.');
 
 export class FeedConsumer {

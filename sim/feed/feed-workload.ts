@@ -12,6 +12,8 @@ import type { SimRandom } from '../world/sim-random.ts';
 export const DATABASES = [0, 1];
 const STRINGS = Array.from({ length: 24 }, (_, number) => `string${number}`);
 const LISTS = ['list0', 'list1', 'list2'];
+/** The two keys may belong to different replica groups. */
+const SET_BOTH = "for _, key in ipairs(KEYS) do redis.call('SET', key, ARGV[1]) end";
 const THINK_MS_MAX = 150;
 /** With this length, a few elements need pages. */
 const ELEMENT_LENGTH = 400;
@@ -83,6 +85,7 @@ export class FeedWorkload {
       ['SET', key, value.padEnd(100, '.')],
       ['SET', key, `expiring ${value}`, 'PX', random.between(1, 1_000)],
       ['GETSET', key, value],
+      ['EVAL', SET_BOTH, 2, key, random.pick(STRINGS), value],
       ['DEL', key],
       ['RPUSH', list, ...['a', 'b', 'c'].map((each) => value.padEnd(ELEMENT_LENGTH, each))],
       ['LPOP', list],

@@ -69,6 +69,7 @@ test('a change that a replica has listed but not sent is listed again', async ()
   equal(await scenario.send('n1', 'SET', 'kept', 'new'), 'OK');
   await expectCopy('n2', { kept: 'old', gone: 'old' });
   losesReads = false;
+  await world.runFor(5_000);
   await expectCopy('n2', { kept: 'new', gone: 'old' });
 });
 
@@ -116,6 +117,21 @@ test('without a majority the feed fails, and does not seem up to date', async ()
   await scenario.crash('n2');
   await scenario.crash('n3');
   await rejects(read('n1'), { code: 'NO_ANSWER' });
+});
+
+test('a member that lets a request time out is not awaited in the next passes', async () => {
+  const { world, read } = await beginFeed();
+  let requests = 0;
+  loseRequests(world, ({ kind }, _, to) => kind === 'feed-list' && to === 'n3' && ++requests > 0);
+  for (let reads = 0; reads < 3; reads++) await read('n1');
+  equal(requests, 1);
+});
+
+test('a consumer cannot pile up requests', async () => {
+  const { world, consumer, read } = await beginFeed(1);
+  const pages = Array.from({ length: 6 }, () => consumer.readPage('n1').catch(({ code }) => code));
+  deepEqual((await world.settle(Promise.all(pages))).slice(3), [true, 'OVERLOADED', 'OVERLOADED']);
+  await read('n1');
 });
 
 test('a busy large collection is sent rarely, and its last state arrives', async () => {

@@ -5,7 +5,7 @@
 //   consumers.ts ──► retention.ts ──► the engine retains removals ──► removal-copy.ts
 
 import { crc32 } from '../../base/checksum.ts';
-import { badOption, hasCode } from '../../base/errors.ts';
+import { badOption, hasCode, KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -29,6 +29,14 @@ const IDLE_INTERVAL_MS = 250;
 /** A page ends after this time although it is empty, so that the consumer can store its cursor. */
 const EMPTY_PAGE_MS = 1_000;
 const ACKNOWLEDGEMENT_INTERVAL_MS = 1_000;
+/** Each request may hold megabytes. A consumer needs one, beside those that it has abandoned. */
+const REQUESTS_PER_CONSUMER_MAX = 4;
+
+const TOO_MANY_REQUESTS = new KvorumError(
+  'OVERLOADED',
+  `the consumer has ${REQUESTS_PER_CONSUMER_MAX} unfinished requests on this node`,
+  'Send one request at a time, and give each reader its own consumer name.',
+);
 
 export interface FeedRead extends Selection, Omit<Registration, 'database'> {
   /** Undefined to start the consumer anew. */
@@ -53,11 +61,13 @@ export class ChangeFeed {
   readonly member: FeedMember;
   readonly retention: Retention;
   readonly #context: FeedContext;
+  readonly #running = new Set<FeedRead>();
 
   constructor(context: ReplicationContext, dependencies: FeedDependencies) {
     this.#context = {
       ...context,
       ...dependencies,
+      timedOutMs: new Map(),
       send: (member, request) => this.#send(member, request),
     };
     this.retention = new Retention(this.#context);
@@ -67,14 +77,23 @@ export class ChangeFeed {
 
   /**
    * Yields one page, whose last event is the next cursor. Rejects with BAD_OPTION, CURSOR_EXPIRED,
-   * NO_SUCH_KEYSPACE, NO_ANSWER, and like Consumers.register().
+   * NO_SUCH_KEYSPACE, NO_ANSWER, OVERLOADED, and like Consumers.register().
    */
   async *read(request: FeedRead): AsyncGenerator<FeedEvent> {
-    const cursor = yield* request.cursor === undefined
-      ? this.#start(request)
-      : this.#resume(request, parseCursor(request.cursor));
-    const isCaughtUp = cursor.pass === undefined && !cursor.paced.some((each) => each.isPending);
-    yield { kind: 'cursor', cursor: formatCursor(cursor), isCaughtUp };
+    const own = [...this.#running].filter(
+      ({ name, user }) => name === request.name && user === request.user,
+    );
+    if (own.length >= REQUESTS_PER_CONSUMER_MAX) throw TOO_MANY_REQUESTS;
+    this.#running.add(request);
+    try {
+      const cursor = yield* request.cursor === undefined
+        ? this.#start(request)
+        : this.#resume(request, parseCursor(request.cursor));
+      const isCaughtUp = cursor.pass === undefined && !cursor.paced.some((each) => each.isPending);
+      yield { kind: 'cursor', cursor: formatCursor(cursor), isCaughtUp };
+    } finally {
+      this.#running.delete(request);
+    }
   }
 
   /** See Comparison.beforeRebuilt. */
@@ -154,6 +173,8 @@ export class ChangeFeed {
         }
         return { cursor: step.cursor, hasEvents };
       } catch (error) {
+        // The majority may need the members that were left out.
+        this.#context.timedOutMs.clear();
         if (hasEvents || !hasCode(error, 'NO_ANSWER') || clock.monotonicMs() >= endMs) throw error;
       }
     }

@@ -23,6 +23,8 @@ export interface FeedDependencies {
 }
 
 export interface FeedContext extends ReplicationContext, FeedDependencies {
+  /** The monotonic time at which each member has last let a request time out. */
+  readonly timedOutMs: Map<MemberIndex, number>;
   /** Sends a request to any member, including this node. Never rejects. */
   send(member: MemberIndex, request: FeedRequest): Promise<PeerResponse>;
 }

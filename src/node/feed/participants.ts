@@ -14,6 +14,8 @@ import { TOPOLOGY_CHANGING } from './feed-member.ts';
 
 /** A member that drops out of a long pass repeats its keys, so its refusals are retried. */
 const RETRY_DELAYS_MS = [20, 100, 400, 1_000];
+/** A member whose disk hangs would delay every step, so it is left out for this many timeouts. */
+const AVOIDED_TIMEOUTS = 4;
 
 export class Participants {
   readonly context: FeedContext;
@@ -25,8 +27,15 @@ export class Participants {
   constructor(context: FeedContext, keyspace: KeyspaceNumber, pass: Pass | undefined) {
     this.context = context;
     this.scope = { keyspace, epoch: context.view.epoch };
-    this.members = new Set(listReachable(context));
     this.#pass = pass;
+    this.members = new Set(listReachable(context).filter((member) => !this.#isAvoided(member)));
+  }
+
+  #isAvoided(member: MemberIndex): boolean {
+    const { clock, requestMs, timedOutMs } = this.context;
+    const sinceMs = timedOutMs.get(member);
+    if (sinceMs === undefined || this.#pass?.positions.has(member)) return false;
+    return clock.monotonicMs() - sinceMs < AVOIDED_TIMEOUTS * requestMs;
   }
 
   /** Returns the member's reply, or undefined if the member has failed. */
@@ -35,7 +44,8 @@ export class Participants {
     request: FeedRequest,
     expected: Kind,
   ): Promise<Extract<FeedReply, { kind: Kind }> | undefined> {
-    const { clock, map, send } = this.context;
+    const { clock, map, requestMs, send, timedOutMs } = this.context;
+    const sentMs = clock.monotonicMs();
     let response = await send(member, request);
     for (const delayMs of this.#pass?.positions.has(member) ? RETRY_DELAYS_MS : []) {
       if (response.kind !== 'refused' || map.epoch !== this.scope.epoch) break;
@@ -45,6 +55,7 @@ export class Participants {
     if (response.kind === expected) return response as Extract<FeedReply, { kind: Kind }>;
     if (response.kind === 'refused')
       this.#lastRefusal = ` (${map.nameOf(member)}: ${response.why})`;
+    if (clock.monotonicMs() - sentMs > requestMs / 2) timedOutMs.set(member, clock.monotonicMs());
     this.members.delete(member);
     return undefined;
   }
