@@ -44,6 +44,7 @@ const EVENTUAL_WRITES: ReadonlySet<Request['kind']> = new Set([
   'store-many',
   'store-hint',
   'store-hints',
+  'feed-store',
   'open-purge',
   'begin-flush',
   'log-vote',
