@@ -26,6 +26,7 @@ const DECLARATIONS = [
   'base/errors.d.ts',
   'client/kv-reply.d.ts',
   'client/request-options.d.ts',
+  'client/change.d.ts',
   'client/session.d.ts',
   'client/codecs.d.ts',
   'client/contention-error.d.ts',

@@ -16,6 +16,8 @@ import {
   checkText,
   rejectUnknownOptions,
 } from './argument-checks.ts';
+import type { Change, ChangesOptions } from './change.ts';
+import { readChanges, removeConsumer } from './change-feed.ts';
 import { Cluster } from './cluster.ts';
 import { ClusterExecutor } from './cluster-executor.ts';
 import type { Codec } from './codecs.ts';
@@ -52,6 +54,7 @@ import {
 } from './transaction.ts';
 
 export { type ErrorCode, KvorumError } from '../base/errors.ts';
+export type { Change, ChangesOptions } from './change.ts';
 export { type Codec, codecs } from './codecs.ts';
 export type {
   HashHandle,
@@ -314,6 +317,22 @@ export class KvorumClient extends Commands {
       cursor = String(next);
       yield* keys;
     } while (cursor !== '0');
+  }
+
+  /**
+   * Yields the latest state of each changed key at least once; versions in between may be skipped.
+   * `consumer` is a name that is unique in the cluster. Once the feed has started, it outlasts
+   * failures of nodes. Rejects with CURSOR_EXPIRED if the consumer was removed or away too long.
+   *
+   *   for await (const change of kv.changes('search-index', { prefix: 'user:', cursor })) { … }
+   */
+  changes(consumer: string, options: ChangesOptions = {}): AsyncGenerator<Change, void> {
+    return readChanges(this.#cluster, consumer, options);
+  }
+
+  /** Frees what the nodes keep for a consumer of changes(). Returns whether it existed. */
+  removeConsumer(consumer: string): Promise<boolean> {
+    return removeConsumer(this.#cluster, consumer);
   }
 
   /**
