@@ -24,6 +24,7 @@ import { nodeDown } from './cluster/node-down.ts';
 import { soak } from './cluster/soak.ts';
 import { USAGE as COST_USAGE, run as cost } from './cost/cost.ts';
 import { run as engine } from './engine/engine.ts';
+import { run as feed } from './feed.ts';
 import { run as filters } from './filters.ts';
 import { run as follow } from './follow.ts';
 import { run as gossip } from './gossip.ts';
@@ -81,6 +82,11 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
     run: follow,
     summary: 'the rate, cutover time and memory of an import that follows Valkey',
     usage: '[--keys 1000000] [--commands 300000] [--nodes 3]',
+  },
+  feed: {
+    run: feed,
+    summary: 'the delay of the change feed, and the cost of an absent consumer',
+    usage: '[--keys 500000] [--nodes 3] [--seconds 20] [--rounds 10]',
   },
   restart: { run: restart, summary: 'the time from kill -9 to the first reply' },
   engine: { run: engine, summary: 'the storage engine compared with LevelDB, LMDB and RocksDB' },

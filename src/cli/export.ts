@@ -9,7 +9,13 @@ import { ExportOutput } from '../admin/transfer/export-output.ts';
 import { type ExportReport, ExportRun } from '../admin/transfer/export-run.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
 import { exitBySignal } from './exit-code.ts';
-import { addKeyOptions, type KeyFlags, resolveDestination } from './key-command.ts';
+import {
+  addFollowOptions,
+  type FollowFlags,
+  rejectFollowOptions,
+  runFollowingExport,
+} from './feed/export-follow.ts';
+import { addKeyOptions, resolveDestination } from './key-command.ts';
 import { printJson, printNote } from './output.ts';
 
 const HELP = `
@@ -17,14 +23,16 @@ Examples:
   $ kvorum export keys.jsonl
   $ kvorum export keys.jsonl.gz                  compressed
   $ kvorum export --keyspace siblings | jq .key
+  $ kvorum export --follow --prefix user: --cursor users.cursor changes.jsonl
 
 An export is a snapshot: the keys as they were at one moment. That needs a user with @admin.
 Each line is a key, or a piece of a large collection: docs/guides/migration.md describes it.
 Without --keyspace all keyspaces are written. Next: kvorum import keys.jsonl
 An export has keys only. kvorum backup also keeps users, functions and keyspace definitions.
+--follow takes no snapshot, and may skip versions of a key: docs/guides/change-feed.md.
 KVORUM_URL is the default for --url.`;
 
-interface ExportFlags extends KeyFlags {
+interface ExportFlags extends FollowFlags {
   /** False with --no-snapshot. Commander sets no default for a lazily defined option. */
   readonly snapshot?: boolean;
 }
@@ -35,6 +43,8 @@ export function defineExport(command: Command): void {
     .option('--no-snapshot', 'pause no writes; the copy may then have parts of transactions')
     .addHelpText('after', HELP)
     .action(async (file: string | undefined, flags: ExportFlags) => {
+      if (flags.follow) return await runFollowingExport(file, flags);
+      rejectFollowOptions(flags);
       let output = await ExportOutput.open(file);
       // For other commands a closed pipe is no failure, but here it leaves a partial copy.
       process.stdout.prependListener('error', (error: NodeJS.ErrnoException) => {
@@ -71,6 +81,7 @@ export function defineExport(command: Command): void {
         ignoreSignals();
       }
     });
+  addFollowOptions(command);
 }
 
 async function exportTo(

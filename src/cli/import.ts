@@ -1,7 +1,7 @@
 // `kvorum import` loads keys into a cluster from a file of `kvorum export`, from the RDB or
 // append-only files of a Redis server, or from a running server. It reads the whole source first,
 // and writes nothing if the source is invalid. Exit code 0 means that everything in the source was
-// imported. The modes --follow, --cutover and --check are in import/.
+// imported. The modes --follow, --cutover and --check are in import/ and feed/.
 
 import { type Command, Option } from 'commander';
 import { type LiveSource, resolveAddress } from '../admin/follow/source-primaries.ts';
@@ -20,6 +20,7 @@ import { findSurplusKeys, type Surplus } from '../admin/transfer/surplus-keys.ts
 import { badOption } from '../base/errors.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
 import { EXIT, exitBySignal } from './exit-code.ts';
+import { runFeedImport } from './feed/import-feed.ts';
 import { runCheck } from './import/check.ts';
 import { EXPIRY_MARGIN, type FollowFlags, runCutover, runFollow } from './import/follow.ts';
 import { parseLiveSource, type SourceFlags } from './import/live-source.ts';
@@ -40,6 +41,10 @@ Moving from a live server (kvorum docs migration):
   $ kvorum import redis://10.0.0.5 --check       list the differences
   $ kvorum import redis://10.0.0.5 --cutover     after its writers have stopped
 
+Keeping a Redis server or a second cluster up to date:
+  $ kvorum export --follow --resume-from back.cursor |
+      kvorum import --follow --cursor back.cursor --mirror --url redis://10.0.0.5:6379
+
 By default, existing keys are not changed, so an import can be stopped and repeated.
 Exit code 0 means that everything arrived, and ${EXIT.partial} that the output names what did not.
 Databases of Redis become the keyspaces with their numbers: kvorum keyspace list.
@@ -51,6 +56,7 @@ interface ImportFlags extends FollowFlags, SourceFlags {
   readonly dryRun?: boolean;
   readonly report?: string;
   readonly follow?: boolean;
+  readonly cursor?: string;
   readonly cutover?: boolean;
   readonly check?: boolean;
 }
@@ -77,7 +83,8 @@ export function defineImport(command: Command): void {
     .option('--skip-unsupported', 'skip values of modules and other data that Kvorum cannot store')
     .option('--dry-run', 'read everything and write nothing')
     .option('--report <file>', 'write the outcome for each key to a file, as JSON lines')
-    .addOption(follow.conflicts([...ofSingleImport, 'report']))
+    .addOption(follow.conflicts(['overwrite', 'dryRun', 'report']))
+    .option('--cursor <file>', 'save how much of a followed export is applied')
     .addOption(cutover.conflicts([...ofSingleImport, 'report', 'mirror', 'follow']))
     .addOption(check.conflicts([...ofSingleImport, 'mirror', 'follow', 'cutover']))
     .option(
@@ -94,12 +101,19 @@ export function defineImport(command: Command): void {
 
 async function runImport(from: string, flags: ImportFlags): Promise<void> {
   const server = await parseLiveSource(from, flags);
-  if (server !== undefined && flags.follow) return await runFollow(server, flags);
-  if (flags.expiryMargin !== undefined) {
+  if (flags.expiryMargin !== undefined && !(server && flags.follow)) {
     throw badOption('--expiry-margin applies only to following a server', 'Remove it.');
   }
+  if (server === undefined && flags.follow) return await runFeedImport(from, flags);
+  if (flags.cursor !== undefined) {
+    throw badOption('--cursor applies only to following an export', 'Remove it.');
+  }
+  if (flags.follow && flags.skipUnsupported) {
+    throw badOption('--skip-unsupported does not apply to following a server', 'Remove it.');
+  }
+  if (server !== undefined && flags.follow) return await runFollow(server, flags);
   if (server !== undefined && flags.cutover) return await runCutover(server, flags);
-  if (flags.follow || flags.cutover) {
+  if (flags.cutover) {
     throw badOption('the source is not a running server', 'Write it as redis://HOST:PORT.');
   }
   await importOnce(from, server, flags);

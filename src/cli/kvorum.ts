@@ -108,13 +108,18 @@ const COMMANDS: readonly CommandRow[] = [
   },
   {
     name: 'export',
-    summary: 'write all keys as JSON lines',
+    summary: 'write all keys as JSON lines, or follow their changes',
     load: async () => (await import('./export.ts')).defineExport,
   },
   {
     name: 'import',
     summary: 'import keys from Redis, an RDB file or an export',
     load: async () => (await import('./import.ts')).defineImport,
+  },
+  {
+    name: 'consumer',
+    summary: 'list and remove the consumers of the change feed',
+    load: async () => (await import('./feed/consumer.ts')).defineConsumer,
   },
   {
     name: 'explain',

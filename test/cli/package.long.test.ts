@@ -5,12 +5,15 @@ import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { rolldown } from 'rolldown';
+import { useAwsEnvironment } from '../support/aws-environment.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { isThorough } from '../support/inputs/test-repeats.ts';
 import { linkFindings } from '../tidy/document-rules.ts';
@@ -105,6 +108,24 @@ test('the package, installed into an empty project', async (t) => {
     for (const page of [reference, code]) {
       match((await run([cli, 'docs', page])).stdout, /^## BAD_OPTION\n/);
     }
+  });
+
+  await t.test('has the AWS SDK, and loads it only for object storage', async (t) => {
+    const storage = createServer((_, response) => {
+      response.writeHead(404).end('<Error><Code>NoSuchBucket</Code></Error>');
+    });
+    await once(storage.listen(0, '127.0.0.1'), 'listening');
+    t.after(() => storage.close());
+    const env = { HOME: project, AWS_ACCESS_KEY_ID: 'key', AWS_SECRET_ACCESS_KEY: 'secret' };
+    useAwsEnvironment(t, `http://127.0.0.1:${(storage.address() as AddressInfo).port}`, env);
+    match((await run([cli, 'restore', 's3://shop', '--list'])).stderr, /no bucket "shop"/);
+    // The completion loads every command. It and the tests below run without the SDK.
+    const program = join(installed, 'dist/program');
+    for (const name of await readdir(program)) {
+      const path = join(program, name);
+      if (/@smithy|@aws-sdk/.test(await readFile(path, 'utf8'))) await rm(path);
+    }
+    equal((await run([cli, 'completion', 'bash'])).code, 0);
   });
 
   await writeFile(join(project, 'longer.ts'), KEEP_LONGER_MODULE);

@@ -58,6 +58,17 @@ test('the console', requires('chromium'), async (t) => {
     match(JSON.stringify(await running), /killed/);
   });
 
+  await t.test('a consumer of the change feed is listed with its lag, and removed', async () => {
+    const request = { method: 'POST', body: '{"consumer":"search-index"}' };
+    await (await fetch(`${n1.httpUrl}/v1/keyspaces/0/changes`, request)).text();
+    await browser.click('Change feed');
+    await browser.waitForText('search-index');
+    match(await browser.text(), /search-index\s+default\s+default\s+\d+ s/);
+    await browser.click('Remove search-index');
+    await browser.click('Remove');
+    await browser.waitForText('No consumers');
+  });
+
   await t.test('markup in keys and values is shown as text', async () => {
     await browser.click('Keys');
     await browser.click(MARKUP);

@@ -109,7 +109,7 @@ function show(json: unknown): string {
   return excerpt(Buffer.from(JSON.stringify(json)));
 }
 
-function parseJson(json: Buffer, where: string): unknown {
+export function parseJson(json: Buffer, where: string): unknown {
   if (!isUtf8(json)) throw entryError(where, 'the text is not UTF-8', 'Save the file as UTF-8.');
   const text = json.toString('utf8');
   try {
@@ -136,7 +136,7 @@ function parseValue({ value, expiresAt }: Fields, where: string): MovedValue {
   return { value: parseBytes(value, `${where}: "value"`), expiresAt: parseTime(expiresAt, where) };
 }
 
-function parseBytes(text: unknown, what: string): Buffer {
+export function parseBytes(text: unknown, what: string): Buffer {
   if (typeof text === 'string') {
     if (text.isWellFormed()) return Buffer.from(text);
     throw badOption(

@@ -11,6 +11,7 @@ import { BackupsPage } from '../tools/backups-page.ts';
 import { ClientsPage } from '../tools/clients-page.ts';
 import { CommandLinePage } from '../tools/command-line-page.ts';
 import { ConnectPage } from '../tools/connect-page.ts';
+import { ConsumersPage } from '../tools/consumers-page.ts';
 import { FunctionsPage } from '../tools/functions-page.ts';
 import { KeyspacesPage } from '../tools/keyspaces-page.ts';
 import { SlowLogPage } from '../tools/slow-log-page.ts';
@@ -52,6 +53,7 @@ const GROUPS: Readonly<Record<string, readonly Row[]>> = {
     ['clients', 'Clients', 'clients', 'client|list', ClientsPage],
     ['users', 'Users', 'user', 'acl|list', UsersPage],
     ['backups', 'Backups', 'archive', 'admin', BackupsPage],
+    ['consumers', 'Change feed', 'reload', 'info', ConsumersPage],
     ['connect', 'Connect', 'plug', 'info', ConnectPage],
   ],
 };

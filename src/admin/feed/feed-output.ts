@@ -1,0 +1,78 @@
+// The destination of `kvorum export --follow`: standard output, or a file to which it appends.
+
+import {
+  fdatasyncSync,
+  fstatSync,
+  ftruncateSync,
+  openSync,
+  readSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { badOption, KvorumError } from '../../base/errors.ts';
+
+const BLOCK_BYTES = 64 * 1024;
+
+export class FeedOutput {
+  readonly #name: string;
+  /** Undefined if standard output is a pipe or a terminal. */
+  readonly #file: number | undefined;
+
+  /** The file stays open until the process ends. Throws BAD_OPTION or IO_ERROR. */
+  constructor(path = '-') {
+    this.#name = path === '-' ? 'standard output' : path;
+    if (path === '-') {
+      this.#file = fstatSync(process.stdout.fd).isFile() ? process.stdout.fd : undefined;
+      return;
+    }
+    try {
+      if (path.endsWith('.gz') || statSync(path, { throwIfNoEntry: false })?.isFile() === false) {
+        const why = `--follow appends only to an uncompressed, regular file, which ${path} is not`;
+        throw badOption(why, 'Name another file, or redirect standard output.');
+      }
+      this.#file = openSync(path, 'a+', 0o600);
+      removeUnfinishedLine(this.#file);
+    } catch (error) {
+      throw error instanceof KvorumError ? error : this.#writeError(error);
+    }
+  }
+
+  /** Resolves when the operating system has the lines. Rejects with IO_ERROR. */
+  async write(lines: readonly string[]): Promise<void> {
+    const text = `${lines.join('\n')}\n`;
+    try {
+      if (this.#file !== undefined) return writeFileSync(this.#file, text);
+      await new Promise<void>((resolve, reject) => {
+        process.stdout.write(text, (error) => (error ? reject(error) : resolve()));
+      });
+    } catch (error) {
+      throw this.#writeError(error);
+    }
+  }
+
+  /** Makes the lines in a file durable. Throws IO_ERROR. */
+  sync(): void {
+    try {
+      if (this.#file !== undefined) fdatasyncSync(this.#file);
+    } catch (error) {
+      throw this.#writeError(error);
+    }
+  }
+
+  #writeError(cause: unknown): KvorumError {
+    const fix = 'Free disk space, or write to another location.';
+    return new KvorumError('IO_ERROR', `cannot write to ${this.#name}`, fix, cause);
+  }
+}
+
+/** A killed export may have written a part of a line, which its cursor does not cover. */
+function removeUnfinishedLine(file: number): void {
+  const block = Buffer.alloc(BLOCK_BYTES);
+  let offset = fstatSync(file).size;
+  let newline = -1;
+  while (offset > 0 && newline < 0) {
+    offset = Math.max(0, offset - BLOCK_BYTES);
+    newline = block.subarray(0, readSync(file, block, { position: offset })).lastIndexOf('\n');
+  }
+  ftruncateSync(file, offset + newline + 1);
+}

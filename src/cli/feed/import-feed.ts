@@ -1,0 +1,46 @@
+// `kvorum import --follow` without a URL as its source applies the output of `kvorum export
+// --follow` to a Redis server or another cluster.
+
+import { importFeed } from '../../admin/feed/feed-import.ts';
+import { ImportTarget } from '../../admin/transfer/import-target.ts';
+import { excerpt } from '../../admin/transfer/omissions.ts';
+import { badOption } from '../../base/errors.ts';
+import { EXIT } from '../exit-code.ts';
+import { type KeyFlags, resolveDestination } from '../key-command.ts';
+import { printNote, printOutput } from '../output.ts';
+
+interface FeedImportFlags extends KeyFlags {
+  readonly cursor?: string;
+  readonly mirror?: boolean;
+  readonly skipUnsupported?: boolean;
+}
+
+export async function runFeedImport(from: string, flags: FeedImportFlags): Promise<void> {
+  if (from !== '-' || process.stdin.isTTY) {
+    const fix = 'Name a server, redis://HOST:PORT, or pipe kvorum export --follow into the import.';
+    throw badOption('the source is not a running server', fix);
+  }
+  const { keyspace, addresses: nodes, ...options } = await resolveDestination(flags);
+  const server = new ImportTarget({ ...options, nodes });
+  let leftOut = 0;
+  const onLeftOut = (reason: string, key: Buffer) => {
+    const what = `the target cannot store all of ${excerpt(key)}: ${reason}`;
+    if (!flags.skipUnsupported) throw badOption(what, 'Change the key, or add --skip-unsupported.');
+    printNote(`warning: ${what}`);
+    leftOut += 1;
+  };
+  try {
+    const isMirror = flags.mirror === true;
+    await importFeed(process.stdin, {
+      server,
+      keyspace,
+      cursorFile: flags.cursor,
+      isMirror,
+      onLeftOut,
+    });
+  } finally {
+    await server.close();
+  }
+  printOutput(flags, { caughtUp: true, leftOut }, () => 'The target has caught up.');
+  if (leftOut > 0) process.exitCode = EXIT.partial;
+}
