@@ -2,6 +2,7 @@
 // batches, it postpones the expiries that have come near (expiry-schedule.ts).
 
 import { hasCode } from '../../base/errors.ts';
+import type { Word } from '../../client/executor.ts';
 import { isWrongType } from '../../client/failure.ts';
 import type { SlotRange } from '../transfer/source-cluster.ts';
 import { type ExpiringItem, type ExpirySchedule, trueExpiryOf } from './expiry-schedule.ts';
@@ -121,7 +122,7 @@ export class BatchWriter {
   async #commit(keyspace: string, batch: readonly Transaction[]): Promise<void> {
     const commands = batch.flat();
     try {
-      await this.#options.target.commit(keyspace, commands);
+      await this.#options.target.commit(keyspace, joinSets(commands));
     } catch (error) {
       if (!hasCode(error, 'VALUE_TOO_LARGE')) throw error;
       if (commands.length <= 1) {
@@ -161,4 +162,19 @@ export class BatchWriter {
       throw error;
     }
   }
+}
+
+/** Joins consecutive SETs without options into an MSET, which costs the leader a third less. */
+function joinSets(commands: readonly Words[]): Words[] {
+  const joined: Words[] = [];
+  let mset: Word[] = [];
+  for (const words of commands) {
+    if (words[0] !== 'SET' || words.length !== 3) joined.push(words);
+    else if (joined.at(-1) === mset) mset.push(...words.slice(1));
+    else {
+      mset = words.with(0, 'MSET');
+      joined.push(mset);
+    }
+  }
+  return joined;
 }

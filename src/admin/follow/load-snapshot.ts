@@ -5,8 +5,9 @@ import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promi
 import { badBytes } from '../../base/bytes.ts';
 import { badOption, hasCode, KvorumError } from '../../base/errors.ts';
 import type { ClusterRequest } from '../../client/cluster.ts';
-import { type CollectionPart, fieldPart } from '../../datatypes/collection-part.ts';
+import { batchesOf, type CollectionPart, fieldPart } from '../../datatypes/collection-part.ts';
 import { ByteInput } from '../../rdb/byte-input.ts';
+import { BATCH_LIMITS } from '../transfer/collection-reader.ts';
 import {
   prepareCollection,
   type ReadyCollection,
@@ -161,10 +162,13 @@ async function writeLargeCollection(copy: Copy, collection: ReadyCollection): Pr
     writer.add(keyspace, [expiryCommand(item, schedule.add([item], time))]);
   };
   if (expiresAt !== 0) addExpiry(collection, expiresAt);
-  for (const part of type === 'hash' ? collection.parts() : []) {
-    if (part.kind !== 'field' || part.expiresAt === undefined) continue;
-    addExpiry({ keyspace, key, field: part.field }, part.expiresAt);
-    if (writer.isFull) await writer.flush();
+  if (type !== 'hash') return;
+  for (const batch of batchesOf(collection.parts(), BATCH_LIMITS)) {
+    for (const part of batch) {
+      if (part.kind !== 'field' || part.expiresAt === undefined) continue;
+      addExpiry({ keyspace, key, field: part.field }, part.expiresAt);
+    }
+    await Promise.all([writer.flush(), nextTick()]);
   }
 }
 

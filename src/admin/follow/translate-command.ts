@@ -85,7 +85,6 @@ export function expiryCommand({ key, field }: ExpiringItem, storedMs: number): W
 }
 
 function translateSet(command: LoggedCommand, { keyspace, schedule }: Context): Words[] {
-  if (command.words.length === 3) return [command.words];
   const options = translateOptions(command, { from: 3 }, (expiresAt) => {
     return schedule.add([{ keyspace, key: command.key }], expiresAt);
   });
