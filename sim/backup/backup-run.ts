@@ -1,5 +1,6 @@
 // A simulation run that takes backups under random faults and membership changes, while the clients
 // of backup-workload.ts write. Each backup is then restored into a new cluster, and checked there.
+// Backups are incremental. While one is running, others read their snapshots like an export.
 // A backup may fail during the faults, but must succeed after them, and leave no snapshot behind.
 
 import { hasCode, KvorumError } from '../../src/base/errors.ts';
@@ -20,6 +21,7 @@ import { waitForRecovery } from '../runs/recovery.ts';
 import type { Report } from '../runs/scenario.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
+import { BackupChain, registerConsumer } from './backup-chain.ts';
 import { BackupWorkload } from './backup-workload.ts';
 import {
   type CallNode,
@@ -63,15 +65,22 @@ export async function runBackups(seed: number, options: SerialRunOptions = {}): 
   const faults = new Faults({ ...parts, lossGuard, dataCenters: undefined }, profile);
   const workload = new BackupWorkload(cluster, { thinkMs: 60, isConnected: false });
   const attempts: Promise<Backup | KvorumError>[] = [];
+  let idleChain: BackupChain | undefined = new BackupChain();
+  const beginBackup = () => {
+    const chain = idleChain;
+    idleChain = undefined;
+    attempts.push(backUp(cluster, random, chain).finally(() => (idleChain ??= chain)));
+  };
   const findings: string[] = [];
   let failures = 0;
   try {
     await world.settle(workload.prepare());
+    await world.settle(registerConsumer(cluster));
     faults.start();
     const endMs = world.nowMs + FAULTS_MS;
     const running = workload.run(() => world.nowMs >= endMs);
     while (world.nowMs < endMs) {
-      attempts.push(backUp(cluster, random));
+      beginBackup();
       await world.runFor(random.between(0, 2 * BACKUP_INTERVAL_MS));
     }
     await world.settle(Promise.all([faults.stop(), running]));
@@ -85,7 +94,7 @@ export async function runBackups(seed: number, options: SerialRunOptions = {}): 
       await world.runFor(1_000);
     if (!isReleased()) findings.push('leaked snapshot: a node keeps a snapshot beyond its lease');
     await progress.waitUntilDue();
-    attempts.push(backUp(cluster, random));
+    beginBackup();
     await sendDueRequests(cluster, progress, [workload]);
     const backups = await world.settle(Promise.all(attempts));
     const last = backups.at(-1);
@@ -124,7 +133,11 @@ export async function runBackups(seed: number, options: SerialRunOptions = {}): 
 }
 
 /** Sends each request to a random node, and slowly, so that faults occur between the pages. */
-async function backUp(cluster: RedisCluster, random: SimRandom): Promise<Backup | KvorumError> {
+async function backUp(
+  cluster: RedisCluster,
+  random: SimRandom,
+  chain: BackupChain | undefined,
+): Promise<Backup | KvorumError> {
   const { world } = cluster;
   const call: CallNode = async (request) => {
     for (let attempts = 1; ; attempts++) {
@@ -147,7 +160,8 @@ async function backUp(cluster: RedisCluster, random: SimRandom): Promise<Backup 
       return node.snapshots.take(STRICT_KEYSPACE.name);
     });
     try {
-      return { begunMs, saved: await readSnapshot(taken, call) };
+      const incremental = await chain?.extend(taken, call);
+      return { begunMs, saved: incremental?.saved ?? (await readSnapshot(taken, call)) };
     } finally {
       await call((node) => node.snapshots.release(taken.id));
     }

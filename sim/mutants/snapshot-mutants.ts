@@ -5,6 +5,7 @@ import type { Mutant } from './mutant.ts';
 const CUT = 'src/replication/snapshot/consistent-cut.ts';
 const LOCAL = 'src/replication/snapshot/local-snapshot.ts';
 const MEMBER = 'src/replication/snapshot/snapshot-member.ts';
+const SOURCES = 'src/replication/snapshot/change-sources.ts';
 
 export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {
@@ -24,6 +25,42 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     file: LOCAL,
     text: 'this.#stateOf(keyspace).absentObjects[slot]',
     becomes: 'this.#context.watermarks.objectAt({ keyspace, slot })',
+  },
+  {
+    name: 'a delta continues across a flush',
+    file: LOCAL,
+    text: '!since.watermark.equals(position.watermark)',
+    becomes: 'false',
+  },
+  {
+    name: 'a delta continues from the position of a lost disk',
+    file: LOCAL,
+    text: 'this.#context.rollback.sequenceOf(since)',
+    becomes: 'since.sequence',
+  },
+  {
+    name: 'a delta continues although removals are not retained',
+    file: MEMBER,
+    text: 'hasRemovals && ',
+    becomes: '',
+  },
+  {
+    name: 'one replica lists the changes of a slot whose replicas differ',
+    file: SOURCES,
+    text: 'merged.length === 0',
+    becomes: 'true',
+  },
+  {
+    name: 'a delta does without a replica whose copy was merged',
+    file: SOURCES,
+    text: 'members.length === common.length',
+    becomes: 'true',
+  },
+  {
+    name: 'a batch of a restore overwrites later writes',
+    file: 'src/replication/scan/restore-batches.ts',
+    text: 'copies.time <= before',
+    becomes: 'true',
   },
   {
     name: 'plain writes go on while a snapshot is taken',

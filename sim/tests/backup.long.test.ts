@@ -218,7 +218,7 @@ test('a write with a pre-restore context is concurrent with the restored value',
   deepEqual((await site.read('k', SIBLINGS))[0], ['late', 'saved']);
 });
 
-test('a restore writes strings in batches, also through a node that is not their primary', async () => {
+test('a restore writes strings in batches, through any node', async () => {
   const site = await new BackupScenario(1).open();
   for (let i = 0; i < 200; i++) await site.put(`k${i}`, 'saved');
   const other = await new BackupScenario(6, 2).open();

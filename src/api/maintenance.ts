@@ -14,6 +14,9 @@ export const SnapshotResponse = Type.Object({
     description:
       'Keyspaces whose last transactions may be missing, because too many nodes are down.',
   }),
+  isBaseRetained: Type.Optional(
+    Type.Boolean({ description: 'Whether the snapshot has all deletes since `baseAtMs`.' }),
+  ),
 });
 
 export const RestoreResponse = Type.Object({

@@ -189,6 +189,7 @@ export const BackupBody = exactObject({
   keys: Count,
   bytes: Count,
   tookMs: Count,
+  everyMs: Type.Optional(Count),
 });
 
 const BackupRecord = Type.Object({ ...BackupBody.properties, atMs: Time });

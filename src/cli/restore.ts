@@ -1,7 +1,13 @@
 // `kvorum restore` writes a backup into a cluster, and lists and checks backups.
 
 import type { Command } from 'commander';
-import { type Manifest, readBackups, withoutSecrets } from '../admin/backup/backup-directory.ts';
+import {
+  listBackupFiles,
+  type Manifest,
+  readManifests,
+  timeOf,
+  withoutSecrets,
+} from '../admin/backup/backup-directory.ts';
 import type { BackupStore } from '../admin/backup/backup-store.ts';
 import { ClusterCopies } from '../admin/backup/cluster-copies.ts';
 import {
@@ -9,6 +15,7 @@ import {
   planKeyspaces,
   recreateKeyspaces,
 } from '../admin/backup/recreate-keyspaces.ts';
+import { renameKeyspace } from '../admin/backup/restore-beside.ts';
 import {
   describeRestored,
   listOmitted,
@@ -22,6 +29,8 @@ import {
   restore,
 } from '../admin/backup/restore-run.ts';
 import { printKeyspaces } from '../admin/backup/saved-keyspaces.ts';
+import { parseRestoreTime, selectBackup } from '../admin/backup/select-backup.ts';
+import { formatSeconds } from '../admin/progress.ts';
 import { badOption } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import { addLocationOptions, type LocationFlags, openStore, S3_HELP } from './backup-location.ts';
@@ -36,6 +45,8 @@ Examples:
   users: 2 written (report, shop), 0 identical, 0 kept, 0 left out
   $ kvorum restore /backups/shop --missing   only keys that the cluster does not have
   $ kvorum restore /backups/shop --replace   every key as it was; later ones are deleted
+  $ kvorum restore /backups/shop --at 2026-11-20T14:05:00Z --into before
+  backup 845 has the state of 2026-11-20T14:04:12.031Z, 48 s before 2026-11-20T14:05:00.000Z
   $ kvorum restore /backups/shop --list
   Backup  Begun                     Keys     Size    Files
        1  2026-11-20T02:00:00.112Z  1000000  139 MB      3
@@ -57,7 +68,9 @@ const ADVICE_ON_OMITTED =
 
 interface RestoreFlags extends LocationFlags {
   readonly backup?: string;
+  readonly at?: string;
   readonly keyspace?: string;
+  readonly into?: string;
   readonly missing?: boolean;
   readonly replace?: boolean;
   readonly keysOnly?: boolean;
@@ -67,7 +80,9 @@ interface RestoreFlags extends LocationFlags {
   readonly check?: boolean;
 }
 
-const COLUMNS: readonly Column<Manifest>[] = [
+type ListRow = Pick<Manifest, 'number' | 'begunAt' | 'keyspaces'> & { readonly fileCount: number };
+
+const COLUMNS: readonly Column<ListRow>[] = [
   { title: 'Backup', align: 'right', text: ({ number }) => String(number) },
   { title: 'Begun', text: ({ begunAt }) => begunAt },
   { title: 'Keys', align: 'right', text: ({ keyspaces }) => String(sumOf(keyspaces, 'keys')) },
@@ -76,14 +91,16 @@ const COLUMNS: readonly Column<Manifest>[] = [
     align: 'right',
     text: ({ keyspaces }) => formatByteSize(sumOf(keyspaces, 'bytes')),
   },
-  { title: 'Files', align: 'right', text: ({ files }) => String(files.length) },
+  { title: 'Files', align: 'right', text: ({ fileCount }) => String(fileCount) },
 ];
 
 export function defineRestore(command: Command): void {
   addLocationOptions(addHttpOptions(command, '60s'))
     .argument('<location>', 'the backup directory, or s3://BUCKET/PREFIX')
     .option('--backup <number>', 'number or date of a backup, as in --list (default: the latest)')
+    .option('--at <time>', 'the latest backup before this time: "2026-11-20 14:05", "10m ago"')
     .option('--keyspace <name>', 'only this keyspace, and no users or functions')
+    .option('--into <name>', 'write the keys into this other keyspace, which is created if missing')
     .option('--missing', 'write only keys that the cluster does not have')
     .option('--replace', 'reset every key to the backup, and delete keys created since')
     .option('--keys-only', 'ignore the users, functions, keyspaces and settings of the backup')
@@ -93,24 +110,40 @@ export function defineRestore(command: Command): void {
     .option('--check', 'only verify all files of the backup')
     .addHelpText('after', HELP)
     .action(async (location: string, flags: RestoreFlags) => {
+      const { at, backup } = flags;
+      if (at !== undefined && backup !== undefined) {
+        throw badOption('--at and --backup cannot be combined', 'Give a time or a number.');
+      }
+      const atMs = at === undefined ? undefined : parseRestoreTime(at, Date.now());
       const store = await openStore(location, flags);
-      const { manifests } = await readBackups(store);
-      if (flags.list) return list(manifests, flags);
-      const manifest = selectBackup(store.location, manifests, flags.backup);
+      if (flags.list) return await list(store, flags);
+      const manifest = await selectBackup(store, { backup, atMs });
       if (flags.printKeyspaces) return printSavedKeyspaces(manifest);
+      if (atMs !== undefined && !flags.json) printData(`${describeChoice(manifest, atMs)}\n`);
       await checkFiles(store, manifest);
       if (flags.check) return printCheckResult(manifest, flags);
       await restoreAll(store, manifest, flags);
     });
 }
 
-async function restoreAll(store: BackupStore, manifest: Manifest, flags: RestoreFlags) {
+/** Returns the keyspaces to restore under their names in the cluster, and those to define first. */
+async function planTargets(cluster: ClusterCopies, manifest: Manifest, flags: RestoreFlags) {
+  const { into, keyspace, keysOnly } = flags;
+  if (into !== undefined) {
+    const renamed = renameKeyspace(manifest, { from: keyspace, into }, await cluster.keyspaces());
+    return keysOnly ? { ...renamed, steps: [] } : renamed;
+  }
+  const definitions = keysOnly ? [] : (manifest.definitions?.keyspaces ?? []);
+  return { manifest, keyspace, steps: await planKeyspaces(cluster, definitions, keyspace) };
+}
+
+async function restoreAll(store: BackupStore, chosen: Manifest, flags: RestoreFlags) {
   const extent = parseExtent(flags);
   const cluster = await ClusterCopies.open(flags);
-  const { keyspace, dropSiblings: mayDropSiblings = false } = flags;
+  const { manifest, keyspace, steps } = await planTargets(cluster, chosen, flags);
+  const mayDropSiblings = flags.dropSiblings === true;
   const order = { store, manifest, cluster, extent, keyspace, mayDropSiblings };
-  const saved = flags.keysOnly ? undefined : manifest.definitions;
-  const steps = await planKeyspaces(cluster, saved?.keyspaces ?? [], keyspace);
+  const saved = flags.keysOnly || flags.into !== undefined ? undefined : manifest.definitions;
   const planned = steps.map((step) => step.saved);
   const checked = await checkRestore(order, planned);
   const created = await recreateKeyspaces(cluster, steps);
@@ -121,7 +154,8 @@ async function restoreAll(store: BackupStore, manifest: Manifest, flags: Restore
   const definitions =
     saved && (await restoreDefinitions(cluster, saved, { existing, onlyKeyspace: keyspace }));
   const omitted = definitions === undefined ? [] : listOmitted(definitions);
-  if (flags.json) printJson({ backup: manifest.number, created, keyspaces, definitions, omitted });
+  const { number: backup, snapshotAt } = manifest;
+  if (flags.json) printJson({ backup, snapshotAt, created, keyspaces, definitions, omitted });
   else for (const line of definitions ? describeRestored(definitions) : []) printData(`${line}\n`);
   if (manifest.definitions === undefined && !flags.keysOnly) printNote(KEYS_ONLY);
   if (omitted.length === 0) return;
@@ -146,36 +180,23 @@ function parseExtent({ missing, replace }: RestoreFlags): 'missing' | 'all' | un
   return missing ? 'missing' : undefined;
 }
 
-/**
- * Returns the manifest of the requested backup, by default the latest. A date, which may continue
- * with a time, selects the latest backup whose start time begins with it. Throws BAD_OPTION.
- */
-function selectBackup(
-  directory: string,
-  manifests: readonly Manifest[],
-  wanted?: string,
-): Manifest {
-  const found =
-    wanted === undefined
-      ? manifests.at(-1)
-      : manifests.findLast(({ number, begunAt }) => {
-          return /^\d{4}-\d\d-\d\d/.test(wanted)
-            ? begunAt.startsWith(wanted)
-            : String(number) === wanted;
-        });
-  if (found !== undefined) return found;
-  if (manifests.length === 0) {
-    throw badOption(`${directory} has no complete backup`, 'Create one with kvorum backup.');
-  }
-  const numbers = manifests.map(({ number }) => number).join(', ');
-  throw badOption(
-    `${directory} has no backup ${wanted}`,
-    `Available backups: ${numbers}. --list shows their dates.`,
-  );
+function describeChoice(manifest: Manifest, atMs: number): string {
+  const { number, snapshotAt, endedAt } = manifest;
+  const state =
+    snapshotAt === undefined
+      ? `is not a snapshot, and ended at ${endedAt}`
+      : `has the state of ${snapshotAt}`;
+  const distance = formatSeconds((atMs - timeOf(manifest)) / 1_000);
+  return `backup ${number} ${state}, ${distance} before ${new Date(atMs).toISOString()}`;
 }
 
-function list(manifests: readonly Manifest[], flags: RestoreFlags): void {
-  printOutput(flags, manifests.map(withoutSecrets), () => textTable(COLUMNS, manifests));
+async function list(store: BackupStore, flags: RestoreFlags): Promise<void> {
+  const manifests = readManifests(store, (await listBackupFiles(store)).manifestNames);
+  if (flags.json) return printJson(await Array.fromAsync(manifests, withoutSecrets));
+  const rows = await Array.fromAsync(manifests, ({ number, begunAt, keyspaces, files }) => {
+    return { number, begunAt, keyspaces, fileCount: files.length };
+  });
+  printOutput(flags, rows, () => textTable(COLUMNS, rows));
 }
 
 function printCheckResult({ number, files }: Manifest, { json }: RestoreFlags): void {

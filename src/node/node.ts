@@ -411,6 +411,8 @@ export class Node implements Store {
       replicatedLog: this.#coordinator.log,
       servers: this.servers,
       flushes,
+      isOtherKeyspace: (keyspace, epoch) => this.#map.isOtherKeyspace(keyspace, epoch),
+      retainedSince: (keyspace) => this.feed.retention.retainedSince(keyspace),
       getPlacement: () => this.#map.topology,
     });
   }

@@ -147,6 +147,11 @@ export {
   type RestoreExtent,
 } from '../replication/scan/restorer.ts';
 export { readPart, type SlotPart, writePart } from '../replication/scan/slot-part.ts';
+export {
+  BACKUP_PAGE,
+  BACKUP_PAGE_REQUEST,
+  KEYSPACE_OUTLINE,
+} from '../replication/snapshot/backup-messages.ts';
 export { SNAPSHOT_RENEWAL_MS } from '../replication/snapshot/snapshot-member.ts';
 export type { Snapshots } from '../replication/snapshot/snapshots.ts';
 export { copiesOf, type KeyspaceCopies } from '../topology/keyspace-copies.ts';

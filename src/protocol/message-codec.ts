@@ -81,6 +81,8 @@ import {
 import type { SlotWatermark } from './purge-messages.ts';
 import type { Change, GetRequest, KeyPosition, PutExpiry, WriteRequest } from './request.ts';
 import {
+  CHANGES_REPLY,
+  CHANGES_REQUEST,
   LEASE_REQUEST,
   LOGS_REPLY,
   OBJECTS_REPLY,
@@ -332,6 +334,7 @@ const REQUESTS: Formats<Request> = {
   'snapshot-scan': [75, SCAN_REQUEST],
   'snapshot-read': [76, READ_REQUEST],
   'snapshot-settle': [77, SETTLE_REQUEST],
+  'snapshot-changes': [78, CHANGES_REQUEST],
   'restore-many': [79, record({ keyspace: KEYSPACE, before: VARINT, items: BYTES })],
   'compare-range-buckets': [
     90,
@@ -443,6 +446,8 @@ const REPLIES: Formats<Reply> = {
   'snapshot-confirmed': [71, NOTHING],
   'snapshot-surveyed': [72, SURVEY_REPLY],
   'snapshot-objects': [73, OBJECTS_REPLY],
+  'snapshot-changed': [74, CHANGES_REPLY],
+  'snapshot-position-invalid': [75, NOTHING],
   'restored-many': [79, record({ declined: list(VARINT) })],
   ranges: [
     91,

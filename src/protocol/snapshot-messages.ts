@@ -3,6 +3,7 @@
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import type { MemberIndex } from './addressing.ts';
+import type { DiskState } from './disk-state.ts';
 import {
   BYTES,
   checked,
@@ -29,12 +30,15 @@ export type SnapshotRequest =
   | LeaseRequest
   | SurveyRequest
   | ScanRequest
+  | ChangesRequest
   | ReadRequest;
 
 export type SnapshotReply =
   | LogsReply
   | { readonly kind: 'snapshot-confirmed' }
   | SurveyReply
+  | ChangesReply
+  | { readonly kind: 'snapshot-position-invalid' }
   | ObjectsReply;
 
 /** Pauses the writes of clients. Reply: `snapshot-confirmed`, once running writes have ended. */
@@ -92,6 +96,38 @@ export interface ScanRequest {
   readonly toSlot: Slot;
 }
 
+/** The point in the history of one member's keyspace at which it took a local snapshot. */
+export interface ChangePosition extends DiskState {
+  readonly epoch: number;
+  /** The encoded purge watermark of the keyspace, which each flush changes. */
+  readonly watermark: Buffer;
+}
+
+/**
+ * Lists the objects in a local snapshot that have changed since an earlier local snapshot. Reply:
+ * `snapshot-changed`, or `snapshot-position-invalid` after a flush or the loss of the disk.
+ */
+export interface ChangesRequest {
+  readonly kind: 'snapshot-changes';
+  readonly id: SnapshotId;
+  readonly keyspace: KeyspaceNumber;
+  readonly since: ChangePosition;
+  /** In ascending order. */
+  readonly slots: readonly Slot[];
+  /** The listing of the first slot begins after this key. */
+  readonly after: Buffer | undefined;
+}
+
+export interface ChangesReply {
+  readonly kind: 'snapshot-changed';
+  /** In the format of batch-items.ts. The object of an erased key is empty. */
+  readonly items: Buffer;
+  /** A position in a requested slot, unless the listing is complete. */
+  readonly next: ScanRequest['from'] | undefined;
+  /** The number of keys in each requested slot. */
+  readonly keyCounts: readonly number[];
+}
+
 /** Reads keys of one slot in a local snapshot. Reply: `snapshot-objects`. */
 export interface ReadRequest {
   readonly kind: 'snapshot-read';
@@ -130,6 +166,8 @@ export interface SurveyReply {
   readonly incomplete: Buffer;
   /** The position up to which the last flush has erased the writes of the log. */
   readonly flushed: number;
+  /** Undefined if the local snapshot has writes that a crash could undo. */
+  readonly position: ChangePosition | undefined;
 }
 
 export interface ObjectsReply {
@@ -173,6 +211,27 @@ export const SCAN_REQUEST = record<Body<ScanRequest>>({
   toSlot: SLOT,
 });
 
+export const CHANGE_POSITION = record<ChangePosition>({
+  run: VARINT,
+  sequence: VARINT,
+  epoch: VARINT,
+  watermark: BYTES,
+});
+
+export const CHANGES_REQUEST = record<Body<ChangesRequest>>({
+  id: VARINT,
+  keyspace: KEYSPACE,
+  since: CHANGE_POSITION,
+  slots: checked(list(SLOT), ({ length }) => length > 0, 'a request has no slot'),
+  after: optional(BYTES),
+});
+
+export const CHANGES_REPLY = record<Body<ChangesReply>>({
+  items: BYTES,
+  next: optional(record({ slot: SLOT, after: optional(BYTES) })),
+  keyCounts: list(VARINT),
+});
+
 export const READ_REQUEST = record<Body<ReadRequest>>({
   id: VARINT,
   keyspace: KEYSPACE,
@@ -197,6 +256,7 @@ export const SURVEY_REPLY = record<Body<SurveyReply>>({
   digests: optional(raw(SLOT_COUNT * DIGEST_BYTES)),
   incomplete: raw(SLOT_COUNT / 8),
   flushed: VARINT,
+  position: optional(CHANGE_POSITION),
 });
 
 export const OBJECTS_REPLY = record<Body<ObjectsReply>>({

@@ -8,8 +8,8 @@ import { createServer, type IncomingMessage, request } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import { pipeline } from 'node:stream';
 import { type TestContext, test } from 'node:test';
-import { readBackups } from '../../src/admin/backup/backup-directory.ts';
 import { S3Store } from '../../src/admin/backup/s3-store.ts';
+import { selectBackup } from '../../src/admin/backup/select-backup.ts';
 import { S3Client } from '../../src/admin/s3/s3-client.ts';
 import { listUploads } from '../../src/admin/s3/s3-listing.ts';
 import { resolveS3Settings } from '../../src/admin/s3/s3-settings.ts';
@@ -110,8 +110,8 @@ test('backups in object storage', requires('seaweedfs', 'openssl'), async (t) =>
     'a backup is restored by its date, with a private authority and a role',
     async () => {
       equal(await redis.send('FLUSHALL'), 'OK');
-      const { manifests } = await readBackups((await open(location)).store);
-      const date = manifests[0]?.begunAt.slice(0, 10) ?? '';
+      const { begunAt } = await selectBackup((await open(location)).store, {});
+      const date = begunAt.slice(0, 10);
       const tls = ['--s3-endpoint', storage.httpsUrl, '--s3-ca', authority.ca];
       const args = ['restore', location, '--backup', date, ...tls, '--url', node.httpUrl];
       const { stdout, stderr } = await runKvorum(args, {

@@ -36,6 +36,9 @@ export const ALERT_CASES: readonly AlertCase[] = [
       'kvorum_scrub_damage_found_total{job="kvorum", instance="n1"}': '3x60',
       'kvorum_scrub_checked_timestamp_seconds{job="kvorum", instance="n1"}': '0x60',
       'kvorum_refilling_slots{job="kvorum", instance="n1"}': '5000x5 0x55',
+      'kvorum_restore_point_timestamp_seconds{job="kvorum", instance="n1"}': '1+60x60',
+      'kvorum_restore_point_timestamp_seconds{job="kvorum", instance="n2"}': '1x60',
+      'kvorum_restore_point_interval_seconds{job="kvorum", instance="n1"}': '60x60',
       'kvorum_logins_failed_total{job="kvorum", instance="n1"}': '0+2x60',
       'kvorum_reaping_waits{job="kvorum", instance="n1", node="n2"}': '0x9 70 0x50',
       'kvorum_requests_refused_total{job="kvorum", instance="n1", class="read"}': '7x60',
@@ -45,6 +48,17 @@ export const ALERT_CASES: readonly AlertCase[] = [
       'kvorum_write_duration_seconds_bucket{job="kvorum", instance="n1", le="0.01"}': '0+600x60',
       'kvorum_write_duration_seconds_bucket{job="kvorum", instance="n1", le="+Inf"}': '0+600x60',
     },
+  },
+  {
+    name: 'restore points have stopped, and another cluster has never had any',
+    after: '30m',
+    series: {
+      'kvorum_restore_point_timestamp_seconds{job="kvorum", instance="n1"}': '1+60x10 601x50',
+      'kvorum_restore_point_interval_seconds{job="kvorum", instance="n1"}': '60x60',
+      'kvorum_restore_point_timestamp_seconds{job="other", instance="n1"}': '0x60',
+      'kvorum_restore_point_interval_seconds{job="other", instance="n1"}': '0x60',
+    },
+    fires: { KvorumRestorePointOld: [{ ...JOB, ...warning }] },
   },
   {
     name: 'two of three nodes are dead',

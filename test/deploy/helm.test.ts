@@ -7,6 +7,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { parse, parseAllDocuments } from 'yaml';
+import { DEFAULT_RETENTION } from '../../src/admin/backup/retention.ts';
 import { readNodeConfig } from '../../src/config/node-config.ts';
 import { listWantedProcesses, processConfigs } from '../../src/config/process-config.ts';
 import { requires, toolPath } from '../support/tools.ts';
@@ -73,6 +74,28 @@ test('the rules and the dashboard are those of deploy/, restricted to the releas
     expressions(parse(read('deploy/alerts.yaml'))).replace('{job="kvorum"}', ''),
   );
   equal(dashboard.data['kvorum.json'], read('deploy/grafana-dashboard.json').trim());
+});
+
+test('backup.every replaces the CronJob by a Deployment, which may use a role', HELM, () => {
+  const renderBackup = (values: string) => {
+    const objects = render(`backup.enabled=true,backup.destination=s3://shop,${values}`);
+    return objects.filter(({ metadata }) => metadata.name === 'kvorum-backup');
+  };
+  deepEqual(
+    renderBackup('backup.keep=3').map(({ kind }) => kind),
+    ['ServiceAccount', 'CronJob'],
+  );
+  const [account, { kind, spec }, ...others] = renderBackup(
+    'backup.every=1m,backup.serviceAccountAnnotations.role=writer',
+  );
+  deepEqual([account.metadata.annotations, kind, others], [{ role: 'writer' }, 'Deployment', []]);
+  deepEqual(spec.selector.matchLabels, spec.template.metadata.labels);
+  const { containers, restartPolicy, serviceAccountName } = spec.template.spec;
+  deepEqual([restartPolicy, serviceAccountName], ['Always', 'kvorum-backup']);
+  equal(
+    containers[0].command.join(' '),
+    `kvorum backup s3://shop --every 1m --retain ${DEFAULT_RETENTION}`,
+  );
 });
 
 test('with zones, only a Job replaces pods, and it has rights only to them', HELM, () => {

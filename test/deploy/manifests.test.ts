@@ -5,7 +5,10 @@ import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { Command } from 'commander';
 import { parse, parseAllDocuments } from 'yaml';
+import { DEFAULT_RETENTION } from '../../src/admin/backup/retention.ts';
+import { defineBackup } from '../../src/cli/backup.ts';
 import { bindAddress } from '../../src/config/bind-address.ts';
 import { type NodeConfig, readNodeConfig } from '../../src/config/node-config.ts';
 import { NODE_SETTINGS } from '../../src/config/node-setting.ts';
@@ -98,6 +101,18 @@ test('the pods of the StatefulSet form one cluster, which later pods join', asyn
   deepEqual([later.isListed, later.join], [false, ['kvorum.shop.svc:8001']]);
   equal(later.member.peerAddress, `kvorum-3.${spec.serviceName}.shop.svc:9001`);
   equal(later.scaling?.rules.min, spec.replicas);
+});
+
+test('the systemd unit for backups uses existing flags, and the default retention', async () => {
+  const unit = await read('kvorum-backup.service');
+  const [, line = ''] = /^ExecStart=.* backup (.*)$/m.exec(unit) ?? [];
+  const expand = (_: string, name: string) =>
+    new RegExp(`^Environment=.*${name}=(\\S+)`, 'm').exec(unit)?.[1] ?? '';
+  const command = new Command();
+  defineBackup(command);
+  const parsed = command.parseOptions(line.replaceAll(/\$\{(\w+)\}/g, expand).split(' '));
+  deepEqual(parsed, { operands: ['/var/lib/kvorum-backup'], unknown: [] });
+  deepEqual([command.opts().every, command.opts().retain], ['1m', DEFAULT_RETENTION]);
 });
 
 test('the systemd unit uses only existing flags', async () => {

@@ -98,14 +98,20 @@ backup:
   destination: ""
   # The number of backups to keep.
   keep: 7
+  # An interval such as 1m. A Deployment then makes restore points, instead of `schedule` and `keep`.
+  every: ""
+  # The restore points to keep: all for a day, one an hour for a week, and one a day for a month.
+  retain: all:1d,1h:7d,1d:30d
   # The URL of S3-compatible storage. Defaults to AWS.
   endpoint: ""
   region: ""
-  # A Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  # A Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Without it, the role of the
+  # ServiceAccount RELEASE-backup is used, which an annotation such as eks.amazonaws.com/role-arn names.
   existingSecret: ""
+  serviceAccountAnnotations: {}
   # A Secret whose ca.crt is the private authority of the storage.
   caSecret: ""
-  # A backup that takes longer is stopped, so that it cannot block later backups.
+  # A scheduled backup that takes longer is stopped, so that it cannot block later backups.
   activeDeadlineSeconds: 43200
 
 # Kubernetes does not allow an upgrade to change these. To grow a volume, edit its claim.

@@ -3,16 +3,19 @@
 //
 //   backup-0001.json …       one manifest per backup: its contents and the files that it needs
 //   slots-000001.kvslots …   data files (slot-file.ts)
+//   merged-000007.kvslots …  data files that a compaction has written (compaction.ts)
 //
 // The manifest is written last, so an interrupted backup does not count as a backup. The next
-// backup reuses its finished data files. If a slot is in several files of a manifest, the last file
-// wins.
+// backup reuses its finished data files. A manifest lists all files that its backup needs, so any
+// backup can be removed without touching the others.
 
 import { createHash } from 'node:crypto';
+import { deflateSync, inflateSync } from 'node:zlib';
 import type { Definitions } from '../../api/maintenance.ts';
-import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
-import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { badOption, hasCode, KvorumError, messageOf } from '../../base/errors.ts';
+import type { KeyspaceNumber } from '../../base/ids.ts';
 import { libraryName } from '../../commands/scripts/library-name.ts';
+import { BACKUP_CURSOR, type BackupCursor, NO_CURSOR } from '../../node/backup-format.ts';
 import {
   type BackupStore,
   corruptionError,
@@ -21,10 +24,10 @@ import {
   type StoreWriter,
 } from './backup-store.ts';
 import type { ClusterKeyspace } from './cluster-copies.ts';
-import { type ManifestFile, readIndex, type StoredPart } from './slot-file.ts';
+import type { ManifestFile } from './slot-file.ts';
 
 export interface Manifest {
-  readonly format: 1;
+  readonly format: 1 | 2;
   /** Sequence number of the backup, starting at 1. */
   readonly number: number;
   readonly clusterId: string;
@@ -37,8 +40,12 @@ export interface Manifest {
   /** The time of the snapshot. Absent if the slots were read one after the other. */
   readonly snapshotAt?: string | undefined;
   readonly endedAt: string;
+  /** The interval of `--every`, if that has made the backup. */
+  readonly everyMs?: number | undefined;
+  /** The consumer of the change feed for which the nodes remember later deletes. */
+  readonly consumer?: { readonly name: string; readonly id: number } | undefined;
   readonly keyspaces: readonly SavedKeyspace[];
-  /** The data files, in ascending order of their numbers. */
+  /** The data files, in the order in which they apply (saved-slots.ts). */
   readonly files: readonly ManifestFile[];
   /**
    * Users, libraries and keyspace definitions. They and their checksum are absent in backups of
@@ -59,13 +66,17 @@ export interface SavedKeyspace {
   readonly conflictRule: string;
   /** Number of keys with a live value. */
   readonly keys: number;
-  /** Total size of the stored objects. */
+  /** Total size of the stored objects, including those that deltas replace. */
   readonly bytes: number;
+  /** The position up to which the last flush had erased the writes of the log. */
+  readonly flushed?: number | undefined;
+  /** See encodeCursor(). */
+  readonly cursor?: string | undefined;
 }
 
-const FORMAT = 1;
+export const FORMAT = 2;
 const MANIFEST = /^backup-(\d{4,})\.json$/;
-const DATA_FILE = /^slots-(\d{6,})\.kvslots$/;
+const DATA_FILE = /^(?:slots|merged)-(\d{6,})\.kvslots$/;
 /**
  * Other allowed entries: lock files, temporary files of an interrupted backup, and `lost+found` in
  * the root of a volume.
@@ -80,8 +91,32 @@ export function manifestName(number: number): string {
   return `backup-${String(number).padStart(4, '0')}.json`;
 }
 
-export function dataFileName(number: number): string {
-  return `slots-${String(number).padStart(6, '0')}.kvslots`;
+export function dataFileName(prefix: 'slots' | 'merged', number: number): string {
+  return `${prefix}-${String(number).padStart(6, '0')}.kvslots`;
+}
+
+export function isCompacted(dataFile: string): boolean {
+  return dataFile.startsWith('merged-');
+}
+
+/** Returns the time after which no write is in the backup. */
+export function timeOf({ snapshotAt, endedAt }: Manifest): number {
+  return Date.parse(snapshotAt ?? endedAt);
+}
+
+/** The zlib format adds a checksum. */
+export function encodeCursor(cursor: BackupCursor): string {
+  return deflateSync(BACKUP_CURSOR.encode(cursor)).toString('base64');
+}
+
+/** Without an intact cursor, the next backup fetches the changed slots whole. */
+export function decodeCursor(text: string | undefined): BackupCursor {
+  if (text === undefined) return NO_CURSOR;
+  try {
+    return BACKUP_CURSOR.decode(inflateSync(Buffer.from(text, 'base64')));
+  } catch {
+    return NO_CURSOR;
+  }
 }
 
 export function hashDefinitions(definitions: SavedDefinitions): string {
@@ -96,17 +131,14 @@ export function withoutSecrets<Whole extends Manifest>({ definitions, ...manifes
 }
 
 export interface BackupDirectory {
-  /** The manifests, oldest first. */
-  readonly manifests: readonly Manifest[];
+  /** Oldest first. */
+  readonly manifestNames: readonly string[];
   /** All data files, in order, including unreferenced ones. */
   readonly dataFiles: readonly ListedFile[];
 }
 
-/**
- * Reads a backup directory. Rejects with BAD_OPTION if it is missing or is not a backup directory,
- * with NEWER_FORMAT, and with CORRUPTION if a manifest is unreadable.
- */
-export async function readBackups(store: BackupStore): Promise<BackupDirectory> {
+/** Rejects with BAD_OPTION if the directory is missing, or is not a backup directory. */
+export async function listBackupFiles(store: BackupStore): Promise<BackupDirectory> {
   const files: ListedFile[] = [];
   for await (const file of store.list()) {
     if (isBackupFile(file.name)) files.push(file);
@@ -115,13 +147,33 @@ export async function readBackups(store: BackupStore): Promise<BackupDirectory> 
       throw badOption(why, 'Specify an empty directory or an existing backup directory.');
     }
   }
-  files.sort(({ name: a }, { name: b }) => a.length - b.length || (a < b ? -1 : 1));
-  const manifestFiles = files.filter(({ name }) => MANIFEST.test(name));
-  const manifests = readAhead(manifestFiles, async ({ name }) => {
+  files.sort((a, b) => numberOf(a.name) - numberOf(b.name));
+  const manifestNames = files.map(({ name }) => name).filter((name) => MANIFEST.test(name));
+  return { manifestNames, dataFiles: files.filter(({ name }) => DATA_FILE.test(name)) };
+}
+
+/** Yields the manifests that still exist. Rejects with NEWER_FORMAT or CORRUPTION. */
+export async function* readManifests(
+  store: BackupStore,
+  names: readonly string[],
+): AsyncGenerator<Manifest> {
+  for await (const manifest of readAhead(names, (name) => readManifest(store, name))) {
+    if (manifest !== undefined) yield manifest;
+  }
+}
+
+/** Returns undefined if a running backup has just removed the manifest. */
+export async function readManifest(
+  store: BackupStore,
+  name: string,
+): Promise<Manifest | undefined> {
+  try {
     return parseManifest(name, String(await store.read(name, 0, await store.sizeOf(name))));
-  });
-  const dataFiles = files.filter(({ name }) => DATA_FILE.test(name));
-  return { manifests: await Array.fromAsync(manifests), dataFiles };
+  } catch (error) {
+    if (!hasCode(error, 'CORRUPTION')) throw error;
+    if ((await listBackupFiles(store)).manifestNames.includes(name)) throw error;
+    return undefined;
+  }
 }
 
 function parseManifest(name: string, text: string): Manifest {
@@ -132,8 +184,8 @@ function parseManifest(name: string, text: string): Manifest {
     throw corruptionError(name, messageOf(error));
   }
   if (typeof manifest?.format !== 'number') throw corruptionError(name, 'it is not a manifest');
-  if (manifest.format === FORMAT && Array.isArray(manifest.files)) return manifest;
-  const message = `${name} has format ${manifest.format}, and this release reads ${FORMAT}`;
+  if (manifest.format <= FORMAT && Array.isArray(manifest.files)) return manifest;
+  const message = `${name} has format ${manifest.format}, and this release reads up to ${FORMAT}`;
   throw new KvorumError('NEWER_FORMAT', message, 'Use the release that wrote it, or a later one.');
 }
 
@@ -143,62 +195,7 @@ export async function writeManifest(writer: StoreWriter, manifest: Manifest): Pr
   await file.commit();
 }
 
-/** Returns the sequence number in a data file's name. */
-export function numberOf(dataFile: string): number {
-  return Number(DATA_FILE.exec(dataFile)?.[1] ?? 0);
-}
-
-/**
- * Index of the current parts of each slot, by keyspace. The current parts are those in the last
- * file that contains the slot.
- */
-export class SavedSlots {
-  readonly #slots = new Map<KeyspaceNumber, Map<Slot, StoredPart[]>>();
-
-  /** Builds the index from the data files. Rejects with CORRUPTION. */
-  static async read(store: BackupStore, files: readonly string[]): Promise<SavedSlots> {
-    const saved = new SavedSlots();
-    for await (const parts of readAhead(files, (file) => readIndex(store, file))) saved.add(parts);
-    return saved;
-  }
-
-  /** Adds the parts of one file, which replace the same slots' parts from earlier files. */
-  add(parts: readonly StoredPart[]): void {
-    for (const part of parts) {
-      const slots = this.of(part.keyspace);
-      const known = slots.get(part.slot);
-      if (known?.[0]?.file === part.file) known.push(part);
-      else slots.set(part.slot, [part]);
-    }
-  }
-
-  of(keyspace: KeyspaceNumber): Map<Slot, StoredPart[]> {
-    const slots = this.#slots.get(keyspace) ?? new Map<Slot, StoredPart[]>();
-    this.#slots.set(keyspace, slots);
-    return slots;
-  }
-
-  digestOf(keyspace: KeyspaceNumber, slot: Slot): bigint {
-    const parts = this.of(keyspace).get(slot) ?? [];
-    return parts.reduce((digest, part) => digest ^ part.digest, 0n);
-  }
-
-  /** Returns whether the file contains any current part of these keyspaces. */
-  needs(file: string, keyspaces: readonly Pick<ClusterKeyspace, 'number'>[]): boolean {
-    return keyspaces.some(({ number }) => {
-      const slots = this.of(number).values();
-      return slots.some((parts) => parts[0]?.file === file);
-    });
-  }
-
-  /**
-   * Returns the keyspace's summary for the manifest, or an empty array if the keyspace never had a
-   * key.
-   */
-  summaryOf({ number, name, conflictRule }: ClusterKeyspace): SavedKeyspace[] {
-    const parts = [...this.of(number).values()].flat();
-    const keys = parts.reduce((sum, part) => sum + part.keys, 0);
-    const bytes = parts.reduce((sum, part) => sum + part.length, 0);
-    return parts.length === 0 ? [] : [{ number, name, conflictRule, keys, bytes }];
-  }
+/** Returns the sequence number in the name of a data file or a manifest. */
+export function numberOf(name: string): number {
+  return Number((DATA_FILE.exec(name) ?? MANIFEST.exec(name))?.[1] ?? 0);
 }

@@ -8,10 +8,11 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { readCopies } from '../../node/store.ts';
-import { type Manifest, SavedSlots } from './backup-directory.ts';
+import type { Manifest } from './backup-directory.ts';
 import type { BackupStore } from './backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
-import { readParts, type StoredPart } from './slot-file.ts';
+import { SavedSlots } from './saved-slots.ts';
+import type { StoredPart } from './slot-file.ts';
 import { SlotReader } from './slot-reader.ts';
 
 /**
@@ -19,14 +20,16 @@ import { SlotReader } from './slot-reader.ts';
  */
 const SLOTS_SAMPLED = 16;
 
-export function hasSameUuid({ clusterUuid }: Manifest, cluster: ClusterCopies): boolean {
+export type ClusterIdentity = Pick<Manifest, 'clusterId' | 'clusterUuid'>;
+
+export function hasSameUuid({ clusterUuid }: ClusterIdentity, cluster: ClusterCopies): boolean {
   return clusterUuid !== undefined && clusterUuid === cluster.clusterUuid;
 }
 
 /** Throws FOREIGN_DIRECTORY if any backup certainly belongs to another cluster. */
 export function refuseOtherCluster(
   directory: string,
-  manifests: readonly Manifest[],
+  manifests: readonly ClusterIdentity[],
   cluster: ClusterCopies,
 ): void {
   const other = manifests.find((each) => {
@@ -59,7 +62,7 @@ export async function isOwnBackup(
       // clusters.
       if (keyspace.isLinearizable) continue;
       for (const part of await sampleSlots(saved, keyspace, cluster)) {
-        const bytes = await readParts(store, [part]);
+        const bytes = await store.read(part.file, part.offset, part.length);
         const parts = await new SlotReader(cluster, keyspace).readFirstPage(part.slot);
         const current = new Set(namesOfCopies(keyspace, parts));
         if (namesOfCopies(keyspace, bytes).some((name) => current.has(name))) return true;

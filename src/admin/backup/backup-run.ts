@@ -1,264 +1,305 @@
-// Runs one backup: takes a snapshot of the cluster, compares the digests of its slots with the
-// backup directory, and fetches the slots that differ. A slot with the same digest has the same
-// contents, so the files of earlier backups and of interrupted attempts are reused.
+// Makes backups in a directory whose lock it holds. Each backup takes a snapshot of the cluster,
+// fetches what differs from the previous backup, writes a manifest, and removes expired backups.
 
-import { hasCode, messageOf } from '../../base/errors.ts';
-import type { Slot } from '../../base/ids.ts';
+import { createHash } from 'node:crypto';
 import { KVORUM_VERSION } from '../../base/versions.ts';
+import type { BackupCursor } from '../../node/backup-format.ts';
 import type { Progress } from '../progress.ts';
 import {
-  type BackupDirectory,
-  dataFileName,
+  decodeCursor,
+  encodeCursor,
+  FORMAT,
   hashDefinitions,
+  listBackupFiles,
   type Manifest,
   manifestName,
   numberOf,
-  readBackups,
-  SavedSlots,
+  readManifest,
+  readManifests,
+  type SavedKeyspace,
+  timeOf,
   writeManifest,
 } from './backup-directory.ts';
-import { isOwnBackup, refuseOtherCluster } from './backup-origin.ts';
+import {
+  type ClusterIdentity,
+  hasSameUuid,
+  isOwnBackup,
+  refuseOtherCluster,
+} from './backup-origin.ts';
 import type { BackupStore, StoreWriter } from './backup-store.ts';
 import type { ClusterCopies } from './cluster-copies.ts';
 import { ClusterSnapshot, lacksSnapshots, repeatIfSnapshotLost } from './cluster-snapshot.ts';
-import { checkFile, hashFile, type ManifestFile, SlotFileWriter } from './slot-file.ts';
+import { DataFiles } from './data-files.ts';
+import { type RestorePoint, type Retention, selectExpired } from './retention.ts';
+import { findReusableFiles } from './reusable-files.ts';
+import { type FetchCounts, SlotFetcher } from './slot-fetcher.ts';
+import type { ManifestFile } from './slot-file.ts';
 import { SlotReader } from './slot-reader.ts';
-
-/** Counts of the data fetched for a backup. */
-export interface FetchCounts {
-  slots: number;
-  keys: number;
-  bytes: number;
-}
 
 export interface BackupReport extends Manifest {
   readonly fetched: FetchCounts;
-  /**
-   * Numbers of the backups that `keep` did not delete, because they may belong to another cluster.
-   */
+  /** Numbers of the expired backups that stay, because they may belong to another cluster. */
   readonly spared: readonly number[];
   /** Corruption found in files of the previous backup, whose slots were fetched again. */
   readonly damage: readonly string[];
-  /** The reasons why the backup may not be a state that the cluster has had. */
   readonly warnings: readonly string[];
 }
 
-export interface BackupRequest {
+export interface BackupOptions {
   readonly store: BackupStore;
   /** The holder of the store's lock. */
   readonly writer: StoreWriter;
-  readonly cluster: ClusterCopies;
   readonly progress: Progress;
   /** False to read one slot after the other, even if the cluster could take a snapshot. */
   readonly wantsSnapshot: boolean;
-  /** Number of backups to keep; undefined keeps all. */
-  readonly keep?: number | undefined;
+  /** Undefined keeps all backups. */
+  readonly retention?: Retention | undefined;
   /** Whether the operator asserts that backups without a cluster UUID belong to this cluster. */
   readonly adoptsAll?: boolean | undefined;
+  /** The interval of periodic backups, which do not wait for compactions. */
+  readonly everyMs?: number | undefined;
 }
 
-/**
- * Size at which a data file is closed. Closed files need not be fetched again after an
- * interruption.
- */
-const FILE_BYTES = 64 * 1024 * 1024;
+/** What stays in memory of each manifest. */
+interface KnownBackup extends RestorePoint, ClusterIdentity {
+  readonly number: number;
+  readonly fileNumbers: Uint32Array;
+}
+
+/** The state of one backup, across the snapshots that it takes. */
+interface Attempt {
+  readonly cluster: ClusterCopies;
+  readonly number: number;
+  readonly base: Manifest | undefined;
+  readonly fetched: FetchCounts;
+  readonly warnings: string[];
+}
+
+/** The nodes remember deletes for the next backup this long, or for two intervals of `--every`. */
+const RETENTION_MS_MIN = 2 * 86_400_000;
 const NO_SNAPSHOT =
   'this backup is not a snapshot, and may have parts of transactions, because a node runs an ' +
   'earlier release. Make another backup after the upgrade.';
 
-/**
- * Creates a backup. Rejects with FOREIGN_DIRECTORY if the directory belongs to another cluster, and
- * with any cluster, disk or file error.
- */
-export async function backUp(request: BackupRequest): Promise<BackupReport> {
-  const { store, writer, cluster } = request;
-  const found = await readBackups(store);
-  refuseOtherCluster(store.location, found.manifests, cluster);
-  const begunAt = new Date().toISOString();
-  const last = found.manifests.at(-1);
-  const isBase = last !== undefined && (await isOwn(request, last));
-  const { files, damage } = await usableFiles(store, found, isBase ? last.files : []);
-  const names = files.map(({ name }) => name);
-  const saved = await SavedSlots.read(store, names);
-  // The name of a missing file must not be reused, because a manifest still has its hash.
-  const listed = found.manifests.flatMap((each) => each.files);
-  const lastNumber = [...found.dataFiles, ...listed]
-    .map(({ name }) => numberOf(name))
-    .reduce((a, b) => Math.max(a, b), 0);
-  const fetcher = new SlotFetcher(request, saved, lastNumber);
-  const { definitions, snapshot } = await repeatIfSnapshotLost(() => fetchState(request, fetcher));
-  const { keyspaces } = definitions;
-  const manifest: Manifest = {
-    format: 1,
-    number: (last?.number ?? 0) + 1,
-    clusterId: cluster.clusterId,
-    clusterUuid: cluster.clusterUuid,
-    release: KVORUM_VERSION,
-    begunAt,
-    snapshotAt: snapshot && new Date(snapshot.takenAtMs).toISOString(),
-    endedAt: new Date().toISOString(),
-    keyspaces: keyspaces.flatMap((keyspace) => saved.summaryOf(keyspace)),
-    files: [...files, ...fetcher.files].filter(({ name }) => saved.needs(name, keyspaces)),
-    definitions,
-    definitionsSha256: hashDefinitions(definitions),
-  };
-  await writeManifest(writer, manifest);
-  const spared = await removeUnneeded(request);
-  const warnings = snapshot?.warnings ?? (request.wantsSnapshot ? [NO_SNAPSHOT] : []);
-  return { ...manifest, fetched: fetcher.fetched, spared, damage, warnings };
-}
+export class BackupSeries {
+  readonly #options: BackupOptions;
+  readonly #dataFiles: DataFiles;
+  #backups: KnownBackup[];
+  #last: Manifest | undefined;
 
-/** Fetches the slots of a new snapshot, or without a snapshot their current contents. */
-async function fetchState({ cluster, wantsSnapshot }: BackupRequest, fetcher: SlotFetcher) {
-  const taking = wantsSnapshot ? ClusterSnapshot.take(cluster) : undefined;
-  const snapshot = await taking?.catch((error) => {
-    if (!lacksSnapshots(error)) throw error;
-    return undefined;
-  });
-  try {
-    const keyspaces = snapshot?.keyspaces ?? (await cluster.keyspaces());
-    // A node that has taken part in the snapshot knows the latest users and libraries.
-    const definitions = { ...(await cluster.definitions()), keyspaces };
-    await fetcher.run(
-      keyspaces.map((each) => snapshot?.open(each) ?? new SlotReader(cluster, each)),
+  /** Rejects like readManifests(). */
+  static async open(options: BackupOptions): Promise<BackupSeries> {
+    const { dataFiles, manifestNames } = await listBackupFiles(options.store);
+    const backups: KnownBackup[] = [];
+    let last: Manifest | undefined;
+    for await (last of readManifests(options.store, manifestNames)) backups.push(summarize(last));
+    // The name of a missing file must not be reused, because a manifest still has its hash.
+    const lastNumber = Math.max(
+      findLastFileNumber(backups),
+      numberOf(dataFiles.at(-1)?.name ?? ''),
     );
-    return { definitions, snapshot };
-  } finally {
-    await snapshot?.release();
+    const series = new BackupSeries(options, backups, lastNumber);
+    series.#last = last;
+    return series;
   }
-}
 
-async function isOwn({ store, cluster, adoptsAll }: BackupRequest, manifest: Manifest) {
-  return adoptsAll === true || (await isOwnBackup(store, manifest, cluster));
-}
+  private constructor(options: BackupOptions, backups: KnownBackup[], lastFileNumber: number) {
+    this.#options = options;
+    this.#backups = backups;
+    this.#dataFiles = new DataFiles(options.store, options.writer, lastFileNumber);
+  }
 
-/**
- * Returns the intact files of `base` plus the files that an interrupted backup has finished since.
- * Corrupt files are left out so that their slots are fetched again; otherwise the new backup could
- * not be restored. A file in object storage is downloaded only if its tag has changed.
- */
-async function usableFiles(
-  store: BackupStore,
-  { dataFiles, manifests }: BackupDirectory,
-  base: readonly ManifestFile[],
-): Promise<{ files: ManifestFile[]; damage: string[] }> {
-  const named = new Set(manifests.flatMap(({ files }) => files.map(({ name }) => name)));
-  const etags = new Map(dataFiles.map(({ name, etag }) => [name, etag]));
-  const files: ManifestFile[] = [];
-  const damage: string[] = [];
-  for (const file of base) {
+  /**
+   * Creates a backup. Rejects with FOREIGN_DIRECTORY if the directory belongs to another cluster,
+   * and with any cluster, disk or file error. After an error of the store, open a new series.
+   */
+  async backUp(cluster: ClusterCopies): Promise<BackupReport> {
+    const { everyMs, store, writer } = this.#options;
+    const dataFiles = this.#dataFiles;
+    refuseOtherCluster(store.location, this.#backups, cluster);
+    const begunAt = new Date().toISOString();
+    const last = this.#last;
+    const attempt: Attempt = {
+      cluster,
+      number: (last?.number ?? 0) + 1,
+      base: last && (await this.#isOwn(last, cluster)) ? last : undefined,
+      fetched: { slots: 0, keys: 0, bytes: 0 },
+      warnings: [],
+    };
+    const { base, fetched, number, warnings } = attempt;
+    const baseFiles = dataFiles.applyCompactions(base?.files ?? [], warnings);
+    // If this backup fails, the next backup must still find the results of the compactions.
+    if (base !== undefined) this.#last = { ...base, files: baseFiles };
+    const state = await repeatIfSnapshotLost(() => this.#fetch(attempt, baseFiles));
+    const { damage, definitions, saved, snapshot } = state;
+    const needed = saved.listNeededFiles(definitions.keyspaces);
+    let files = state.files.filter(({ name }) => needed.has(name));
+    await dataFiles.startCompaction(files, saved, definitions.keyspaces);
+    if (everyMs === undefined) {
+      await dataFiles.waitForCompactions();
+      files = dataFiles.applyCompactions(files, warnings);
+    }
+    const manifest: Manifest = {
+      format: FORMAT,
+      number,
+      clusterId: cluster.clusterId,
+      clusterUuid: cluster.clusterUuid,
+      release: KVORUM_VERSION,
+      begunAt,
+      snapshotAt: snapshot && new Date(snapshot.takenAtMs).toISOString(),
+      endedAt: new Date().toISOString(),
+      everyMs,
+      consumer: snapshot?.consumer,
+      keyspaces: state.keyspaces,
+      files,
+      definitions,
+      definitionsSha256: hashDefinitions(definitions),
+    };
+    await writeManifest(writer, manifest);
+    this.#last = manifest;
+    this.#backups.push(summarize(manifest));
+    await snapshot?.acknowledge(state.positions);
+    return { ...manifest, fetched, spared: await this.#removeExpired(cluster), damage, warnings };
+  }
+
+  close(): Promise<void> {
+    return this.#dataFiles.cancelCompactions();
+  }
+
+  /** Fetches the slots of a new snapshot, or without a snapshot their current contents. */
+  async #fetch(attempt: Attempt, baseFiles: readonly ManifestFile[]) {
+    const { base, cluster, fetched, number, warnings } = attempt;
+    const { progress, store, wantsSnapshot } = this.#options;
+    const dataFiles = this.#dataFiles;
+    const { damage, files, leftovers } = await findReusableFiles({
+      store,
+      dataFiles,
+      listed: (await listBackupFiles(store)).dataFiles,
+      base: baseFiles,
+      baseAgeMs: base === undefined ? 0 : Date.now() - Date.parse(base.begunAt),
+      lastFileNumber: findLastFileNumber(this.#backups),
+      run: number,
+    });
+    if (damage.length > 0) await dataFiles.cancelCompactions();
+    const saved = await dataFiles.readSlots(files);
+    const writer = dataFiles.beginRun(number);
+    const fetcher = new SlotFetcher({
+      saved,
+      leftovers,
+      writer,
+      fetched,
+      onProgress: (state) => progress.show(state),
+    });
+    const snapshot = wantsSnapshot ? await this.#takeSnapshot(attempt) : undefined;
     try {
-      const etag = etags.get(file.name);
-      if (!etag || etag !== file.etag) await checkFile(store, file);
-      files.push({ ...file, etag });
-    } catch (error) {
-      if (!hasCode(error, 'CORRUPTION')) throw error;
-      damage.push(messageOf(error));
+      const all = snapshot?.keyspaces ?? (await cluster.keyspaces());
+      // A node that has taken part in the snapshot knows the latest users and libraries.
+      const definitions = { ...(await cluster.definitions()), keyspaces: all };
+      const details = new Map<number, Pick<SavedKeyspace, 'cursor' | 'flushed'>>();
+      const positions: BackupCursor['positions'][number][] = [];
+      await writer.write(async () => {
+        for (const keyspace of all) {
+          const previous = base?.keyspaces.find((each) => each.number === keyspace.number);
+          if (snapshot === undefined) {
+            await fetcher.fetchCurrent(new SlotReader(cluster, keyspace));
+            details.set(keyspace.number, { flushed: previous?.flushed });
+            continue;
+          }
+          const since = decodeCursor(snapshot.isBaseRetained ? previous?.cursor : undefined);
+          const { cursor, flushed } = await fetcher.fetchChanges(
+            keyspace.number,
+            snapshot.openPages(keyspace),
+            since,
+          );
+          details.set(keyspace.number, { flushed, cursor: encodeCursor(cursor) });
+          positions.push(...cursor.positions);
+        }
+      });
+      for (const { parts } of writer.finished) saved.add(parts);
+      const summaries = all.flatMap((keyspace) => saved.summaryOf(keyspace) ?? []);
+      const keyspaces = summaries.map((each) => ({ ...each, ...details.get(each.number) }));
+      warnings.push(...(snapshot?.warnings ?? (wantsSnapshot ? [NO_SNAPSHOT] : [])));
+      const allFiles = [...files, ...dataFiles.collect(writer)];
+      return { damage, definitions, files: allFiles, keyspaces, positions, saved, snapshot };
+    } finally {
+      progress.end();
+      await snapshot?.release();
     }
   }
-  for (const { name, etag } of dataFiles) {
-    if (!named.has(name)) files.push({ ...(await hashFile(store, name)), etag });
+
+  /** Returns undefined if a node runs a release without snapshots. */
+  async #takeSnapshot({ base, cluster }: Attempt): Promise<ClusterSnapshot | undefined> {
+    const { everyMs = 0, store } = this.#options;
+    const consumer = {
+      name: base?.consumer?.name ?? nameConsumer(store),
+      retentionMs: Math.max(RETENTION_MS_MIN, 2 * everyMs),
+      baseId: base?.consumer?.id,
+      baseAtMs: base && timeOf(base),
+    };
+    try {
+      return await ClusterSnapshot.take(cluster, { consumer });
+    } catch (error) {
+      if (!lacksSnapshots(error)) throw error;
+      return undefined;
+    }
   }
-  return { files, damage };
+
+  async #isOwn(manifest: Manifest, cluster: ClusterCopies): Promise<boolean> {
+    const { adoptsAll, store } = this.#options;
+    return adoptsAll === true || (await isOwnBackup(store, manifest, cluster));
+  }
+
+  /**
+   * Removes the expired backups, and the data files that no backup needs. Returns the numbers of
+   * the expired backups that stay because they may belong to another cluster.
+   */
+  async #removeExpired(cluster: ClusterCopies): Promise<number[]> {
+    const { retention, store, writer } = this.#options;
+    const spared: number[] = [];
+    // Manifests are removed first, so that every existing manifest has all of its files.
+    for (const backup of retention === undefined ? [] : selectExpired(this.#backups, retention)) {
+      const name = manifestName(backup.number);
+      const doubtful = hasSameUuid(backup, cluster) ? undefined : await readManifest(store, name);
+      if (doubtful && !isEmpty(doubtful) && !(await this.#isOwn(doubtful, cluster))) {
+        spared.push(backup.number);
+        continue;
+      }
+      await writer.remove([name]);
+      this.#backups = this.#backups.filter((each) => each !== backup);
+    }
+    const needed = new Set(this.#backups.values().flatMap(({ fileNumbers }) => fileNumbers));
+    const names = (await listBackupFiles(store)).dataFiles.map(({ name }) => name);
+    const unlisted = names.filter((name) => !needed.has(numberOf(name)));
+    await writer.remove(unlisted.filter((name) => !this.#dataFiles.isInUse(name)));
+    return spared;
+  }
 }
 
-/**
- * Removes all but the latest backups, and the data files that are no longer referenced. Returns the
- * numbers of the older backups that stay because they may belong to another cluster.
- */
-async function removeUnneeded(request: BackupRequest): Promise<number[]> {
-  const { store, writer, keep = Number.POSITIVE_INFINITY } = request;
-  const { dataFiles, manifests } = await readBackups(store);
-  const spared: Manifest[] = [];
-  // Manifests are removed first, so that every existing manifest has all of its files.
-  for (const manifest of manifests.slice(0, -keep)) {
-    const isDisposable = isEmpty(manifest) || (await isOwn(request, manifest));
-    if (isDisposable) await writer.remove([manifestName(manifest.number)]);
-    else spared.push(manifest);
-  }
-  const kept = [...spared, ...manifests.slice(-keep)];
-  const needed = new Set(kept.flatMap(({ files }) => files.map(({ name }) => name)));
-  await writer.remove(dataFiles.map(({ name }) => name).filter((name) => !needed.has(name)));
-  return spared.map(({ number }) => number);
+/** The name depends only on the location, so that failing first backups register it only once. */
+function nameConsumer({ location }: BackupStore): string {
+  return `backup-${createHash('sha256').update(location).digest('hex').slice(0, 8)}`;
+}
+
+function summarize(manifest: Manifest): KnownBackup {
+  const { clusterId, clusterUuid, everyMs, files, number } = manifest;
+  const fileNumbers = Uint32Array.from(files, ({ name }) => numberOf(name));
+  return {
+    clusterId,
+    clusterUuid,
+    number,
+    atMs: timeOf(manifest),
+    isPeriodic: everyMs !== undefined,
+    fileNumbers,
+  };
+}
+
+function findLastFileNumber(backups: readonly KnownBackup[]): number {
+  const numbers = backups.values().flatMap(({ fileNumbers }) => fileNumbers);
+  return numbers.reduce((a, b) => Math.max(a, b), 0);
 }
 
 function isEmpty({ files, definitions }: Manifest): boolean {
   return (
     files.length + (definitions?.users.length ?? 0) + (definitions?.libraries.length ?? 0) === 0
   );
-}
-
-/** Fetches the changed slots into new data files. */
-class SlotFetcher {
-  /** The finished data files. */
-  readonly files: ManifestFile[] = [];
-  readonly fetched: FetchCounts = { slots: 0, keys: 0, bytes: 0 };
-  readonly #request: BackupRequest;
-  readonly #saved: SavedSlots;
-  #lastNumber: number;
-  #writer: SlotFileWriter | undefined;
-
-  constructor(request: BackupRequest, saved: SavedSlots, lastNumber: number) {
-    this.#request = request;
-    this.#saved = saved;
-    this.#lastNumber = lastNumber;
-  }
-
-  /** Makes the saved slots equal to those of the readers. It may run again after a failure. */
-  async run(readers: readonly SlotReader[]): Promise<void> {
-    const changed = new Map<SlotReader, readonly Slot[]>();
-    for (const reader of readers) {
-      const savedDigestOf = (slot: Slot) => this.#saved.digestOf(reader.keyspace.number, slot);
-      changed.set(reader, await reader.listChangedSlots(savedDigestOf));
-    }
-    const total = changed.values().reduce((sum, slots) => sum + slots.length, this.fetched.slots);
-    try {
-      for (const [reader, slots] of changed) await this.#fetch(reader, slots, total);
-      await this.#endFile();
-    } catch (error) {
-      // Removes the unfinished file, which frees space if the disk is full.
-      await this.#writer?.abandon();
-      this.#writer = undefined;
-      throw error;
-    } finally {
-      this.#request.progress.end();
-    }
-  }
-
-  async #fetch(reader: SlotReader, slots: readonly Slot[], total: number): Promise<void> {
-    const { fetched } = this;
-    for await (const parts of reader.read(slots)) {
-      const writer = await this.#nextWriter();
-      for (const { isLast, keys } of await writer.add(reader.keyspace.number, parts)) {
-        fetched.keys += keys;
-        if (isLast) fetched.slots += 1;
-      }
-      fetched.bytes += parts.length;
-      this.#request.progress.show({ ...fetched, share: fetched.slots / total });
-    }
-  }
-
-  /**
-   * Returns the writer for the next page. A new file starts only at a slot boundary, so a slot
-   * never spans files.
-   */
-  async #nextWriter(): Promise<SlotFileWriter> {
-    if (this.#writer?.isSlotComplete && this.#writer.bytes >= FILE_BYTES) await this.#endFile();
-    if (this.#writer === undefined) {
-      this.#lastNumber += 1;
-      this.#writer = await SlotFileWriter.create(
-        this.#request.writer,
-        dataFileName(this.#lastNumber),
-      );
-    }
-    return this.#writer;
-  }
-
-  async #endFile(): Promise<void> {
-    const writer = this.#writer;
-    if (writer === undefined) return;
-    this.files.push(await writer.finish());
-    this.#writer = undefined;
-    this.#saved.add(writer.parts);
-  }
 }

@@ -5,10 +5,7 @@ import { KvorumError } from '../../base/errors.ts';
 
 export interface ListedFile {
   readonly name: string;
-  /**
-   * A tag that changes with the contents. Only storage that protects its files against decay has
-   * one, so a file with a known tag need not be read to be trusted.
-   */
+  /** A tag that changes when the file is written, so that a known file need not be read. */
   readonly etag?: string | undefined;
 }
 
@@ -16,6 +13,8 @@ export interface ListedFile {
 export interface BackupStore {
   /** The path or URL, for messages. */
   readonly location: string;
+  /** Whether the bytes of a file can change while its tag stays, as on a failing disk. */
+  readonly mayDecay?: boolean;
   list(): AsyncIterable<ListedFile>;
   sizeOf(name: string): Promise<number>;
   read(name: string, offset: number, length: number): Promise<Buffer>;

@@ -55,7 +55,7 @@ const PAUSE_MS = 500;
 const DEFINITIONS = '/v1/definitions';
 
 /** Transient errors, after which a retry may succeed. */
-const TRANSIENT_ERRORS: readonly ErrorCode[] = [
+export const TRANSIENT_ERRORS: readonly ErrorCode[] = [
   'CLOSED',
   'NO_ANSWER',
   'NOT_ENOUGH_REPLICAS',
@@ -84,7 +84,26 @@ export class ClusterCopies {
   /** Discovers the cluster's members. Rejects like fetchJson(). */
   static async open(flags: HttpFlags): Promise<ClusterCopies> {
     const status = await fetchJson<StatusPage>(flags, '/v1/status');
-    const own = await resolveHttpUrl(flags);
+    return ClusterCopies.#fromStatus(
+      status,
+      await resolveHttpUrl(flags),
+      parseTimeoutMs(flags.timeout),
+    );
+  }
+
+  /** Discovers the members again, through any member that is known. */
+  async rediscover(): Promise<ClusterCopies> {
+    const status = await this.#json<StatusPage>('GET', '/v1/status');
+    const next = ClusterCopies.#fromStatus(status, this.#urls[0] as URL, this.#timeoutMs);
+    const working = this.#urls[this.#urlIndex]?.host;
+    next.#urlIndex = Math.max(
+      0,
+      next.#urls.findIndex(({ host }) => host === working),
+    );
+    return next;
+  }
+
+  static #fromStatus(status: StatusPage, own: URL, timeoutMs: number): ClusterCopies {
     const others = status.members.map(({ httpAddress }) => withProtocol(own, 'http', httpAddress));
     // Without a UUID an address cannot be checked, so a forwarded port gets no alternatives.
     const ports = status.members.flatMap(({ clientAddress, httpAddress }) => {
@@ -93,7 +112,7 @@ export class ClusterCopies {
     const isDirect = ports.includes(splitAddress(addressOf(own)).port);
     const isUsable = status.clusterUuid !== undefined || isDirect;
     const urls = [own, ...others.filter(({ host }) => isUsable && host !== own.host)];
-    return new ClusterCopies(status, urls, parseTimeoutMs(flags.timeout));
+    return new ClusterCopies(status, urls, timeoutMs);
   }
 
   async keyspaces(): Promise<readonly ClusterKeyspace[]> {

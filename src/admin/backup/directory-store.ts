@@ -1,7 +1,7 @@
 // Stores backups in a local directory. A file is written under a temporary name, synced, and then
 // renamed.
 
-import { type FileHandle, open, readdir } from 'node:fs/promises';
+import { type FileHandle, open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { badOption, messageOf } from '../../base/errors.ts';
 import type { Disk } from '../../host/host.ts';
@@ -11,6 +11,7 @@ import {
   corruptionError,
   type ListedFile,
   type PendingFile,
+  readAhead,
   type StoreWriter,
 } from './backup-store.ts';
 
@@ -18,6 +19,7 @@ const TEMPORARY = '.new';
 
 export class DirectoryStore implements BackupStore {
   readonly location: string;
+  readonly mayDecay = true;
 
   constructor(directory: string) {
     this.location = directory;
@@ -27,7 +29,7 @@ export class DirectoryStore implements BackupStore {
     const names = await readdir(this.location).catch((error) => {
       throw badOption(`cannot read ${this.location}: ${messageOf(error)}`, 'Specify a directory.');
     });
-    for (const name of names) yield { name };
+    yield* readAhead(names, async (name) => ({ name, etag: await readTag(this.location, name) }));
   }
 
   sizeOf(name: string): Promise<number> {
@@ -51,7 +53,11 @@ export class DirectoryStore implements BackupStore {
       await disk.syncDirectory();
     };
     await remove((await disk.list()).filter((name) => name.endsWith(TEMPORARY)));
-    return { create: (name) => createFile(disk, name), remove, release: () => lock.release() };
+    return {
+      create: (name) => createFile(disk, name, () => readTag(this.location, name)),
+      remove,
+      release: () => lock.release(),
+    };
   }
 
   async #withFile<T>(name: string, read: (file: FileHandle) => Promise<T>): Promise<T> {
@@ -67,7 +73,17 @@ export class DirectoryStore implements BackupStore {
   }
 }
 
-async function createFile(disk: Disk, name: string): Promise<PendingFile> {
+/** Returns undefined for a file that is gone or inaccessible. Reading it reports the reason. */
+async function readTag(directory: string, name: string): Promise<string | undefined> {
+  const stats = await stat(join(directory, name), { bigint: true }).catch(() => undefined);
+  return stats && `${stats.size}-${stats.mtimeNs}`;
+}
+
+async function createFile(
+  disk: Disk,
+  name: string,
+  readOwnTag: () => Promise<string | undefined>,
+): Promise<PendingFile> {
   const temporary = `${name}${TEMPORARY}`;
   const file = await disk.create(temporary);
   return {
@@ -79,7 +95,7 @@ async function createFile(disk: Disk, name: string): Promise<PendingFile> {
       await file.close();
       await disk.rename(temporary, name);
       await disk.syncDirectory();
-      return undefined;
+      return await readOwnTag();
     },
     async abandon() {
       await file.close();

@@ -22,6 +22,8 @@ export interface KeyspaceStep {
   readonly target: ClusterKeyspace | undefined;
   /** Whether the saved number belongs to an unnamed database with keys, which must stay there. */
   readonly isNumberInUse: boolean;
+  /** Whether the keyspace is created beside the saved keyspace, and takes any free number. */
+  readonly isCopy?: boolean;
 }
 
 /** Returns the keyspaces to define, and changes nothing. */
@@ -86,13 +88,13 @@ function findUnusedBuiltIn(
 /** Gives up the number or the quorums of the backup if this cluster cannot have them. */
 async function define(
   cluster: ClusterCopies,
-  { saved, target, isNumberInUse }: KeyspaceStep,
+  { saved, target, isNumberInUse, isCopy }: KeyspaceStep,
   isDryRun: boolean,
 ): Promise<RecreatedKeyspace> {
   const { name } = saved;
   const { n, r, w, 'object-max': objectMax, ...rules } = savedOptionsOf(saved);
   let quorums: object | undefined = { n, r, w, 'object-max': objectMax };
-  let number = target === undefined && !isNumberInUse ? saved.number : undefined;
+  let number = target === undefined && !isNumberInUse && !isCopy ? saved.number : undefined;
   let targetName = target?.name;
   const notes = isNumberInUse ? [`another number, because database ${saved.number} has keys`] : [];
   for (;;) {

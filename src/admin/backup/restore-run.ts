@@ -2,33 +2,27 @@
 // a node.
 //
 // Slot digests identify identical slots, which are the majority when restoring into the original
-// cluster. The other slots are sent in the pages in which they were fetched, several pages
-// concurrently.
+// cluster. The other slots are sent in pages (restore-pages.ts), several pages concurrently.
 
 import { printable } from '../../base/byte-text.ts';
-import { ByteWriter } from '../../base/bytes.ts';
 import { badOption, KvorumError } from '../../base/errors.ts';
-import { fanOut } from '../../base/fan-out.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import {
-  countValues,
-  type RestoreCounts,
-  type RestoreExtent,
-  readCopies,
-  writePart,
-} from '../../node/store.ts';
+import { countValues, type RestoreCounts, type RestoreExtent } from '../../node/store.ts';
 import { Progress } from '../progress.ts';
 import {
   hashDefinitions,
   type Manifest,
   manifestName,
   type SavedKeyspace,
-  SavedSlots,
+  timeOf,
 } from './backup-directory.ts';
 import { hasSameUuid } from './backup-origin.ts';
-import { type BackupStore, corruptionError, readAhead } from './backup-store.ts';
+import { type BackupStore, corruptionError } from './backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace, Digests } from './cluster-copies.ts';
-import { checkFile, type PartRun, readParts, type StoredPart } from './slot-file.ts';
+import { LayerReader, sortSlots } from './layer-reader.ts';
+import { type RestorePage, readRestorePages } from './restore-pages.ts';
+import { SavedSlots } from './saved-slots.ts';
+import { checkFile } from './slot-file.ts';
 
 export interface RestoreRequest {
   readonly store: BackupStore;
@@ -71,11 +65,6 @@ interface CheckedKeyspace {
 /** The restore plan for one keyspace. */
 type Plan = CheckedKeyspace & Digests;
 
-/** The payload of one request: a contiguous range of a data file, or slots to be emptied. */
-type Piece = PartRun | { readonly emptySlots: readonly Slot[] };
-
-const PAGE_BYTES = 1024 * 1024;
-const EMPTY_SLOTS_MAX = 256;
 const CONCURRENT_PAGES = 4;
 const DIGEST_BYTES = 8;
 const EXAMPLES = 3;
@@ -103,45 +92,72 @@ export async function checkFiles(store: BackupStore, manifest: Manifest): Promis
   }
 }
 
-/** Restores the keys. */
+/**
+ * Restores the keys. Rejects with CORRUPTION, after all other keys, if a collection lacks pages.
+ */
 export async function restore(checked: CheckedRestore): Promise<RestoredKeyspace[]> {
-  const { request, slots: saved } = checked;
-  const plans: Plan[] = [];
+  const { cluster, extent = 'missing', manifest, store } = checked.request;
+  const plans: (Plan & { readonly slots: readonly Slot[] })[] = [];
   for (const each of checked.keyspaces) {
-    plans.push({ ...each, ...(await request.cluster.digests(each.saved.name)) });
+    const plan = { ...each, ...(await cluster.digests(each.saved.name)) };
+    plans.push({ ...plan, slots: listDifferingSlots(plan, checked) });
   }
-  const pieces = plans.map((plan) => ({ plan, pieces: [...piecesFor(plan, saved, request)] }));
-  const total = pieces.reduce((sum, each) => sum + each.pieces.length, 0);
-  const done = { pieces: 0, keys: 0, bytes: 0 };
+  const total = plans.reduce((sum, { slots }) => sum + slots.length, 0);
+  const done = { slots: 0, keys: 0, bytes: 0 };
+  const damaged: string[] = [];
   const results: RestoredKeyspace[] = [];
   const progress = new Progress('restore');
   try {
-    for (const { plan, pieces: own } of pieces) {
+    for (const { dropped, saved, slots, time } of plans) {
       const sum = { written: 0, deleted: 0, left: 0 };
       let expired = 0;
-      let previous: Promise<unknown> = Promise.resolve();
-      await fanOut(own, CONCURRENT_PAGES, async (piece) => {
-        const ready = mayBeginWithChunk(piece) ? previous : Promise.resolve();
-        const sending = ready.then(() => send(request, plan, piece));
-        previous = sending;
-        const { keys, bytes } = await sending;
+      const contents = {
+        store,
+        layers: checked.slots.of(saved.number),
+        savedAtMs: timeOf(manifest),
+        flushed: saved.flushed ?? 0,
+        onDamaged: (key: Buffer) => damaged.push(formatKey(key)),
+      };
+      await sendPages(readRestorePages(contents, slots), async ({ parts, slotCount }) => {
+        const keys = await cluster.restore(saved.name, { extent, time }, parts);
         sum.written += keys.written;
         sum.deleted += keys.deleted;
         sum.left += keys.left;
         expired += keys.expired ?? 0;
-        done.pieces += 1;
-        done.bytes += bytes;
+        done.slots += slotCount;
+        done.bytes += parts.length;
         done.keys += keys.written + keys.deleted + keys.left;
-        progress.show({ share: done.pieces / total, keys: done.keys, bytes: done.bytes });
+        progress.show({ share: done.slots / total, keys: done.keys, bytes: done.bytes });
       });
-      const { dropped } = plan;
       const losses = { ...(expired > 0 && { expired }), ...(dropped && { dropped }) };
-      results.push({ name: plan.saved.name, ...sum, ...losses });
+      results.push({ name: saved.name, ...sum, ...losses });
     }
   } finally {
     progress.end();
   }
-  return results;
+  if (damaged.length === 0) return results;
+  const examples = damaged.slice(0, EXAMPLES).join(', ');
+  const what = `${damaged.length} collections lack pages (${examples})`;
+  throw corruptionError(manifestName(manifest.number), `${what}; all other keys were restored`);
+}
+
+async function sendPages(
+  pages: AsyncIterable<RestorePage>,
+  send: (page: RestorePage) => Promise<void>,
+): Promise<void> {
+  const pending: Promise<void>[] = [];
+  for await (const page of pages) {
+    while (pending.length >= (page.isContinuation ? 1 : CONCURRENT_PAGES)) await pending.shift();
+    const sending = send(page);
+    // A failure is reported when the request is awaited.
+    sending.catch(() => undefined);
+    pending.push(sending);
+  }
+  await Promise.all(pending);
+}
+
+function formatKey(key: Buffer): string {
+  return printable(key.toString('latin1', 0, EXAMPLE_BYTES_MAX));
 }
 
 /**
@@ -208,15 +224,16 @@ async function countSiblings(
 ): Promise<DroppedSiblings | undefined> {
   const dropped = { keys: 0, values: 0, examples: [] as string[] };
   const nowMs = Date.now();
-  const filled = [...slots.of(number).values()].flat().filter(({ keys }) => keys > 0);
-  for await (const page of readAhead(groupIntoPages(filled), (run) => readParts(store, run))) {
-    for (const copy of readCopies(number, page)) {
-      const surplus = countValues(copy, nowMs) - 1;
-      if (surplus <= 0) continue;
-      dropped.keys += 1;
-      dropped.values += surplus;
-      if (dropped.keys > EXAMPLES) continue;
-      dropped.examples.push(printable(copy.key.toString('latin1', 0, EXAMPLE_BYTES_MAX)));
+  const reader = new LayerReader(store, slots.of(number));
+  for (const [, layers] of sortSlots(slots.of(number))) {
+    for await (const items of reader.readItems(layers)) {
+      for (const item of items) {
+        const surplus = countValues(item, nowMs) - 1;
+        if (surplus <= 0) continue;
+        dropped.keys += 1;
+        dropped.values += surplus;
+        if (dropped.keys <= EXAMPLES) dropped.examples.push(formatKey(item.key));
+      }
     }
   }
   return dropped.keys === 0 ? undefined : dropped;
@@ -244,64 +261,15 @@ async function hasKeys(cluster: ClusterCopies, { name }: SavedKeyspace): Promise
   return digests.some((byte) => byte !== 0) && !(await cluster.isEmpty(name));
 }
 
-/** Yields the slots that differ from the cluster, in page-sized pieces. */
-function* piecesFor(
+function listDifferingSlots(
   { saved: { number }, digests }: Plan,
-  saved: SavedSlots,
-  { cluster, extent, manifest }: RestoreRequest,
-): Generator<Piece> {
+  { request, slots }: CheckedRestore,
+): Slot[] {
   // A digest covers keys and versions but not values, and two clusters may have identical versions.
-  const trustsDigests = hasSameUuid(manifest, cluster);
-  const parts: StoredPart[] = [];
-  let emptySlots: Slot[] = [];
-  for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-    const clusterDigest = digests.readBigUInt64BE(slot * DIGEST_BYTES);
-    if (clusterDigest === saved.digestOf(number, slot) && (trustsDigests || clusterDigest === 0n))
-      continue;
-    const own = saved.of(number).get(slot) ?? [];
-    if (own.length === 0 && extent === 'all') emptySlots.push(slot);
-    if (emptySlots.length === EMPTY_SLOTS_MAX) {
-      yield { emptySlots };
-      emptySlots = [];
-    }
-    for (const part of own) parts.push(part);
-  }
-  yield* groupIntoPages(parts);
-  if (emptySlots.length > 0) yield { emptySlots };
-}
-
-/** Groups parts that follow each other in a file into runs of about one page. */
-function* groupIntoPages(parts: readonly StoredPart[]): Generator<PartRun> {
-  let run: [StoredPart, ...StoredPart[]] | undefined;
-  for (const part of parts) {
-    const last = run?.at(-1);
-    const isNext = last?.file === part.file && last.offset + last.length === part.offset;
-    if (run !== undefined && isNext && part.offset - run[0].offset < PAGE_BYTES) {
-      run.push(part);
-      continue;
-    }
-    if (run !== undefined) yield run;
-    run = [part];
-  }
-  if (run !== undefined) yield run;
-}
-
-/** The chunks of a collection must be restored in order. Their parts have no keys and no digest. */
-function mayBeginWithChunk(piece: Piece): boolean {
-  return !('emptySlots' in piece) && piece[0].keys === 0 && piece[0].digest === 0n;
-}
-
-async function send({ store, cluster, extent }: RestoreRequest, plan: Plan, piece: Piece) {
-  const { saved, time } = plan;
-  const bytes =
-    'emptySlots' in piece ? emptyParts(piece.emptySlots) : await readParts(store, piece);
-  const how = { extent: extent ?? 'missing', time } as const;
-  return { keys: await cluster.restore(saved.name, how, bytes), bytes: bytes.length };
-}
-
-function emptyParts(slots: readonly Slot[]): Buffer {
-  const w = new ByteWriter();
-  const nothing = { after: undefined, isLast: true, keys: 0, items: Buffer.alloc(0) };
-  for (const slot of slots) writePart(w, { slot, ...nothing, digest: { high: 0, low: 0 } });
-  return w.view();
+  const trustsDigests = hasSameUuid(request.manifest, request.cluster);
+  return Array.from({ length: SLOT_COUNT }, (_, slot) => slot as Slot).filter((slot) => {
+    const digest = digests.readBigUInt64BE(slot * DIGEST_BYTES);
+    if (digest === slots.digestOf(number, slot) && (trustsDigests || digest === 0n)) return false;
+    return request.extent === 'all' || slots.of(number).has(slot);
+  });
 }

@@ -5,12 +5,12 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import fc from 'fast-check';
 import { expectCode, mutants } from '../../../test/support/inputs/test-fuzz.ts';
-import { ByteWriter } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import { writePart } from '../../node/store.ts';
+import { readPart, writePart } from '../../node/store.ts';
 import { DirectoryStore } from './directory-store.ts';
-import { hashFile, readIndex, readParts, SlotFileWriter } from './slot-file.ts';
+import { hashFile, readIndex, SlotFileWriter } from './slot-file.ts';
 
 const NAME = 'slots-000001.kvslots';
 const KEYSPACE = 1 as KeyspaceNumber;
@@ -42,7 +42,7 @@ function page(): Buffer {
 async function writeExampleFile(directory: string) {
   const lock = await new DirectoryStore(directory).lock();
   const writer = await SlotFileWriter.create(lock, NAME);
-  await writer.add(KEYSPACE, page());
+  await writer.add(KEYSPACE, 'whole', readPart(new ByteReader(page())));
   return await writer.finish().finally(() => lock.release());
 }
 
@@ -62,13 +62,13 @@ test('a data file matches docs/internals/disk-format.md and reads back unchanged
   const file = await writeExampleFile(directory);
   const bytes = await readFile(join(directory, NAME));
   equal(bytes.toString('hex'), await exampleInDocs());
-  deepEqual(await hashFile(store, NAME), file);
+  deepEqual({ ...(await hashFile(store, NAME)), etag: file.etag }, file);
   const parts = await readIndex(store, NAME);
   equal(parts.length, 1);
   const [part] = parts as [(typeof parts)[0]];
   const { keyspace, slot, keys, digest } = part;
   deepEqual([keyspace, slot, keys, digest], [1, 7_629, 1, 0x0102030405060708n]);
-  deepEqual(await readParts(store, [part]), page());
+  deepEqual(await store.read(NAME, part.offset, part.length), page());
 });
 
 test('any corruption of a data file is reported with the file name', async (t) => {
@@ -79,7 +79,8 @@ test('any corruption of a data file is reported with the file name', async (t) =
   const property = fc.asyncProperty(mutants([intact]), async (bytes) => {
     await writeFile(join(directory, NAME), bytes);
     try {
-      for (const part of await readIndex(store, NAME)) await readParts(store, [part]);
+      for (const part of await readIndex(store, NAME))
+        await store.read(NAME, part.offset, part.length);
     } catch (error) {
       expectCode(error, ['CORRUPTION']);
     }

@@ -1,18 +1,21 @@
 // The data files of a backup. Each file holds the objects of some slots, as the cluster sent them,
 // followed by an index.
 //
-//   "KVBK" │ u32 format = 1 │ part* (replication/scan/slot-part.ts) │ index
+//   "KVBK" │ u32 format = 2 │ part* (replication/scan/slot-part.ts) │ index
 //   index   entry* │ u32 number of entries │ u32 length of the entries │ u32 crc32 of the entries
 //   entry   u8 keyspace │ u16 slot │ u64 digest │ varint keys │ varint offset │ varint length
+//           │ u8 kind: 0 chunked, 1 whole, 2 delta
 //
-// A large slot is stored as several consecutive parts.
+// A large slot is stored as several consecutive parts. Format 1 has no kinds: its parts are
+// chunked.
 
 import { createHash } from 'node:crypto';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { messageOf } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import { readPart, type SlotPart } from '../../node/store.ts';
+import { joinDigest } from '../../node/backup-format.ts';
+import { type SlotPart, writePart } from '../../node/store.ts';
 import {
   type BackupStore,
   corruptionError,
@@ -21,13 +24,20 @@ import {
   type StoreWriter,
 } from './backup-store.ts';
 
+const PART_KINDS = ['chunked', 'whole', 'delta'] as const;
+
+/** See replication/scan/slot-part.ts. */
+export type PartKind = (typeof PART_KINDS)[number];
+
 /** A part of a slot and its position in a data file. */
 export interface StoredPart {
   readonly file: string;
   readonly keyspace: KeyspaceNumber;
   readonly slot: Slot;
+  readonly kind: PartKind;
   /**
-   * The part's 64-bit digest. The XOR of the digests of all parts of a slot is the slot's digest.
+   * The part's 64-bit digest. The XOR of the digests of a slot's parts in one file is the slot's
+   * digest.
    */
   readonly digest: bigint;
   /** Number of keys that had a live value. */
@@ -41,14 +51,19 @@ export interface ManifestFile {
   readonly name: string;
   readonly bytes: number;
   readonly sha256: string;
-  /** The tag that object storage gave the file when it had this hash. */
+  /** The tag that the store gave the file when it had this hash. */
   readonly etag?: string | undefined;
+  /** When the file was written or last verified. Absent in format 1, like the next field. */
+  readonly checkedAtMs?: number;
+  /** The number of the latest backup whose changes the file's run has (run-writer.ts). */
+  readonly run?: number;
 }
 
 const MAGIC = Buffer.from('KVBK');
-const FORMAT = 1;
+const FORMAT = 2;
 const HEAD_BYTES = 8;
 const FOOT_BYTES = 12;
+const APPEND_BYTES = 1024 * 1024;
 const CHUNK_BYTES = 4 * 1024 * 1024;
 
 export class SlotFileWriter {
@@ -56,9 +71,8 @@ export class SlotFileWriter {
   readonly #name: string;
   readonly #file: PendingFile;
   readonly #hash = createHash('sha256');
-  /** Whether the last slot is complete. The file may only be finished while this is true. */
-  isSlotComplete = true;
-  bytes = 0;
+  readonly #unwritten = new ByteWriter();
+  #writtenBytes = 0;
 
   private constructor(name: string, file: PendingFile) {
     this.#name = name;
@@ -74,30 +88,33 @@ export class SlotFileWriter {
     return writer;
   }
 
-  /** Appends the parts of a page and returns them. Rejects with BAD_BYTES or a disk error. */
-  async add(keyspace: KeyspaceNumber, page: Buffer): Promise<SlotPart[]> {
-    const start = this.bytes;
-    const reader = new ByteReader(page);
-    const added: SlotPart[] = [];
-    while (reader.left > 0) {
-      const from = reader.at;
-      const part = readPart(reader);
-      const { slot, digest, keys, isLast } = part;
-      added.push(part);
-      const offset = start + from;
-      const length = reader.at - from;
-      const digits = (BigInt(digest.high >>> 0) << 32n) | BigInt(digest.low >>> 0);
-      this.parts.push({ file: this.#name, keyspace, slot, digest: digits, keys, offset, length });
-      this.isSlotComplete = isLast;
-    }
-    await this.#append(page);
-    return added;
+  get bytes(): number {
+    return this.#writtenBytes + this.#unwritten.length;
+  }
+
+  /** Appends a part. Rejects with an error of the store. */
+  async add(keyspace: KeyspaceNumber, kind: PartKind, part: SlotPart): Promise<StoredPart> {
+    const { slot, keys } = part;
+    // A slot that begins again as a whole replaces its unfinished delta.
+    const isReplaced = (last?: StoredPart) => {
+      return last?.keyspace === keyspace && last.slot === slot && last.kind !== kind;
+    };
+    while (isReplaced(this.parts.at(-1))) this.parts.pop();
+    const offset = this.bytes;
+    writePart(this.#unwritten, part);
+    const length = this.bytes - offset;
+    const digest = joinDigest(part.digest);
+    const stored = { file: this.#name, keyspace, slot, kind, digest, keys, offset, length };
+    this.parts.push(stored);
+    if (this.#unwritten.length >= APPEND_BYTES) await this.#flush();
+    return stored;
   }
 
   /** Writes the index and publishes the file, which is durable when this resolves. */
   async finish(): Promise<ManifestFile> {
+    await this.#flush();
     const w = new ByteWriter();
-    for (const { keyspace, slot, digest, keys, offset, length } of this.parts) {
+    for (const { keyspace, slot, kind, digest, keys, offset, length } of this.parts) {
       w.u8(keyspace);
       w.u16(slot);
       w.u32(Number(digest >> 32n));
@@ -105,6 +122,7 @@ export class SlotFileWriter {
       w.varint(keys);
       w.varint(offset);
       w.varint(length);
+      w.u8(PART_KINDS.indexOf(kind));
     }
     const size = w.length;
     const sum = crc32(w.view());
@@ -122,9 +140,15 @@ export class SlotFileWriter {
     return this.#file.abandon();
   }
 
+  async #flush(): Promise<void> {
+    const bytes = this.#unwritten.copy();
+    this.#unwritten.clear();
+    if (bytes.length > 0) await this.#append(bytes);
+  }
+
   async #append(bytes: Buffer): Promise<void> {
     this.#hash.update(bytes);
-    this.bytes += bytes.length;
+    this.#writtenBytes += bytes.length;
     await this.#file.append(bytes);
   }
 }
@@ -141,8 +165,8 @@ export async function readIndex(store: BackupStore, name: string): Promise<Store
     throw corruptionError(name, 'it is not a backup data file');
   }
   const format = head.u32();
-  if (format !== FORMAT) {
-    throw corruptionError(name, `it has format ${format}, and this release reads 1`);
+  if (format < 1 || format > FORMAT) {
+    throw corruptionError(name, `it has format ${format}, and this release reads up to ${FORMAT}`);
   }
   const foot = new ByteReader(await read(size - FOOT_BYTES, FOOT_BYTES));
   const count = foot.u32();
@@ -159,21 +183,13 @@ export async function readIndex(store: BackupStore, name: string): Promise<Store
       const keys = r.varint();
       const offset = r.varint();
       const size = r.varint();
-      return { file: name, keyspace, slot, digest, keys, offset, length: size };
+      const kind = PART_KINDS[format === 1 ? 0 : r.u8()];
+      if (kind === undefined) throw new Error('a part has an unknown kind');
+      return { file: name, keyspace, slot, kind, digest, keys, offset, length: size };
     });
   } catch (error) {
     throw corruptionError(name, messageOf(error));
   }
-}
-
-/** Consecutive parts of one file. */
-export type PartRun = readonly [StoredPart, ...StoredPart[]];
-
-/** Rejects with CORRUPTION. */
-export function readParts(store: BackupStore, parts: PartRun): Promise<Buffer> {
-  const [{ file: name, offset }] = parts;
-  const length = parts.reduce((sum, part) => sum + part.length, 0);
-  return store.read(name, offset, length);
 }
 
 /** Rejects with CORRUPTION unless the file's hash matches the manifest. */

@@ -22,6 +22,14 @@ export interface ReadOptions {
   readonly merged?: boolean;
 }
 
+export function findChangedSlots(digests: Buffer, knownDigestOf: (slot: Slot) => bigint): Slot[] {
+  const changed: Slot[] = [];
+  for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
+    if (digests.readBigUInt64BE(slot * DIGEST_BYTES) !== knownDigestOf(slot)) changed.push(slot);
+  }
+  return changed;
+}
+
 export class SlotReader {
   readonly keyspace: ClusterKeyspace;
   readonly #cluster: ClusterCopies;
@@ -42,10 +50,7 @@ export class SlotReader {
   async listChangedSlots(knownDigestOf: (slot: Slot) => bigint): Promise<Slot[]> {
     const path = `${this.#path}/digests`;
     const digests = await this.#cluster.request({ method: 'GET', path }, buffer);
-    const slots = Array.from({ length: SLOT_COUNT }, (_, slot) => slot as Slot);
-    return slots.filter(
-      (slot) => digests.readBigUInt64BE(slot * DIGEST_BYTES) !== knownDigestOf(slot),
-    );
+    return findChangedSlots(digests, knownDigestOf);
   }
 
   /** Yields the encoded parts of the slots, and before each part the chunks of its collections. */

@@ -42,11 +42,14 @@ export interface CopiesRequest {
   readonly slots: readonly Slot[];
   /** The position at which to continue: the `next` field of the previous page. */
   readonly from?: CopyPosition | undefined;
+  /** Whether the parts are whole instead of chunked (slot-part.ts). */
+  readonly includesPages?: boolean | undefined;
 }
 
 /** Consecutive slots that are read from the same members. */
 interface SourceRange extends SlotVerdict {
   readonly keyspace: KeyspaceNumber;
+  readonly includesPages: boolean;
   readonly start: CopyPosition;
   /** Last slot of the range (inclusive). */
   readonly toSlot: Slot;
@@ -91,7 +94,8 @@ export class QuorumCopies {
   }
 
   /** Reads one page of slots. Rejects with NO_ANSWER, or with the error of a replica. */
-  async page({ keyspace, slots, from }: CopiesRequest): Promise<CopiesPage> {
+  async page(request: CopiesRequest): Promise<CopiesPage> {
+    const { slots, from } = request;
     const w = new ByteWriter();
     const wanted = from === undefined ? slots : slots.filter((slot) => slot >= from.slot);
     let next = from !== undefined && from.slot === wanted[0] ? from : startOf(wanted[0]);
@@ -100,7 +104,7 @@ export class QuorumCopies {
       const first = next.slot;
       const end = wanted.findIndex((slot) => slot >= first + SURVEY_SLOTS);
       const near = wanted.slice(index, end === -1 ? undefined : end);
-      next = await this.#addSlots(w, keyspace, near, next);
+      next = await this.#addSlots(w, { ...request, slots: near }, next);
       if (next !== undefined) break;
       index += near.length;
       next = startOf(wanted[index]);
@@ -114,8 +118,7 @@ export class QuorumCopies {
    */
   async #addSlots(
     w: ByteWriter,
-    keyspace: KeyspaceNumber,
-    slots: readonly Slot[],
+    { keyspace, slots, includesPages = false }: CopiesRequest,
     from: CopyPosition,
   ): Promise<CopyPosition | undefined> {
     const { placement } = this.#source;
@@ -128,7 +131,7 @@ export class QuorumCopies {
     while (start !== undefined && w.length < PAGE_BYTES) {
       const end = lastWithSameSource(survey, slots, index);
       const verdict = survey.requireVerdictOn(start.slot);
-      const range = { ...verdict, keyspace, start, toSlot: slots[end] as Slot };
+      const range = { ...verdict, keyspace, includesPages, start, toSlot: slots[end] as Slot };
       const copies = await this.#read(range);
       if (placement.epoch !== epoch) throw migratingError();
       const stopped = this.#addParts(w, range, copies);
@@ -225,7 +228,8 @@ export class QuorumCopies {
    * Adds a part for each slot that was read. Returns the position at which to continue if the range
    * is not complete.
    */
-  #addParts(w: ByteWriter, { keyspace, start, toSlot }: SourceRange, { items, next }: Copies) {
+  #addParts(w: ByteWriter, range: SourceRange, { items, next }: Copies) {
+    const { includesPages, keyspace, start, toSlot } = range;
     const reader = new ItemReader(keyspace, items);
     let hasItem = reader.next();
     let after = start.after;
@@ -248,7 +252,7 @@ export class QuorumCopies {
         const isPage = isPageSpan(reader.key);
         keys += !isPage && this.#isLive(reader) ? 1 : 0;
         end = reader.value.from + reader.value.length;
-        if (isPage && (isLast || end < items.length)) {
+        if (isPage && !includesPages && (isLast || end < items.length)) {
           if (itemFrom > keptFrom) kept.push(items.subarray(keptFrom, itemFrom));
           keptFrom = end;
         }

@@ -10,9 +10,14 @@
 // key that falls between two items did not exist. The XOR of the digests of all parts of a slot is
 // the slot's digest (hash-tree.ts).
 //
-// The digests cover the pages of collections, but the items omit them, except for a last item that
-// marks where its part ends. A part with flag 4 has a chunk of a collection instead of items
-// (protocol/collection-chunks.ts).
+// The parts of a slot are of one of three kinds:
+//
+//   whole     The items include the pages of collections.
+//   chunked   The digests cover the pages, but the items omit them, except for a last item that
+//             marks where its part ends. A part with flag 4 has a chunk of a collection instead of
+//             items (protocol/collection-chunks.ts). Restores and exports use this kind.
+//   delta     Like whole, but a key without an item is unchanged, and an erased key has an empty
+//             object. The last part has the digest and the number of keys of the whole slot.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
@@ -31,9 +36,21 @@ export interface SlotPart {
   readonly isChunk?: boolean;
 }
 
+export const NO_DIGEST: Digest = { high: 0, low: 0 };
+/** The digest in the delta of a slot whose replicas differed. No survey reports this value. */
+export const UNKNOWN_DIGEST = 2n ** 64n - 2n;
+
 const FLAG_CONTINUES_SLOT = 1;
 const FLAG_ENDS_SLOT = 2;
 const FLAG_CHUNK = 4;
+
+export function joinDigest({ high, low }: Digest): bigint {
+  return (BigInt(high >>> 0) << 32n) | BigInt(low >>> 0);
+}
+
+export function splitDigest(digest: bigint): Digest {
+  return { high: Number(digest >> 32n) | 0, low: Number(digest & 0xffff_ffffn) | 0 };
+}
 
 export function writePart(w: ByteWriter, part: SlotPart): void {
   w.u16(part.slot);

@@ -4,28 +4,43 @@
 // obsolete that this member had merely not received yet.
 
 import { assert } from '../../base/assert.ts';
+import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
-import type { KeyspaceNumber } from '../../base/ids.ts';
+import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { positionIn } from '../../causality/position.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
+import { writeVector } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { CopiesReply } from '../../protocol/messages.ts';
 import type {
+  ChangePosition,
+  ChangesReply,
+  ChangesRequest,
   ObjectsReply,
   ReadRequest,
   ScanRequest,
   SnapshotId,
   SurveyReply,
 } from '../../protocol/snapshot-messages.ts';
-import { isCorruption, type Reader, type SlotRange, type Snapshot } from '../../storage/engine.ts';
+import {
+  isCorruption,
+  type Reader,
+  type ScanRange,
+  type SlotRange,
+  type Snapshot,
+} from '../../storage/engine.ts';
 import { handleCopySlots } from '../repair/slot-copier.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { encodeItems, type SlotItem } from '../scan/slot-items.ts';
 import type { Placement } from '../scan/slot-survey.ts';
 
 /** A reply takes no further object once it has this size. */
 const REPLY_BYTES = 512 * 1024;
+/** A listing of changes reads at most this many pages of the engine, which may be empty. */
+const SCANS_PER_REPLY = 32;
+const ENTRIES_PER_SCAN = 1_024;
 
 /** What all members know about a snapshot, so that each of them can coordinate its reads. */
 export interface SnapshotDescription {
@@ -42,6 +57,8 @@ interface KeyspaceState {
   /** By slot, the object that an absent key represents; see PurgeWatermarks.objectAt(). */
   readonly absentObjects: readonly (StoredObject | undefined)[];
   readonly flushed: number;
+  readonly keyCounts: Uint32Array | undefined;
+  readonly position: ChangePosition;
   incomplete: SlotSet;
 }
 
@@ -57,11 +74,16 @@ export class LocalSnapshot {
   };
 
   constructor(context: ReplicationContext, description: SnapshotDescription) {
-    const { engine, rebuild, watermarks } = context;
+    const { engine, rebuild, rollback, watermarks } = context;
     this.description = description;
     this.#context = context;
     for (const keyspace of description.keyspaces) {
+      const watermark = new ByteWriter();
+      writeVector(watermark, watermarks.keyspaceWatermarkOf(keyspace));
+      const { epoch } = description.placement;
       this.#keyspaces.set(keyspace, {
+        position: { ...rollback.state, epoch, watermark: watermark.view() },
+        keyCounts: engine.digests(keyspace) && countKeys(context, keyspace),
         digestWords: engine.digests(keyspace)?.words.slice(),
         absentObjects: watermarks.copyObjects(keyspace),
         flushed: positionIn(watermarks.keyspaceWatermarkOf(keyspace)),
@@ -76,10 +98,58 @@ export class LocalSnapshot {
     this.#engine = undefined;
   }
 
-  survey(keyspace: KeyspaceNumber): SurveyReply {
-    const { digestWords, flushed, incomplete } = this.#stateOf(keyspace);
-    const digests = digestWords && encodeWords(digestWords);
-    return { kind: 'snapshot-surveyed', digests, incomplete: incomplete.toBits(), flushed };
+  async survey(keyspace: KeyspaceNumber): Promise<SurveyReply> {
+    const { digestWords, flushed, incomplete, position } = this.#stateOf(keyspace);
+    // A crash changes the copies that are not durable, and no later listing would show that.
+    const durable = await this.#context.engine.whenDurable(position.sequence).then(
+      () => position,
+      () => undefined,
+    );
+    return {
+      kind: 'snapshot-surveyed',
+      digests: digestWords && encodeWords(digestWords),
+      incomplete: incomplete.toBits(),
+      flushed,
+      position: durable,
+    };
+  }
+
+  /** Returns undefined if the history since the position has a gap. */
+  async listChanges({
+    keyspace,
+    since,
+    slots,
+    after,
+  }: ChangesRequest): Promise<ChangesReply | undefined> {
+    const { keyCounts, position } = this.#stateOf(keyspace);
+    const changedSince = this.#context.rollback.sequenceOf(since);
+    if (changedSince === undefined) return undefined;
+    // A flush drops its keys without a record of each.
+    if (!since.watermark.equals(position.watermark)) return undefined;
+    const wanted = new Set(slots);
+    const items: SlotItem[] = [];
+    let next: ChangesReply['next'] = { slot: slots[0] as Slot, after };
+    for (
+      let scans = 0, bytes = 0;
+      next && bytes < REPLY_BYTES && scans < SCANS_PER_REPLY;
+      scans++
+    ) {
+      const range: ScanRange = {
+        keyspace,
+        fromSlot: next.slot,
+        toSlot: slots.at(-1) as Slot,
+        ...(next.after && { after: next.after }),
+      };
+      const limits = { entriesMax: ENTRIES_PER_SCAN, bytesMax: REPLY_BYTES - bytes, changedSince };
+      const page = await this.#noteCorruption(range, async () => this.#reader.scan(range, limits));
+      for (const { slot, key, value } of page.entries) {
+        if (wanted.has(slot)) items.push({ slot, key, object: value });
+        bytes += key.length + value.length;
+      }
+      next = page.next && findPosition(slots, page.next);
+    }
+    const counts = slots.map((slot) => keyCounts?.[slot] ?? 0);
+    return { kind: 'snapshot-changed', items: encodeItems(items), next, keyCounts: counts };
   }
 
   scan(request: ScanRequest): Promise<CopiesReply> {
@@ -130,6 +200,22 @@ export class LocalSnapshot {
 export function lostSnapshotError(): KvorumError {
   const why = 'the snapshot has ended, because of a restart, a full disk or an expired lease';
   return new KvorumError('SNAPSHOT_LOST', why, 'Run the backup or the export again.');
+}
+
+/** Returns the first position of the range that is in one of the slots. */
+function findPosition(
+  slots: readonly Slot[],
+  { fromSlot, after }: ScanRange,
+): ChangesReply['next'] {
+  const slot = slots.find((each) => each >= fromSlot);
+  return slot === undefined ? undefined : { slot, after: slot === fromSlot ? after : undefined };
+}
+
+function countKeys({ engine }: ReplicationContext, keyspace: KeyspaceNumber): Uint32Array {
+  const counts = new Uint32Array(SLOT_COUNT);
+  for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++)
+    counts[slot] = Math.max(0, engine.countOf(keyspace, slot));
+  return counts;
 }
 
 function encodeWords(words: Int32Array): Buffer {

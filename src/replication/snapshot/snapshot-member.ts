@@ -3,10 +3,12 @@
 // has a time limit, and a local snapshot has a lease.
 
 import { KvorumError } from '../../base/errors.ts';
+import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { sleep, type Timer } from '../../host/host.ts';
 import type { Reply } from '../../protocol/messages.ts';
 import type {
+  ChangesRequest,
   LeaseRequest,
   PauseRequest,
   SnapshotId,
@@ -51,6 +53,10 @@ export interface MemberDependencies {
   readonly flushes: Pick<FlushMember, 'wasActiveSince'>;
   /** Returns the current placement, which never changes afterwards. */
   readonly getPlacement: () => Placement;
+  /** Whether the number stood for another keyspace in that epoch. */
+  readonly isOtherKeyspace: (keyspace: KeyspaceNumber, epoch: number) => boolean;
+  /** Returns the sequence after which the engine retains removals, if it retains any. */
+  readonly retainedSince: (keyspace: KeyspaceNumber) => number | undefined;
 }
 
 interface Pause extends PauseRequest {
@@ -102,6 +108,8 @@ export class SnapshotMember {
         return this.use(request.id).survey(request.keyspace);
       case 'snapshot-scan':
         return admission.run('comparison', 0, () => this.use(request.id).scan(request));
+      case 'snapshot-changes':
+        return admission.run('comparison', 0, () => this.#listChanges(request));
       case 'snapshot-read':
         return this.use(request.id).read(request);
     }
@@ -119,6 +127,15 @@ export class SnapshotMember {
     if (this.#pause !== undefined) this.#endPause(this.#pause.id);
     for (const id of this.#leases.keys()) this.#release(id);
     this.#reviewTimer?.cancel();
+  }
+
+  async #listChanges(request: ChangesRequest): Promise<Reply> {
+    const { id, keyspace, since } = request;
+    const { isOtherKeyspace, retainedSince } = this.#dependencies;
+    const hasRemovals = (retainedSince(keyspace) ?? Number.POSITIVE_INFINITY) <= since.sequence;
+    const hasHistory = hasRemovals && !isOtherKeyspace(keyspace, since.epoch);
+    const changes = hasHistory ? await this.use(id).listChanges(request) : undefined;
+    return changes ?? { kind: 'snapshot-position-invalid' };
   }
 
   async #pauseWrites(request: PauseRequest): Promise<Reply> {

@@ -13,16 +13,22 @@ import type { ClusterView, PeerResponse } from '../../protocol/cluster-view.ts';
 import { majority } from '../../protocol/consistency-level.ts';
 import { mergeCopies } from '../../protocol/keyspace.ts';
 import type { CopiesReply } from '../../protocol/messages.ts';
-import type { SnapshotRequest } from '../../protocol/snapshot-messages.ts';
+import type {
+  ChangesReply,
+  ChangesRequest,
+  SnapshotRequest,
+} from '../../protocol/snapshot-messages.ts';
 import { type CopyRange, type CopySource, expectReply } from '../scan/copy-source.ts';
 import { type MemberReport, type Placement, SlotSurvey } from '../scan/slot-survey.ts';
 import type { SendRequest } from '../tombstone-gc/purge-round.ts';
+import type { MemberPosition } from './backup-messages.ts';
 import type { SnapshotDescription } from './local-snapshot.ts';
 
 interface KeyspaceSurvey {
   readonly slots: SlotSurvey;
   /** See SurveyReply.flushed. */
   readonly flushed: number;
+  readonly positions: readonly MemberPosition[];
 }
 
 export class SnapshotSource implements CopySource {
@@ -56,17 +62,28 @@ export class SnapshotSource implements CopySource {
   }
 
   async survey({ keyspace }: Pick<SlotAt, 'keyspace'>): Promise<SlotSurvey> {
-    return (await this.#surveyOf(keyspace)).slots;
+    return (await this.surveyKeyspace(keyspace)).slots;
   }
 
   /** Returns the position up to which the last flush has erased the writes of the log. */
   async findFlushedPosition(keyspace: KeyspaceNumber): Promise<number> {
-    return (await this.#surveyOf(keyspace)).flushed;
+    return (await this.surveyKeyspace(keyspace)).flushed;
   }
 
   async scan(member: MemberIndex, range: CopyRange): Promise<CopiesReply> {
     const { id } = this.#description;
     return expectReply(await this.#send(member, { kind: 'snapshot-scan', id, ...range }), 'copies');
+  }
+
+  /** Returns undefined if the member cannot list its changes since that position. */
+  async listChanges(
+    member: MemberIndex,
+    range: Omit<ChangesRequest, 'kind' | 'id'>,
+  ): Promise<ChangesReply | undefined> {
+    const { id } = this.#description;
+    const response = await this.#send(member, { kind: 'snapshot-changes', id, ...range });
+    if (response.kind === 'snapshot-position-invalid') return undefined;
+    return expectReply(response, 'snapshot-changed');
   }
 
   async read(member: MemberIndex, at: KeyAt): Promise<StoredObject> {
@@ -92,7 +109,7 @@ export class SnapshotSource implements CopySource {
     return objects.map((bytes) => (bytes === undefined ? EMPTY_OBJECT : decodeObject(bytes)));
   }
 
-  #surveyOf(keyspace: KeyspaceNumber): Promise<KeyspaceSurvey> {
+  surveyKeyspace(keyspace: KeyspaceNumber): Promise<KeyspaceSurvey> {
     if (this.#cached?.keyspace !== keyspace) {
       this.#cached = { keyspace, survey: this.#queryMembers(keyspace) };
     }
@@ -103,6 +120,7 @@ export class SnapshotSource implements CopySource {
     const view = this.#view;
     const { id, members, placement } = this.#description;
     const reports = new Map<MemberIndex, MemberReport>();
+    const positions: MemberPosition[] = [];
     let flushed = 0;
     let isLostAnywhere = false;
     const queries = members.map(async (member) => {
@@ -111,6 +129,7 @@ export class SnapshotSource implements CopySource {
         const rebuilding = SlotSet.ofBits(response.incomplete);
         reports.set(member, { digests: response.digests, rebuilding });
         flushed = Math.max(flushed, response.flushed);
+        if (response.position) positions.push({ member, position: response.position });
       } else {
         const hasEnded = response.kind === 'refused' && response.code === 'SNAPSHOT_LOST';
         isLostAnywhere ||= hasEnded || !view.isPresent(member);
@@ -129,7 +148,7 @@ export class SnapshotSource implements CopySource {
         return Math.min(holders.length, primaries.length - majority(primaries.length) + 1);
       },
     });
-    return { slots, flushed };
+    return { slots, flushed, positions };
   }
 
   async #send(member: MemberIndex, request: SnapshotRequest): Promise<PeerResponse> {

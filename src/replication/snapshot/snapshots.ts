@@ -3,7 +3,8 @@
 // docs/internals/snapshots.md explains the design.
 //
 //   taking    take-snapshot.ts ──► snapshot-member.ts on each member ──► local-snapshot.ts
-//   reading   quorum-copies.ts, snapshot-chunks.ts ──► snapshot-source.ts ──► local-snapshot.ts
+//   backups   backup-pages.ts ──► snapshot-source.ts ──► local-snapshot.ts
+//   exports   quorum-copies.ts, snapshot-chunks.ts ──► snapshot-source.ts ──► local-snapshot.ts
 
 import { ByteWriter } from '../../base/bytes.ts';
 import type { Merger } from '../../merge/merger.ts';
@@ -13,6 +14,8 @@ import type { LeaseRequest, SnapshotId } from '../../protocol/snapshot-messages.
 import { slotOf } from '../../ring/slot.ts';
 import { type ChunkPage, encodeChunkPart, withToken } from '../scan/collection-parts.ts';
 import { type CopiesPage, type CopiesRequest, QuorumCopies } from '../scan/quorum-copies.ts';
+import type { BackupPage, BackupPageRequest, KeyspaceOutline } from './backup-messages.ts';
+import { outlineKeyspace, readBackupPage } from './backup-pages.ts';
 import { type LocalSnapshot, lostSnapshotError } from './local-snapshot.ts';
 import { withMergedValues } from './merged-parts.ts';
 import { readSnapshotChunk } from './snapshot-chunks.ts';
@@ -90,6 +93,18 @@ export class Snapshots {
     const { merger } = this.#dependencies;
     const parts = await withMergedValues(page.parts, { keyspace, merger, nowMs: source.wallMs() });
     return { ...page, parts };
+  }
+
+  async outline(target: SnapshotKeyspace): Promise<KeyspaceOutline> {
+    const { copies, keyspace, source } = await this.#open(target);
+    return await outlineKeyspace({ copies, source, keyspace: keyspace.number });
+  }
+
+  async backupPage(target: SnapshotKeyspace, request: BackupPageRequest): Promise<BackupPage> {
+    const { copies, keyspace, source } = await this.#open(target);
+    return await source.withFailover(() => {
+      return readBackupPage({ copies, source, keyspace: keyspace.number }, request);
+    });
   }
 
   /** Reads one chunk of a collection; see withCollections(). Also rejects with BAD_BYTES. */

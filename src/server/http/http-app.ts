@@ -47,7 +47,7 @@ import { HIDDEN_AND_OPEN, type Route, type RouteDependencies } from './route.ts'
 import { guardRoutes, READ_METHODS } from './route-rights.ts';
 import { COMMANDS_ROUTE, SESSION_ROUTE } from './session-routes.ts';
 import { SETTING_ROUTES } from './setting-routes.ts';
-import { SNAPSHOT_ROUTES } from './snapshot-routes.ts';
+import { BACKUP_CONSUMER_ROUTES, SNAPSHOT_ROUTES } from './snapshot-routes.ts';
 import { metricsRoute, PROBE_ROUTES, STATUS_ROUTE } from './status-routes.ts';
 
 const HEADERS_TIMEOUT_MS = 5_000;
@@ -158,6 +158,7 @@ async function addRoutes(
   add('keyspaces', keyspaceRoutes(view.keyspaceFormat), acceptJson);
   add('repair', REPAIR_ROUTES);
   add('backup', [...SNAPSHOT_ROUTES, ...BACKUP_ROUTES, ...DEFINITION_ROUTES]);
+  add('backup', BACKUP_CONSUMER_ROUTES, acceptJson);
   add('keys', [...KEY_ROUTES, ...LIST_ROUTES], (scope) => {
     scope.addHook('onRequest', async ({ headers }) => {
       if (view.stage() === 'starting') throw notReady('starting');

@@ -1,11 +1,17 @@
 // Routes behind `kvorum backup` and `kvorum export`: they take a snapshot of the cluster, and read
 // it page by page. Any node that was running when the snapshot was taken can serve the next page.
-// The pages have the same format as those of backup-routes.ts.
+// The pages of an export have the same format as those of backup-routes.ts.
 
 import Type from 'typebox';
 import { SnapshotResponse } from '../../api/maintenance.ts';
 import { boolean, exactObject, integer, optional, text } from '../../api/schema.ts';
-import { SNAPSHOT_RENEWAL_MS } from '../../node/store.ts';
+import { hasCode } from '../../base/errors.ts';
+import {
+  BACKUP_PAGE,
+  BACKUP_PAGE_REQUEST,
+  KEYSPACE_OUTLINE,
+  SNAPSHOT_RENEWAL_MS,
+} from '../../node/store.ts';
 import {
   CHUNK_QUERY,
   NEXT_HEADER,
@@ -15,7 +21,9 @@ import {
   sendPage,
 } from './backup-routes.ts';
 import { withOptions } from './keyspace-routes.ts';
+import { badRequest } from './problem.ts';
 import { BYTES, NO_KEYSPACE, route } from './route.ts';
+import { accountOf } from './route-rights.ts';
 
 const id = Type.Integer({
   minimum: 0,
@@ -27,7 +35,12 @@ const KeyspaceParams = Type.Object({
   id,
   name: text('Name or number of the keyspace at the time of the snapshot.'),
 });
+const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 const IdResponse = Type.Object({ id: integer() });
+
+/** A cursor has a watermark for each member, and each watermark has an entry for each member. */
+const PAGE_REQUEST_BYTES_MAX = 4 * 1024 * 1024;
+const RETENTION_MS_MAX = 30 * 86_400_000;
 
 const LOST = { 410: 'This node does not have the snapshot, or too few other nodes have it.' };
 const READ_PROBLEMS = { ...NO_KEYSPACE, ...LOST };
@@ -37,12 +50,17 @@ export const SNAPSHOT_ROUTES = [
     id: 'takeSnapshot',
     summary: 'Take a snapshot of the cluster',
     description: 'Writes pause for a moment. The snapshot keeps disk space until it is released.',
-    query: exactObject({ keyspace: optional(text('The only keyspace to include.')) }),
+    query: exactObject({
+      keyspace: optional(text('The only keyspace to include.')),
+      consumer: optional(integer('The id of the consumer that made an earlier backup.')),
+      baseAtMs: optional(integer('The time of that backup.')),
+    }),
     status: 201,
     returns: ['The snapshot.', SnapshotResponse],
     problems: { ...NO_KEYSPACE, 409: 'A node runs a release without snapshots.' },
     async run({ node, query, view }) {
       const taken = await node.snapshots.take(query.keyspace);
+      const { baseAtMs = 0, consumer } = query;
       const names = taken.keyspaces.map(({ name }) => name);
       const reports = node.keyspaceChanges.report().filter(({ name }) => names.includes(name));
       return {
@@ -51,6 +69,8 @@ export const SNAPSHOT_ROUTES = [
         renewEveryMs: SNAPSHOT_RENEWAL_MS,
         keyspaces: reports.map((report) => withOptions(view.keyspaceFormat, report)),
         withoutMajority: taken.withoutMajority.map(({ name }) => name),
+        isBaseRetained:
+          consumer !== undefined && node.feed.consumers.isRetained(consumer, baseAtMs),
       };
     },
   }),
@@ -115,4 +135,75 @@ export const SNAPSHOT_ROUTES = [
     run: ({ node, params, query, reply }) =>
       sendChunk(reply, query.from, (cursor) => node.snapshots.chunk(params, cursor)),
   }),
+  route('GET /v1/snapshots/:id/keyspaces/:name/outline', {
+    id: 'getSnapshotOutline',
+    summary: 'Get the slot digests of a snapshot, and the cursor for the next backup',
+    params: KeyspaceParams,
+    returns: ['The outline.', BYTES],
+    problems: READ_PROBLEMS,
+    async run({ node, params, reply }) {
+      const outline = await node.snapshots.outline(params);
+      return reply.type('application/octet-stream').send(KEYSPACE_OUTLINE.encode(outline));
+    },
+  }),
+  route('POST /v1/snapshots/:id/keyspaces/:name/changes', {
+    id: 'getSnapshotChanges',
+    summary: 'Get what has changed in the given slots since a backup, one page at a time',
+    description: 'The body has the slots and the cursor of that backup. Nothing is changed.',
+    params: KeyspaceParams,
+    body: BYTES,
+    bodyLimit: PAGE_REQUEST_BYTES_MAX,
+    returns: ['A page.', BYTES],
+    problems: READ_PROBLEMS,
+    async run({ node, params, bytes, reply }) {
+      const page = await node.snapshots.backupPage(params, decodePageRequest(bytes));
+      return reply.type('application/octet-stream').send(BACKUP_PAGE.encode(page));
+    },
+  }),
 ];
+
+/** These routes have JSON bodies. */
+export const BACKUP_CONSUMER_ROUTES = [
+  route('POST /v1/backup-consumers', {
+    id: 'registerBackupConsumer',
+    summary: 'Register a backup location as a consumer, so that the nodes remember deletes for it',
+    body: exactObject({
+      name: Type.String({ pattern: '^backup-[0-9a-f]{8}$' }),
+      retentionMs: Type.Integer({ minimum: 1, maximum: RETENTION_MS_MAX }),
+    }),
+    returns: ['The consumer.', Type.Object({ name: text(), id: integer() })],
+    problems: { 409: 'A node runs a release without the change feed.' },
+    async run({ node, body, request }) {
+      const { consumers } = node.feed;
+      // Any administrator may continue the backups of a location.
+      const user = consumers.find(body.name)?.user ?? accountOf(request).name;
+      const record = await consumers.register({ ...body, user, database: undefined });
+      return { name: record.name, id: record.id };
+    },
+  }),
+  route('PUT /v1/backup-consumers/:id/position', {
+    id: 'acknowledgeBackup',
+    summary: 'Report the snapshot of a finished backup, so that the nodes forget earlier deletes',
+    params: Type.Object({ id: Count }),
+    body: exactObject({
+      atMs: Count,
+      positions: Type.Array(exactObject({ member: Count, run: Count, sequence: Count })),
+    }),
+    returns: ['The reachable nodes know the position.', IdResponse],
+    async run({ node, params, body }) {
+      const positions = new Map(body.positions.map(({ member, ...state }) => [member, state]));
+      await node.feed.consumers.acknowledge(params.id, { atMs: body.atMs, positions });
+      return params;
+    },
+  }),
+];
+
+/** Throws BAD_REQUEST. */
+function decodePageRequest(bytes: Buffer) {
+  try {
+    return BACKUP_PAGE_REQUEST.decode(bytes);
+  } catch (error) {
+    if (!hasCode(error, 'BAD_BYTES')) throw error;
+    throw badRequest('the body is not a request for a page', 'Use kvorum backup of this release.');
+  }
+}

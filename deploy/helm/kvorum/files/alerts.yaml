@@ -160,6 +160,15 @@ groups:
           summary: "{{ $labels.member }} defines {{ $value }} keyspaces differently."
           remedy: Run kvorum keyspace alter on a node with the right definition.
           docs: docs/operating/troubleshoot.md#a-keyspace-differs-between-nodes
+      - alert: KvorumRestorePointOld
+        expr: >-
+          time() - max by (job) (kvorum_restore_point_timestamp_seconds > 0)
+          > 2 * max by (job) (kvorum_restore_point_interval_seconds) + 600
+        labels: { severity: warning }
+        annotations:
+          summary: The last restore point is {{ $value | humanizeDuration }} old.
+          remedy: Check that kvorum backup --every is running, and read its warnings.
+          docs: docs/operating/backup.md#restore-points
       - alert: KvorumLoginsFail
         expr: sum by (job, instance) (increase(kvorum_logins_failed_total[10m])) > 50
         labels: { severity: warning }

@@ -15,8 +15,8 @@
 {{- if and $tls.clientCaSecret (not $tls.requireClientCertificates) -}}
   {{- fail "tls.clientCaSecret has no effect without tls.requireClientCertificates." -}}
 {{- end -}}
-{{- if and $values.backup.enabled (not (and $values.backup.destination $values.backup.existingSecret)) -}}
-  {{- fail "backup.enabled needs backup.destination (s3://BUCKET/PREFIX) and backup.existingSecret (with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY)." -}}
+{{- if and $values.backup.enabled (not $values.backup.destination) -}}
+  {{- fail "backup.enabled needs backup.destination (s3://BUCKET/PREFIX)." -}}
 {{- end -}}
 {{- if and $values.metrics.serviceMonitor.enabled (not $values.metrics.enabled) -}}
   {{- fail "metrics.serviceMonitor.enabled needs metrics.enabled." -}}

@@ -25,7 +25,8 @@ securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
 
 {{/*
 A pod that runs a command against the cluster. Takes a dict with root, name and command, and
-optionally env, envSecret, and caSecret, which is mounted at /run/secrets/storage.
+optionally restartPolicy, serviceAccount, env, envSecret, and caSecret, which is mounted at
+/run/secrets/storage.
 */}}
 {{- define "kvorum.clientPod" -}}
 {{- $root := .root -}}
@@ -35,7 +36,10 @@ metadata:
     {{- $own := include "kvorum.releaseLabels" $root | fromYaml }}
     {{- merge (dict "app.kubernetes.io/component" .name) $own $values.podLabels | toYaml | nindent 4 }}
 spec:
-  restartPolicy: Never
+  restartPolicy: {{ default "Never" .restartPolicy }}
+  {{- with .serviceAccount }}
+  serviceAccountName: {{ . }}
+  {{- end }}
   automountServiceAccountToken: false
   {{- include "kvorum.podSettings" $root | nindent 2 }}
   {{- with $values.nodeSelector }}

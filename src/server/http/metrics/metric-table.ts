@@ -8,6 +8,7 @@ import {
 } from '../../../node/store.ts';
 import type { NodeView } from '../node-view.ts';
 import { readinessOf } from '../readiness.ts';
+import { BACKUP_ROWS } from './backup-metrics.ts';
 import { ENGINE_ROWS } from './engine-metrics.ts';
 import { countsOf, defineMetrics, type MetricRow, mapValues } from './metric-row.ts';
 
@@ -390,6 +391,7 @@ const RESP_ROWS = defineMetrics((view) => view.resp, {
 });
 
 export const METRIC_ROWS: readonly MetricRow[] = [
+  BACKUP_ROWS,
   LIMIT_ROWS,
   LOG_ROWS,
   PROCESS_ROWS,

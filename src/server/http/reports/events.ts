@@ -12,6 +12,8 @@ const TEXT_CHARACTERS_MAX = 400;
 const SAME_EVENT_MS = 15_000;
 /** Requests that need an administrator but change nothing. */
 const READING_ACTION = /^(GET |POST \/v1\/(plan|backups)$)|^[A-Z]+ \/\S+ \(dry run\)$/;
+/** The requests of a backup, which would displace all other events if it runs every minute. */
+const BACKUP_ACTION = /^[A-Z]+ \/v1\/(snapshots|backup-consumers)\b/;
 
 type Describe = (fields: LogFields, node: string) => string | undefined;
 
@@ -39,12 +41,15 @@ const PUBLIC_EVENTS: Readonly<Record<string, Describe>> = {
   'log-poisoned': (_, node) => `${node} cannot write to its commit log`,
   suspended: (_, node) => `${node} was suspended, because another cluster lists it as a member`,
   'data set aside': (_, node) => `${node} has set data aside`,
-  'backup recorded': ({ number }) => `Backup ${number} finished`,
+  'backup recorded': ({ number, isPeriodic }) =>
+    isPeriodic ? undefined : `Backup ${number} finished`,
 };
 
 const ADMIN_EVENTS: Readonly<Record<string, Describe>> = {
   'admin act': ({ user, what }) =>
-    READING_ACTION.test(String(what)) ? undefined : `User ${user}: ${what}`,
+    READING_ACTION.test(String(what)) || BACKUP_ACTION.test(String(what))
+      ? undefined
+      : `User ${user}: ${what}`,
   'login failed': ({ user }) => `A login as ${user} failed`,
 };
 

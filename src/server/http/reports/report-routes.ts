@@ -180,7 +180,11 @@ export function activityRoutes(reporter: Reporter): Route[] {
       run(call) {
         call.requireNode();
         const { body, view, shared } = call;
-        shared.log.info('backup recorded', { number: body.number, keys: body.keys });
+        shared.log.info('backup recorded', {
+          number: body.number,
+          keys: body.keys,
+          isPeriodic: body.everyMs !== undefined,
+        });
         return exchangeBackups({ ...body, atMs: Math.round(view.store.wallMs()) });
       },
     }),
