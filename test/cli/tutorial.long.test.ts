@@ -1,5 +1,5 @@
-// Runs the commands of the tutorial and of the recipes in a shell, as a reader would, and compares
-// their output with the pages. In the pages, `…` stands for any text.
+// Runs the commands of the tutorial, the recipes and the overview in a shell, as a reader would,
+// and compares their output with the pages. In the pages, `…` stands for any text.
 
 import { match, ok, throws } from 'node:assert/strict';
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
@@ -19,6 +19,8 @@ interface Step {
 }
 
 const DEV = 'npx kvorum dev';
+/** The commands that observe background work, so that their output needs time to settle. */
+const OBSERVATION = /^npx kvorum (status|explain|repair)|\/metrics/;
 
 function readPage(name: string): Promise<string> {
   return readFile(new URL(`../../docs/${name}`, import.meta.url), 'utf8');
@@ -66,9 +68,8 @@ class Terminals {
     const command = this.#localize(step.command);
     const expected = patternOf(this.#localize(step.output));
     if (command.startsWith(DEV)) return match(await this.#startCluster(command), expected);
-    // `kvorum status` is the only command whose output needs time to settle.
-    if (command === 'npx kvorum status') {
-      await until(`the status ${expected}`, async () => expected.test(await this.#run(command)));
+    if (OBSERVATION.test(command)) {
+      await until(`the output ${expected}`, async () => expected.test(await this.#run(command)));
     } else match(await this.#run(command), expected, command);
   }
 
@@ -125,7 +126,7 @@ class Terminals {
 }
 
 test(
-  'the tutorial and the recipes print what their pages show',
+  'the tutorial, the recipes and the overview print what their pages show',
   requires('redis-cli', 'curl'),
   async (t) => {
     const directory = await mkdtemp(join(tmpdir(), 'kvorum-tutorial-'));
@@ -134,9 +135,8 @@ test(
       await terminals.stopCluster();
       await rm(directory, { recursive: true });
     });
-    const tutorial = await readPage('start.md');
-    for (const page of [tutorial, await readPage('guides/recipes.md')]) {
-      const steps = parseSteps(page);
+    for (const name of ['start.md', 'guides/recipes.md', 'concepts/overview.md']) {
+      const steps = parseSteps(await readPage(name));
       ok(steps.length >= 5, 'the page has commands');
       for (const step of steps) await terminals.follow(step);
     }
