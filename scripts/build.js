@@ -15,6 +15,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { rolldown } from 'rolldown';
+import { minifySync } from 'rolldown/utils';
 import { ROOT } from './checkout.js';
 import { runChild } from './child.js';
 import { licensesOf } from './licenses.js';
@@ -75,6 +76,16 @@ const namedFiles = {
   },
 };
 
+/** A plugin that removes the whitespace from the script of the console, which browsers download. */
+const compactConsole = {
+  name: 'compact-console',
+  generateBundle(_, files) {
+    const file = files['console.js'];
+    if (file === undefined) return;
+    file.code = minifySync(file.fileName, file.code, { compress: false, mangle: false }).code;
+  },
+};
+
 /**
  * A plugin that escapes all characters beyond ASCII. A single one makes V8 keep the whole source of
  * a file with two bytes for each character, which costs a node 4 MB.
@@ -127,7 +138,7 @@ async function bundle(entry, output) {
     cwd: ROOT,
     platform: 'node',
     external: ['kvorum/client'],
-    plugins: [namedFiles, asciiOnly],
+    plugins: [namedFiles, compactConsole, asciiOnly],
     transform: { inject: GLOBALS },
   });
   try {
@@ -168,6 +179,7 @@ function mergeDeclarations(texts, entryText) {
   const body = texts
     .join('')
     .replace(/^(import|export) .* from '.*';\n/gm, '')
+    .replace(/^export \{\};\n/gm, '')
     .replace(/^export /gm, '');
   // `await using` needs Symbol.asyncDispose, which projects with an older target do not declare.
   const library = '/// <reference lib="esnext.disposable" />\n';

@@ -212,7 +212,7 @@ const PACKAGE_USERS: readonly { readonly folder: string; readonly only?: readonl
   { folder: 'src/api/', only: ['typebox'] },
   { folder: 'src/host/', only: ['pino'] },
   // rolldown is used by build.js, which runs after all dependencies are installed.
-  { folder: 'scripts/', only: ['rolldown'] },
+  { folder: 'scripts/', only: ['rolldown', 'rolldown/utils'] },
   { folder: 'sim/' },
   { folder: 'bench/' },
   { folder: 'test/' },
