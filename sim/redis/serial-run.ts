@@ -25,7 +25,13 @@ import { LedgerWorkload } from './ledger-workload.ts';
 import { RedisCluster } from './redis-cluster.ts';
 import { SequenceWorkload } from './sequence-workload.ts';
 import { SerialWorkload } from './serial-workload.ts';
-import { findLeftovers, keepSpread, SPREAD_NODES, watchSpread } from './spread-keyspaces.ts';
+import {
+  decideFirstTopology,
+  findLeftovers,
+  keepSpread,
+  SPREAD_NODES,
+  watchSpread,
+} from './spread-keyspaces.ts';
 import { sendDueRequests, type Workload, watchProgress } from './workload.ts';
 
 const FAULTS_MS = 10_000;
@@ -93,6 +99,7 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
     workloads.push(new LedgerWorkload(cluster, random.pick(keyspaces).number, isSpread));
   const findings: string[] = [];
   try {
+    if (isSpread) await decideFirstTopology(cluster);
     // On more than three nodes, an operator chooses most modes.
     const modes = world.random.fork('modes');
     for (const { name } of keyspaces) {
@@ -101,7 +108,9 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
       if (mode === 'auto') continue;
       await world.settle(Promise.resolve(cluster.running()[0]?.members.setPartition(name, mode)));
     }
-    if (isSpread) await world.settle(Promise.all(workloads.map((each) => each.prepare())));
+    // The ledger subscribes to messages. Unlike TCP, a lossy network would deliver some twice.
+    if (isSpread && !profile.hasLossyNetwork)
+      await world.settle(Promise.all(workloads.map((each) => each.prepare())));
     faults.start();
     if (isSpread) aimAtCommits(world, faults);
     const endMs = world.nowMs + FAULTS_MS;

@@ -5,7 +5,9 @@
 //   cross-slot    a client was refused because its keys are in several slots
 //   left over     a lock, an intent or a decision remains in a cluster at rest
 
+import type { Node } from '../../src/node/node.ts';
 import type { Keyspace } from '../../src/protocol/keyspace.ts';
+import { withNextEpoch } from '../../src/topology/steps.ts';
 import { COMMIT_ACROSS_GROUPS, type Coverage } from '../runs/coverage.ts';
 import { ReplyError } from './redis-client.ts';
 import type { RedisCluster } from './redis-cluster.ts';
@@ -14,12 +16,25 @@ export const SPREAD_NODES = 6;
 /** The requests after the faults alone lead to more commits than this. */
 const COMMITS_MIN = 5;
 const REFUSAL = /CROSSSLOT|KEYSPACE_GATHERING/;
+const STORE_MS = 100;
 const CLEANUP_MS_MAX = 10_000;
 const CLEANUP_STEP_MS = 250;
 
 /** Sets the default mode explicitly, because faults/moves.ts then leaves it alone. */
 export function keepSpread(keyspace: Keyspace): Keyspace {
   return { ...keyspace, partition: 'auto' };
+}
+
+/**
+ * A real cluster decides a topology before it serves. That topology tells a node which restarts
+ * during a partition that all members can commit across groups.
+ */
+export async function decideFirstTopology(cluster: RedisCluster): Promise<void> {
+  const { world } = cluster;
+  const nodes = cluster.running();
+  await world.settle((nodes[0] as Node).changeTopology(withNextEpoch));
+  await world.runUntil(() => nodes.every(({ topology }) => topology.hasTwoPhaseCommit));
+  await world.runFor(STORE_MS);
 }
 
 /** Watches all later connections. Returns a function that lists the findings after the run. */
@@ -49,14 +64,17 @@ export function watchSpread(cluster: RedisCluster, coverage: Coverage): () => st
 }
 
 /** Gives the running nodes time to end their transactions, and reports what remains. */
-export async function findLeftovers(cluster: RedisCluster): Promise<string[]> {
+export async function findLeftovers(
+  cluster: RedisCluster,
+  waitMsMax = CLEANUP_MS_MAX,
+): Promise<string[]> {
   for (let waitedMs = 0; ; waitedMs += CLEANUP_STEP_MS) {
     const findings = cluster.names.flatMap((name) => {
       const open = cluster.node(name)?.metrics().openTransactions;
       if (open === undefined || open.records + open.lockedKeys === 0) return [];
       return `left over: ${name} has ${open.records} records and ${open.lockedKeys} locks`;
     });
-    if (findings.length === 0 || waitedMs >= CLEANUP_MS_MAX) return findings;
+    if (findings.length === 0 || waitedMs >= waitMsMax) return findings;
     await cluster.world.runFor(CLEANUP_STEP_MS);
   }
 }

@@ -19,7 +19,13 @@ import { SimWorld } from '../world/sim-host.ts';
 import { QueueWorkload } from './queue-workload.ts';
 import { RedisCluster } from './redis-cluster.ts';
 import { EXCLUDED, type SerialRunOptions, waitUntilRebuilt } from './serial-run.ts';
-import { findLeftovers, keepSpread, SPREAD_NODES, watchSpread } from './spread-keyspaces.ts';
+import {
+  decideFirstTopology,
+  findLeftovers,
+  keepSpread,
+  SPREAD_NODES,
+  watchSpread,
+} from './spread-keyspaces.ts';
 import { TreeWorkload } from './tree-workload.ts';
 import { sendDueRequests, watchProgress } from './workload.ts';
 
@@ -61,6 +67,7 @@ export async function runTrees(seed: number, options: SerialRunOptions = {}): Pr
   const queues = new QueueWorkload(cluster, pickDatabase(), isSpread);
   const findings: string[] = [];
   try {
+    if (isSpread) await decideFirstTopology(cluster);
     await world.settle(queues.prepare());
     faults.start();
     if (isSpread) aimAtCommits(world, faults);
