@@ -62,9 +62,13 @@ export class LibraryRun {
     writeFileSync(this.#doneFile, '');
   }
 
+  addJobs(node: Target, first: number, end: number): Promise<void> {
+    return this.#runClient(node, ['add', `${first}`, `${end}`]);
+  }
+
   /** Adds a range of jobs, and waits until the workers have done them. */
   async runJobs(node: Target, first: number, end: number): Promise<void> {
-    await Promise.all([this.#runClient(node, ['add', `${first}`, `${end}`]), this.untilDone(end)]);
+    await Promise.all([this.addJobs(node, first, end), this.untilDone(end)]);
   }
 
   /** Runs `count` further jobs. */
