@@ -19,6 +19,7 @@ import { median } from './median.ts';
 const VALUE_BYTES = 400;
 const VALUE = randomBytes(VALUE_BYTES / 2).toString('hex');
 const WRITES_PER_SECOND = 1_000;
+const WARM_UP_WRITES = 3_000;
 const PEAK_LOAD = { connections: 48, pipeline: 16, seconds: 2 };
 
 export async function run(print: (line: string) => void, args: readonly string[]): Promise<void> {
@@ -40,7 +41,12 @@ export async function run(print: (line: string) => void, args: readonly string[]
     await new BulkLoad(new BulkKeys({ count, valueBytes: VALUE_BYTES, seed: 1 }), ports).write();
     const kv = await connect({ nodes: cluster.nodes.map(({ url }) => url), timeoutMs: 60_000 });
     try {
-      const delaysMs = await measureDelays(kv, Number(values.seconds) * WRITES_PER_SECOND);
+      await measureDelays(kv, WARM_UP_WRITES, 'warm-up:');
+      const delaysMs = await measureDelays(
+        kv,
+        Number(values.seconds) * WRITES_PER_SECOND,
+        'timed:',
+      );
       const p99 = delaysMs.sort((a, b) => a - b)[Math.floor(0.99 * delaysMs.length)] as number;
       printRow(
         "from a write's reply to the consumer at 1,000 writes/s: median, p99",
@@ -62,20 +68,20 @@ export async function run(print: (line: string) => void, args: readonly string[]
 }
 
 /** Each write has its own key, so that the feed cannot skip it. */
-async function measureDelays(kv: KvorumClient, writes: number): Promise<number[]> {
+async function measureDelays(kv: KvorumClient, writes: number, prefix: string): Promise<number[]> {
   const feed = kv.changes('reader', { from: 'now' });
   await feed.next();
   const arrivalsMs = new Map<string, number>();
   const read = async () => {
     for await (const change of feed) {
       const key = change.kind === 'string' ? String(change.key) : '';
-      if (key.startsWith('timed:') && !arrivalsMs.has(key)) arrivalsMs.set(key, performance.now());
+      if (key.startsWith(prefix) && !arrivalsMs.has(key)) arrivalsMs.set(key, performance.now());
       if (arrivalsMs.size === writes) return;
     }
   };
   const write = async (_: unknown, index: number) => {
     await sleep((1_000 * index) / WRITES_PER_SECOND);
-    await kv.put(`timed:${index}`, VALUE);
+    await kv.put(`${prefix}${index}`, VALUE);
     return performance.now();
   };
   const [repliesMs] = await Promise.all([
@@ -83,7 +89,9 @@ async function measureDelays(kv: KvorumClient, writes: number): Promise<number[]
     read(),
   ]);
   await kv.removeConsumer('reader');
-  return repliesMs.map((replyMs, index) => (arrivalsMs.get(`timed:${index}`) as number) - replyMs);
+  return repliesMs.map(
+    (replyMs, index) => (arrivalsMs.get(`${prefix}${index}`) as number) - replyMs,
+  );
 }
 
 /** Returns for each round the rate with an absent consumer, divided by the rate without. */

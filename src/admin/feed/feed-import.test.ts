@@ -10,7 +10,9 @@ import { mutants } from '../../../test/support/inputs/test-fuzz.ts';
 import { call } from '../../../test/support/sample-collections.ts';
 import { requires } from '../../../test/support/tools.ts';
 import { TestSource } from '../../../test/support/transfer/test-source-server.ts';
+import { until } from '../../../test/support/until.ts';
 import { hasCode } from '../../base/errors.ts';
+import { openSocket } from '../../client/open-socket.ts';
 import { ImportTarget } from '../transfer/import-target.ts';
 import { JsonSplitter } from '../transfer/json-splitter.ts';
 import { readCursorFile, writeCursorFile } from './cursor-file.ts';
@@ -41,7 +43,7 @@ async function setUp(t: TestContext) {
     await importFeed(input(), options).finally(() => server.close());
   };
   const run = (command: string) => call(redis.connection, ...command.split(' '));
-  return { apply, run, savedCursor, cursorFile };
+  return { apply, run, savedCursor, cursorFile, address: redis.connection.address };
 }
 
 test('the last state of each key wins', NEEDS, async (t) => {
@@ -94,6 +96,21 @@ test(
     deepEqual(await run('KEYS *'), ['ab']);
   },
 );
+
+test('a Redis that an import still follows is not emptied', NEEDS, async (t) => {
+  const { apply, run, address } = await setUp(t);
+  await run('SET kept a');
+  const follower = await openSocket(address, { timeoutMs: 60_000 });
+  follower.resume().write('CLIENT SETNAME kvorum-import\r\n');
+  await until('it has a name', async () => /kvorum-import/.test(String(await run('CLIENT LIST'))));
+  follower.write('PSYNC ? -1\r\n');
+  await until('it is a replica', async () => (await run('CLIENT LIST TYPE replica')) !== '');
+  await rejects(
+    apply([RESET, END], {}, true).finally(() => follower.destroy()),
+    /follows the target/,
+  );
+  equal(await run('GET kept'), 'a');
+});
 
 test('any line is parsed, or rejected as bad input', () => {
   const lines = [

@@ -46,6 +46,10 @@ export function parseEntry(
     throw entryError(where, 'the export that wrote this file failed', 'Repeat the export.');
   }
   const parsed = parseJson(json, where);
+  if (Object(parsed).follow?.consumer !== undefined) {
+    const fix = 'Pipe a single run of it into kvorum import --follow.';
+    throw entryError(where, 'this is the output of kvorum export --follow', fix);
+  }
   const isPiece = typeof parsed === 'object' && parsed !== null && 'items' in parsed;
   const fields = parseFields(parsed, isPiece ? PIECE_FIELDS : FIELDS, where);
   if (countFields(fields) !== written)
