@@ -75,7 +75,7 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
   scale: { run: scale, summary: 'autoscaling after the traffic doubles' },
   backup: {
     run: backup,
-    summary: 'the time of a backup and an export, and the pause of writers',
+    summary: 'backups, a restore, an export, and the pause of writers',
     usage: '[--keys 520000] [--nodes 3] [--snapshots 20]',
   },
   follow: {
