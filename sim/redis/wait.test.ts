@@ -78,3 +78,17 @@ test('WAIT on the leader does not count a follower that has fallen too far behin
   for (let count = 0; count < 10; count++) await send(bulk, `GETSET {k}${count} ${value}`);
   deepEqual(await send(client, 'WAIT 2 5000'), [1]);
 });
+
+test('WAIT counts the group with the fewest copies of a write across groups', async () => {
+  const { world, cluster, send } = await start(6);
+  const victim = cluster.holders('0/b').find((name) => !cluster.holders('0/a').includes(name))!;
+  const client = cluster.connect(cluster.holders('0/a')[0]!);
+  // The larger write selects the home group.
+  const write = ['MULTI', `SET a ${'x'.repeat(100)}`, 'INCR b', 'EXEC'];
+  await send(client, ...write);
+  deepEqual(await send(client, 'WAIT 2 1000'), [2]);
+  cluster.crash(victim);
+  await world.runFor(5_000);
+  await send(client, ...write);
+  deepEqual(await send(client, 'WAIT 2 1000'), [1]);
+});

@@ -103,6 +103,20 @@ export interface WaitRequest extends Pick<TransactionRequest, 'keyspace' | 'slot
   /** Infinity for no timeout. */
   readonly timeoutMs: number;
   readonly isReadOnly: boolean;
+  /** Set if the transaction has keys of several slots. */
+  readonly acrossSlots?: WaitAcrossSlots | undefined;
+}
+
+/** What a wait needs if no leader has all its keys (leader/blocking/key-watchers.ts). */
+export interface WaitAcrossSlots {
+  /** The keys that the transaction waits for, and its other keys. */
+  readonly allKeys: readonly Buffer[];
+  /** Whether the mere passing of time may have given the transaction something to take. */
+  readonly dependsOnTime: boolean;
+  /** Returns a transaction that changes nothing, and declines while the need is not met. */
+  createProbe(waited: WaitedKey): Payload;
+  /** Returns how many waiters the key could serve, given the result of a probe. */
+  countServable(result: Payload): number;
 }
 
 export interface WaitedKey {

@@ -66,6 +66,8 @@ export interface Wait {
   readonly isLast: boolean;
   /** Whether the command waits beyond its deadline, until it is served or cancelled. */
   readonly isHeld?: boolean;
+  /** Whether the waiter keeps its place when it is served, until its node has taken the element. */
+  readonly keepsPlace?: boolean;
   /** Without keys, the command only cancels the waiter. */
   readonly keys: readonly WaitedKey[];
 }
@@ -226,8 +228,12 @@ function writeCommitCommand(w: ByteWriter, command: CommitCommand): void {
   w.varint(command.extraLeaseMs);
 }
 
+/** This bit needs the capability `two-phase-commit`. */
+const KEEPS_PLACE = 4;
+
 function writeWait(w: ByteWriter, wait: Wait | undefined): void {
-  w.u8(wait === undefined ? 0 : wait.isHeld ? 3 : 1 + Number(wait.isLast));
+  const flag = wait === undefined ? 0 : wait.isHeld ? 3 : 1 + Number(wait.isLast);
+  w.u8(wait?.keepsPlace ? flag | KEEPS_PLACE : flag);
   if (wait === undefined) return;
   w.varint(wait.sender);
   w.varint(wait.ticket);
@@ -239,12 +245,20 @@ function writeWait(w: ByteWriter, wait: Wait | undefined): void {
 }
 
 function readWait(r: ByteReader): Wait | undefined {
-  const flag = r.u8();
+  const byte = r.u8();
+  const flag = byte & ~KEEPS_PLACE;
   if (flag === 0) return undefined;
   const sender = r.varint();
   const ticket = r.varint();
   const keys = readMany(r, () => ({ key: r.bytes(), need: r.text() }));
-  return { sender, ticket, isLast: flag === 2, keys, ...(flag === 3 && { isHeld: true }) };
+  return {
+    sender,
+    ticket,
+    isLast: flag === 2,
+    keys,
+    ...(flag === 3 && { isHeld: true }),
+    ...(byte !== flag && { keepsPlace: true }),
+  };
 }
 
 function writeNumbers(w: ByteWriter, numbers: readonly number[]): void {

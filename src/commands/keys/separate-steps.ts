@@ -1,5 +1,5 @@
-// RENAME, COPY, MOVE and BITOP where no leader has all their keys: across the slots of a
-// partitioned keyspace, across keyspaces, and without a majority. They then consist of separate
+// RENAME, COPY, MOVE and BITOP where they cannot be a transaction: across slots where a transaction
+// must stay in one slot, across keyspaces, and without a majority. They then consist of separate
 // writes.
 //
 // RENAME and MOVE first write the target and then delete the source, so for a moment both exist,
@@ -33,8 +33,8 @@ const TOO_BUSY = error('ERR the key changes too often to be moved: both keys exi
 /** Maximum number of attempts to move a source key that keeps changing. */
 const ATTEMPTS_MAX = 100;
 
-/** Runs the command atomically if one leader has all its keys, and otherwise runs `inSteps`. */
-export function runOnOneLeader(call: Call, inSteps: () => Promise<Reply>): Promise<Reply> {
+/** Runs the command as a transaction if that is possible, and otherwise runs `inSteps`. */
+export function runAtomicallyOr(call: Call, inSteps: () => Promise<Reply>): Promise<Reply> {
   assert(call.keys.runAtomically !== undefined, 'transactions are not nested');
   return call.keys.runAtomically(call, inSteps);
 }

@@ -1,7 +1,7 @@
 // Commands that transfer values between keys, keyspaces or servers: RENAME, RENAMENX, COPY, MOVE,
 // DUMP, RESTORE, and RESTORE-ASKING, which a Redis Cluster node sends for MIGRATE.
 //
-// RENAME and COPY are atomic if one leader has both keys. separate-steps.ts has the other cases.
+// RENAME and COPY are atomic while there is a majority. separate-steps.ts has the other cases.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { integer64 } from '../../base/integer64.ts';
@@ -21,7 +21,7 @@ import {
   NO_SUCH_KEY,
   publishRename,
   renameInSteps,
-  runOnOneLeader,
+  runAtomicallyOr,
 } from './separate-steps.ts';
 
 const SAME_KEY_ERROR = error('ERR source and destination objects are the same');
@@ -128,7 +128,7 @@ function renaming(mode: 'replace' | 'if-absent'): Handler {
   });
   return (call) => {
     if (call.transaction !== undefined) return renameOnLeader(call);
-    return runOnOneLeader(call, () => renameInSteps(call, onlyIfAbsent));
+    return runAtomicallyOr(call, () => renameInSteps(call, onlyIfAbsent));
   };
 }
 
@@ -154,7 +154,7 @@ function copy(call: Call): MaybePromise<Reply> {
   if (keyspace === call.keyspace && from.equals(to)) return SAME_KEY_ERROR;
   const inSteps = () => copyInSteps(call, { keyspace, key: to, replaces });
   if (keyspace !== call.keyspace) return inSteps();
-  if (call.transaction === undefined) return runOnOneLeader(call, inSteps);
+  if (call.transaction === undefined) return runAtomicallyOr(call, inSteps);
   return onLeader((_, keys) => {
     const isFound = hasSource(keys, from);
     recordHitOrMiss(call, from, isFound ? 'found' : 'missing');

@@ -29,6 +29,12 @@ export interface Script {
 }
 
 /**
+ * After a leader has refused a slot of a script, the client's node coordinates it, until this many
+ * runs in a row have stayed in one slot. A refusal would make its pipeline run command by command.
+ */
+export const RUNS_ACROSS_GROUPS = 32;
+
+/**
  * Cache limits for scripts sent with EVAL. As in Redis 7.4, the least recently used script is
  * evicted.
  */

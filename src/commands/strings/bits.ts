@@ -18,7 +18,7 @@ import { optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
-import { combineInSteps, runOnOneLeader } from '../keys/separate-steps.ts';
+import { combineInSteps, runAtomicallyOr } from '../keys/separate-steps.ts';
 import {
   isFailedWrite,
   NOT_AN_INTEGER,
@@ -260,7 +260,7 @@ function combineValues(call: Call): MaybePromise<Reply> {
   const sources = args.slice(3);
   if (call.transaction === undefined && sources.some((key) => key.equals(target))) {
     const inSteps = () => combineIntoSource(call, new BitOperation(operator));
-    return runOnOneLeader(call, inSteps).catch((thrown) => {
+    return runAtomicallyOr(call, inSteps).catch((thrown) => {
       // The sources may be larger than what a transaction can read.
       if (!hasCode(thrown, 'VALUE_TOO_LARGE')) throw thrown;
       return inSteps();

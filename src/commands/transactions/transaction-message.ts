@@ -11,7 +11,8 @@
 //              │ u8 parts │ bytes subscriptions, with bit 0 of parts │ u8 database, with bit 1
 //              │ bytes recorded replies, with their flag │ commands (command-list.ts)
 //
-// The kinds 1 and 2 are in old-messages.ts, and 3 is in server/resp/routing/oversized-messages.ts.
+// The kinds 1 and 2 are in old-messages.ts, 3 is in server/resp/routing/oversized-messages.ts, and
+// 4 in probe.ts.
 
 import { ByteReader, ByteWriter, badBytes, VARINT_BYTES_MAX } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
@@ -30,7 +31,13 @@ import {
 import { type JournalOptions, NO_EFFECTS } from './journal.ts';
 import type { KeyVersion } from './key-version.ts';
 
-export const MESSAGE_KIND = { commands: 0, oldCommit: 1, oldSingle: 2, oversized: 3 } as const;
+export const MESSAGE_KIND = {
+  commands: 0,
+  oldCommit: 1,
+  oldSingle: 2,
+  oversized: 3,
+  probe: 4,
+} as const;
 
 export const FLAG = {
   /** See Transaction. */

@@ -33,11 +33,13 @@ import type { Reply } from '../replies/reply.ts';
 import { readReply } from '../replies/reply-codec.ts';
 import { ReplySize } from '../replies/reply-size.ts';
 import { runInTransaction } from '../scripts/eval.ts';
+import { RUNS_ACROSS_GROUPS } from '../scripts/script-cache.ts';
 import { ScriptAborted } from '../scripts/script-host.ts';
 import { inBatches, TimeSlices } from '../time-slices.ts';
 import { Journal } from './journal.ts';
 import { hasSameValues, isUntouched } from './key-version.ts';
 import { decodeOldSingleCommand, OldCommit } from './old-messages.ts';
+import { Probe } from './probe.ts';
 import {
   callsFunction,
   commandOf,
@@ -86,6 +88,7 @@ export function messageOf(payload: Payload): TransactionMessage {
   if (payload instanceof TransactionMessage) return payload;
   const bytes = encodePayload(payload);
   if (bytes[0] === MESSAGE_KIND.oldCommit) return new OldCommit(bytes);
+  if (bytes[0] === MESSAGE_KIND.probe) return new Probe(bytes);
   return bytes[0] === MESSAGE_KIND.oldSingle ? decodeOldSingleCommand(bytes) : decodeMessage(bytes);
 }
 
@@ -192,6 +195,8 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     this.#isAlone = isOnOneString(command, args);
     if (script === undefined && isScript(command)) this.#compareLibraries();
     const call = this.callOf(command, args);
+    if (script?.script.runsAcrossGroups && !this.isIncomplete) script.script.runsAcrossGroups--;
+    if (message instanceof Probe) return message.run(call);
     return script === undefined ? runHandler(call) : runInTransaction(call, script);
   }
 
@@ -268,11 +273,14 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     // The script has chosen another first key than in its trial run, which is no second slot.
     if (message.has(FLAG.isSlotGuessed) && this.firstSlot !== message.slot) throw DECLINED;
     if (message.has(FLAG.isSingleSlot) && slot !== message.slot) return SINGLE_SLOT_ONLY;
+    const script = message.script?.script;
+    if (script?.runsAcrossGroups && slot !== message.slot)
+      script.runsAcrossGroups = RUNS_ACROSS_GROUPS;
     return execution.refusalOf(slot);
   }
 
   /**
-   * Declines the transaction if a slot was refused, so that it can wait for its keyspace. The
+   * Declines the transaction if a slot was refused, so that its node can coordinate it. The
    * refusal may have become an error reply or an exception, or a script may have caught it.
    */
   #declineAcrossSlots(): TransactionResult | undefined {

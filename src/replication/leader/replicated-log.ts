@@ -48,6 +48,7 @@ import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { BlockedCommands } from './blocking/blocked-commands.ts';
+import type { StartedProposal } from './blocking/wait-across-groups.ts';
 import { CommitCalls } from './coordination/commit-calls.ts';
 import { Coordination } from './coordination/coordination.ts';
 import { BatchRounds } from './execution/batch-rounds.ts';
@@ -172,7 +173,7 @@ export class ReplicatedLog {
       coordination: new Coordination(shared, `${context.view.self}-${replies.sender.toString(36)}`),
       isAvailable: ({ command, home }, group) => this.#shortage(group, command, home) === undefined,
     });
-    this.#blocked = this.#createBlockedCommands(context, replies.sender);
+    this.#blocked = this.#createBlockedCommands(context, groups, replies.sender);
     this.#context = context;
     this.#driver = driver;
     this.#recovery = recovery;
@@ -314,19 +315,27 @@ export class ReplicatedLog {
     return countCopies({ context: this.#context, groups: this.#groups }, request);
   }
 
-  #createBlockedCommands({ clock }: ReplicationContext, sender: number): BlockedCommands {
+  #createBlockedCommands(
+    { clock, partitioning, view }: ReplicationContext,
+    groups: Groups,
+    sender: number,
+  ): BlockedCommands {
     return new BlockedCommands({
       clock,
       sender,
+      groups,
+      partitioning,
+      attempt: ({ acrossSlots, keyspace, slot, transaction }) => {
+        refuseDropped(view.keyspace(keyspace));
+        const listKeys = () => acrossSlots?.allKeys ?? [];
+        const request = { keyspace, otherSlots: 'declared', listKeys } as const;
+        return this.#start({ kind: 'transaction', slot, transaction }, request);
+      },
       start: ({ keyspace, transaction, slot }, { ms, ...wait }) => {
         // A cancellation has no transaction, and must not fail.
-        if (transaction.length > 0) refuseDropped(this.#context.view.keyspace(keyspace));
-        const { promise, resolve } = Promise.withResolvers<ProposalResult>();
+        if (transaction.length > 0) refuseDropped(view.keyspace(keyspace));
         const command = { kind: 'transaction', slot, transaction, wait } as const;
-        return {
-          proposal: this.submit(command, { keyspace, extraMs: ms }, { onResult: resolve }),
-          result: promise,
-        };
+        return this.#start(command, { keyspace, extraMs: ms });
       },
       outcomeOf: ({ keyspace, transaction, slot }, result) => {
         if (result.kind === 'executed') return result;
@@ -378,6 +387,11 @@ export class ReplicatedLog {
       else if (result.kind !== 'direct') onOutcome(this.failureOf(proposal, result));
     };
     this.submit(command, { keyspace, home, stream, runDirectly, extraMs: moreMs }, { onResult });
+  }
+
+  #start(command: Command, request: RoutedRequest): StartedProposal {
+    const { promise, resolve } = Promise.withResolvers<ProposalResult>();
+    return { proposal: this.submit(command, request, { onResult: resolve }), result: promise };
   }
 
   #run(command: Command, request: RoutedRequest): Promise<ProposalResult> {

@@ -5,7 +5,8 @@
 // A held waiter has no timer. It stays until it is served or cancelled, or until the lease of its
 // node ends (wait-leases.ts). Any other proposal waits until shortly before its deadline. After
 // either, a waiter is away until its node sends it again (blocked-commands.ts): it keeps its place,
-// and the waiters behind it are not served.
+// and the waiters behind it are not served. A watcher (key-watchers.ts) is also away after it has
+// been served, while its node takes the element.
 //
 // One review a second, for all waiters together, finds what no command of this leader announces:
 //
@@ -37,6 +38,8 @@ interface Waiter {
   /** The proposal that waits or, while the waiter is away, that has waited last. */
   proposal: Proposal;
   isHeld: boolean;
+  /** Whether this is a watcher whose proposal has been served or refused. */
+  hasReported: boolean;
   timer: Timer | undefined;
 }
 
@@ -98,9 +101,10 @@ export class Waiters {
       return;
     }
     const waiter = known ?? this.#enter(proposal, wait);
-    const previous = waiter.proposal;
+    const previous = waiter.hasReported ? proposal : waiter.proposal;
     this.#unhold(waiter);
     waiter.proposal = proposal;
+    waiter.hasReported = false;
     if (previous !== proposal) previous.finish({ kind: 'waited' });
     waiter.timer?.cancel();
     waiter.timer = undefined;
@@ -123,7 +127,10 @@ export class Waiters {
     const waiter = wait && this.#byName.get(nameOf(wait));
     if (waiter?.proposal !== proposal) return;
     if (waiter.isHeld) proposal.resumeDeadline(this.#deadlineOf(proposal));
-    this.#leave(waiter);
+    if (wait?.keepsPlace) {
+      waiter.hasReported = true;
+      this.#keepPlace(waiter);
+    } else this.#leave(waiter);
   }
 
   /** Ends all waits, because the leadership has ended. */
@@ -131,7 +138,7 @@ export class Waiters {
     this.#reviewTimer?.cancel();
     for (const waiter of this.#byName.values()) {
       this.#leave(waiter);
-      waiter.proposal.finish({ kind: 'waited' });
+      if (!waiter.hasReported) waiter.proposal.finish({ kind: 'waited' });
     }
   }
 
@@ -183,10 +190,12 @@ export class Waiters {
     for (const waiter of line.waiters) {
       const { proposal, needs } = waiter;
       const need = needs.get(key) as string;
-      if (served.has(proposal) || unmet.has(need)) continue;
-      if (waiter.isHeld) this.#prepare(waiter);
-      if (!proposal.isDone) yield proposal;
-      if (!served.has(proposal)) unmet.add(need);
+      if (unmet.has(need)) continue;
+      if (!served.has(proposal) && !waiter.hasReported) {
+        if (waiter.isHeld) this.#prepare(waiter);
+        if (!proposal.isDone) yield proposal;
+      }
+      if (!served.has(proposal) || waitOf(proposal)?.keepsPlace) unmet.add(need);
       if (unmet.size >= line.needs.size) return;
     }
   }
@@ -207,10 +216,14 @@ export class Waiters {
 
   /** Ends the waiter's proposal. The waiter is then away. */
   #release(waiter: Waiter): void {
+    this.#keepPlace(waiter);
+    waiter.proposal.finish({ kind: 'waited' });
+  }
+
+  #keepPlace(waiter: Waiter): void {
     this.#unhold(waiter);
     waiter.timer?.cancel();
     waiter.timer = this.#dependencies.context.clock.after(AWAY_MS, () => this.#dismiss(waiter));
-    waiter.proposal.finish({ kind: 'waited' });
   }
 
   /** Gives a held waiter a deadline for its run, or releases it if it must not run. */
@@ -292,7 +305,15 @@ export class Waiters {
   #enter(proposal: Proposal, wait: Wait): Waiter {
     const { ticket } = wait;
     const needs = new Map(wait.keys.map(({ key, need }) => [nameOfKey(key), need]));
-    const waiter = { name: nameOf(wait), ticket, needs, proposal, isHeld: false, timer: undefined };
+    const waiter = {
+      name: nameOf(wait),
+      ticket,
+      needs,
+      proposal,
+      isHeld: false,
+      hasReported: false,
+      timer: undefined,
+    };
     this.#byName.set(waiter.name, waiter);
     for (const [key, need] of needs) {
       const line = this.#lines.get(key) ?? this.#openLine(key, proposal);
@@ -327,7 +348,8 @@ export class Waiters {
   /** Removes a waiter. If it was away, it may have kept others from being served. */
   #dismiss(waiter: Waiter): void {
     this.#leave(waiter);
-    if (waiter.proposal.isDone) for (const key of waiter.needs.keys()) this.wakeKey(key);
+    const isAway = waiter.proposal.isDone || waiter.hasReported;
+    if (isAway) for (const key of waiter.needs.keys()) this.wakeKey(key);
     else waiter.proposal.finish({ kind: 'waited' });
   }
 }

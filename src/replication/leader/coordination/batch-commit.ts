@@ -26,7 +26,9 @@ const RENEWAL_MS = LOCK_LEASE_MS / 4;
 const NO_WRITES = Buffer.alloc(0);
 
 export class BatchCommit {
-  /** The receipts that all commands share. The nodes of a write are those of the home group. */
+  /**
+   * The receipts that all commands share. The nodes of a write are a majority of the home group.
+   */
   readonly receipts: { readonly read: Receipt; readonly write: WriteReceipt };
   readonly #dependencies: RemoteDependencies;
   readonly #id: TransactionId;
@@ -122,8 +124,13 @@ export class BatchCommit {
     const { needsResolution, receipt, response } = await calls.call(call, options);
     this.#hasFailure ||= response === 'unexecuted' || response === 'unknown';
     if (needsResolution) this.#unresolved.add(group);
+    const { kind } = call.request;
+    if (kind === 'decide')
+      this.#nodes.push(...(receipt?.nodes.slice(0, group.group.majority) ?? []));
     if (receipt !== undefined) this.#groupReceipts.push(receipt);
-    if (receipt !== undefined && call.request.kind === 'decide') this.#nodes.push(...receipt.nodes);
+    // A group that has not confirmed its commit has the intent on a majority.
+    else if (kind === 'commit')
+      this.#groupReceipts.push({ ...this.receipts.write, groups: undefined });
     return response;
   }
 }

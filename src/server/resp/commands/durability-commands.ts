@@ -126,13 +126,15 @@ async function countReplicas(
   });
   const leftMs = limitMs && limitMs - (server.clock.monotonicMs() - startMs);
   if (leftMs !== undefined && leftMs <= 0) return receipt.nodes.length - 1;
-  const copies = await store.transactions.countCopies({
-    receipt,
-    needed: Number(replicas) + 1,
-    timeoutMs: leftMs,
-    isCancelled: () => session.isClosed,
+  const counts = (receipt.groups ?? [receipt]).map((each) => {
+    return store.transactions.countCopies({
+      receipt: each,
+      needed: Number(replicas) + 1,
+      timeoutMs: leftMs,
+      isCancelled: () => session.isClosed,
+    });
   });
-  return copies - 1;
+  return Math.min(...(await Promise.all(counts))) - 1;
 }
 
 /** Returns how many replicas, besides the first, a write could have. Each needs its own host. */

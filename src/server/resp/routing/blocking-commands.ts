@@ -1,9 +1,12 @@
 // Runs a command that may wait for a key (commands/access/blocking.ts) for a client of this node.
 
 import { type BlockedReply, isBlocked, NULL_ARRAY } from '../../../commands/access/blocking.ts';
+import { keysOf } from '../../../commands/command-keys.ts';
 import { recheckPermission } from '../../../commands/permissions.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
-import type { RunningWait } from '../../../node/store.ts';
+import { countServable, encodeProbe } from '../../../commands/transactions/probe.ts';
+import type { RunningWait, WaitRequest } from '../../../node/store.ts';
+import { slotOf } from '../../../ring/slot.ts';
 import type { BlockedCommand } from '../session/blocked-clients.ts';
 import type { ClientCall } from '../session/client-call.ts';
 import type { Unblocking } from '../session/session.ts';
@@ -42,6 +45,7 @@ async function awaitKeys(
   const { server, session, store } = call;
   const [, blockedAtMs, timeoutMs, needs, args, intervalMs = Number.POSITIVE_INFINITY] = first;
   const keys = needs.map(([key, need]) => ({ key, need: need.toString() }));
+  const acrossSlots = describeOtherSlots(call, Number.isFinite(intervalMs));
   const sinceMs = server.clock.monotonicMs();
   let ending: Unblocking | undefined = session.unblocksAtOnce;
   let wait: RunningWait | undefined;
@@ -72,7 +76,13 @@ async function awaitKeys(
         if (isInterrupted) await server.databases.suspend(session);
         else {
           const blocking: SubmitWaiter = (request) => {
-            wait = store.transactions.wait({ ...request, keys, blockedAtMs, timeoutMs: limitMs });
+            wait = store.transactions.wait({
+              ...request,
+              keys,
+              blockedAtMs,
+              timeoutMs: limitMs,
+              acrossSlots,
+            });
             if (ending !== undefined || isInterrupted) wait.cancel();
             return wait.outcome;
           };
@@ -95,4 +105,10 @@ async function awaitKeys(
   // The client reconnects to another node, and sends its unanswered commands again.
   session.isQuitting = true;
   return { kind: 'silence' };
+}
+
+function describeOtherSlots(call: ClientCall, dependsOnTime: boolean): WaitRequest['acrossSlots'] {
+  const allKeys = keysOf(call.command, call.args);
+  if (allKeys.length === 1 || new Set(allKeys.map((key) => slotOf(key))).size === 1) return;
+  return { allKeys, dependsOnTime, createProbe: encodeProbe, countServable };
 }

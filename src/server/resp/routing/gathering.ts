@@ -1,5 +1,5 @@
-// A transaction across slots waits on the client's node while its keyspace is gathered in one
-// replica group (protocol/partitioning.ts).
+// While a member runs release 0.1.0, a transaction across slots waits on the client's node until
+// its keyspace is gathered in one replica group (protocol/partitioning.ts).
 
 import { KvorumError } from '../../../base/errors.ts';
 import { recheckPermission } from '../../../commands/permissions.ts';

@@ -25,6 +25,7 @@ import {
 } from '../../../commands/replies/error-replies.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { unsupportedCommandOf } from '../../../commands/scripts/eval.ts';
+import { RUNS_ACROSS_GROUPS } from '../../../commands/scripts/script-cache.ts';
 import { declaredKeys } from '../../../commands/transactions/run-commands.ts';
 import {
   FLAG,
@@ -58,8 +59,6 @@ export const WAITED: Reply = { kind: 'null-array' };
 const DECLINE_PAUSE_MS = 100;
 /** The second attempt may wait, and the third has the replies of its trial run. */
 const PROMPT_ATTEMPTS = 3;
-/** After a leader has refused a slot of a script, this many runs of it skip the leader. */
-const RUNS_ACROSS_GROUPS = 256;
 const KEEPS_DECLINING = replyOf(
   'OVERLOADED',
   'the leader has other function libraries or databases than this node, or the script uses ' +
@@ -125,6 +124,7 @@ class LeaderCall implements TransactionRequest, Replay {
 
   get otherSlots(): TransactionRequest['otherSlots'] {
     if (this.#message.has(FLAG.isAcrossGroups)) return 'refused';
+    if (this.#work.script?.script.runsAcrossGroups && this.#mayCoordinate()) return 'refused';
     return this.#message.otherSlot === undefined ? undefined : 'declared';
   }
 
@@ -148,11 +148,6 @@ class LeaderCall implements TransactionRequest, Replay {
   }
 
   attempt(receiver?: ReplyReceiver): MaybePromise<Reply> {
-    const script = this.#work.script?.script;
-    if (script?.runsAcrossGroups && this.#mayCoordinate()) {
-      script.runsAcrossGroups--;
-      this.#message.flags |= FLAG.isAcrossGroups;
-    }
     if (this.#message.otherSlot === undefined) return this.#send(receiver);
     const { call, keyspace } = this;
     const { runDirectly } = this.#work;
@@ -289,7 +284,8 @@ class LeaderCall implements TransactionRequest, Replay {
   #retryAcrossSlots(): MaybePromise<Reply> {
     const { runDirectly, script } = this.#work;
     if (refusesSecondSlot(this.call)) return runDirectly ? runDirectly(this.call) : this.#gather();
-    if (this.otherSlots === 'refused' || !this.#mayCoordinate()) return this.#awaitTopology();
+    const isRepeated = this.#message.has(FLAG.isAcrossGroups);
+    if (isRepeated || !this.#mayCoordinate()) return this.#awaitTopology();
     if (script !== undefined) script.script.runsAcrossGroups = RUNS_ACROSS_GROUPS;
     this.#message.flags |= FLAG.isAcrossGroups;
     return this.#sendAgain();

@@ -24,8 +24,7 @@ export interface LeaderWork {
   /** For a blocking command: `first`, or the function that submits it as a waiter. */
   readonly blocking?: 'first' | SubmitWaiter;
   /**
-   * Runs the command on this node if there is no majority, or no leader has all its keys. Without
-   * it, the command fails, or gathers its keyspace.
+   * Runs the command on this node if there is no majority, or if it may not span slots.
    */
   readonly runDirectly?: ((call: ClientCall) => MaybePromise<Reply>) | undefined;
 }

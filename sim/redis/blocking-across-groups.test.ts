@@ -1,0 +1,146 @@
+// Blocking commands whose keys are in several replica groups: see key-watchers.ts.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { partitionStateOf } from '../../src/topology/partitions.ts';
+import type { ReplyError } from './redis-client.ts';
+import { QueueScenario, type Waiter } from './test-queue-scenario.ts';
+
+const s = await QueueScenario.start(6);
+const { cluster, world } = s;
+ok(cluster.holders('0/a').some((name) => !cluster.holders('0/b').includes(name)));
+await s.pipeline('n1', 'LLEN a', 'LLEN b');
+
+function countWork() {
+  const logs = cluster.running().map((node) => node.metrics().log);
+  return {
+    batches: logs.reduce((sum, log) => sum + log.batches, 0),
+    commits: logs.reduce((sum, log) => sum + log.acrossGroups.commits, 0),
+    transactions: logs.reduce((sum, log) => sum + log.acrossGroups.committed, 0),
+  };
+}
+
+async function blockAll(count: number, command: string): Promise<Waiter[]> {
+  const waiters: Waiter[] = [];
+  for (let at = 0; at < count; at++) waiters.push(await s.block(`n${1 + (at % 6)}`, command));
+  return waiters;
+}
+
+test('each blocking command is woken by a key of another group', async () => {
+  const groups = ['XGROUP CREATE a g $ MKSTREAM', 'XGROUP CREATE b g $ MKSTREAM'];
+  const cases: [command: string, write: string, reply: string, setup?: string[]][] = [
+    ['BLPOP a b b 0', 'RPUSH b x', 'b,x'],
+    ['BLMOVE a b LEFT LEFT 0', 'RPUSH a x', 'x'],
+    ['BLMPOP 0 2 a b LEFT COUNT 5', 'RPUSH b x y', 'b,x,y'],
+    ['BZPOPMIN a b 0', 'ZADD b 1 x', 'b,x,1'],
+    ['XREAD BLOCK 0 STREAMS a b $ $', 'XADD b 2 f v', 'b,2-0,f,v', ['XADD b 1 f v']],
+    ['XREADGROUP GROUP g c BLOCK 0 STREAMS a b > >', 'XADD b 1 f v', 'b,1-0,f,v', groups],
+    ['BLPOP a b 0', 'LMOVE {a}from b LEFT LEFT', 'b,x', ['RPUSH {a}from x']],
+  ];
+  for (const [command, write, reply, setup = []] of cases) {
+    await s.pipeline('n1', ...setup);
+    const waiter = await s.block('n2', command);
+    const before = countWork();
+    await world.runFor(1_500);
+    equal(countWork().transactions, before.transactions, `${command} is idle`);
+    await s.run('n3', write);
+    equal(String(await s.repliesOf([waiter])), reply, command);
+    await s.run('n1', 'DEL a b');
+  }
+});
+
+test('a consumer claims an entry that becomes idle, and learns that its stream is gone', async () => {
+  await s.pipeline('n1', 'XGROUP CREATE a g $ MKSTREAM', 'XGROUP CREATE b g $ MKSTREAM');
+  await s.pipeline('n1', 'XADD b 1 f v', 'XREADGROUP GROUP g lazy STREAMS b >');
+  const claiming = await blockAll(1, 'XREADGROUP GROUP g c BLOCK 0 CLAIM 900 STREAMS a b > >');
+  match(String(await s.repliesOf(claiming)), /^b,1-0,f,v/);
+  const waiters = await blockAll(7, 'XREADGROUP GROUP g c BLOCK 0 STREAMS a b > >');
+  await s.run('n1', 'DEL b');
+  for (const reply of await s.repliesOf(waiters)) match((reply as ReplyError).text, /^NOGROUP/);
+  await s.run('n1', 'DEL a');
+});
+
+test('each job costs one transaction, and goes to the longest of 100 waiters', async () => {
+  const countIdleBatches = async () => {
+    await world.runFor(2_000);
+    const { batches } = countWork();
+    await world.runFor(3_000);
+    return countWork().batches - batches;
+  };
+  const waiters = await blockAll(100, 'BRPOP a b 0');
+  const idleBatches = await countIdleBatches();
+  ok(idleBatches <= 8, `${idleBatches} batches, instead of one review a second in each group`);
+  const before = countWork();
+  const startMs = world.nowMs;
+  for (const [job, waiter] of waiters.splice(0, 20).entries()) {
+    const key = job % 3 === 0 ? 'a' : 'b';
+    await s.run('n1', `LPUSH ${key} ${job}`);
+    deepEqual(await s.repliesOf([waiter]), [[key, `${job}`]]);
+  }
+  equal(countWork().transactions - before.transactions, 20);
+  ok(world.nowMs - startMs < 2_000, 'no watcher keeps its place until that expires');
+
+  await s.run('n1', `LPUSH b ${[...waiters.keys()].join(' ')}`);
+  equal(new Set((await s.repliesOf(waiters)).map(String)).size, 80);
+  const commits = countWork().commits - before.commits - 20;
+  ok(commits <= 12, `a burst has taken ${commits} commits`);
+});
+
+test('a waiter on one key does not overtake an earlier waiter on two groups', async () => {
+  const waiters = [await s.block('n1', 'BLPOP a b 0'), await s.block('n2', 'BLPOP b 0')];
+  await s.run('n3', 'RPUSH b first second');
+  equal(String(await s.repliesOf(waiters)), 'b,first,b,second');
+});
+
+test('elements in both groups at once are not both popped for one waiter', async () => {
+  const waiters = await blockAll(1, 'BLPOP a b 0');
+  await s.pipeline('n3', 'MULTI', 'RPUSH a x', 'RPUSH b y', 'EXEC');
+  deepEqual(await s.repliesOf(waiters), [['a', 'x']]);
+  await world.runFor(1_000);
+  equal(await s.run('n1', 'LPOP b'), 'y');
+});
+
+test('an element that races with a timeout is delivered or stays', async () => {
+  const outcomes = new Set<string>();
+  for (let delayMs = 60; delayMs < 120; delayMs += 2) {
+    const waiters = await blockAll(1, 'BLPOP a b 0.2');
+    await world.runFor(delayMs);
+    await s.run('n3', 'RPUSH b x');
+    const [reply] = await s.repliesOf(waiters);
+    await world.runFor(100);
+    outcomes.add(`${reply} ${await s.run('n3', 'LPOP b')}`);
+  }
+  deepEqual(outcomes, new Set(['b,x null', 'null x']));
+});
+
+test('waiters keep their order while their keyspace is gathered and spread', async () => {
+  const waiters: Waiter[] = [];
+  for (const partition of ['none', 'slots'] as const) {
+    waiters.push(...(await blockAll(2, 'BLPOP a b 0')));
+    await world.settle(cluster.node('n1')!.members.setPartition('default', partition));
+    const isMoving = () =>
+      partitionStateOf(cluster.topology, DEFAULT_KEYSPACE.number).endsWith('ing');
+    await world.runUntil(() => !isMoving(), 60_000);
+    await world.runFor(2_000);
+    for (const waiter of waiters.splice(0, partition === 'none' ? 1 : 3)) {
+      await s.run('n3', 'RPUSH b x');
+      deepEqual(await s.repliesOf([waiter]), [['b', 'x']]);
+    }
+  }
+});
+
+test('a waiter survives the loss of any replica, and fails without a majority', async () => {
+  const holders = cluster.holders('0/b');
+  const outsider = cluster.names.find((name) => !holders.includes(name))!;
+  for (const name of holders) {
+    const waiter = await s.block(outsider, 'BLPOP a b 0');
+    await s.restart(name);
+    await s.run(outsider, 'RPUSH b x');
+    deepEqual(await s.repliesOf([waiter]), [['b', 'x']]);
+  }
+  const waiter = await s.block(outsider, 'BLPOP a b 0');
+  for (const name of holders.slice(1)) cluster.crash(name);
+  await world.runFor(10_000);
+  match(((await s.repliesOf([waiter]))[0] as ReplyError).text, /^(NOREPLICAS|TRYAGAIN)/);
+});

@@ -1,0 +1,148 @@
+// The blocked commands of this node whose keys are in several replica groups. No leader can serve
+// such a command, and a waiter in each group could pop twice. So the commands queue up here, by key
+// and need, and each queue has one _watcher_ on the key's leader: a waiter that only counts.
+//
+//   watch ─► the key has n elements ─► the first n commands run as transactions ─► watch
+//
+// A watcher reports the state of its key and not a change, so no wake-up is lost. It has the ticket
+// of its queue's first command, and keeps its place until the transactions have ended. The watchers
+// of other nodes therefore do not race for the same element.
+
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { type Clock, sleep } from '../../../host/host.ts';
+import type {
+  RunningWait,
+  WaitAcrossSlots,
+  WaitedKey,
+  WaitRequest,
+} from '../../../protocol/execution.ts';
+import { slotOf } from '../../../ring/slot.ts';
+import { nameOfKey } from '../execution/batch-record.ts';
+
+/** A command that takes longer, as when another of its keys is locked, is passed over. */
+const TURN_MS = 250;
+/** The pause after a watcher has failed. */
+const RETRY_MS = 50;
+
+export interface WatchingCommand {
+  readonly request: WaitRequest;
+  /** The tickets that follow this ticket are reserved, one for each key. */
+  readonly ticket: number;
+  readonly isRunning: boolean;
+  /** Runs the transaction unless it is running. Resolves at its end, and never rejects. */
+  run(): Promise<void>;
+}
+
+interface WatcherDependencies {
+  readonly clock: Clock;
+  watch(probe: WaitRequest, ticket: number, keepsPlace: boolean): RunningWait;
+  /** Gives up the place of a watcher that has been served. */
+  release(probe: WaitRequest, ticket: number): void;
+}
+
+interface Place {
+  readonly command: WatchingCommand;
+  readonly ticket: number;
+}
+
+interface KeyQueue {
+  readonly name: string;
+  /** Ordered by ticket. */
+  readonly places: Place[];
+  watcher: RunningWait | undefined;
+}
+
+export class KeyWatchers {
+  readonly #dependencies: WatcherDependencies;
+  readonly #queues = new Map<string, KeyQueue>();
+
+  constructor(dependencies: WatcherDependencies) {
+    this.#dependencies = dependencies;
+  }
+
+  add(command: WatchingCommand): void {
+    const { request } = command;
+    for (const [index, waited] of request.keys.entries()) {
+      const name = nameOf(request.keyspace, waited);
+      const place = { command, ticket: command.ticket + 1 + index };
+      const places = this.#queues.get(name)?.places;
+      if (places === undefined) {
+        const queue = { name, places: [place], watcher: undefined };
+        this.#queues.set(name, queue);
+        void this.#serve(queue, request, waited);
+        continue;
+      }
+      const before = places.findLastIndex(({ ticket }) => ticket < place.ticket);
+      // A command may name a key twice.
+      if (places[before]?.command !== command) places.splice(before + 1, 0, place);
+    }
+  }
+
+  remove(command: WatchingCommand): void {
+    const { keys, keyspace } = command.request;
+    for (const waited of keys) {
+      const queue = this.#queues.get(nameOf(keyspace, waited));
+      const index = queue?.places.findIndex((place) => place.command === command) ?? -1;
+      if (queue === undefined || index < 0) continue;
+      queue.places.splice(index, 1);
+      if (queue.places.length === 0) queue.watcher?.cancel();
+    }
+  }
+
+  async #serve(queue: KeyQueue, request: WaitRequest, waited: WaitedKey): Promise<void> {
+    const { clock, release, watch } = this.#dependencies;
+    const { countServable } = request.acrossSlots as WaitAcrossSlots;
+    const { places } = queue;
+    const probe = describeProbe(request, waited);
+    // Commands that only read take nothing from each other.
+    const keepsPlace = !request.isReadOnly;
+    let keptTicket: number | undefined;
+    while (places.length > 0) {
+      const { ticket } = places[0] as Place;
+      queue.watcher = watch(probe, ticket, keepsPlace);
+      if (keptTicket !== undefined && keptTicket !== ticket) release(probe, keptTicket);
+      const outcome = await queue.watcher.outcome.catch(() => undefined);
+      queue.watcher = undefined;
+      keptTicket = keepsPlace && outcome?.kind === 'executed' ? ticket : undefined;
+      if (outcome?.kind === 'executed') {
+        // If the owner of the ticket has left, a client of another node may have waited longer.
+        if (keepsPlace && places[0]?.ticket !== ticket) continue;
+        await this.#runFirst(places, countServable(outcome.result));
+      } else if (outcome?.kind !== 'waited') {
+        // If the failure lasts, each command gets the error that applies to it.
+        await this.#runFirst(places, places.length);
+        await sleep(clock, RETRY_MS);
+      }
+    }
+    this.#queues.delete(queue.name);
+    if (keptTicket !== undefined) release(probe, keptTicket);
+  }
+
+  async #runFirst(places: readonly Place[], count: number): Promise<void> {
+    const idle = places.values().filter(({ command }) => !command.isRunning);
+    const chosen = idle.take(count).toArray();
+    const runs = (chosen.length > 0 ? chosen : places).map(({ command }) => command.run());
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const timer = this.#dependencies.clock.after(TURN_MS, resolve);
+    await Promise.race([Promise.all(runs), promise]);
+    timer.cancel();
+  }
+}
+
+function describeProbe(request: WaitRequest, { key, need }: WaitedKey): WaitRequest {
+  // The watcher may outlive the command.
+  const waited = { key: Buffer.from(key), need };
+  return {
+    keyspace: request.keyspace,
+    slot: slotOf(key),
+    transaction: (request.acrossSlots as WaitAcrossSlots).createProbe(waited),
+    keys: [waited],
+    blockedAtMs: request.blockedAtMs,
+    timeoutMs: Number.POSITIVE_INFINITY,
+    isReadOnly: true,
+  };
+}
+
+function nameOf(keyspace: KeyspaceNumber, { key, need }: WaitedKey): string {
+  return `${keyspace} ${need.length} ${need}${nameOfKey(key)}`;
+}
