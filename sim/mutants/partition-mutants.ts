@@ -1,4 +1,4 @@
-// Mutants of unpartitioned keyspaces.
+// Mutants of the modes of keyspaces, and of commands on several replica groups.
 
 import type { Mutant } from './mutant.ts';
 
@@ -44,5 +44,41 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
     file: 'src/replication/eviction/limited-keys.ts',
     text: 'const keyspace = view.keyspace(number);\n      return sum',
     becomes: 'const keyspace = view.keyspace(this.keyspaces[0]);\n      return sum',
+  },
+  {
+    name: 'a served watcher lets later waiters take its element',
+    file: 'src/replication/leader/blocking/waiters.ts',
+    text: ' || waitOf(proposal)?.keepsPlace',
+    becomes: '',
+  },
+  {
+    name: 'one element wakes all commands that wait across groups',
+    file: 'src/replication/leader/blocking/key-watchers.ts',
+    text: 'idle.take(count)',
+    becomes: 'idle',
+  },
+  {
+    name: 'a wait across groups ends while its transaction pops an element',
+    file: 'src/replication/leader/blocking/wait-across-groups.ts',
+    text: 'if (this.#proposal === undefined) this.#end',
+    becomes: 'if (true) this.#end',
+  },
+  {
+    name: 'a member that is down counts as upgraded',
+    file: 'src/node/control/commit-support.ts',
+    text: '?? hasTwoPhaseCommit',
+    becomes: '?? true',
+  },
+  {
+    name: 'an upgrade spreads a large keyspace',
+    file: 'src/topology/partition-decision.ts',
+    text: '!isInherited || isOnAllNodes',
+    becomes: 'true',
+  },
+  {
+    name: 'WAIT counts only the home group of a write',
+    file: 'src/server/resp/commands/durability-commands.ts',
+    text: 'receipt.groups ?? [receipt]',
+    becomes: 'receipt.groups?.slice(0, 1) ?? [receipt]',
   },
 ];

@@ -47,7 +47,7 @@ test('requests are due only while a majority has been healthy for some time', as
 });
 
 test('a gathering that a dead node blocks excuses only the requests that wait for it', async () => {
-  const scenario = await PartitionScenario.start(4);
+  const scenario = await PartitionScenario.startMixed(4);
   const { cluster, world } = scenario;
   await scenario.decideFirstTopology();
   const progress = watchProgress(cluster);

@@ -1,9 +1,10 @@
-// On more than N nodes, the first request across slots gathers a small keyspace and waits for that:
-// see node/control/partitioner.ts.
+// While a member runs an earlier release, the first request across slots gathers a small keyspace
+// and waits for that: see node/control/partitioner.ts.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { hideCapability } from '../cluster/hidden-capability.ts';
 import { ReplyError, type Value, type Word } from './redis-client.ts';
 import { KeyspaceScenario } from './test-keyspace-scenario.ts';
 import { PartitionScenario } from './test-partition-scenario.ts';
@@ -21,7 +22,7 @@ function sendAll({ cluster }: PartitionScenario, name: string, commands: readonl
 const wordsOf = (...commands: string[]) => commands.map((command) => command.split(' '));
 
 test('requests across slots wait for the gathering, and other clients do not', async () => {
-  const scenario = await PartitionScenario.start(5);
+  const scenario = await PartitionScenario.startMixed(5);
   const { cluster, world } = scenario;
   await scenario.send('n1', 'RPUSH', 'jobs', 'first', 'second');
   const push = "local id = redis.call('INCR', KEYS[1]) redis.call('LPUSH', KEYS[2], id) return id";
@@ -61,7 +62,7 @@ test('requests across slots wait for the gathering, and other clients do not', a
 });
 
 test('a script that finds its second slot late runs once, in pipeline order', async () => {
-  const scenario = await PartitionScenario.start(5);
+  const scenario = await PartitionScenario.startMixed(5);
   const onLeader = "redis.call('RPUSH', KEYS[1], 'script') return redis.call('INCR', 'other')";
   const onOwnNode = "redis.call('INCR', '{a}n') return redis.call('INCR', '{b}n')";
   const sort = "redis.call('RPUSH', KEYS[1], 'x') return redis.pcall('SORT', KEYS[1], 'BY', 'w*')";
@@ -81,7 +82,7 @@ test('a script that finds its second slot late runs once, in pipeline order', as
 });
 
 test('one large collection on other nodes keeps a keyspace from being gathered', async () => {
-  const scenario = await PartitionScenario.start(5, { gatherBytesMax: 2 ** 16 });
+  const scenario = await PartitionScenario.startMixed(5, { gatherBytesMax: 2 ** 16 });
   const { cluster, world } = scenario;
   const elements = Array.from({ length: 70 }, (_, at) => String(at).padEnd(1_000, 'x'));
   await scenario.send('n1', 'RPUSH', 'large', ...elements);
@@ -99,7 +100,7 @@ test('one large collection on other nodes keeps a keyspace from being gathered',
 
 test('with a node down the wait ends without effect, and the migration resumes', async () => {
   const keyspaces = [DEFAULT_KEYSPACE, { ...SIBLINGS_KEYSPACE, partition: 'slots' }] as const;
-  const scenario = await PartitionScenario.start(5, { keyspaces, antiEntropyMs: 5_000 });
+  const scenario = await PartitionScenario.startMixed(5, { keyspaces, antiEntropyMs: 5_000 });
   const { cluster, world } = scenario;
   await scenario.send('n1', 'RPUSH', 'jobs', 'job');
   await scenario.decideFirstTopology();
@@ -123,7 +124,7 @@ test('with a node down the wait ends without effect, and the migration resumes',
 });
 
 test('a request whose user loses a permission during the wait does not run', async () => {
-  const scenario = await PartitionScenario.start(4);
+  const scenario = await PartitionScenario.startMixed(4);
   await scenario.send('n1', 'ACL', 'SETUSER', 'ann', 'on', 'nopass', '~*', '&*', '+@all');
   const requests = [
     wordsOf('MSETNX x 1 y 1'),
@@ -146,6 +147,8 @@ test('a request whose user loses a permission during the wait does not run', asy
 test('a drop ends the wait, and the next keyspace of that number starts afresh', async () => {
   const scenario = await KeyspaceScenario.start(4);
   const { cluster, world } = scenario;
+  hideCapability(world, 'two-phase-commit', new Set(cluster.names));
+  await world.runFor(3_000);
   await scenario.create('jobs', { number: 20 });
   const client = await scenario.connect('n2', 'SELECT jobs');
   const reply = client.send('MSETNX', 'x', 1, 'y', 1);

@@ -37,11 +37,11 @@ test('an application that spans slots keeps working while the cluster grows', as
   const explained = String(await scenario.send('n4', 'KV.EXPLAIN', 'jobs'));
   match(explained, /type list, length 2.*\nn\d: has #log:\d+;/, 'although n4 has no copy');
   deepEqual(await scenario.transfer('n4', SIBLINGS_KEYSPACE.number), [-1, 1]);
-  ok(scenario.reports('n4')[1]?.nodes.includes('n4'), 'the second keyspace uses the new node');
+  equal(scenario.reports('n4').length, 1, 'the second keyspace stays on all nodes');
 });
 
 test('an operator gathers and spreads a keyspace, and no key is lost', async () => {
-  const scenario = await PartitionScenario.start(5, { gatherBytesMax: 100 });
+  const scenario = await PartitionScenario.startMixed(5, { gatherBytesMax: 100 });
   const keys = Array.from({ length: 40 }, (_, n) => `key${n}`);
   await scenario.send('n1', 'MSET', ...keys.flatMap((key) => [key, key]));
   const others = await scenario.connect('n1', 'SELECT 1', 'CONFIG SET maxmemory 1gb');
@@ -77,7 +77,7 @@ test('the setting `partition` decides without a request or an operator', async (
   const scenario = await PartitionScenario.start(3, { keyspaces });
   match(
     textOf(await scenario.transfer('n1')),
-    /^CROSSSLOT .*keyspace alter default --partition none/,
+    /^CROSSSLOT .*keyspace alter default --partition auto/,
   );
   await scenario.world.runUntil(() => scenario.reports('n1').length > 0);
   const [report] = scenario.reports('n1');
@@ -87,4 +87,70 @@ test('the setting `partition` decides without a request or an operator', async (
   );
   const refusal = await scenario.setPartition('none').catch((error: Error) => error.message);
   equal(refusal, 'keyspace "default" is configured with partition = "slots"');
+});
+
+test('transactions run throughout the gathering and spreading of their keyspace', async () => {
+  const scenario = await PartitionScenario.start(5);
+  let count = 0;
+  for (const partition of ['none', 'slots'] as const) {
+    await scenario.setPartition(partition);
+    while (!scenario.isAtRest()) {
+      count += 1;
+      deepEqual(await scenario.transfer(`n${1 + (count % 5)}`), [-count, count]);
+      await scenario.world.runFor(50);
+    }
+  }
+  ok(count > 20, `${count} transfers`);
+});
+
+test('a node that restarts while another is down knows whether all are upgraded', async () => {
+  for (const isUpgraded of [true, false]) {
+    const scenario = await PartitionScenario[isUpgraded ? 'start' : 'startMixed'](4);
+    await scenario.decideFirstTopology();
+    scenario.cluster.crash('n4');
+    scenario.upgrade();
+    await scenario.restart('n1');
+    const { partitioning } = scenario.cluster.node('n1')!;
+    equal(partitioning.commitsAcrossGroups(DEFAULT_KEYSPACE.number), isUpgraded);
+  }
+});
+
+test('commands that find their keys while they run use all groups', async () => {
+  const scenario = await PartitionScenario.start(6);
+  const ids = [1, 2, 3, 4, 5, 6];
+  const client = await scenario.connect('n1', `RPUSH ids ${ids.join(' ')}`);
+  await scenario.send(client, 'MSETNX', ...ids.flatMap((id) => [`weight${id}`, -id]));
+  const sorted = await scenario.send(client, 'SORT', 'ids', 'BY', 'weight*', 'GET', 'weight*');
+  equal(String(sorted), '-6,-5,-4,-3,-2,-1');
+
+  const script =
+    "for id = 1, 6 do redis.call('INCR', 'weight' .. id) end return redis.call('INCR', KEYS[1])";
+  await scenario.send(client, 'EVAL', script, 1, 'runs');
+  const { acrossGroups } = scenario.cluster.node('n1')!.metrics().log;
+  const commitsBefore = acrossGroups.commits;
+  const counts = Array.from({ length: 100 }, (_, index) => index + 2);
+  const pipeline = client.sendTogether(counts.map(() => ['EVAL', script, 1, 'runs']));
+  deepEqual(await scenario.world.settle(pipeline), counts);
+  const commits = scenario.cluster.node('n1')!.metrics().log.acrossGroups.commits - commitsBefore;
+  ok(commits > 0 && commits < 10, `${commits} commits`);
+
+  const commands = ['MULTI', 'SET a 1', 'DBSIZE', 'FLUSHDB', 'SET b 1', 'KEYS *'];
+  const flushing = await scenario.connect('n2', ...commands);
+  deepEqual(await scenario.send(flushing, 'EXEC'), ['OK', 9, 'OK', 'OK', ['b']]);
+  deepEqual(await scenario.send('n3', 'KEYS', '*'), ['b']);
+  const flush = "redis.call('FLUSHDB') return redis.call('DBSIZE')";
+  equal(await scenario.send('n4', 'EVAL', flush, 1, 'a'), 0);
+});
+
+test('no transaction sees a string under both names or neither during a RENAME', async () => {
+  const scenario = await PartitionScenario.start(6);
+  const { cluster, world } = scenario;
+  ok(cluster.holders('0/a').some((name) => !cluster.holders('0/b').includes(name)));
+  const mover = await scenario.connect('n1', 'SET a 1');
+  const reader = await scenario.connect('n2');
+  const renames = Array.from({ length: 40 }, (_, at) => ['RENAME', ...(at % 2 ? 'ba' : 'ab')]);
+  const moving = mover.sendTogether(renames);
+  const count = "return redis.call('EXISTS', KEYS[1], KEYS[2])";
+  for (const _ of renames) equal(await scenario.send(reader, 'EVAL', count, 2, 'a', 'b'), 1);
+  deepEqual(new Set(await world.settle(moving)), new Set(['OK']));
 });

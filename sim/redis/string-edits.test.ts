@@ -113,8 +113,8 @@ test('a transaction never sees half of a RENAME within a slot', async () => {
 });
 
 for (const size of [3, 5]) {
-  test(`on ${size} nodes, strings move across slots and gather nothing`, async () => {
-    const s = await PartitionScenario.start(size);
+  test(`on ${size} mixed nodes, strings move across slots and gather nothing`, async () => {
+    const s = await PartitionScenario.startMixed(size);
     await s.decideFirstTopology();
     const client = await s.connect('n1', 'SET a 1', 'RENAME a b', 'COPY b c', 'BITOP OR d d c');
     equal(String(await s.send(client, 'MGET', 'a', 'b', 'c', 'd')), ',1,1,1');

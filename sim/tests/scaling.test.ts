@@ -129,6 +129,15 @@ test('a hot key or unpartitioned keyspace adds no nodes, and all nodes say why',
   equal(scenario.cluster.topology.wanted, 6, 'the remedy has made more nodes useful');
 });
 
+test('a keyspace that overloads its nodes spreads, and the cluster then grows', async () => {
+  const scenario = await startBusyCluster();
+  await scenario.transfer('n1');
+  scenario.startPolicy();
+  await sendFor(scenario, 15, (n) => `key${n}`);
+  equal(scenario.reports('n1')[0]?.reason, 'load');
+  ok(scenario.cluster.topology.wanted! > 4, 'an unpartitioned keyspace would add one node at most');
+});
+
 test('no controller adds more nodes after a step that has not lowered the load', async () => {
   const scenario = await startBusyCluster(4);
   const { cluster, world } = scenario;

@@ -84,6 +84,11 @@ export const PartitionsResponse = Type.Array(
     keyspace: text(),
     state: Type.Enum(['partitioned', 'gathering', 'unpartitioned', 'spreading']),
     by: Type.Enum(['request', 'operator', 'configuration'], { description: 'Who chose the mode.' }),
+    reason: optional(
+      Type.Enum(['contention', 'size', 'load', 'disk'], {
+        description: 'Why the cluster has revised the mode.',
+      }),
+    ),
     atMs: integer('When the mode was chosen, in Unix milliseconds.'),
     nodes: Type.Array(text(), {
       description: 'The nodes that hold the whole keyspace after the current migration.',

@@ -18,27 +18,26 @@ import { formatPartition } from './partition-format.ts';
 const MODES = {
   gather: {
     partition: 'none',
-    description:
-      'put all keys on the same N nodes, so that transactions and scripts can span slots',
+    description: 'keep all keys on the same N nodes, where transactions across slots are fastest',
     help: `
 Examples:
   $ kvorum plan --gather jobs        how much data would move, and to which nodes
   $ kvorum keyspace gather jobs --wait
   Keyspace jobs is not partitioned and stays on n1, n3, n4, because an operator asked for that …
 
-Each of these nodes needs disk space for the whole keyspace. Until the migration has finished,
-requests across slots get TRYAGAIN; all other requests are served.`,
+Each of these nodes needs disk space for the whole keyspace. All requests are served during the
+migration.`,
   },
   spread: {
     partition: 'slots',
-    description: 'spread the keys over all nodes; transactions and scripts must stay in one slot',
+    description: 'keep the keys spread over all nodes',
     help: `
 Examples:
   $ kvorum keyspace spread default --wait
   Keyspace default is partitioned, because an operator asked for that at 2026-11-20T04:10Z
 
-From this moment, transactions and scripts across slots get CROSSSLOT, until the keyspace is
-gathered again.`,
+Transactions and scripts may still span slots. The cluster does not gather the keyspace again by
+itself.`,
   },
 } as const;
 

@@ -29,7 +29,7 @@ Examples:
   $ kvorum keyspace create locks --consistency linearizable
   $ kvorum keyspace alter locks --copies 5 --wait
   $ kvorum keyspace describe 1 --json
-  $ kvorum keyspace gather jobs          so that transactions can span slots on any cluster
+  $ kvorum keyspace gather jobs          keep a job queue on the same N nodes
   $ kvorum keyspace check kvorum.toml    before a node starts with it
 
 Redis clients use a keyspace with SELECT and its name or number. A configuration file can define
@@ -139,7 +139,7 @@ const QUORUMS = {
 } as const;
 
 const PARTITIONS = {
-  auto: 'auto: by slots, unless kvorum status lists the keyspace as not partitioned',
+  auto: 'auto: spread or gathered by size and load; kvorum status says which',
   slots: 'slots: spread over all nodes; a transaction or script stays in one slot',
   none: 'none: all keys on the same N nodes; transactions and scripts may span slots',
 } as const;

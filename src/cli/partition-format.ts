@@ -2,9 +2,18 @@
 
 import type { PartitionReport } from '../node/store.ts';
 
-/** Returns one line for each keyspace that is not simply partitioned. */
+const REASONS = {
+  contention: 'many of its transactions shared a key',
+  size: 'it had outgrown one replica group',
+  load: 'it overloaded its nodes',
+  disk: 'the disks of its nodes were filling up',
+} as const;
+
+/** Returns one line for each keyspace that is not partitioned, or that the cluster has spread. */
 export function formatPartitions(reports: readonly PartitionReport[]): string[] {
-  return reports.filter(({ state }) => state !== 'partitioned').map(formatPartition);
+  return reports
+    .filter(({ by, state }) => state !== 'partitioned' || by === 'request')
+    .map(formatPartition);
 }
 
 export function formatPartition(report: PartitionReport): string {
@@ -30,10 +39,11 @@ export function formatPlannedPartitions(reports: readonly PartitionReport[]): st
     });
 }
 
-function formatReason({ atMs, by, state }: PartitionReport): string {
+function formatReason({ atMs, by, reason, state }: PartitionReport): string {
   const time = `${new Date(atMs).toISOString().slice(0, 16)}Z`;
   const isTogether = state === 'gathering' || state === 'unpartitioned';
   if (by === 'configuration') return `of partition = "${isTogether ? 'none' : 'slots'}"`;
   if (by === 'operator') return `an operator asked for that at ${time}`;
+  if (reason !== undefined) return `${REASONS[reason]} at ${time}`;
   return `a transaction or script spanned slots at ${time}`;
 }

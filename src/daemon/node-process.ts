@@ -198,6 +198,7 @@ export class NodeProcess implements LinkedNode {
       const { settings } = (this.#resp as RespServer).info;
       await keepSettings(settings, { config: this.#config, disk, node });
       node.firstDecision.start();
+      node.partitionPolicy.start();
       // The first decision changes no member, so the list may have newer addresses than it.
       if (isListed && node.topology.epoch === 2) node.members.learnAddresses(placed);
       findMembers(this.#config, node, () => this.#stage === 'stopping').catch((error) => {

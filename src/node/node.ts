@@ -66,6 +66,7 @@ import { KeyspaceChanges } from './control/keyspace-changes.ts';
 import { KeyspaceEraser } from './control/keyspace-eraser.ts';
 import { KeyspaceSizes } from './control/keyspace-sizes.ts';
 import type { ChangeOutcome, MemberChanges } from './control/member-changes.ts';
+import type { PartitionPolicy } from './control/partition-policy.ts';
 import { GATHER_BYTES_MAX, Partitioner } from './control/partitioner.ts';
 import type { NodeRange, ScaleReport } from './control/scaler.ts';
 import { StopReservations } from './control/stop-reservations.ts';
@@ -160,6 +161,8 @@ export class Node implements Store {
   readonly keyspaceChanges: KeyspaceChanges;
   /** Not started by open(): a node can run without it, at epoch 1. */
   readonly firstDecision: FirstDecision;
+  /** Not started by open() either. */
+  readonly partitionPolicy: PartitionPolicy;
   readonly partitioning: Partitioner;
   readonly plain: FastPath;
   readonly transactions: Transactions;
@@ -210,7 +213,10 @@ export class Node implements Store {
     const peers = new RemotePeers({ ...loaded, map, identity, replica });
     this.servers = options.servers ?? new ServerLink();
     const commitSupport = new CommitSupport(map, peers);
-    this.partitioning = this.#createPartitioner(loaded, commitSupport, options.gatherBytesMax);
+    const bytesMax = options.gatherBytesMax ?? GATHER_BYTES_MAX;
+    const sizes = new KeyspaceSizes({ map, clock, engine, servers: this.servers, bytesMax });
+    const change = this.changeTopology.bind(this);
+    this.partitioning = new Partitioner({ ...loaded, map, commitSupport, sizes, change });
     const traffic = new SlotTraffic();
     const contacts = new FirstContacts(loaded, peers);
     const runOnPages: RunOnPages = (keyspace, task) => replicatedLog.runOnPages(keyspace, task);
@@ -266,6 +272,7 @@ export class Node implements Store {
       identity,
       voter,
       commitSupport,
+      sizes,
       reservations,
       requestWithin,
       follower: this.#follower,
@@ -273,6 +280,7 @@ export class Node implements Store {
     });
     this.proposer = this.#control.proposer;
     this.members = this.#control.members;
+    this.partitionPolicy = this.#control.partitionPolicy;
     this.keyspaceChanges = this.#createKeyspaceChanges();
     this.firstDecision = new FirstDecision(context, map, this.#control.controller);
     this.#keyspaceEraser = this.#createKeyspaceEraser();
@@ -307,22 +315,6 @@ export class Node implements Store {
       engine,
       onRejoin,
       requestTopology: (address) => this.#peers.requestForeignTopology(address),
-    });
-  }
-
-  #createPartitioner(
-    { clock, engine, log }: ReplicaContext,
-    commitSupport: CommitSupport,
-    bytesMax = GATHER_BYTES_MAX,
-  ): Partitioner {
-    const map = this.#map;
-    return new Partitioner({
-      map,
-      clock,
-      log,
-      commitSupport,
-      sizes: new KeyspaceSizes({ map, clock, engine, servers: this.servers, bytesMax }),
-      change: (to) => this.changeTopology(to),
     });
   }
 

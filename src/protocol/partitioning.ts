@@ -9,22 +9,21 @@ export interface Partitioning {
   commitsAcrossGroups(keyspace: KeyspaceNumber): boolean;
   /**
    * Admits an atomic request across slots. Returns CROSS_SLOT or KEYSPACE_GATHERING if it must be
-   * rejected. Otherwise all slots of the keyspace are in one replica group, and the request may run
-   * at once. A promise is returned while the cluster records that the keyspace must stay in one
-   * group; a reply that waits for it finds that in `kvorum status`. It resolves within 500 ms.
+   * rejected. Otherwise the request may run at once. Beside release 0.1.0, a promise is returned
+   * while the cluster records that the keyspace must stay in one group. It resolves within 500 ms.
    */
   admit(keyspace: KeyspaceNumber): KvorumError | Promise<void> | undefined;
-  /** Whether admit() would neither reject a request nor make the keyspace unpartitioned. */
+  /** Whether admit() would neither reject a request nor tie the keyspace to one group for good. */
   isGathered(keyspace: KeyspaceNumber): boolean;
   /** Returns the error with which admit() is certain to reject a request. Changes nothing. */
   refusal(keyspace: KeyspaceNumber): KvorumError | undefined;
   /**
    * Whether the leader should return a request to this node if it cannot admit the request's slots,
-   * because gather() may help. Changes nothing.
+   * because this node can coordinate it, or gather() may help. Changes nothing.
    */
   mayWait(keyspace: KeyspaceNumber): boolean;
   /**
-   * Starts to gather the keyspace for a request across slots, if it is small and has no chosen
+   * Beside release 0.1.0, starts to gather the keyspace if it is small and has no chosen
    * mode. Returns undefined if the request may go to the leader, the error if it must be rejected,
    * and `waiting` if the caller must ask again. No keyspace is `waiting` for more than 30 seconds.
    * Throws NO_SUCH_KEYSPACE if the keyspace has been dropped.

@@ -1,7 +1,6 @@
-// Partitioned and unpartitioned keyspaces. A transaction or script runs in one replica group, so it
-// can span slots only if all slots of its keyspace have the same replicas. An unpartitioned
-// keyspace has that property at every cluster size: all its slots use the replicas of one home
-// slot.
+// Partitioned and unpartitioned keyspaces. A transaction is cheapest if all its slots have the same
+// replicas. An unpartitioned keyspace has that property at every cluster size: all its slots use
+// the replicas of one home slot.
 //
 // The topology records two things. A *choice* says what a keyspace should be, and why. The *homes*
 // of a layout say what it is. The controller makes the homes follow the choices: at once if every
@@ -41,6 +40,14 @@ export function findChoice(
   return partitions.find(({ keyspace }) => keyspace === number);
 }
 
+/** Whether the cluster may choose the mode of the keyspace. */
+export function isAutomatic(
+  topology: AgreedTopology,
+  { number, partition = 'auto' }: Keyspace,
+): boolean {
+  return partition === 'auto' && findChoice(topology, number)?.by !== 'operator';
+}
+
 export function partitionStateOf(topology: PlacedTopology, number: KeyspaceNumber): PartitionState {
   const hasHome = topology.layouts.map(({ homes }) => homes[number] !== undefined);
   if (findChoice(topology, number)?.partition === 'none') {
@@ -62,7 +69,8 @@ export function isOnAllOwners(layouts: readonly Layout[], keyspace: Keyspace): b
 
 /**
  * Returns the next topology with this choice, or `topology` itself if the keyspace already has the
- * chosen mode. A choice by a request never replaces another choice.
+ * chosen mode. A choice by a request never replaces another choice. An operator takes over
+ * the same choice of a request, and the configuration that of either.
  */
 export function withChoice(
   topology: AgreedTopology,
@@ -70,10 +78,20 @@ export function withChoice(
   keyspaces: readonly Keyspace[],
 ): AgreedTopology {
   const known = findChoice(topology, choice.keyspace);
-  if (known !== undefined && (choice.by === 'request' || known.partition === choice.partition)) {
-    return topology;
-  }
-  const others = (topology.partitions ?? []).filter((each) => each !== known);
+  const isSettled =
+    known?.partition === choice.partition &&
+    (known.by === choice.by || known.by === 'configuration');
+  if (isSettled || (known !== undefined && choice.by === 'request')) return topology;
+  return withRevisedChoice(topology, choice, keyspaces);
+}
+
+/** Returns the next topology, in which this choice replaces any other choice for its keyspace. */
+export function withRevisedChoice(
+  topology: AgreedTopology,
+  choice: PartitionChoice,
+  keyspaces: readonly Keyspace[],
+): AgreedTopology {
+  const others = (topology.partitions ?? []).filter((each) => each.keyspace !== choice.keyspace);
   const partitions = [...others, choice].sort((a, b) => a.keyspace - b.keyspace);
   const next = { ...withNextEpoch(topology), partitions };
   return { ...next, placement: withFreeChanges(placed(topology, keyspaces), next) };
@@ -82,8 +100,9 @@ export function withChoice(
 /** Returns the choices that the `partition` settings call for and that the topology is missing. */
 export function findConfiguredChoices(topology: PlacedTopology, atMs: number): PartitionChoice[] {
   return topology.configured.flatMap(({ number: keyspace, partition = 'auto' }) => {
-    const chosen = findChoice(topology, keyspace)?.partition ?? 'slots';
-    if (partition === 'auto' || partition === chosen) return [];
+    const { by = 'configuration', partition: chosen = 'slots' } =
+      findChoice(topology, keyspace) ?? {};
+    if (partition === 'auto' || (partition === chosen && by === 'configuration')) return [];
     return { keyspace, partition, by: 'configuration', atMs } as const;
   });
 }
@@ -145,7 +164,16 @@ function withChosenHomes(
 ): AgreedTopology {
   const homes = chooseHomes(new PlacedTopology({ ...planned, keyspaces }, current));
   const moving = { ...(planned.placement.moving as Migration), homes };
-  return { ...planned, placement: { ...planned.placement, moving } };
+  const isGrowing = ownersIn(moving.owners).size > ownersIn(planned.placement.owners).size;
+  const adopts = isGrowing && current.hasTwoPhaseCommit;
+  const partitions = adopts ? planned.partitions?.map(withReason) : planned.partitions;
+  return { ...planned, partitions, placement: { ...planned.placement, moving } };
+}
+
+/** Lets a keyspace that an earlier release has kept together spread (partition-decision.ts). */
+function withReason(choice: PartitionChoice): PartitionChoice {
+  const isInherited = choice.by === 'request' && choice.partition === 'none';
+  return isInherited ? { reason: 'transactions', ...choice } : choice;
 }
 
 function placed(topology: AgreedTopology, keyspaces: readonly Keyspace[]): PlacedTopology {

@@ -13,7 +13,8 @@
 // Nodes are added only where they help:
 //
 // - More nodes do not relieve an unpartitioned keyspace. So the two figures are those of the
-//   members that hold none. If every member holds one, the cluster grows by a single node.
+//   members that hold none. If every member holds one, the cluster grows by a single node. A
+//   keyspace that is about to spread (partition-decision.ts) counts as partitioned.
 // - Utilization adds no nodes while most requests go to one slot or one unpartitioned keyspace.
 // - After a step, utilization adds no further nodes until it has fallen, relative to the requests
 //   that the cluster serves. So a rising load does not hide that a step has helped.
@@ -401,9 +402,7 @@ function updateTrend(
   assert(members.length > 0, 'a cluster must have at least one member');
   const others = members.filter(({ holdsUnpartitioned }) => !holdsUnpartitioned);
   const loads = (others.length > 0 ? others : members).map(({ load }) => load);
-  const busyShare = ({ busyPercent = 0, requestsPerSecond }: Load) => {
-    return requestsMax === undefined ? busyPercent / 100 : requestsPerSecond / requestsMax;
-  };
+  const busyShare = (load: Load) => utilizationOf(load, requestsMax);
   const peaks = members.map(({ load }) => {
     return Math.max(
       busyShare(load) / UTILIZATION_THRESHOLDS.high,
@@ -455,11 +454,17 @@ function updateTrend(
  * Returns the fraction of its available disk space that the data uses. Other files on the disks are
  * excluded, because more nodes would not remove them.
  */
-function diskUsageFraction(loads: readonly Load[]): number {
+export function diskUsageFraction(loads: readonly Load[]): number {
   const known = loads.filter(({ freePercent }) => freePercent <= 100);
   const data = meanOf(known, ({ dataPercent }) => dataPercent);
   const free = meanOf(known, ({ freePercent }) => freePercent);
   return data === 0 ? 0 : data / (data + free);
+}
+
+/** For `requestsMax`, see ScaleRules. */
+export function utilizationOf(load: Load, requestsMax: number | undefined): number {
+  const { busyPercent = 0, requestsPerSecond } = load;
+  return requestsMax === undefined ? busyPercent / 100 : requestsPerSecond / requestsMax;
 }
 
 function meanOf(loads: readonly Load[], value: (load: Load) => number): number {

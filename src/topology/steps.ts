@@ -351,14 +351,19 @@ function revertQuorums(
 }
 
 /**
- * Returns what replaces a choice if the migration is cancelled. An application may rely on the
- * choice of a request, so that choice stays. Throws BAD_OPTION.
+ * Returns what replaces a choice if the migration is cancelled. The choice of a request stays if
+ * an application relies on it, as beside release 0.1.0. Throws BAD_OPTION.
  */
 function revertChoice(choice: PartitionChoice, { homes, moving }: Placement): PartitionChoice[] {
   const { keyspace, partition, by } = choice;
   const had = homes?.[keyspace] !== undefined;
   const gets = moving?.homes?.[keyspace] !== undefined;
-  if (had === gets || gets !== (partition === 'none') || by === 'request') return [choice];
+  if (had === gets || gets !== (partition === 'none')) return [choice];
+  if (by === 'request') {
+    if (choice.reason === undefined) return [choice];
+    // The cluster would make its own choice again.
+    return [{ keyspace, partition: had ? 'none' : 'slots', by: 'operator', atMs: choice.atMs }];
+  }
   if (by === 'operator') return had ? [{ ...choice, partition: 'none' }] : [];
   const why = `the migration follows partition = "${partition}" of keyspace ${keyspace}`;
   throw new KvorumError('BAD_OPTION', why, 'Change the configuration instead of cancelling.');

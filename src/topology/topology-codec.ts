@@ -4,7 +4,7 @@
 //   owners, next   [member, slot count, member, slot count, …]
 //   stages         [stage, slot count, stage, slot count, …]
 //   homes, nextHomes   { keyspace number: home slot, … }
-//   partitions     [{ keyspace, partition, by, atMs }, …]
+//   partitions     [{ keyspace, partition, by, reason, atMs }, …]
 //   definitions    [{ keyspace, since, erasing }, …]; see keyspace-codec.ts
 //   closing        { keyspaces, id, since }, during SWAPDB
 //   quorums, nextQuorums   { keyspace number: { n, copies, r, w }, … }
@@ -29,6 +29,7 @@ import {
   type Homes,
   MEMBERSHIPS,
   PARTITION_CHOOSERS,
+  PARTITION_REASONS,
   type PartitionChoice,
   type Placement,
   type Voter,
@@ -123,6 +124,7 @@ function parseChoice(each: unknown): PartitionChoice {
   const json = requireObject(each, 'a partition choice');
   const { partition } = json;
   const by = PARTITION_CHOOSERS.find((name) => name === json.by);
+  const reason = PARTITION_REASONS.find((name) => name === json.reason);
   if (by === undefined || (partition !== 'slots' && partition !== 'none')) {
     throw badBytes('a partition choice of a topology is unknown');
   }
@@ -130,6 +132,7 @@ function parseChoice(each: unknown): PartitionChoice {
     keyspace: requireInteger(json.keyspace, 'the number of a keyspace') as KeyspaceNumber,
     partition,
     by,
+    ...(reason && { reason }),
     atMs: requireInteger(json.atMs, 'a time'),
   };
 }

@@ -131,14 +131,21 @@ export interface Migration {
 /** Maps the number of each unpartitioned keyspace to the slot whose replicas all its slots use. */
 export type Homes = Readonly<Record<number, Slot>>;
 
-/** `request` stands for the first transaction or script that spanned slots. */
+/** `request` stands for the cluster itself, which follows the requests of its clients. */
 export const PARTITION_CHOOSERS = ['request', 'operator', 'configuration'] as const;
+
+/** `transactions`: a transaction has spanned slots. partition-decision.ts explains the others. */
+export const PARTITION_REASONS = ['transactions', 'contention', 'size', 'load', 'disk'] as const;
+
+export type PartitionReason = (typeof PARTITION_REASONS)[number];
 
 /** The decision that a keyspace shall be partitioned by slots, or not at all. */
 export interface PartitionChoice {
   readonly keyspace: KeyspaceNumber;
   readonly partition: 'slots' | 'none';
   readonly by: (typeof PARTITION_CHOOSERS)[number];
+  /** Why the cluster has chosen. A choice has no reason if it was made beside release 0.1.0. */
+  readonly reason?: PartitionReason | undefined;
   /** The time of the choice, in milliseconds since 1970. */
   readonly atMs: number;
 }
@@ -160,7 +167,7 @@ export interface AgreedTopology {
   /** The source code of the function libraries (FUNCTION LOAD), one character per byte. */
   readonly libraries?: readonly string[] | undefined;
   /**
-   * Set by every change of the members. Only release 0a0594dd reads it: without it, that release
+   * Set by every change of the members. Only release 0.1.0 reads it: without it, that release
    * rejects the commands of Redis 8 until it has had a frame from each new member.
    */
   readonly isUpgraded?: true | undefined;

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { installLibraries } from '../support/install-libraries.ts';
 import { LibraryRun } from '../support/library-run.ts';
-import { CROSS_SLOT_DATABASE, useSharedCluster } from '../support/shapes/shared-cluster.ts';
+import { useSharedCluster } from '../support/shapes/shared-cluster.ts';
 import { requires } from '../support/tools.ts';
 import { LIBRARIES, TOOLS } from './test-job-libraries.ts';
 
@@ -16,7 +16,7 @@ test('job queues work with their default settings', requires(...TOOLS), async (t
   const folder = join(installLibraries(t), 'jobs');
   const cluster = await useSharedCluster(t);
   const selectDatabase = (index: number) => {
-    return { url: `${cluster.endpoint(index).url}/${CROSS_SLOT_DATABASE}` };
+    return { url: cluster.endpoint(index).url };
   };
   for (const library of LIBRARIES) {
     await t.test(library.name, async (t) => {

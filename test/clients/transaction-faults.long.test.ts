@@ -1,7 +1,7 @@
 // Transfers money between accounts in different slots while nodes fail and are replaced. The total
 // must never change.
 
-import { equal, match, rejects } from 'node:assert/strict';
+import { equal, match } from 'node:assert/strict';
 import { after, type TestContext, test } from 'node:test';
 import { Redis } from 'ioredis';
 import type { TopologyReport } from '../../src/node/store.ts';
@@ -102,7 +102,7 @@ async function testPartitionCommands({ httpUrl, url }: RunningNode): Promise<voi
     RegExp(`default is not partitioned and stays on n1, n2, n4, ${reason}`),
   );
   match(await kvorum('keyspace', 'spread', 'default'), /^Keyspace default is partitioned/);
-  await rejects(across(), /CROSSSLOT .*kvorum keyspace gather default/);
+  equal((await across())?.length, 2);
   match(await kvorum('plan', '--gather', '0', '--yes'), /keyspace default is on n1, n2, n4 alone/);
   equal((await across())?.length, 2);
 }

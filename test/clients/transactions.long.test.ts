@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster } from 'redis';
 import type { ShapedCluster } from '../support/shapes/shaped-cluster.ts';
-import { CROSS_SLOT_DATABASE, useSharedCluster } from '../support/shapes/shared-cluster.ts';
+import { useSharedCluster } from '../support/shapes/shared-cluster.ts';
 
 const COUNTERS = 50;
 const ROUNDS = 4;
@@ -58,7 +58,6 @@ async function testIoredis(client: Redis | Cluster, tag: string): Promise<void> 
     [null, '2'],
   ]);
   if (client instanceof Redis) {
-    await client.select(CROSS_SLOT_DATABASE);
     await client.multi().set('a', '1').set('b', '2').exec();
     deepEqual(await client.mget('a', 'b'), ['1', '2']);
   }

@@ -3,7 +3,7 @@
 import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { codecs, connect, type KvorumClient } from '../../src/client/kvorum-client.ts';
-import { CROSS_SLOT_DATABASE, useSharedCluster } from '../support/shapes/shared-cluster.ts';
+import { useSharedCluster } from '../support/shapes/shared-cluster.ts';
 
 const FOREVER = { waitMs: Number.POSITIVE_INFINITY };
 
@@ -11,7 +11,6 @@ test('typed keys of the TypeScript client', async (t) => {
   const cluster = await useSharedCluster(t);
   await using kv = await connect({
     nodes: [cluster.endpoint(0).httpUrl],
-    keyspace: `${CROSS_SLOT_DATABASE}`,
     timeoutMs: 60_000,
   });
   await t.test('values, counters and expiries', () => testValues(kv));

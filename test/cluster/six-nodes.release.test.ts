@@ -1,5 +1,5 @@
 // Collections on six nodes with three copies, where half of the nodes do not have a given key.
-// Database 0 is partitioned. Database 2 is gathered, so its commands may span slots. Every feature
+// Database 0 is partitioned. Database 2 is gathered. Every feature
 // meets a small and a large collection of each type, and queues run while the members change.
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
@@ -46,7 +46,7 @@ let loadCount = 0;
 
 test('collections on six nodes', async (t) => {
   cluster = await startCluster({ nodes: NODES, owner: t });
-  await t.test('a command with keys of several slots gathers its keyspace', gatherKeyspace);
+  await t.test('commands span slots, and an operator gathers a keyspace', gatherKeyspace);
   await t.test('every node lists and reads the collections', writeAndList);
   await t.test('commands with several keys work through every node', useSeveralKeys);
   await t.test('RENAME, COPY, MOVE, DUMP and RESTORE', transferKeys);
@@ -64,7 +64,8 @@ test('collections on six nodes', async (t) => {
 async function gatherKeyspace(t: TestContext): Promise<void> {
   const redis = await connect(t, GATHERED);
   equal(await call(redis, 'LMOVE', 'a', 'b', 'LEFT', 'LEFT'), null);
-  match(await kvorum('status'), /is not partitioned and stays on .*a transaction or script/);
+  await kvorum('keyspace', 'gather', `${GATHERED}`, '--wait');
+  match(await kvorum('status'), /is not partitioned and stays on .*an operator/);
 }
 
 async function writeAndList(t: TestContext): Promise<void> {

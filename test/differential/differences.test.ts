@@ -4,7 +4,7 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { PARTITIONED_SHAPES, SHAPE } from '../support/shapes/shaped-cluster.ts';
+import { SHAPE } from '../support/shapes/shaped-cluster.ts';
 import { requires } from '../support/tools.ts';
 import { EventComparison } from './test-event-comparison.ts';
 import {
@@ -62,10 +62,10 @@ for (const { topic, shapes, cases } of DIFFERENCES) {
   });
 }
 
-test('canary: CROSSSLOT is allowed only for atomic requests on partitioned shapes', () => {
+test('canary: CROSSSLOT is allowed on no shape', () => {
   const isAllowed = (...words: string[]) => {
     return isIntendedDifference({ words, ours: '"-CROSSSLOT Keys"', theirs: '' });
   };
-  equal(isAllowed('EXEC'), PARTITIONED_SHAPES.includes(SHAPE));
+  equal(isAllowed('EXEC'), false);
   equal(isAllowed('MGET', 'a', 'b'), false);
 });

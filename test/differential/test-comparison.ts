@@ -6,10 +6,9 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { seedsFrom } from '../support/inputs/test-repeats.ts';
 import type { ShapedCluster } from '../support/shapes/shaped-cluster.ts';
-import { CROSS_SLOT_DATABASE } from '../support/shapes/shared-cluster.ts';
+import { GATHERED_DATABASE } from '../support/shapes/shared-cluster.ts';
 import { requires } from '../support/tools.ts';
 import { Choices, flatten, type Phrase } from './test-choices.ts';
-import { assertSpansSlots, isCrossSlotRefusal } from './test-cross-slot.ts';
 import { EVENT_PATTERN, takeEvents, UNORDERED_EVENTS } from './test-event-comparison.ts';
 import { isIntendedDifference } from './test-intended-differences.ts';
 import { type Normalizer, sortTables, unordered, unorderedPairs } from './test-normalizers.ts';
@@ -177,7 +176,7 @@ export class Comparison {
 
   /**
    * Runs about `count` commands of a family, and returns a report of each difference. The second
-   * half of them runs in a database that accepts requests across slots on every shape.
+   * half of them runs in a database that is in one replica group on every shape.
    */
   async compare(family: Family, { seed, count }: { seed: number; count: number }) {
     const choices = new Choices(seed);
@@ -186,8 +185,8 @@ export class Comparison {
     let protocol = '2';
     let database = 0;
     for (let sent = 0, round = 0; sent < count && reports.size < REPORTS_MAX; round++) {
-      if (sent >= count / 2 && database !== CROSS_SLOT_DATABASE) {
-        database = CROSS_SLOT_DATABASE;
+      if (sent >= count / 2 && database !== GATHERED_DATABASE) {
+        database = GATHERED_DATABASE;
         await this.both((side) => side.callOnAllConnections('SELECT', `${database}`));
         needsReset = true;
       }
@@ -213,34 +212,17 @@ export class Comparison {
     return [...reports.values()];
   }
 
-  /** Runs the commands on both servers, except those that the cluster refuses with CROSSSLOT. */
-  async #run(commands: readonly Words[], round: Round) {
-    const { mode, database } = round;
-    const ours = await this.#ours.run(commands, round);
-    const isRefused = (at: number) => {
-      if (database === CROSS_SLOT_DATABASE) return false;
-      if (mode === 'transaction') return isCrossSlotRefusal(['EXEC'], ours[commands.length]);
-      return isCrossSlotRefusal(mode === 'script' ? ['EVAL'] : (commands[at] as Words), ours[at]);
-    };
-    for (const words of commands.filter((_, at) => isRefused(at))) {
-      await assertSpansSlots(this.#theirs.client, mode === 'transaction' ? commands : [words]);
-    }
-    const accepted = commands.filter((_, at) => !isRefused(at));
-    const theirs = await this.#theirs.run(accepted, round);
-    return {
-      commands: accepted,
-      replies: [ours.filter((_, at) => !isRefused(at)), theirs] as const,
-    };
-  }
-
   async #compareRound(
     family: Family,
-    generated: readonly Words[],
+    commands: readonly Words[],
     round: Round,
   ): Promise<'equal' | 'diverged' | Difference> {
     const { mode, script } = round;
     const earlier = this.#lastState;
-    const { commands, replies } = await this.#run(generated, round);
+    const replies = [
+      await this.#ours.run(commands, round),
+      await this.#theirs.run(commands, round),
+    ] as const;
     const events = await this.both((side) => side.takeEvents());
     await this.both(async (side) => side.useNextConnection());
     const keys = [...new Set(family.keys)];

@@ -37,17 +37,6 @@ const REPLICATED_SHAPES: readonly Shape[] = ['three-nodes', 'six-nodes', 'load-b
 
 export const DIFFERENCES: readonly Difference[] = [
   {
-    topic: 'atomic requests across slots',
-    shapes: PARTITIONED_SHAPES,
-    cases: [
-      {
-        example: ['MULTI', 'SET a 1', 'SET b 1', 'EXEC'],
-        command: /^(?!(mget|mset|del|unlink|exists|touch|bitop) )/i,
-        ours: /^"-(EXECABORT Transaction discarded because of: )?CROSSSLOT /,
-      },
-    ],
-  },
-  {
     topic: 'redirections',
     shapes: PARTITIONED_SHAPES,
     cases: [

@@ -5,7 +5,6 @@ import type { TestContext } from 'node:test';
 import { splitInlineWords } from '../../src/base/inline-words.ts';
 import type { ShapedCluster } from '../support/shapes/shaped-cluster.ts';
 import { resetSharedCluster } from '../support/shapes/shared-cluster.ts';
-import { assertSpansSlots, isCrossSlotRefusal } from './test-cross-slot.ts';
 import type { Observed } from './test-intended-differences.ts';
 import { type Reference, TestRedisServer } from './test-redis-server.ts';
 import { formatWire, WireClient, type Words } from './test-wire-client.ts';
@@ -28,8 +27,6 @@ export async function useServers(t: TestContext, reference: Reference): Promise<
 export class ServerPair {
   readonly ours: WireClient;
   readonly theirs: WireClient;
-  /** The commands since the last MULTI. */
-  #queued: Words[] = [];
 
   /** `endpoint` is the index of an endpoint of the cluster. */
   constructor(t: TestContext, { cluster, redis }: Servers, endpoint = 0) {
@@ -41,19 +38,10 @@ export class ServerPair {
     });
   }
 
-  /** Sends a command to both servers, unless the cluster rightly refuses it with CROSSSLOT. */
+  /** Sends a command to both servers. */
   async call(...words: Words): Promise<Observed> {
-    const name = words[0]?.toUpperCase();
-    if (name === 'MULTI') this.#queued = [];
-    this.#queued.push(words);
-    const reply = await this.ours.call(...words);
-    const ours = formatWire(reply);
-    if (!isCrossSlotRefusal(words, reply)) {
-      return { words, ours, theirs: formatWire(await this.theirs.call(...words)) };
-    }
-    if (name === 'EXEC') await this.theirs.call('DISCARD');
-    await assertSpansSlots(this.theirs, name === 'EXEC' ? this.#queued : [words]);
-    return { words, ours, theirs: 'not sent' };
+    const ours = formatWire(await this.ours.call(...words));
+    return { words, ours, theirs: formatWire(await this.theirs.call(...words)) };
   }
 }
 

@@ -15,8 +15,11 @@ import type { CommitSupport } from './commit-support.ts';
 import { Controller } from './controller.ts';
 import { createEmptyClusterCheck } from './empty-cluster.ts';
 import { HotNodeDetector } from './hot-node-detector.ts';
+import type { KeyspaceSizes } from './keyspace-sizes.ts';
+import { KeyspaceSurvey } from './keyspace-survey.ts';
 import { MemberChanges } from './member-changes.ts';
 import { MoveProgress } from './move-progress.ts';
+import { PartitionPolicy } from './partition-policy.ts';
 import { ScaleExchange } from './scale-exchange.ts';
 import { type NodeRange, type ScaleReport, Scaler, scaleOf } from './scaler.ts';
 import type { StopReservations } from './stop-reservations.ts';
@@ -28,6 +31,7 @@ export interface ControlPlaneDependencies {
   readonly identity: ClusterIdentity;
   readonly voter: Acceptor;
   readonly commitSupport: CommitSupport;
+  readonly sizes: KeyspaceSizes;
   readonly follower: TopologyFollower;
   readonly reservations: StopReservations;
   readonly servers: ServerLink;
@@ -45,6 +49,7 @@ export class ControlPlane {
   readonly proposer: Proposer;
   readonly controller: Controller;
   readonly members: MemberChanges;
+  readonly partitionPolicy: PartitionPolicy;
   readonly #map: ClusterMap;
   readonly #moves: MoveProgress;
   /** The autoscaler; undefined without autoscaling. */
@@ -93,9 +98,19 @@ export class ControlPlane {
     this.#moves = new MoveProgress(map, clock, engine);
     const progress = this.#moves;
     this.members = new MemberChanges({ map, identity, reservations, controller, progress });
+    this.partitionPolicy = createPartitionPolicy(options, dependencies, controller);
     if (scaling !== undefined) {
       const exchange = new ScaleExchange({ clock, servers: dependencies.servers, traffic });
-      this.#scaler = new Scaler({ map, clock, log, controller, exchange, options: scaling });
+      const staysTogether = this.partitionPolicy.staysTogether.bind(this.partitionPolicy);
+      this.#scaler = new Scaler({
+        map,
+        clock,
+        log,
+        controller,
+        exchange,
+        options: scaling,
+        staysTogether,
+      });
     }
   }
 
@@ -131,8 +146,27 @@ export class ControlPlane {
 
   async close(): Promise<void> {
     this.controller.close();
+    this.partitionPolicy.close();
     this.#addressUpdater?.close();
     this.#hotNodeDetector?.close();
     await this.#scaler?.close();
   }
+}
+
+function createPartitionPolicy(
+  { scaling }: NodeOptions,
+  { commitSupport, context, map, servers, sizes }: ControlPlaneDependencies,
+  controller: Controller,
+): PartitionPolicy {
+  const { clock, log, traffic } = context;
+  return new PartitionPolicy({
+    map,
+    clock,
+    log,
+    controller,
+    commitSupport,
+    survey: new KeyspaceSurvey({ clock, servers, sizes, counts: traffic.keyspaces }),
+    bytesMax: sizes.bytesMax,
+    scaleRules: scaling?.rules,
+  });
 }

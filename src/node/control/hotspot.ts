@@ -25,6 +25,7 @@ interface Candidate {
 export function findHotspot(
   topology: PlacedTopology,
   traffic: readonly KeyspaceTraffic[],
+  staysTogether: (keyspace: KeyspaceNumber) => boolean,
 ): Hotspot | undefined {
   const known = traffic.filter(({ keyspace }) => topology.has(keyspace));
   const total = sumOf(known.map(({ requests }) => requests));
@@ -38,7 +39,7 @@ export function findHotspot(
       }),
     );
     const requests = sumOf(reports.map((report) => report.requests));
-    const isWhole = topology.movesAsOne(keyspace) && hottest.requests < SLOT_SHARE_MIN * requests;
+    const isWhole = staysTogether(keyspace) && hottest.requests < SLOT_SHARE_MIN * requests;
     return isWhole ? { keyspace, slot: undefined, requests } : hottest;
   });
   const { keyspace: number, slot, requests } = busiestOf(candidates);

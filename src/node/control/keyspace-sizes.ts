@@ -1,4 +1,4 @@
-// Finds out whether a keyspace is small enough for a request to gather it (partitioner.ts). The
+// Finds out whether a keyspace is small enough to be gathered (partition-policy.ts). The
 // storage engine knows no size by keyspace, and a count of keys says nothing about large values and
 // collections. So every live node scans its copies, and stops when they alone exceed the limit.
 //
@@ -7,7 +7,7 @@
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { type Clock, sleep } from '../../host/host.ts';
-import type { Reader, ScanPage, ScanRange } from '../../storage/engine.ts';
+import type { Engine, ScanPage, ScanRange } from '../../storage/engine.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { ServerLink } from '../server-link.ts';
 
@@ -20,18 +20,22 @@ const SCAN_PAGE_LIMITS = { entriesMax: 1_000, bytesMax: 1024 * 1024, skipsCorrup
  * getting the error for a large keyspace cost a node little.
  */
 const REUSE_FACTOR = 30;
+/**
+ * A size is measured again after this time if anything was written, which may have been deletes.
+ */
+const SIZE_AGE_MS_MAX = 10 * 60_000;
 
 interface KeyspaceSizesDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
-  readonly engine: Reader;
+  readonly engine: Engine;
   readonly servers: ServerLink;
   /** The size up to which a keyspace is small. */
   readonly bytesMax: number;
 }
 
 /** The copies that one node has of a keyspace. */
-interface LocalSize {
+export interface LocalSize {
   readonly bytes: number;
   readonly slots: number;
 }
@@ -42,9 +46,18 @@ interface Scan {
   validUntilMs: number;
 }
 
+interface KnownSize {
+  readonly size: LocalSize;
+  /** The monotonic time, the epoch and the bytes written to the log, at the start of the scan. */
+  readonly atMs: number;
+  readonly epoch: number;
+  readonly writtenBytes: number;
+}
+
 export class KeyspaceSizes {
   readonly #dependencies: KeyspaceSizesDependencies;
   readonly #scans = new Map<KeyspaceNumber, Scan>();
+  readonly #known = new Map<KeyspaceNumber, KnownSize>();
 
   constructor(dependencies: KeyspaceSizesDependencies) {
     this.#dependencies = dependencies;
@@ -70,11 +83,28 @@ export class KeyspaceSizes {
         budgetMs: SCAN_MS_MAX,
       }),
     ]);
-    const sizes = [own, ...responses.map(decodeSize)].filter(({ slots }) => slots > 0);
-    if (sizes.length === 0) return undefined;
-    const bytes = sizes.map((size) => size.bytes);
-    const copies = sizes.reduce((sum, { slots }) => sum + slots, 0) / SLOT_COUNT;
-    return Math.max(...bytes, bytes.reduce((sum, each) => sum + each) / copies);
+    return estimateSize([own, ...responses.map(decodeSize)]);
+  }
+
+  /**
+   * Returns the last local size without waiting. If the keyspace may have crossed the limit since,
+   * this returns undefined and starts a scan. An idle node therefore scans nothing.
+   */
+  peek(keyspace: KeyspaceNumber): LocalSize | undefined {
+    const known = this.#known.get(keyspace);
+    if (known !== undefined && this.#isCurrent(known)) return known.size;
+    // A failed scan leaves the size unknown. The engine reports its own errors.
+    this.#measureLocally(keyspace).catch(() => undefined);
+    return undefined;
+  }
+
+  #isCurrent({ atMs, epoch, size, writtenBytes }: KnownSize): boolean {
+    const { bytesMax, clock, engine, map } = this.#dependencies;
+    const addedBytes = engine.stats().logBytesWritten - writtenBytes;
+    const ageMs = clock.monotonicMs() - atMs;
+    if (epoch !== map.epoch || (addedBytes > 0 && ageMs > SIZE_AGE_MS_MAX)) return false;
+    if (ageMs < SCAN_MS_MAX || size.slots === 0 || size.bytes > bytesMax) return true;
+    return addedBytes < Math.max(bytesMax - size.bytes, bytesMax / 4);
   }
 
   #measureLocally(keyspace: KeyspaceNumber): Promise<LocalSize> {
@@ -96,6 +126,8 @@ export class KeyspaceSizes {
     const slots = map.topology.heldBy(map.keyspace(keyspace), map.self).size;
     const toSlot = (SLOT_COUNT - 1) as Slot;
     let range: ScanRange | undefined = { keyspace, fromSlot: 0 as Slot, toSlot };
+    const writtenBytes = engine.stats().logBytesWritten;
+    const start = { atMs: clock.monotonicMs(), epoch: map.epoch, writtenBytes };
     let bytes = 0;
     while (range !== undefined && bytes <= bytesMax) {
       const page: ScanPage = await engine.scan(range, SCAN_PAGE_LIMITS);
@@ -104,8 +136,19 @@ export class KeyspaceSizes {
       // A page that is in memory needs no I/O, so the requests of clients would not get their turn.
       if (range !== undefined) await sleep(clock, 0);
     }
-    return { bytes, slots };
+    const size = { bytes, slots };
+    this.#known.set(keyspace, { ...start, size });
+    return size;
   }
+}
+
+/** Returns the size of one copy, or undefined if none of the nodes has slots of the keyspace. */
+export function estimateSize(localSizes: readonly LocalSize[]): number | undefined {
+  const sizes = localSizes.filter(({ slots }) => slots > 0);
+  if (sizes.length === 0) return undefined;
+  const bytes = sizes.map((size) => size.bytes);
+  const copies = sizes.reduce((sum, { slots }) => sum + slots, 0) / SLOT_COUNT;
+  return Math.max(...bytes, bytes.reduce((sum, each) => sum + each) / copies);
 }
 
 function encodeSize({ bytes, slots }: LocalSize): Buffer {

@@ -1,7 +1,12 @@
 // Describes for operators which keyspaces are unpartitioned, where they are, and why.
 
 import { findChoice, type PartitionState, partitionStateOf } from '../../topology/partitions.ts';
-import type { Layout, PartitionChoice, PlacedTopology } from '../../topology/topology.ts';
+import type {
+  Layout,
+  PartitionChoice,
+  PartitionReason,
+  PlacedTopology,
+} from '../../topology/topology.ts';
 
 export interface PartitionReport {
   readonly keyspace: string;
@@ -9,6 +14,8 @@ export interface PartitionReport {
   /** Who chose the keyspace's mode, and when, in milliseconds since 1970. */
   readonly by: PartitionChoice['by'];
   readonly atMs: number;
+  /** Why the cluster has revised the mode, if it has. */
+  readonly reason?: Exclude<PartitionReason, 'transactions'>;
   /**
    * The nodes that hold the whole keyspace once the current migration has finished. Empty if it
    * will then be partitioned.
@@ -23,10 +30,11 @@ export function reportPartitions(topology: PlacedTopology): PartitionReport[] {
     const { name, number } = keyspace;
     const choice = findChoice(topology, number);
     if (choice === undefined) return [];
-    const { atMs, by } = choice;
+    const { atMs, by, reason = 'transactions' } = choice;
     const holders =
       layout.homes[number] === undefined ? [] : layout.tableOf(keyspace).commonPrimaries;
     const nodes = (holders ?? []).map((member) => topology.members[member]?.name ?? '').sort();
-    return { keyspace: name, state: partitionStateOf(topology, number), by, atMs, nodes };
+    const report = { keyspace: name, state: partitionStateOf(topology, number), by, atMs, nodes };
+    return reason === 'transactions' ? report : { ...report, reason };
   });
 }

@@ -1,9 +1,10 @@
 // Decides whether a transaction or script may span slots (topology/partitions.ts).
 //
 // It may, unless the keyspace has `partition = "slots"`. With `partition = "auto"`, the first such
-// request also keeps the keyspace together, if every node holds every slot.
+// request also keeps the keyspace together, if every node holds every slot. partition-policy.ts
+// revises that choice later.
 //
-// While a member runs release 0a0594dd, a transaction must stay in one replica group:
+// While a member runs release 0.1.0, a transaction must stay in one replica group:
 //
 // - While every node holds every slot, the request is atomic without that topology change, because
 //   its slots are in one replica group already. The change only keeps them there when the cluster
@@ -27,7 +28,7 @@ import type { Outcome } from './controller.ts';
 import type { KeyspaceSizes } from './keyspace-sizes.ts';
 
 const MIB = 1024 * 1024;
-/** The size up to which a request gathers its keyspace. Copying that much takes a few seconds. */
+/** The size up to which a keyspace is kept together. Copying that much takes a few seconds. */
 export const GATHER_BYTES_MAX = 64 * MIB;
 /**
  * How long requests wait for a keyspace to be gathered, from the first such request on this node.
@@ -107,14 +108,14 @@ export class Partitioner implements Partitioning {
 
   admit(keyspace: KeyspaceNumber): KvorumError | Promise<void> | undefined {
     const { isChoosing, refusal } = this.#verdictOf(keyspace);
-    if (this.commitsAcrossGroups(keyspace)) this.recordUpgrade();
+    if (this.commitsAcrossGroups(keyspace)) this.#recordUpgrade();
     if (!isChoosing) return refusal;
     if (!this.#choosing.has(keyspace)) this.#startChoosing(keyspace);
     return this.#isUpgraded ? undefined : (refusal ?? this.#choosing.get(keyspace));
   }
 
   /** Proposes a topology, unless the current topology says whether all members are upgraded. */
-  recordUpgrade(): void {
+  #recordUpgrade(): void {
     const { clock, commitSupport } = this.#dependencies;
     if (!commitSupport.isUnrecorded || clock.monotonicMs() < this.#recordAfterMs) return;
     void this.#proposeUpgrade();
@@ -217,7 +218,8 @@ export class Partitioner implements Partitioning {
     const timer = clock.after(WAIT_MS, endWait);
     this.#choosing.set(keyspace, promise);
     const atMs = map.wallMs();
-    void this.#propose({ keyspace, partition: 'none', by: 'request', atMs }).then(() => {
+    const reason = this.#isUpgraded ? 'transactions' : undefined;
+    void this.#propose({ keyspace, partition: 'none', by: 'request', reason, atMs }).then(() => {
       timer.cancel();
       this.#choosing.delete(keyspace);
       resolve();
@@ -280,7 +282,7 @@ function judgeMixed(topology: PlacedTopology, keyspace: Keyspace): Verdict {
 function crossSlot({ name, partition }: Keyspace, state = 'is partitioned'): KvorumError {
   const remedy =
     partition === 'slots'
-      ? `allow it: kvorum keyspace alter ${name} --partition none`
+      ? `allow it: kvorum keyspace alter ${name} --partition auto`
       : `put all its keys on the same nodes: kvorum keyspace gather ${name}`;
   const why = `keyspace "${name}" ${state}, so an atomic request must stay in one slot`;
   const fix = `Nothing was done. Give the keys a common hash tag, as in {user1}:a, or ${remedy}`;

@@ -7,6 +7,7 @@
 // without being notified, such as `kvorum dev`, polls the target (GET /v1/scale).
 
 import { messageOf } from '../../base/errors.ts';
+import type { KeyspaceNumber } from '../../base/ids.ts';
 import { isFirstProcess } from '../../base/process-names.ts';
 import type { Clock, Log, Timer } from '../../host/host.ts';
 import type { Load } from '../../membership/gossip-message.ts';
@@ -36,6 +37,8 @@ interface ScalerDependencies {
   readonly controller: Controller;
   readonly exchange: ScaleExchange;
   readonly options: ScalingOptions;
+  /** See PartitionPolicy. */
+  readonly staysTogether: (keyspace: KeyspaceNumber) => boolean;
 }
 
 export interface NodeRange {
@@ -103,7 +106,7 @@ export class Scaler {
   }
 
   async #decide(): Promise<void> {
-    const { clock, exchange, log, map, options, controller } = this.#dependencies;
+    const { clock, exchange, log, map, options, controller, staysTogether } = this.#dependencies;
     const traffic = await exchange.run();
     if (this.#isClosed || !controller.isController) return;
     const nowMs = clock.monotonicMs();
@@ -115,14 +118,12 @@ export class Scaler {
       { changedMs: nowMs, ...this.#memory, step: exchange.step },
       {
         nowMs,
-        hotspot: findHotspot(topology, traffic),
+        hotspot: findHotspot(topology, traffic, staysTogether),
         members: processes.map((member) => ({
           name: members[member]?.name ?? '',
           isAlive: map.isAlive(member),
           holdsUnpartitioned: topology.keyspaces.some((keyspace) => {
-            return (
-              topology.movesAsOne(keyspace.number) && topology.heldBy(keyspace, member).size > 0
-            );
+            return staysTogether(keyspace.number) && topology.heldBy(keyspace, member).size > 0;
           }),
           load: readLoad(map, member),
         })),
@@ -201,7 +202,7 @@ function listStayingMachines({ members, present }: ClusterMap): number[] {
 }
 
 /** Returns a member's load, with the data of all processes that share its disk. */
-function readLoad(map: ClusterMap, member: number): Load {
+export function readLoad(map: ClusterMap, member: number): Load {
   const loadOf = (each: number) => map.gossip.heartbeat(each).load;
   const shares = map.processesOf(member).map((each) => loadOf(each).dataPercent);
   return { ...loadOf(member), dataPercent: shares.reduce((sum, share) => sum + share, 0) };

@@ -5,6 +5,7 @@
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
+import { KeyspaceCounts } from './keyspace-counts.ts';
 
 /** The recent requests that one node has seen for one keyspace. */
 export interface KeyspaceTraffic {
@@ -20,12 +21,14 @@ const REPORT_DECAY = 0.8;
 const COUNT_MIN = 0.01;
 
 export class SlotTraffic {
+  readonly keyspaces = new KeyspaceCounts();
   readonly #counts = new Uint32Array(SLOT_COUNT);
   /** The recent requests by keyspace and slot; undefined until the first report. */
   #recent: (Float32Array | undefined)[] | undefined;
 
   note(keyspace: KeyspaceNumber, slot: Slot): void {
     this.#counts[slot] = (this.#counts[slot] as number) + 1;
+    this.keyspaces.noteRequest(keyspace);
     if (this.#recent === undefined) return;
     const recent = (this.#recent[keyspace] ??= new Float32Array(SLOT_COUNT));
     recent[slot] = (recent[slot] as number) + 1;

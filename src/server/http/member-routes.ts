@@ -115,7 +115,7 @@ export const MEMBER_ROUTES = [
   route('PUT /v1/keyspaces/:keyspace/partition', {
     id: 'setPartition',
     summary: 'Gather a keyspace on the same N nodes, or spread it over all nodes',
-    description: 'Transactions and scripts can span slots only in a gathered keyspace.',
+    description: 'The cluster does not revise this choice.',
     params: Type.Object({ keyspace: text('Name or number.') }),
     body: PartitionBody,
     status: 202,

@@ -12,28 +12,23 @@ import { ok } from 'node:assert/strict';
 import { after, type TestContext } from 'node:test';
 import { ReplyError } from '../../../src/client/reply-parser.ts';
 import type { RespConnection } from '../../../src/client/resp-connection.ts';
+import type { TopologyReport } from '../../../src/node/store.ts';
+import { until } from '../until.ts';
 import { IS_PARTITIONED, ShapedCluster } from './shaped-cluster.ts';
 
 export const LINEARIZABLE_DATABASE = 2;
-/**
- * A database that accepts transactions across slots. By default, the first such transaction gathers
- * a keyspace on N members, and all later tests would see a smaller shape. So a partitioned shape
- * forbids that in databases 0 and 1, and leaves it to a database with the default settings.
- */
-export const CROSS_SLOT_DATABASE = IS_PARTITIONED ? 3 : 0;
+/** A database that is in one replica group on every shape. */
+export const GATHERED_DATABASE = IS_PARTITIONED ? 3 : 0;
 
-const PARTITION = IS_PARTITIONED ? 'slots' : 'auto';
 const KEYSPACES = `
 [[keyspaces]]
 number = 0
 name = "default"
-partition = "${PARTITION}"
 
 [[keyspaces]]
 number = 1
 name = "second"
 conflict-rule = "latest"
-partition = "${PARTITION}"
 
 [[keyspaces]]
 number = ${LINEARIZABLE_DATABASE}
@@ -57,7 +52,7 @@ export async function useSharedCluster(t: TestContext): Promise<ShapedCluster> {
 
 /** Returns the cluster for a test that calls flushMemtables() itself. */
 export async function resetSharedCluster(): Promise<ShapedCluster> {
-  starting ??= ShapedCluster.start(KEYSPACES);
+  starting ??= startCluster();
   const cluster = await starting;
   const connection = await cluster.connect(0);
   const send = async (...words: readonly string[]) => {
@@ -71,7 +66,7 @@ export async function resetSharedCluster(): Promise<ShapedCluster> {
   }
   await send('CLIENT', 'KILL', 'SKIPME', 'yes');
   // FLUSHALL takes a round through all nodes for each of the 16 databases.
-  for (const database of new Set([0, 1, LINEARIZABLE_DATABASE, CROSS_SLOT_DATABASE])) {
+  for (const database of new Set([0, 1, LINEARIZABLE_DATABASE, GATHERED_DATABASE])) {
     await send('SELECT', `${database}`);
     if ((await connection.send('DBSIZE')) !== 0) await send('FLUSHDB');
   }
@@ -79,6 +74,36 @@ export async function resetSharedCluster(): Promise<ShapedCluster> {
   await send('FUNCTION', 'FLUSH');
   await connection.close();
   return cluster;
+}
+
+/** An operator's choice keeps a test with a hot key from changing the shape for later tests. */
+async function startCluster(): Promise<ShapedCluster> {
+  const cluster = await ShapedCluster.start(KEYSPACES);
+  if (!IS_PARTITIONED) return cluster;
+  try {
+    for (const database of [0, 1, LINEARIZABLE_DATABASE]) await choose(cluster, database, 'slots');
+    await until('the keyspace is gathered', async () => {
+      const { partitions } = await choose(cluster, GATHERED_DATABASE, 'none');
+      return partitions.some(({ state }) => state === 'unpartitioned');
+    });
+  } catch (error) {
+    await cluster.stop();
+    throw error;
+  }
+  return cluster;
+}
+
+async function choose(cluster: ShapedCluster, database: number, partition: 'slots' | 'none') {
+  const url = `${cluster.endpoint(0).httpUrl}/v1/keyspaces/${database}/partition`;
+  const headers = { 'content-type': 'application/json' };
+  const response = await fetch(url, {
+    method: 'PUT',
+    headers,
+    body: JSON.stringify({ partition }),
+  });
+  const text = await response.text();
+  ok(response.ok, text);
+  return JSON.parse(text) as TopologyReport;
 }
 
 async function readParameters(connection: RespConnection): Promise<Map<string, string>> {

@@ -146,7 +146,9 @@ export class TransactionExecution implements Execution {
   refusalOf(slot: Slot): KvorumError | undefined {
     if (slot === this.#home) return undefined;
     if (this.#admission === 'unasked') {
-      this.#admission = this.#writeSet.context.partitioning.admit(this.keyspace.number);
+      const { partitioning, traffic } = this.#writeSet.context;
+      this.#admission = partitioning.admit(this.keyspace.number);
+      traffic.keyspaces.noteTransaction(this.keyspace.number, this.#home as Slot, slot);
     }
     const refusal = this.#admission instanceof KvorumError ? this.#admission : undefined;
     const isUsed = this.#otherSlots?.has(slot);

@@ -31,6 +31,7 @@ const PUBLIC_EVENTS: Readonly<Record<string, Describe>> = {
   'disk-space-low': (_, node) => `${node} is running out of disk space`,
   topology: ({ news }) => (news === undefined ? undefined : `Membership changed: ${news}`),
   'share of slots changed': (_, node) => `The share of ${node} was adjusted to its load`,
+  'keyspace partitioned': ({ keyspace }) => `The keyspace ${keyspace} became partitioned`,
   'keyspace unpartitioned': ({ keyspace }) => `The keyspace ${keyspace} became unpartitioned`,
   'nodes wanted': ({ nodes, why }) => `Autoscaling asks for ${nodes} nodes: ${why}`,
   'more nodes do not help': ({ why }) => `Autoscaling has found that ${why}`,
