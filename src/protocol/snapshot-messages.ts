@@ -141,7 +141,7 @@ export interface ReadRequest {
 export interface LogPositions extends GroupId {
   /** The end of the member's own log. */
   readonly last: number;
-  /** A majority has applied the entries up to here. */
+  /** A majority has applied the entries up to here, and the ends of their intents. */
   readonly applied: number;
   /** Like `applied`, and the other side of a migration has their objects too. */
   readonly settled: number;

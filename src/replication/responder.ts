@@ -140,10 +140,13 @@ export class Responder {
   }
 
   /** Both sides of a comparison must have the same topology, also after the wait for marks. */
-  #whenComparable({ keyspace }: CompareRequest, sender: MemberIndex | undefined) {
+  #whenComparable({ from, keyspace }: CompareRequest, sender: MemberIndex | undefined) {
     const { replica, view } = this.#context;
     const { epoch } = view;
-    return replica.marks.whenAllApplied(keyspace, { sender, includesDropped: true })?.then(() => {
+    // A restore or export has this node compared with itself, and needs every acknowledged write.
+    const mayMissIntents = from !== view.nodeNumber(view.self);
+    const options = { sender, mayMissIntents, includesDropped: true };
+    return replica.marks.whenAllApplied(keyspace, options)?.then(() => {
       if (view.epoch !== epoch) throw TOPOLOGY_CHANGED;
     });
   }

@@ -1,5 +1,6 @@
 // Finds the replica group of a slot, and the group on the other side of its migration.
 
+import { SlotSet } from '../../base/slot-set.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
@@ -53,6 +54,13 @@ export class Groups {
     const side = this.#view.otherSide(this.#view.keyspace(keyspace), slot);
     const other = side && this.#withPrimaries(keyspace, side.primaries);
     return other === undefined || other === this.ofSlot(keyspace, slot) ? undefined : other;
+  }
+
+  /** Returns the slots of the groups whose logs this node has yet to get back. */
+  findSlotsWithLostLog(keyspace: KeyspaceNumber): SlotSet {
+    const lost = [...this.all].filter((group) => group.id.keyspace === keyspace && group.hasLostLog);
+    if (lost.length === 0) return SlotSet.NONE;
+    return this.#view.slotsWhere((slot) => lost.includes(this.ofSlot(keyspace, slot)));
   }
 
   #withPrimaries(keyspace: KeyspaceNumber, primaries: readonly MemberIndex[]): Group {

@@ -182,6 +182,7 @@ export class ReplicatedLog {
     this.#leaders = leaders;
     this.#forwarding = forwarding;
     context.rebuild.onDistrust = () => recovery.distrust();
+    context.rebuild.findSlotsWithLostLog = (keyspace) => groups.findSlotsWithLostLog(keyspace);
     // The stored entries must mark their keys before the first request arrives.
     for (const { id, state } of [...context.logs.logs]) {
       if (state.entries.length > 0 && groups.isKnown(id)) groups.named(id);
@@ -227,7 +228,7 @@ export class ReplicatedLog {
     return groups.every((group) => this.#leaders.runnerOf(group)?.isQuiescent ?? true);
   }
 
-  /** Keeps the leaders on this node from beginning batches, until resumeLeaders(). */
+  /** Keeps the leaders on this node from executing commands, until resumeLeaders(). */
   pauseLeaders(): void {
     this.#rounds.isPaused = true;
   }
@@ -246,8 +247,10 @@ export class ReplicatedLog {
     const members = Array.from({ length: view.memberCount }, (_, member) => member);
     return {
       logs: used.map(({ id }) => {
-        const { leader, log, settled } = this.#groups.named(id).raft;
-        return { ...id, last: reportOf(log).last, applied: leader?.applied ?? settled, settled };
+        const group = this.#groups.named(id);
+        const { log, settled } = group.raft;
+        const cut = this.#leaders.runnerOf(group)?.leader.log.findCut();
+        return { ...id, last: reportOf(log).last, ...(cut ?? { applied: settled, settled }) };
       }),
       unheard: this.#recovery.unheardAmong(members.filter((member) => view.isPresent(member))),
     };

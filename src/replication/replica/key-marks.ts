@@ -189,7 +189,7 @@ export class KeyMarks {
 
   /** Like whenApplied(), for a request that counts or compares the keys of a keyspace. */
   whenAllApplied(keyspace: KeyspaceNumber, options: WaitOptions = {}): Promise<void> | undefined {
-    return this.#wait(this.#marksIn(keyspace), { ...options, mayMissIntents: true });
+    return this.#wait(this.#marksIn(keyspace), { mayMissIntents: true, ...options });
   }
 
   /** Like whenApplied(), for a listing. */
@@ -217,6 +217,16 @@ export class KeyMarks {
   /** Like isDropped(), for any key of a keyspace. */
   isAnyDropped(keyspace: KeyspaceNumber): boolean {
     return this.#marksIn(keyspace).some((mark) => mark.isDropped);
+  }
+
+  /** Returns the slots to which intents write that have been open for longer than is usual. */
+  findSlotsOfLateIntents(keyspace: KeyspaceNumber): Set<Slot> {
+    const limitMs = this.#context.clock.monotonicMs() - BOUNDED_WAIT_MS;
+    const late = this.#marksIn(keyspace).filter(({ kind, sinceMs }) => {
+      return kind === 'intent' && sinceMs <= limitMs;
+    });
+    if (late.length > 0) this.#index();
+    return new Set(late.flatMap(({ slots }) => slots));
   }
 
   /** Drops the marks of a group that skips its entries, and so removes them from its log. */

@@ -63,6 +63,8 @@ interface SyncedSlots {
 export class RebuildState {
   /** Called when the data directory has turned out to be rolled back. */
   onDistrust: (() => void) | undefined;
+  /** These slots stay incomplete, because only the log brings back the marks of open intents. */
+  findSlotsWithLostLog: (keyspace: KeyspaceNumber) => SlotSet = () => SlotSet.NONE;
   readonly #context: BaseContext;
   /** Rebuild progress, indexed by keyspace number. */
   readonly #progress: (RebuildProgress | undefined)[] = [];
@@ -158,7 +160,8 @@ export class RebuildState {
     const progress = this.#progress[keyspace.number];
     if (progress === undefined || this.#isTooEarly(comparison.fromMs)) return 0;
     const missing = progress.byMember.get(member) ?? SlotSet.NONE;
-    const compared = missing.within({ ...ALL_SLOTS, ...comparison });
+    const withLog = missing.without(this.findSlotsWithLostLog(keyspace.number));
+    const compared = withLog.within({ ...ALL_SLOTS, ...comparison });
     const synced = compared.without(SlotSet.of(comparison.except));
     progress.byMember.set(member, missing.without(synced));
     const before = progress.slots;

@@ -9,6 +9,9 @@
 // If that holds for all groups, the snapshots have exactly the entries that were committed at the
 // moment of the last local snapshot. The pause of the leaders only makes this likely. The proof
 // relies on no clock, and holds even if a leader has ignored the pause.
+//
+// No member reports a position at or beyond an open intent. So the snapshots have all writes of a
+// transaction across groups, or none.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { GroupId } from '../../protocol/log-messages.ts';

@@ -1,7 +1,7 @@
 // Takes a snapshot of the whole cluster. Any node can coordinate that, in four rounds:
 //
 //   1. pause    Each member admits no further write of a client, and lets the running writes end.
-//   2. settle   Its leaders begin no batch. It reports its logs when a majority has applied them.
+//   2. settle   Its leaders only end intents. It reports its logs when a majority has applied them.
 //   3. take     Each member takes a snapshot of its storage engine, without waiting for its disk.
 //   4. resume   Each member reports its logs again, and goes on.
 //
@@ -242,7 +242,8 @@ function requireCut(
   for (const group of unproven) void settleLog(group);
   if (unproven[0] !== undefined) {
     const { name } = view.keyspace(unproven[0].keyspace);
-    throw disturbedError(`no majority confirmed the last writes of "${name}" in time`);
+    throw disturbedError(`no majority confirmed the last writes of "${name}" in time, ` +
+ 'or a transaction across replica groups stayed undecided');
   }
   return new Set(byVerdict.get('no-majority')?.map(({ keyspace }) => keyspace));
 }

@@ -128,13 +128,16 @@ export class RoundMember {
 
   /**
    * Returns the slots that may join a round. Corrupt slots are excluded because their digests do
-   * not reflect what is readable, and slots that are being rebuilt must finish first.
+   * not reflect what is readable, and slots that are being rebuilt must finish first. An open
+   * intent would bring a key back if the dead value that ranks after its write were erased.
    */
   #available({ keyspace, leader }: OpenPurgeRequest, slots: readonly SlotAt[], nowMs: number) {
-    const { engine, rebuild } = this.#context;
+    const { engine, rebuild, replica } = this.#context;
+    const undecided = replica.marks.findSlotsOfLateIntents(keyspace);
     const damaged = engine.condition().isDamaged ? engine.damagedSlots(keyspace) : undefined;
     return slots.filter((at) => {
       if (damaged?.has(at.slot) || rebuild.isRebuilding(at) || this.isBusy(at)) return false;
+      if (undecided.has(at.slot)) return false;
       const round = this.#rounds.get(numberOf(at));
       return round === undefined || round.leader === leader || round.untilMs <= nowMs;
     });

@@ -26,7 +26,7 @@ export interface RoundMember {
 }
 
 export class BatchRounds {
-  /** Whether no leader of this node may begin a batch, because a snapshot is being taken. */
+  /** Whether a snapshot is being taken. The leaders then only end intents (draining.ts). */
   isPaused = false;
   readonly #clock: Clock;
   /** The members of the next round. */

@@ -9,6 +9,7 @@
 // Invariant: nothing is executed before this node has applied an entry of its own term, and thereby
 // all entries of earlier leaders.
 
+import { removeWithMessages } from '../locking/draining.ts';
 import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
@@ -154,12 +155,12 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     return this.leader.large.listRunning();
   }
 
-  /** Whether no batch runs, and a majority has applied all entries. */
+  /** Whether no batch runs, a majority has applied all entries, and no intent is open. */
   get isQuiescent(): boolean {
-    const { leader, log, settled } = this.#group.raft;
+    const { applied, settled } = this.leader.log.findCut();
     // Entries are not settled while the other side of a migration is unreachable.
-    const reached = this.leader.log.copies.failedBytes > 0 ? leader?.applied : settled;
-    return this.#batch === undefined && reached === lastOf(log);
+    const reached = this.leader.log.copies.failedBytes > 0 ? applied : settled;
+    return this.#batch === undefined && reached === lastOf(this.#group.log);
   }
 
   get expectsEntry(): boolean {
@@ -308,7 +309,9 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
   #mayBeginBatch(): boolean {
     if (this.#queue.length + this.#turns.length === 0) return false;
     if (this.#batch !== undefined) return false;
-    if (this.leader.rounds.isPaused) return false;
+    if (this.leader.rounds.isPaused && !this.#queue.some(this.#participation.isDraining)) {
+ return false;
+}
     const { raft } = this.#group;
     const { committed, log } = raft;
     if (!this.isLeading || this.#retirement !== undefined) return false;
@@ -322,11 +325,18 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     if (lastUsedPositionOf(this.leader) - firstPositionOf(this.term) > POSITIONS_PER_TERM / 2) {
       void this.retire('the positions of its term are running out');
     } else if (diskFull === 'only-here') void this.retire('its disk is full');
-    else if (this.#turns.length > 0) this.#turns.shift()?.();
+    else if (this.#turns.length > 0 && !this.leader.rounds.isPaused) this.#turns.shift()?.();
     else {
-      const proposals = this.#queue.splice(0, this.#batchSize);
+      const proposals = this.#takeProposals();
       void this.#runBatch(new Batch(this.leader, proposals, { guard: this.#guard, diskFull }));
     }
+  }
+
+  #takeProposals(): Proposal[] {
+    if (!this.leader.rounds.isPaused) return this.#queue.splice(0, this.#batchSize);
+    const taken = this.#queue.filter(this.#participation.isDraining);
+    this.#queue = removeWithMessages(this.#queue, taken);
+    return taken;
   }
 
   async #runBatch(batch: Batch): Promise<void> {

@@ -6,6 +6,7 @@
 // The locks that a batch frees are released only after it. The commands and blocked clients that
 // wait for them therefore run before the next transaction can lock their keys.
 
+import { isDraining } from './draining.ts';
 import type { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { encodeObject } from '../../../causality/object-format.ts';
@@ -117,6 +118,9 @@ export class Participation implements OpenTransactions {
     return needsEntry ? records : undefined;
   }
 
+  /** Whether the proposal is executed even while a snapshot has paused this leader. */
+  readonly isDraining = (proposal: Proposal): boolean => isDraining(proposal, this.#core);
+
   releaseEnded(): void {
     this.#core.releaseEnded();
   }
@@ -143,6 +147,8 @@ export class Participation implements OpenTransactions {
     const command = proposal.command as CommitCommand;
     const request = command.request as Request;
     const { kind } = request;
+    const opensRecord = kind === 'prepare' || kind === 'decide';
+    if (opensRecord && this.#leader.rounds.isPaused) this.#core.expire(request.id);
     const { answer, record, writes } = this.#core.handle(request);
     const isYes = answer === 'yes';
     if (isYes && kind !== 'inquire') this.#leases.delete(request.id);

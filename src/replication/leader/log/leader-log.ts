@@ -3,6 +3,7 @@
 // other side of a migration or are also in a later committed entry (pending-copies.ts), and once
 // its records have ended or are also in a later entry (record-repeater.ts).
 
+import type { LogPositions } from '../../../protocol/snapshot-messages.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { termOf } from '../../../causality/position.ts';
 import { findOpenRecords, findSettleLimit } from '../../../commit/open-records.ts';
@@ -98,6 +99,18 @@ export class LeaderLog {
   /** Whether nothing but open records keeps the whole log from being settled. */
   get awaitsOnlyRecords(): boolean {
     return this.#settleLimit < this.#applied && this.finished === lastOf(this.#group.log);
+  }
+
+  /**
+   * Returns the positions for the cut of a snapshot. They precede all open intents, because other
+   * groups may have applied the writes of those transactions. An open decision is harmless.
+   */
+  findCut(): Pick<LogPositions, 'applied' | 'settled'> {
+    let applied = this.#applied;
+    for (const { position, record } of findOpenRecords(this.#group.log.entries, this.#applied)) {
+      if (record.kind === 'intent') applied = Math.min(applied, position - 1);
+    }
+    return { applied, settled: Math.min(applied, this.finished) };
   }
 
   /** Whether no majority has applied the next entry in time. */
