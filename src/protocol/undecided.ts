@@ -1,6 +1,6 @@
 // The error of a plain request for a key that an open intent writes (replica/key-marks.ts).
 
-import { KvorumError } from '../base/errors.ts';
+import { formatErrorWithFix, KvorumError } from '../base/errors.ts';
 import type { PeerResponse } from './cluster-view.ts';
 
 export const UNDECIDED_TRANSACTION = new KvorumError(
@@ -8,6 +8,12 @@ export const UNDECIDED_TRANSACTION = new KvorumError(
   'a key is locked by an undecided transaction across replica groups',
   'Nothing was done. Try again; if nodes are down, start them or declare them lost.',
 );
+
+/** The cause in the outcome of a write. Between nodes, it travels as a refusal. */
+export const UNDECIDED_WRITE = {
+  code: UNDECIDED_TRANSACTION.code,
+  message: formatErrorWithFix(UNDECIDED_TRANSACTION),
+};
 
 export function reportsUndecided(response: PeerResponse): boolean {
   return response.kind === 'refused' && response.why === UNDECIDED_TRANSACTION.message;

@@ -1,6 +1,8 @@
 // Scripts of messages for the three members of one group. Each line of a script says which messages
 // arrive, and which disks sync. sim/models/ explores the orders that no script has.
 
+import type { CommitRecord } from '../protocol/commit-messages.ts';
+import { markedIntentsOf } from './visibility.ts';
 import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../base/ids.ts';
@@ -268,6 +270,25 @@ test('a leader forgets what a member with a lost disk has confirmed', () => {
   for (const response of late) s.step(A, response);
   s.sync(A);
   deepEqual([s.at(A).committed, s.at(A).leader?.applied], [position, position - 1]);
+});
+
+test('a follower keeps a settled intent until it has applied its end', () => {
+  const s = startLed();
+  const position = s.propose(A);
+  s.step(A, { kind: 'flush' });
+  const [ticket] = s.take(A, 'send', B) as [Send];
+  const deliver = (at: number, record: CommitRecord) => {
+    const entries = [{ position: at, epoch: 0, items: Buffer.alloc(0), records: [record] }];
+    const request = { ...ticket.request, previous: at - 1, entries, settled: position + 1 };
+    s.step(B, { kind: 'request', from: A, request, ticket });
+    s.step(B, { kind: 'trim' });
+  };
+  const writes = Buffer.from('writes');
+  deliver(position, { kind: 'intent', id: 't', epoch: 0, loggedMs: 0, home: ID, term: 1, keys: [], writes });
+  equal(markedIntentsOf(s.at(B)).length, 1);
+  equal(paceOf(s.at(B), VIEW), undefined);
+  deliver(position + 1, { kind: 'end', id: 't' });
+  deepEqual(s.at(B).log.entries, []);
 });
 
 test('a follower takes a settled entry for committed', () => {

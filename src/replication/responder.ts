@@ -27,6 +27,7 @@ import type {
   WatermarksRequest,
 } from '../protocol/messages.ts';
 import type { GetOutcome, WriteOutcome } from '../protocol/request.ts';
+import { UNDECIDED_TRANSACTION, UNDECIDED_WRITE } from '../protocol/undecided.ts';
 import type { UsageRequest } from '../protocol/usage-messages.ts';
 import type { Coordinator } from './coordinator/coordinator.ts';
 import { BatchResponder } from './fast-path/batch-responder.ts';
@@ -361,6 +362,8 @@ function gotReply(outcome: GetOutcome | undefined): Reply {
 }
 
 function wroteReply(outcome: WriteOutcome | undefined): Reply {
+  const isUndecided = outcome?.kind === 'not-applied' && outcome.why === UNDECIDED_WRITE;
+  if (isUndecided) return refusal(UNDECIDED_TRANSACTION);
   return outcome === undefined
     ? notPrimaryReply()
     : { kind: 'wrote', outcome: withFixedReceipt(outcome) };

@@ -2,7 +2,7 @@
 // read first brings the local copy up to date. The write then gets a new dot in the local copy, the
 // object goes to all other replicas, and the outcome is decided when W copies are durable.
 
-import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
+import { KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
@@ -25,7 +25,7 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from '../../protocol/request.ts';
-import { UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
+import { UNDECIDED_WRITE } from '../../protocol/undecided.ts';
 import { carriedBytesOf, extraMs } from '../load/admission.ts';
 import { availableFor, type LocatedKey } from '../quorum/located-key.ts';
 import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
@@ -345,7 +345,7 @@ export class CoordinatedWrites {
       return {
         kind: 'not-applied',
         ...availableFor(this.#context.view, located, options.need[0] as Share),
-        ...(applied?.isUndecided && { why: UNDECIDED }),
+        ...(this.#context.replica.marks.hasIntent(located.at) && { why: UNDECIDED_WRITE }),
       };
     }
     if (applied.kind === 'condition-failed') return applied;
@@ -390,13 +390,8 @@ function indeterminateOutcome(need: QuorumRequirement): WriteOutcome {
 }
 
 function notAppliedAfter(read: NoResponse): WriteOutcome {
-  return { ...read, kind: 'not-applied', ...(read.isUndecided && { why: UNDECIDED }) };
+  return { ...read, kind: 'not-applied', ...(read.isUndecided && { why: UNDECIDED_WRITE }) };
 }
-
-const UNDECIDED = {
-  code: UNDECIDED_TRANSACTION.code,
-  message: formatErrorWithFix(UNDECIDED_TRANSACTION),
-};
 
 const NO_PRIMARY = {
   code: 'NOT_ENOUGH_REPLICAS',

@@ -73,6 +73,8 @@ export class KeyEvictor {
     if (view.leader(view.keyspace(victim.keyspace), victim.slot) !== view.self) return false;
     // Another node has configured the keyspace as linearizable.
     if (view.isOverruled(victim.keyspace)) return false;
+    // The transaction may be acknowledged, so this copy may not be the version of the key any more.
+    if (this.#context.replica.marks.hasIntent(victim)) return false;
     const facts = this.#facts;
     facts.key.pointAt(victim.key);
     describeObject(facts, object);

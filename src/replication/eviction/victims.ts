@@ -10,7 +10,7 @@ import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { sleep } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { EvictionPolicy, SizeLimit } from '../../protocol/size-limit.ts';
-import type { BaseContext } from '../replica/base-context.ts';
+import type { ReplicationContext } from '../replica/context.ts';
 import { type AccessTable, frequencyRank, withWrite } from './access-table.ts';
 import type { KeyMetadata } from './key-lists.ts';
 import type { SlotLedger } from './slot-ledger.ts';
@@ -53,11 +53,11 @@ interface Source {
 type KeyVisitor = (at: SlotAt, facts: KeyMetadata) => void;
 
 export class VictimSampler {
-  readonly #context: BaseContext;
+  readonly #context: ReplicationContext;
   /** The next position of the clock hand: slot × number of ledgers + index of the ledger. */
   #hand = 0;
 
-  constructor(context: BaseContext) {
+  constructor(context: ReplicationContext) {
     this.#context = context;
   }
 
@@ -70,7 +70,7 @@ export class VictimSampler {
     { policy, samples }: SizeLimit,
     table: AccessTable | undefined,
   ): Promise<Candidate[]> {
-    const { clock } = this.#context;
+    const { clock, replica } = this.#context;
     const chosenMs = clock.monotonicMs();
     const rankOf = this.#ranking(policy, table);
     const wanted = (keys: number) => Math.min(CANDIDATES_MAX, Math.ceil(keys / samples));
@@ -93,6 +93,8 @@ export class VictimSampler {
         if (rank > rankMax) return;
         const { hash, bytes, writtenMs } = facts;
         const key = Buffer.from(facts.key.view());
+        // Such a key cannot be evicted, and would be the best candidate again and again.
+        if (replica.marks.hasIntent({ keyspace, slot, key })) return;
         found.push({ keyspace, slot, key, hash, bytes, writtenMs, chosenMs, rank });
         if (keys !== cutoffKeys && found.length < 2 * CANDIDATES_MAX) return;
         found = lowest(found, wanted(keys * CUTOFF_MARGIN));

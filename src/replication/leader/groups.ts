@@ -1,7 +1,7 @@
 // Finds the replica group of a slot, and the group on the other side of its migration.
 
-import { SlotSet } from '../../base/slot-set.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { GroupId } from '../../protocol/log-messages.ts';
@@ -58,7 +58,9 @@ export class Groups {
 
   /** Returns the slots of the groups whose logs this node has yet to get back. */
   findSlotsWithLostLog(keyspace: KeyspaceNumber): SlotSet {
-    const lost = [...this.all].filter((group) => group.id.keyspace === keyspace && group.hasLostLog);
+    const lost = [...this.all].filter(
+      (group) => group.id.keyspace === keyspace && group.hasLostLog,
+    );
     if (lost.length === 0) return SlotSet.NONE;
     return this.#view.slotsWhere((slot) => lost.includes(this.ofSlot(keyspace, slot)));
   }

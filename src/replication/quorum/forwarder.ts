@@ -21,6 +21,7 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from '../../protocol/request.ts';
+import { reportsUndecided, UNDECIDED_WRITE } from '../../protocol/undecided.ts';
 import { extraMs } from '../load/admission.ts';
 import { needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -129,6 +130,7 @@ export class Forwarder {
     for (const [index, member] of members.entries()) {
       const response = await this.sendWrites(member, writes);
       const isLate = clock.monotonicMs() >= deadlineMs;
+      if (reportsUndecided(response)) return { ...unwritten, why: UNDECIDED_WRITE };
       if (response.kind === 'wrote') {
         if (isFinal(response.outcome)) return this.#localOutcome(response.outcome);
         unwritten = response.outcome as NotApplied;

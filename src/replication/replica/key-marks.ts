@@ -178,6 +178,11 @@ export class KeyMarks {
     return this.#marks.size > 0 && this.#marksOf(key) !== undefined;
   }
 
+  hasIntent(at: KeyAt): boolean {
+    if (this.#intentsByGroup.size === 0) return false;
+    return this.#marksOf(this.#span.of(at))?.some(({ kind }) => kind === 'intent') ?? false;
+  }
+
   /**
    * Returns undefined if a plain request may use the key at once, and otherwise a promise for that.
    * It rejects with NO_ANSWER after the request timeout, or earlier with UNDECIDED_TRANSACTION.
@@ -452,7 +457,11 @@ function contextsOf({ group, items }: Mark): Map<string, VersionVector> {
 }
 
 /** FNV-1a, cut to 30 bits so that the result is a small integer for the JavaScript engine. */
-function hashOf({ bytes, from, length }: ByteSpan): number {
+export function hashOf({
+  bytes,
+  from,
+  length,
+}: Pick<ByteSpan, 'bytes' | 'from' | 'length'>): number {
   let hash = 0x811c9dc5;
   for (let at = from; at < from + length; at++) hash = Math.imul(hash ^ bytes[at]!, 0x01000193);
   return hash >>> 2;

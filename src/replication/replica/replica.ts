@@ -34,7 +34,6 @@ import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
 import { anchoredIdAt, isPage, isPageSpan } from '../../protocol/page-keys.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
-import { UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
 import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
 import type { SpaceUse, Stored } from '../../storage/engine-key.ts';
 import { withEndedHashExpired } from '../pages/expiring-head.ts';
@@ -84,8 +83,6 @@ export type Refusal = Extract<Decision, { kind: 'condition-failed' }>;
 /** The write reached the head of the queue for its key after the deadline. Nothing was written. */
 export interface TooLate {
   readonly kind: 'too-late';
-  /** Whether the write has waited for a transaction across groups. */
-  readonly isUndecided?: boolean;
 }
 
 /** Confirms that all `primaries` hold exactly the object with the context `confirmed`. */
@@ -281,12 +278,12 @@ export class Replica {
     writeOptions: ReplicaWriteOptions,
   ): MaybePromise<LocallyAppliedWrite | Refusal | TooLate> {
     const write = () => this.#write(keyspace, at, request, writeOptions);
-    const waiting = this.marks.whenApplied(at)?.then(
-      () => undefined,
-      (error) => ({ ...TOO_LATE, isUndecided: error === UNDECIDED_TRANSACTION }),
+    const isReady = this.marks.whenApplied(at)?.then(
+      () => true,
+      () => false,
     );
     return this.#waitingWrites.take(at, () => {
-      return waiting === undefined ? write() : waiting.then((failure) => failure ?? write());
+      return isReady === undefined ? write() : isReady.then((is) => (is ? write() : TOO_LATE));
     });
   }
 

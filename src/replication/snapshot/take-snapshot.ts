@@ -242,8 +242,10 @@ function requireCut(
   for (const group of unproven) void settleLog(group);
   if (unproven[0] !== undefined) {
     const { name } = view.keyspace(unproven[0].keyspace);
-    throw disturbedError(`no majority confirmed the last writes of "${name}" in time, ` +
- 'or a transaction across replica groups stayed undecided');
+    throw disturbedError(
+      `no majority confirmed the last writes of "${name}" in time, ` +
+        'or a transaction across replica groups stayed undecided',
+    );
   }
   return new Set(byVerdict.get('no-majority')?.map(({ keyspace }) => keyspace));
 }

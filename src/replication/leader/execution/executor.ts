@@ -9,7 +9,6 @@
 // Invariant: nothing is executed before this node has applied an entry of its own term, and thereby
 // all entries of earlier leaders.
 
-import { removeWithMessages } from '../locking/draining.ts';
 import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
@@ -23,6 +22,7 @@ import type { Backlog } from '../../../raft/state.ts';
 import { Freezes } from '../../pages/freezes.ts';
 import { Waiters } from '../blocking/waiters.ts';
 import type { Group, Leadership } from '../group.ts';
+import { removeWithMessages } from '../locking/draining.ts';
 import { type BatchScheduler, LargeTransaction } from '../locking/large-transaction.ts';
 import { LargeTransactions } from '../locking/large-transactions.ts';
 import { LockFreeGuard } from '../locking/lock-free-guard.ts';
@@ -310,8 +310,8 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     if (this.#queue.length + this.#turns.length === 0) return false;
     if (this.#batch !== undefined) return false;
     if (this.leader.rounds.isPaused && !this.#queue.some(this.#participation.isDraining)) {
- return false;
-}
+      return false;
+    }
     const { raft } = this.#group;
     const { committed, log } = raft;
     if (!this.isLeading || this.#retirement !== undefined) return false;

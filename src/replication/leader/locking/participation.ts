@@ -6,7 +6,6 @@
 // The locks that a batch frees are released only after it. The commands and blocked clients that
 // wait for them therefore run before the next transaction can lock their keys.
 
-import { isDraining } from './draining.ts';
 import type { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { encodeObject } from '../../../causality/object-format.ts';
@@ -35,6 +34,7 @@ import { isLeading, type LeaderState, type OpenTransactions } from '../execution
 import { isMetByMajority, requiredCopiesOf } from '../execution/required-copies.ts';
 import type { Proposal } from '../routing/proposal.ts';
 import type { CommitRequests, TakenLock } from './commit-requests.ts';
+import { isDraining } from './draining.ts';
 import { undecidedKeyError } from './lock-errors.ts';
 import { RecordRecovery } from './record-recovery.ts';
 import { resolveWrites } from './resolution.ts';

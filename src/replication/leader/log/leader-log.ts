@@ -3,12 +3,12 @@
 // other side of a migration or are also in a later committed entry (pending-copies.ts), and once
 // its records have ended or are also in a later entry (record-repeater.ts).
 
-import type { LogPositions } from '../../../protocol/snapshot-messages.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { termOf } from '../../../causality/position.ts';
 import { findOpenRecords, findSettleLimit } from '../../../commit/open-records.ts';
 import { sizeOfCommitPart } from '../../../protocol/commit-messages.ts';
 import type { LogEntry } from '../../../protocol/log-messages.ts';
+import type { LogPositions } from '../../../protocol/snapshot-messages.ts';
 import { mayExecute } from '../../../raft/leader.ts';
 import { bytesOf, epochOf, LOG_BYTES_MAX, lastOf } from '../../../raft/log-state.ts';
 import type { SpaceUse } from '../../../storage/engine-key.ts';
