@@ -43,8 +43,8 @@ export const RECORD_MUTANTS: readonly Mutant[] = [
   {
     name: 'a barrier passes an intent that it names',
     file: 'src/replication/leader/execution/logged-batches.ts',
-    text: 'if (!log.isFreeOfRecordsUpTo(above)) return undefined;',
-    becomes: '',
+    text: 'const { above } = proposal.command as Barrier;',
+    becomes: 'const above = 0;',
   },
   {
     name: 'a member without entries keeps the mark of an ended intent',
