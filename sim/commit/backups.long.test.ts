@@ -24,7 +24,7 @@ test('no snapshot is taken with an open intent, but an open decision is harmless
 });
 
 for (const step of ['prepare', 'decide', 'commit'] as const) {
-  test(`the first attempt of a snapshot succeeds if "${step}" reaches a paused leader`, async () => {
+  test(`a snapshot needs only one attempt if "${step}" reaches a paused leader`, async () => {
     const scenario = await CommitScenario.begin();
     const { world } = scenario;
     const attempts = new Set<number>();

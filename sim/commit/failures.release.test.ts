@@ -27,7 +27,7 @@ for (const step of ['decide', 'commit'] as const) {
   });
 }
 
-test('a participant without a majority takes no direct write for the key of an intent', async () => {
+test('a participant without a majority takes no direct write of a marked key', async () => {
   const scenario = await CommitScenario.begin();
   const { a, b, coordinator, participant } = scenario;
   await scenario.leaveIntentOpen();

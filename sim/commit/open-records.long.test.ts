@@ -166,7 +166,7 @@ test('a plain write between the lock and the intent ranks after the transaction'
   equal(await scenario.run(coordinator, 'GET', b), null);
 });
 
-test('a member that skips entries keeps an open intent marked, and frees an ended intent', async () => {
+test('a member that skips entries marks only the intents that are open', async () => {
   const scenario = await CommitScenario.begin();
   const { b, participant } = scenario;
   const { follower, leader, third } = participant;

@@ -21,6 +21,7 @@ import { QUORUM_MUTANTS } from './quorum-mutants.ts';
 import { RACE_MUTANTS } from './race-mutants.ts';
 import { RAFT_MUTANTS } from './raft-mutants.ts';
 import { RECLAIM_MUTANTS } from './reclaim-mutants.ts';
+import { RECORD_MUTANTS } from './record-mutants.ts';
 import { REDIS_MUTANTS } from './redis-mutants.ts';
 import { REGRESSION_MUTANTS } from './regression-mutants.ts';
 import { REPAIR_MUTANTS } from './repair-mutants.ts';
@@ -50,6 +51,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RACE_MUTANTS,
   ...RAFT_MUTANTS,
   ...RECLAIM_MUTANTS,
+  ...RECORD_MUTANTS,
   ...REDIS_MUTANTS,
   ...REGRESSION_MUTANTS,
   ...REPAIR_MUTANTS,

@@ -1,17 +1,17 @@
 // Scripts of messages for the three members of one group. Each line of a script says which messages
 // arrive, and which disks sync. sim/models/ explores the orders that no script has.
 
-import type { CommitRecord } from '../protocol/commit-messages.ts';
-import { markedIntentsOf } from './visibility.ts';
 import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../base/ids.ts';
 import { firstPositionOf } from '../causality/position.ts';
+import type { CommitRecord } from '../protocol/commit-messages.ts';
 import { hasNews, mayExecute } from './leader.ts';
 import { EMPTY_LOG, lastOf } from './log-state.ts';
 import { createRaft, paceOf, step } from './raft.ts';
 import type { Action, Input, Raft, Send, View } from './state.ts';
 import { isTrusted, reportOf } from './trust.ts';
+import { markedIntentsOf } from './visibility.ts';
 
 const [A, B, C] = [0, 1, 2];
 const ID = { keyspace: 0 as KeyspaceNumber, members: [A, B, C] };
@@ -284,7 +284,16 @@ test('a follower keeps a settled intent until it has applied its end', () => {
     s.step(B, { kind: 'trim' });
   };
   const writes = Buffer.from('writes');
-  deliver(position, { kind: 'intent', id: 't', epoch: 0, loggedMs: 0, home: ID, term: 1, keys: [], writes });
+  deliver(position, {
+    kind: 'intent',
+    id: 't',
+    epoch: 0,
+    loggedMs: 0,
+    home: ID,
+    term: 1,
+    keys: [],
+    writes,
+  });
   equal(markedIntentsOf(s.at(B)).length, 1);
   equal(paceOf(s.at(B), VIEW), undefined);
   deliver(position + 1, { kind: 'end', id: 't' });
