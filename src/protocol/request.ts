@@ -62,6 +62,9 @@ export type MergeReport =
   | { readonly kind: 'merged'; readonly siblingsCount: number }
   | { readonly kind: 'unmerged'; readonly why: string };
 
+/** What clients are told if NoResponse.isUndecided is set. */
+export const UNDECIDED_CAUSE = 'a key is locked by an undecided transaction across replica groups';
+
 export interface NoResponse extends Progress {
   readonly kind: 'no-answer';
   /**

@@ -2,10 +2,11 @@
 
 import { formatErrorWithFix, KvorumError } from '../base/errors.ts';
 import type { PeerResponse } from './cluster-view.ts';
+import { UNDECIDED_CAUSE } from './request.ts';
 
 export const UNDECIDED_TRANSACTION = new KvorumError(
   'NOT_ENOUGH_REPLICAS',
-  'a key is locked by an undecided transaction across replica groups',
+  UNDECIDED_CAUSE,
   'Nothing was done. Try again; if nodes are down, start them or declare them lost.',
 );
 

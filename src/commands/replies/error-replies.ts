@@ -14,8 +14,7 @@
 
 import { type ErrorCode, formatErrorWithFix, KvorumError, messageOf } from '../../base/errors.ts';
 import type { Log } from '../../host/host.ts';
-import type { NoResponse, WriteOutcome } from '../../protocol/request.ts';
-import { UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
+import { type NoResponse, UNDECIDED_CAUSE, type WriteOutcome } from '../../protocol/request.ts';
 import { commonError, error, isError, type Reply } from './reply.ts';
 import {
   type FailedWrite,
@@ -23,6 +22,8 @@ import {
   findCause,
   formatDataCenter,
 } from './write-failure.ts';
+
+export { UNDECIDED_CAUSE };
 
 const GENERIC = 'ERR';
 const DISK = 'MISCONF Errors writing to the disk.';
@@ -151,7 +152,7 @@ export function abortedReply(cause: Reply): Reply {
 export function readFailedReply(outcome: NoResponse): Reply {
   const { needed, got, isBehind, isRebuilding } = outcome;
   if (outcome.isUndecided) {
-    return replyOf('NO_ANSWER', `(${UNDECIDED_TRANSACTION.message}; safe to retry)`);
+    return replyOf('NO_ANSWER', `(${UNDECIDED_CAUSE}; safe to retry)`);
   }
   if (isBehind) {
     const why = `${got} answered, but they are behind what the session has seen; safe to retry`;

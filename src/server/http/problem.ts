@@ -5,13 +5,13 @@
 // (INDETERMINATE) the outcome is unknown, and after 412 the condition did not hold.
 
 import { ERROR_CODES, type ErrorCode, KvorumError, messageOf } from '../../base/errors.ts';
+import { UNDECIDED_CAUSE } from '../../commands/replies/error-replies.ts';
 import {
   type FailedWrite,
   findCause,
   formatDataCenter,
 } from '../../commands/replies/write-failure.ts';
 import type { ChangeOutcome, NoResponse } from '../../node/store.ts';
-import { UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
 
 /** An HTTP error. A handler or a hook throws it, and http-app.ts sends it. */
 export class Problem extends Error {
@@ -215,7 +215,7 @@ export function readFailed(outcome: NoResponse): Problem {
   if (got >= needed) message = 'the node that leads the key did not answer in time';
   if (isBehind) message = `${got} replicas answered, but they are behind the context that was sent`;
   if (isRebuilding) message += '; replicas that are being rebuilt do not count';
-  if (outcome.isUndecided) message = UNDECIDED_TRANSACTION.message;
+  if (outcome.isUndecided) message = UNDECIDED_CAUSE;
   const fix = 'Try again; reads are safe to retry. kvorum status shows which nodes are down.';
   return new Problem({ status: 503, code: 'NO_ANSWER', message, fix });
 }

@@ -23,6 +23,7 @@ import {
   readFailedReply,
   replyOf,
   SYNTAX_ERROR,
+  UNDECIDED_CAUSE,
 } from '../../../commands/replies/error-replies.ts';
 import { error, isError, OK, type Reply, streamedArray } from '../../../commands/replies/reply.ts';
 import { checkReplySize } from '../../../commands/replies/reply-size.ts';
@@ -39,7 +40,6 @@ import {
   positionBefore,
   startOfSlot,
 } from '../../../node/store.ts';
-import { UNDECIDED_TRANSACTION } from '../../../protocol/undecided.ts';
 import {
   countInTransaction,
   flushInTransaction,
@@ -376,7 +376,7 @@ async function flush(call: ClientCall, all: readonly KeyspaceNumber[]): Promise<
       const page = await store.listKeys({ keyspace, from, count: PAGE_KEYS, includesStale: true });
       if (page.kind === 'no-answer') {
         const message = page.isUndecided
-          ? UNDECIDED_TRANSACTION.message
+          ? UNDECIDED_CAUSE
           : `R=${page.needed}, ${page.got} answered`;
         return flushStopped(counts, { code: 'NOT_ENOUGH_REPLICAS', message });
       }
