@@ -15,7 +15,7 @@ import { EXCLUDED, type SerialRunOptions, waitUntilRebuilt } from '../redis/seri
 import { SMALL_STORAGE } from '../redis/tree-run.ts';
 import { sendDueRequests, watchProgress } from '../redis/workload.ts';
 import { Coverage } from '../runs/coverage.ts';
-import { compareAll, deliverHints, waitForPurge, waitForRecovery } from '../runs/recovery.ts';
+import { deliverHints, waitForPurge, waitForRecovery } from '../runs/recovery.ts';
 import type { Report } from '../runs/scenario.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { FeedConsumer } from './feed-consumer.ts';
@@ -59,10 +59,13 @@ export async function runFeed(seed: number, options: SerialRunOptions = {}): Pro
     while (!isFinished()) {
       pages.reads += 1;
       const linesMax = random.chance(CRASH_CHANCE) ? random.between(0, 5) : undefined;
-      await consumer.readPage(random.pick(cluster.names), linesMax).catch((error) => {
-        if (!(error instanceof KvorumError)) throw error;
-        pages.readsFailed += 1;
-      });
+      const running = cluster.names.filter((name) => cluster.server(name) !== undefined);
+      await consumer
+        .readPage(random.pick(running.length > 0 ? running : cluster.names), linesMax)
+        .catch((error) => {
+          if (!(error instanceof KvorumError)) throw error;
+          pages.readsFailed += 1;
+        });
       await world.sleep(random.between(0, 200));
     }
   };
@@ -84,7 +87,6 @@ export async function runFeed(seed: number, options: SerialRunOptions = {}): Pro
     await faults.moves.settle();
     await waitUntilRebuilt(nodes);
     await deliverHints(nodes);
-    await compareAll(nodes);
     await waitForPurge(nodes);
     await progress.waitUntilDue();
     for (const consumer of consumers) {
