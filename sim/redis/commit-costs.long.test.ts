@@ -2,8 +2,13 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Node } from '../../src/node/node.ts';
+import { encodeCursor } from '../../src/protocol/collection-chunks.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import type { ChunkPage } from '../../src/replication/scan/collection-parts.ts';
 import type { Value, Word } from './redis-client.ts';
 import { type Cost, CostScenario } from './test-cost-scenario.ts';
+import { membersFrom } from './test-page-scenario.ts';
 
 type Commands = readonly (readonly Word[])[];
 
@@ -157,6 +162,30 @@ test('a transaction may have thousands of keys', async () => {
     keys.map(() => 1),
   );
   equal(await six.send('n6', 'EXISTS', ...keys.slice(-100)), 100);
+});
+
+test('a collection that is being read in chunks keeps its earlier pages', async () => {
+  const members = membersFrom(0, 1_500, 800);
+  await six.send('n1', 'ZADD', 'frozen', ...members.flatMap((member) => [0, member]));
+  const { backup } = six.cluster.node('n1') as Node;
+  let cursor: Buffer | undefined = encodeCursor({
+    key: Buffer.from('frozen'),
+    token: 0,
+    unread: [],
+  });
+  let text = '';
+  while (cursor !== undefined) {
+    const { next, parts }: ChunkPage = await six.world.settle(
+      backup.chunk(DEFAULT_KEYSPACE.number, cursor),
+    );
+    text += parts.toString('latin1');
+    cursor = next;
+    await transact(six, [['ZPOPMIN', 'frozen', 10], ...spread.map((key) => ['INCR', key])]);
+  }
+  ok(
+    members.slice(0, 30).every((member) => text.includes(member)),
+    'the popped members are read',
+  );
 });
 
 test('a coordinator that has been paused for long does not commit a stale transaction', async () => {

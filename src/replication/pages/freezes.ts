@@ -5,8 +5,8 @@
 //
 // Freezes end with the term. The backup then begins that collection again.
 //
-// Only backups without a snapshot need freezes: a node or the command line is then of release
-// 0.1.0 or older.
+// The change feed reads collections in the same way. A backup needs freezes only without a
+// snapshot, when a node or the command line is of release 0.1.0.
 
 import type { Slot } from '../../base/ids.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';
@@ -30,6 +30,10 @@ export class Freezes {
 
   constructor(clock: Clock) {
     this.#clock = clock;
+  }
+
+  get isEmpty(): boolean {
+    return this.#byToken.size === 0;
   }
 
   /** Begins a freeze, or changes the time for which it lasts. */

@@ -2,8 +2,12 @@
 // the keys that they want to lock, so these keys share the batch's check. A run may be repeated, so
 // the requests are answered when the batch is logged (participation.ts).
 
-import type { LockRequest } from '../../../protocol/commit-messages.ts';
+import { findOpenRecords } from '../../../commit/open-records.ts';
+import { ItemReader } from '../../../protocol/batch-items.ts';
+import type { CommitRequest, LockRequest } from '../../../protocol/commit-messages.ts';
+import { TRANSACTION_BYTES_MAX } from '../../../protocol/execution.ts';
 import type { CommitCommand } from '../../../protocol/log-commands.ts';
+import { pageAt } from '../../../protocol/page-keys.ts';
 import type { BatchKeys } from '../execution/batch-keys.ts';
 import type { BatchRecord } from '../execution/batch-record.ts';
 import type { RunningBatch } from '../execution/transaction-execution.ts';
@@ -45,6 +49,34 @@ export class CommitRequests {
     this.others.push(proposal);
     this.entryBytes += this.#batch.leader.participation.entryBytesOf(request);
     this.needsConfirmation ||= request.kind === 'validate' || request.kind === 'inquire';
+    const writes = this.#keys.pages.freezes.isEmpty ? undefined : this.#writesOf(request);
+    if (writes !== undefined) this.#readFrozenPages(writes, readBytesMax);
+  }
+
+  /** Returns the writes that take effect with the request. */
+  #writesOf(request: CommitRequest): Buffer | undefined {
+    if (request.kind !== 'commit') return request.kind === 'decide' ? request.writes : undefined;
+    const open = findOpenRecords(this.#batch.leader.group.log.entries);
+    const found = open.find(({ record }) => record.id === request.id)?.record;
+    return found?.kind === 'intent' ? found.writes : undefined;
+  }
+
+  /** Reads the versions that a freeze must keep. A freeze ends if it would hold up the commit. */
+  #readFrozenPages(writes: Buffer, readBytesMax: number): void {
+    const { pages, writeSet } = this.#keys;
+    for (const reader = new ItemReader(writeSet.keyspace.number, writes); reader.next(); ) {
+      const key = reader.key.view();
+      const page = pageAt({ slot: reader.key.slot, key });
+      const freezeCount = page === undefined ? 0 : pages.freezes.of(page.slot, page.id).length;
+      if (page === undefined || freezeCount === 0) continue;
+      const record = pages.recordAt(page);
+      const isSlow = this.#batch.leader.slowReads.isPending(record.name);
+      const mayRead = !isSlow && writeSet.reads.bytes < readBytesMax;
+      if (record.state === 'unread' && mayRead) writeSet.reads.read(record, key);
+      if (record.state === 'loading') writeSet.isIncomplete = true;
+      this.entryBytes += freezeCount * record.itemBytes(record.readBytes);
+      if (this.entryBytes > TRANSACTION_BYTES_MAX) pages.freezes.end(page.slot, page.id);
+    }
   }
 
   #read({ keys }: LockRequest, readBytesMax: number): TakenLock['records'] | undefined {

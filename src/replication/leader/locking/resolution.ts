@@ -26,8 +26,8 @@ export function resolveWrites(keys: BatchKeys, writes: Buffer): Set<Slot> {
     if (page === undefined) {
       writeSet.put(keys.recordAt(at), withFinalPositions(writeSet, object), reader.value.length);
     } else {
-      // The batch has not read the page, so it cannot keep the frozen version.
-      pages.freezes.end(page.slot, page.id);
+      // Only a page that the batch has read can keep its frozen version.
+      if (pages.recordAt(page).state !== 'read') pages.freezes.end(page.slot, page.id);
       pages.write(page, bytesOfPage(object));
     }
   }
