@@ -3,6 +3,7 @@
 import { BATCH_MUTANTS } from './batch-mutants.ts';
 import { CAUSALITY_MUTANTS } from './causality-mutants.ts';
 import { COMMIT_MUTANTS } from './commit-mutants.ts';
+import { CONSUMER_MUTANTS } from './consumer-mutants.ts';
 import { EVICTION_MUTANTS } from './eviction-mutants.ts';
 import { FEED_MUTANTS } from './feed-mutants.ts';
 import { FIELD_MUTANTS } from './field-mutants.ts';
@@ -36,6 +37,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...FORWARD_MUTANTS,
   ...CAUSALITY_MUTANTS,
   ...COMMIT_MUTANTS,
+  ...CONSUMER_MUTANTS,
   ...EVICTION_MUTANTS,
   ...KEYSPACE_MUTANTS,
   ...LOCK_MUTANTS,
