@@ -30,7 +30,7 @@ const LargeCommand = Type.Object({
   waiting: integer('Commands that wait for the large commands of its replica group.'),
 });
 
-/** A node of release 13e39e46 reports none of the optional fields except `disk`. */
+/** An early build of 0.1.0 reports none of the optional fields except `disk`. */
 const NodeReport = Type.Object({
   release: text(),
   runtime: text('The version of Node.js.'),

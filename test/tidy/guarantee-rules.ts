@@ -9,7 +9,9 @@ import type { Document } from './document-rules.ts';
 import { type Finding, lineAt, type SourceFile } from './source-file.ts';
 
 const GUARANTEE = /(?<=\n\n)\*\*.+(?:\n.+)*/g;
-const SECTION = /^## .+(?:\n(?!## ).*)*/gm;
+/** The sections before this heading are examples, and need not state a guarantee. */
+const LIST_HEADING = '\n## The exact list\n';
+const SECTION = /^###? .+(?:\n(?!###? ).*)*/gm;
 const NAMED_TEST = /Test: `([^`]+)`, "([^"]+)"/g;
 const TITLE = /^\s*test\(\s*(['"`])((?:(?!\1).)+)\1/gm;
 const RUN_BY_CI = /(?<!\.release)\.test\.ts$/;
@@ -17,7 +19,9 @@ const RUN_BY_CI = /(?<!\.release)\.test\.ts$/;
 export function guaranteeFindings(page: Document, files: readonly SourceFile[]): Finding[] {
   const { path, text } = page;
   const finding = (index: number, rule: string) => ({ path, line: lineAt(text, index), rule });
+  const listStart = text.indexOf(LIST_HEADING) + 1;
   const emptySections = [...text.matchAll(SECTION)]
+    .filter(({ index }) => index > listStart)
     .filter(([section]) => section.match(GUARANTEE) === null)
     .map(({ index }) => finding(index, 'a section must state a guarantee, in bold'));
   const untested = [...text.matchAll(GUARANTEE)].flatMap(({ 0: guarantee, index }) =>

@@ -67,6 +67,7 @@ test('guarantees', () => {
     ['**A.** Test: `sim/a.release.test.ts`, "it holds".', 1],
     ['**A.**\n\n**B.** Test: `sim/a.test.ts`, "it holds".', 1],
     ['Nothing is lost.', 1],
+    ['An example.\n\n## The exact list\n\nText.\n\n### C\n\nNo guarantee.', 1],
   ] as const;
   for (const [section, count] of cases) {
     const page = { path: 'docs/a.md', text: `# A\n\n## B\n\n${section}\n` };

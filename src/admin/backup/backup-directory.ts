@@ -49,7 +49,7 @@ export interface Manifest {
   readonly files: readonly ManifestFile[];
   /**
    * Users, libraries and keyspace definitions. They and their checksum are absent in backups of
-   * release 967a4e78.
+   * an early build of 0.1.0.
    */
   readonly definitions?: SavedDefinitions;
   readonly definitionsSha256?: string;

@@ -1,10 +1,10 @@
 // Determines whether a backup belongs to the cluster that is being backed up. Only such backups are
 // deleted by `--keep` or used as the base of an incremental backup.
 //
-// The cluster UUID is decisive. Manifests of release 967a4e78, and of clusters without a UUID yet,
-// have only the cluster id, which all clusters with the same configuration share. Such a backup
-// belongs to the cluster if the cluster still has one of its objects byte for byte, because an
-// object records the node, incarnation and millisecond of its write.
+// The cluster UUID is decisive. Manifests of an early build of 0.1.0, and of clusters without a
+// UUID yet, have only the cluster id, which all clusters with the same configuration share. Such a
+// backup belongs to the cluster if the cluster still has one of its objects byte for byte, because
+// an object records the node, incarnation and millisecond of its write.
 
 import { KvorumError } from '../../base/errors.ts';
 import { readCopies } from '../../node/store.ts';
