@@ -7,6 +7,7 @@ import { CONSUMER_MUTANTS } from './consumer-mutants.ts';
 import { EVICTION_MUTANTS } from './eviction-mutants.ts';
 import { FEED_MUTANTS } from './feed-mutants.ts';
 import { FIELD_MUTANTS } from './field-mutants.ts';
+import { FOLLOW_MUTANTS } from './follow-mutants.ts';
 import { FORWARD_MUTANTS } from './forward-mutants.ts';
 import { KEYSPACE_MUTANTS } from './keyspace-mutants.ts';
 import { LOCK_MUTANTS } from './lock-mutants.ts';
@@ -34,6 +35,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...BATCH_MUTANTS,
   ...FEED_MUTANTS,
   ...FIELD_MUTANTS,
+  ...FOLLOW_MUTANTS,
   ...FORWARD_MUTANTS,
   ...CAUSALITY_MUTANTS,
   ...COMMIT_MUTANTS,

@@ -1,0 +1,42 @@
+// Bugs in following a live Redis.
+
+import type { Mutant } from './mutant.ts';
+
+export const FOLLOW_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a follower ignores its fence',
+    file: 'src/admin/follow/fenced-target.ts',
+    text: 'parseHash(fence).commit !== attempt.before',
+    becomes: 'false',
+  },
+  {
+    name: 'a follower overlooks an expiry that it has not postponed in time',
+    file: 'src/admin/follow/batch-writer.ts',
+    text: 'if (schedule.isOverdue)',
+    becomes: 'if (false)',
+  },
+  {
+    name: 'a follower lets the cluster expire keys',
+    file: 'src/admin/follow/expiry-schedule.ts',
+    text: 'return expiresAt + POSTPONEMENT_MS;',
+    becomes: 'return expiresAt;',
+  },
+  {
+    name: 'a new snapshot leaves deleted keys in the copy',
+    file: 'src/admin/follow/load-snapshot.ts',
+    text: 'await deleteSurplusKeys(copy);',
+    becomes: '',
+  },
+  {
+    name: 'a follower overwrites a keyspace after its cutover',
+    file: 'src/admin/follow/keyspace-claims.ts',
+    text: 'isMirror || fence.source === sourceName',
+    becomes: 'true',
+  },
+  {
+    name: 'a follower tears a transaction',
+    file: 'src/admin/follow/command-stream.ts',
+    text: "isInMulti = name === 'multi'",
+    becomes: 'isInMulti = false',
+  },
+];
