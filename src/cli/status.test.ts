@@ -42,7 +42,7 @@ test('a rebuilding node is marked, and a node that is down shows no load', () =>
   deepEqual(totalLines([...members, N1]), [], 'a total without a live node would be too low');
 });
 
-test('reads from disk and large commands are shown, also beside a node of 13e39e46', () => {
+test('reads from disk and large commands are shown, also beside an early build', () => {
   const earlier = { release: '0.1.0', keys: 5, dataBytes: 0 };
   const cache = { bytes: 1, diskReads: 1_234.4, hitPercent: 87.5 };
   const large = { name: 'SUNION', keyspace: 'default', slot: 7, runningMs: 3_900, waiting: 2 };

@@ -109,6 +109,6 @@ test('mutated commands and results decode or throw BAD_BYTES', () => {
   }
 });
 
-test('a command that a leader of release 0a0594dd has skipped counts as refused', () => {
+test('a command that a leader of release 0.1.0 has skipped counts as refused', () => {
   deepEqual(decodeResults(Buffer.from([1, 9])), [{ kind: 'refused' }]);
 });

@@ -133,7 +133,7 @@ export interface ForwardedCommand {
 }
 
 const COMMANDS = ['get', 'write', 'transaction', 'barrier', 'pages', 'commit'] as const;
-/** Release 0a0594dd sends the second `refused` for the commands behind a declined transaction. */
+/** Release 0.1.0 sends the second `refused` for the commands behind a declined transaction. */
 const RESULTS = [
   'found',
   'missing',
@@ -149,7 +149,7 @@ const RESULTS = [
   'waited',
   'large',
 ] as const;
-/** The flags of a command. Release 0a0594dd needs IS_ORDINARY before it replies `large`. */
+/** The flags of a command. Release 0.1.0 needs IS_ORDINARY before it replies `large`. */
 const HAS_HOME = 1;
 const IS_ORDINARY = 2;
 const IS_LARGE = 4;

@@ -50,7 +50,7 @@ test('a transaction is named after its only command, or else EXEC', () => {
   deepEqual(ENCODED.map(nameTransaction), ['EXEC', 'SET', 'HLEN', 'EXEC']);
 });
 
-test('the messages of release 0a0594dd are understood', () => {
+test('the messages of release 0.1.0 are understood', () => {
   deepEqual(
     messageOf(OLD_SINGLE),
     message({ args: [Buffer.from('hlen'), KEY], flags: FLAG.isResp3, seed: 7 }),

@@ -60,7 +60,7 @@ export const FLAG = {
   /** The transaction is expected to compute a key of another replica group. It is not encoded. */
   isAcrossGroups: 1 << 16,
 } as const;
-/** These flags exist only in the encoding. Release 0a0594dd rejects the last with BAD_BYTES. */
+/** These flags exist only in the encoding. Release 0.1.0 rejects the last with BAD_BYTES. */
 const IS_MULTI = 1;
 const IS_NO_LOOP = 1 << 6;
 const HAS_REPLIES = 1 << 13;

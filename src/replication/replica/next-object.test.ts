@@ -98,7 +98,7 @@ const DIGESTS = [
 ] as const;
 
 for (const [conflictRule, digest] of DIGESTS) {
-  test(`rule ${conflictRule}: writes and merges give the bytes of release 0a0594dd`, () => {
+  test(`rule ${conflictRule}: writes and merges give the bytes of release 0.1.0`, () => {
     const hash = createHash('sha1');
     for (let seed = 1; seed <= HISTORY_COUNT; seed++) {
       const history = new History({ ...DEFAULT_KEYSPACE, conflictRule }, seed);

@@ -48,7 +48,7 @@ test('the quantiles of the cluster weigh every request equally, not every node',
   ok(Number(pointsOf([slow])[0]?.readP50Ms) > 64);
 });
 
-test('cache lookups add up, and a node of release 13e39e46 adds no false figures', () => {
+test('cache lookups add up, and an early build adds no false figures', () => {
   const earlier = sampleAt(SAMPLE_MS);
   const cold = sampleAt(SAMPLE_MS, { cache: { hits: 0, misses: 100 }, storedKeys: 15 });
   const warm = sampleAt(2 * SAMPLE_MS, { cache: { hits: 300, misses: 0 } });
