@@ -63,7 +63,7 @@ async function costWithinGroup(s: CostScenario) {
   return costs.sort((a, b) => a.syncs + a.frames - b.syncs - b.frames)[0];
 }
 
-test('a transaction within one group costs the frames and syncs that it costs on three nodes', async () => {
+test('a transaction within one group costs as much as on three nodes', async () => {
   deepEqual(await costWithinGroup(six), await costWithinGroup(three));
   equal(countCommits(), 0);
 });
@@ -188,7 +188,7 @@ test('a collection that is being read in chunks keeps its earlier pages', async 
   );
 });
 
-test('a coordinator that has been paused for long does not commit a stale transaction', async () => {
+test('a coordinator does not commit a stale transaction after a long pause', async () => {
   const keys = spread.slice(0, 3).map((key) => `{${key}}stale`);
   await six.world.runFor(3_000);
   const reply = startTransaction(

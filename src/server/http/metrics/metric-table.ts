@@ -62,7 +62,7 @@ const LOG_ROWS = defineMetrics((_, node) => node, {
     (node) => node.log.acrossGroups.commits,
   ],
   'kvorum_cross_group_commands_total{outcome}': [
-    'Attempts of commands in such batches. After a conflict or a failure, a command is tried again.',
+    'Attempts of commands in such batches. A conflict or a failure leads to another attempt.',
     (node) => {
       const { committed, conflict, failure, unknown } = node.log.acrossGroups;
       return { committed, conflict, failure, unknown };
