@@ -233,7 +233,8 @@ test('a restore keeps a write that arrives after it has read the key', async (t)
   const site = await new BackupScenario(3).open();
   await site.put('k', 'saved');
   const saved = await site.backup();
-  await site.write('k', { kind: 'delete' });
+  await site.world.runUntil(() => site.cluster.isRebuilt(), 60_000);
+  await site.put('k', 'mistake');
   const { write } = RestoreBatches.prototype;
   const change = { kind: 'put', value: Buffer.from('client'), expiresAt: 0 } as const;
   async function writeLate(this: RestoreBatches, keys: readonly SavedKey[], before: number) {
