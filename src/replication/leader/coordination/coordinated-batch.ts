@@ -61,7 +61,11 @@ export class CoordinatedBatch implements KeyGuard {
   readonly isLarge: boolean;
   readonly provisional = {
     start: COORDINATED_START,
-    takeCollectionId: (slot: Slot) => this.#reads.groupOf(slot).takeCollectionId(),
+    takeCollectionId: (slot: Slot) => {
+      const group = this.#reads.groupOf(slot);
+      if (group.failure !== undefined) return this.#noteObstacle(this.#reads.obstacleOf(group));
+      return group.takeCollectionId();
+    },
   };
   readonly #dependencies: CoordinationDependencies;
   readonly #options: CoordinatedOptions;
@@ -105,10 +109,13 @@ export class CoordinatedBatch implements KeyGuard {
 
   claim(name: string): Obstacle | KvorumError | undefined {
     const { loss, obstacles } = this.#reads;
-    const obstacle = loss ?? (obstacles.size === 0 ? undefined : obstacles.get(name));
+    return this.#noteObstacle(loss ?? (obstacles.size === 0 ? undefined : obstacles.get(name)));
+  }
+
+  #noteObstacle(obstacle: RetryCause | KvorumError | undefined) {
     if (typeof obstacle !== 'string') return obstacle;
     this.#retryCause = obstacle;
-    return 'locked';
+    return 'locked' as const;
   }
 
   /** Resolves when each proposal has its result, or is back in its client queue. */

@@ -1,6 +1,7 @@
 // What a transaction across groups has in one replica group: its locks, and the ids for its new
 // collections.
 
+import { assert } from '../../../base/assert.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { Age } from '../../../commit/lock-table.ts';
 import type { CollectionId } from '../../../datatypes/envelope.ts';
@@ -46,6 +47,7 @@ export class LockedGroup {
 
   /** Returns undefined if the next request must fetch further ids. */
   takeCollectionId(): CollectionId | undefined {
+    assert(this.failure === undefined, 'no run waits for ids that cannot be fetched');
     return this.#collectionIds[this.#usedIdCount++];
   }
 

@@ -153,7 +153,7 @@ export class RemoteReads implements Reads {
       const { failure } = group;
       if (failure === undefined) this.loss ??= 'conflict';
       else if (group.reply !== undefined) this.loss ??= 'failure';
-      const obstacle = this.#obstacleOf(group);
+      const obstacle = this.obstacleOf(group);
       for (const record of records) this.#obstruct(record, obstacle);
       return;
     }
@@ -169,7 +169,8 @@ export class RemoteReads implements Reads {
     if (remaining.length > 0) group.wanted = remaining.concat(group.wanted);
   }
 
-  #obstacleOf({ failure, group }: LockedGroup): RetryCause | KvorumError {
+  /** Returns what stops the commands that need a group whose request has failed. */
+  obstacleOf({ failure, group }: LockedGroup): RetryCause | KvorumError {
     if (failure?.kind === 'failed') return failure.error;
     return failure?.kind === 'refused'
       ? unavailableGroupError(this.context.view, group.id)

@@ -60,8 +60,11 @@ export interface KeyGuard {
 export interface ProvisionalPositions {
   /** The position after which the writes are numbered. */
   readonly start: number;
-  /** Returns undefined if Reads.load() must fetch an id first. */
-  takeCollectionId(slot: Slot): CollectionId | undefined;
+  /**
+   * Returns undefined if Reads.load() must fetch an id first, and an obstacle or error if it
+   * cannot.
+   */
+  takeCollectionId(slot: Slot): CollectionId | Obstacle | KvorumError | undefined;
 }
 
 /** The highest id that a leader has given to a collection, also in runs that were not logged. */
@@ -207,8 +210,11 @@ export class WriteSet implements Author {
   claim(name: string): void {
     if (this.#state === 'resolving') return;
     const obstacle = this.#state === 'discarded' ? 'large' : this.#options.guard.claim(name);
-    if (obstacle === undefined) return;
-    throw typeof obstacle === 'string' ? this.#obstruct(obstacle) : (this.failure ??= obstacle);
+    if (obstacle !== undefined) throw this.#stopCommand(obstacle);
+  }
+
+  #stopCommand(obstacle: Obstacle | KvorumError): KvorumError {
+    return typeof obstacle === 'string' ? this.#obstruct(obstacle) : (this.failure ??= obstacle);
   }
 
   noteHalfSaved(id: CollectionId): void {
@@ -265,8 +271,10 @@ export class WriteSet implements Author {
     this.#hasCreatedCollection = true;
     if (guard.provisional !== undefined) {
       const id = guard.provisional.takeCollectionId(slot);
-      if (id === undefined) this.isIncomplete = true;
-      return id ?? this.nextDot().counter;
+      if (typeof id === 'number') return id;
+      if (id !== undefined) throw this.#stopCommand(id);
+      this.isIncomplete = true;
+      return this.nextDot().counter;
     }
     this.position = Math.max(this.position, ids.last);
     ids.last = this.nextDot().counter;
