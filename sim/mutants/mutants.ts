@@ -4,6 +4,7 @@ import { BATCH_MUTANTS } from './batch-mutants.ts';
 import { CAUSALITY_MUTANTS } from './causality-mutants.ts';
 import { COMMIT_MUTANTS } from './commit-mutants.ts';
 import { CONSUMER_MUTANTS } from './consumer-mutants.ts';
+import { COORDINATION_MUTANTS } from './coordination-mutants.ts';
 import { EVICTION_MUTANTS } from './eviction-mutants.ts';
 import { FEED_MUTANTS } from './feed-mutants.ts';
 import { FIELD_MUTANTS } from './field-mutants.ts';
@@ -40,6 +41,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CAUSALITY_MUTANTS,
   ...COMMIT_MUTANTS,
   ...CONSUMER_MUTANTS,
+  ...COORDINATION_MUTANTS,
   ...EVICTION_MUTANTS,
   ...KEYSPACE_MUTANTS,
   ...LOCK_MUTANTS,

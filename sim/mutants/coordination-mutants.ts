@@ -1,0 +1,86 @@
+// Mutants of the rules by which coordinators and leaders drive the core of atomic commit.
+
+import type { Mutant } from './mutant.ts';
+
+const LEADER = 'src/replication/leader';
+
+export const COORDINATION_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a lock returns the object from before its batch',
+    file: `${LEADER}/locking/participation.ts`,
+    text: 'record.written === undefined ? record.object! : record.toObject()',
+    becomes: 'record.object!',
+  },
+  {
+    name: 'a resolved write keeps its provisional positions',
+    file: `${LEADER}/locking/resolution.ts`,
+    text: 'withFinalPositions(writeSet, object)',
+    becomes: 'object',
+  },
+  {
+    name: 'two coordinators get the same ids for their collections',
+    file: `${LEADER}/execution/write-set.ts`,
+    text: 'if (count > 0) ids.last = last + count;',
+    becomes: '',
+  },
+  {
+    name: 'a coordinator renews its leases only once',
+    file: `${LEADER}/coordination/batch-commit.ts`,
+    text: 'this.#renewal = this.#dependencies.context.clock.after(RENEWAL_MS, this.#renew);',
+    becomes: '',
+  },
+  {
+    name: 'a coordinated command overtakes a command that waits for a lock',
+    file: `${LEADER}/coordination/coordinated-batch.ts`,
+    text: ' || proposal.queue.isBehindRefusal(proposal)',
+    becomes: '',
+  },
+  {
+    name: 'a coordinator takes a locked key for a missing key',
+    file: `${LEADER}/coordination/remote-reads.ts`,
+    text: 'this.obstacles.set(record.name, obstacle);',
+    becomes: '',
+  },
+  {
+    name: 'a resolution serves no blocked client',
+    file: `${LEADER}/execution/executor.ts`,
+    text: 'large.resumeWaiting(holder.names)',
+    becomes: 'large.resumeWaiting([])',
+  },
+  {
+    name: 'a coordinator finds a key that expired before it was locked',
+    file: `${LEADER}/coordination/coordinated-batch.ts`,
+    text: ' && reads.passedExpiryMs <= writeSet.nowMs',
+    becomes: '',
+  },
+  {
+    name: 'a decide without an answer counts as not executed',
+    file: `${LEADER}/coordination/commit-calls.ts`,
+    text: " && result.kind !== 'unknown'",
+    becomes: '',
+  },
+  {
+    name: 'a leader validates reads without confirming its term',
+    file: `${LEADER}/locking/commit-requests.ts`,
+    text: "request.kind === 'validate' || ",
+    becomes: '',
+  },
+  {
+    name: 'a leader recovers a decision that is not committed',
+    file: `${LEADER}/locking/record-recovery.ts`,
+    text: ', group.raft.committed)',
+    becomes: ')',
+  },
+  {
+    name: 'the lease of a dead coordinator never ends',
+    file: `${LEADER}/locking/participation.ts`,
+    text: 'this.#core.expire(id);',
+    becomes: '',
+  },
+  {
+    name: 'a coordinator waits for collection ids from a group that has failed',
+    file: `${LEADER}/coordination/coordinated-batch.ts`,
+    text: 'group.failure !== undefined',
+    becomes: 'false',
+  },
+];
