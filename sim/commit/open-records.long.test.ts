@@ -146,7 +146,9 @@ test('repair and purging go on beside an open intent', async () => {
   equal(await scenario.run(leader, 'DEL', deleted), 1);
   await scenario.revive(third);
   await world.runUntil(() => scenario.cluster.isRebuilt(), 20_000);
-  await world.runUntil(() => scenario.node(leader).metrics().purging.erased > 0, 20_000);
+  await world.runUntil(() => scenario.node(third).metrics().purging.erased > 0, 20_000);
+  // The erasure is counted before it is durable.
+  await world.runFor(200);
   deepEqual([...(await scenario.readDisk(third)).objects.keys()], [`0/${b}`]);
   await scenario.recover();
   await scenario.expectTransfers(1);
