@@ -50,7 +50,7 @@ test('each blocking command is woken by a key of another group', async () => {
   }
 });
 
-test('a consumer claims an entry that becomes idle, and learns that its stream is gone', async () => {
+test('a consumer claims an idle entry, and learns that its stream is gone', async () => {
   await s.pipeline('n1', 'XGROUP CREATE a g $ MKSTREAM', 'XGROUP CREATE b g $ MKSTREAM');
   await s.pipeline('n1', 'XADD b 1 f v', 'XREADGROUP GROUP g lazy STREAMS b >');
   const claiming = await blockAll(1, 'XREADGROUP GROUP g c BLOCK 0 CLAIM 900 STREAMS a b > >');
