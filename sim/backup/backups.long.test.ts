@@ -5,9 +5,10 @@ import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { PageScenario } from '../redis/test-page-scenario.ts';
+import { BackupChain, registerConsumer } from './backup-chain.ts';
 import { runBackups } from './backup-run.ts';
 import { BackupWorkload } from './backup-workload.ts';
-import { readSnapshot, restoreIntoNewCluster, type SavedParts } from './take-backup.ts';
+import { restoreIntoNewCluster, type SavedParts } from './take-backup.ts';
 
 for (const seed of seedsFrom(1, 1)) {
   test(`each backup is a state that the cluster has had, under faults, seed ${seed}`, async () => {
@@ -28,6 +29,8 @@ test('a backup keeps the order of all writes, although it reaches some nodes lat
 
 test('a backup is consistent while a node is down', async () => {
   const scenario = await PageScenario.begin(5);
+  // The first decision of a cluster needs all of its founders.
+  await scenario.world.settle(registerConsumer(scenario.cluster));
   await scenario.crash('n3');
   let left = 2;
   await checkBackups(scenario, { thinkMs: 5, hasMore: () => left-- > 0 });
@@ -62,15 +65,17 @@ async function checkBackups({ cluster, world }: PageScenario, { thinkMs, hasMore
   const workload = new BackupWorkload(cluster, { thinkMs, isConnected: true });
   const { snapshots } = cluster.node('n1') as Node;
   const backups: { begunMs: number; saved: SavedParts }[] = [];
+  const chain = new BackupChain();
   let isFinished = false;
   await world.settle(workload.prepare());
   const running = workload.run(() => isFinished);
   await world.runFor(100);
   while (await hasMore()) {
     const begunMs = world.nowMs;
+    await world.settle(registerConsumer(cluster));
     const taken = await world.settle(snapshots.take('default'));
-    const reading = readSnapshot(taken, (request) => request(cluster.node('n2') as Node));
-    backups.push({ begunMs, saved: await world.settle(reading) });
+    const reading = chain.extend(taken, (request) => request(cluster.node('n2') as Node));
+    backups.push({ begunMs, saved: (await world.settle(reading)).saved });
     await world.settle(snapshots.release(taken.id));
   }
   isFinished = true;
