@@ -57,8 +57,8 @@ const MS_PER_WORD = 0.2;
 const MS_PER_EARLIER_COMMAND = 30;
 /** The additional time for a listing, or for a @slow command, which may use whole collections. */
 const SLOW_COMMAND_MS = 30_000;
-/** These commands can make the largest value from a few bytes, and get the time to copy it. */
-const GROWING = new Set(['setrange', 'setbit', 'bitfield']);
+/** These commands can write the largest value with a few bytes, and get the time to copy it. */
+const GROWING = new Set(['append', 'setrange', 'setbit', 'bitfield']);
 const GROWING_MS = 8_000;
 const ALL_EVENTS = 'AnKEm';
 
