@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { START_GRACE_MS } from '../../src/node/feed/consumers.ts';
 import { RELEASE_DELAY_MS } from '../../src/node/feed/retention.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { withChangedMember } from '../../src/topology/steps.ts';
 import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { membersFrom } from '../redis/test-page-scenario.ts';
 import { COMPACTING_STORAGE, runFeed } from './feed-run.ts';
@@ -63,6 +64,47 @@ test('the copy begins again if the only replica returns to an earlier disk', asy
   directory.restore(earlier);
   await scenario.start('n1');
   await expectCopy('n1', { kept: 'old', gone: 'old' });
+  deepEqual(consumer.resets, ['start', 'data-loss']);
+});
+
+test('the copy begins again if a damaged table had the only record of a delete', async () => {
+  const { scenario, world, consumer, nodeOf, expectCopy, deleteAndPurge } = await beginFeed(1, {
+    storage: { ...COMPACTING_STORAGE, scrubPeriodMs: 2_000 },
+  });
+  await scenario.send('n1', 'DEL', 'kept');
+  await deleteAndPurge();
+  // A snapshot moves the memtable into a table.
+  const { snapshots } = nodeOf('n1');
+  const { id } = await world.settle(snapshots.take('default'));
+  await world.settle(snapshots.release(id));
+  await world.runFor(1_000);
+  const { directory } = world.node('n1');
+  const tables = directory.names().filter((name) => name.endsWith('.kvtable'));
+  for (const name of tables) directory.flipBit(name, 30);
+  await world.runUntil(() => !directory.names().some((name) => tables.includes(name)), 60_000);
+  await scenario.crash('n1');
+  await scenario.start('n1');
+  await expectCopy('n1', {});
+  deepEqual(consumer.resets, ['start', 'data-loss']);
+});
+
+test('the copy begins again if an only replica joins and is lost while nobody reads', async () => {
+  const { scenario, cluster, world, consumer, read, replace } = await beginFeed(3, ONE_REPLICA);
+  await scenario.sendAll(
+    'n1',
+    membersFrom(0, 20, 8).map((key) => ['SET', key, 1]),
+  );
+  await read('n1');
+  await replace('n3', 'n4');
+  await scenario.crash('n4');
+  const { id } = cluster.topology.members.at(-1)!;
+  const outcome = await world.settle(
+    cluster.change((known) => withChangedMember(known, id, { membership: 'lost' })),
+  );
+  equal(outcome?.kind, 'decided');
+  await world.runFor(10_000);
+  await read('n1');
+  equal(consumer.copy.size, await scenario.send('n1', 'DBSIZE'));
   deepEqual(consumer.resets, ['start', 'data-loss']);
 });
 

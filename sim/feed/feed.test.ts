@@ -146,6 +146,19 @@ test('a busy large collection is sent rarely, and its last state arrives', async
   equal(consumer.lines.filter((line) => 'items' in line && line.piece === 1).length, 2);
 });
 
+test('a consumer catches up although some large collection is always held back', async () => {
+  const { scenario, world, consumer, read } = await beginFeed(1);
+  await scenario.add('n1', 'large', membersFrom(0, 60, 600));
+  await scenario.add('n1', 'larger', membersFrom(0, 110, 600));
+  await read('n1');
+  for (let pages = 0, isCaughtUp = false; !isCaughtUp; pages++) {
+    ok(pages < 15, 'the consumer does not catch up');
+    for (const key of ['large', 'larger']) await scenario.add('n1', key, [`new${pages}`]);
+    isCaughtUp = await world.settle(consumer.readPage('n1'));
+  }
+  for (const key of ['large', 'larger']) ok(consumer.copy.get(key)?.join().includes('new0'));
+});
+
 test('a removed consumer gets an error on every node, even if its name is used again', async () => {
   const { cluster, world, nodeOf, read } = await beginFeed();
   const { consumers } = nodeOf('n1').feed;

@@ -88,6 +88,30 @@ export const FEED_MUTANTS: readonly Mutant[] = [
     becomes: 'false',
   },
   {
+    name: 'a damaged slot loses its removals unnoticed',
+    file: 'src/replication/repair/corruption-repair.ts',
+    text: 'slots.some(isHeld)',
+    becomes: 'false',
+  },
+  {
+    name: 'the feed ignores a lost member without a position',
+    file: 'src/node/feed/feed-step.ts',
+    text: '!lostMembers.includes(member)',
+    becomes: 'this.cursor.positions.has(member)',
+  },
+  {
+    name: 'busy collections keep a consumer from catching up',
+    file: 'src/node/feed/change-feed.ts',
+    text: '!cursor.awaitsCollections',
+    becomes: '!cursor.paced.some((each) => each.isPending)',
+  },
+  {
+    name: 'a member runs the overdue last step of a flush',
+    file: 'src/replication/tombstone-gc/flush-round.ts',
+    text: 'this.#context.clock.monotonicMs() > begun.overdueMs',
+    becomes: 'false',
+  },
+  {
     name: 'canary: the feed shows no deletes',
     file: 'src/node/feed/key-events.ts',
     text: 'values.length > 0 || hasDeletes',

@@ -8,7 +8,7 @@ import { mergeVectors } from '../../src/causality/version-vector.ts';
 import type { Change } from '../../src/node/store.ts';
 import type { AppendRequest } from '../../src/protocol/log-messages.ts';
 import type { Request } from '../../src/protocol/messages.ts';
-import { LATEST as keyspace } from '../cluster/cluster.ts';
+import { LATEST as keyspace, REQUEST_MS } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { KEY as key, loseRequests, requestsIn, startLedGroup } from '../cluster/led-group.ts';
 import { type Item, transact } from '../cluster/test-transactions.ts';
@@ -47,7 +47,8 @@ test('a leader that is elected before a late last step carries no value over a f
   equal(await read('n2'), '2');
 });
 
-test('a member that has made a direct write since a flush began does not confirm it', async () => {
+/** Leaves only n1 running. `send` passes it the steps of a flush in the name of n3. */
+async function startLoneMember() {
   const { world, cluster, node, whenDown } = await startLedGroup();
   for (const name of ['n2', 'n3']) cluster.crash(name);
   for (const name of ['n2', 'n3']) await whenDown('n1', name);
@@ -59,6 +60,29 @@ test('a member that has made a direct write since a flush began does not confirm
     await world.runUntil(() => coordinator.replies.length > 0);
     return coordinator.replies.pop();
   };
+  return { world, node, whenDown, send };
+}
+
+test('a member refuses an overdue last step, and drops nothing', async () => {
+  const { world, node, send } = await startLoneMember();
+  const at = { keyspace, key: Buffer.from('plain') };
+  const change = { kind: 'put', value: Buffer.from('1'), expiresAt: 0 } as const;
+  equal((await world.settle(node('n1').write({ ...at, change, w: 1 }))).kind, 'ok');
+  const flushAfter = async (delayMs: number) => {
+    const begun = await send({ kind: 'begin-flush', keyspace, token: 0 });
+    const fenced = await send({ kind: 'log-fence', keyspace, term: 0 });
+    ok(begun?.kind === 'position' && fenced?.kind === 'log-fenced');
+    await world.runFor(delayMs);
+    const watermark = mergeVectors([begun.last], contextUpTo(lastPositionOf(fenced.term)));
+    const reply = await send({ kind: 'flush', keyspace, token: begun.token, watermark });
+    return [reply?.kind, (await world.settle(node('n1').get({ ...at, r: 1 }))).kind];
+  };
+  deepEqual(await flushAfter(7 * REQUEST_MS), ['refused', 'found']);
+  deepEqual(await flushAfter(5 * REQUEST_MS), ['flushed', 'missing']);
+});
+
+test('a member that has made a direct write since a flush began does not confirm it', async () => {
+  const { world, node, whenDown, send } = await startLoneMember();
   const flushAround = async (change: Change) => {
     const begun = await send({ kind: 'begin-flush', keyspace, token: 0 });
     const fenced = await send({ kind: 'log-fence', keyspace, term: 0 });

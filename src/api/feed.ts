@@ -76,7 +76,7 @@ export interface DeletedLine extends AboutKey {
 /** The last line of every complete page. */
 export interface CursorLine {
   readonly cursor: string;
-  /** Whether a pass over the keyspace has ended, and no change is held back. */
+  /** Whether the copy is complete, and has all writes from before the previous such cursor. */
   readonly caughtUp: boolean;
 }
 

@@ -259,6 +259,8 @@ export class Node implements Store {
     });
     const flushes = new FlushMember(context);
     this.feed = new ChangeFeed(context, { map, merger: this.#merger, flushes, node: this });
+    this.#corruptionRepairer.retainsRemovals = ({ number }) =>
+      this.feed.retention.retainedSince(number) !== undefined;
     this.repairScheduler.comparison.beforeRebuilt = (rebuilt) => this.feed.copyRemovals(rebuilt);
     this.#snapshotMember = this.#createSnapshotMember(flushes);
     this.#cursors = new SavedCursors(context);

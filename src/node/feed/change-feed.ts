@@ -89,7 +89,7 @@ export class ChangeFeed {
       const cursor = yield* request.cursor === undefined
         ? this.#start(request)
         : this.#resume(request, parseCursor(request.cursor));
-      const isCaughtUp = cursor.pass === undefined && !cursor.paced.some((each) => each.isPending);
+      const isCaughtUp = cursor.pass === undefined && !cursor.awaitsCollections;
       yield { kind: 'cursor', cursor: formatCursor(cursor), isCaughtUp };
     } finally {
       this.#running.delete(request);
@@ -113,8 +113,10 @@ export class ChangeFeed {
       flushed: [],
       atMs: 0,
       positions: new Map(),
+      lostMembers: [],
       pass: undefined,
       paced: [],
+      awaitsCollections: false,
     });
     this.#acknowledge(cursor, cursor.atMs);
     return cursor;

@@ -1,6 +1,9 @@
 // The state of a collection is all of its elements, however few have changed. So after a large
 // collection was sent, it pauses for a time that is proportional to its size. A change during the
 // pause makes it _pending_, and it is read again when the pause ends. The cursor carries the list.
+//
+// Among several busy collections, some are always pending. So a consumer has caught up once it has
+// the collections that were pending at the end of one pass, which are _awaited_.
 
 /** A smaller collection costs no more than a few dozen strings, and does not pause. */
 const PACED_BYTES_MIN = 32 * 1024;
@@ -14,6 +17,7 @@ export interface PacedCollection {
   readonly sentMs: number;
   readonly pauseMs: number;
   readonly isPending: boolean;
+  readonly isAwaited: boolean;
 }
 
 export class CollectionPace {
@@ -54,7 +58,7 @@ export class CollectionPace {
     this.forget(key);
     if (pageBytes < PACED_BYTES_MIN || this.#bytes >= LIST_BYTES_MAX) return;
     const pauseMs = Math.ceil((1000 * pageBytes) / BYTES_PER_SECOND);
-    this.#add({ key, sentMs, pauseMs, isPending: false });
+    this.#add({ key, sentMs, pauseMs, isPending: false, isAwaited: false });
   }
 
   #add(paced: PacedCollection): void {

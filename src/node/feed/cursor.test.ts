@@ -17,6 +17,7 @@ const CURSOR: Cursor = {
   flushed: contextUpTo(2 ** 51),
   atMs: 2 ** 41,
   positions,
+  lostMembers: [1],
   pass: {
     beganMs: 2 ** 41,
     isCopy: true,
@@ -24,7 +25,8 @@ const CURSOR: Cursor = {
     next: { slot: 9 as Slot, after: key },
     slotsAhead: 4,
   },
-  paced: [{ key, sentMs: 2 ** 41, pauseMs: 300, isPending: true }],
+  paced: [{ key, sentMs: 2 ** 41, pauseMs: 300, isPending: true, isAwaited: true }],
+  awaitsCollections: true,
 };
 
 test('a cursor is parsed as it was formatted', () => {

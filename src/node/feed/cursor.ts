@@ -50,8 +50,12 @@ export interface Cursor {
   readonly atMs: number;
   /** A member without a position lists all its keys. */
   readonly positions: Positions;
+  /** The members whose loss the consumer's copy has survived, or has begun after. */
+  readonly lostMembers: readonly MemberIndex[];
   readonly pass: Pass | undefined;
   readonly paced: readonly PacedCollection[];
+  /** Whether a collection was still awaited at the end of the last complete pass. */
+  readonly awaitsCollections: boolean;
 }
 
 /** An unfinished pass. */
@@ -63,6 +67,12 @@ export interface Pass {
   readonly next: ScanPosition;
   /** The next listing covers this many slots after that of `next`. */
   readonly slotsAhead: number;
+}
+
+/** The members in the topology of a step. */
+export interface Membership {
+  readonly present: readonly MemberIndex[];
+  readonly lostMembers: readonly MemberIndex[];
 }
 
 const FORMAT = 1;
@@ -81,6 +91,7 @@ const CURSOR = record<Cursor>({
   flushed: WATERMARK,
   atMs: VARINT,
   positions: POSITIONS,
+  lostMembers: list(VARINT),
   pass: optional(
     record<Pass>({
       beganMs: VARINT,
@@ -91,8 +102,15 @@ const CURSOR = record<Cursor>({
     }),
   ),
   paced: list(
-    record<PacedCollection>({ key: BYTES, sentMs: VARINT, pauseMs: VARINT, isPending: FLAG }),
+    record<PacedCollection>({
+      key: BYTES,
+      sentMs: VARINT,
+      pauseMs: VARINT,
+      isPending: FLAG,
+      isAwaited: FLAG,
+    }),
   ),
+  awaitsCollections: FLAG,
 });
 
 export function formatCursor(cursor: Cursor): string {
@@ -123,11 +141,22 @@ export function parseCursor(text: string): Cursor {
 export function withFinishedPass(
   cursor: Cursor,
   pass: Pass,
-  isPresent: (member: MemberIndex) => boolean,
+  { present, lostMembers }: Membership,
 ): Cursor {
   const positions = [...cursor.positions, ...pass.positions].filter(([member]) =>
-    isPresent(member),
+    present.includes(member),
   );
   const atMs = Math.max(cursor.atMs + 1, pass.beganMs);
-  return { ...cursor, atMs, positions: new Map(positions), pass: undefined };
+  const paced = cursor.awaitsCollections
+    ? cursor.paced
+    : cursor.paced.map((each) => ({ ...each, isAwaited: each.isPending }));
+  return {
+    ...cursor,
+    atMs,
+    positions: new Map(positions),
+    lostMembers,
+    pass: undefined,
+    paced,
+    awaitsCollections: paced.some(({ isAwaited }) => isAwaited),
+  };
 }

@@ -14,7 +14,7 @@ import { findRecord } from '../../topology/keyspace-records.ts';
 import { type ChangedKey, type ChangeListing, listChanges, START } from './change-listing.ts';
 import { CollectionPace } from './collection-pace.ts';
 import { cursorExpired } from './consumers.ts';
-import { type Cursor, type Pass, withFinishedPass } from './cursor.ts';
+import { type Cursor, type Membership, type Pass, withFinishedPass } from './cursor.ts';
 import type { FeedContext } from './feed-context.ts';
 import { type KeyEvent, KeyEvents } from './key-events.ts';
 import { readMonotonically } from './monotonic-read.ts';
@@ -45,6 +45,8 @@ export class FeedStep {
   readonly #selection: Selection;
   readonly #beganMs: number;
   readonly #isSwapped: boolean;
+  /** The topology may change while the events are sent. Only the next step judges that change. */
+  readonly #membership: Membership;
 
   /** Throws NO_SUCH_KEYSPACE. */
   constructor(context: FeedContext, selection: Selection, cursor: Cursor) {
@@ -55,6 +57,11 @@ export class FeedStep {
     this.#selection = selection;
     this.#beganMs = Math.floor(context.view.wallMs());
     this.#isSwapped = keyspace !== cursor.keyspace || definedIn !== cursor.definedIn;
+    const { members, present } = context.map;
+    const lostMembers = members.flatMap(({ membership }, member) =>
+      membership === 'lost' ? [member] : [],
+    );
+    this.#membership = { present, lostMembers };
     this.cursor = { ...cursor, keyspace, definedIn };
   }
 
@@ -113,7 +120,15 @@ export class FeedStep {
 
   async #listFromScratch(count: number): Promise<ChangeListing> {
     const flushed = this.#isSwapped ? [] : this.cursor.flushed;
-    this.cursor = { ...this.cursor, flushed, positions: new Map(), pass: undefined, paced: [] };
+    this.cursor = {
+      ...this.cursor,
+      flushed,
+      positions: new Map(),
+      lostMembers: this.#membership.lostMembers,
+      pass: undefined,
+      paced: [],
+      awaitsCollections: false,
+    };
     const listing = await this.#list(count);
     const atMs = Math.max(this.cursor.atMs + 1, this.#beganMs, releasedMsOf(listing));
     this.cursor = { ...this.cursor, atMs, flushed: listing.flushed };
@@ -123,10 +138,11 @@ export class FeedStep {
   /** A delivered state was on a majority, so it survives the loss of fewer hosts. */
   #mayHaveLostData({ replies }: ChangeListing): boolean {
     const { map } = this.#participants.context;
-    const { keyspace, pass, positions } = this.cursor;
-    const lost = [...positions.keys(), ...(pass?.positions.keys() ?? [])].filter((member) => {
-      return replies.get(member)?.hasLostDisk || map.members[member]?.membership === 'lost';
-    });
+    const { keyspace, lostMembers } = this.cursor;
+    const lost = [
+      ...replies.keys().filter((member) => replies.get(member)?.hasLostDisk),
+      ...this.#membership.lostMembers.filter((member) => !lostMembers.includes(member)),
+    ];
     const hosts = new Set(lost.map((member) => map.members[member]?.host));
     return hosts.size >= majority(map.keyspace(keyspace).n);
   }
@@ -137,8 +153,7 @@ export class FeedStep {
   }
 
   #finishPass(pass: Pass): void {
-    const { present } = this.#participants.context.map;
-    this.cursor = withFinishedPass(this.cursor, pass, (member) => present.includes(member));
+    this.cursor = withFinishedPass(this.cursor, pass, this.#membership);
   }
 
   /** Yields the events of the keys. Returns the last key if the step is full before their end. */

@@ -50,6 +50,8 @@ const DROP_BATCH_SLOTS = 256;
 const NO_FILES: ReadonlySet<string> = new Set();
 
 export class CorruptionRepairer {
+  /** Whether a consumer of changes needs the removals of the keyspace. */
+  retainsRemovals: (keyspace: Keyspace) => boolean = () => false;
   /** Number of slots dropped in order to be rebuilt. */
   readonly counters = { slotsDropped: 0 };
   readonly #context: ReplicationContext;
@@ -105,6 +107,7 @@ export class CorruptionRepairer {
     if (this.#unneededSlots(keyspace, files).length > 0) {
       await actor.renewed();
       const unneeded = this.#unneededSlots(keyspace, files);
+      this.#recordLostRemovals(keyspace, unneeded);
       dropSlots(this.#context, this.#rounds, keyspace, unneeded);
       this.#recordDropped(keyspace, unneeded, files);
     }
@@ -112,6 +115,13 @@ export class CorruptionRepairer {
     const dropped = await this.#dropRestorable(keyspace, damaged, files);
     if (dropped > 0) log.info('damaged slots dropped', { keyspace: keyspace.name, dropped });
     return damaged.length === dropped;
+  }
+
+  /** An empty slot is not rebuilt, so its retained removals do not come back after its drop. */
+  #recordLostRemovals(keyspace: Keyspace, slots: readonly Slot[]): void {
+    const { rollback, view } = this.#context;
+    const isHeld = (slot: Slot) => view.holders(keyspace, slot).includes(view.self);
+    if (this.retainsRemovals(keyspace) && slots.some(isHeld)) rollback.invalidatePositions();
   }
 
   /** Returns the corrupt slots, except for slots already dropped since `files` became corrupt. */

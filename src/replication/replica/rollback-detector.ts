@@ -23,7 +23,7 @@
 // The records in slot 0 of keyspace 255:
 //
 //   key 0a                        value varint current run │ varint count │ state*, the end of each
-//                                       earlier run
+//                                       earlier run │ varint first valid position, unless it is 0
 //   key 0b │ varint node number   value state, the latest that this node has seen of that peer
 //   state   varint run │ varint sequence number of a write
 //
@@ -72,6 +72,8 @@ export class RollbackDetector {
   /** The write that recorded the current run; Infinity while it is not recorded. */
   #runSequence = Number.POSITIVE_INFINITY;
   #hasHistoryRecord = false;
+  /** The changes since an earlier sequence cannot be listed; see invalidatePositions(). */
+  #validFrom = 0;
   /** The highest run that a rollback has lost, until the rollback is recorded; otherwise 0. */
   #lostRun = 0;
   #isRecording = false;
@@ -94,6 +96,7 @@ export class RollbackDetector {
       this.#hasHistoryRecord = true;
       this.#run = v.varint();
       this.#history = readMany(v, readState);
+      this.#validFrom = v.left > 0 ? v.varint() : 0;
     } else if (kind === PEER) {
       const state = readState(v);
       this.#peers.set(k.varint(), { state, stored: state });
@@ -120,8 +123,21 @@ export class RollbackDetector {
    * known to continue that state. Its sequence numbers may then stand for other writes.
    */
   sequenceOf({ run, sequence }: DiskState): number | undefined {
+    if (sequence < this.#validFrom) return undefined;
     const end = run === this.#run ? this.state : this.#history.find((ended) => ended.run === run);
     return end !== undefined && sequence <= end.sequence ? sequence : undefined;
+  }
+
+  /**
+   * Makes sequenceOf() reject all states so far. Call it before removals are discarded that a
+   * consumer of changes may need. Throws the errors of Engine.write.
+   */
+  invalidatePositions(): void {
+    const { engine } = this.#context;
+    const validFrom = engine.lastSequence() + 1;
+    engine.write([this.#historyPut(!this.#hasHistoryRecord, validFrom)], 0, 'drop');
+    this.#hasHistoryRecord = true;
+    this.#validFrom = validFrom;
   }
 
   /** Whether a frame has shown what the member has seen of this node's disk. */
@@ -193,7 +209,7 @@ export class RollbackDetector {
     this.#hasHistoryRecord = true;
     for (const peer of this.#peers.values()) peer.stored = peer.state;
     const peers = [...this.#peers].map(([number, { state }]) => peerPut(number, state, true));
-    return [historyPut(this.#run, this.#history, true), ...peers];
+    return [this.#historyPut(true), ...peers];
   }
 
   #contains({ run, sequence }: DiskState): boolean {
@@ -238,10 +254,19 @@ export class RollbackDetector {
   }
 
   #recordRun(): void {
-    const put = historyPut(this.#run, this.#history, !this.#hasHistoryRecord);
+    const put = this.#historyPut(!this.#hasHistoryRecord);
     const sequence = this.#write([put], 'drop');
     this.#hasHistoryRecord ||= sequence !== undefined;
     this.#runSequence = sequence ?? Number.POSITIVE_INFINITY;
+  }
+
+  #historyPut(isFirst: boolean, validFrom = this.#validFrom): Put {
+    const value = new ByteWriter(64);
+    value.varint(this.#run);
+    value.varint(this.#history.length);
+    for (const state of this.#history) writeState(value, state);
+    if (validFrom > 0) value.varint(validFrom);
+    return putOf(Buffer.of(HISTORY), value, isFirst);
   }
 
   /** Returns the sequence of the write, or undefined if the engine rejects it. */
@@ -253,14 +278,6 @@ export class RollbackDetector {
       return undefined;
     }
   }
-}
-
-export function historyPut(run: number, history: readonly DiskState[], isFirst: boolean): Put {
-  const value = new ByteWriter(64);
-  value.varint(run);
-  value.varint(history.length);
-  for (const state of history) writeState(value, state);
-  return putOf(Buffer.of(HISTORY), value, isFirst);
 }
 
 export function peerPut(nodeNumber: number, state: DiskState, isFirst: boolean): Put {
