@@ -83,4 +83,10 @@ export const COORDINATION_MUTANTS: readonly Mutant[] = [
     text: 'group.failure !== undefined',
     becomes: 'false',
   },
+  {
+    name: 'a coordinator pops for a client that has left during its wait for a lock',
+    file: `${LEADER}/coordination/coordinated-batch.ts`,
+    text: 'proposal.isCancelled && this.#options.waitsForLocks',
+    becomes: 'false',
+  },
 ];

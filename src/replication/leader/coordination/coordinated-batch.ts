@@ -94,7 +94,10 @@ export class CoordinatedBatch implements KeyGuard {
     this.#reads = new RemoteReads(dependencies, {
       keyspace: view.keyspace(first.keyspace, (first.command as TransactionCommand).slot),
       age: { id, sinceMs },
-      waitsUntilMs: options.waitsForLocks ? oldestMs + LARGE_EXTRA_MS : 0,
+      mayWait: () =>
+        options.waitsForLocks &&
+        clock.monotonicMs() < oldestMs + LARGE_EXTRA_MS &&
+        !this.#proposals.some(({ isCancelled }) => isCancelled),
     });
     this.#commit = new BatchCommit(dependencies, id, this.#reads);
   }
@@ -194,8 +197,13 @@ export class CoordinatedBatch implements KeyGuard {
     const mustShrink = this.#runs > RUNS_MAX || this.#reads.bytes >= BATCH_READ_BYTES;
     const kept: Proposal[] = [];
     for (const proposal of this.#proposals) {
-      const isFull = writeSet.bytes >= BATCH_BYTES || (mustShrink && writeSet.isIncomplete);
-      if (isFull || proposal.queue.isBehindRefusal(proposal)) {
+      // The client of a blocked command may have left during the wait, and would lose its element.
+      const isCancelled = proposal.isCancelled && this.#options.waitsForLocks;
+      if (isCancelled || proposal.queue.isBehindRefusal(proposal)) {
+        proposal.refuse();
+        continue;
+      }
+      if (writeSet.bytes >= BATCH_BYTES || (mustShrink && writeSet.isIncomplete)) {
         this.#sendBack(proposal, LARGE_EXTRA_MS);
         continue;
       }

@@ -3,6 +3,7 @@
 // clients of one node have no conflicts with each other.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { RUNNING_MAX } from '../locking/large-transactions.ts';
 import type { Proposal } from '../routing/proposal.ts';
 import { CoordinatedBatch, type CoordinationDependencies } from './coordinated-batch.ts';
 
@@ -22,6 +23,9 @@ export class Coordination {
   readonly #waiting = new Map<KeyspaceNumber, Window[]>();
   /** The proposals that have found a key locked for long. They must not hold up the others. */
   readonly #locked = new WeakSet<Proposal>();
+  /** The large proposals that wait for their turn, because each may take much memory. */
+  readonly #waitingLarge: Proposal[] = [];
+  #runningLargeCount = 0;
   #batchCount = 0;
 
   /** `idPrefix` must differ for each node and each of its starts. */
@@ -32,10 +36,13 @@ export class Coordination {
 
   /** Takes over proposals of one client queue and one keyspace. */
   add(window: Window): void {
-    const { isLarge, keyspace } = window[0] as Proposal;
+    const first = window[0] as Proposal;
+    const { isLarge, keyspace } = first;
     const waiting = this.#waiting.get(keyspace);
-    if (isLarge) void this.#execute(window, true);
-    else if (waiting !== undefined) waiting.push(window);
+    if (isLarge) {
+      this.#waitingLarge.push(first);
+      if (this.#runningLargeCount < RUNNING_MAX) void this.#serveLarge();
+    } else if (waiting !== undefined) waiting.push(window);
     else {
       this.#waiting.set(keyspace, [window]);
       void this.#serve(keyspace);
@@ -62,6 +69,17 @@ export class Coordination {
       timer.cancel();
     }
     this.#waiting.delete(keyspace);
+  }
+
+  async #serveLarge(): Promise<void> {
+    const { clock } = this.#dependencies.context;
+    this.#runningLargeCount += 1;
+    while (this.#waitingLarge.length > 0) {
+      const proposal = this.#waitingLarge.shift() as Proposal;
+      if (proposal.deadlineMs <= clock.monotonicMs()) proposal.finish({ kind: 'late' });
+      else await this.#execute([proposal], true);
+    }
+    this.#runningLargeCount -= 1;
   }
 
   #execute(proposals: Window, waitsForLocks: boolean): Promise<void> {

@@ -22,6 +22,11 @@ export class LockedGroup {
   reply: LockReply | undefined;
   /** Set if no leader has answered a request for locks. */
   failure: ProposalResult | undefined;
+  /**
+   * A leader may load all requested keys from its disk, although its answer holds only the first
+   * few large values. So a request asks for at most twice as many keys as an answer has held.
+   */
+  requestKeysMax = Number.POSITIVE_INFINITY;
   readonly #calls: CommitCalls;
   readonly #age: Age;
   readonly #collectionIds: CollectionId[] = [];
@@ -65,6 +70,8 @@ export class LockedGroup {
     const reply = decodeWith(LOCK_REPLY, result.result);
     if (reply === undefined) return undefined;
     this.reply = reply;
+    const isPartial = reply.keys.length < keys.length;
+    this.requestKeysMax = Math.max(2 * reply.keys.length, isPartial ? 1 : this.requestKeysMax);
     for (let at = 0; at < collectionCount; at++)
       this.#collectionIds.push(reply.firstCollectionId + at);
     return reply;

@@ -43,8 +43,8 @@ export interface RemoteDependencies {
 interface RemoteOptions {
   readonly keyspace: Keyspace;
   readonly age: Age;
-  /** The monotonic time until which the transaction asks again for a key that is locked. */
-  readonly waitsUntilMs: number;
+  /** Returns whether the transaction asks again for a key that is locked. */
+  readonly mayWait: () => boolean;
 }
 
 export class RemoteReads implements Reads {
@@ -147,7 +147,7 @@ export class RemoteReads implements Reads {
   }
 
   async #request(group: LockedGroup): Promise<void> {
-    const records = group.wanted.splice(0, countForRequest(group.wanted));
+    const records = group.wanted.splice(0, countForRequest(group));
     const reply = await group.lock(records.map(({ at }) => at));
     if (reply === undefined) {
       const { failure } = group;
@@ -159,7 +159,7 @@ export class RemoteReads implements Reads {
     }
     this.#leaderNowMs = Math.max(this.#leaderNowMs, reply.nowMs);
     if (reply.coverage !== 'all' && this.coverage !== 'some') this.coverage = reply.coverage;
-    const mayWait = this.context.clock.monotonicMs() < this.#options.waitsUntilMs;
+    const mayWait = this.#options.mayWait();
     const remaining = records.filter((record, index) => {
       const locked = reply.keys[index];
       if (locked === undefined || (locked.obstacle === 'locked' && mayWait)) return true;
@@ -201,11 +201,11 @@ export class RemoteReads implements Reads {
   }
 }
 
-function countForRequest(records: readonly BatchRecord[]): number {
-  const countMax = Math.min(records.length, REQUEST_KEYS_MAX);
+function countForRequest({ requestKeysMax, wanted }: LockedGroup): number {
+  const countMax = Math.min(wanted.length, requestKeysMax, REQUEST_KEYS_MAX);
   let count = 0;
   for (let bytes = 0; count < countMax && bytes < REQUEST_BYTES; count++) {
-    bytes += records[count]!.keyLength;
+    bytes += wanted[count]!.keyLength;
   }
   return count;
 }

@@ -244,23 +244,34 @@ export class BatchRun {
     }
     const last = this.taken.pop();
     assert(last === proposal, 'only the running proposal leaves a batch');
-    if (obstacle === 'locked') large.waitForLocks(proposal);
+    if (obstacle === 'locked') this.#waitForLocks(proposal);
     // A refusal would cost a large proposal its additional time, so it waits in its own batch.
     else if (obstacle === 'slow' && !proposal.isLarge) proposal.refuse();
     else this.#startLarge(proposal);
   }
 
+  #waitForLocks(proposal: Proposal): void {
+    const { large } = this.#batch.leader;
+    const isStarving = large.noteLockedKey(proposal, this.writeSet.lockedName);
+    if (isStarving) this.#startWithLocks(proposal);
+    else large.waitForLocks(proposal);
+  }
+
   #startLarge(proposal: Proposal): void {
-    const { leader, runs } = this.#batch;
+    const { runs } = this.#batch;
     // A transaction that has announced its size has read nothing. Any other may have filled the
     // batch with its reads, so the earlier proposals run again in another batch.
     const mayHaveRead = runs > 1 || this.writeSet.reads.records.size > this.#recordCountBefore;
     if (mayHaveRead) this.#interrupt();
+    this.#startWithLocks(proposal);
+  }
+
+  #startWithLocks(proposal: Proposal): void {
     // The earlier proposals would starve if they met its locks, so it does not start before them.
     if (proposal.isLarge && this.executed.length > 0) {
       this.visitedCount -= 1;
       if (this.state === 'open') this.state = 'closed';
-    } else leader.large.start(proposal);
+    } else this.#batch.leader.large.start(proposal);
   }
 
   #interrupt(): void {

@@ -105,6 +105,8 @@ export class WriteSet implements Author {
   failure: KvorumError | undefined;
   /** Why the current command must run again later, in spite of its failure. */
   obstacle: Obstacle | undefined;
+  /** The name of the key or page that has caused the obstacle `locked`. */
+  lockedName = '';
   /** Takes the field expiries of the current command, if that command reports them itself. */
   onFieldExpiry: FieldExpiryListener | undefined;
   /** The writes of the current command. */
@@ -210,7 +212,9 @@ export class WriteSet implements Author {
   claim(name: string): void {
     if (this.#state === 'resolving') return;
     const obstacle = this.#state === 'discarded' ? 'large' : this.#options.guard.claim(name);
-    if (obstacle !== undefined) throw this.#stopCommand(obstacle);
+    if (obstacle === undefined) return;
+    if (this.obstacle === undefined) this.lockedName = name;
+    throw this.#stopCommand(obstacle);
   }
 
   #stopCommand(obstacle: Obstacle | KvorumError): KvorumError {

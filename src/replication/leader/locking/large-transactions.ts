@@ -16,7 +16,9 @@ import type { RunningTransaction } from '../log-counters.ts';
 import type { Proposal } from '../routing/proposal.ts';
 
 /** Each large transaction may take the memory of a command (datatypes/command-memory.ts). */
-const RUNNING_MAX = 4;
+export const RUNNING_MAX = 4;
+/** A waiting transaction takes locks itself once this many locks in a row have stopped it. */
+const LOCK_WAITS_MAX = 4;
 
 /** One attempt to execute a proposal with locks. */
 export interface LockingTransaction {
@@ -54,6 +56,8 @@ export class LargeTransactions {
   readonly #running = new Map<LockingTransaction, number>();
   readonly #ages = new WeakMap<Proposal, Age>();
   #ageCount = 0;
+  /** The key at which each proposal has stopped last, and how often that was another key. */
+  readonly #lockWaits = new WeakMap<Proposal, { readonly name: string; readonly count: number }>();
   /** Resolves at the next resumeWaiting(). */
   #resumed: PromiseWithResolvers<void> | undefined;
   #isClosed = false;
@@ -86,6 +90,18 @@ export class LargeTransactions {
 
   hasHolder(holder: LockHolder): boolean {
     return this.#running.keys().some((transaction) => transaction.holder === holder);
+  }
+
+  /**
+   * Records that a proposal has met a locked key, and returns whether it should start() instead of
+   * waiting. Without locks it needs all its keys to be free at once, which may never happen.
+   */
+  noteLockedKey(proposal: Proposal, name: string): boolean {
+    if (!proposal.isLarge || proposal.command.kind !== 'transaction') return false;
+    const last = this.#lockWaits.get(proposal);
+    const count = (last?.count ?? 0) + Number(name !== last?.name);
+    this.#lockWaits.set(proposal, { name, count });
+    return count >= LOCK_WAITS_MAX && this.#countActive() < RUNNING_MAX;
   }
 
   /** Takes over a proposal that needs a locked key. */

@@ -42,7 +42,7 @@ export class ClientQueue implements ProposalQueue {
   link: Link<ClientQueue> | undefined;
   /** The local executor that has all open proposals, if there is one. */
   executor: object | undefined;
-  /** Whether the last window has been committed across replica groups. */
+  /** Whether the last window is committed across replica groups. */
   isCoordinated = false;
   #first: Proposal | undefined;
   #last: Proposal | undefined;
@@ -134,6 +134,8 @@ export class ClientQueue implements ProposalQueue {
       }
       const isClosed = this.#closedAfter !== undefined && proposal.number > this.#closedAfter;
       if (!isClosed && proposal.deadlineMs > nowMs) return proposal;
+      // A coordinated window may wait for locks. If it is served, this proposal gets more time.
+      if (this.isCoordinated && !this.isIdle) break;
       proposal.finish(LATE);
     }
     return undefined;

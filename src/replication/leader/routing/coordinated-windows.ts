@@ -58,6 +58,7 @@ export class CoordinatedWindows {
   take(queue: ClientQueue, nowMs: number): Proposal[] {
     const window: Proposal[] = [];
     let bytes = 0;
+    queue.isCoordinated = true;
     for (let next = queue.peek(nowMs); next !== undefined; next = queue.peek(nowMs)) {
       const first = window[0];
       if (first !== undefined && (bytes >= WINDOW_BYTES || !mayFollow(first, next))) break;
@@ -67,7 +68,6 @@ export class CoordinatedWindows {
       window.push(next);
       if (next.command.kind === 'transaction') bytes += next.command.transaction.length;
     }
-    queue.isCoordinated = true;
     return window;
   }
 
