@@ -132,6 +132,17 @@ test('a transaction beyond the size limit is refused, and writes nothing', async
   deepEqual(await transact(six, commands.slice(0, 2)), [8_000_001, 8_000_001]);
 });
 
+test('a collection beyond that limit is renamed to another group', async () => {
+  const [from, to] = spread.map((key) => `{${key}}renamed`) as [string, string];
+  const elements = membersFrom(0, 24, 1_000_000);
+  for (const element of elements) await six.send('n1', 'RPUSH', from, element);
+  equal(await six.send('n2', 'RENAME', from, to), 'OK');
+  await six.world.runFor(5_000);
+  equal(await six.send('n3', 'EXISTS', from), 0);
+  for (const [at, element] of elements.entries())
+    ok((await six.send('n3', 'LINDEX', to, at)) === element);
+});
+
 test('a script follows a chain of computed keys, and creates collections with pages', async () => {
   const length = 40;
   await transact(

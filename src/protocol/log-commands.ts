@@ -55,6 +55,8 @@ export interface CommitCommand {
   readonly awaitsCopies: boolean;
   /** The time that `lock` adds to the lease. */
   readonly extraLeaseMs: number;
+  /** Pages of new collections, which `lock` logs at once if it gets all its keys. Usually empty. */
+  readonly newPages: Buffer;
 }
 
 /** Makes a transaction wait until its keys are written (replication/leader/blocking/waiters.ts). */
@@ -226,6 +228,7 @@ function writeCommitCommand(w: ByteWriter, command: CommitCommand): void {
   COMMIT_REQUEST.write(w, command.request);
   w.u8(Number(command.awaitsCopies));
   w.varint(command.extraLeaseMs);
+  w.bytes(command.newPages);
 }
 
 /** This bit needs the capability `two-phase-commit`. */
@@ -280,7 +283,14 @@ function readCommand(r: ByteReader): Command {
   const slot = readSlot(r);
   if (kind === 'commit') {
     const request = COMMIT_REQUEST.read(r);
-    return { kind, slot, request, awaitsCopies: r.u8() !== 0, extraLeaseMs: r.varint() };
+    return {
+      kind,
+      slot,
+      request,
+      awaitsCopies: r.u8() !== 0,
+      extraLeaseMs: r.varint(),
+      newPages: r.bytes(),
+    };
   }
   if (kind === 'pages') return { kind, slot, task: readTask(r) };
   if (kind === 'write') {

@@ -78,8 +78,8 @@ export class BatchPages {
   readonly #hotPages: LeaderPages;
   #recent: (PageRecord | undefined)[] | undefined;
   #stamp: PageStamp | undefined;
-  /** The collections that a large transaction has created. */
-  #newIds: Set<CollectionId> | undefined;
+  /** The collections that a large transaction has created. Ids are unique only in a slot. */
+  #newIds: Set<`${Slot}:${CollectionId}`> | undefined;
 
   constructor(writeSet: WriteSet, hotPages: LeaderPages, freezes: Freezes) {
     this.writeSet = writeSet;
@@ -120,7 +120,7 @@ export class BatchPages {
     if (record.written === undefined) {
       record.stamp = this.#stamp ??= this.#newStamp();
       record.seen = record.object?.context ?? writeSet.context.watermarks.watermarkOf(record);
-      record.isNew = this.#newIds?.has(at.id) === true;
+      record.isNew = this.#newIds?.has(`${at.slot}:${at.id}`) === true;
     }
     const size = value.length + PAGE_METADATA_BYTES + CONTEXT_ENTRY_BYTES_MAX * record.seen.length;
     if (size > TRANSACTION_BYTES_MAX) throw writeSet.fail(`writes an element of ${size} bytes`);
@@ -129,7 +129,7 @@ export class BatchPages {
 
   newCollectionId(slot: Slot): CollectionId {
     const id = this.writeSet.nextCollectionId(slot);
-    if (this.writeSet.isLarge) (this.#newIds ??= new Set()).add(id);
+    if (this.writeSet.isLarge) (this.#newIds ??= new Set()).add(`${slot}:${id}`);
     return id;
   }
 

@@ -15,11 +15,14 @@ import {
 } from '../../../commit/coordinator.ts';
 import type { Timer } from '../../../host/host.ts';
 import { LOCK_LEASE_MS, type TransactionId } from '../../../protocol/commit-messages.ts';
+import { TRANSACTION_BYTES_MAX } from '../../../protocol/execution.ts';
 import type { Receipt, WriteReceipt } from '../../../protocol/request.ts';
 import { transferMs } from '../../load/admission.ts';
 import type { WriteSet } from '../execution/write-set.ts';
+import { AHEAD_ENTRY_BYTES } from '../locking/large-entry.ts';
 import { runProcedure } from './commit-calls.ts';
 import type { LockedGroup } from './locked-group.ts';
+import { logPagesAhead } from './pages-ahead.ts';
 import type { RemoteDependencies, RemoteReads, RetryCause } from './remote-reads.ts';
 
 const RENEWAL_MS = LOCK_LEASE_MS / 4;
@@ -58,12 +61,19 @@ export class BatchCommit {
 
   /** Resolves as soon as the clients may learn the outcome. The groups learn it afterwards. */
   async commit(writeSet: WriteSet): Promise<'committed' | 'unknown' | RetryCause> {
-    const transaction = { id: this.#id, parts: this.#partsOf(writeSet) };
-    this.#transferMs = transferMs(writeSet.bytes + this.#reads.keyBytes);
+    const bytes = writeSet.bytes + this.#reads.keyBytes;
+    this.#transferMs = transferMs(Math.min(bytes, TRANSACTION_BYTES_MAX));
     // Later renewals would wait behind the writes.
     if (this.#transferMs > RENEWAL_MS) {
       for (const group of this.#reads.groups.values()) void group.renew(2 * this.#transferMs);
     }
+    const goesAhead = writeSet.newPageBytes > 0 && bytes > AHEAD_ENTRY_BYTES;
+    const cause = goesAhead ? await logPagesAhead(writeSet, this.#reads) : undefined;
+    if (cause !== undefined) {
+      this.abort();
+      return cause;
+    }
+    const transaction = { id: this.#id, parts: this.#partsOf(writeSet) };
     const outcome = await runProcedure(decide(transaction), this.#perform);
     this.#renewal.cancel();
     void runProcedure(finish(transaction, outcome), this.#perform).then(this.#finished.resolve);

@@ -14,6 +14,8 @@ import type { Group } from '../group.ts';
 import type { Groups } from '../groups.ts';
 import type { ProposalResult, RoutedRequest } from '../routing/proposal.ts';
 
+const NO_PAGES = Buffer.alloc(0);
+
 type Submit = (command: CommitCommand, request: RoutedRequest) => Promise<ProposalResult>;
 
 export interface CallOptions extends Partial<Omit<CommitCommand, 'kind' | 'request'>> {
@@ -40,10 +42,16 @@ export class CommitCalls {
   }
 
   send(group: Group, request: CommitCommand['request'], options: CallOptions) {
-    const { awaitsCopies = false, extraLeaseMs = 0, slot = 0 as Slot } = options;
-    const extraMs = (options.extraMs ?? 0) + transferMs(sizeOfCommitPart(request));
+    const {
+      awaitsCopies = false,
+      extraLeaseMs = 0,
+      newPages = NO_PAGES,
+      slot = 0 as Slot,
+    } = options;
+    const extraMs =
+      (options.extraMs ?? 0) + transferMs(sizeOfCommitPart(request) + newPages.length);
     return this.#submit(
-      { kind: 'commit', slot, request, awaitsCopies, extraLeaseMs },
+      { kind: 'commit', slot, request, awaitsCopies, extraLeaseMs, newPages },
       { keyspace: group.id.keyspace, group, extraMs },
     );
   }

@@ -229,7 +229,8 @@ export class CoordinatedBatch implements KeyGuard {
   /** Returns whether the proposal stays in the batch. */
   #finish(writeSet: WriteSet, proposal: Proposal, outcome: Result): boolean {
     let result = outcome;
-    if (writeSet.hasWritten && writeSet.bytes + this.#reads.keyBytes > TRANSACTION_BYTES_MAX) {
+    const entryBytes = writeSet.bytes - writeSet.newPageBytes + this.#reads.keyBytes;
+    if (writeSet.hasWritten && entryBytes > TRANSACTION_BYTES_MAX) {
       const what = `writes more than ${TRANSACTION_BYTES_MAX} bytes across replica groups`;
       result = failureOf(writeSet.fail(what));
     }

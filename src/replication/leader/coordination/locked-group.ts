@@ -57,12 +57,12 @@ export class LockedGroup {
   }
 
   /** Resolves with undefined if the earlier locks are lost, or if `failure` is set. */
-  async lock(keys: readonly SlotKey[]): Promise<LockReply | undefined> {
+  async lock(keys: readonly SlotKey[], newPages?: Buffer): Promise<LockReply | undefined> {
     if (this.failure !== undefined) return undefined;
     // A large transaction repeats only the command that has missed an id, and so takes the next id.
     const lacksIds = this.#usedIdCount > this.#collectionIds.length;
     const collectionCount = lacksIds ? 2 * this.#usedIdCount : 0;
-    const result = await this.#send(keys, collectionCount, {});
+    const result = await this.#send(keys, collectionCount, newPages ? { newPages } : {});
     if (result.kind !== 'executed') {
       this.failure = result;
       return undefined;

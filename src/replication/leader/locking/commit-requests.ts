@@ -39,8 +39,9 @@ export class CommitRequests {
   }
 
   /** Sets the obstacle of the write set if a read is slow. Throws VALUE_TOO_LARGE. */
-  take(proposal: Proposal, { request }: CommitCommand, readBytesMax: number): void {
+  take(proposal: Proposal, { newPages, request }: CommitCommand, readBytesMax: number): void {
     if (request.kind === 'lock') {
+      this.entryBytes += newPages.length;
       const records = this.#read(request, readBytesMax);
       if (records === undefined) this.#keys.writeSet.obstacle = 'slow';
       else this.locks.push({ proposal, request, records });

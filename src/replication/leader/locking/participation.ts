@@ -110,8 +110,11 @@ export class Participation implements OpenTransactions {
   answer(batch: Batch, { locks, others }: CommitRequests): CommitRecord[] | undefined {
     const records: CommitRecord[] = [];
     let needsEntry = false;
-    for (const proposal of others)
-      needsEntry = this.#answer(batch, proposal, records) || needsEntry;
+    for (const proposal of others) {
+      // A write stall would reject the entry, and thereby end the term.
+      if (this.#leader.context.engine.isStalled) withdraw(batch, proposal).refuse();
+      else needsEntry = this.#answer(batch, proposal, records) || needsEntry;
+    }
     locks.sort((a, b) => (isOlder(a.request, b.request) ? -1 : 1));
     for (const lock of locks) this.#answerLock(batch, lock);
     this.#reviewSoon();
@@ -194,13 +197,12 @@ export class Participation implements OpenTransactions {
         (each) => each && !this.#recovery.unreachableHomeOf(each.id),
       );
       if (holder !== undefined && this.#mayWait(proposal)) {
-        batch.run.executed.splice(batch.run.executed.indexOf(proposal), 1);
-        this.#waiting.set(proposal, holder);
+        this.#waiting.set(withdraw(batch, proposal), holder);
         return;
       }
       lease.keyBytes += sizeOfCommitPart(request);
       const { reads, run } = batch;
-      const { slot } = proposal.command as CommitCommand;
+      const { newPages, slot } = proposal.command as CommitCommand;
       let index = 0;
       reply = {
         grant: locked.grant,
@@ -213,6 +215,8 @@ export class Participation implements OpenTransactions {
           this.#describe(batch, record, record && locked.obstacles[index++]),
         ),
       };
+      const hasAllKeys = keys.length === request.keys.length && !locked.obstacles.some(Boolean);
+      if (newPages.length > 0 && hasAllKeys) resolveWrites(run.keys, newPages);
     }
     const result = encodeWith(LOCK_REPLY, reply);
     proposal.result = { kind: 'executed', result, receipt: undefined, isDeclined: false };
@@ -270,4 +274,10 @@ export class Participation implements OpenTransactions {
     const openCount = this.#leases.size + this.#waiting.size + this.#core.listOpenRecords().length;
     if (openCount > 0) this.#reviewSoon();
   }
+}
+
+/** Takes a request out of its batch without an answer, and returns it. */
+function withdraw({ run: { executed } }: Batch, proposal: Proposal): Proposal {
+  executed.splice(executed.indexOf(proposal), 1);
+  return proposal;
 }
