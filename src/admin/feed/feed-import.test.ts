@@ -100,6 +100,7 @@ test(
 test('a Redis that an import still follows is not emptied', NEEDS, async (t) => {
   const { apply, run, address } = await setUp(t);
   await run('SET kept a');
+  await rejects(apply([RESET, END], { awaitsCutover: true }, true), /has had no cutover/);
   const follower = await openSocket(address, { timeoutMs: 60_000 });
   follower.resume().write('CLIENT SETNAME kvorum-import\r\n');
   await until('it has a name', async () => /kvorum-import/.test(String(await run('CLIENT LIST'))));

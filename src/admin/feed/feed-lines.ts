@@ -18,6 +18,8 @@ export interface FeedHeader {
   readonly keyspace: string;
   /** The number of the keyspace; undefined if the user may not list keyspaces. */
   readonly database?: number | undefined;
+  /** Whether the keyspace is the copy of a followed server, before the cutover. */
+  readonly awaitsCutover?: boolean | undefined;
   readonly prefix?: string | undefined;
   readonly keysOnly?: boolean | undefined;
   /** Undefined if nobody saves the cursor. */

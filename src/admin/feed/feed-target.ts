@@ -3,6 +3,7 @@
 
 import { badOption, hasCode } from '../../base/errors.ts';
 import type { Word } from '../../client/executor.ts';
+import { FENCE_KEY } from '../follow/fenced-target.ts';
 import { retryIfIndeterminate } from '../transfer/entry-writer.ts';
 import type { ImportTarget } from '../transfer/import-target.ts';
 import type { FeedHeader } from './feed-lines.ts';
@@ -37,7 +38,7 @@ export class FeedTarget {
       const why = `the import would overwrite its own source, keyspace ${header.keyspace}`;
       throw badOption(why, 'Nothing was written. Give the address of the target with --url.');
     }
-    if (clusterUuid === undefined) await checkRedis(server);
+    if (clusterUuid === undefined) await checkRedis(server, header);
     await server.open(keyspace);
     return new FeedTarget(server, { keyspace, clusterUuid, prefix: header.prefix ?? '' });
   }
@@ -94,7 +95,7 @@ export class FeedTarget {
   }
 }
 
-async function checkRedis(server: ImportTarget): Promise<void> {
+async function checkRedis(server: ImportTarget, header: FeedHeader): Promise<void> {
   const info = String(await server.sendToAny({ words: ['INFO'], isRead: true }));
   if (/^# Kvorum/im.test(info)) {
     const why = 'the target does not tell its cluster UUID, so it may be the source';
@@ -108,6 +109,14 @@ async function checkRedis(server: ImportTarget): Promise<void> {
   if (replicas?.includes(' name=kvorum-import')) {
     const why = 'another kvorum import follows the target, and would send these writes back';
     throw badOption(why, 'Nothing was written. Finish that import with --cutover first.');
+  }
+  // A follower that has stopped is not among the replicas.
+  if (header.awaitsCutover) {
+    throw badOption(
+      `keyspace ${header.keyspace} has had no cutover, so the target may have newer data`,
+      'Nothing was written. Follow the source again, and finish with --cutover. If the source is ' +
+        `lost, delete the key ${FENCE_KEY}.`,
+    );
   }
 }
 

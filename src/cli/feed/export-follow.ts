@@ -8,6 +8,7 @@ import { readCursorFile } from '../../admin/feed/cursor-file.ts';
 import { exportFeed } from '../../admin/feed/feed-export.ts';
 import type { FeedHeader } from '../../admin/feed/feed-lines.ts';
 import { FeedOutput } from '../../admin/feed/feed-output.ts';
+import { FENCE_KEY } from '../../admin/follow/fenced-target.ts';
 import { listKeyspaces } from '../../admin/transfer/cluster-reader.ts';
 import { badOption, hasCode, KvorumError } from '../../base/errors.ts';
 import { checkFeedOptions, readFeed, removeConsumer } from '../../client/change-feed.ts';
@@ -88,6 +89,7 @@ export async function runFollowingExport(
     const header: FeedHeader = {
       consumer,
       ...(await describeSource(cluster, flags)),
+      awaitsCutover: await hasFence(cluster),
       prefix: flags.prefix,
       keysOnly: flags.keysOnly,
       savedBy: flags.cursor ? 'export' : flags.resumeFrom ? 'reader' : undefined,
@@ -163,4 +165,15 @@ async function describeSource(cluster: Cluster, flags: FollowFlags) {
     printNote(`warning: only keyspace 0 is followed. Run an export with --keyspace for: ${others}`);
   }
   return { cluster: String(uuid), keyspace: own?.name ?? keyspace, database: own?.number };
+}
+
+/** Returns undefined if the user may not read the fence of an import. */
+async function hasFence(cluster: Cluster): Promise<boolean | undefined> {
+  const request = { key: FENCE_KEY, words: ['EXISTS', FENCE_KEY], isRead: true };
+  try {
+    return (await cluster.send(request)) === 1;
+  } catch (error) {
+    if (hasCode(error, 'NOT_PERMITTED')) return undefined;
+    throw error;
+  }
 }
