@@ -39,4 +39,16 @@ export const FOLLOW_MUTANTS: readonly Mutant[] = [
     text: "isInMulti = name === 'multi'",
     becomes: 'isInMulti = false',
   },
+  {
+    name: 'a cutover takes the deletions of clients for expiries',
+    file: 'src/admin/follow/expiry-schedule.ts',
+    text: 'AND reviewAt IS NULL',
+    becomes: 'AND false',
+  },
+  {
+    name: 'the way back empties a source before its cutover',
+    file: 'src/admin/feed/feed-target.ts',
+    text: 'if (header.awaitsCutover)',
+    becomes: 'if (false)',
+  },
 ];

@@ -288,3 +288,80 @@ test(
     equal((await runImport(source.url, '--cutover', '--timeout', '2s')).code, 124);
   },
 );
+
+test('sentinels have TLS and a password of their own', requires('redis7'), async (t) => {
+  const { copy, follow, runImport } = await setUp(t);
+  const authority = new TestAuthority();
+  t.after(() => authority.remove());
+  const { cert, key } = authority.issue('source');
+  const files = [
+    '--tls-cert-file',
+    cert,
+    '--tls-key-file',
+    key,
+    '--tls-ca-cert-file',
+    authority.ca,
+  ];
+  const port = await freePorts(3);
+  const source = await startSource(t, 'redis7', '--tls-port', String(port), ...files);
+  await source.runAll(['SET k v', 'CONFIG SET requirepass secret']);
+  const path = join(source.directory, 'sentinel.conf');
+  const settings = [
+    'port 0',
+    `tls-port ${port + 1}`,
+    'bind 127.0.0.1',
+    'tls-replication yes',
+    'requirepass other',
+    `sentinel monitor Main_1 127.0.0.1 ${port} 1`,
+    'sentinel auth-pass Main_1 secret',
+  ];
+  await writeFile(path, settings.join('\n'));
+  const sentinel = spawn(toolPath('redis7'), [path, '--sentinel', ...files]);
+  t.after(() => sentinel.kill('SIGKILL'));
+  let log = '';
+  sentinel.stdout.on('data', (chunk) => {
+    log += chunk;
+  });
+  await until('the sentinel runs', () => log.includes('+monitor'));
+  const tls = ['--source-ca', authority.ca, '--source-cert', cert, '--source-key', key];
+  // The first sentinel is down.
+  const sentinels = [port + 2, port + 1].map((each) => {
+    return `--sentinel=rediss://:other@${addressOf(each)}`;
+  });
+  const args = ['rediss://:secret@Main_1', ...sentinels, ...tls];
+  const follower = await follow(...args);
+  equal((await runImport(...args, '--check')).code, 0);
+  await follower.cutOver();
+  await assertEqualData([source.connection], copy);
+});
+
+test('the way back does not empty the source before a cutover', requires('redis7'), async (t) => {
+  const { cluster, follow } = await setUp(t);
+  const source = await startSource(t, 'redis7');
+  await (await follow(source.url)).kill();
+  await source.run('SET', 'late', 1);
+  const { url } = cluster.nodes[0] as RunningNode;
+  const exported = await runKvorum(['export', '--follow', '--until-caught-up', '--url', url]);
+  const args = ['import', '--follow', '--mirror', '--url', source.url];
+  const { stderr } = await runKvorum(args, { stdin: exported.stdout });
+  equal(String(await source.run('KEYS', '*')), 'late');
+  match(stderr, /has had no cutover/);
+});
+
+test('a default expiry is refused with advice that works', requires('redis7'), async (t) => {
+  const { cluster, follow, runImport } = await setUp(t);
+  const { url } = cluster.nodes[0] as RunningNode;
+  const run = async (line: string) => {
+    const { code, stderr } = await runKvorum([...line.split(' '), '--url', url]);
+    equal(code, 0, stderr);
+  };
+  const source = await startSource(t, 'redis7');
+  await source.runAll(['MSET a 1 b 2', 'RPUSH list a']);
+  await run('keyspace create sessions --ttl 1h');
+  const args = [`${source.url}/0`, '--keyspace', 'sessions'];
+  const { stderr } = await runImport(...args, '--follow');
+  match(stderr, /has a default expiry/);
+  await run(String(/keyspace alter .* never/.exec(stderr)));
+  await (await follow(...args)).cutOver();
+  equal((await runImport(...args, '--check')).code, 0);
+});

@@ -124,7 +124,7 @@ export class BatchWriter {
     try {
       await this.#options.target.commit(keyspace, joinSets(commands));
     } catch (error) {
-      if (!hasCode(error, 'VALUE_TOO_LARGE')) throw error;
+      if (!hasCode(error, 'VALUE_TOO_LARGE') && !hasCode(error, 'KEY_TOO_LONG')) throw error;
       if (commands.length <= 1) {
         const what = `${describeCommand(commands[0] ?? [])} exceeds a limit (${error.message})`;
         throw new SnapshotNeeded(what, { cause: error });
@@ -158,7 +158,7 @@ export class BatchWriter {
       const reply = await this.#options.target.read(keyspace, words);
       return Number(Array.isArray(reply) ? reply[0] : reply);
     } catch (error) {
-      if (isWrongType(error)) return -1;
+      if (isWrongType(error) || hasCode(error, 'KEY_TOO_LONG')) return -1;
       throw error;
     }
   }

@@ -16,6 +16,8 @@ import { isOwnKey, readFence } from './fenced-target.ts';
 const PAGE_MAX = { keys: 256, bytes: 8 * 1024 * 1024 } as const;
 /** The pauses between reading a key from the source again and comparing it, for various lags. */
 const RECHECK_PAUSES_MS = [0, 30, 100, 500];
+/** After this many differences the pauses end, or a copy that is far behind would take hours. */
+const AWAITED_DIFFERENCES_MAX = 256;
 
 export interface CheckOptions {
   readonly content: SourceContent;
@@ -41,9 +43,12 @@ export async function checkImport(options: CheckOptions): Promise<{ isFollowed: 
   const isFollowed = fences.some(({ commit }) => commit !== undefined);
   const comparison = new Comparison(target, { isFollowed });
   const suspects: DifferingKey[] = [];
+  let reported = 0;
   const reportSuspects = async () => {
     const keys = suspects.splice(0);
-    const differing = isFollowed ? await recheck(comparison, keys, options) : keys;
+    const pausesMs = reported < AWAITED_DIFFERENCES_MAX ? RECHECK_PAUSES_MS : [0];
+    const differing = isFollowed ? await recheck(comparison, keys, { ...options, pausesMs }) : keys;
+    reported += differing.length;
     for (const { keyspace, key, difference } of differing) onDifference(keyspace, key, difference);
   };
   for (const pages of [listSourceKeys(options), listOtherKeys(sources, options)]) {
@@ -128,10 +133,10 @@ async function findDiffering(
 async function recheck(
   comparison: Comparison,
   suspects: readonly DifferingKey[],
-  { readAgain }: CheckOptions,
+  { readAgain, pausesMs }: CheckOptions & { readonly pausesMs: readonly number[] },
 ): Promise<readonly DifferingKey[]> {
   let differing = suspects;
-  for (const pauseMs of RECHECK_PAUSES_MS) {
+  for (const pauseMs of pausesMs) {
     if (readAgain === undefined || differing.length === 0) break;
     const content = new SourceContent();
     try {

@@ -98,15 +98,14 @@ export class ExpirySchedule {
     return expiresAt;
   }
 
-  /** Removes the row of an item. Returns whether it had a row. */
+  /** Removes the row of an item. Returns whether its expiry was near. */
   remove(item: ExpiringItem): boolean {
-    const sql = `DELETE FROM expiries WHERE ${BY_KEY} AND field = ${BYTES}`;
-    return this.#run(sql, ...this.#nameOf(item)) > 0;
+    return this.#delete(`${BY_KEY} AND field = ${BYTES}`, ...this.#nameOf(item));
   }
 
-  /** Removes the rows of a key and its fields. Returns whether there were any. */
+  /** Removes the rows of a key and its fields. Returns whether any expiry was near. */
   removeKey({ keyspace, key }: ExpiringItem): boolean {
-    return this.#run(`DELETE FROM expiries WHERE ${BY_KEY}`, this.#idOf(keyspace), key) > 0;
+    return this.#delete(BY_KEY, this.#idOf(keyspace), key);
   }
 
   /** Gives the rows of a key and its fields to another key as well. */
@@ -162,6 +161,13 @@ export class ExpirySchedule {
       key: Buffer.from(key as Uint8Array),
       field: field === NO_FIELD ? undefined : Buffer.from(field as Uint8Array),
     }));
+  }
+
+  /** Returns whether a deleted row was postponed. */
+  #delete(condition: string, ...parameters: SQLInputValue[]): boolean {
+    const sql = `DELETE FROM expiries WHERE ${condition}`;
+    this.#run(`${sql} AND reviewAt IS NULL`, ...parameters);
+    return this.#run(sql, ...parameters) > 0;
   }
 
   #nameOf({ keyspace, key, field }: ExpiringItem): SQLInputValue[] {

@@ -28,11 +28,16 @@ import { until } from '../../../test/support/until.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { ClusterRequest } from '../../client/cluster.ts';
 import { fetchJson } from '../http-request.ts';
+import { KEY_BYTES_MAX } from '../transfer/entry.ts';
+import { ImportPlan } from '../transfer/import-plan.ts';
 import { ImportTarget } from '../transfer/import-target.ts';
+import { type NamedKey, readLiveSource } from '../transfer/redis-source.ts';
+import { SourceContent } from '../transfer/source-content.ts';
 import { parseSourceUrl } from '../transfer/source-url.ts';
+import { checkImport } from './check-run.ts';
 import { requestCutover } from './cutover-request.ts';
 import { POSTPONEMENT_MS } from './expiry-schedule.ts';
-import { FencedTarget, readFence } from './fenced-target.ts';
+import { FENCE_KEY, FencedTarget, readFence } from './fenced-target.ts';
 import { follow } from './follower.ts';
 
 const timeoutMs = 60_000;
@@ -63,7 +68,7 @@ async function setUp(t: TestContext, tool: SourceTool = 'valkey9') {
   await copy.send('FLUSHALL');
   const source = await TestSource.start(tool, ...PROMPT_SOURCE, '--enable-debug-command', 'yes');
   const target = new FaultyTarget({ nodes: [node.address], login: undefined, timeoutMs });
-  const url = parseSourceUrl(source.url);
+  const url = parseSourceUrl(source.url.replace('//', '//default:any@'));
   const stopping = new AbortController();
   const notes: string[] = [];
   let ended = Promise.resolve();
@@ -75,7 +80,7 @@ async function setUp(t: TestContext, tool: SourceTool = 'valkey9') {
   const start = (expiryMarginMs = EXPIRY_MARGIN_MS) => {
     const following = Promise.withResolvers<void>();
     ended = follow(target, {
-      source: { url, sentinels: [], login: [], tls: undefined, timeoutMs },
+      source: { url, sentinels: [], login: url.login, tls: undefined, timeoutMs },
       home: '0',
       isMirror: false,
       expiryMarginMs,
@@ -86,9 +91,10 @@ async function setUp(t: TestContext, tool: SourceTool = 'valkey9') {
     });
     return Promise.race([following.promise, ended]);
   };
-  const cutOver = async () => {
+  const cutOver = async (beforeComparison?: () => Promise<unknown>) => {
     const options = { home: '0', sourceName: url.address, timeoutMs };
     await Promise.all([requestCutover(target, options), ended]);
+    await beforeComparison?.();
     await assertEqualData([source.connection], copy);
   };
   const applied = () => Promise.race([untilApplied(source.connection, copy), ended]);
@@ -165,6 +171,54 @@ test('a cutover needs stopped writers, and is final', VALKEY, async (t) => {
   await rejects(start(), /keyspace 0 has keys/);
 });
 
+test('a cutover tells the deletions of clients from expiries', VALKEY, async (t) => {
+  const { source, target, start, cutOver } = await setUp(t);
+  const fill = `for i = 1, 500 do redis.call('SET', 'session' .. i, 1, 'EX', 86400) end`;
+  await source.run('EVAL', fill, 0);
+  await start();
+  let count = 0;
+  target.beforeRequest = () => source.run('DEL', `session${++count}`);
+  await rejects(cutOver(), /clients are still writing/);
+  target.beforeRequest = () => undefined;
+  // Valkey replicates the expiry of a last field as HDEL and DEL.
+  const expire = `for i = 1, 20 do
+    redis.call('HSETEX', 'hash' .. i, 'PX', 40 * i, 'FIELDS', 1, 'f', 1)
+  end`;
+  await source.run('EVAL', expire, 0);
+  await cutOver(() => {
+    return until('the hashes have expired', async () => !(await source.run('EXISTS', 'hash20')));
+  });
+});
+
+test('a cutover is refused while no snapshot can be fetched', VALKEY, async (t) => {
+  const { source, copy, target, start, cutOver } = await setUp(t);
+  target.beforeRequest = () => source.run('CONFIG', 'SET', 'maxclients', 1);
+  void Promise.allSettled([start()]);
+  await until('the keyspace is claimed', async () => (await copy.send('EXISTS', FENCE_KEY)) === 1);
+  await rejects(cutOver(), /cannot be reached/);
+});
+
+test('the link waits for a source that has too many clients', VALKEY, async (t) => {
+  const { source, start, applied, ended } = await setUp(t);
+  await start();
+  await source.runAll(['CONFIG SET maxclients 1', 'CLIENT KILL TYPE replica']);
+  const rejected = until('the link is rejected', async () => {
+    return !/rejected_connections:0/.test(String(await source.run('INFO', 'stats')));
+  });
+  await Promise.race([rejected, ended()]);
+  await source.run('CONFIG', 'SET', 'maxclients', 100);
+  await applied();
+});
+
+test('a key that is too long matters only while the source has it', VALKEY, async (t) => {
+  const { source, start, cutOver, countSnapshots } = await setUp(t);
+  await start();
+  const key = 'k'.repeat(KEY_BYTES_MAX + 1);
+  await source.runAll([`SET ${key} 1 EX 300`, 'FLUSHDB', 'SET short 1']);
+  await cutOver();
+  equal(countSnapshots(), 2);
+});
+
 test('a new snapshot deletes keys and libraries, but never everything', VALKEY, async (t) => {
   const { source, copy, start, applied, ended } = await setUp(t);
   const missWrites = (...lines: string[]) => {
@@ -237,4 +291,41 @@ test('--check names each kind of difference', VALKEY, async (t) => {
     'keyspace 0: value has another value',
     'keyspace 4: surplus is only in the target',
   ]);
+});
+
+test('--check reads keys again that have changed since its scan', VALKEY, async (t) => {
+  const { source, copy, target, start, applied } = await setUp(t);
+  await source.runAll(['MSET changed 1 deleted 1 extended 1 wrong 1', 'RPUSH list a']);
+  await start();
+  let reads = 0;
+  const read = (into: SourceContent, keys?: readonly NamedKey[]) => {
+    reads += 1;
+    return readLiveSource(parseSourceUrl(source.url), into, { keys, tls: undefined, timeoutMs });
+  };
+  const content = new SourceContent();
+  t.after(() => content.keys.close());
+  await read(content);
+  await source.runAll(['INCR changed', 'DEL deleted', 'EXPIRE extended 300', 'RPUSH list b']);
+  await applied();
+  await copy.send('INCR', 'wrong');
+  const plan = await ImportPlan.make(content, target, { keyspace: undefined, compares: true });
+  const check = async () => {
+    const keys: string[] = [];
+    await checkImport({
+      content,
+      plan,
+      target,
+      coversAllDatabases: true,
+      readAgain: read,
+      onDifference: (_, key) => keys.push(String(key)),
+      onProgress: () => undefined,
+    });
+    return keys;
+  };
+  deepEqual(await check(), ['wrong']);
+
+  await copy.send('EVAL', "for i = 1, 2500 do redis.call('SET', i, i) end", 0);
+  reads = 0;
+  equal((await check()).length, 2_501);
+  ok(reads <= 8, `only the first page waits for the follower, but there were ${reads} reads`);
 });

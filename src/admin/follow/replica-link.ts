@@ -22,7 +22,7 @@ const ACKNOWLEDGEMENT = encodeCommand(['REPLCONF', 'ACK', 0]);
 const ACKNOWLEDGEMENT_INTERVAL_MS = 200;
 /** The default repl-timeout of Redis. An idle primary sends PING every ten seconds. */
 const SILENCE_MS_MAX = 60_000;
-const TRANSIENT_WORDS = new Set(['LOADING', 'NOMASTERLINK', 'MASTERDOWN', 'BUSY']);
+const TRANSIENT_REPLY = /^(LOADING|NOMASTERLINK|MASTERDOWN|BUSY|ERR max number of clients) /;
 /**
  * Valkey sends expiring fields only to a replica that names its version. Redis rejects the option.
  */
@@ -87,8 +87,8 @@ export class ReplicaLink implements PsyncReceiver {
     return arrivals[0] === undefined ? 0 : performance.now() - arrivals[0].atMs;
   }
 
-  onRefusal({ text, word }: ReplyError): never {
-    if (TRANSIENT_WORDS.has(word)) throw unreachable(this.address, text);
+  onRefusal({ text }: ReplyError): never {
+    if (TRANSIENT_REPLY.test(text)) throw unreachable(this.address, text);
     throw badOption(
       `${this.address} does not allow replication: ${text}`,
       'Allow its user PSYNC and REPLCONF. If a managed service forbids them, stop the writers ' +
@@ -135,7 +135,10 @@ export class ReplicaLink implements PsyncReceiver {
     const connection = await RespConnection.open(address, { tls, timeoutMs, signal });
     try {
       const loggedIn = login.length > 0 && (await connection.send('AUTH', ...login));
-      if (loggedIn instanceof ReplyError) throw refusal(address, loggedIn);
+      if (loggedIn instanceof ReplyError) {
+        const { text } = loggedIn;
+        throw TRANSIENT_REPLY.test(text) ? unreachable(address, text) : refusal(address, loggedIn);
+      }
       // By this name, the way back recognizes a server that is still followed. It is optional.
       await connection.send('CLIENT', 'SETNAME', 'kvorum-import');
       const configured = await connection.send('REPLCONF', 'capa', 'eof', 'capa', 'psync2');

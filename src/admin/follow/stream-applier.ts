@@ -38,6 +38,8 @@ export class StreamApplier {
   /** The translated commands of the current transaction, by keyspace. */
   readonly #translated = new Map<string, Words[]>();
   #appliedBytes = 0;
+  /** The key of the previous command, if that command has expired fields. */
+  #expiringHash: Buffer | undefined;
 
   constructor(shard: Shard, copy: Copy, onNote: (text: string) => void) {
     this.shard = shard;
@@ -118,16 +120,22 @@ export class StreamApplier {
     if (!isExpiry) this.clientWrites += 1;
   }
 
-  /** Removes what a command deletes from the schedule. Returns whether all of it had an expiry. */
+  /** Removes what a command deletes from the schedule. Returns whether it may be an expiry. */
   #unscheduleDeleted(keyspace: string, command: LoggedCommand): boolean {
     const { schedule } = this.#copy;
     const { name, words } = command;
+    const expiringHash = this.#expiringHash;
+    this.#expiringHash = undefined;
     if (name === 'hdel') {
       const remove = (field: Buffer) => schedule.remove({ keyspace, key: command.key, field });
-      return words.slice(2).map(remove).every(Boolean);
+      const isExpiry = words.slice(2).map(remove).every(Boolean);
+      if (isExpiry) this.#expiringHash = command.key;
+      return isExpiry;
     }
     if (!DELETIONS.has(name)) return false;
-    const remove = (key: Buffer) => schedule.removeKey({ keyspace, key });
+    // Valkey deletes a hash with a command of its own after the last field has expired.
+    const remove = (key: Buffer) =>
+      schedule.removeKey({ keyspace, key }) || expiringHash?.equals(key);
     return words.slice(1).map(remove).every(Boolean);
   }
 

@@ -110,13 +110,15 @@ export class Synchronization {
   }
 
   async #load(pauseMs: number): Promise<void> {
-    const { source, schedule, onNote } = this.#options;
+    const { source, schedule, target, home, onNote } = this.#options;
     const signal = this.#signal;
     schedule.clearDeadlines();
     await sleep(pauseMs, undefined, { signal }).catch(() => signal.throwIfAborted());
     let primaries = await this.#findPrimaries();
     while (primaries === undefined) {
       this.#report('reconnecting');
+      const request = await findRequest(target, home);
+      if (request !== undefined) await target.commit(home, answerCommands(request, NOT_CONNECTED));
       await sleep(FAILOVER_POLL_MS);
       signal.throwIfAborted();
       primaries = await this.#findPrimaries();
