@@ -16,7 +16,7 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'an unknown AWS profile selects the default endpoint',
     file: 'src/admin/s3/aws-profile.ts',
-    text: 'variable !== undefined && !isInConfig',
+    text: 'variable !== undefined && inConfigFile === undefined',
     becomes: 'false',
   },
   {

@@ -1,14 +1,14 @@
-// Loads the chosen profile from ~/.aws/config and ~/.aws/credentials through the AWS SDK.
+// Reads the chosen profile from ~/.aws/config and ~/.aws/credentials, like the AWS command line.
 //
-// The SDK takes an unknown profile or an unreadable file for an empty profile, and skips the lines
-// that it does not understand. Its defaults would then send a backup to AWS instead of the user's
-// own storage, so these mistakes are rejected here.
+// The AWS SDK takes an unknown profile, or an unreadable or UTF-16 file, for an empty profile, and
+// skips the lines that it does not understand. Its defaults would then send a backup to AWS instead
+// of the user's own storage. So it reads the files only for roles, SSO and programs.
 
-import { readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { loadSharedConfigFiles } from '@smithy/core/config';
 import { badOption, messageOf } from '../../base/errors.ts';
+import { readTextFile } from '../../config/text-file.ts';
 import { errnoOf } from '../../host/node-disk-file.ts';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
@@ -28,33 +28,33 @@ export interface AwsProfile {
   readonly missingConfigFile: string | undefined;
   /** Returns the `services` section that the profile refers to. Throws BAD_OPTION. */
   findServices(): Section;
+  /** Rejects with BAD_OPTION if the SDK would misread the profile or one of its source profiles. */
+  checkSdkAgrees(): Promise<void>;
 }
 
+type Sections = ReadonlyMap<string, Section>;
+
+const EMPTY: Section = new Map();
+
 /**
- * Rejects with BAD_OPTION if a file is damaged, or if a variable names a profile that does not
+ * Throws BAD_OPTION if a file is damaged, or if a variable names a profile that does not
  * exist. If the profile `isOptional`, a file that no variable asks for may be out of this user's
  * reach.
  */
-export async function loadAwsProfile(
-  env: Environment,
-  { isOptional = false } = {},
-): Promise<AwsProfile> {
+export function loadAwsProfile(env: Environment, { isOptional = false } = {}): AwsProfile {
   const variable = ['AWS_PROFILE', 'AWS_DEFAULT_PROFILE'].find((each) => env[each]);
   const name = (variable && env[variable]) ?? 'default';
   const configPath = expandPath(env.AWS_CONFIG_FILE || '~/.aws/config', env);
   const credentialsPath = expandPath(env.AWS_SHARED_CREDENTIALS_FILE || '~/.aws/credentials', env);
   const mayBeDenied = isOptional && variable === undefined;
-  const config = checkFile(configPath, mayBeDenied && !env.AWS_CONFIG_FILE);
-  const credentials = checkFile(credentialsPath, mayBeDenied && !env.AWS_SHARED_CREDENTIALS_FILE);
-  if (!/^[\w@+.%:/-]+$/.test(name)) {
-    const why = `the AWS SDK cannot read a profile with the name "${name}"`;
-    throw badOption(why, 'Use only letters, digits and _-@+.%:/ in the name.');
-  }
-  const isInConfig = config?.has(name === 'default' ? name : `profile ${name}`);
-  if (!isInConfig && config?.has(name)) {
-    throw badOption(`[${name}] in ${configPath} is not a profile`, `Write [profile ${name}].`);
-  }
-  if (variable !== undefined && !isInConfig && !credentials?.has(name)) {
+  const config = readSections(configPath, mayBeDenied && !env.AWS_CONFIG_FILE);
+  const credentials = readSections(
+    credentialsPath,
+    mayBeDenied && !env.AWS_SHARED_CREDENTIALS_FILE,
+  );
+  const inConfigFile = findProfile(config, name);
+  const inCredentialsFile = credentials?.get(name);
+  if (variable !== undefined && inConfigFile === undefined && inCredentialsFile === undefined) {
     throw badOption(
       `${variable} names the profile "${name}", which does not exist`,
       `Correct the name, or add [profile ${name}] to ${configPath} or [${name}] to ` +
@@ -66,21 +66,21 @@ export async function loadAwsProfile(
     configFilepath: configPath,
     ignoreCache: true,
   } as const;
-  const { configFile, credentialsFile } = await loadSharedConfigFiles(files);
-  const inConfigFile = toSection(configFile[name]);
-  const inCredentialsFile = toSection(credentialsFile[name]);
-  const settings = new Map([...inConfigFile, ...inCredentialsFile]);
+  const settingsOf = (profile: string): Section =>
+    new Map([...(findProfile(config, profile) ?? EMPTY), ...(credentials?.get(profile) ?? EMPTY)]);
+  const settings = settingsOf(name);
   return {
     name,
     files,
     settings,
-    inCredentialsFile,
-    inConfigFile,
+    inCredentialsFile: inCredentialsFile ?? EMPTY,
+    inConfigFile: inConfigFile ?? EMPTY,
+    checkSdkAgrees: () => checkSdkAgrees(files, name, settingsOf),
     missingConfigFile: env.AWS_CONFIG_FILE && config === undefined ? configPath : undefined,
     findServices() {
       const wanted = settings.get('services');
       if (wanted === undefined) return new Map();
-      const services = toSection(configFile[`services.${wanted}`]);
+      const services = config?.get(`services ${wanted}`) ?? EMPTY;
       if (services.size > 0 && !services.has('s3') && !services.has('endpoint_url'))
         return services;
       const fault =
@@ -93,11 +93,31 @@ export async function loadAwsProfile(
   };
 }
 
-function toSection(settings: object = {}): Section {
-  const section = new Map(Object.entries(settings));
-  const ignored = [...section.keys()].find((name) => name !== name.toLowerCase());
-  if (ignored === undefined) return section;
-  throw badOption(`the AWS profile has the setting ${ignored}`, 'Write its name in lower case.');
+/** The later of `[default]` and `[profile default]` counts. Other names may lack `profile` too. */
+function findProfile(config: Sections | undefined, name: string): Section | undefined {
+  const titles = name === 'default' ? [name, `profile ${name}`] : [`profile ${name}`];
+  return config?.get([...config.keys()].findLast((title) => titles.includes(title)) ?? name);
+}
+
+async function checkSdkAgrees(
+  files: AwsProfile['files'],
+  name: string,
+  settingsOf: (profile: string) => Section,
+): Promise<void> {
+  const { configFile, credentialsFile } = await loadSharedConfigFiles(files);
+  const profiles = new Set([name]);
+  for (const profile of profiles) {
+    const understood = { ...configFile[profile], ...credentialsFile[profile] };
+    for (const [setting, value] of settingsOf(profile)) {
+      if (setting === 'source_profile') profiles.add(value);
+      if (understood[setting] === value) continue;
+      throw badOption(
+        `the AWS SDK, which obtains the credentials, cannot read ${setting} of "${profile}"`,
+        'Save the files as UTF-8, and write "name = value" in one line, with the name in lower ' +
+          'case, below [profile NAME]. NAME may have letters, digits and _-@+.%:/.',
+      );
+    }
+  }
 }
 
 /** Expands `~` and variables, which no shell has done in a systemd unit or a container. */
@@ -117,49 +137,58 @@ function findHome(): string {
   }
 }
 
-/**
- * Returns the titles of the file's sections. Returns undefined if the file does not exist, or if
- * access `mayBeDenied` and is denied.
- */
-function checkFile(path: string, mayBeDenied: boolean): Set<string> | undefined {
+/** Returns undefined if the file does not exist, or if access `mayBeDenied` and is denied. */
+function readSections(path: string, mayBeDenied: boolean): Sections | undefined {
   try {
-    return checkSyntax(readFileSync(path, 'utf8'));
+    return parseSections(readTextFile(path));
   } catch (error) {
     const errno = errnoOf(error);
     if (errno === 'ENOENT' || errno === 'ENOTDIR') return undefined;
     if (mayBeDenied && (errno === 'EACCES' || errno === 'EPERM')) return undefined;
+    // The error for a wrong encoding quotes a line, which may contain the secret.
+    const why = errno === 'BAD_OPTION' ? 'it is not UTF-8 text' : messageOf(error);
     const fix = 'Correct the file, or set AWS_SHARED_CREDENTIALS_FILE or AWS_CONFIG_FILE.';
-    throw badOption(`cannot read ${path}: ${messageOf(error)}`, fix);
+    throw badOption(`cannot read ${path}: ${why}`, fix);
   }
 }
 
-/** Returns the titles of the sections. Throws a SyntaxError, which quotes no secret. */
-export function checkSyntax(text: string): Set<string> {
-  const titles = new Set<string>();
-  const names = new Set<string>();
+/** Parses an INI file. Throws a SyntaxError, which quotes no line because of the secrets. */
+export function parseSections(text: string): Sections {
+  const sections = new Map<string, Map<string, string>>();
+  let section: Map<string, string> | undefined;
+  /** The last setting that is not part of another setting. */
+  let outer: { name: string; value: string; indent: number } | undefined;
   for (const [index, line] of text.split('\n').entries()) {
     const fault = (what: string) => new SyntaxError(`line ${index + 1} ${what}`);
-    if (line.includes('\0')) throw fault('is not UTF-8 text');
     const content = line.replace(/(^|\s)[#;].*/s, '').trim();
     if (content === '') continue;
-    const [, header] = /^\[(\S+(?: \S+)*)\]$/.exec(content) ?? [];
+    const [, header] = /^\[([^\]]+)\]/.exec(content) ?? [];
     if (header !== undefined) {
-      const title = header.replaceAll(/["']/g, '').replace(/^profile default$/, 'default');
-      if (title === 'DEFAULT') throw fault('is [DEFAULT], whose settings no profile inherits');
-      if (titles.has(title)) throw fault('repeats a section');
-      titles.add(title);
-      names.clear();
+      const title = header.trim().replace(/^(profile|services)\s+(["']?)(.*)\2$/, '$1 $3');
+      if (sections.has(title)) throw fault('repeats a section');
+      section = new Map();
+      sections.set(title, section);
+      outer = undefined;
       continue;
     }
-    if (titles.size === 0) throw fault('comes before the first [section]');
-    const [, name, value] = /^([\w.-]+)\s*=(.*)/s.exec(content) ?? [];
-    if (name === undefined) throw fault('is neither "[section]" nor "name = value"');
-    if (/^\s/.test(line)) {
-      if (value === '') throw fault('is indented and has no value');
-      continue;
+    if (section === undefined) throw fault('comes before the first [section]');
+    const indent = line.search(/\S/);
+    const parent = outer !== undefined && indent > outer.indent ? outer : undefined;
+    const [, key, value = ''] = /^([\w.-]+)\s*[=:]\s*(.*)/s.exec(content) ?? [];
+    if (key === undefined) {
+      // A long value, such as that of credential_process, may continue on indented lines.
+      if (parent?.name === 'credential_process')
+        section.set(parent.name, `${section.get(parent.name)}\n${content}`);
+      if (parent?.value) continue;
+      throw fault('is neither "[section]" nor "name = value"');
     }
-    if (names.has(name)) throw fault('repeats a setting');
-    names.add(name);
+    const isNested = parent?.value === '';
+    const name = `${isNested ? `${parent.name}.` : ''}${key.toLowerCase()}`;
+    if (section.has(name)) throw fault('repeats a setting');
+    if (value !== '') section.set(name, value);
+    if (!isNested) outer = { name, value, indent };
   }
-  return titles;
+  // All sections inherit the settings of [DEFAULT], which is not the profile [default].
+  const inherited = sections.get('DEFAULT') ?? EMPTY;
+  return new Map([...sections].map(([title, own]) => [title, new Map([...inherited, ...own])]));
 }

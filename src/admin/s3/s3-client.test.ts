@@ -66,6 +66,13 @@ test('a wrong region is named, and a redirect is not followed', async (t) => {
   }
 });
 
+test('the region of other storage need not be a host name', async (t) => {
+  const client = await connect(t, { ...KEYS, AWS_REGION: 'home_lab' }, ({ headers }) => {
+    return headers.authorization?.includes('/home_lab/s3/') ? EMPTY : [403, ''];
+  });
+  deepEqual(await listAll(client), []);
+});
+
 test('an expired session token is replaced from the credentials file', async (t) => {
   const file = join(makeHome(t), 'credentials');
   const keys = '[default]\naws_access_key_id=a\naws_secret_access_key=b\naws_session_token=';

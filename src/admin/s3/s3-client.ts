@@ -140,7 +140,7 @@ export class S3Client {
 
   #createSdk(): SdkClient {
     const { endpoint, addressing, region } = this.settings;
-    return new SdkClient({
+    const sdk = new SdkClient({
       ...addressing,
       ...(endpoint && { endpoint: endpoint.href }),
       // The settings already include the configured endpoint.
@@ -149,6 +149,8 @@ export class S3Client {
       credentials: this.#source.createProvider(this.#handler),
       requestHandler: this.#handler,
       maxAttempts: 1,
+      // A profile's mode `auto` would ask the metadata service, for timeouts that are not used.
+      defaultsMode: 'legacy',
       // A wrong clock is reported, because backups are chosen by their time.
       disableClockSkewCorrection: true,
       // Many compatible servers and proxies lack these features. Uploads have Content-MD5 instead.
@@ -156,6 +158,9 @@ export class S3Client {
       responseChecksumValidation: 'WHEN_REQUIRED',
       expectContinueHeader: false,
     });
+    // Other storage may have a region such as `home_lab`, which the SDK's own provider rejects.
+    if (endpoint !== undefined) sdk.config.region = async () => region;
+    return sdk;
   }
 
   async #loadCredentials(): Promise<S3Credentials> {

@@ -43,22 +43,24 @@ export const CREDENTIALS_FIX =
 export async function selectCredentials(env: Environment): Promise<CredentialSource> {
   const fromVariables = readKeys((variable) => env[variable], 'the environment');
   if (fromVariables !== undefined) return fromVariables;
-  const { name, files, settings, inCredentialsFile, inConfigFile } = await loadAwsProfile(env);
+  const { name, files, settings, inCredentialsFile, inConfigFile, checkSdkAgrees } =
+    loadAwsProfile(env);
   const source = `the profile "${name}"`;
   const useSdk = (description: string, create: typeof fromIni): CredentialSource => ({
     name: description,
     createProvider: (requestHandler) =>
       create({ ...files, profile: name, clientConfig: { requestHandler } }),
   });
+  const useProfile = () => checkSdkAgrees().then(() => useSdk(source, fromIni));
   const readFile = (section: Section, overriding: readonly string[]) => {
     const setting = overriding.find((each) => settings.has(each));
     if (setting === undefined) return readKeys((key) => section.get(key.toLowerCase()), source);
-    if (!settings.has('aws_access_key_id')) return useSdk(source, fromIni);
+    if (!settings.has('aws_access_key_id')) return useProfile();
     // The SDK would take the keys, and the AWS command line the other identity.
     throw badOption(`${source} has both ${setting} and access keys`, 'Remove one of them.');
   };
   const hasRoleSource = settings.has('source_profile') !== settings.has('credential_source');
-  if (settings.has('role_arn') && hasRoleSource) return useSdk(source, fromIni);
+  if (settings.has('role_arn') && hasRoleSource) return useProfile();
   if (env.AWS_WEB_IDENTITY_TOKEN_FILE) return useSdk('AWS_WEB_IDENTITY_TOKEN_FILE', fromTokenFile);
   return (
     readFile(inCredentialsFile, BEFORE_CREDENTIALS_FILE) ??

@@ -9,7 +9,7 @@ import { type TestContext, test } from 'node:test';
 import { NodeHttpHandler } from '@smithy/node-http-handler';
 import fc from 'fast-check';
 import { mutants } from '../../../test/support/inputs/test-fuzz.ts';
-import { checkSyntax, type Environment } from './aws-profile.ts';
+import { type Environment, parseSections } from './aws-profile.ts';
 import { resolveS3Settings, type S3Flags, type S3Settings } from './s3-settings.ts';
 
 const KEYS = { AWS_ACCESS_KEY_ID: 'AKID', AWS_SECRET_ACCESS_KEY: 'SECRET\n' };
@@ -147,11 +147,11 @@ test('FIPS, dual-stack and acceleration choose among the endpoints of AWS', asyn
   await rejects(hostOf('', { AWS_USE_FIPS_ENDPOINT: '1' }), /AWS_USE_FIPS_ENDPOINT cannot be "1"/);
 });
 
-test('a file is understood, or rejected if the SDK would skip a part of it', async (t) => {
-  const { hostOf, resolve } = makeResolver(t);
+test('the files may have any usual encoding and spelling', async (t) => {
+  const { hostOf } = makeResolver(t);
   const windows = `\uFEFF${CONFIG.replaceAll('\n', '\r\n')}`;
-  const spellings = [windows, CONFIG.replace('[profile p]', '[profile "p"] # a comment')];
-  const skipped = [
+  const spellings = [
+    windows,
     CONFIG.replace('services = local', 'Services = local'),
     Buffer.from(windows, 'utf16le'),
     CONFIG.replaceAll(/^/gm, '\t'),
@@ -161,15 +161,24 @@ test('a file is understood, or rejected if the SDK would skip a part of it', asy
     CONFIG.replace('services = local', 'credential_process = get\n  --keys\n$&'),
     `[DEFAULT]\nservices = local\n${CONFIG.replace('services = local', '')}`,
   ];
-  for (const config of skipped) {
-    await rejects(resolve({ config, credentials: '[p]', env: { AWS_PROFILE: 'p' } }), {
-      code: 'BAD_OPTION',
-    });
-  }
   for (const config of spellings)
     equal(await hostOf(config, { AWS_PROFILE: 'p' }), 'services.test');
   for (const AWS_CONFIG_FILE of ['~/.aws/config', '$HOME/.aws/config']) {
     equal(await hostOf(CONFIG, { AWS_CONFIG_FILE }), 'default.test');
+  }
+});
+
+test('keys may have any spelling, but the SDK gets no profile that it would misread', async (t) => {
+  const { resolve } = makeResolver(t);
+  const credentials = '[my shop]\nAWS_ACCESS_KEY_ID: a\nAWS_SECRET_ACCESS_KEY: b';
+  equal((await keysOf(resolve({ credentials, env: { AWS_PROFILE: 'my shop' } }))).accessKeyId, 'a');
+  const misread = [
+    '[default]\ncredential_process = get\n  --other-account',
+    '[DEFAULT]\nsso_role_name = x\n[default]',
+    '[default]\nrole_arn = x\nsource_profile = my shop',
+  ];
+  for (const config of misread) {
+    await rejects((await resolve({ config, credentials })).selectCredentials(), /SDK.*cannot read/);
   }
 });
 
@@ -233,7 +242,7 @@ test('the parts of the credentials come from one file', async (t) => {
 test('any file is parsed, or rejected without quoting it', () => {
   const property = fc.property(mutants([Buffer.from(CONFIG)]), (bytes) => {
     try {
-      checkSyntax(Buffer.from(bytes).toString());
+      parseSections(Buffer.from(bytes).toString());
     } catch (error) {
       ok(error instanceof SyntaxError && /^line \d+ (repeats|comes|is)/.test(error.message));
     }

@@ -53,7 +53,7 @@ export async function resolveS3Settings(
   const { bucket, prefix } = parseLocation(location);
   // Without the endpoint, a file that cannot be read might name another destination than AWS.
   const hasEndpoint = flags.s3Endpoint || env.AWS_ENDPOINT_URL_S3 || env.AWS_ENDPOINT_URL;
-  const profile = await loadAwsProfile(env, {
+  const profile = loadAwsProfile(env, {
     isOptional: Boolean(hasEndpoint && env.AWS_ACCESS_KEY_ID),
   });
   const { settings } = profile;
