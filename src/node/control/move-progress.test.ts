@@ -1,9 +1,21 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { type Address, type ClusterId, type NodeId, SLOT_COUNT } from '../../base/ids.ts';
+import {
+  type Address,
+  type ClusterId,
+  type KeyspaceNumber,
+  type NodeId,
+  SLOT_COUNT,
+} from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
-import { nextMigrationStep, withJoinedMember, withPlannedMigration } from '../../topology/steps.ts';
+import { withChoice, withPlan } from '../../topology/partitions.ts';
+import {
+  computeWaveSize,
+  nextMigrationStep,
+  withJoinedMember,
+  withPlannedMigration,
+} from '../../topology/steps.ts';
 import {
   type AgreedTopology,
   type ClusterMember,
@@ -81,4 +93,24 @@ test('a node reports the remaining work, the rate and the ETA of a migration', (
   ok(done > 0.3 * half.slotsTotal && done < 0.7 * half.slotsTotal, `${done} slots`);
   equal(half.leftMs, Math.round((10_000 * half.slotsLeft) / done));
   ok(Math.abs(half.bytesPerSecond / ((done * 64 * 1024) / 10) - 1) < 0.3);
+});
+
+test('the waves of a gathering depend only on the size of the gathered keyspace', () => {
+  const tiny = { ...DEFAULT_KEYSPACE, name: 'tiny', number: 1 as KeyspaceNumber };
+  const keyspaces = [DEFAULT_KEYSPACE, tiny];
+  const members = [1, 2, 3, 4, 5, 6].map(member);
+  const spread = new PlacedTopology({ clusterId: CLUSTER, epoch: 1, members, keyspaces });
+  const engine = {
+    stats: () => ({ liveBytes: 4096 * MIB, memoryBytes: 0, valueLiveBytes: 0 }),
+    countOf: (keyspace: KeyspaceNumber) => (keyspace === tiny.number ? 1 : 1_000),
+    digests: () => ({}) as never,
+  };
+  const waves = keyspaces.map(({ number }) => {
+    const choice = { keyspace: number, partition: 'none', by: 'operator', atMs: 0 } as const;
+    const planned = withPlan(withChoice(spread, choice, keyspaces), keyspaces);
+    const map = { self: 0, topology: new PlacedTopology({ ...planned, keyspaces }) };
+    const { slotBytes } = new MoveProgress(map, { monotonicMs: () => 0 }, engine);
+    return SLOT_COUNT / computeWaveSize(slotBytes!);
+  });
+  deepEqual(waves, [16, 1]);
 });

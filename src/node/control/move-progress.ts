@@ -138,7 +138,14 @@ export class MoveProgress {
     const sizes = this.#slotSizes(topology);
     if (sizes.size === 0) return undefined;
     const inWaves = [...sizes].filter(([keyspace]) => !topology.movesAsOne(keyspace.number));
-    return inWaves.reduce((sum, [, bytes]) => sum + bytes, 0);
+    const total = inWaves.reduce((sum, [, bytes]) => sum + bytes, 0);
+    const { moving, owners } = topology.placement;
+    if (moving === undefined || !areSameOwners(owners, moving.owners)) return total;
+    // The plan only gathers, spreads or changes some keyspaces.
+    const moved = new Set(movesIn(topology).map(({ keyspace }) => keyspace));
+    return [...moved]
+      .filter(({ number }) => !topology.movesAsOne(number))
+      .reduce((sum, keyspace) => sum + (sizes.get(keyspace) ?? total), 0);
   }
 
   /**
