@@ -41,7 +41,32 @@ test('transactions of popular clients', async (t) => {
     return testContention(cluster);
   });
   await t.test('WATCH', () => testWatch(cluster));
+  await t.test('HTTP, with keys of all replica groups', () => testHttp(cluster));
 });
+
+async function testHttp(cluster: ShapedCluster): Promise<void> {
+  const keys = Array.from({ length: 20 }, (_, index) => `http:${index}`);
+  async function post<Body>(node: number, path: string, body: unknown): Promise<Body> {
+    const response = await fetch(`${cluster.endpoint(node).httpUrl}${path}`, {
+      method: 'POST',
+      headers: { authorization: 'Bearer any', 'content-type': 'application/json' },
+      body: JSON.stringify(body),
+    });
+    equal(response.status, 200);
+    return (await response.json()) as Body;
+  }
+  const increments = keys.map((key) => ['INCR', key]);
+  const transactions = [0, 1, 2, 0, 1, 2].map(async (node) => {
+    const replies = await post<{ result: number }[]>(node, '/redis/multi-exec', increments);
+    return [...new Set(replies.map(({ result }) => result))];
+  });
+  // Each transaction has found the same value in all keys.
+  deepEqual((await Promise.all(transactions)).sort(), [[1], [2], [3], [4], [5], [6]]);
+  const sum =
+    "local n = 0 for _, key in ipairs(KEYS) do n = n + redis.call('GETDEL', key) end return n";
+  deepEqual(await post(1, '/redis', ['EVAL', sum, keys.length, ...keys]), { result: 120 });
+  deepEqual(await post(2, '/redis', ['MSETNX', ...keys.flatMap((key) => [key, 0])]), { result: 1 });
+}
 
 function connect(url: string): Redis {
   const client = new Redis(url).on('error', () => undefined);
