@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { START_GRACE_MS } from '../../src/node/feed/consumers.ts';
 import { RELEASE_DELAY_MS } from '../../src/node/feed/retention.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { withChangedMember } from '../../src/topology/steps.ts';
+import { withChangedMember, withNextEpoch } from '../../src/topology/steps.ts';
 import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { membersFrom } from '../redis/test-page-scenario.ts';
 import { COMPACTING_STORAGE, runFeed } from './feed-run.ts';
@@ -106,6 +106,61 @@ test('the copy begins again if an only replica joins and is lost while nobody re
   await read('n1');
   equal(consumer.copy.size, await scenario.send('n1', 'DBSIZE'));
   deepEqual(consumer.resets, ['start', 'data-loss']);
+});
+
+for (const events of [
+  ['joins', 'is wiped'],
+  ['is wiped', 'leaves'],
+  ['joins', 'is wiped', 'leaves'],
+]) {
+  test(`the copy begins again if an only replica ${events.join(' and ')}`, async () => {
+    const { scenario, world, consumer, read, replace } = await beginFeed(3, ONE_REPLICA);
+    await scenario.sendAll(
+      'n1',
+      membersFrom(0, 20, 8).map((key) => ['SET', key, 1]),
+    );
+    await read('n1');
+    const name = events.includes('joins') ? 'n4' : 'n3';
+    if (events.includes('joins')) await replace('n3', name);
+    await scenario.crash(name);
+    world.node(name).wipeDisk();
+    await scenario.start(name);
+    await world.runFor(3_000);
+    if (events.includes('leaves')) await replace(name, 'n5');
+    await read('n1');
+    equal(consumer.copy.size, await scenario.send('n1', 'DBSIZE'));
+    deepEqual(await read('n1'), []);
+    deepEqual(consumer.resets, ['start', 'data-loss']);
+  });
+}
+
+test('backup locations displace the location that lags most, and no other consumer', async () => {
+  const { world, nodeOf } = await beginFeed(1);
+  const { consumers } = nodeOf('n1').feed;
+  const register = (name: string, database?: number) =>
+    world.settle(consumers.register({ name, user: 'default', database }));
+  const active = await register('active');
+  const abandoned = Array.from({ length: 255 }, (_, index) => {
+    return {
+      ...active,
+      id: 1_000 + index,
+      name: `abandoned-${index}`,
+      registeredMs: active.registeredMs - index,
+    };
+  });
+  await world.settle(
+    nodeOf('n1').changeTopology((known) => ({
+      ...withNextEpoch(known),
+      consumers: [...known.consumers!, ...abandoned],
+    })),
+  );
+  const before = consumers.list().map(({ name }) => name);
+  await register('new location');
+  await register('new reader', 0);
+  deepEqual(
+    before.filter((name) => consumers.find(name) === undefined),
+    ['abandoned-254'],
+  );
 });
 
 test('a large slot is sent in pages, each key once, and then only its changes', async () => {

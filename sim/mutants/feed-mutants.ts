@@ -100,6 +100,24 @@ export const FEED_MUTANTS: readonly Mutant[] = [
     becomes: 'this.cursor.positions.has(member)',
   },
   {
+    name: 'the feed ignores the lost disk of a member that has joined',
+    file: 'src/node/feed/feed-step.ts',
+    text: 'mayHaveLostHistory(topology, member, reply.historyStart)',
+    becomes: 'false',
+  },
+  {
+    name: 'the feed ignores the lost disk of a member that has left',
+    file: 'src/node/feed/feed-step.ts',
+    text: 'position.run < historyStart.run',
+    becomes: 'false',
+  },
+  {
+    name: 'the feed ignores the lost disk of a member that has joined and left',
+    file: 'src/node/feed/feed-step.ts',
+    text: 'historyLostIn > epoch',
+    becomes: 'false',
+  },
+  {
     name: 'busy collections keep a consumer from catching up',
     file: 'src/node/feed/change-feed.ts',
     text: '!cursor.awaitsCollections',

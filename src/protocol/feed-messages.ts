@@ -65,6 +65,8 @@ export interface ListedChanges extends ListedKeys {
   readonly state: DiskState;
   /** Whether the disk does not continue `since`, so that all keys were listed. */
   readonly hasLostDisk: boolean;
+  /** See RollbackDetector.historyStart. */
+  readonly historyStart: DiskState;
   /** The watermark of the flushes of the keyspace. */
   readonly flushed: VersionVector;
   /** See ConsumerProgress. */
@@ -128,6 +130,8 @@ export interface ShareProgress {
 
 export interface SharedProgress {
   readonly kind: 'feed-shared';
+  /** See RollbackDetector.historyStart. */
+  readonly historyStart: DiskState;
   /** The receiver's knowledge of the consumers in the request. */
   readonly progress: readonly ConsumerProgress[];
 }
@@ -172,6 +176,7 @@ export const FEED_LISTED = record<Body<ListedChanges>>({
   next: optional(SCAN_POSITION),
   state: DISK_STATE,
   hasLostDisk: FLAG,
+  historyStart: DISK_STATE,
   flushed: WATERMARK,
   releasedMs: VARINT,
   rebuilding: list(record<SlotSpan>({ fromSlot: SLOT, toSlot: SLOT })),
@@ -197,7 +202,10 @@ export const FEED_SHARE = record<Body<ShareProgress>>({
   acknowledged: optional(record<Acknowledgement>({ id: VARINT, atMs: VARINT, state: DISK_STATE })),
 });
 
-export const FEED_SHARED = record<Body<SharedProgress>>({ progress: PROGRESS });
+export const FEED_SHARED = record<Body<SharedProgress>>({
+  historyStart: DISK_STATE,
+  progress: PROGRESS,
+});
 
 export const FEED_LIST_REMOVALS = record<Body<ListRemovals>>({
   ...IN_KEYSPACE,

@@ -386,13 +386,15 @@ export function withJoinedMember(topology: AgreedTopology, member: ClusterMember
   }
   const isMachineLeaving = !isFirstProcess(member) && !isStaying(firstProcessOf(topology, member));
   if (known !== undefined) {
-    const { awayIn, membership, number } = known;
+    const { awayIn, historyLostIn, membership, number } = known;
     const isBack = known.membership === 'gone';
     if (isBack && isMachineLeaving) return topology;
     // A returning member loses its capacity reduction, because it will not get its former hot
     // slots.
     const relief = isBack ? undefined : known.relief;
-    const back = { ...withKnownPlacement(topology, member), awayIn, membership, number, relief };
+    const historyStart = isBack ? undefined : known.historyStart;
+    const kept = { awayIn, membership, number, relief, historyStart, historyLostIn };
+    const back = { ...withKnownPlacement(topology, member), ...kept };
     const withChangedMember = members.with(position, isBack ? withMembership(back, 'in') : back);
     return next(topology, {
       members: withChangedMember,

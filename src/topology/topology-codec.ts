@@ -18,6 +18,7 @@ import type { UserRecord } from '../access/user.ts';
 import { badBytes } from '../base/bytes.ts';
 import { asClusterId, asNodeId, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { uniformSpans } from '../base/slot-set.ts';
+import type { DiskState } from '../protocol/disk-state.ts';
 import { parseConsumers } from './consumer-records.ts';
 import { parseClosing, parsePins, parseRecords } from './keyspace-codec.ts';
 import type { KeyspaceCopies } from './keyspace-copies.ts';
@@ -180,6 +181,7 @@ function parseJson(bytes: Buffer): Json {
 function parseMember(each: unknown): ClusterMember {
   const json = requireObject(each, 'a member');
   const { awayIn, number, membership, configuredCapacity, lastIncarnation: last } = json;
+  const { historyStart, historyLostIn: lostIn } = json;
   const known = MEMBERSHIPS.find((name) => name === membership);
   if (membership !== undefined && known === undefined)
     throw badBytes(`unknown membership ${membership}`);
@@ -197,11 +199,18 @@ function parseMember(each: unknown): ClusterMember {
     ...(known === undefined ? {} : { membership: known }),
     ...(last === undefined ? {} : { lastIncarnation: requireInteger(last, 'an incarnation') }),
     ...(json.relief === undefined ? {} : { relief: parseCapacityReduction(json.relief) }),
+    ...(historyStart === undefined ? {} : { historyStart: parseDiskState(historyStart) }),
+    ...(lostIn === undefined ? {} : { historyLostIn: requireInteger(lostIn, 'an epoch') }),
     ...(awayIn === undefined ? {} : { awayIn: requireInteger(awayIn, 'an epoch') }),
     ...(configuredCapacity === undefined
       ? {}
       : { configuredCapacity: parseCapacity(configuredCapacity) }),
   };
+}
+
+function parseDiskState(value: unknown): DiskState {
+  const { run, sequence } = requireObject(value, 'the state of a disk');
+  return { run: requireInteger(run, 'a run'), sequence: requireInteger(sequence, 'a sequence') };
 }
 
 function parseCapacity(value: unknown): number {

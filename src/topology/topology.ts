@@ -38,6 +38,7 @@ import { SlotSet, type SlotSpan, uniformSpans } from '../base/slot-set.ts';
 import { NODE_NUMBER_MAX } from '../causality/dot.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { OtherSide } from '../protocol/cluster-view.ts';
+import type { DiskState } from '../protocol/disk-state.ts';
 import {
   cappedTo,
   findKeyspaceByNumber,
@@ -91,6 +92,9 @@ export interface ClusterMember extends Member {
    * the mark is removed.
    */
   readonly awayIn?: number | undefined;
+  /** The start of the disk's history, and the epoch of its last change; see disk-histories.ts. */
+  readonly historyStart?: DiskState | undefined;
+  readonly historyLostIn?: number | undefined;
   /** The configured capacity at the time an operator overrode it. */
   readonly configuredCapacity?: number | undefined;
   /** The capacity reduction of a member with hot slots; see load-shedding.ts. */

@@ -76,6 +76,8 @@ export class ControlPlane {
       proposer: this.proposer,
       commitSupport: dependencies.commitSupport,
       sendRequest: requestWithin(requestMs),
+      supportsFeed: (member) =>
+        member === map.self || context.peers.supports(member, 'change-feed') !== false,
       vote: () => voter.vote(),
       slotBytes: () => this.#moves.slotBytes,
       isEmpty: createEmptyClusterCheck({ map, engine, servers: dependencies.servers }),

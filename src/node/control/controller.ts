@@ -18,8 +18,11 @@ import { type Proposal, type ProposalOutcome, quorumOf } from '../../consensus/p
 import { type Clock, type Log, sleep, type Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
+import type { DiskState } from '../../protocol/disk-state.ts';
+import type { ShareProgress } from '../../protocol/feed-messages.ts';
 import type { TopologyReply, TopologyRequest } from '../../protocol/messages.ts';
 import { slotsToTakeOver, slotsWaitingFor } from '../../replication/repair/handover.ts';
+import { withHistoryStarts } from '../../topology/disk-histories.ts';
 import { findRecord } from '../../topology/keyspace-records.ts';
 import {
   findConfiguredChoices,
@@ -76,8 +79,12 @@ export interface ControllerDependencies {
   readonly slotBytes: () => number | undefined;
   /** Resolves with whether no member has any key. */
   readonly isEmpty: () => Promise<boolean>;
+  readonly supportsFeed: (member: MemberIndex) => boolean;
   /** Sends a request to any member, including this node. */
-  readonly sendRequest: (member: MemberIndex, request: TopologyRequest) => Promise<PeerResponse>;
+  readonly sendRequest: (
+    member: MemberIndex,
+    request: TopologyRequest | ShareProgress,
+  ) => Promise<PeerResponse>;
 }
 
 /** The consensus interface that decides topologies: see consensus/proposer.ts. */
@@ -294,9 +301,28 @@ export class Controller {
       isIdle && needsPlan(topology, topology.configured)
         ? await this.#plan(topology)
         : nextMigrationStep(topology, this.#progressOf(states));
-    if (next !== undefined && map.topology === topology) {
-      await this.#propose(next, DECISION_TIMEOUT_MS);
+    const step = next?.consumers?.length
+      ? await this.#addHistories(next, [...states.keys()])
+      : next;
+    if (step !== undefined && map.topology === topology) {
+      await this.#propose(step, DECISION_TIMEOUT_MS);
     }
+  }
+
+  /** Resolves with undefined if one of the members does not report the history of its disk. */
+  async #addHistories(
+    next: AgreedTopology,
+    members: readonly MemberIndex[],
+  ): Promise<AgreedTopology | undefined> {
+    const { sendRequest, supportsFeed } = this.#dependencies;
+    const starts = new Map<MemberIndex, DiskState>();
+    const request = { kind: 'feed-share', progress: [], acknowledged: undefined } as const;
+    const requests = members.filter(supportsFeed).map(async (member) => {
+      const response = await sendRequest(member, request);
+      if (response.kind === 'feed-shared') starts.set(member, response.historyStart);
+    });
+    await Promise.all(requests);
+    return starts.size === requests.length ? withHistoryStarts(next, starts) : undefined;
   }
 
   async #plan(topology: PlacedTopology): Promise<AgreedTopology> {

@@ -73,7 +73,14 @@ export interface TopologyReport {
 
 type MemberDescription = Omit<
   ClusterMember,
-  'awayIn' | 'configuredCapacity' | 'number' | 'membership' | 'lastIncarnation' | 'relief'
+  | 'awayIn'
+  | 'configuredCapacity'
+  | 'number'
+  | 'membership'
+  | 'lastIncarnation'
+  | 'relief'
+  | 'historyStart'
+  | 'historyLostIn'
 >;
 
 export interface MemberReport extends MemberDescription {
@@ -135,8 +142,17 @@ export class MemberChanges {
   report(): TopologyReport {
     const { clusterId, epoch, slotCounts, voters } = this.#map.topology;
     const described = this.#map.members.map((known, index): MemberReport => {
-      const { awayIn, configuredCapacity, number, membership, lastIncarnation, relief, ...member } =
-        known;
+      const {
+        awayIn,
+        configuredCapacity,
+        number,
+        membership,
+        lastIncarnation,
+        relief,
+        historyStart,
+        historyLostIn,
+        ...member
+      } = known;
       return { ...member, state: standingOf(this.#map, index), slots: slotCounts[index] as number };
     });
     const names = voters.map(({ member }) => this.#nameOf(member));

@@ -114,6 +114,7 @@ export class ChangeFeed {
       atMs: 0,
       positions: new Map(),
       lostMembers: [],
+      epoch: 0,
       pass: undefined,
       paced: [],
       awaitsCollections: false,

@@ -14,7 +14,8 @@ import type { Positions } from './cursor.ts';
 import { type FeedContext, listReachable } from './feed-context.ts';
 import type { Retention } from './retention.ts';
 
-const CONSUMERS_MAX = 256;
+const READERS_MAX = 256;
+const BACKUPS_MAX = 256;
 const DEFAULT_RETENTION_MS = 24 * 3_600_000;
 const UPKEEP_INTERVAL_MS = 15_000;
 /** After a start, consumers get this long to return, because the cluster may have been down. */
@@ -81,11 +82,28 @@ export class Consumers {
       const why = 'a member runs a release without the change feed';
       throw new KvorumError('NOT_UPGRADED', why, 'Upgrade all nodes; "kvorum status" shows them.');
     }
-    const add = (latest: AgreedTopology) => withConsumer(latest, registration, map.wallMs());
+    const add = (latest: AgreedTopology) =>
+      this.#limitBackups(withConsumer(latest, registration, map.wallMs()));
     const topology = add(map.topology) === map.topology ? map.topology : await this.#change(add);
     const record = topology.consumers?.find(({ name }) => name === registration.name);
     assert(record !== undefined, 'the decided topology has the registered consumer');
     return record;
+  }
+
+  /**
+   * Beyond the limit, drops the backup location that lags most, which is probably abandoned. Its
+   * next backup would only fetch more data.
+   */
+  #limitBackups(next: AgreedTopology): AgreedTopology {
+    const { consumers = [] } = next;
+    const backups = consumers.filter(isBackup);
+    if (backups.length <= BACKUPS_MAX) return next;
+    const currentMsOf = ({ id, registeredMs }: ConsumerRecord) =>
+      Math.max(registeredMs, this.#retention.progressOf(id).currentMs);
+    const [dropped] = backups
+      .filter(({ id }) => id !== next.epoch)
+      .sort((a, b) => currentMsOf(a) - currentMsOf(b));
+    return { ...next, consumers: consumers.filter((each) => each !== dropped) };
   }
 
   /** Rejects with NO_ANSWER. */
@@ -205,10 +223,11 @@ function withConsumer(
 ): AgreedTopology {
   const { consumers = [] } = topology;
   const known = consumers.find(({ name }) => name === registration.name);
+  const readers = consumers.filter((each) => !isBackup(each));
   if (known !== undefined) checkSameUse(known, registration);
-  else if (consumers.length >= CONSUMERS_MAX) {
+  else if (!isBackup(registration) && readers.length >= READERS_MAX) {
     const fix = 'Remove a consumer that is not needed; "kvorum status" lists them.';
-    throw badOption(`a cluster can have at most ${CONSUMERS_MAX} consumers`, fix);
+    throw badOption(`a cluster can have at most ${READERS_MAX} consumers`, fix);
   }
   const { name, user, database } = registration;
   const retentionMs = Math.ceil(
@@ -219,6 +238,11 @@ function withConsumer(
   const record = known ?? { id: next.epoch, name, user, database, registeredMs: Math.floor(nowMs) };
   const others = consumers.filter((each) => each !== known);
   return { ...next, consumers: [...others, { ...record, retentionMs }] };
+}
+
+/** Only a backup consumes the changes of all keyspaces. */
+function isBackup({ database }: Registration): boolean {
+  return database === undefined;
 }
 
 function checkSameUse(known: ConsumerRecord, { name, user, database }: Registration): void {

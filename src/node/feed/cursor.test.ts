@@ -18,6 +18,7 @@ const CURSOR: Cursor = {
   atMs: 2 ** 41,
   positions,
   lostMembers: [1],
+  epoch: 9,
   pass: {
     beganMs: 2 ** 41,
     isCopy: true,

@@ -52,6 +52,8 @@ export interface Cursor {
   readonly positions: Positions;
   /** The members whose loss the consumer's copy has survived, or has begun after. */
   readonly lostMembers: readonly MemberIndex[];
+  /** The same holds for the lost disks that the topology of this epoch records. */
+  readonly epoch: number;
   readonly pass: Pass | undefined;
   readonly paced: readonly PacedCollection[];
   /** Whether a collection was still awaited at the end of the last complete pass. */
@@ -71,6 +73,7 @@ export interface Pass {
 
 /** The members in the topology of a step. */
 export interface Membership {
+  readonly epoch: number;
   readonly present: readonly MemberIndex[];
   readonly lostMembers: readonly MemberIndex[];
 }
@@ -92,6 +95,7 @@ const CURSOR = record<Cursor>({
   atMs: VARINT,
   positions: POSITIONS,
   lostMembers: list(VARINT),
+  epoch: VARINT,
   pass: optional(
     record<Pass>({
       beganMs: VARINT,
@@ -141,7 +145,7 @@ export function parseCursor(text: string): Cursor {
 export function withFinishedPass(
   cursor: Cursor,
   pass: Pass,
-  { present, lostMembers }: Membership,
+  { epoch, present, lostMembers }: Membership,
 ): Cursor {
   const positions = [...cursor.positions, ...pass.positions].filter(([member]) =>
     present.includes(member),
@@ -155,6 +159,7 @@ export function withFinishedPass(
     atMs,
     positions: new Map(positions),
     lostMembers,
+    epoch,
     pass: undefined,
     paced,
     awaitsCollections: paced.some(({ isAwaited }) => isAwaited),

@@ -91,6 +91,7 @@ export class FeedMember {
       ...listed,
       state,
       hasLostDisk: since === undefined,
+      historyStart: rollback.historyStart,
       flushed: watermarks.keyspaceWatermarkOf(keyspace),
       releasedMs: this.#retention.progressOf(request.consumer).releasedMs,
       rebuilding,
@@ -143,6 +144,7 @@ export class FeedMember {
     if (acknowledged !== undefined) this.#retention.acknowledge(acknowledged);
     return {
       kind: 'feed-shared',
+      historyStart: this.#context.rollback.historyStart,
       progress: progress.map(({ id }) => this.#retention.progressOf(id)),
     };
   }

@@ -6,10 +6,12 @@
 // A step that fails changes no cursor. Its events are valid states, and will be sent again.
 
 import { descends } from '../../causality/version-vector.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
 import { majority } from '../../protocol/consistency-level.ts';
-import type { SlotKey } from '../../protocol/feed-messages.ts';
+import type { ListedChanges, SlotKey } from '../../protocol/feed-messages.ts';
 import { findKeyspace } from '../../protocol/keyspace.ts';
 import { slotOf } from '../../ring/slot.ts';
+import { mayHaveLostHistory } from '../../topology/disk-histories.ts';
 import { findRecord } from '../../topology/keyspace-records.ts';
 import { type ChangedKey, type ChangeListing, listChanges, START } from './change-listing.ts';
 import { CollectionPace } from './collection-pace.ts';
@@ -57,11 +59,11 @@ export class FeedStep {
     this.#selection = selection;
     this.#beganMs = Math.floor(context.view.wallMs());
     this.#isSwapped = keyspace !== cursor.keyspace || definedIn !== cursor.definedIn;
-    const { members, present } = context.map;
+    const { epoch, members, present } = context.map;
     const lostMembers = members.flatMap(({ membership }, member) =>
       membership === 'lost' ? [member] : [],
     );
-    this.#membership = { present, lostMembers };
+    this.#membership = { epoch, present, lostMembers };
     this.cursor = { ...cursor, keyspace, definedIn };
   }
 
@@ -125,6 +127,7 @@ export class FeedStep {
       flushed,
       positions: new Map(),
       lostMembers: this.#membership.lostMembers,
+      epoch: this.#membership.epoch,
       pass: undefined,
       paced: [],
       awaitsCollections: false,
@@ -140,11 +143,24 @@ export class FeedStep {
     const { map } = this.#participants.context;
     const { keyspace, lostMembers } = this.cursor;
     const lost = [
-      ...replies.keys().filter((member) => replies.get(member)?.hasLostDisk),
+      ...map.members.keys().filter((member) => this.#mayHaveLostDisk(member, replies.get(member))),
       ...this.#membership.lostMembers.filter((member) => !lostMembers.includes(member)),
     ];
     const hosts = new Set(lost.map((member) => map.members[member]?.host));
     return hosts.size >= majority(map.keyspace(keyspace).n);
+  }
+
+  #mayHaveLostDisk(member: MemberIndex, reply: ListedChanges | undefined): boolean {
+    const { topology } = this.#participants.context.map;
+    const { epoch, pass, positions } = this.cursor;
+    const { historyLostIn = 0, historyStart, membership } = topology.members[member]!;
+    const position = (pass?.isCopy ? pass.positions : positions).get(member);
+    if (position === undefined) {
+      if (historyLostIn > epoch) return true;
+      return reply !== undefined && mayHaveLostHistory(topology, member, reply.historyStart);
+    }
+    if (membership !== 'gone' || historyStart === undefined) return reply?.hasLostDisk === true;
+    return position.run < historyStart.run || position.sequence < historyStart.sequence;
   }
 
   #beginPass({ replies }: ChangeListing, isCopy: boolean): Pass {

@@ -118,6 +118,11 @@ export class RollbackDetector {
     return { run: this.#run, sequence: this.#context.engine.lastSequence() };
   }
 
+  /** The first run and the first sequence that sequenceOf() accepts. */
+  get historyStart(): DiskState {
+    return { run: this.#history[0]?.run ?? this.#run, sequence: this.#validFrom };
+  }
+
   /**
    * Returns the sequence of an earlier `state` of this node, or undefined if the directory is not
    * known to continue that state. Its sequence numbers may then stand for other writes.
