@@ -12,9 +12,15 @@ export const COORDINATION_MUTANTS: readonly Mutant[] = [
     becomes: 'record.object!',
   },
   {
+    name: 'the write of a NOLOOP client hides an earlier write of its batch',
+    file: 'src/replication/leader/execution/transaction-execution.ts',
+    text: 'position <= this.#queueStart',
+    becomes: 'false',
+  },
+  {
     name: 'a resolved write keeps its provisional positions',
     file: `${LEADER}/locking/resolution.ts`,
-    text: 'withFinalPositions(writeSet, object)',
+    text: 'withFinalPositions(writeSet, object, positions)',
     becomes: 'object',
   },
   {

@@ -89,9 +89,9 @@ function testCodec<T>(name: string, codec: Codec<T>, samples: readonly NoInfer<T
 testCodec('requests', COMMIT_REQUEST, REQUESTS);
 testCodec('replies to lock', LOCK_REPLY, [LOCKED, undefined]);
 testCodec('answers', COMMIT_REPLY, [
-  { answer: 'yes', needsResolution: true },
-  { answer: 'no', needsResolution: false },
-  { answer: 'undecided', needsResolution: false },
+  { answer: 'yes', needsResolution: true, positions: [{ provisional: 2 ** 52, final: 7 }] },
+  { answer: 'no', needsResolution: false, positions: [] },
+  { answer: 'undecided', needsResolution: false, positions: [] },
 ]);
 testCodec('entries', ENTRY, [
   PLAIN_ENTRY,

@@ -62,6 +62,7 @@ const FLAG = indexIn([false, true], 'flag');
 export const COMMIT_REPLY = record<CommitReply>({
   answer: indexIn(['yes', 'no', 'undecided'], 'answer'),
   needsResolution: FLAG,
+  positions: list(record({ provisional: VARINT, final: VARINT })),
 });
 
 export const LOCK_REPLY = optional(

@@ -82,6 +82,13 @@ export interface CommitReply {
    * exceeds a majority, and during a migration, because the other side has no marks.
    */
   readonly needsResolution: boolean;
+  /** The positions of the writes that this request has logged, if the coordinator wants them. */
+  readonly positions: readonly FinalPosition[];
+}
+
+export interface FinalPosition {
+  readonly provisional: number;
+  readonly final: number;
 }
 
 interface OpeningRecord {

@@ -199,6 +199,11 @@ export interface Execution {
   onFieldExpiry?: FieldExpiryListener | undefined;
   /** The runner may set this to learn of each use of a key. The key is valid during the call. */
   onKey?: ((key: Buffer) => void) | undefined;
+  /**
+   * Called before the write of a key that another client may have written in the same batch. The
+   * replicas get only the last write, so they never report the earlier write.
+   */
+  onOverwrite?: ((key: Buffer) => void) | undefined;
   /** Reads a key, and first expires the due fields of a hash. Throws the error of refusalOf(). */
   get(key: Buffer): Exclude<GetOutcome, NoResponse>;
   /** Whether the key existed before the writes that are not logged yet. Throws like get(). */

@@ -53,6 +53,8 @@ export interface CommitCommand {
   readonly request: CommitRequest;
   /** Whether the result waits for W copies of the writes, and for the other side of a migration. */
   readonly awaitsCopies: boolean;
+  /** See CommitReply.positions. */
+  readonly wantsPositions: boolean;
   /** The time that `lock` adds to the lease. */
   readonly extraLeaseMs: number;
   /** Pages of new collections, which `lock` logs at once if it gets all its keys. Usually empty. */
@@ -227,6 +229,7 @@ function writeCommand(w: ByteWriter, command: Command): void {
 function writeCommitCommand(w: ByteWriter, command: CommitCommand): void {
   COMMIT_REQUEST.write(w, command.request);
   w.u8(Number(command.awaitsCopies));
+  w.u8(Number(command.wantsPositions));
   w.varint(command.extraLeaseMs);
   w.bytes(command.newPages);
 }
@@ -288,6 +291,7 @@ function readCommand(r: ByteReader): Command {
       slot,
       request,
       awaitsCopies: r.u8() !== 0,
+      wantsPositions: r.u8() !== 0,
       extraLeaseMs: r.varint(),
       newPages: r.bytes(),
     };

@@ -8,6 +8,10 @@ export interface Encodable {
   /** The approximate size of the encoding in bytes. */
   readonly length: number;
   encode(): Buffer;
+  /** Whether a result names the positions of its writes, which may be provisional. */
+  readonly hasPositions?: boolean;
+  /** Returns such a result with the final positions. */
+  renumber?(finalOf: (position: number) => number): Encodable;
 }
 
 export function encodePayload(payload: Payload): Buffer {

@@ -33,6 +33,8 @@ export type JournalEntry =
   /** A key that a tracking client has read. The counter is 0 if the key was missing. */
   | readonly [kind: 'read', key: Buffer, actor: number, counter: number, leftMs: number]
   | readonly [kind: 'written', key: Buffer, actor: number, counter: number]
+  /** The write of a NOLOOP client hides that of another client (Execution.onOverwrite). */
+  | readonly [kind: 'overwritten', key: Buffer]
   /** The position of the next command that the client's node runs itself. */
   | readonly [kind: 'local', replyIndex: number];
 

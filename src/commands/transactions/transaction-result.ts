@@ -6,6 +6,7 @@
 //   u8 3 across slots
 
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
+import { LOG } from '../../causality/position.ts';
 import { type Encodable, encodePayload, type Payload } from '../../protocol/payload.ts';
 import { bytesOf, type Reply } from '../replies/reply.ts';
 import { readReply, writeReply } from '../replies/reply-codec.ts';
@@ -37,6 +38,20 @@ export class TransactionResult implements Encodable {
   get length(): number {
     const bytes = bytesOf(this.reply) + ENTRY_BYTES * this.journal.entries.length;
     return FIXED_BYTES + bytes + (bytes >>> 4);
+  }
+
+  get hasPositions(): boolean {
+    return this.journal.entries.some((entry) => entry[0] === 'written');
+  }
+
+  renumber(finalOf: (position: number) => number): TransactionResult {
+    const { keyspaceHits, keyspaceMisses } = this.journal;
+    const entries = this.journal.entries.map((entry): JournalEntry => {
+      if (entry[0] !== 'written') return entry;
+      const [kind, key, actor, counter] = entry;
+      return actor === LOG ? [kind, key, actor, finalOf(counter)] : entry;
+    });
+    return new TransactionResult(this.kind, this.reply, { entries, keyspaceHits, keyspaceMisses });
   }
 
   encode(): Buffer {

@@ -186,6 +186,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     const message = this.#message;
     const { args, queued, script } = message;
     if (this.journal.isOn) this.#recordFieldExpiries();
+    if (this.journal.options.isNoLoop) this.#recordOverwrites();
     if (queued !== undefined) {
       this.#compareLibraries();
       return new QueuedCommands(this, queued).run();
@@ -203,6 +204,11 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
   #recordFieldExpiries(): void {
     if (this.#execution === undefined) return;
     this.#execution.onFieldExpiry = (at, expiry) => publishFieldExpiry(this.journal, at, expiry);
+  }
+
+  #recordOverwrites(): void {
+    if (this.#execution === undefined) return;
+    this.#execution.onOverwrite = (key) => this.journal.add(['overwritten', key]);
   }
 
   /** Declines a call of a function if either node has not yet learned of a FUNCTION LOAD. */

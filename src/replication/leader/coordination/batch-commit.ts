@@ -13,7 +13,7 @@ import {
   type Part,
   type Response,
 } from '../../../commit/coordinator.ts';
-import type { Timer } from '../../../host/host.ts';
+import { sleep, type Timer } from '../../../host/host.ts';
 import { LOCK_LEASE_MS, type TransactionId } from '../../../protocol/commit-messages.ts';
 import { TRANSACTION_BYTES_MAX } from '../../../protocol/execution.ts';
 import type { Receipt, WriteReceipt } from '../../../protocol/request.ts';
@@ -26,6 +26,8 @@ import { logPagesAhead } from './pages-ahead.ts';
 import type { RemoteDependencies, RemoteReads, RetryCause } from './remote-reads.ts';
 
 const RENEWAL_MS = LOCK_LEASE_MS / 4;
+/** A result waits this long for final positions. Without them, a client is notified in vain. */
+const POSITIONS_WAIT_MS = 250;
 const NO_WRITES = Buffer.alloc(0);
 
 export class BatchCommit {
@@ -43,6 +45,10 @@ export class BatchCommit {
   readonly #unresolved = new Set<LockedGroup>();
   /** The requests that the reply must wait for. */
   readonly #resolutions: Promise<Response>[] = [];
+  readonly #commits: Promise<Response>[] = [];
+  /** Maps provisional to final positions. */
+  readonly #positions = new Map<number, number>();
+  #wantsPositions = false;
   #hasFailure = false;
   #transferMs = 0;
   #renewal: Timer;
@@ -60,7 +66,11 @@ export class BatchCommit {
   }
 
   /** Resolves as soon as the clients may learn the outcome. The groups learn it afterwards. */
-  async commit(writeSet: WriteSet): Promise<'committed' | 'unknown' | RetryCause> {
+  async commit(
+    writeSet: WriteSet,
+    wantsPositions: boolean,
+  ): Promise<'committed' | 'unknown' | RetryCause> {
+    this.#wantsPositions = wantsPositions;
     const bytes = writeSet.bytes + this.#reads.keyBytes;
     this.#transferMs = transferMs(Math.min(bytes, TRANSACTION_BYTES_MAX));
     // Later renewals would wait behind the writes.
@@ -80,9 +90,16 @@ export class BatchCommit {
     if (outcome === 'aborted') return this.#hasFailure ? 'failure' : 'conflict';
     if (outcome === 'unknown') return outcome;
     assert(this.#resolutions.length === this.#unresolved.size, 'all commits leave at once');
+    if (wantsPositions) {
+      const { clock } = this.#dependencies.context;
+      await Promise.race([Promise.all(this.#commits), sleep(clock, POSITIONS_WAIT_MS)]);
+    }
     const responses = await Promise.all(this.#resolutions);
     return responses.every((response) => response === 'yes') ? 'committed' : 'unknown';
   }
+
+  /** A position that no group has reported stays provisional, and so matches no logged write. */
+  readonly finalOf = (position: number): number => this.#positions.get(position) ?? position;
 
   /** Releases the locks instead of committing. */
   abort(): void {
@@ -122,6 +139,7 @@ export class BatchCommit {
     const group = this.#reads.groups.get(this.#dependencies.groups.named(call.group))!;
     const isAwaited = call.request.kind === 'commit' && this.#unresolved.has(group);
     const response = this.#call(group, call, isAwaited || call.request.kind === 'decide');
+    if (call.request.kind === 'commit') this.#commits.push(response);
     if (isAwaited) this.#resolutions.push(response);
     return response;
   };
@@ -130,8 +148,14 @@ export class BatchCommit {
     const { calls, context } = this.#dependencies;
     // A timeout of these requests would leave the clients without an outcome.
     const extraMs = this.#transferMs + (awaitsCopies ? context.requestMs : 0);
-    const options = { slot: group.slot, awaitsCopies, extraMs };
-    const { needsResolution, receipt, response } = await calls.call(call, options);
+    const options = {
+      slot: group.slot,
+      awaitsCopies,
+      wantsPositions: this.#wantsPositions,
+      extraMs,
+    };
+    const { needsResolution, positions = [], receipt, response } = await calls.call(call, options);
+    for (const { provisional, final } of positions) this.#positions.set(provisional, final);
     this.#hasFailure ||= response === 'unexecuted' || response === 'unknown';
     if (needsResolution) this.#unresolved.add(group);
     const { kind } = call.request;

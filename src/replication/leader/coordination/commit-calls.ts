@@ -6,7 +6,7 @@ import type { Slot } from '../../../base/ids.ts';
 import type { Call, Procedure, Response } from '../../../commit/coordinator.ts';
 import type { ClusterView } from '../../../protocol/cluster-view.ts';
 import { COMMIT_REPLY, decodeWith } from '../../../protocol/commit-codec.ts';
-import { sizeOfCommitPart } from '../../../protocol/commit-messages.ts';
+import { type FinalPosition, sizeOfCommitPart } from '../../../protocol/commit-messages.ts';
 import type { CommitCommand } from '../../../protocol/log-commands.ts';
 import type { WriteReceipt } from '../../../protocol/request.ts';
 import { transferMs } from '../../load/admission.ts';
@@ -27,6 +27,7 @@ export interface CallResult {
   readonly response: Response;
   /** See CommitReply. */
   readonly needsResolution?: boolean;
+  readonly positions?: readonly FinalPosition[];
   readonly receipt?: WriteReceipt | undefined;
 }
 
@@ -47,11 +48,12 @@ export class CommitCalls {
       extraLeaseMs = 0,
       newPages = NO_PAGES,
       slot = 0 as Slot,
+      wantsPositions = false,
     } = options;
     const extraMs =
       (options.extraMs ?? 0) + transferMs(sizeOfCommitPart(request) + newPages.length);
     return this.#submit(
-      { kind: 'commit', slot, request, awaitsCopies, extraLeaseMs, newPages },
+      { kind: 'commit', slot, request, awaitsCopies, wantsPositions, extraLeaseMs, newPages },
       { keyspace: group.id.keyspace, group, extraMs },
     );
   }
@@ -65,8 +67,8 @@ export class CommitCalls {
     }
     const result = await this.send(this.#groups.named(group), request, options);
     if (result.kind === 'executed') {
-      const { answer, needsResolution } = decodeWith(COMMIT_REPLY, result.result);
-      return { response: answer, needsResolution, receipt: result.receipt };
+      const { answer, needsResolution, positions } = decodeWith(COMMIT_REPLY, result.result);
+      return { response: answer, needsResolution, positions, receipt: result.receipt };
     }
     // The router finds out whether a lost request was executed only for `decide`.
     const isUnexecuted = request.kind === 'decide' && result.kind !== 'unknown';

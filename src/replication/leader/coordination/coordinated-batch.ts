@@ -26,6 +26,7 @@ import { DISK_FULL } from '../execution/disk-health.ts';
 import type { BatchDependencies } from '../execution/leader-state.ts';
 import { TransactionExecution } from '../execution/transaction-execution.ts';
 import { type KeyGuard, type Obstacle, WriteSet } from '../execution/write-set.ts';
+import { needsFinalPositions, renumberResult } from '../locking/result-positions.ts';
 import { LARGE_EXTRA_MS, type Proposal } from '../routing/proposal.ts';
 import { BatchCommit } from './batch-commit.ts';
 import { RemoteReads, type RetryCause } from './remote-reads.ts';
@@ -126,7 +127,10 @@ export class CoordinatedBatch implements KeyGuard {
     const { context, counters } = this.#dependencies;
     const writeSet = await this.#runUntilComplete();
     if (writeSet === undefined) this.#commit.abort();
-    const outcome = writeSet ? await this.#commit.commit(writeSet) : this.#reads.loss;
+    const wantsPositions = this.#proposals.some(needsFinalPositions);
+    const outcome = writeSet
+      ? await this.#commit.commit(writeSet, wantsPositions)
+      : this.#reads.loss;
     if (outcome === undefined) return;
     if (outcome === 'committed') {
       counters.acrossGroups.commits += 1;
@@ -138,6 +142,7 @@ export class CoordinatedBatch implements KeyGuard {
         continue;
       }
       counters.acrossGroups[outcome] += 1;
+      if (wantsPositions) renumberResult(proposal, this.#commit.finalOf);
       proposal.markLogged(proposal.hasWritten);
       if (outcome === 'committed') proposal.finish(proposal.result as Result);
       else proposal.abandon();

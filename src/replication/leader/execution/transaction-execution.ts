@@ -4,6 +4,7 @@
 import { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { positionIn } from '../../../causality/position.ts';
 import { liveSiblings } from '../../../causality/siblings.ts';
 import { commandLimits } from '../../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../../datatypes/envelope.ts';
@@ -25,7 +26,7 @@ import { expireFields } from '../../pages/expire-fields.ts';
 import { hasExpiringHead } from '../../pages/expiring-head.ts';
 import { WriteSetPages } from '../../pages/write-set-pages.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
-import type { Proposal } from '../routing/proposal.ts';
+import type { Proposal, ProposalQueue } from '../routing/proposal.ts';
 import type { BatchAdmission } from './batch-admission.ts';
 import type { BatchKeys } from './batch-keys.ts';
 import { nameOfKey } from './batch-record.ts';
@@ -76,11 +77,15 @@ export class TransactionExecution implements Execution {
   readonly #writeSet: WriteSet;
   /** The slots that transactions have used beyond their first. */
   #otherSlots: Set<Slot> | undefined;
+  /** The queue of the current command, and the position after which only that queue has written. */
+  #queue: ProposalQueue | undefined;
+  #queueStart = 0;
 
   /** This and the following fields belong to the current command. */
   laterCommandCount = 0;
   hasRefusedSlot = false;
   onKey: Execution['onKey'];
+  onOverwrite: Execution['onOverwrite'];
   #home: Slot | undefined;
   #isDeclined = false;
   #admission: ReturnType<Partitioning['admit']> | 'unasked' = 'unasked';
@@ -99,6 +104,9 @@ export class TransactionExecution implements Execution {
     this.laterCommandCount = proposal.queue.countOpenAfter(proposal);
     this.hasRefusedSlot = false;
     this.onKey = undefined;
+    this.onOverwrite = undefined;
+    if (proposal.queue !== this.#queue) this.#queueStart = this.#writeSet.position;
+    this.#queue = proposal.queue;
     this.#home = home;
     this.#isDeclined = false;
     this.#admission = 'unasked';
@@ -136,7 +144,13 @@ export class TransactionExecution implements Execution {
   }
 
   write(request: WriteRequest, isAlone = false) {
-    return this.#keys.write(this.#enter(request.key), request, isAlone ? 'command' : 'transaction');
+    const slot = this.#enter(request.key);
+    if (this.onOverwrite !== undefined) {
+      const position = positionIn(this.#keys.objectOf(slot, request.key).context);
+      if (position > this.#writeSet.base && position <= this.#queueStart)
+        this.onOverwrite(request.key);
+    }
+    return this.#keys.write(slot, request, isAlone ? 'command' : 'transaction');
   }
 
   pagesOf(key: Buffer, id: CollectionId): StoredPages {

@@ -28,6 +28,7 @@ import type { Proposal } from '../routing/proposal.ts';
 import { AHEAD_ENTRY_BYTES, renumber, renumberingGapOf } from './large-entry.ts';
 import type { LockingTransaction } from './large-transactions.ts';
 import { logAhead } from './log-ahead.ts';
+import { renumberResult } from './result-positions.ts';
 
 /** What a large transaction needs from the executor. */
 export interface BatchScheduler {
@@ -155,6 +156,7 @@ export class LargeTransaction implements BatchGuard, LockingTransaction {
       if (last > gapEnd) writes = await this.#renumber(last);
       if (!batch.isValid()) return;
       this.#state = 'logged';
+      renumberResult(this.proposal, writes.renumbering!.finalOf);
       this.#scheduler.logBatch(batch, writes);
       if (leader.waiters.size === 0) return;
       for (const name of writes.records.keys()) leader.waiters.noteUnserved(name);

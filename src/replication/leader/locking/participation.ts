@@ -18,6 +18,7 @@ import { COMMIT_REPLY, encodeWith, LOCK_REPLY } from '../../../protocol/commit-c
 import {
   type CommitRecord,
   type CommitRequest,
+  type FinalPosition,
   LOCK_LEASE_MS,
   type LockedKey,
   type LockReply,
@@ -157,8 +158,9 @@ export class Participation implements OpenTransactions {
     if (isYes && kind !== 'inquire') this.#leases.delete(request.id);
     if (record !== undefined) records.push(record);
     run.writtenSlots?.delete(proposal);
+    const positions: FinalPosition[] = [];
     if (writes !== undefined) {
-      const slots = resolveWrites(run.keys, writes);
+      const slots = resolveWrites(run.keys, writes, command.wantsPositions ? positions : undefined);
       run.writtenSlots?.set(proposal, slots);
       const { undo } = run.writeSet;
       for (let at = 0; at < undo.length; at++)
@@ -170,7 +172,7 @@ export class Participation implements OpenTransactions {
     proposal.hasWritten = takesEffect && command.awaitsCopies;
     proposal.result = {
       kind: 'executed',
-      result: encodeWith(COMMIT_REPLY, { answer, needsResolution }),
+      result: encodeWith(COMMIT_REPLY, { answer, needsResolution, positions }),
       receipt: takesEffect ? receipts.write : undefined,
       isDeclined: false,
     };

@@ -8,13 +8,18 @@ import { COORDINATED_START } from '../../../causality/position.ts';
 import { renumbered } from '../../../causality/renumbering.ts';
 import type { StoredObject } from '../../../causality/stored-object.ts';
 import { ItemReader } from '../../../protocol/batch-items.ts';
+import type { FinalPosition } from '../../../protocol/commit-messages.ts';
 import { pageAt } from '../../../protocol/page-keys.ts';
 import { bytesOfPage } from '../../pages/anchor.ts';
 import type { BatchKeys } from '../execution/batch-keys.ts';
 import type { WriteSet } from '../execution/write-set.ts';
 
-/** Returns the slots of the writes. */
-export function resolveWrites(keys: BatchKeys, writes: Buffer): Set<Slot> {
+/** Returns the slots of the writes. Adds the positions of the written keys to `positions`. */
+export function resolveWrites(
+  keys: BatchKeys,
+  writes: Buffer,
+  positions?: FinalPosition[],
+): Set<Slot> {
   const { pages, writeSet } = keys;
   const slots = new Set<Slot>();
   writeSet.beginResolution();
@@ -24,7 +29,8 @@ export function resolveWrites(keys: BatchKeys, writes: Buffer): Set<Slot> {
     const page = pageAt(at);
     slots.add(at.slot);
     if (page === undefined) {
-      writeSet.put(keys.recordAt(at), withFinalPositions(writeSet, object), reader.value.length);
+      const resolved = withFinalPositions(writeSet, object, positions);
+      writeSet.put(keys.recordAt(at), resolved, reader.value.length);
     } else {
       // Only a page that the batch has read can keep its frozen version.
       if (pages.recordAt(page).state !== 'read') pages.freezes.end(page.slot, page.id);
@@ -35,7 +41,11 @@ export function resolveWrites(keys: BatchKeys, writes: Buffer): Set<Slot> {
 }
 
 /** Replaces the provisional positions of an object with the next positions, in the same order. */
-function withFinalPositions(writeSet: WriteSet, object: StoredObject): StoredObject {
+function withFinalPositions(
+  writeSet: WriteSet,
+  object: StoredObject,
+  positions: FinalPosition[] | undefined,
+): StoredObject {
   const hasTimes = writeSet.keyspace.isLinearizable;
   const provisional: number[] = [];
   const collect = (position: number) => {
@@ -47,5 +57,6 @@ function withFinalPositions(writeSet: WriteSet, object: StoredObject): StoredObj
   const final = provisional.map(() => writeSet.nextDot().counter);
   const finalOf = (position: number) =>
     position > COORDINATED_START ? final[provisional.indexOf(position)]! : position;
+  positions?.push(...provisional.map((each) => ({ provisional: each, final: finalOf(each) })));
   return renumbered(object, { finalOf, hasTimes });
 }

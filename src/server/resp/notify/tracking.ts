@@ -246,6 +246,15 @@ export class Tracking {
     this.#invalidate(session, nameOf(keyspace, key), UNKNOWN_WRITE_ID);
   }
 
+  /** Notifies a session of a change that no replica reports. */
+  invalidateIfTracked(session: Session, keyspace: KeyspaceNumber, key: Buffer): void {
+    const name = nameOf(keyspace, key);
+    const isTracked = this.#broadcast.has(session)
+      ? this.#prefixOf(session, name) !== undefined
+      : idsOf(this.#readers.get(name)).includes(session.id);
+    if (isTracked) this.#invalidate(session, name, UNKNOWN_WRITE_ID);
+  }
+
   #invalidateReaders(name: string, write: string): void {
     for (const id of idsOf(this.#readers.get(name))) {
       const session = this.#clients.get(id);

@@ -116,6 +116,9 @@ function perform(replay: Replay, entry: JournalEntry): undefined {
       else tracking.afterRead(session, { keyspace, key, actor, counter }, leftMs);
       break;
     }
+    case 'overwritten':
+      tracking.invalidateIfTracked(session, keyspace, entry[1]);
+      break;
     case 'written': {
       const [, key, actor, counter] = entry;
       tracking.afterWrite(session, { keyspace, key, actor, counter });
