@@ -65,7 +65,7 @@ export const MARK_MUTANTS: readonly Mutant[] = [
     becomes: 'undefined',
   },
   {
-    name: 'a rebuild compares marked copies',
+    name: 'a rebuild or restore compares marked copies',
     file: 'src/replication/responder.ts',
     text: 'return this.#whenComparable(request, view.memberNumbered(senderNode));',
     becomes: 'return undefined;',

@@ -148,7 +148,7 @@ test('no command edits a collection of which only some pages were saved', async 
 });
 
 test('a transaction that outlives its run can still edit the nodes that it holds', () => {
-  const reads = { context: { view: { wallMs: () => 0 } } };
+  const reads = { nowMs: () => 0 };
   const writeSet = new WriteSet({ reads, guard: { isLarge: false }, start: 0 } as WriteSetOptions);
   const { dirtyNodes } = writeSet;
   const shorten = (node: Buffer) =>

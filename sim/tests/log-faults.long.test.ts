@@ -97,10 +97,12 @@ test('a member with a new disk leads after the other members are declared lost',
   await world.settle(cluster.stop('n1'));
   cluster.crash('n3');
   world.node('n3').wipeDisk();
+  // n3 gets its data back, but not its log.
+  const stopLosing = loseRequests(world, ({ kind }) => kind === 'log-vote');
   await world.settle(Promise.all([cluster.start('n1'), cluster.start('n3')]));
-  await world.runFor(200);
-  await world.runUntil(() => cluster.isRebuilt());
+  await world.runFor(5_000);
   for (const name of ['n1', 'n2']) cluster.crash(name);
+  stopLosing();
   await world.runFor(3_000);
   await world.settle(node('n3').members.recover(['n1', 'n2'], { isConfirmed: true }));
   // The slots move only after the former group has passed a barrier.

@@ -46,6 +46,9 @@ export class NodeStore extends StartingStore {
   #isRunning = false;
   /** Settles when the transaction ends that waits for the server's real timers or threads. */
   #waitingTransaction: Promise<unknown> | undefined;
+  /** The listings in flight. A transaction may wait for a listing, so the world must run for it. */
+  #listingCount = 0;
+  #listingStarted = Promise.withResolvers<void>();
 
   /** `settings` apply to both keyspaces. */
   constructor(settings: Partial<Keyspace> = {}) {
@@ -115,15 +118,15 @@ export class NodeStore extends StartingStore {
   }
 
   override listKeys(request: ListRequest) {
-    return this.#run((node) => node.listKeys(request));
+    return this.#runListing((node) => node.listKeys(request));
   }
 
   override pickKey(keyspace: KeyspaceNumber, slots: SlotSet) {
-    return this.#run((node) => node.pickKey(keyspace, slots));
+    return this.#runListing((node) => node.pickKey(keyspace, slots));
   }
 
   override countKeys(keyspace: KeyspaceNumber) {
-    return this.#run((node) => node.countKeys(keyspace));
+    return this.#runListing((node) => node.countKeys(keyspace));
   }
 
   override async flush(keyspace: KeyspaceNumber) {
@@ -160,6 +163,17 @@ export class NodeStore extends StartingStore {
     }
   }
 
+  #runListing<T>(request: (node: Node) => MaybePromise<T>): Promise<T> {
+    this.#listingCount += 1;
+    this.#listingStarted.resolve();
+    this.#listingStarted = Promise.withResolvers();
+    return this.#run(request).finally(() => (this.#listingCount -= 1));
+  }
+
+  get #isHeld(): boolean {
+    return this.#waitingTransaction !== undefined && this.#listingCount === 0;
+  }
+
   #holdWorldDuring<Result>(result: MaybePromise<Result>): MaybePromise<Result> {
     if (!(result instanceof Promise)) return result;
     this.#waitingTransaction = Promise.allSettled([result]).then(() => {
@@ -172,10 +186,9 @@ export class NodeStore extends StartingStore {
     if (this.#isRunning) return;
     this.#isRunning = true;
     while (this.#inFlight > 0) {
-      await this.#world.runUntil(
-        () => this.#inFlight === 0 || this.#waitingTransaction !== undefined,
-      );
-      await this.#waitingTransaction;
+      await this.#world.runUntil(() => this.#inFlight === 0 || this.#isHeld);
+      if (this.#isHeld)
+        await Promise.race([this.#waitingTransaction, this.#listingStarted.promise]);
     }
     this.#isRunning = false;
   }
