@@ -92,10 +92,15 @@ export class BatchCommit {
     assert(this.#resolutions.length === this.#unresolved.size, 'all commits leave at once');
     if (wantsPositions) {
       const { clock } = this.#dependencies.context;
-      await Promise.race([Promise.all(this.#commits), sleep(clock, POSITIONS_WAIT_MS)]);
+      await Promise.race([this.whenResolved(), sleep(clock, POSITIONS_WAIT_MS)]);
     }
     const responses = await Promise.all(this.#resolutions);
     return responses.every((response) => response === 'yes') ? 'committed' : 'unknown';
+  }
+
+  /** Resolves when the participants have answered their commits. Call it after commit(). */
+  whenResolved(): Promise<unknown> {
+    return Promise.all(this.#commits);
   }
 
   /** A position that no group has reported stays provisional, and so matches no logged write. */

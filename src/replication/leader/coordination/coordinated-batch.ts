@@ -149,6 +149,11 @@ export class CoordinatedBatch implements KeyGuard {
     }
   }
 
+  /** See BatchCommit.whenResolved(). */
+  whenResolved(): Promise<unknown> {
+    return this.#commit.whenResolved();
+  }
+
   /** Resolves with undefined if the locks are lost, or if no proposal is left. */
   async #runUntilComplete(): Promise<WriteSet | undefined> {
     const reads = this.#reads;

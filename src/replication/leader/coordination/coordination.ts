@@ -54,6 +54,7 @@ export class Coordination {
     const waiting = this.#waiting.get(keyspace) as Window[];
     while (waiting.length > 0) {
       await new Promise<void>((resolve) => clock.atTickEnd(resolve));
+      const clientCount = waiting.length;
       const ordinary: Proposal[] = [];
       const locked: Proposal[] = [];
       while (waiting.length > 0 && ordinary.length + locked.length < BATCH_PROPOSALS) {
@@ -64,7 +65,12 @@ export class Coordination {
       if (ordinary.length === 0) continue;
       const { promise, resolve } = Promise.withResolvers<void>();
       const timer = clock.after(OVERLAP_AFTER_MS, resolve);
-      void this.#execute(ordinary, false).then(resolve);
+      void this.#execute(ordinary, false).then(async (batch) => {
+        // Meanwhile the next commands of its clients join the waiting windows. Otherwise two halves
+        // of the clients would take turns, at twice the number of commits.
+        if (waiting.length > 0 || clientCount > 1) await batch.whenResolved();
+        resolve();
+      });
       await promise;
       timer.cancel();
     }
@@ -82,13 +88,14 @@ export class Coordination {
     this.#runningLargeCount -= 1;
   }
 
-  #execute(proposals: Window, waitsForLocks: boolean): Promise<void> {
+  async #execute(proposals: Window, waitsForLocks: boolean): Promise<CoordinatedBatch> {
     this.#batchCount += 1;
     const batch = new CoordinatedBatch(this.#dependencies, proposals, {
       id: `${this.#idPrefix}-${this.#batchCount}`,
       waitsForLocks,
       onLocked: (proposal) => this.#locked.add(proposal),
     });
-    return batch.execute();
+    await batch.execute();
+    return batch;
   }
 }
