@@ -8,7 +8,7 @@ export const ChangesRequest = exactObject({
     pattern: '^[A-Za-z0-9_.:-]{1,64}$',
     description: 'A name that is unique in the cluster: up to 64 letters, digits and `_.:-`.',
   }),
-  cursor: optional(text('The cursor of the previous page. Without it, the consumer starts anew.')),
+  cursor: optional(text('The cursor of the previous page. Without it, the consumer starts over.')),
   from: optional(
     Type.Enum(['copy', 'now'], {
       description: 'Whether a start sends all existing keys first (`copy`, the default).',

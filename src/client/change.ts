@@ -5,7 +5,7 @@ import type { Bytes, CancelSignal } from './kv-reply.ts';
 import type { Key } from './request-options.ts';
 
 export interface ChangesOptions {
-  /** The last cursor that the application has stored. Without it, the consumer starts anew. */
+  /** The last cursor that the application has stored. Without it, the consumer starts over. */
   readonly cursor?: string | undefined;
   /** Whether a start delivers all existing keys first (`copy`, the default). */
   readonly from?: 'copy' | 'now' | undefined;

@@ -39,7 +39,7 @@ const TOO_MANY_REQUESTS = new KvorumError(
 );
 
 export interface FeedRead extends Selection, Omit<Registration, 'database'> {
-  /** Undefined to start the consumer anew. */
+  /** Undefined to make the consumer start over. */
   readonly cursor: string | undefined;
   readonly from: 'copy' | 'now';
   readonly waitMs: number;

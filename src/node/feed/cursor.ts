@@ -137,7 +137,7 @@ export function parseCursor(text: string): Cursor {
   } catch (error) {
     if (!hasCode(error, 'BAD_BYTES')) throw error;
   }
-  const fix = 'Send the cursor of the previous page unchanged, or no cursor to start anew.';
+  const fix = 'Send the cursor of the previous page unchanged, or no cursor to start over.';
   throw badOption('the cursor is not a cursor of the change feed', fix);
 }
 
