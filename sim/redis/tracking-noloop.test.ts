@@ -36,12 +36,12 @@ async function beginTracking(name: string, hashTags: readonly string[], mode: st
   return { keys, own, other, increment, invalidatedBy };
 }
 
-for (const mode of [[], ['BCAST']]) {
+for (const mode of [[], ['BCAST', 'PREFIX', '{']]) {
   for (const [where, hashTags] of Object.entries({
     'in a group': tags.slice(0, 1),
     'across groups': tags,
   })) {
-    const name = ['NOLOOP', ...mode, where].join(' ');
+    const name = ['NOLOOP', ...mode.slice(0, 1), where].join(' ');
     test(`${name} hides only the client's own writes`, async () => {
       const { keys, own, other, increment, invalidatedBy } = await beginTracking(
         name,
@@ -49,8 +49,12 @@ for (const mode of [[], ['BCAST']]) {
         mode,
       );
       deepEqual(await invalidatedBy(own.send(...increment('own'))), []);
-      for (let round = 0; round < 12; round++) {
-        const busy = cluster.connect('n1').send('EVAL', 'return 1', keys.length, ...keys);
+      const third = cluster.connect('n1');
+      for (let round = 0; round < 20; round++) {
+        // The two writes wait for the batch of a third client, which changes other keys.
+        const otherKeys = keys.map((key) => `busy ${key}`);
+        const busy = third.send('EVAL', INCREMENT, keys.length, ...otherKeys, 'third');
+        if (round % 2 === 1) await world.runFor(round / 20);
         const writes = [other.send(...increment('other')), own.send(...increment('own'))];
         deepEqual(await invalidatedBy(busy, ...writes), keys);
       }
