@@ -30,7 +30,25 @@ export const FOLLOW_MUTANTS: readonly Mutant[] = [
   {
     name: 'a follower overwrites a keyspace after its cutover',
     file: 'src/admin/follow/keyspace-claims.ts',
-    text: 'isMirror || fence.source === sourceName',
+    text: 'fence.source === sourceName',
+    becomes: 'true',
+  },
+  {
+    name: 'a follower with --mirror overwrites live data',
+    file: 'src/admin/follow/keyspace-claims.ts',
+    text: 'if (fence.source === undefined)',
+    becomes: 'if (fence.source === undefined && !isMirror)',
+  },
+  {
+    name: 'a follower takes a lost reply for a success',
+    file: 'src/admin/follow/fenced-target.ts',
+    text: 'if (commit === attempt.after) return undefined;',
+    becomes: 'if (commit === attempt.after) return [];',
+  },
+  {
+    name: 'a follower repeats any write after a lost reply',
+    file: 'src/admin/follow/fenced-target.ts',
+    text: 'commands.every(isIdempotent)',
     becomes: 'true',
   },
   {

@@ -109,7 +109,8 @@ for (const [index, tool] of SOURCE_TOOLS.entries()) {
       return restarted;
     });
     await follower.cutOver();
-    doesNotMatch(follower.stderr, /new snapshot/);
+    t.diagnostic(follower.stderr);
+    doesNotMatch(follower.stderr, /new snapshot: (?!a reply of the cluster was lost)/);
     await assertEqualData([source.connection], await connect());
     const checked = await runImport(source.url, '--check');
     equal(checked.code, 0, checked.stdout + checked.stderr);

@@ -6,7 +6,9 @@
 //   WATCH fence │ HGETALL fence │ MULTI │ commands │ HSET fence commit ID │ EXEC
 //
 // After an unknown outcome, the fence shows whether the transaction has committed. If it is still
-// on its way, WATCH lets only one of the two attempts commit.
+// on its way, WATCH lets only one of the two attempts commit. The fence does not show whether a
+// command within the transaction has failed. So if the replies are lost, an idempotent transaction
+// is repeated, and any other transaction needs a new snapshot.
 
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -23,6 +25,9 @@ import { describeCommand, type Words } from './translate-command.ts';
 
 export const FENCE_KEY = Buffer.from('{kvorum-import}:follower');
 export const CUTOVER_KEY = Buffer.from('{kvorum-import}:cutover');
+
+/** In the forms that a follower sends, any sequence of these commands is idempotent. */
+const IDEMPOTENT_COMMANDS = new Set(['set', 'mset', 'restore', 'pexpireat', 'del', 'unlink']);
 
 export function isOwnKey(key: Buffer): boolean {
   return key.equals(FENCE_KEY) || key.equals(CUTOVER_KEY);
@@ -88,16 +93,21 @@ export class FencedTarget {
     await this.commit(keyspace, [['HSET', FENCE_KEY, 'source', source]]);
   }
 
-  /** Returns the replies, or none if they were lost. Rejects if a command has failed. */
+  /** Returns the replies. Rejects if a command has failed, or may have failed. */
   commit(keyspace: string, commands: readonly Words[]): Promise<readonly RespValue[]> {
     return this.#queue.run(async () => {
-      const after = `${this.#owner}:${++this.#count}`;
-      const all = [...commands, ['HSET', FENCE_KEY, 'commit', after]];
-      const before = this.#commits.get(keyspace);
-      const replies = await this.#transact(keyspace, { commands: all, before, after });
-      this.#commits.set(keyspace, after);
-      throwFailedCommand(all, replies);
-      return replies;
+      do {
+        const after = `${this.#owner}:${++this.#count}`;
+        const all = [...commands, ['HSET', FENCE_KEY, 'commit', after]];
+        const before = this.#commits.get(keyspace);
+        const replies = await this.#transact(keyspace, { commands: all, before, after });
+        this.#commits.set(keyspace, after);
+        if (replies !== undefined) {
+          throwFailedCommand(all, replies);
+          return replies;
+        }
+      } while (commands.every(isIdempotent));
+      throw new SnapshotNeeded('a reply of the cluster was lost, and may have reported an error');
     });
   }
 
@@ -146,7 +156,8 @@ export class FencedTarget {
     }
   }
 
-  async #transact(keyspace: string, attempt: Attempt): Promise<readonly RespValue[]> {
+  /** Returns undefined if the transaction has committed, but its replies were lost. */
+  async #transact(keyspace: string, attempt: Attempt): Promise<readonly RespValue[] | undefined> {
     const exchangeAlone = async (lease: Lease) => {
       const reply = await sendAttempt(lease.connection, attempt);
       // Only an EXEC that has run is certain to leave the connection without state.
@@ -161,7 +172,7 @@ export class FencedTarget {
       if (Array.isArray(reply)) return reply;
       if (reply === null) continue;
       const { commit } = parseHash(reply);
-      if (commit === attempt.after) return [];
+      if (commit === attempt.after) return undefined;
       if (!commit?.startsWith(this.#owner)) {
         throw badOption(
           `another import has taken over keyspace ${keyspace}, or a client has flushed it`,
@@ -184,6 +195,11 @@ async function sendAttempt(connection: RespConnection, attempt: Attempt): Promis
   const fence = replies.at(-1) as RespValue;
   if (parseHash(fence).commit !== attempt.before) return fence;
   return await sendTransaction(connection, attempt.commands);
+}
+
+function isIdempotent([name, key]: Words): boolean {
+  if (Buffer.isBuffer(key) && isOwnKey(key)) return true;
+  return IDEMPOTENT_COMMANDS.has(String(name).toLowerCase());
 }
 
 function throwFailedCommand(commands: readonly Words[], replies: readonly RespValue[]): void {

@@ -27,6 +27,7 @@ import {
 import { until } from '../../../test/support/until.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { ClusterRequest } from '../../client/cluster.ts';
+import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
 import { fetchJson } from '../http-request.ts';
 import { KEY_BYTES_MAX } from '../transfer/entry.ts';
 import { ImportPlan } from '../transfer/import-plan.ts';
@@ -36,7 +37,7 @@ import { SourceContent } from '../transfer/source-content.ts';
 import { parseSourceUrl } from '../transfer/source-url.ts';
 import { checkImport } from './check-run.ts';
 import { requestCutover } from './cutover-request.ts';
-import { POSTPONEMENT_MS } from './expiry-schedule.ts';
+import { MANY_POSTPONED, PAGE_ROWS, POSTPONEMENT_MS } from './expiry-schedule.ts';
 import { FENCE_KEY, FencedTarget, readFence } from './fenced-target.ts';
 import { follow } from './follower.ts';
 
@@ -48,13 +49,12 @@ after(() => cluster?.stop());
 
 class FaultyTarget extends ImportTarget {
   beforeRequest: () => Promise<unknown> | undefined = () => undefined;
-  losesReplies = false;
-  #transactions = 0;
+  losesReplies: (replies: readonly RespValue[]) => boolean = () => false;
 
   override async send(keyspace: string, request: ClusterRequest) {
     await this.beforeRequest();
     const reply = await super.send(keyspace, request);
-    if (this.losesReplies && request.exchangeAlone && ++this.#transactions % 5 === 0) {
+    if (request.exchangeAlone && Array.isArray(reply) && this.losesReplies(reply)) {
       throw new KvorumError('INDETERMINATE', 'the reply was lost', '');
     }
     return reply;
@@ -77,12 +77,12 @@ async function setUp(t: TestContext, tool: SourceTool = 'valkey9') {
     await Promise.allSettled([ended]);
     await Promise.all([source.stop(), copy.close(), target.close()]);
   });
-  const start = (expiryMarginMs = EXPIRY_MARGIN_MS) => {
+  const start = ({ expiryMarginMs = EXPIRY_MARGIN_MS, isMirror = false } = {}) => {
     const following = Promise.withResolvers<void>();
     ended = follow(target, {
       source: { url, sentinels: [], login: url.login, tls: undefined, timeoutMs },
       home: '0',
-      isMirror: false,
+      isMirror,
       expiryMarginMs,
       signal: stopping.signal,
       readDefinitions: () => fetchJson({ url: node.httpUrl, timeout: '60s' }, '/v1/keyspaces'),
@@ -119,8 +119,10 @@ for (const tool of isThorough ? SOURCE_TOOLS : (['valkey9'] as const)) {
       const writes = new GeneratedWrites(seed);
       await source.run('CONFIG', 'SET', 'repl-diskless-sync', seed % 2 === 0 ? 'no' : 'yes');
       await writes.send(source.connection, timesOf(400));
-      target.losesReplies = true;
+      let transactions = 0;
+      target.losesReplies = () => ++transactions % 2 === 0;
       await start();
+      target.losesReplies = () => false;
       for (const line of ['FLUSHDB', 'CLIENT KILL TYPE replica', 'SWAPDB 0 7']) {
         await source.runAll([line]);
         await writes.send(source.connection, timesOf(400));
@@ -132,10 +134,41 @@ for (const tool of isThorough ? SOURCE_TOOLS : (['valkey9'] as const)) {
   }
 }
 
+test('a lost reply neither repeats a write nor hides its error', VALKEY, async (t) => {
+  const { source, copy, target, start, cutOver, applied, countSnapshots } = await setUp(t);
+  await start();
+  target.losesReplies = (replies) => replies.includes(42);
+  await source.run('INCRBY', 'counter', 42);
+  await applied();
+  await applied();
+  equal(String(await copy.send('GET', 'counter')), '42');
+
+  target.losesReplies = (replies) => replies.some((reply) => reply instanceof ReplyError);
+  await copy.send('SET', 'list', 'of another type');
+  await source.run('RPUSH', 'list', 'a');
+  await cutOver();
+  equal(countSnapshots(), 3);
+});
+
+test('many near expiries shorten the margin, and so the cutover', VALKEY, async (t) => {
+  const { source, copy, start, applied } = await setUp(t);
+  const keys = Array.from({ length: MANY_POSTPONED + 2 * PAGE_ROWS }, (_, index) => `k${index}`);
+  await Promise.all(keys.map((key) => source.run('SET', key, 1, 'PX', 0.9 * EXPIRY_MARGIN_MS)));
+  await start();
+  await source.run('SET', 'urgent', 1, 'PX', 0.2 * EXPIRY_MARGIN_MS);
+  await applied();
+  const isPostponed = async (key: string) => {
+    return Number(await copy.send('PEXPIRETIME', key)) > POSTPONEMENT_MS;
+  };
+  const count = (await Promise.all(keys.map(isPostponed))).filter(Boolean).length;
+  ok(count >= MANY_POSTPONED && count <= MANY_POSTPONED + PAGE_ROWS, `${count} are postponed`);
+  ok(await isPostponed('urgent'));
+});
+
 test('no key or field expires in the copy before the source says so', VALKEY, async (t) => {
   const { source, copy, target, start, cutOver, applied } = await setUp(t);
   await source.run('DEBUG', 'SET-ACTIVE-EXPIRE', 0);
-  await start(1_000);
+  await start({ expiryMarginMs: 1_000 });
   await source.runAll(['SET a 1 PX 1300', 'HSETEX h PX 1300 FIELDS 1 f 1', 'RENAME a b']);
   await applied();
   await until('the expiries are postponed', async () => {
@@ -169,6 +202,22 @@ test('a cutover needs stopped writers, and is final', VALKEY, async (t) => {
   await cutOver();
   equal(countSnapshots(), 1);
   await rejects(start(), /keyspace 0 has keys/);
+});
+
+test('--mirror replaces an unfinished copy, but never live data', VALKEY, async (t) => {
+  const { source, copy, start, cutOver } = await setUp(t);
+  await source.run('SET', 'k', 'old');
+  await copy.send('HSET', FENCE_KEY, 'source', 'another');
+  await copy.send('SET', 'surplus', 1);
+  await rejects(start(), { message: /unfinished copy of another/, fix: /--mirror/ });
+  await start({ isMirror: true });
+  await cutOver();
+  await copy.send('SET', 'k', 'live');
+  await rejects(start({ isMirror: true }), { message: /may be live data/, fix: /FLUSHDB/ });
+  equal(String(await copy.send('GET', 'k')), 'live');
+  await copy.send('FLUSHDB');
+  await start();
+  equal(String(await copy.send('GET', 'k')), 'old');
 });
 
 test('a cutover tells the deletions of clients from expiries', VALKEY, async (t) => {

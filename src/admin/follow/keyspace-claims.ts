@@ -1,6 +1,7 @@
 // Decides which keyspaces a follower may take over. It deletes the keys that the source lacks, so a
-// keyspace must be empty or an unfinished copy of the same source. A cutover removes the fences, so
-// a follower that is started again afterwards cannot overwrite live data.
+// keyspace must be empty or an unfinished copy. A cutover removes the fences, so a follower that is
+// started again afterwards cannot overwrite live data. No flag overrides that, because a supervisor
+// would repeat the flag too.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ReportResponse } from '../../api/keyspaces.ts';
@@ -23,7 +24,7 @@ export interface ClaimOptions {
   readonly database: string | undefined;
   /** The keyspace for that database, or else keyspace 0. A cutover is requested there. */
   readonly home: string;
-  /** Whether the keys of a keyspace may be replaced, wherever they come from. */
+  /** Whether the unfinished copy of another source may be replaced. */
   readonly isMirror: boolean;
   /** The definitions of the keyspaces when the follower started. */
   readonly definitions: readonly ReportResponse[];
@@ -82,11 +83,20 @@ export class KeyspaceClaims {
       const fix = 'Stop that import first, or choose another keyspace.';
       throw badOption(`another import is following ${fence.source} into keyspace ${keyspace}`, fix);
     }
-    if (isMirror || fence.source === sourceName) return fence;
-    if (!(await hasKeys(this.#target, keyspace))) return fence;
+    if (fence.source === sourceName || !(await hasKeys(this.#target, keyspace))) return fence;
+    if (fence.source === undefined) {
+      throw badOption(
+        `keyspace ${keyspace} has keys that may be live data, which following ${sourceName} ` +
+          'would overwrite or delete',
+        'After a cutover, do not start the follower again. To discard these keys, run FLUSHDB in ' +
+          'that keyspace of the cluster first. To keep them, name a database in the URL and an ' +
+          'empty --keyspace.',
+      );
+    }
+    if (isMirror) return fence;
     throw badOption(
-      `keyspace ${keyspace} has keys, which following ${sourceName} would overwrite or delete`,
-      'Add --mirror if they may be lost. Or name a database in the URL, and an empty --keyspace.',
+      `keyspace ${keyspace} has an unfinished copy of ${fence.source}`,
+      `Add --mirror to replace it with a copy of ${sourceName}.`,
     );
   }
 
