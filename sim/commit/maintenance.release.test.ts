@@ -1,7 +1,8 @@
 // Migrations, flushes, expiry, eviction and rights respect an open transaction across groups.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, equal, fail, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { ReplyError } from '../redis/redis-client.ts';
 import { membersFrom } from '../redis/test-page-scenario.ts';
 import { checkPagesAtRest } from '../redis/tree-run.ts';
 import { CommitScenario, expectSuccess, textOf } from './test-commit-scenario.ts';
@@ -39,6 +40,34 @@ test('plain reads see each acknowledged transfer while its slots move', async ()
     ok(count < 300, 'the migration ends');
   }
   ok(count >= 10, `${count} transfers`);
+});
+
+test('only plain reads see half of an unacknowledged transfer while its slot moves', async () => {
+  const scenario = await CommitScenario.begin();
+  const { a, b, coordinator, participant, world } = scenario;
+  for (const name of [participant.leader, participant.follower]) {
+    await world.settle(scenario.node(participant.third).members.leave(name, { isLost: false }));
+  }
+  // An open intent lets the migration advance by one stage. In the last of these stages, reads go
+  // to the new group, which has no mark. guarantees.md lists this exception.
+  for (let count = 1; count <= 6; count++) {
+    const reply = scenario.transfer();
+    await scenario.hold('commit', 'inquire');
+    await world.runFor(4_000);
+    equal(await scenario.run(coordinator, 'GET', a), String(10 - count));
+    if ((await scenario.run(coordinator, 'GET', b)) === String(10 + count - 1)) {
+      match(textOf(await world.settle(reply)), /INDETERMINATE/);
+      const reading = scenario.request(coordinator, [['MULTI'], ['GET', a], ['GET', b], ['EXEC']]);
+      ok((await world.settle(reading)) instanceof ReplyError);
+      await scenario.recover();
+      const balances = [String(10 - count), String(10 + count)];
+      deepEqual(await scenario.run(coordinator, 'MGET', a, b), balances);
+      return;
+    }
+    scenario.release();
+    await world.runUntil(() => scenario.countOpen() === 0);
+  }
+  fail('no read has reached the new group before the commit');
 });
 
 test('a flush erases the writes of an open intent', async () => {
