@@ -7,19 +7,12 @@ import { hasCode, KvorumError } from '../../src/base/errors.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { PAGE_MISSING } from '../../src/replication/pages/write-set-pages.ts';
 import { SNAPSHOT_LEASE_MS } from '../../src/replication/snapshot/snapshot-member.ts';
-import { DiskLossGuard } from '../faults/disk-loss-guard.ts';
-import { describeFaults, generateFaultProfile } from '../faults/fault-profile.ts';
-import { Faults } from '../faults/faults.ts';
-import { DiskInspector } from '../oracles/disk-inspector.ts';
-import { History } from '../oracles/history.ts';
-import { RedisCluster } from '../redis/redis-cluster.ts';
-import { EXCLUDED, type SerialRunOptions, waitUntilRebuilt } from '../redis/serial-run.ts';
+import { prepareFaultRun } from '../redis/fault-run.ts';
+import type { RedisCluster } from '../redis/redis-cluster.ts';
+import type { SerialRunOptions } from '../redis/serial-run.ts';
 import { SMALL_STORAGE } from '../redis/tree-run.ts';
-import { sendDueRequests, watchProgress } from '../redis/workload.ts';
-import { Coverage } from '../runs/coverage.ts';
-import { waitForRecovery } from '../runs/recovery.ts';
+import { sendDueRequests } from '../redis/workload.ts';
 import type { Report } from '../runs/scenario.ts';
-import { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 import { BackupChain, registerConsumer } from './backup-chain.ts';
 import { BackupWorkload } from './backup-workload.ts';
@@ -46,23 +39,11 @@ interface Backup {
 
 /** In the report, `reads` counts the backups. */
 export async function runBackups(seed: number, options: SerialRunOptions = {}): Promise<Report> {
-  const coverage = new Coverage();
-  const world = new SimWorld(seed, { hear: (line) => coverage.addLogLine(line) });
-  const random = world.random.fork('scenario');
-  const profile = { ...generateFaultProfile(random), ...options.faultProfile, ...EXCLUDED };
-  const cluster = await RedisCluster.started(world, options.nodes ?? random.pick([3, 4, 5, 6]), {
+  const run = await prepareFaultRun(seed, options, (random) => ({
     keyspaces: [STRICT_KEYSPACE],
     storage: random.chance(0.5) ? SMALL_STORAGE : {},
-    onEnd: (node, name) => {
-      coverage.addMetrics(node.metrics());
-      if (node.metrics().slotsRebuilding > 0) lossGuard.noteRebuilding(name);
-    },
-  });
-  const progress = watchProgress(cluster);
-  const history = new History();
-  const parts = { world, cluster, history, inspector: new DiskInspector(cluster, history) };
-  const lossGuard: DiskLossGuard = new DiskLossGuard(parts);
-  const faults = new Faults({ ...parts, lossGuard, dataCenters: undefined }, profile);
+  }));
+  const { cluster, faults, progress, random, world } = run;
   const workload = new BackupWorkload(cluster, { thinkMs: 60, isConnected: false });
   const attempts: Promise<Backup | KvorumError>[] = [];
   let idleChain: BackupChain | undefined = new BackupChain();
@@ -84,10 +65,7 @@ export async function runBackups(seed: number, options: SerialRunOptions = {}): 
       await world.runFor(random.between(0, 2 * BACKUP_INTERVAL_MS));
     }
     await world.settle(Promise.all([faults.stop(), running]));
-    const nodes = { world, cluster, history, names: cluster.names };
-    await waitForRecovery(nodes);
-    await faults.moves.settle();
-    await waitUntilRebuilt(nodes);
+    await run.recover();
     await world.settle(Promise.all(attempts));
     const isReleased = () => cluster.running().every((node) => node.metrics().snapshots === 0);
     for (let ms = 0; ms < 2 * SNAPSHOT_LEASE_MS && !isReleased(); ms += 1_000)
@@ -110,26 +88,13 @@ export async function runBackups(seed: number, options: SerialRunOptions = {}): 
   } catch (error) {
     findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
   }
-  findings.push(...history.violations, ...progress.findings());
-  return {
-    seed,
-    hash: world.traceHash(),
-    faultProfile: describeFaults(profile),
-    findings,
-    nodes: cluster.names.length,
-    acknowledged: workload.counts.acknowledged,
-    writes: workload.counts.sent,
-    progress: progress.counts(),
+  const { acknowledged, sent } = workload.counts;
+  return run.report(findings, {
+    acknowledged,
+    writes: sent,
     reads: attempts.length,
     readsFailed: failures,
-    sessionReads: 0,
-    inspections: 0,
-    faults: faults.counts,
-    coverage: coverage.counts,
-    events: world.eventCount(),
-    virtualMs: world.nowMs,
-    tail: findings.length === 0 ? [] : world.traceLines(),
-  };
+  });
 }
 
 /** Sends each request to a random node, and slowly, so that faults occur between the pages. */

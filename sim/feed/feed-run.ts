@@ -5,19 +5,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import { KvorumError } from '../../src/base/errors.ts';
 import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { DiskLossGuard } from '../faults/disk-loss-guard.ts';
-import { describeFaults, generateFaultProfile } from '../faults/fault-profile.ts';
-import { Faults } from '../faults/faults.ts';
-import { DiskInspector } from '../oracles/disk-inspector.ts';
-import { History } from '../oracles/history.ts';
-import { RedisCluster } from '../redis/redis-cluster.ts';
-import { EXCLUDED, type SerialRunOptions, waitUntilRebuilt } from '../redis/serial-run.ts';
+import { prepareFaultRun } from '../redis/fault-run.ts';
+import type { SerialRunOptions } from '../redis/serial-run.ts';
 import { SMALL_STORAGE } from '../redis/tree-run.ts';
-import { sendDueRequests, watchProgress } from '../redis/workload.ts';
-import { Coverage } from '../runs/coverage.ts';
-import { deliverHints, waitForPurge, waitForRecovery } from '../runs/recovery.ts';
+import { sendDueRequests } from '../redis/workload.ts';
+import { deliverHints, waitForPurge } from '../runs/recovery.ts';
 import type { Report } from '../runs/scenario.ts';
-import { SimWorld } from '../world/sim-host.ts';
 import { FeedConsumer } from './feed-consumer.ts';
 import { DATABASES, FeedWorkload } from './feed-workload.ts';
 
@@ -29,23 +22,11 @@ const CRASH_CHANCE = 0.2;
 
 /** In the report, `reads` counts the pages that were requested during the faults. */
 export async function runFeed(seed: number, options: SerialRunOptions = {}): Promise<Report> {
-  const coverage = new Coverage();
-  const world = new SimWorld(seed, { hear: (line) => coverage.addLogLine(line) });
-  const random = world.random.fork('scenario');
-  const profile = { ...generateFaultProfile(random), ...options.faultProfile, ...EXCLUDED };
-  const cluster = await RedisCluster.started(world, options.nodes ?? random.pick([3, 4, 5, 6]), {
+  const run = await prepareFaultRun(seed, options, (random) => ({
     keyspaces: [DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE],
     storage: random.chance(0.7) ? COMPACTING_STORAGE : {},
-    onEnd: (node, name) => {
-      coverage.addMetrics(node.metrics());
-      if (node.metrics().slotsRebuilding > 0) lossGuard.noteRebuilding(name);
-    },
-  });
-  const progress = watchProgress(cluster);
-  const history = new History();
-  const parts = { world, cluster, history, inspector: new DiskInspector(cluster, history) };
-  const lossGuard: DiskLossGuard = new DiskLossGuard(parts);
-  const faults = new Faults({ ...parts, lossGuard, dataCenters: undefined }, profile);
+  }));
+  const { cluster, faults, progress, random, world } = run;
   const workload = new FeedWorkload(cluster);
   const createConsumers = (kind: string) => {
     return DATABASES.map(
@@ -82,10 +63,7 @@ export async function runFeed(seed: number, options: SerialRunOptions = {}): Pro
     ]);
     await world.runFor(FAULTS_MS);
     await world.settle(Promise.all([faults.stop(), running]));
-    const nodes = { world, cluster, history, names: cluster.names };
-    await waitForRecovery(nodes);
-    await faults.moves.settle();
-    await waitUntilRebuilt(nodes);
+    const nodes = await run.recover();
     await deliverHints(nodes);
     await waitForPurge(nodes);
     await progress.waitUntilDue();
@@ -100,25 +78,8 @@ export async function runFeed(seed: number, options: SerialRunOptions = {}): Pro
     findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
   }
   findings.push(...consumers.flatMap((each) => each.findings));
-  findings.push(...history.violations, ...progress.findings());
-  return {
-    seed,
-    hash: world.traceHash(),
-    faultProfile: describeFaults(profile),
-    findings,
-    nodes: cluster.names.length,
-    acknowledged: workload.counts.acknowledged,
-    writes: workload.counts.sent,
-    progress: progress.counts(),
-    ...pages,
-    sessionReads: 0,
-    inspections: 0,
-    faults: faults.counts,
-    coverage: coverage.counts,
-    events: world.eventCount(),
-    virtualMs: world.nowMs,
-    tail: findings.length === 0 ? [] : world.traceLines(),
-  };
+  const { acknowledged, sent } = workload.counts;
+  return run.report(findings, { acknowledged, writes: sent, ...pages });
 }
 
 function compareCopy({ copy, request }: FeedConsumer, expected: Map<string, string[]>): string[] {
