@@ -10,9 +10,11 @@ import type { Value } from '../redis/redis-client.ts';
 import { CommitScenario, expectSuccess, textOf } from './test-commit-scenario.ts';
 
 const SLOW_MS = 3 * REQUEST_MS;
+/** A transaction with one of these words takes this long. */
+const RUN_MS = { slow: SLOW_MS, lingering: 90, brief: 20 };
 
 const s = await CommitScenario.begin({
-  runMsOf: (bytes) => (bytes.includes('slow') ? SLOW_MS : 0),
+  runMsOf: (bytes) => Object.entries(RUN_MS).find(([word]) => bytes.includes(word))?.[1] ?? 0,
 });
 const { a, b, cluster, world } = s;
 
@@ -40,7 +42,7 @@ function recordLockRequests(): LockRequest[] {
 
 /** Keeps a key of the participant locked for SLOW_MS. */
 async function lockKey(key: string): Promise<void> {
-  void s.request(s.participant.third, [['COPY', `${a}slow`, key]]);
+  void s.request(s.participant.third, [['COPY', `${a}slow${key}`, key]]);
   await world.runFor(100);
 }
 
@@ -69,6 +71,67 @@ test('a transaction in one group does not starve while its keys are locked in tu
   );
 });
 
+test('a blocked client does not starve while its keys are locked in turns', async () => {
+  const keys = [0, 1, 2].map((index) => `${b}queue${index}`);
+  const blocked = s.request('n1', [['BLPOP', ...keys, `${b}last`, 0]]);
+  await world.runFor(100);
+  let isDone = false;
+  let count = 0;
+  const loops = cluster.names.map(async (name, index) => {
+    const key = keys[index % keys.length] as string;
+    await world.sleep(7 * index);
+    for (; !isDone && count < 100; count++) {
+      expectSuccess(
+        await s.request(name, [['MULTI'], ['LLEN', key], ['INCR', `${a}brief${name}`], ['EXEC']]),
+      );
+    }
+  });
+  await world.runUntil(() => count >= 6);
+  await s.run('n1', 'RPUSH', `${b}last`, 'job');
+  deepEqual(await world.settle(blocked), [`${b}last`, 'job']);
+  isDone = true;
+  await world.settle(Promise.all(loops));
+  ok(count < 30, `${count} transactions went first`);
+});
+
+test('a blocked client whose key stays locked does not hold up its other keys', async () => {
+  const blocked = s.request(s.home.follower, [['BLPOP', `${b}high`, `${b}low`, 0]]);
+  await world.runFor(100);
+  await lockKey(`${b}high`);
+  await s.run('n1', 'RPUSH', `${b}low`, 'job');
+  for (let count = 0; count < 15; count++) {
+    const reading = s.request(s.coordinator, [['MULTI'], ['EXISTS', a, `${b}low`], ['EXEC']]);
+    deepEqual(await world.settle(reading), [2]);
+  }
+  deepEqual(await world.settle(blocked), [`${b}low`, 'job']);
+});
+
+test('a pipeline that waits for a lock leaves its other keys free', async () => {
+  await lockKey(`${b}stuck`);
+  const keys = [`${b}stuck`, `${a}free1`, `${b}free2`, `${a}free3`, `${b}free4`];
+  const client = cluster.connect(s.coordinator);
+  const replies = client.sendTogether(keys.map((key) => ['RPUSH', key, 'pipeline']));
+  await world.runFor(600);
+  for (const key of keys.slice(1)) equal(await s.run('n1', 'RPUSH', key, 'other'), 1, key);
+  deepEqual(await world.settle(replies), [1, 2, 2, 2, 2]);
+  client.close();
+});
+
+test('a transaction does not wait for the locked key of another client', async () => {
+  await lockKey(`${b}early`);
+  await world.runFor(SLOW_MS / 2);
+  await lockKey(`${b}late`);
+  const move = (name: string) => s.request(s.coordinator, [['SMOVE', b + name, a + name, 'x']]);
+  const late = move('late');
+  const early = move('early');
+  // Both transactions are refused, and come back while the node runs another batch.
+  for (const endMs = world.nowMs + 500; world.nowMs < endMs; )
+    await world.settle(move('lingering'));
+  equal(await world.settle(early), 0);
+  equal(await world.settle(Promise.race([late, world.sleep(100)])), undefined);
+  equal(await world.settle(late), 0);
+});
+
 test('commands do not time out behind a transaction that waits for a lock', async () => {
   await lockKey(`${b}target`);
   const client = cluster.connect(s.home.follower);
@@ -90,6 +153,13 @@ test('a blocked client that leaves while it waits for a lock pops nothing', asyn
   await world.runFor(600);
   client.close();
   equal(await s.run(s.home.leader, 'LPOP', `${a}jobs`), 'job');
+  await world.runFor(400);
+  const requests = recordLockRequests();
+  await world.runFor(400);
+  deepEqual(
+    requests.flatMap(({ keys }) => keys),
+    [],
+  );
   ok(s.countOpen() > 0, 'the element is free before the other key is');
 });
 
@@ -102,6 +172,7 @@ test('a blocked client that leaves just before it gets its lock pops nothing', a
   await s.run(s.home.leader, 'RPUSH', `${a}tasks`, 'task');
   await world.runFor(releaseMs - 10 - world.nowMs);
   client.close();
+  await s.recover();
   equal(await s.run(s.home.leader, 'LPOP', `${a}tasks`), 'task');
 });
 

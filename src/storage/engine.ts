@@ -170,6 +170,8 @@ export interface Engine extends Reader {
   readonly isSyncBehind: boolean;
   /** Whether a write was rejected with OVERLOADED and no flush has finished since. */
   readonly isStalled: boolean;
+  /** Whether write() would throw OVERLOADED for this many changes of this total size. */
+  wouldStall(bytes: number, changeCount: number): boolean;
   /**
    * Removes all keys in these slot ranges, at a cost that does not depend on the number of keys.
    * Throws the same errors as write(), except OVERLOADED. Because a drop frees space, it is

@@ -214,6 +214,10 @@ export class LogStructuredEngine implements Engine {
     return this.#memtables.sealedCount >= this.#limits.sealedMax;
   }
 
+  wouldStall(bytes: number, changeCount: number): boolean {
+    return this.isBacklogged && !this.#memtables.hasRoomFor(bytes, changeCount);
+  }
+
   write(changes: readonly Change[], time = 0, use: SpaceUse = 'data'): Written {
     const delayMs = this.#admit(changes, use);
     const written = this.#log.append(changes, time);

@@ -16,6 +16,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import { decodeObject } from '../../../causality/object-format.ts';
+import type { LockHolder } from '../../../commit/lock-table.ts';
 import type { Timer } from '../../../host/host.ts';
 import type { KeyAt } from '../../../protocol/addressing.ts';
 import type { Wait } from '../../../protocol/log-commands.ts';
@@ -58,6 +59,8 @@ interface Line {
   readonly needs: Map<string, number>;
   /** Set from a write of the key until its waiters have run, if a later batch runs them. */
   served: (PromiseWithResolvers<void> & { isAwaited?: true }) | undefined;
+  /** The last transaction that has stopped a waiter, by a lock on any key of that waiter. */
+  obstacle: LockHolder | undefined;
 }
 
 export interface WaitersDependencies {
@@ -168,6 +171,20 @@ export class Waiters {
   /** Whether a promise of whenServed() is pending. */
   isAwaited(key: string): boolean {
     return this.#lines.get(key)?.served?.isAwaited === true;
+  }
+
+  /** Records that a waiter with these keys has met a lock. */
+  noteObstacle(keys: readonly string[], holder: LockHolder): void {
+    for (const key of keys) {
+      const line = this.#lines.get(key);
+      if (line !== undefined) line.obstacle = holder;
+    }
+  }
+
+  /** Returns the transaction for whose locks a waiter of the key is waiting. */
+  obstacleOf(key: string): LockHolder | undefined {
+    const holder = this.#lines.get(key)?.obstacle;
+    return holder?.state === 'released' ? undefined : holder;
   }
 
   /** Requests a batch that serves a key. */
@@ -291,6 +308,7 @@ export class Waiters {
       at,
       expiresAt: Number.POSITIVE_INFINITY,
       served: undefined,
+      obstacle: undefined,
       waiters: new Set(),
       lastTicket: 0,
       isSorted: true,

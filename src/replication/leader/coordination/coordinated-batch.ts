@@ -12,9 +12,10 @@ import type { Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { COORDINATED_START } from '../../../causality/position.ts';
 import { commandLimits } from '../../../datatypes/command-memory.ts';
-import type { TransactionId } from '../../../protocol/commit-messages.ts';
+import type { SlotKey, TransactionId } from '../../../protocol/commit-messages.ts';
 import { TRANSACTION_BYTES_MAX, type TransactionRunner } from '../../../protocol/execution.ts';
 import type { Command, Result } from '../../../protocol/log-commands.ts';
+import { pageAt } from '../../../protocol/page-keys.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { BatchPages } from '../../pages/batch-pages.ts';
 import { Freezes } from '../../pages/freezes.ts';
@@ -54,8 +55,10 @@ export interface CoordinatedOptions {
   readonly id: TransactionId;
   /** Whether the batch waits for a locked key, instead of going on without its proposals. */
   readonly waitsForLocks: boolean;
+  /** A key that the batch locks first, so that it holds no other lock while it waits for it. */
+  readonly awaitedKey?: SlotKey | undefined;
   /** Reports a proposal that the batch has gone on without, because a key stayed locked. */
-  readonly onLocked: (proposal: Proposal) => void;
+  readonly onLocked: (proposal: Proposal, key: SlotKey) => void;
 }
 
 export class CoordinatedBatch implements KeyGuard {
@@ -157,6 +160,12 @@ export class CoordinatedBatch implements KeyGuard {
   /** Resolves with undefined if the locks are lost, or if no proposal is left. */
   async #runUntilComplete(): Promise<WriteSet | undefined> {
     const reads = this.#reads;
+    const { awaitedKey } = this.#options;
+    // A page is read only after its head, whose lock keeps other transactions from replacing it.
+    if (awaitedKey !== undefined && pageAt(awaitedKey) === undefined) {
+      this.#beginRun().prefetch(awaitedKey.slot, awaitedKey.key);
+      await reads.load(BATCH_READ_BYTES);
+    }
     this.#prefetch(this.#beginRun());
     for (;;) {
       const isFull = reads.bytes >= BATCH_READ_BYTES;
@@ -251,7 +260,10 @@ export class CoordinatedBatch implements KeyGuard {
     if (obstacle !== undefined || result.kind === 'failed') writeSet.undoCommand();
     if (obstacle === 'large') proposal.refuseAsLarge();
     else if (obstacle !== undefined) {
-      if (this.#retryCause === 'conflict') this.#options.onLocked(proposal);
+      const { obstacles, records } = this.#reads;
+      if (obstacles.get(writeSet.lockedName) === 'conflict') {
+        this.#options.onLocked(proposal, records.get(writeSet.lockedName)!.at);
+      }
       this.#retry(proposal, this.#retryCause);
     } else {
       const isDeclined = result.kind === 'executed' && result.isDeclined;

@@ -3,6 +3,8 @@
 // clients of one node have no conflicts with each other.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import type { SlotKey } from '../../../protocol/commit-messages.ts';
+import { nameOfSlotKey } from '../execution/batch-record.ts';
 import { RUNNING_MAX } from '../locking/large-transactions.ts';
 import type { Proposal } from '../routing/proposal.ts';
 import { CoordinatedBatch, type CoordinationDependencies } from './coordinated-batch.ts';
@@ -21,8 +23,8 @@ export class Coordination {
   readonly #idPrefix: string;
   /** The windows for the next batch of each keyspace that has a batch. */
   readonly #waiting = new Map<KeyspaceNumber, Window[]>();
-  /** The proposals that have found a key locked for long. They must not hold up the others. */
-  readonly #locked = new WeakSet<Proposal>();
+  /** The key that a proposal has found locked for long. It must not hold up other proposals. */
+  readonly #awaitedKeys = new WeakMap<Proposal, SlotKey>();
   /** The large proposals that wait for their turn, because each may take much memory. */
   readonly #waitingLarge: Proposal[] = [];
   #runningLargeCount = 0;
@@ -56,12 +58,20 @@ export class Coordination {
       await new Promise<void>((resolve) => clock.atTickEnd(resolve));
       const clientCount = waiting.length;
       const ordinary: Proposal[] = [];
-      const locked: Proposal[] = [];
-      while (waiting.length > 0 && ordinary.length + locked.length < BATCH_PROPOSALS) {
+      const locked = new Map<string, { key: SlotKey; proposals: Proposal[] }>();
+      for (let count = 0; waiting.length > 0 && count < BATCH_PROPOSALS; ) {
         const window = waiting.shift() as Window;
-        (this.#locked.has(window[0] as Proposal) ? locked : ordinary).push(...window);
+        const key = this.#awaitedKeys.get(window[0] as Proposal);
+        count += window.length;
+        if (key === undefined) ordinary.push(...window);
+        else {
+          const name = nameOfSlotKey(key);
+          const proposals = locked.get(name)?.proposals ?? [];
+          proposals.push(...window);
+          locked.set(name, { key, proposals });
+        }
       }
-      if (locked.length > 0) void this.#execute(locked, true);
+      for (const { key, proposals } of locked.values()) void this.#execute(proposals, true, key);
       if (ordinary.length === 0) continue;
       const { promise, resolve } = Promise.withResolvers<void>();
       const timer = clock.after(OVERLAP_AFTER_MS, resolve);
@@ -88,12 +98,17 @@ export class Coordination {
     this.#runningLargeCount -= 1;
   }
 
-  async #execute(proposals: Window, waitsForLocks: boolean): Promise<CoordinatedBatch> {
+  async #execute(
+    proposals: Window,
+    waitsForLocks: boolean,
+    awaitedKey?: SlotKey,
+  ): Promise<CoordinatedBatch> {
     this.#batchCount += 1;
     const batch = new CoordinatedBatch(this.#dependencies, proposals, {
       id: `${this.#idPrefix}-${this.#batchCount}`,
       waitsForLocks,
-      onLocked: (proposal) => this.#locked.add(proposal),
+      awaitedKey,
+      onLocked: (proposal, key) => this.#awaitedKeys.set(proposal, key),
     });
     await batch.execute();
     return batch;

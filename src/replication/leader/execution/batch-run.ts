@@ -230,7 +230,7 @@ export class BatchRun {
 
   /** Undoes a proposal that cannot finish in this run, and passes it on. */
   #obstruct(proposal: Proposal, obstacle: Obstacle): void {
-    const { large, slowReads } = this.#batch.leader;
+    const { large, locks, slowReads, waiters } = this.#batch.leader;
     const wait = waitOf(proposal);
     if (this.writeSet.isLarge) {
       this.#interrupt();
@@ -239,6 +239,8 @@ export class BatchRun {
     this.writeSet.undoCommand();
     if (wait !== undefined) {
       const names = this.#openWakeups().noteObstructed(wait);
+      const holder = obstacle === 'locked' ? locks.holderOf(this.writeSet.lockedName) : undefined;
+      if (holder !== undefined) waiters.noteObstacle(names, holder);
       (obstacle === 'slow' ? slowReads : large).serveLater(names);
       return;
     }

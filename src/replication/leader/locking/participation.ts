@@ -31,6 +31,7 @@ import { lastOf } from '../../../raft/log-state.ts';
 import type { Batch } from '../execution/batch.ts';
 import { BatchAdmission } from '../execution/batch-admission.ts';
 import { type BatchRecord, nameOfSlotKey } from '../execution/batch-record.ts';
+import { encodeReplies } from '../execution/entry-replies.ts';
 import { isLeading, type LeaderState, type OpenTransactions } from '../execution/leader-state.ts';
 import { isMetByMajority, requiredCopiesOf } from '../execution/required-copies.ts';
 import type { Proposal } from '../routing/proposal.ts';
@@ -44,6 +45,9 @@ import { resolveWrites } from './resolution.ts';
 const REVIEW_MS = 100;
 /** After this time, a request for locks is answered without the keys that are still locked. */
 const LOCK_WAIT_MS = 250;
+/** The most that the key and the fixed fields of a change take in log-store.ts. */
+const LOG_CHANGE_BYTES = 128;
+const ANY_MARKER = { sender: 0, number: 0, sentMs: 0 };
 const NO_OBJECT = Buffer.alloc(0);
 
 type Request = Exclude<CommitRequest, LockRequest>;
@@ -65,6 +69,8 @@ export class Participation implements OpenTransactions {
   readonly #waiting = new Map<Proposal, LockHolder>();
   /** The monotonic time at which each request stops waiting. */
   readonly #waitEndsMs = new WeakMap<Proposal, number>();
+  /** The holders for which a request has left keys to blocked commands in vain. */
+  readonly #slowHolders = new WeakSet<LockHolder>();
   #timer: Timer | undefined;
 
   /** `resume` queues a request for the next batch. */
@@ -108,12 +114,13 @@ export class Participation implements OpenTransactions {
    * records, even none, the caller must log an entry with them in the same step, or end the term.
    * Either way it then calls releaseEnded().
    */
-  answer(batch: Batch, { locks, others }: CommitRequests): CommitRecord[] | undefined {
+  answer(batch: Batch, { entryBytes, locks, others }: CommitRequests): CommitRecord[] | undefined {
     const records: CommitRecord[] = [];
     let needsEntry = false;
+    // A write stall would reject the entry, and thereby end the term.
+    const mayStall = others.length > 0 && this.#mayStall(batch, entryBytes);
     for (const proposal of others) {
-      // A write stall would reject the entry, and thereby end the term.
-      if (this.#leader.context.engine.isStalled) withdraw(batch, proposal).refuse();
+      if (mayStall) withdraw(batch, proposal).refuse();
       else needsEntry = this.#answer(batch, proposal, records) || needsEntry;
     }
     locks.sort((a, b) => (isOlder(a.request, b.request) ? -1 : 1));
@@ -144,6 +151,21 @@ export class Participation implements OpenTransactions {
     this.#timer?.cancel();
     for (const proposal of this.#waiting.keys()) proposal.refuse();
     this.#waiting.clear();
+  }
+
+  /** Whether the engine may lack room for the batch's entry, once the answers are added to it. */
+  #mayStall({ run }: Batch, answerBytes: number): boolean {
+    const { context, group } = this.#leader;
+    const { engine } = context;
+    if (engine.isStalled) return true;
+    if (!engine.isBacklogged) return false;
+    const itemBytes = run.writeSet.bytes;
+    const replies = encodeReplies(run.executed, { itemBytes, marker: ANY_MARKER });
+    // The same write stores the header of the log, and may remove its settled entries.
+    const changeCount = 2 + group.log.entries.length;
+    // The reply to a request is smaller than its record and its writes.
+    const bytes = itemBytes + replies.length + 2 * answerBytes + changeCount * LOG_CHANGE_BYTES;
+    return engine.wouldStall(bytes, changeCount);
   }
 
   /** Returns whether the answer needs an entry. */
@@ -190,6 +212,14 @@ export class Participation implements OpenTransactions {
 
   #answerLock(batch: Batch, lock: TakenLock): void {
     const { proposal, records, request } = lock;
+    const obstacle = this.#findObstacleOfWaiters(lock);
+    if (obstacle !== undefined) {
+      if (this.#mayWait(proposal)) {
+        this.#waiting.set(withdraw(batch, proposal), obstacle);
+        return;
+      }
+      this.#slowHolders.add(obstacle);
+    }
     const keys = request.keys.filter((_, index) => records[index] !== undefined);
     const locked = this.#core.lock({ ...request, keys });
     let reply: LockReply | undefined;
@@ -222,6 +252,23 @@ export class Participation implements OpenTransactions {
     }
     const result = encodeWith(LOCK_REPLY, reply);
     proposal.result = { kind: 'executed', result, receipt: undefined, isDeclined: false };
+  }
+
+  /**
+   * A blocked command needs all its keys to be free at once. So while it waits for a lock, a
+   * request for its free keys waits for the same holder. As with any lock, that holder must be
+   * older or prepared, which rules out a deadlock.
+   */
+  #findObstacleOfWaiters({ records, request }: TakenLock): LockHolder | undefined {
+    const { locks, waiters } = this.#leader;
+    if (waiters.size === 0) return undefined;
+    for (const record of records) {
+      if (record === undefined || locks.holderOf(record.name) !== undefined) continue;
+      const holder = waiters.obstacleOf(record.name);
+      if (holder === undefined || this.#slowHolders.has(holder)) continue;
+      if (holder.state === 'prepared' || isOlder(holder, request)) return holder;
+    }
+    return undefined;
   }
 
   #renewLease({ proposal, request }: TakenLock): Lease {

@@ -1,0 +1,26 @@
+// Transactions across groups that write faster than the disks of their leaders can flush.
+
+import { equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { CommitScenario, expectSuccess } from './test-commit-scenario.ts';
+
+const TRANSFERS = 12;
+
+test('leaders keep their terms when commit records meet a write stall', async () => {
+  const storage = { memtableBytesMax: 32_768, sealedMax: 2 };
+  const scenario = await CommitScenario.begin({ storage });
+  const { b, cluster, home, participant, world } = scenario;
+  const leaders = [home.leader, participant.leader];
+  const countElections = () => {
+    return cluster.running().reduce((sum, node) => sum + node.metrics().log.electionsWon, 0);
+  };
+  const electionsBefore = countElections();
+  for (const name of leaders) world.node(name).directory.setPace({ syncMs: 20 });
+  for (let count = 0; count < TRANSFERS; count++) {
+    const filling = ['SET', `${b}${count}`, 'x'.repeat(700 * count)];
+    expectSuccess(await world.settle(scenario.transfer([filling])));
+  }
+  equal(countElections(), electionsBefore);
+  ok(leaders.some((name) => scenario.node(name).metrics().engine.writesRefused > 0));
+  await scenario.expectTransfers(TRANSFERS);
+});
