@@ -95,4 +95,34 @@ export const COORDINATION_MUTANTS: readonly Mutant[] = [
     text: 'proposal.isCancelled && this.#options.waitsForLocks',
     becomes: 'false',
   },
+  {
+    name: 'transactions lock the keys of a blocked client in turns',
+    file: `${LEADER}/locking/participation.ts`,
+    text: 'waiters.size === 0',
+    becomes: 'true',
+  },
+  {
+    name: 'each transaction waits for the slow obstacle of a blocked client',
+    file: `${LEADER}/locking/participation.ts`,
+    text: 'this.#slowHolders.add(obstacle);',
+    becomes: '',
+  },
+  {
+    name: 'a batch waits for a lock with its other locks',
+    file: `${LEADER}/coordination/coordinated-batch.ts`,
+    text: 'awaitedKey !== undefined &&',
+    becomes: 'false &&',
+  },
+  {
+    name: 'the commands that wait for different keys share a batch',
+    file: `${LEADER}/coordination/coordination.ts`,
+    text: 'nameOfSlotKey(key)',
+    becomes: 'String()',
+  },
+  {
+    name: 'a leader answers a commit request whose entry meets a write stall',
+    file: `${LEADER}/locking/participation.ts`,
+    text: 'engine.wouldStall(bytes, changeCount)',
+    becomes: 'false',
+  },
 ];
