@@ -4,7 +4,7 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, readdir, rm } from 'node:fs/promises';
+import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -284,6 +284,18 @@ test('kvorum dev keeps the data when the number of nodes changes', async (t) => 
   equal((await runKvorum(['get', ...keyOn(again, 0)])).stdout, 'hello\n');
   deepEqual(await readdir(again.directory), ['n1']);
   equal(await stopWithSignal(again, 'SIGINT'), 0);
+});
+
+test('kvorum dev shows that a keyspace of its configuration does not apply', async (t) => {
+  const first = await startDev(t, ['--nodes', '1']);
+  const url = `redis://127.0.0.1:${first.port}`;
+  equal((await runKvorum(['keyspace', 'create', 'locks', '--number', '2', '--url', url])).code, 0);
+  await stopWithSignal(first, 'SIGINT');
+  const file = join(first.directory, 'kvorum.toml');
+  await writeFile(file, '[[keyspaces]]\nnumber = 2\nname = "carts"\n');
+  const second = await startDev(t, ['--config', file], first);
+  await stopWithSignal(second, 'SIGINT');
+  match(second.stderr(), /"carts".*keyspace in the configuration is not read/);
 });
 
 test('help has examples, and misspelled words get a suggestion', async () => {

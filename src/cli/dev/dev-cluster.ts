@@ -33,6 +33,19 @@ const MEMBERSHIP_CHANGE_TIMEOUT_MS = 15_000;
 const POLL_MS = 500;
 /** Interval between polls for the wanted number of nodes. */
 const SCALE_POLL_MS = 1_000;
+/** The warnings that a node may log only because the other nodes are still starting. */
+const ABSENT_MEMBER_EVENTS = [
+  'started without news of the cluster',
+  'not joined yet',
+  'node suspect',
+  'node down',
+  'node slow',
+  'not compared',
+  'topology not changed',
+  'serving while members are missing',
+  'serving without a quorum for every slot',
+  'serving before all copies are compared',
+];
 
 export interface DevOptions {
   readonly isVerbose: boolean;
@@ -195,7 +208,7 @@ export class DevCluster {
     const { name } = node;
     const flags = startFlags(node, membership, this.#options);
     const onLine = (line: string) => {
-      const isNoise = this.#isStopping || !this.#isReady || !isWarning(line);
+      const isNoise = this.#isStopping || !(this.#isReady ? isWarning(line) : isStartWarning(line));
       if (isNoise && !this.#options.isVerbose) return;
       printNote(`${styled('dim', `${name} |`, process.stderr)} ${line}`);
     };
@@ -308,6 +321,12 @@ function joinFlags(node: DevNode, nodes: readonly DevNode[]): string[] {
     ...(dataCenter === undefined ? [] : ['--dc', dataCenter]),
     ...(others.length === 0 ? [] : ['--join', others.join(',')]),
   ];
+}
+
+/** Errors are left out, because they are printed when the node exits. */
+function isStartWarning(line: string): boolean {
+  if (!line.startsWith('{"level":"warn"')) return false;
+  return !ABSENT_MEMBER_EVENTS.some((event) => line.includes(`"event":"${event}"`));
 }
 
 function isWarning(line: string): boolean {
