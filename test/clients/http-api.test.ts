@@ -262,7 +262,9 @@ test('the HTTP API', async (t) => {
     );
     deepEqual(await request('/get/%7Bt%7Da', undefined, {}, 2), [200, { result: '2' }]);
     equal((await request('', ['GET', 'up'], { authorization: '' }))[0], 401);
-    equal((await request('?_token=any', ['GET', 'up'], { authorization: 'Basic eDp4' }))[0], 401);
+    const byUrl = await request('?_token=any', ['GET', 'up'], { authorization: 'Basic eDp4' });
+    equal(byUrl[0], 401);
+    match(byUrl[1].error ?? '', /_token works only for a user with a password/);
     equal((await request('', 'x'.repeat(64 * 1024 * 1024)))[0], 413);
     const { httpUrl } = cluster.nodes[0] as RunningNode;
     for (const [method, path, code] of [

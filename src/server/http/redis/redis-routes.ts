@@ -196,8 +196,11 @@ class RedisRoutes {
     if (!hasHeader) headers.authorization = token === undefined ? undefined : `Bearer ${token}`;
     const account = await authenticate(request, this.#access);
     if (account.user === undefined) throw noToken('the token is missing or wrong');
-    if (!hasHeader && (token === undefined || account.user.isOpen)) {
+    if (!hasHeader && token === undefined) {
       throw noToken('every request needs a token; if no password is set, any token is accepted');
+    }
+    if (!hasHeader && account.user.isOpen) {
+      throw noToken('_token works only for a user with a password, because any page can send it');
     }
     this.#accounts.set(request, account);
   }
