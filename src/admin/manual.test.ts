@@ -15,6 +15,11 @@ test('a page is found by a reference as messages cite it, or by its ending', () 
   ok(manual.listPages().every(({ name, title }) => manual.find(name).text.includes(`# ${title}`)));
 });
 
+test('a page is found by its title', () => {
+  equal(manual.find('tutorial').name, 'docs/start.md');
+  match(manual.find('HTTP API#values').text, /^## Values\n/);
+});
+
 test('a section includes its subsections, and a comment in a code block is no heading', () => {
   const { text } = manual.find('backup#making-backups');
   match(text, /^## Making backups\n.*\n### Object storage\n/s);

@@ -1,5 +1,6 @@
 // Finds the pages, examples and deployment files of the installed package by the references that
 // messages cite, such as `docs/operating/tls.md#renewing`, or by their endings: `tls#renewing`.
+// A page is also found by its title.
 
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join, resolve, sep } from 'node:path';
@@ -51,7 +52,7 @@ export class Manual {
     const bare = reference.replace(/^\(|[).,;:/]{1,3}$/g, '');
     const isCode = ERROR_CODES.some((code) => code === bare.toUpperCase());
     const [file = '', anchor] = isCode ? [ERRORS_PAGE, bare] : bare.split('#');
-    const name = this.#findName(file);
+    const name = this.#findName(file) ?? this.#findByTitle(file);
     if (name === undefined) return this.#findHttpCode(bare);
     const path = join(this.root, name);
     if (statSync(path).isDirectory())
@@ -65,6 +66,10 @@ export class Manual {
     return this.#names.find((name) => {
       return endings.some((ending) => `/${name.toLowerCase()}`.endsWith(ending));
     });
+  }
+
+  #findByTitle(title: string): string | undefined {
+    return this.listPages().find((page) => page.title.toLowerCase() === title.toLowerCase())?.name;
   }
 
   /** The codes that occur only over HTTP share one section. */
