@@ -6,7 +6,7 @@
 //   kvorum keyspace check examples/cart-merge.ts      # tries it on the values of cart-merge.corpus
 //
 //   [[keyspaces]]                                     # in the configuration of the nodes
-//   number = 2
+//   number = 4
 //   name = "carts"
 //   merge = "./examples/cart-merge.ts"
 //

@@ -1,4 +1,4 @@
-// Runs the commands of the tutorial, the recipes and the overview in a shell, as a reader would,
+// Runs the commands of the tutorial, two guides and the overview in a shell, as a reader would,
 // and compares their output with the pages. In the pages, `…` stands for any text.
 
 import { match, ok, throws } from 'node:assert/strict';
@@ -18,6 +18,12 @@ interface Step {
   readonly output: string;
 }
 
+const PAGES = [
+  'start.md',
+  'guides/recipes.md',
+  'guides/merge-functions.md',
+  'concepts/overview.md',
+];
 const DEV = 'npx kvorum dev';
 /** The commands that observe background work, so that their output needs time to settle. */
 const OBSERVATION = /^npx kvorum (status|explain|repair)|\/metrics/;
@@ -126,7 +132,7 @@ class Terminals {
 }
 
 test(
-  'the tutorial, the recipes and the overview print what their pages show',
+  'the tutorial, two guides and the overview print what their pages show',
   requires('redis-cli', 'curl'),
   async (t) => {
     const directory = await mkdtemp(join(tmpdir(), 'kvorum-tutorial-'));
@@ -135,7 +141,7 @@ test(
       await terminals.stopCluster();
       await rm(directory, { recursive: true });
     });
-    for (const name of ['start.md', 'guides/recipes.md', 'concepts/overview.md']) {
+    for (const name of PAGES) {
       const steps = parseSteps(await readPage(name));
       ok(steps.length >= 5, 'the page has commands');
       for (const step of steps) await terminals.follow(step);
