@@ -69,6 +69,30 @@ test('the console', requires('chromium'), async (t) => {
     await browser.waitForText('No consumers');
   });
 
+  await t.test('a gathered keyspace is shown with its nodes and the reason', async () => {
+    const request = { method: 'PUT', body: '{"partition":"none"}' };
+    ok((await fetch(`${n1.httpUrl}/v1/keyspaces/siblings/partition`, request)).ok);
+    await browser.click('Keyspaces');
+    await browser.waitForText('Gathered on n1, n2 and n3');
+    match(await browser.text(), /default.*Spread.*siblings.*An operator has chosen that/s);
+    await browser.click('Ring');
+    await browser.waitForText('The keyspace siblings is gathered on n1, n2 and n3');
+  });
+
+  await t.test(
+    'an overdue restore point is reported, despite a later backup elsewhere',
+    async () => {
+      const backup = { number: 1, location: '/nightly', keys: 4, bytes: 400, tookMs: 1 };
+      const point = { ...backup, location: '/points', everyMs: 60_000, tookMs: 3_600_000 };
+      for (const each of [point, backup]) {
+        const request = { method: 'POST', body: JSON.stringify(each) };
+        ok((await fetch(`${n1.httpUrl}/v1/backups`, request)).ok);
+      }
+      await browser.click('Backups');
+      await browser.waitForText('A restore point is overdue in /points');
+    },
+  );
+
   await t.test('markup in keys and values is shown as text', async () => {
     await browser.click('Keys');
     await browser.click(MARKUP);

@@ -155,8 +155,8 @@ function memberFacts(member: Member, report: NodeReport | undefined, processes: 
     ['HTTP address', code(member.httpAddress)],
     ['Location', `${member.dataCenter} · rack ${member.rack} · host ${member.host}`],
     ['Share', String(member.capacity)],
-    ['Slots with a replica here', report?.slotsHeld?.toLocaleString('en')],
-    ['Slots as first replica', formatCount(member.slots)],
+    ['Slots held of keyspace 0', report?.slotsHeld?.toLocaleString('en')],
+    ['Slots owned in a spread keyspace', formatCount(member.slots)],
     ['Replica groups led', report && formatCount(report.groupsLed)],
   ]);
 }

@@ -12,6 +12,7 @@ import {
   dropdown,
   empty,
   meter,
+  notice,
   page,
   pill,
   renderError,
@@ -37,6 +38,7 @@ import {
 } from '../ui/tags.ts';
 import { migrationCard } from './membership.ts';
 import { colorOf, nodeLink, statePill } from './node-marks.ts';
+import { describeGathered } from './placement.ts';
 import { ringFigure } from './ring-figure.ts';
 
 const POLL_MS = 5_000;
@@ -62,6 +64,7 @@ export function RingPage({
   const located = useLoaded(locate, [keyspace, keyCode, epoch]);
   const explanation = located.error === undefined ? located.data : undefined;
   const sectors = load?.sectors ?? [];
+  const gathered = describeGathered(cluster.status);
   const legend = cluster.members.map(({ name }) => {
     return li(span({ class: 'swatch', style: { color: colorOf(cluster, name) } }), name);
   });
@@ -72,6 +75,7 @@ export function RingPage({
     },
     migrationCard(cluster.status, user.isAdmin),
     load && renderMissing(load),
+    gathered && notice('info', `${gathered} The ring shows the slots of keyspace 0.`),
     div(
       { class: 'grid' },
       card(

@@ -3,7 +3,13 @@
 import type { BackupRecord, BackupsResponse } from '../../api/reports.ts';
 import { clusterMs } from '../api/node-api.ts';
 import { useUser } from '../shell/contexts.ts';
-import { formatCount, formatDateTime, formatMillis, formatSize } from '../text/formatting.ts';
+import {
+  formatCount,
+  formatDateTime,
+  formatDuration,
+  formatMillis,
+  formatSize,
+} from '../text/formatting.ts';
 import {
   CopyText,
   card,
@@ -17,10 +23,9 @@ import {
 import { useReport } from '../ui/hooks.ts';
 import { table } from '../ui/table.ts';
 import { b, type Child, code, div, use } from '../ui/tags.ts';
+import { isOverdue } from './backup-age.ts';
 
 const POLL_MS = 10_000;
-/** A nightly backup is overdue after this time. */
-const OVERDUE_MS = 26 * 3_600_000;
 
 export function BackupsPage(): Child {
   const { isOpen } = useUser();
@@ -47,9 +52,20 @@ export function BackupsPage(): Child {
         snippet('backup s3://BUCKET/PREFIX --keep 7'),
       ),
       card(
-        { title: 'Restore a backup', note: 'Into this cluster, or into an empty one.' },
+        { title: 'Restore a backup', note: 'If the cluster has keys, add --missing or --replace.' },
         snippet('restore ./backups'),
         snippet('restore s3://BUCKET/PREFIX'),
+      ),
+      card(
+        {
+          title: 'Make restore points',
+          note: 'This command keeps running, and backs up every minute.',
+        },
+        snippet('backup ./backups --every 1m'),
+      ),
+      card(
+        { title: 'Go back to a time', note: 'Writes the keys of that time into a new keyspace.' },
+        snippet('restore ./backups --at "10m ago" --keyspace default --into before'),
       ),
     ),
   );
@@ -63,13 +79,26 @@ function renderBackups(backups: readonly BackupRecord[]): Child {
       b('No backup has been reported. '),
       'Replicas do not protect against deleting the wrong keys.',
     );
+  const stalled = backups.filter(
+    (each) => each.everyMs !== undefined && isOverdue(each, clusterMs()),
+  );
   return [
+    stalled.map((backup) =>
+      notice(
+        'warning',
+        b('A restore point is overdue in ', code(renderText(backup.location)), '. '),
+        'Check that kvorum backup --every is running, and read its warnings.',
+      ),
+    ),
     notice(
-      clusterMs() - last.atMs > OVERDUE_MS ? 'warning' : 'ok',
+      isOverdue(last, clusterMs()) ? 'warning' : 'ok',
       b('The last backup finished ', renderAgo(last.atMs), '.'),
     ),
     card(
-      'Latest backups',
+      {
+        title: 'Latest backups',
+        note: 'Only the latest restore point of a location is listed. kvorum restore --list shows all.',
+      },
       table(backups, [
         { title: 'Finished', cell: ({ atMs }) => formatDateTime(atMs) },
         {
@@ -77,6 +106,11 @@ function renderBackups(backups: readonly BackupRecord[]): Child {
           kind: 'data',
           from: 'medium',
           cell: (backup) => code(renderText(backup.location)),
+        },
+        {
+          title: 'Interval',
+          from: 'medium',
+          cell: ({ everyMs }) => (everyMs === undefined ? '–' : formatDuration(everyMs, 2)),
         },
         { title: 'Number', kind: 'number', from: 'medium', cell: ({ number }) => number },
         { title: 'Keys', kind: 'number', cell: ({ keys }) => formatCount(keys) },

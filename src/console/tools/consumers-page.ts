@@ -34,7 +34,9 @@ export function ConsumersPage(): Child {
   return page(
     {
       title: 'Change feed',
-      note: 'A consumer reads the changes of a keyspace, until its lag reaches its retention.',
+      note:
+        'A consumer reads the changes of a keyspace, and is removed if its lag reaches its ' +
+        'retention. Each backup location has a consumer too.',
     },
     whenLoaded(loaded, ({ consumers }) => {
       if (consumers.length === 0)

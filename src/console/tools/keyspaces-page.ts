@@ -7,9 +7,10 @@ import type {
   SettingsResponse,
 } from '../../api/keyspaces.ts';
 import { sendJson } from '../api/node-api.ts';
+import { describePlacement, explainPlacement } from '../cluster/placement.ts';
 import { keyAddress } from '../shell/addresses.ts';
 import { useCluster, useUser } from '../shell/contexts.ts';
-import { formatCount, formatDuration, formatList, sum } from '../text/formatting.ts';
+import { capitalize, formatCount, formatDuration, formatList, sum } from '../text/formatting.ts';
 import {
   action,
   card,
@@ -33,7 +34,7 @@ const POLL_MS = 2_000;
 
 export function KeyspacesPage(): Child {
   const user = useUser();
-  const { nodes } = useCluster();
+  const { nodes, status } = useCluster();
   const [showsAll, setShowsAll] = useState(false);
   const loaded = useReport<ListResponse>('/v1/keyspaces', POLL_MS);
   const onChange = () => {
@@ -50,6 +51,13 @@ export function KeyspacesPage(): Child {
     return user.keyspaces.some((each) => each.name === name)
       ? a({ href: keyAddress(name) }, title)
       : title;
+  };
+  const placementCell = ({ name }: Keyspace) => {
+    const partition = status.partitions.find(({ keyspace }) => keyspace === name);
+    return [
+      capitalize(describePlacement(partition)),
+      partition && small({ class: 'line' }, explainPlacement(partition)),
+    ];
   };
   const buttons = (keyspace: Keyspace) => [
     iconButton('edit', `Alter ${keyspace.name}`, () =>
@@ -82,6 +90,7 @@ export function KeyspacesPage(): Child {
           },
           numberColumn('Keys', keysOf),
           { title: 'Copies', kind: 'number', cell: ({ n }) => n },
+          { title: 'Placement', kind: 'text', from: 'medium', cell: placementCell },
           { title: 'Quorums', from: 'medium', cell: ({ r, w }) => `R ${r} · W ${w}` },
           { title: 'Consistency', from: 'medium', cell: describeConsistency },
           { title: 'Durability', from: 'wide', cell: ({ durability }) => durability },
