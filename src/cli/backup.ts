@@ -30,9 +30,9 @@ import { printData, printNote, printOutput } from './output.ts';
 const HELP = `
 Examples:
   $ kvorum backup /backups/shop
-  backup 1: 1000000 keys, 139 MB; fetched 139 MB in 21.3 s; 3 users, 1 function libraries
+  backup 1: 1000000 keys, 139 MB; fetched 139 MB in 21.3 s; 3 users, 2 function libraries
   $ kvorum backup /backups/shop --keep 7     the next night: only what has changed is fetched
-  backup 2: 1000212 keys, 139 MB; fetched 1.8 MB in 1.2 s; 3 users, 1 function libraries
+  backup 2: 1000212 keys, 139 MB; fetched 1.8 MB in 1.2 s; 3 users, 2 function libraries
   $ kvorum backup /backups/shop --every 1m   keeps making restore points for kvorum restore --at
   $ kvorum backup s3://backups/shop --keep 7 --s3-endpoint https://storage.example.com
 
@@ -41,7 +41,7 @@ acknowledged before it began, and the users, functions and keyspace definitions.
 replicas may be down or restart. An interrupted backup cannot be restored, but the next backup
 reuses its files.
 ${S3_HELP}
-KVORUM_HTTP_URL is the default for --url. More: docs/operating/backup.md`;
+KVORUM_URL is the default for --url. More: docs/operating/backup.md`;
 
 const EVERY_MS_MIN = 1_000;
 const EVERY_MS_MAX = 7 * 86_400_000;

@@ -36,7 +36,8 @@ Examples:
   $ kvorum dev --scale 3..6          nodes come and go with the traffic
   $ kvorum dev --port 7101 --data /tmp/another
   $ kvorum dev --fresh               erase the data of the previous run
-  $ kvorum dev --nodes 6 --dcs east,west --config "$(kvorum docs --path two-places.toml)"
+  $ kvorum dev --nodes 6 --dcs east,west --data .kvorum/two-places \\
+      --config "$(kvorum docs --path two-places.toml)"
 
 Ctrl-C stops all nodes; their data stays in --data for the next time.
 To see what a failure does: kill -9 one of these processes. The restart command is then printed.

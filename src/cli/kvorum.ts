@@ -33,7 +33,7 @@ const COMMANDS: readonly CommandRow[] = [
   },
   {
     name: 'status',
-    summary: 'show the members of a cluster and what they own',
+    summary: 'show the health, load and data of all nodes',
     load: async () => (await import('./status.ts')).defineStatus,
   },
   {
@@ -83,7 +83,7 @@ const COMMANDS: readonly CommandRow[] = [
   },
   {
     name: 'backup',
-    summary: 'copy all keys of a running cluster into a directory',
+    summary: 'back up a running cluster to a directory or object storage',
     load: async () => (await import('./backup.ts')).defineBackup,
   },
   {
@@ -167,7 +167,7 @@ First steps:
   $ kvorum status
   $ redis-cli -p 7001              any Redis client works
 
-Every command takes --json, and --help shows its examples.
+--help shows the examples of a command. All commands except completion take --json.
 Messages cite files in docs/, examples/ and deploy/: kvorum docs FILE prints them.
 Settings: flags override KVORUM_… variables, which override the --config file.
 

@@ -56,7 +56,7 @@ Examples:
   $ kvorum restore /backups/shop --print-keyspaces >> kvorum.toml
 
 The cluster may have any number of nodes. Client writes during the restore are kept. If it is
-interrupted, repeat it with --missing or --replace. KVORUM_HTTP_URL is the default for --url.
+interrupted, repeat it with --missing or --replace. KVORUM_URL is the default for --url.
 ${S3_HELP}
 Exit code 0 means that everything was restored. More: docs/operating/backup.md`;
 

@@ -9,6 +9,7 @@ import {
   isOneGroup,
   needsPlan,
   partitionStateOf,
+  refuseAgainstConfiguration,
   withChoice,
   withPlan,
 } from './partitions.ts';
@@ -213,4 +214,9 @@ test('a topology without choices is encoded as earlier releases encode it', () =
     const bytes = Buffer.from(JSON.stringify({ ...json, ...damage }));
     throws(() => decodeTopology(bytes), { code: 'BAD_BYTES' });
   }
+});
+
+test('a refused spread advises a setting that keeps transactions across slots', () => {
+  const gathered: Keyspace = { ...DEFAULT_KEYSPACE, partition: 'none' };
+  throws(() => refuseAgainstConfiguration(gathered, 'slots'), { fix: /--partition auto$/ });
 });

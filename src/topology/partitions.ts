@@ -113,7 +113,8 @@ export function refuseAgainstConfiguration(
   wanted: PartitionChoice['partition'],
 ): void {
   if (partition === 'auto' || partition === wanted) return;
-  const fix = `Change that setting: kvorum keyspace alter ${name} --partition ${wanted}`;
+  // The setting `slots` would spread the keyspace too, but reject its transactions across slots.
+  const fix = `First change that setting: kvorum keyspace alter ${name} --partition auto`;
   const why = `keyspace "${name}" is configured with partition = "${partition}"`;
   throw new KvorumError('BAD_OPTION', why, fix);
 }

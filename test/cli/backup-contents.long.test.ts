@@ -6,6 +6,7 @@ import { chmod, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { DirectoryStore } from '../../src/admin/backup/directory-store.ts';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { LONG_TIMEOUT } from '../support/load.ts';
@@ -55,6 +56,12 @@ test('collections of all sizes are backed up and restored', async (t) => {
   await redis.send('HSET', 'user', 'name', 'Ann');
   equal(JSON.parse((await succeed(node, 'backup', directory, '--json')).stdout).fetched.keys, 2);
   equal(JSON.parse((await succeed(node, 'backup', directory, '--json')).stdout).fetched.keys, 0);
+  const unchanged = await succeed(node, 'restore', directory, '--replace');
+  match(unchanged.stdout, /0 keys written, 0 deleted, 2 left as they are/);
+  const writer = await new DirectoryStore(directory).lock();
+  const refused = await runKvorum(['backup', directory, '--url', node.httpUrl]);
+  await writer.release();
+  match(refused.stderr, /DIRECTORY_LOCKED: .* by process \d+\n.*Wait for the other backup/);
   await redis.send('LPOP', 'jobs', '10');
   await redis.send('DEL', 'user');
   match((await succeed(node, 'restore', directory, '--replace')).stdout, /2 keys written/);

@@ -3,7 +3,7 @@
 
 import { type FileHandle, open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { badOption, messageOf } from '../../base/errors.ts';
+import { badOption, hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import type { Disk } from '../../host/host.ts';
 import { openNodeDisk } from '../../host/node-disk.ts';
 import {
@@ -47,7 +47,11 @@ export class DirectoryStore implements BackupStore {
 
   async lock(): Promise<StoreWriter> {
     const disk = await openNodeDisk(this.location);
-    const lock = await disk.lock();
+    const lock = await disk.lock().catch((error: unknown) => {
+      if (!hasCode(error, 'DIRECTORY_LOCKED')) throw error;
+      const fix = 'Wait for the other backup, stop it if it has --every, or use another directory.';
+      throw new KvorumError('DIRECTORY_LOCKED', messageOf(error), fix);
+    });
     const remove = async (names: readonly string[]) => {
       for (const name of names) await disk.remove(name);
       await disk.syncDirectory();

@@ -21,7 +21,7 @@ import { type BackupStore, corruptionError } from './backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace, Digests } from './cluster-copies.ts';
 import { LayerReader, sortSlots } from './layer-reader.ts';
 import { type RestorePage, readRestorePages } from './restore-pages.ts';
-import { SavedSlots } from './saved-slots.ts';
+import { SavedSlots, totalsOf } from './saved-slots.ts';
 import { checkFile } from './slot-file.ts';
 
 export interface RestoreRequest {
@@ -109,7 +109,8 @@ export async function restore(checked: CheckedRestore): Promise<RestoredKeyspace
   const progress = new Progress('restore');
   try {
     for (const { dropped, saved, slots, time } of plans) {
-      const sum = { written: 0, deleted: 0, left: 0 };
+      const left = countSkippedKeys(checked.slots, saved, slots);
+      const sum = { written: 0, deleted: 0, left };
       let expired = 0;
       const contents = {
         store,
@@ -139,6 +140,17 @@ export async function restore(checked: CheckedRestore): Promise<RestoredKeyspace
   const examples = damaged.slice(0, EXAMPLES).join(', ');
   const what = `${damaged.length} collections lack pages (${examples})`;
   throw corruptionError(manifestName(manifest.number), `${what}; all other keys were restored`);
+}
+
+/** Counts the saved keys of the slots that are not sent, because the cluster has them unchanged. */
+function countSkippedKeys(
+  slots: SavedSlots,
+  { number }: SavedKeyspace,
+  sent: readonly Slot[],
+): number {
+  const skipped = new Map(slots.of(number));
+  for (const slot of sent) skipped.delete(slot);
+  return skipped.values().reduce((sum, layers) => sum + totalsOf(layers).keys, 0);
 }
 
 async function sendPages(
