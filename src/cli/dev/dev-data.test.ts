@@ -31,6 +31,14 @@ test('without joins the directories are the cluster, whichever of its nodes star
   equal(haveTopology, false);
 });
 
+test('a new cluster may have several data centers', async (t) => {
+  const { data } = await scratch(t);
+  const layoutFor = (count: number) => {
+    return devLayout({ port: '7001', data, nodes: String(count), dcs: 'east,west' });
+  };
+  deepEqual(await findNodes(data, layoutFor), { nodes: [], haveTopology: false });
+});
+
 test('a cluster that began otherwise is refused before its nodes start', async (t) => {
   const { data, layoutFrom } = await scratch(t);
   const { nodes } = layoutFrom('7001')(2);

@@ -41,8 +41,8 @@ export async function findNodes(
   layoutFor: (count: number) => DevLayout,
 ): Promise<FoundNodes> {
   const numbers = listNodeNumbers(directory);
-  const { nodes, nodeNumbered } = layoutFor(numbers.at(-1) ?? 1);
   if (numbers.length === 0) return { nodes: [], haveTopology: false };
+  const { nodes, nodeNumbered } = layoutFor(Math.max(...numbers));
   const found = await Promise.all(
     numbers.map((number) => readTopology(nodeNumbered(number).directory)),
   );
