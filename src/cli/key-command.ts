@@ -96,7 +96,9 @@ function parseErrorReply(reply: ReplyError): KvorumError {
   const [, text = reply.text, bracketed = ''] =
     /^(.*?)(?: \[([A-Z_]+)\])?$/s.exec(reply.text) ?? [];
   const code = ERROR_CODES.find((each) => each === bracketed) ?? codeOfWord(reply.word);
-  return new NodeError(code, text, FIXES[code] ?? 'Correct the command.');
+  // The node appends its advice as sentences in parentheses: see formatErrorWithFix().
+  const [, message = text, fix] = /^(.*?) \(([A-Z][a-z]+ .*\.)\)$/s.exec(text) ?? [];
+  return new NodeError(code, message, fix ?? FIXES[code] ?? 'Correct the command.');
 }
 
 function codeOfWord(word: string): ErrorCode {

@@ -97,13 +97,13 @@ export class RespConnection {
       const probed = mayBeHttp ? await this.send('HELLO') : undefined;
       if (!(probed instanceof ReplyError) || isLoginError(probed)) return this;
       await this.close();
-      throw unreachable(this.address, probed.text);
+      throw greetingRefused(this.address, probed);
     }
     const reply = await this.send(...begin);
     if (!(reply instanceof ReplyError)) return this;
     await this.close();
     if (isLoginError(reply)) throw loginRefused(reply);
-    throw new KvorumError('UNREACHABLE', reply.text, 'Check the address and its scheme.');
+    throw greetingRefused(this.address, reply);
   }
 
   private constructor(address: Address, socket: Socket, options: ConnectionOptions) {
@@ -284,4 +284,11 @@ function storeLineEnd(out: Buffer, at: number): number {
   out[at] = 0x0d;
   out[at + 1] = 0x0a;
   return at + 2;
+}
+
+function greetingRefused(address: Address, { text }: ReplyError): KvorumError {
+  const fix = text.includes('requires a client certificate')
+    ? 'Provide a certificate that the node trusts (tls.cert and tls.key, --cert and --cert-key).'
+    : 'Check the address and its scheme.';
+  return new KvorumError('UNREACHABLE', `cannot talk to ${address}: ${text}`, fix);
 }

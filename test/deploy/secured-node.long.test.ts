@@ -89,7 +89,10 @@ test('a node that requires TLS, a password and client certificates', async (t) =
     const kv = await connect({ ...options, tls: { ...trusted, ...read(client) } });
     await kv.put('greeting', 'hello').finally(() => kv.close());
     const login = { user: 'default', password: PASSWORD };
-    await rejects(node.connect({ tls: trusted, login }), /requires a client certificate/);
+    await rejects(node.connect({ tls: trusted, login }), {
+      message: /requires a client certificate/,
+      fix: /--cert /,
+    });
     const flags = ['--ca', issuer.cert, '--cert', client.cert, '--cert-key', client.key];
     const input = { env: { KVORUM_PASSWORD: PASSWORD } };
     const { stdout, stderr } = await runKvorum(
