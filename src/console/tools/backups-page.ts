@@ -97,7 +97,7 @@ function renderBackups(backups: readonly BackupRecord[]): Child {
     card(
       {
         title: 'Latest backups',
-        note: 'Only the latest restore point of a location is listed. kvorum restore --list shows all.',
+        note: 'Of the restore points in a location, only the latest is listed.',
       },
       table(backups, [
         { title: 'Finished', cell: ({ atMs }) => formatDateTime(atMs) },
