@@ -31,7 +31,7 @@ if (existsSync(SOURCE)) {
 } else {
   const what = `kvorum needs Node.js ${NODE_MIN} or newer, and this is ${process.version}`;
   process.stderr.write(`error: ${what}
-  fix:  install a newer Node.js, or run one with npx:  npx -p node@26 -p kvorum kvorum …
+  fix:  install a newer Node.js, or run one with npx:  npx -p node@26 kvorum …
         (programs that import 'kvorum/client' run on Node.js 20 too)\n`);
   process.exitCode = 1;
 }
