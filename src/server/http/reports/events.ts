@@ -50,7 +50,7 @@ const ADMIN_EVENTS: Readonly<Record<string, Describe>> = {
   'admin act': ({ user, what }) =>
     READING_ACTION.test(String(what)) || BACKUP_ACTION.test(String(what))
       ? undefined
-      : `User ${user}: ${what}`,
+      : `User ${user} requested ${what}`,
   'login failed': ({ user }) => `A login as ${user} failed`,
 };
 
