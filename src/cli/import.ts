@@ -89,7 +89,7 @@ export function defineImport(command: Command): void {
     .addOption(check.conflicts([...ofSingleImport, 'mirror', 'follow', 'cutover']))
     .option(
       '--expiry-margin <duration>',
-      `how far ahead --follow keeps keys from expiring (${EXPIRY_MARGIN})`,
+      `how long --follow may stall without a new snapshot (${EXPIRY_MARGIN})`,
     )
     .option('--sentinel <url>', 'a sentinel that knows the source redis://NAME; repeatable', append)
     .option('--source-ca <file>', 'PEM file with the authority of a rediss:// source (--ca)')

@@ -5,12 +5,7 @@ import { hasCode } from '../../base/errors.ts';
 import type { Word } from '../../client/executor.ts';
 import { isWrongType } from '../../client/failure.ts';
 import type { SlotRange } from '../transfer/source-cluster.ts';
-import {
-  type ExpiringItem,
-  type ExpirySchedule,
-  PAGE_ROWS,
-  trueExpiryOf,
-} from './expiry-schedule.ts';
+import { type ExpiringItem, type ExpirySchedule, trueExpiryOf } from './expiry-schedule.ts';
 import type { FencedTarget } from './fenced-target.ts';
 import { SnapshotNeeded } from './interruptions.ts';
 import { scanKeys } from './keyspace-claims.ts';
@@ -62,11 +57,8 @@ export class BatchWriter {
     const { schedule, signal } = this.#options;
     await this.#commitInTime();
     while (schedule.isDue) {
-      const items = schedule.listNear();
-      await this.#review(items, 'schedule');
+      await this.#review(schedule.listNear(), 'schedule');
       await this.#commitInTime();
-      // Further expiries come near all the time, and must not keep the stream waiting.
-      if (items.length < PAGE_ROWS) break;
     }
     signal.throwIfAborted();
   }
@@ -111,11 +103,9 @@ export class BatchWriter {
     const { schedule } = this.#options;
     await this.commitQueued();
     if (schedule.isOverdue) {
-      schedule.keepFullMargin();
-      throw new SnapshotNeeded('keys may have expired during a delay (see --expiry-margin)');
+      throw new SnapshotNeeded('keys may have expired during a delay of about --expiry-margin');
     }
     schedule.updateFirstDeadline();
-    schedule.adjustMargin();
   }
 
   async commitQueued(): Promise<void> {

@@ -3,7 +3,7 @@
 //
 // An expiry within the margin is _postponed_ by a constant, so its true time can be restored. A
 // later expiry is written as it is, and postponed when it comes near. So a cutover restores only
-// the expiries of the next seconds. While those are many, the margin is shortened.
+// the expiries of the next seconds, however many keys expire.
 //
 //   true time:   ── past ── now ── margin ──│── later ──►
 //   stored as:      time + POSTPONEMENT_MS  │   time
@@ -22,10 +22,7 @@ const POSTPONED_AHEAD_MS_MAX = 365 * 86_400_000;
 const CLOCK_SHARE = 0.1;
 /** Expiries are postponed together when the first has used up this share of the margin. */
 const BATCHING_SHARE = 0.02;
-/** From this many postponed expiries on, only a share of the margin is used. */
-export const MANY_POSTPONED = 5_000;
-const SHORT_MARGIN_SHARE = 0.25;
-export const PAGE_ROWS = 1_000;
+const PAGE_ROWS = 1_000;
 
 /**
  * `deadline` is the earliest time at which the cluster may expire the item. `reviewAt` is set if
@@ -67,17 +64,13 @@ export class ExpirySchedule {
   readonly #statements = new Map<string, StatementSync>();
   /** The keyspaces by the ids that their rows use, so that SWAPDB changes no row. */
   readonly #keyspaces: string[] = [];
-  readonly #fullMarginMs: number;
-  #shortMarginMs: number;
-  #marginMs: number;
+  readonly #marginMs: number;
   readonly #nowMs: () => number;
   /** It outlasts a removed row, because the command that removed it may not be committed yet. */
   #firstDeadline = Number.POSITIVE_INFINITY;
 
   /** `nowMs` returns the time of the cluster. */
   constructor(marginMs: number, nowMs: () => number) {
-    this.#fullMarginMs = marginMs;
-    this.#shortMarginMs = Math.ceil(SHORT_MARGIN_SHARE * marginMs);
     this.#marginMs = marginMs;
     this.#nowMs = nowMs;
     this.#database.exec(SCHEMA);
@@ -90,7 +83,7 @@ export class ExpirySchedule {
 
   /** Whether the cluster may have expired something by itself. */
   get isOverdue(): boolean {
-    return this.#firstDeadline < this.#nowMs() + CLOCK_SHARE * this.#fullMarginMs;
+    return this.#firstDeadline < this.#nowMs() + CLOCK_SHARE * this.#marginMs;
   }
 
   /** Records an expiry that is about to be written for these items. Returns the time to store. */
@@ -147,19 +140,6 @@ export class ExpirySchedule {
   updateFirstDeadline(): void {
     const sql = 'SELECT min(deadline) AS first FROM expiries WHERE deadline IS NOT NULL';
     this.#firstDeadline = Number(this.#prepare(sql).get()?.first ?? Number.POSITIVE_INFINITY);
-  }
-
-  /** Shortens the margin while a cutover would have to restore many expiries. */
-  adjustMargin(): void {
-    const rows = 'SELECT 1 FROM expiries WHERE reviewAt IS NOT NULL';
-    const areMany = this.#prepare(`${rows} LIMIT 1 OFFSET ${MANY_POSTPONED - 1}`).get();
-    this.#marginMs = areMany ? this.#shortMarginMs : this.#fullMarginMs;
-  }
-
-  /** Call it after a missed deadline, so that a slow cluster does not cause endless snapshots. */
-  keepFullMargin(): void {
-    this.#shortMarginMs = this.#fullMarginMs;
-    this.#marginMs = this.#fullMarginMs;
   }
 
   /** Call it before a snapshot replaces all keys. Postponed expiries can still be restored. */

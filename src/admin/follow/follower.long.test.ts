@@ -37,7 +37,7 @@ import { SourceContent } from '../transfer/source-content.ts';
 import { parseSourceUrl } from '../transfer/source-url.ts';
 import { checkImport } from './check-run.ts';
 import { requestCutover } from './cutover-request.ts';
-import { MANY_POSTPONED, PAGE_ROWS, POSTPONEMENT_MS } from './expiry-schedule.ts';
+import { POSTPONEMENT_MS } from './expiry-schedule.ts';
 import { FENCE_KEY, FencedTarget, readFence } from './fenced-target.ts';
 import { follow } from './follower.ts';
 
@@ -148,21 +148,6 @@ test('a lost reply neither repeats a write nor hides its error', VALKEY, async (
   await source.run('RPUSH', 'list', 'a');
   await cutOver();
   equal(countSnapshots(), 3);
-});
-
-test('many near expiries shorten the margin, and so the cutover', VALKEY, async (t) => {
-  const { source, copy, start, applied } = await setUp(t);
-  const keys = Array.from({ length: MANY_POSTPONED + 2 * PAGE_ROWS }, (_, index) => `k${index}`);
-  await Promise.all(keys.map((key) => source.run('SET', key, 1, 'PX', 0.9 * EXPIRY_MARGIN_MS)));
-  await start();
-  await source.run('SET', 'urgent', 1, 'PX', 0.2 * EXPIRY_MARGIN_MS);
-  await applied();
-  const isPostponed = async (key: string) => {
-    return Number(await copy.send('PEXPIRETIME', key)) > POSTPONEMENT_MS;
-  };
-  const count = (await Promise.all(keys.map(isPostponed))).filter(Boolean).length;
-  ok(count >= MANY_POSTPONED && count <= MANY_POSTPONED + PAGE_ROWS, `${count} are postponed`);
-  ok(await isPostponed('urgent'));
 });
 
 test('no key or field expires in the copy before the source says so', VALKEY, async (t) => {
