@@ -78,7 +78,9 @@ function run(known: StoredObject, step: Write, forcedOrder?: WriteOrder): Stored
     ...options,
     order: forcedOrder ?? order,
   });
-  const isUnflagged = !flagsOverwrite && (effect ?? 'replace') === 'replace';
+  // A release that set no flag still passed on the flag of the previous version.
+  const inheritsFlag = known.siblings[0]?.counter?.order?.isOverwrite === true;
+  const isUnflagged = !flagsOverwrite && !inheritsFlag && effect === 'replace';
   const written = isUnflagged ? withoutOverwriteFlag(sibling) : sibling;
   return stored(writeSibling(known, known.context, written));
 }
