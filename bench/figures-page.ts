@@ -10,8 +10,8 @@
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { formatHeadlines, readHeadlines } from './headlines.ts';
-import { describeMachine, describeProgram } from './machine.ts';
-import { findSection, withSection } from './page-section.ts';
+import { describeMachine } from './machine.ts';
+import { withSection } from './page-section.ts';
 import { drawRatioChart } from './ratio-chart.ts';
 
 const PAGE = new URL('../docs/reference/benchmarks.md', import.meta.url);
@@ -26,10 +26,9 @@ export function resetPage(partNames: readonly string[]): void {
   save(page);
 }
 
-export function writePart(name: string, lines: readonly string[]): void {
+export function writePart(name: string, lines: readonly string[], isSeparateRun: boolean): void {
   const page = readFileSync(PAGE, 'utf8');
-  const isSameProgram = findSection(page, 'conditions').includes(`${describeProgram()},`);
-  const conditions = isSameProgram ? [] : [`From a separate run. ${describeRun()}`, ''];
+  const conditions = isSeparateRun ? [`From a separate run. ${describeRun()}`, ''] : [];
   save(withSection(page, name, [...conditions, ...lines].join('\n')));
 }
 

@@ -26,10 +26,13 @@ const CLIENTS = 12;
 const PIPELINE = 16;
 const CLIENT_KEYSPACE = 2;
 const STEADY = { writesPerSecond: 2_000, seconds: 5, tickMs: 10 } as const;
+/** The cutover must restore every expiry within the follower's default margin of 30 s. */
+const SHORT_TTL_SECONDS = 29;
 const LOAD_MS_MAX = 3_600_000;
 
 const plain: Workload = (index) => ['SET', `plain:${index}`, VALUE];
 const expiring: Workload = (index) => ['SET', `session:${index}`, VALUE, 'EX', 3_600];
+const shortLived: Workload = (index) => ['SET', `short:${index}`, VALUE, 'EX', SHORT_TTL_SECONDS];
 const MIX: readonly Workload[] = [
   expiring,
   expiring,
@@ -47,6 +50,7 @@ export async function run(print: (line: string) => void, args: readonly string[]
       keys: { type: 'string', default: '1000000' },
       commands: { type: 'string', default: '300000' },
       nodes: { type: 'string', default: '3' },
+      'short-expiries': { type: 'boolean', default: false },
     },
   });
   const printRow = (label: string, figure: string) => print(label.padEnd(52) + figure.padStart(26));
@@ -78,7 +82,9 @@ export async function run(print: (line: string) => void, args: readonly string[]
       const rates = `${formatInteger(followed)} ÷ ${formatInteger(direct)}`;
       printRow(`${name} a second, followed ÷ sent`, `${rates} = ${(followed / direct).toFixed(2)}`);
     }
-    await writeSteadily(source.connection);
+    if (values['short-expiries']) {
+      await writeSteadily(source.connection, shortLived, SHORT_TTL_SECONDS + STEADY.seconds);
+    } else await writeSteadily(source.connection, mixed, STEADY.seconds);
     const peakBytes = processMemory(follower.child.pid)?.peakBytes ?? Number.NaN;
     const cutoverSeconds = await measureSeconds(follower.cutOver());
     printRow('from the last write to the end of the cutover', `${cutoverSeconds.toFixed(2)} s`);
@@ -102,12 +108,16 @@ async function send(connections: readonly RespConnection[], workload: Workload, 
   await Promise.all(connections.map(sendShare));
 }
 
-async function writeSteadily(connection: RespConnection): Promise<void> {
+async function writeSteadily(
+  connection: RespConnection,
+  workload: Workload,
+  seconds: number,
+): Promise<void> {
   const startMs = performance.now();
-  for (let sent = 0; sent < STEADY.writesPerSecond * STEADY.seconds; ) {
+  for (let sent = 0; sent < STEADY.writesPerSecond * seconds; ) {
     await sleep(STEADY.tickMs);
     const due = Math.round(((performance.now() - startMs) * STEADY.writesPerSecond) / 1_000);
-    await send([connection], (index) => mixed(sent + index), due - sent);
+    await send([connection], (index) => workload(sent + index), due - sent);
     sent = due;
   }
 }

@@ -11,19 +11,19 @@ const PAGE = withSection(
   '# Figures\n',
   'in-memory',
   [
-    '| work        | Kvorum | Valkey 9.1.0 |    ÷ |  µs |',
-    '| ----------- | -----: | -----------: | ---: | --: |',
-    '| `SET`, P=16 |  4,000 |        1,000 | 4.00 | 1/2 |',
-    '| `SET`       |      1 |            1 | 1.00 | 1/2 |',
-    '| `INCR`      |  1,000 |        4,000 | 0.25 | 1/2 |',
-    '| `HSET`      |      0 |            0 |    – | –/– |',
+    '| work        | Kvorum | Valkey 9.1.0 |    ÷ |     range |  µs |',
+    '| ----------- | -----: | -----------: | ---: | --------: | --: |',
+    '| `SET`, P=16 |  4,000 |        1,000 | 4.00 | 3.50–4.20 | 1/2 |',
+    '| `SET`       |      1 |            1 | 1.00 | 1.00–1.00 | 1/2 |',
+    '| `INCR`      |  1,000 |        4,000 | 0.25 | 0.20–0.30 | 1/2 |',
+    '| `HSET`      |      0 |            0 |    – |         – | –/– |',
   ].join('\n'),
 );
 
 test('the headlines are the selected rows that were measured', () => {
   deepEqual(readHeadlines(PAGE).map(Object.values), [
-    ['`SET`, pipelined', 'Valkey', '4,000', '1,000', '4.00'],
-    ['`INCR`', 'Valkey', '1,000', '4,000', '0.25'],
+    ['`SET`, pipelined', 'Valkey', '4,000', '1,000', '4.00', '3.50–4.20'],
+    ['`INCR`', 'Valkey', '1,000', '4,000', '0.25', '0.20–0.30'],
   ]);
 });
 
@@ -40,7 +40,7 @@ test('a win and a loss by the same factor are bars of the same length', () => {
 
 test('the README and its chart agree with the benchmarks page', () => {
   const headlines = readHeadlines(read('docs/reference/benchmarks.md'));
-  equal(headlines.length, 9);
+  equal(headlines.length, 13);
   ok(findSection(read('README.md'), 'headline').endsWith(formatHeadlines(headlines)));
   equal(read('docs/benchmarks.svg'), drawRatioChart(headlines));
 });

@@ -12,36 +12,54 @@ export interface Headline {
   readonly ownRate: string;
   readonly rivalRate: string;
   readonly ratio: string;
+  /** The lowest and the highest ratio of a round. */
+  readonly range: string;
 }
 
-const SELECTION = [
+interface SelectedRow {
+  readonly part: string;
+  /** The position of the table within the part; 0 by default. */
+  readonly tableIndex?: number;
+  readonly label: string;
+  readonly title: string;
+}
+
+const SELECTION: readonly SelectedRow[] = [
   { part: 'in-memory', label: '`SET`, P=16', title: '`SET`, pipelined' },
   { part: 'in-memory', label: '`GET`, P=16', title: '`GET`, pipelined' },
+  { part: 'in-memory', label: 'YCSB A, 50% reads', title: 'YCSB A, 50% reads' },
+  { part: 'in-memory', label: 'YCSB B, 95% reads', title: 'YCSB B, 95% reads' },
   { part: 'in-memory', label: '`INCR`', title: '`INCR`' },
   { part: 'in-memory', label: '`HSET`', title: '`HSET`' },
+  { part: 'in-memory', label: '`HGETALL`, P=16', title: '`HGETALL`, pipelined' },
   { part: 'jobs', label: 'BullMQ', title: 'BullMQ jobs' },
+  { part: 'in-memory', tableIndex: 1, label: '`HSET`', title: '`HSET`' },
   { part: 'large-data', label: '`SET`, P=16', title: '`SET` beyond memory, pipelined' },
   { part: 'large-data', label: '`GET`, P=16', title: '`GET` beyond memory, pipelined' },
   { part: 'linearizable', label: '`SET`', title: 'linearizable `SET`' },
   { part: 'linearizable', label: '`GET`', title: 'linearizable `GET`' },
-] as const;
+];
 
 /** Reads the tables of ratioTable(). Rows without a measured ratio are left out. */
 export function readHeadlines(page: string): Headline[] {
-  return SELECTION.flatMap(({ part, label, title }) => {
-    const lines = findSection(page, part).split('\n');
-    const [header, ...rows] = lines.filter((line) => line.startsWith('|')).map(splitCells);
-    const [, ownRate = '', rivalRate = '', ratio = ''] = rows.find((row) => row[0] === label) ?? [];
+  return SELECTION.flatMap(({ part, tableIndex = 0, label, title }) => {
+    const tables = findSection(page, part)
+      .split('\n\n')
+      .filter((text) => text.startsWith('|'));
+    const [header, ...rows] = tables[tableIndex]?.split('\n').map(splitCells) ?? [];
+    const [, ownRate = '', rivalRate = '', ratio = '', range = ''] =
+      rows.find((row) => row[0] === label) ?? [];
     if (header?.[3] !== '÷' || !(Number(ratio) > 0)) return [];
-    return [{ title, rival: header[2]?.split(' ')[0] as string, ownRate, rivalRate, ratio }];
+    return [{ title, rival: header[2]?.split(' ')[0] as string, ownRate, rivalRate, ratio, range }];
   });
 }
 
 export function formatHeadlines(headlines: readonly Headline[]): string {
-  const rows = headlines.map(({ title, rival, ownRate, rivalRate, ratio }) => {
-    return [title, rival, ownRate, rivalRate, ratio];
+  const rows = headlines.map(({ title, rival, ownRate, rivalRate, ratio, range }) => {
+    return [title, rival, ownRate, rivalRate, ratio, range];
   });
-  return table([['work', 'rival', 'Kvorum/s', 'rival/s', 'Kvorum ÷ rival'], ...rows], 2).join('\n');
+  const header = ['work', 'rival', 'Kvorum/s', 'rival/s', 'Kvorum ÷ rival', 'range of rounds'];
+  return table([header, ...rows], 2).join('\n');
 }
 
 function splitCells(line: string): string[] {

@@ -1,6 +1,5 @@
 // Describes the machine and the measured program, as the conditions of a benchmark.
 
-import { execFileSync } from 'node:child_process';
 import { readFileSync, statfsSync } from 'node:fs';
 import { cpus, loadavg, release, tmpdir, totalmem, type } from 'node:os';
 
@@ -13,7 +12,7 @@ const TMPFS = 0x0102_1994;
  */
 const LOAD_AT_START = (loadavg()[0] as number).toFixed(1);
 
-/** For example `8 × Processor X, 24 GiB, Linux 6.1, Node.js 26.10.0, Kvorum 0.2.0 (1a2b3c4), …`. */
+/** For example `8 × Processor X, 24 GiB, Linux 6.1, Node.js 26.10.0, Kvorum 0.2.0, …`. */
 export function describeMachine(): string {
   const processors = cpus();
   return [
@@ -27,23 +26,10 @@ export function describeMachine(): string {
   ].join(', ');
 }
 
-/** Names the version and the commit, and says if the sources differ from that commit. */
-export function describeProgram(): string {
+function describeProgram(): string {
   const program = process.env.KVORUM_BENCH_PROGRAM;
   if (program !== undefined) return `from ${program}`;
   const manifest = readFileSync(new URL('../package.json', import.meta.url), 'utf8');
   const { version } = JSON.parse(manifest) as { version: string };
-  try {
-    const changes = runGit('status', '--porcelain', '--', '../src') === '' ? '' : ' with changes';
-    return `${version} (${runGit('rev-parse', '--short', 'HEAD')}${changes})`;
-  } catch {
-    return version;
-  }
-}
-
-function runGit(...args: readonly string[]): string {
-  const cwd = import.meta.dirname;
-  return execFileSync('git', args, { cwd, stdio: ['ignore', 'pipe', 'ignore'] })
-    .toString()
-    .trim();
+  return version;
 }

@@ -81,7 +81,7 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
   follow: {
     run: follow,
     summary: 'the rate, cutover time and memory of an import that follows Valkey',
-    usage: '[--keys 1000000] [--commands 300000] [--nodes 3]',
+    usage: '[--keys 1000000] [--commands 300000] [--nodes 3] [--short-expiries]',
   },
   feed: {
     run: feed,
@@ -175,7 +175,7 @@ function help(): string {
   return [
     'npm run bench -- [NAME …] [options]; NAME --help lists the options of a benchmark',
     '--program FILE measures the nodes of another build, such as dist/program/kvorum.js',
-    '\nThe parts of the standard run, which takes about 17 minutes and runs if no name is given.',
+    '\nThe parts of the standard run, which takes about 30 minutes and runs if no name is given.',
     '--write puts their results into docs/reference/benchmarks.md, README.md and its chart.',
     ...list(STANDARD),
     '\nOther benchmarks:',

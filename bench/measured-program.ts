@@ -29,7 +29,7 @@ if (index >= 0) {
     refuse('--write cannot be combined with --program: the docs describe this checkout');
   }
   process.env.TESTED_PROGRAM = resolve(path);
-  // machine.ts names this program instead of the commit of the checkout.
+  // machine.ts names this program instead of the version of the checkout.
   process.env.KVORUM_BENCH_PROGRAM = resolve(path);
 } else if (process.env.TESTED_PROGRAM === undefined && !args.includes('--help')) {
   execFileSync(process.execPath, [join(ROOT, 'scripts/build.js'), BUILD], {

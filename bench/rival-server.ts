@@ -19,6 +19,8 @@ export interface RivalProgram {
   readonly flags: readonly string[];
   /** The flags with which a server syncs every write before it acknowledges the write. */
   readonly syncFlags: readonly string[];
+  /** Whether clients send WAIT after their writes. */
+  readonly waitsForReplica: boolean;
 }
 
 export const INSTALL_VALKEY =
@@ -37,6 +39,7 @@ export function findValkey(path?: string): RivalProgram | undefined {
     name: `${match[1]} ${match[2]}`,
     flags: ['--save', '', '--repl-diskless-sync-delay', '0'],
     syncFlags: ['--appendonly', 'yes', '--appendfsync', 'always'],
+    waitsForReplica: true,
   };
 }
 
@@ -56,6 +59,8 @@ export function findKvrocks(cacheBytes: number): RivalProgram | undefined {
     flags: ['--log-dir', 'stdout', '--rocksdb.block_cache_size', `${cacheMegabytes}`],
     // A replica syncs all writes that it has received together, as a Kvorum node does.
     syncFlags: ['--rocksdb.write_options.sync', 'yes', '--replication-group-sync', 'yes'],
+    // Under load, Kvrocks 2.14 sometimes never answers a WAIT.
+    waitsForReplica: false,
   };
 }
 

@@ -7,8 +7,9 @@ import { type ClusterBenchmark, runClusterBenchmark } from './cluster/benchmark-
 import { resetPage, writePart } from './figures-page.ts';
 import { describeMachine } from './machine.ts';
 import { acrossGroups } from './parts/across-groups.ts';
-import { inMemory, nodes } from './parts/commands.ts';
+import { nodes } from './parts/commands.ts';
 import { failover } from './parts/failover.ts';
+import { inMemory } from './parts/in-memory.ts';
 import { jobs } from './parts/jobs.ts';
 import { largeData } from './parts/large-data.ts';
 import { latency } from './parts/latency.ts';
@@ -21,16 +22,16 @@ import { scan } from './parts/scan.ts';
  * its time on two cores. `large-data` is last, because the disk stays busy with its deleted files.
  */
 const SECONDS_MAX = new Map<ClusterBenchmark, number>([
-  [inMemory, 540],
-  [jobs, 120],
-  [linearizable, 150],
-  [nodes, 240],
-  [acrossGroups, 240],
-  [processes, 150],
+  [inMemory, 1_320],
+  [jobs, 210],
+  [linearizable, 240],
+  [nodes, 360],
+  [acrossGroups, 330],
+  [processes, 210],
   [latency, 210],
   [failover, 210],
   [scan, 360],
-  [largeData, 600],
+  [largeData, 840],
 ]);
 
 export const PARTS = [...SECONDS_MAX.keys()];
@@ -68,7 +69,10 @@ export async function runPart(
   options: readonly string[],
 ): Promise<void> {
   const args = options.filter((option) => option !== '--write');
-  if (process.env[IS_PART] === undefined && !args.includes('--help')) print(describeMachine());
+  const isSeparateRun = process.env[IS_PART] === undefined;
+  if (isSeparateRun && !args.includes('--help')) print(describeMachine());
   const lines = await runClusterBenchmark(part, print, args);
-  if (lines !== undefined && options.includes('--write')) writePart(part.name, lines);
+  if (lines !== undefined && options.includes('--write')) {
+    writePart(part.name, lines, isSeparateRun);
+  }
 }

@@ -13,6 +13,7 @@ import { VALUE_BYTES_MAX, VALUE_BYTES_MIN } from '../workloads/values.ts';
 import { code, fixed } from './markdown.ts';
 import { Measurement, type Trial } from './measurement.ts';
 import { type Defaults, Options } from './options.ts';
+import { isSteady, type WarmUpRound } from './steady-state.ts';
 import { KvorumSystem, type System, systemStarters } from './systems.ts';
 
 export interface ClusterBenchmark {
@@ -25,10 +26,8 @@ export interface ClusterBenchmark {
 
 /** A system without a JIT compiler only has to fill its caches, which takes less time. */
 const RIVAL_WARM_UP_SHARE = 0.2;
-/** The code of a load is compiled when the JIT compilers use less of the servers' CPU time. */
-const COMPILER_SHARE_MAX = 0.1;
-/** V8 collects garbage on the same threads, so their share may never fall below the limit. */
-const LEAD_IN_ROUNDS_MAX = 2;
+/** A workload that causes much garbage collection may never count as steady. */
+const WARM_UP_ROUNDS_MAX = 8;
 
 /** Returns the results as lines of Markdown, or undefined if it has only printed the options. */
 export async function runClusterBenchmark(
@@ -174,40 +173,60 @@ export class BenchmarkRun {
   }
 
   /**
-   * Measures the trials in alternating rounds, so that all trials run under similar machine
-   * conditions.
+   * Measures workloads, which are given by their labels with a trial for each system. A round runs
+   * every trial once, so a slow period of the machine affects few rounds of any workload.
    */
-  async compare(label: string, trials: readonly Trial[]): Promise<Measurement[]> {
+  async compareAll(
+    workloads: ReadonlyMap<string, readonly Trial[]>,
+  ): Promise<Map<string, Measurement[]>> {
     const rounds = this.options.integer('rounds');
     const seconds = this.options.positive('seconds');
-    await this.warmUp(trials);
-    for (const trial of trials) await this.#leadIn(label, trial, seconds);
-    const measurements = trials.map(({ system }) => new Measurement(system));
+    const results = new Map<string, Measurement[]>();
+    await this.warmUp([...workloads.values()].flat());
+    for (const [label, trials] of workloads) {
+      for (const trial of trials) await this.#runUntilSteady(label, trial, Math.min(1, seconds));
+      results.set(
+        label,
+        trials.map(({ system }) => new Measurement(system)),
+      );
+    }
     for (let round = 1; round <= rounds; round++) {
-      for (const [index, { system, runLoad }] of trials.entries()) {
-        this.activity = `${system.name}: ${label}, round ${round} of ${rounds}`;
-        await measurements[index]?.addRound(() => runLoad(seconds));
+      for (const [label, trials] of workloads) {
+        for (const [index, { system, runLoad }] of trials.entries()) {
+          this.activity = `${system.name}: ${label}, round ${round} of ${rounds}`;
+          await results.get(label)?.[index]?.addRound(() => runLoad(seconds));
+        }
       }
     }
-    for (const { system, figures } of measurements) {
-      this.recordProblems(`${system.name}: ${label}`, figures);
+    for (const [label, measurements] of results) {
+      for (const { system, figures } of measurements) {
+        this.recordProblems(`${system.name}: ${label}`, figures);
+      }
     }
-    return measurements;
+    return results;
+  }
+
+  async compare(label: string, trials: readonly Trial[]): Promise<Measurement[]> {
+    return (await this.compareAll(new Map([[label, trials]]))).get(label) as Measurement[];
   }
 
   async measure(label: string, trial: Trial): Promise<Measurement> {
     return (await this.compare(label, [trial]))[0] as Measurement;
   }
 
-  /** Runs unmeasured rounds of at most a second, because a new load makes V8 compile again. */
-  async #leadIn(label: string, trial: Trial, seconds: number): Promise<void> {
+  /** Runs unmeasured rounds, because a new workload makes V8 compile again. */
+  async #runUntilSteady(label: string, trial: Trial, seconds: number): Promise<void> {
     const { system } = trial;
-    for (let round = 0; round < LEAD_IN_ROUNDS_MAX; round++) {
-      const [cpuMs, compilerMs] = [system.cpuMs(), system.compilerMs()];
-      await this.prepare(`${label}, lead-in`, trial, Math.min(1, seconds));
-      const share = (system.compilerMs() - compilerMs) / (system.cpuMs() - cpuMs);
-      if (!(share >= COMPILER_SHARE_MAX)) return;
-    }
+    const allowed = Math.min(WARM_UP_ROUNDS_MAX, this.options.positive('warm-seconds') / seconds);
+    const rounds: WarmUpRound[] = [];
+    do {
+      const cpuBeforeMs = system.cpuMs();
+      const compilerBeforeMs = system.compilerMs();
+      const { done } = await this.prepare(`${label}, warm-up`, trial, seconds);
+      const cpuMs = system.cpuMs() - cpuBeforeMs;
+      const compilerShare = (system.compilerMs() - compilerBeforeMs) / cpuMs;
+      rounds.push({ cpuUs: (1_000 * cpuMs) / done, compilerShare });
+    } while (system.hasJit && !isSteady(rounds) && rounds.length < allowed);
   }
 
   recordProblems(label: string, figures: LoadFigures): void {

@@ -1,6 +1,5 @@
 // The tables of the benchmarks that run each workload on several systems.
 
-import { median } from '../median.ts';
 import { fixed, table } from './markdown.ts';
 import { COLUMNS, type Measurement } from './measurement.ts';
 import { KvorumSystem, RivalSystem } from './systems.ts';
@@ -9,25 +8,35 @@ import { KvorumSystem, RivalSystem } from './systems.ts';
 export type Results = ReadonlyMap<string, readonly Measurement[]>;
 
 /**
- * Returns a sentence with the conditions and the typical spread of the rounds, and a table with a
- * row for each workload. The ratio is that of the first system to the second.
+ * Returns a sentence with the conditions, and a table with a row for each workload. The ratio is
+ * that of the first system to the second, and the range is that of the ratios of the rounds.
  */
-export function ratioTable(conditions: string, results: Results): string[] {
-  const all = [...results.values()];
-  const systems = (all[0] ?? []).map(({ system }) => system);
+export function ratioTable(
+  conditions: string,
+  results: Results,
+  names = nameSystems(results),
+): string[] {
+  const rows = [...results].map(([label, measurements]) => {
+    const rates = measurements.map(({ rate }) => fixed(rate));
+    const costs = measurements.map(({ serverUs }) => fixed(serverUs, serverUs < 10 ? 1 : 0));
+    return [label, ...rates, ...formatRatio(measurements), costs.join('/')];
+  });
+  return [`${conditions}.`, '', ...table([['work', ...names, '÷', 'range', 'µs'], ...rows])];
+}
+
+function formatRatio([first, second]: readonly Measurement[]): [ratio: string, range: string] {
+  if (first === undefined || second === undefined) return ['–', '–'];
+  const ratios = first.ratiosTo(second);
+  const range = `${fixed(Math.min(...ratios), 2)}–${fixed(Math.max(...ratios), 2)}`;
+  return [fixed(first.rate / second.rate, 2), range];
+}
+
+function nameSystems(results: Results): string[] {
+  const [measurements = []] = results.values();
+  const systems = measurements.map(({ system }) => system);
   const sizes = new Set(systems.map(({ servers }) => servers.length));
   const differInSize = sizes.size > 1 && systems.every((each) => each instanceof KvorumSystem);
-  const names = systems.map(({ name, servers }) =>
-    differInSize ? `${servers.length} nodes` : name,
-  );
-  const rows = [...results].map(([label, measurements]) => {
-    const rates = measurements.map(({ rate }) => rate);
-    const costs = measurements.map(({ serverUs }) => fixed(serverUs, serverUs < 10 ? 1 : 0));
-    const [first = Number.NaN, second = Number.NaN] = rates;
-    return [label, ...rates.map((rate) => fixed(rate)), fixed(first / second, 2), costs.join('/')];
-  });
-  const spread = fixed(100 * median(all.flat().map(({ spread }) => spread)));
-  return [`${conditions}, ±${spread}%.`, '', ...table([['work', ...names, '÷', 'µs'], ...rows])];
+  return systems.map(({ name, servers }) => (differInSize ? `${servers.length} nodes` : name));
 }
 
 /** Returns a table with a row for each workload and system, with latencies and errors. */

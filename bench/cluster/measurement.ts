@@ -44,6 +44,11 @@ export class Measurement {
     return (Math.max(...this.#rates) - Math.min(...this.#rates)) / 2 / this.rate;
   }
 
+  /** Divides the rate of each round by the rate of the same round of another measurement. */
+  ratiosTo(other: Measurement): number[] {
+    return this.#rates.map((rate, round) => rate / (other.#rates[round] as number));
+  }
+
   /** The CPU time of all servers for one operation. */
   get serverUs(): number {
     return (1_000 * this.#serverMs) / this.figures.done;

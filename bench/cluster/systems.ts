@@ -151,12 +151,12 @@ export class KvorumSystem extends System {
 
 export class RivalSystem extends System {
   readonly name: string;
-  readonly waitsForReplica = true;
+  readonly waitsForReplica: boolean;
   /** The server processes, with the primary first. */
   readonly servers: RivalServer[] = [];
 
   static async start(program: RivalProgram): Promise<RivalSystem> {
-    const system = new RivalSystem(program.name);
+    const system = new RivalSystem(program);
     try {
       await system.#add(program, []);
       for (let count = 0; count < RIVAL_REPLICAS; count++) {
@@ -172,9 +172,10 @@ export class RivalSystem extends System {
     return system;
   }
 
-  private constructor(name: string) {
+  private constructor({ name, waitsForReplica }: RivalProgram) {
     super();
     this.name = name;
+    this.waitsForReplica = waitsForReplica;
   }
 
   get ports(): number[] {

@@ -1,9 +1,10 @@
 // Measures what transactions and pipelines cost when their keys are in several replica groups.
 
 import { runKvorum } from '../../test/support/cluster-fixture.ts';
-import type { BenchmarkRun, ClusterBenchmark } from '../cluster/benchmark-run.ts';
-import { fixed, table } from '../cluster/markdown.ts';
-import type { Measurement, Trial } from '../cluster/measurement.ts';
+import type { ClusterBenchmark } from '../cluster/benchmark-run.ts';
+import { ratioTable } from '../cluster/comparison-table.ts';
+import { fixed } from '../cluster/markdown.ts';
+import type { Trial } from '../cluster/measurement.ts';
 import type { System } from '../cluster/systems.ts';
 import { runClosedLoop } from '../load/closed-loop.ts';
 import { command, type Request } from '../load/request.ts';
@@ -12,11 +13,13 @@ import { COMMAND_DEFAULTS } from './commands.ts';
 
 /** A bulk load sends this many commands before it waits for their replies. */
 const BULK_COMMANDS = 10_000;
+const TRANSFERS = 'transfers: any two accounts, or one hash tag';
+const BULK_LOAD = 'one pipeline of `HSET`s: six nodes, or three';
 
 export const acrossGroups: ClusterBenchmark = {
   name: 'across-groups',
   summary: 'transactions and a bulk load across the replica groups of six nodes',
-  defaults: { ...COMMAND_DEFAULTS, seconds: '2', 'warm-seconds': '15' },
+  defaults: { ...COMMAND_DEFAULTS, rounds: '7', 'warm-seconds': '25' },
   async measure(run) {
     const six = await run.startKvorum({ nodes: 6 });
     const url = six.servers[0]?.url as string;
@@ -25,30 +28,20 @@ export const acrossGroups: ClusterBenchmark = {
     const count = run.options.integer('keys');
     const anyAccount = () => `account:${Math.floor(Math.random() * count)}`;
     const transferWithin = (tag: string) => transfer(`{${tag}}:from`, `{${tag}}:to`);
-    const transfers = await compare(run, 'transfers: any two accounts, or one hash tag', [
+    const transfers = await run.compare(TRANSFERS, [
       run.createTrial(six, () => transfer(anyAccount(), anyAccount()), 1),
       run.createTrial(six, () => transferWithin(anyAccount()), 1),
     ]);
     const three = await run.startKvorum({ nodes: 3 });
-    const loads = [six, three].map(createBulkLoad);
-    const bulkLoad = await compare(run, 'one pipeline of `HSET`s: six nodes, or three', loads);
-    const head = ['work', 'across groups', 'within a group', '÷', 'µs'];
-    const conditions = `${fixed(count)} accounts, ${run.loadConditions}.`;
-    return [conditions, '', ...table([head, transfers, bulkLoad])];
+    const bulkLoad = await run.compare(BULK_LOAD, [six, three].map(createBulkLoad));
+    const results = new Map([
+      [TRANSFERS, transfers],
+      [BULK_LOAD, bulkLoad],
+    ]);
+    const conditions = `${fixed(count)} accounts, ${run.loadConditions}`;
+    return ratioTable(conditions, results, ['across groups', 'within a group']);
   },
 };
-
-async function compare(run: BenchmarkRun, label: string, trials: Trial[]): Promise<string[]> {
-  const [across, within] = (await run.compare(label, trials)) as [Measurement, Measurement];
-  const costs = `${fixed(across.serverUs)}/${fixed(within.serverUs)}`;
-  return [
-    label,
-    fixed(across.rate),
-    fixed(within.rate),
-    fixed(across.rate / within.rate, 2),
-    costs,
-  ];
-}
 
 function transfer(from: string, to: string): Request {
   const exec = request(['EXEC'], hasLength(2));

@@ -1,9 +1,8 @@
-// Measures short commands with all data in memory: beside Valkey, and on six nodes beside three.
+// Measures short commands on six nodes beside three. Other parts share its defaults and functions.
 
 import type { BenchmarkRun, ClusterBenchmark } from '../cluster/benchmark-run.ts';
 import { type Results, ratioTable } from '../cluster/comparison-table.ts';
-import { fixed } from '../cluster/markdown.ts';
-import type { Measurement, Trial } from '../cluster/measurement.ts';
+import type { Trial } from '../cluster/measurement.ts';
 import { LOAD_DEFAULTS } from '../cluster/options.ts';
 import {
   createKeyIds,
@@ -17,35 +16,14 @@ import {
 
 const NAMES = Object.keys(SHORT_COMMANDS) as ShortCommandName[];
 
-export const COMMAND_DEFAULTS = { keys: '10000', ...LOAD_DEFAULTS, seconds: '1' };
+export const COMMAND_DEFAULTS = { keys: '10000', ...LOAD_DEFAULTS, rounds: '9', seconds: '1' };
 const { connections: _, ...PER_NODE } = COMMAND_DEFAULTS;
 /** The defaults of the comparisons that give each node or process the same load. */
 export const PER_NODE_DEFAULTS = {
   only: 'set16,get16,incr',
   ...PER_NODE,
+  rounds: '5',
   'node-connections': '16',
-};
-
-export const inMemory: ClusterBenchmark = {
-  name: 'in-memory',
-  summary: 'short commands, compared with Valkey',
-  defaults: {
-    only: NAMES.join(),
-    systems: '3,valkey',
-    ...COMMAND_DEFAULTS,
-    'warm-seconds': '40',
-    valkey: 'auto',
-  },
-  async measure(run) {
-    const results = await measureSystems(run);
-    const keys = fixed(run.options.integer('keys'));
-    const lines = ratioTable(`${keys} keys, ${run.loadConditions}`, results);
-    const { hset, hsetex } = SHORT_COMMANDS;
-    const [plain, expiring] = [hset, hsetex].map(({ label }) => results.get(label)?.[0]);
-    if (plain === undefined || expiring === undefined) return lines;
-    const ratio = fixed(expiring.rate / plain.rate, 2);
-    return [...lines, '', `With a field expiry, Kvorum keeps ${ratio} of its \`HSET\` rate.`];
-  },
 };
 
 export const nodes: ClusterBenchmark = {
@@ -76,16 +54,10 @@ export function selectCommands({ options }: BenchmarkRun, choices = NAMES): Shor
   return options.subset('only', choices).map((name) => SHORT_COMMANDS[name]);
 }
 
-/** Warms the systems up with all commands, and then measures each command. */
-export async function compareCommands(
+export function compareCommands(
   run: BenchmarkRun,
   commands: readonly ShortCommand[],
   createTrials: (command: ShortCommand) => Trial[],
 ): Promise<Results> {
-  await run.warmUp(commands.flatMap(createTrials));
-  const results = new Map<string, Measurement[]>();
-  for (const command of commands) {
-    results.set(command.label, await run.compare(command.label, createTrials(command)));
-  }
-  return results;
+  return run.compareAll(new Map(commands.map((each) => [each.label, createTrials(each)])));
 }

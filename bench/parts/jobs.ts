@@ -11,7 +11,14 @@ import { JobQueue, loadBullmq } from '../workloads/job-queue.ts';
 export const jobs: ClusterBenchmark = {
   name: 'jobs',
   summary: 'BullMQ, compared with Valkey',
-  defaults: { systems: '3,valkey', jobs: '500', ...LOAD_DEFAULTS, seconds: '2', valkey: 'auto' },
+  defaults: {
+    systems: '3,valkey',
+    jobs: '500',
+    ...LOAD_DEFAULTS,
+    rounds: '9',
+    'warm-seconds': '25',
+    valkey: 'auto',
+  },
   async measure(run) {
     const { options } = run;
     const [count, concurrency] = [options.integer('jobs'), options.integer('connections')];
@@ -34,14 +41,13 @@ export const jobs: ClusterBenchmark = {
   },
 };
 
-/** The jobs pass through each node in turn, because only one of the nodes leads the queues. */
+/** Every round passes as many jobs through each node, because only one node leads the queues. */
 function createTrial(system: System, queues: readonly JobQueue[], count: number): Trial {
-  let passCount = 0;
   const runLoad = async (seconds: number) => {
     const figures = new LoadFigures();
     const startMs = performance.now();
     while (performance.now() < startMs + 1_000 * seconds) {
-      await queues[passCount++ % queues.length]?.pass(count, figures);
+      for (const queue of queues) await queue.pass(count, figures);
     }
     return { figures, seconds: (performance.now() - startMs) / 1_000 };
   };

@@ -31,13 +31,13 @@ interface LoadedSystem {
 }
 
 /**
- * Reads are first, because the compactions that follow writes would slow the other system. The cold
- * rows are adjacent, so that the tables are read back from the device only once.
+ * Only rows with the same command and page cache share their rounds. Reads are first, because the
+ * compactions that follow writes would slow the other system. The cold rows are adjacent, so that
+ * the tables are read back from the device only once.
  */
 const ROWS = {
   get16: { command: 'GET', pipeline: 16 },
   get: { command: 'GET', pipeline: 1 },
-  'get16-zipf': { command: 'GET', pipeline: 16, keys: 'Zipfian' },
   'get16-cold': { command: 'GET', pipeline: 16, cache: 'cold' },
   'get16-zipf-cold': { command: 'GET', pipeline: 16, keys: 'Zipfian', cache: 'cold' },
   'set16-cold': { command: 'SET', pipeline: 16, cache: 'cold' },
@@ -66,7 +66,8 @@ export const largeData: ClusterBenchmark = {
     ...LOAD_DEFAULTS,
     memory: '128mb',
     'warm-seconds': '12',
-    seconds: '1.2',
+    rounds: '9',
+    seconds: '1',
     minutes: '0.15',
   },
   async measure(run) {
@@ -82,18 +83,23 @@ export const largeData: ClusterBenchmark = {
     }
     await settle(loaded, SETTLE_MS_MAX.load);
     const results = new Map<string, Measurement[]>();
-    for (const row of rows) {
-      const { command, pipeline, keys, cache } = row;
-      const words = [`\`${command}\``, pipeline > 1 && `P=${pipeline}`, keys, cache];
-      const label = words.filter(Boolean).join(', ');
-      const trials = loaded.map((each) => createTrial(run, each, row));
-      results.set(label, await run.compare(label, trials));
+    for (const similar of Map.groupBy(rows, (row) => `${row.command} ${row.cache}`).values()) {
+      const workloads = new Map(
+        similar.map((row) => [labelOf(row), loaded.map((each) => createTrial(run, each, row))]),
+      );
+      for (const [label, measured] of await run.compareAll(workloads)) results.set(label, measured);
     }
     const conditions = `${run.dataConditions}, ${run.loadConditions}`;
     const lines = rows.length > 0 ? ratioTable(conditions, results) : [`${conditions}.`];
     return [...lines, '', ...(await describeServers(run, loaded, seconds))];
   },
 };
+
+function labelOf({ command, pipeline, keys, cache }: Row): string {
+  return [`\`${command}\``, pipeline > 1 && `P=${pipeline}`, keys, cache]
+    .filter(Boolean)
+    .join(', ');
+}
 
 function createTrial(run: BenchmarkRun, { system, records }: LoadedSystem, row: Row): Trial {
   const trial = run.createTrial(system, workloadOf(row, records), row.pipeline);

@@ -1,7 +1,7 @@
 // Runs workloads of `npm run bench` at a tiny size against real servers. The workloads verify every
 // reply, so this also shows that their models agree with both servers.
 
-import { doesNotMatch, equal, match } from 'node:assert/strict';
+import { doesNotMatch, equal, match, ok } from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -21,9 +21,18 @@ async function runBenchmark(name: string, ...options: readonly string[]): Promis
 }
 
 test('every short command runs on Kvorum and Valkey', requires('valkey9'), async () => {
-  const stdout = await runBenchmark('in-memory');
+  const stdout = await runBenchmark('in-memory', '--only', Object.keys(SHORT_COMMANDS).join());
   const rows = stdout.match(/^\| `.*? \| +[1-9][\d,]* \| +[1-9]/gm);
   equal(rows?.length, Object.keys(SHORT_COMMANDS).length, stdout);
+});
+
+test('a ratio lies within the range of its rounds', requires('valkey9'), async () => {
+  const stdout = await runBenchmark('in-memory', '--only', 'a,b', '--rounds', '3');
+  const rows = [...stdout.matchAll(/^\| YCSB .* ([\d.]+) \| +([\d.]+)–([\d.]+) \|/gm)];
+  equal(rows.length, 2, stdout);
+  for (const [row, ratio, lowest, highest] of rows) {
+    ok(Number(lowest) <= Number(ratio) && Number(ratio) <= Number(highest), row);
+  }
 });
 
 test('every application workload runs on Kvorum and Valkey', requires('valkey9'), async () => {
