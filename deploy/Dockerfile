@@ -1,7 +1,12 @@
-# The image of one node. Build it from the root of a checkout or of the installed package:
+# The image of one node. Build it with Docker 25 or newer, from the root of a checkout or of the
+# installed package:
 #
+#   cd "$(kvorum docs --path deploy)/.."
 #   docker build -f deploy/Dockerfile -t kvorum .
+#   export KVORUM_PASSWORD=$(openssl rand -hex 32)
 #   docker run --init -e KVORUM_PASSWORD -p 7001:7001 -v kvorum:/data kvorum
+#
+# A node of a cluster needs more variables: docs/operating/install.md#containers
 #
 # Add -e KVORUM_PROCESSES=auto to serve from all cores. Cluster clients then also need the ports
 # 7011, 7021 and so on (docs/operating/processes.md).

@@ -1,18 +1,29 @@
-# Three nodes on one machine, which find each other by name:
+# Three nodes on one machine, which find each other by name. The two secret files are stored beside
+# this file, and npm would delete them when it updates an installed package. So use a checkout, or
+# unpack the package into a private directory:
 #
+#   mkdir -m 700 kvorum && tar -xzf kvorum-0.2.0.tgz -C kvorum --strip-components=1 && cd kvorum
 #   openssl rand -hex 32 > deploy/cluster.secret
 #   openssl rand -hex 32 > deploy/password.secret
+#   chmod 644 deploy/*.secret      # the containers read them as uid 1000
 #   docker compose -f deploy/compose.yaml up --build --wait
 #   redis-cli -p 7001 -a "$(cat deploy/password.secret)"
 #
-# After a change, a plain `up` would restart all nodes at once. Replace them one at a time:
+# After a change, a plain `up` would restart all nodes at once. Replace them one at a time, and
+# begin with n1, which builds the image:
 #
 #   docker compose -f deploy/compose.yaml exec n1 kvorum safe-to-stop n1 --wait
 #   docker compose -f deploy/compose.yaml up --build --wait n1
 #
-# For three machines, run `docker compose build` and one service on each, put their host names in
-# KVORUM_CLUSTER, and publish the ports 7001, 8001 and 9001; for Sentinel clients also 10001 and
-# 11001. Inside this network, their sentinels are n3:10001, n2:10001 and n1:10001.
+# Sentinel clients inside this network use the sentinels n3:10001, n2:10001 and n1:10001.
+#
+# For three machines, copy the same secret files to each machine, and put the host names of the
+# machines into KVORUM_CLUSTER. Set the ports of every service to 7001:7001, 8001:8001 and
+# 9001:9001; for Sentinel clients, add 10001:10001 and 11001:11001. Then, on each machine, build the
+# image and start that machine's service:
+#
+#   docker compose -f deploy/compose.yaml build
+#   docker compose -f deploy/compose.yaml up --detach n2
 
 name: kvorum
 

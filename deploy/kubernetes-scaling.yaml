@@ -1,12 +1,13 @@
 # Lets the nodes of deploy/kubernetes.yaml scale their own StatefulSet according to the
-# traffic (docs/operating/scale.md#autoscaling):
+# traffic (docs/operating/scale.md#autoscaling). Do not use another autoscaler beside it.
 #
-#   kubectl apply -f deploy/kubernetes-scaling.yaml && kubectl rollout restart statefulset kvorum
+#   kvorum docs deploy/kubernetes-scaling.yaml | kubectl apply -f -
+#   kubectl rollout restart statefulset kvorum
 #
-# Do not use another autoscaler, and remove `replicas` from kubernetes.yaml. Then run the following
-# command. Without it, the next `apply` resets the StatefulSet to one pod and stops the others:
+# Then remove `replicas` from your copy of kubernetes.yaml, and run the following command. Without
+# it, the next `apply` resets the StatefulSet to one pod and stops the others:
 #
-#   kubectl apply set-last-applied -f deploy/kubernetes.yaml
+#   kubectl apply set-last-applied -f kubernetes.yaml
 
 apiVersion: v1
 kind: ConfigMap

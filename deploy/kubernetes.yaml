@@ -1,13 +1,15 @@
 # A cluster of three or more nodes for Kubernetes 1.30 or newer. Build and push an image
-# (deploy/Dockerfile), enter its name below, and run:
+# (deploy/Dockerfile). Copy this file with `kvorum docs deploy/kubernetes.yaml > kubernetes.yaml`,
+# enter the name of your image at `image:`, and run:
 #
 #   kubectl create secret generic kvorum --from-literal=cluster=$(openssl rand -hex 32) \
 #     --from-literal=password=$(openssl rand -hex 32)
-#   kubectl apply -f deploy/kubernetes.yaml
+#   kubectl apply -f kubernetes.yaml
+#   kubectl rollout status statefulset kvorum
 #   kubectl exec kvorum-0 -- kvorum status
 #
-# Clients inside Kubernetes use redis://kvorum:7001 and that password. The first three pods form the
-# cluster, and later pods join it. To add a node, run `kubectl scale statefulset kvorum --replicas=4`.
+# Clients in the same namespace use redis://kvorum:7001 and that password. The first three pods form
+# the cluster; later pods join it. To add a node, run `kubectl scale statefulset kvorum --replicas=4`.
 # Before you scale down, run `kubectl exec kvorum-0 -- kvorum leave kvorum-3 --wait` for the last
 # pod. Update `replicas` below as well, because the next `kubectl apply` sets it.
 #

@@ -9,7 +9,8 @@ image:
   digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
-# The name of the Service and the prefix of the pods. Defaults to the name of the release.
+# The name of the Service and the prefix of the pods, called NAME below. Defaults to RELEASE-kvorum,
+# or to the name of the release if that contains "kvorum". It is fixed at installation.
 fullnameOverride: ""
 clusterDomain: cluster.local
 
@@ -45,7 +46,7 @@ config: ""
 auth:
   # A Secret with the keys `password` (of the user default) and `cluster` (32 or more characters).
   # Without it the chart generates a Secret once, and keeps it after an uninstall. Tools that use
-  # `helm template`, such as Argo CD, need this value, because they cannot read the generated one.
+  # `helm template`, such as Argo CD, need this value, because they cannot read a generated Secret.
   existingSecret: ""
   # A Secret whose key `users.acl` is an ACL file with more users.
   aclSecret: ""
@@ -106,7 +107,7 @@ backup:
   endpoint: ""
   region: ""
   # A Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Without it, the role of the
-  # ServiceAccount RELEASE-backup is used, which an annotation such as eks.amazonaws.com/role-arn names.
+  # ServiceAccount NAME-backup is used, which an annotation such as eks.amazonaws.com/role-arn names.
   existingSecret: ""
   serviceAccountAnnotations: {}
   # A Secret whose ca.crt is the private authority of the storage.
