@@ -20,6 +20,8 @@ COPY . .
 RUN if [ -d src ]; then npm ci --ignore-scripts --no-audit --no-fund && node scripts/build.js; fi
 RUN mkdir image && cp -R --parents package.json LICENSE *.md dist docs examples deploy \
     bin/allocator.js bin/descriptors.js bin/kvorum.js bin/node-version.js bin/parent.js image
+# The files keep the modes of the build context, which a strict umask makes private to their owner.
+RUN chmod -R a+rX image
 
 FROM node:26-slim
 WORKDIR /opt/kvorum
