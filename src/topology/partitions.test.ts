@@ -6,6 +6,7 @@ import { DEFAULT_KEYSPACE, type Keyspace, SIBLINGS_KEYSPACE } from '../protocol/
 import {
   findChoice,
   findConfiguredChoices,
+  isAutomatic,
   isOneGroup,
   needsPlan,
   partitionStateOf,
@@ -188,6 +189,17 @@ test("cancelling reverts an operator's choice, but not that of the configuration
   const gathered = settled(choose(spread, 'none'));
   deepEqual(groupsOf(cancel(choose(gathered, 'slots')), JOBS), groupsOf(gathered, JOBS));
   throws(() => cancel(choose(spread, 'none', 'configuration')), /partition = "none"/);
+});
+
+test('an operator can fix the mode that a former setting has chosen', () => {
+  for (const partition of ['none', 'slots'] as const) {
+    const configured = choose(cluster(5), partition, 'configuration');
+    const choice = { keyspace: JOBS.number, partition, by: 'operator', atMs: 2 } as const;
+    equal(withChoice(configured, choice, [{ ...JOBS, partition }, OTHER]), configured);
+    // In KEYSPACES, the setting is back at `auto`.
+    ok(isAutomatic(configured, JOBS));
+    equal(isAutomatic(withChoice(configured, choice, KEYSPACES), JOBS), false);
+  }
 });
 
 test("a request does not undo an operator's choice, but the configuration does", () => {

@@ -69,8 +69,9 @@ export function isOnAllOwners(layouts: readonly Layout[], keyspace: Keyspace): b
 
 /**
  * Returns the next topology with this choice, or `topology` itself if the keyspace already has the
- * chosen mode. A choice by a request never replaces another choice. An operator takes over
- * the same choice of a request, and the configuration that of either.
+ * chosen mode. A choice by a request never replaces another choice. The configuration takes over
+ * the same choice of anyone else. So does an operator, unless the `partition` setting still calls
+ * for that choice.
  */
 export function withChoice(
   topology: AgreedTopology,
@@ -78,9 +79,10 @@ export function withChoice(
   keyspaces: readonly Keyspace[],
 ): AgreedTopology {
   const known = findChoice(topology, choice.keyspace);
+  const { partition = 'auto' } = keyspaces.find(({ number }) => number === choice.keyspace) ?? {};
+  const isConfigured = known?.by === 'configuration' && partition !== 'auto';
   const isSettled =
-    known?.partition === choice.partition &&
-    (known.by === choice.by || known.by === 'configuration');
+    known?.partition === choice.partition && (known.by === choice.by || isConfigured);
   if (isSettled || (known !== undefined && choice.by === 'request')) return topology;
   return withRevisedChoice(topology, choice, keyspaces);
 }
