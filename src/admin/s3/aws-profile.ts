@@ -174,7 +174,8 @@ export function parseSections(text: string): Sections {
     if (section === undefined) throw fault('comes before the first [section]');
     const indent = line.search(/\S/);
     const parent = outer !== undefined && indent > outer.indent ? outer : undefined;
-    const [, key, value = ''] = /^([\w.-]+)\s*[=:]\s*(.*)/s.exec(content) ?? [];
+    // No name begins with a hyphen, so `--account=shop` is an argument and not a setting.
+    const [, key, value = ''] = /^([\w.][\w.-]*)\s*[=:]\s*(.*)/s.exec(content) ?? [];
     if (key === undefined) {
       // A long value, such as that of credential_process, may continue on indented lines.
       if (parent?.name === 'credential_process')

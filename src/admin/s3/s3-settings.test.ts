@@ -174,6 +174,8 @@ test('keys may have any spelling, but the SDK gets no profile that it would misr
   equal((await keysOf(resolve({ credentials, env: { AWS_PROFILE: 'my shop' } }))).accessKeyId, 'a');
   const misread = [
     '[default]\ncredential_process = get\n  --other-account',
+    '[default]\ncredential_process = get\n  --account=other',
+    '[default]\ncredential_process = env\n  ACCOUNT=other get',
     '[DEFAULT]\nsso_role_name = x\n[default]',
     '[default]\nrole_arn = x\nsource_profile = my shop',
   ];
