@@ -13,8 +13,11 @@ import { kindOf } from './test-files.js';
 
 /** Job timeout: longer than any healthy job takes, even on a busy machine. */
 const JOB_MS_MAX = 15 * 60 * 1000;
-/** The timeout in the release suite, and of a job that may have to wait for the processor. */
-const LONG_JOB_MS_MAX = 60 * 60 * 1000;
+/**
+ * The timeout in the release suite, and of a job that may have to wait for the processor. All
+ * mutants take about 40 minutes beside the tests with real nodes.
+ */
+const LONG_JOB_MS_MAX = 120 * 60 * 1000;
 /** The totals that the spec reporter prints for each process. */
 const TOTALS = /^ℹ (tests|suites|pass|fail|cancelled|skipped|todo|duration_ms) [\d.]+\n/gm;
 
