@@ -47,16 +47,27 @@ export const INSTALL_KVROCKS =
   'Install Kvrocks (`bash .ci/install`, or the conda-forge package kvrocks) and put kvrocks on ' +
   'PATH or its path into TEST_TOOL_KVROCKS.';
 
+/**
+ * A worker thread of Kvrocks blocks while it syncs a write, so one sync covers at most one write of
+ * each worker. With the default of 8 workers, the latency of the disk would limit its rate. With
+ * this number, most of the benchmarks' 50 connections have a worker of their own.
+ */
+const KVROCKS_WORKERS = 128;
+
 /** Finds Kvrocks, and gives it a block cache of `cacheBytes`; undefined if it is missing. */
 export function findKvrocks(cacheBytes: number): RivalProgram | undefined {
   if (!isAvailable('kvrocks')) return undefined;
   const path = toolPath('kvrocks');
   const { stdout } = spawnSync(path, ['--version'], { encoding: 'utf8' });
-  const cacheMegabytes = Math.ceil(cacheBytes / 2 ** 20);
+  const settings = {
+    'log-dir': 'stdout',
+    workers: KVROCKS_WORKERS,
+    'rocksdb.block_cache_size': Math.ceil(cacheBytes / 2 ** 20),
+  };
   return {
     path,
     name: `Kvrocks ${/version (\S+)/.exec(stdout)?.[1]}`,
-    flags: ['--log-dir', 'stdout', '--rocksdb.block_cache_size', `${cacheMegabytes}`],
+    flags: Object.entries(settings).flatMap(([name, value]) => [`--${name}`, `${value}`]),
     // A replica syncs all writes that it has received together, as a Kvorum node does.
     syncFlags: ['--rocksdb.write_options.sync', 'yes', '--replication-group-sync', 'yes'],
     // Under load, Kvrocks 2.14 sometimes never answers a WAIT.

@@ -24,7 +24,7 @@ import { scan } from './parts/scan.ts';
 const SECONDS_MAX = new Map<ClusterBenchmark, number>([
   [inMemory, 1_320],
   [jobs, 210],
-  [linearizable, 240],
+  [linearizable, 360],
   [nodes, 360],
   [acrossGroups, 330],
   [processes, 210],

@@ -37,7 +37,13 @@ const OPERATIONS = new Map<ShortCommand, Operation>([
 export const linearizable: ClusterBenchmark = {
   name: 'linearizable',
   summary: 'a linearizable keyspace, compared with etcd',
-  defaults: { only: 'set,get,incr', ...COMMAND_DEFAULTS, 'warm-seconds': '12' },
+  defaults: {
+    only: 'set,get,incr',
+    ...COMMAND_DEFAULTS,
+    rounds: '25',
+    seconds: '0.7',
+    'warm-seconds': '20',
+  },
   async measure(run) {
     const commands = selectCommands(run, ['set', 'get', 'incr']);
     const callers = run.options.integer('connections');
