@@ -22,15 +22,15 @@ import { scan } from './parts/scan.ts';
  * its time on two cores. `large-data` is last, because the disk stays busy with its deleted files.
  */
 const SECONDS_MAX = new Map<ClusterBenchmark, number>([
-  [inMemory, 1_320],
-  [jobs, 210],
+  [inMemory, 1_680],
+  [jobs, 300],
   [linearizable, 360],
-  [nodes, 360],
-  [acrossGroups, 330],
+  [nodes, 480],
+  [acrossGroups, 420],
   [processes, 210],
   [latency, 210],
   [failover, 210],
-  [scan, 360],
+  [scan, 540],
   [largeData, 840],
 ]);
 

@@ -3,7 +3,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClosedLoopResult } from '../load/closed-loop.ts';
 import { LoadFigures } from '../load/load-figures.ts';
-import { median } from '../median.ts';
 import { fixed } from './markdown.ts';
 import type { System } from './systems.ts';
 
@@ -27,6 +26,7 @@ export class Measurement {
   /** Load figures summed over all rounds. */
   figures = new LoadFigures();
   readonly #rates: number[] = [];
+  #seconds = 0;
   #serverMs = 0;
   #clientMs = 0;
 
@@ -34,9 +34,13 @@ export class Measurement {
     this.system = system;
   }
 
-  /** The median of the rounds, in successful operations per second. */
+  /**
+   * The successful operations per second of all rounds together. A median would hide stalls. On a
+   * machine with fast and slow periods, it could also come from a fast period for one system and
+   * from a slow period for the other.
+   */
   get rate(): number {
-    return median(this.#rates);
+    return this.figures.done / this.#seconds;
   }
 
   /** Half the range of the rounds, as a share of the rate. */
@@ -82,6 +86,7 @@ export class Measurement {
     this.#clientMs += (client.user + client.system) / 1_000;
     this.#serverMs += system.cpuMs() - serverBeforeMs;
     this.#rates.push(figures.done / seconds);
+    this.#seconds += seconds;
     this.figures = this.figures.plus(figures);
   }
 }

@@ -37,7 +37,7 @@ export const inMemory: ClusterBenchmark = {
     ...COMMAND_DEFAULTS,
     'value-bytes': '1000',
     memory: '1gb',
-    rounds: '15',
+    rounds: '21',
     seconds: '0.7',
     'warm-seconds': '30',
     valkey: 'auto',

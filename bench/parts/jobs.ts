@@ -15,7 +15,7 @@ export const jobs: ClusterBenchmark = {
     systems: '3,valkey',
     jobs: '500',
     ...LOAD_DEFAULTS,
-    rounds: '9',
+    rounds: '13',
     'warm-seconds': '25',
     valkey: 'auto',
   },
