@@ -1,5 +1,5 @@
 // The rules of slot migration, each of which can be disabled in the model of slot-moves.ts.
-// slot-moves.test.ts shows the violation that occurs without each rule.
+// slot-moves.long.test.ts shows the violation that occurs without each rule.
 
 export const RULES = {
   switching: 'reads move to the next list before writes leave the old one',

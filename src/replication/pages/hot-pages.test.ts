@@ -1,4 +1,5 @@
-// Tests which pages the cache keeps. sim/redis/hot-collections.test.ts covers its use by a leader.
+// Tests which pages the cache keeps.
+// sim/redis/hot-collections.long.test.ts covers its use by a leader.
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
