@@ -175,7 +175,7 @@ function help(): string {
   return [
     'npm run bench -- [NAME …] [options]; NAME --help lists the options of a benchmark',
     '--program FILE measures the nodes of another build, such as dist/program/kvorum.js',
-    '\nThe parts of the standard run, which takes about 30 minutes and runs if no name is given.',
+    '\nThe parts of the standard run, which takes up to 45 minutes and runs if no name is given.',
     '--write puts their results into docs/reference/benchmarks.md, README.md and its chart.',
     ...list(STANDARD),
     '\nOther benchmarks:',

@@ -24,7 +24,8 @@ const LISTINGS = [
 const SMALLER_SLOTS = [500, 50_000];
 /** The rival is loaded in transactions of this size; with a sync for each SET it takes minutes. */
 const KEYS_PER_TRANSACTION = 200;
-const SETTLE_MS_MAX = 8_000;
+/** Compactions that outlast this wait would count as the cost of a listing. */
+const SETTLE_MS_MAX = 45_000;
 
 export const scan: ClusterBenchmark = {
   name: 'scan',
