@@ -1,5 +1,6 @@
 // Tests on-demand repairs. They find differences without waiting for the next anti-entropy round,
-// and report their progress and the nodes that they could not reach.
+// repeat interrupted comparisons, and report their progress and the nodes that they could not
+// reach.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -7,6 +8,7 @@ import type { Slot } from '../../src/base/ids.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { NamedRepair, RepairRequest } from '../../src/node/repair-scheduler.ts';
 import { slotOf } from '../../src/ring/slot.ts';
+import { withNextEpoch } from '../../src/topology/steps.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { hideRollbacks } from '../cluster/led-group.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -46,10 +48,13 @@ class Scenario {
     return this;
   }
 
-  async runRepair(request: RepairRequest): Promise<NamedRepair> {
+  /** Runs a repair on n3. `disturb` is called between the two checks of its first comparison. */
+  async runRepair(request: RepairRequest, disturb?: () => Promise<void>): Promise<NamedRepair> {
     const { repairScheduler } = this.node('n3');
-    const { id, isRunning } = repairScheduler.beginRepair(request);
-    assert.ok(isRunning);
+    const { id } = repairScheduler.beginRepair(request);
+    if (disturb !== undefined) await this.world.runFor(100);
+    assert.ok(repairScheduler.findRepair(id)?.isRunning);
+    await disturb?.();
     await this.world.runUntil(() => repairScheduler.findRepair(id)?.isRunning === false, 60_000);
     return repairScheduler.findRepair(id) as NamedRepair;
   }
@@ -100,4 +105,35 @@ test('nodes that cannot be compared are reported', async () => {
   const repair = await scenario.runRepair({ toSlot: 16_383 as Slot });
   assert.deepEqual([repair.missed, repair.slotsDone], [['n2'], 2 * 16_384]);
   assert.equal(await scenario.found(), KEYS.length);
+});
+
+test('a comparison that a change of the topology interrupts is repeated', async () => {
+  const scenario = await new Scenario().startWithStaleReplica();
+  const repair = await scenario.runRepair({}, async () => {
+    const outcome = await scenario.world.settle(scenario.cluster.change(withNextEpoch));
+    assert.equal(outcome.kind, 'decided');
+  });
+  assert.deepEqual([repair.missed, repair.keys], [[], KEYS.length]);
+  assert.deepEqual([repair.slotsTotal, repair.slotsDone], [4 * 16_384, 4 * 16_384]);
+  assert.equal(await scenario.found(), KEYS.length);
+});
+
+test('a comparison that a short loss of messages interrupts is repeated', async () => {
+  const scenario = await new Scenario().startWithStaleReplica();
+  const { world } = scenario;
+  const repair = await scenario.runRepair({}, async () => {
+    world.network.isolate('n3');
+    await world.runFor(2_000);
+    world.network.rejoin('n3');
+  });
+  assert.deepEqual([repair.missed, repair.slotsDone], [[], 4 * 16_384]);
+  assert.equal(await scenario.found(), KEYS.length);
+});
+
+test('a repair counts the slots that remain shared when a node joins', async () => {
+  const scenario = await new Scenario().startWithStaleReplica();
+  const repair = await scenario.runRepair({}, async () => {
+    assert.ok(await scenario.world.settle(scenario.cluster.join('n4')));
+  });
+  assert.deepEqual([repair.missed, repair.slotsDone], [[], repair.slotsTotal]);
 });

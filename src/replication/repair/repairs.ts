@@ -1,13 +1,18 @@
 // Runs the repairs that an operator starts with "kvorum repair". Each repair immediately compares a
 // range of slots with all other replicas and reports its progress. Repairs use the same comparison
 // as periodic anti-entropy, so the two may safely overlap.
+//
+// A comparison ends without a result when the topology changes or a response is lost. Both are
+// likely just after a restart, which is when operators run a repair, so failed comparisons are
+// repeated in further rounds.
 
 import { KvorumError, messageOf } from '../../base/errors.ts';
-import type { Slot } from '../../base/ids.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { Comparison, ComparisonScope } from './comparison.ts';
+import type { Comparison, SlotsDone } from './comparison.ts';
 
 export interface RepairRequest {
   readonly keyspaces: readonly Keyspace[];
@@ -33,19 +38,30 @@ export interface Repair {
   readonly tookMs: number;
   /** Estimated remaining time at the current rate, or undefined if there is no estimate yet. */
   readonly leftMs: number | undefined;
-  /** Members that could not be compared, or only partially. */
+  /** Members whose latest comparison in some keyspace has failed or was incomplete. */
   readonly missed: readonly MemberIndex[];
 }
 
-interface Progress extends Omit<Repair, 'tookMs' | 'leftMs' | 'isRunning'> {
+/** The comparison of one keyspace with one member. The counts are those of its latest attempt. */
+interface Task {
+  readonly member: MemberIndex;
+  readonly keyspace: KeyspaceNumber;
+  state: 'pending' | 'failed' | 'done';
   slotsTotal: number;
   slotsDone: number;
+}
+
+interface Progress {
+  readonly id: number;
+  readonly range: SlotRange;
+  readonly tasks: readonly Task[];
   keys: number;
   bytes: number;
-  readonly missed: MemberIndex[];
   readonly begunMs: number;
   endedMs: number | undefined;
 }
+
+type SlotRange = Pick<RepairRequest, 'fromSlot' | 'toSlot'>;
 
 /**
  * Maximum number of concurrent repairs. They share one window of work in flight, so more would not
@@ -54,6 +70,9 @@ interface Progress extends Omit<Repair, 'tookMs' | 'leftMs' | 'isRunning'> {
 const RUNNING_MAX = 4;
 /** Maximum number of repairs remembered. The oldest finished repairs are discarded first. */
 const REMEMBERED_REPAIRS_MAX = 32;
+/** Maximum number of attempts at each comparison, and the pause between two rounds of attempts. */
+const ROUNDS_MAX = 5;
+const ROUND_PAUSE_MS = 1_000;
 
 export class Repairs {
   readonly #context: ReplicationContext;
@@ -71,7 +90,7 @@ export class Repairs {
     const running = [...this.#all.values()].filter(({ endedMs }) => endedMs === undefined);
     if (running.length >= RUNNING_MAX) throw tooManyRepairsError(running.length);
     const progress = this.#newProgress(request);
-    this.#run(request, progress);
+    this.#run(progress);
     return this.#toStatus(progress);
   }
 
@@ -82,23 +101,17 @@ export class Repairs {
   }
 
   #newProgress({ fromSlot, toSlot, keyspaces }: RepairRequest): Progress {
-    const { clock } = this.#context;
+    const range = { fromSlot, toSlot };
     this.#lastId += 1;
     const progress: Progress = {
       id: this.#lastId,
-      fromSlot,
-      toSlot,
-      slotsTotal: 0,
-      slotsDone: 0,
+      range,
+      tasks: this.#listTasks(keyspaces, range),
       keys: 0,
       bytes: 0,
-      missed: [],
-      begunMs: clock.monotonicMs(),
+      begunMs: this.#context.clock.monotonicMs(),
       endedMs: undefined,
     };
-    for (const compared of this.#tasks({ fromSlot, toSlot, keyspaces })) {
-      progress.slotsTotal += this.#countSlots(compared);
-    }
     this.#all.set(progress.id, progress);
     for (const [id, { endedMs }] of this.#all) {
       if (this.#all.size > REMEMBERED_REPAIRS_MAX && endedMs !== undefined) this.#all.delete(id);
@@ -106,30 +119,61 @@ export class Repairs {
     return progress;
   }
 
-  /** Runs all comparisons of a repair. Never rejects. */
-  async #run(request: RepairRequest, progress: Progress): Promise<void> {
-    const { clock, log } = this.#context;
-    for (const compared of this.#tasks(request)) {
-      const { member } = compared;
-      const isDone = await this.#compare(compared, progress);
-      if (!isDone && !progress.missed.includes(member)) progress.missed.push(member);
+  /** Returns a task for each member and keyspace that shares slots of the range with this node. */
+  #listTasks(keyspaces: readonly Keyspace[], range: SlotRange): Task[] {
+    const { view } = this.#context;
+    const tasks: Task[] = [];
+    for (let member = 0; member < view.memberCount; member++) {
+      if (member === view.self) continue;
+      for (const keyspace of keyspaces) {
+        const slotsTotal = this.#countSlots(member, keyspace, range);
+        if (slotsTotal === 0) continue;
+        tasks.push({
+          member,
+          keyspace: keyspace.number,
+          state: 'pending',
+          slotsTotal,
+          slotsDone: 0,
+        });
+      }
     }
-    progress.endedMs = clock.monotonicMs();
-    const { keys, bytes, slotsDone, slotsTotal } = progress;
-    log.info('repaired', { id: progress.id, keys, bytes, slotsDone, slotsTotal });
+    return tasks;
   }
 
-  async #compare(compared: ComparisonScope, progress: Progress): Promise<boolean> {
+  /** Runs all comparisons of a repair. Never rejects. */
+  async #run(progress: Progress): Promise<void> {
+    const { clock, log } = this.#context;
+    let remaining = progress.tasks;
+    for (let round = 1; round <= ROUNDS_MAX && remaining.length > 0; round++) {
+      if (round > 1 && !this.#comparison.isClosed) await sleep(clock, ROUND_PAUSE_MS);
+      for (const task of remaining) {
+        task.state = (await this.#compare(task, progress)) ? 'done' : 'failed';
+      }
+      remaining = remaining.filter(({ state }) => state === 'failed');
+    }
+    progress.endedMs = clock.monotonicMs();
+    const { id, keys, bytes, slotsDone, slotsTotal } = this.#toStatus(progress);
+    log.info('repaired', { id, keys, bytes, slotsDone, slotsTotal });
+  }
+
+  /** Compares the slots that the current topology shares. Resolves with whether they are in sync. */
+  async #compare(task: Task, progress: Progress): Promise<boolean> {
     const { view, log } = this.#context;
-    const { member } = compared;
-    if (!view.isAlive(member)) return false;
-    const onSlots: ComparisonScope['onSlots'] = ({ slots, keys, bytes }) => {
-      progress.slotsDone += slots;
+    const { member } = task;
+    const { range } = progress;
+    if (this.#comparison.isClosed) return false;
+    const onSlots = ({ slots, keys, bytes }: SlotsDone) => {
+      task.slotsDone += slots;
       progress.keys += keys;
       progress.bytes += bytes;
     };
     try {
-      const result = await this.#comparison.run({ ...compared, onSlots });
+      const keyspace = view.keyspace(task.keyspace);
+      task.slotsTotal = this.#countSlots(member, keyspace, range);
+      task.slotsDone = 0;
+      if (task.slotsTotal === 0) return true;
+      if (!view.isAlive(member)) return false;
+      const result = await this.#comparison.run({ member, keyspace, ...range, onSlots });
       return result?.isComplete === true && result.outOfSync.size === 0;
     } catch (error) {
       log.warn('not repaired', { member, why: messageOf(error) });
@@ -137,31 +181,20 @@ export class Repairs {
     }
   }
 
-  /**
-   * Yields one comparison for each member and keyspace that shares slots of the range with this
-   * node.
-   */
-  *#tasks({ keyspaces, fromSlot, toSlot }: RepairRequest): Generator<ComparisonScope> {
-    const { view } = this.#context;
-    for (let member = 0; member < view.memberCount; member++) {
-      for (const keyspace of keyspaces) {
-        const compared = { member, keyspace, fromSlot, toSlot };
-        if (member !== view.self && this.#countSlots(compared) > 0) yield compared;
-      }
-    }
+  #countSlots(member: MemberIndex, keyspace: Keyspace, range: SlotRange): number {
+    return this.#comparison.sharing.with(member, keyspace).slots.within(range).size;
   }
 
-  #countSlots({ member, keyspace, fromSlot, toSlot }: ComparisonScope): number {
-    return this.#comparison.sharing.with(member, keyspace).slots.within({ fromSlot, toSlot }).size;
-  }
-
-  #toStatus({ begunMs, endedMs, ...progress }: Progress): Repair {
-    const { slotsDone, slotsTotal } = progress;
+  #toStatus({ id, range, tasks, keys, bytes, begunMs, endedMs }: Progress): Repair {
+    const slotsTotal = tasks.reduce((sum, task) => sum + task.slotsTotal, 0);
+    const slotsDone = tasks.reduce((sum, task) => sum + task.slotsDone, 0);
+    const failed = tasks.filter(({ state }) => state === 'failed');
+    const missed = [...new Set(failed.map(({ member }) => member))];
     const tookMs = Math.round((endedMs ?? this.#context.clock.monotonicMs()) - begunMs);
     const share = slotsTotal === 0 ? 1 : slotsDone / slotsTotal;
-    const leftMs = share === 0 ? undefined : Math.round((tookMs * (1 - share)) / share);
     const isRunning = endedMs === undefined;
-    return { ...progress, isRunning, tookMs, leftMs: isRunning ? leftMs : undefined };
+    const leftMs = isRunning && share > 0 ? Math.round((tookMs * (1 - share)) / share) : undefined;
+    return { id, ...range, slotsTotal, slotsDone, keys, bytes, missed, isRunning, tookMs, leftMs };
   }
 }
 
