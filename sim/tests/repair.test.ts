@@ -8,7 +8,7 @@ import type { Slot } from '../../src/base/ids.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { NamedRepair, RepairRequest } from '../../src/node/repair-scheduler.ts';
 import { slotOf } from '../../src/ring/slot.ts';
-import { withNextEpoch } from '../../src/topology/steps.ts';
+import { withChangedMember, withNextEpoch } from '../../src/topology/steps.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { hideRollbacks } from '../cluster/led-group.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -112,6 +112,11 @@ test('a comparison that a change of the topology interrupts is repeated', async 
   const repair = await scenario.runRepair({}, async () => {
     const outcome = await scenario.world.settle(scenario.cluster.change(withNextEpoch));
     assert.equal(outcome.kind, 'decided');
+    await scenario.world.runFor(1_000);
+    // Between the attempts, the node is not reported, and its slots do not count as compared.
+    const waiting = scenario.node('n3').repairScheduler.findRepair(1) as NamedRepair;
+    assert.deepEqual([waiting.isRunning, waiting.missed], [true, []]);
+    assert.equal(waiting.slotsDone, 3 * 16_384);
   });
   assert.deepEqual([repair.missed, repair.keys], [[], KEYS.length]);
   assert.deepEqual([repair.slotsTotal, repair.slotsDone], [4 * 16_384, 4 * 16_384]);
@@ -130,10 +135,19 @@ test('a comparison that a short loss of messages interrupts is repeated', async 
   assert.equal(await scenario.found(), KEYS.length);
 });
 
-test('a repair counts the slots that remain shared when a node joins', async () => {
+test('a repair follows the slots from a lost node to its replacement', async () => {
   const scenario = await new Scenario().startWithStaleReplica();
+  const { cluster, world } = scenario;
+  const id = cluster.idOf('n2');
   const repair = await scenario.runRepair({}, async () => {
-    assert.ok(await scenario.world.settle(scenario.cluster.join('n4')));
+    cluster.crash('n2');
+    await world.settle(
+      cluster.change((known) => withChangedMember(known, id, { membership: 'lost' })),
+    );
+    assert.ok(await world.settle(cluster.join('n4')));
   });
-  assert.deepEqual([repair.missed, repair.slotsDone], [[], repair.slotsTotal]);
+  // The total covers the slots of two keyspaces, each compared with n1 and n4.
+  assert.deepEqual([repair.slotsTotal, repair.slotsDone], [4 * 16_384, 4 * 16_384]);
+  assert.deepEqual(repair.missed, []);
+  assert.equal(await scenario.found(), KEYS.length);
 });

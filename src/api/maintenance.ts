@@ -66,7 +66,9 @@ export const RepairResponse = Type.Object({
   bytes: integer('Size of the objects transferred, in both directions.'),
   tookMs: integer(),
   leftMs: optional(integer('Time remaining at the current rate.')),
-  missed: Type.Array(text(), { description: 'Nodes that could not be compared completely.' }),
+  missed: Type.Array(text(), {
+    description: 'Nodes that could not be compared completely. Empty until the repair has ended.',
+  }),
 });
 
 export const SyncResponse = Type.Object({

@@ -8,6 +8,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Redis } from 'ioredis';
+import { EXIT } from '../../src/cli/exit-code.ts';
 import { BankClients } from '../support/bank-clients.ts';
 import {
   PROGRAM,
@@ -370,7 +371,7 @@ class Clients {
    */
   async #waitForRecovery(node: number, others: readonly number[]): Promise<void> {
     const { nodes } = this.#cluster;
-    const { name, httpUrl } = nodes[node] as RunningNode;
+    const { name, httpUrl, program } = nodes[node] as RunningNode;
     let delivered = 0;
     for (const other of others) {
       const metrics = await until(`n${other + 1} has no hints for ${name}`, async () => {
@@ -383,7 +384,10 @@ class Clients {
     await until(`${name} is rebuilt`, async () => {
       return (await metricsOf(nodes[node] as RunningNode))('kvorum_refilling_slots') === 0;
     });
-    const repair = await runKvorum(['repair', '--wait', '--url', httpUrl]);
+    const runRepair = () => runKvorum(['repair', '--wait', '--url', httpUrl]);
+    let repair = await runRepair();
+    // A node of the previous release gives up when the topology changes during its repair.
+    if (repair.code === EXIT.unhealthy && program !== PROGRAM) repair = await runRepair();
     equal(repair.code, 0, repair.stderr + repair.stdout);
   }
 

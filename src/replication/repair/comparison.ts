@@ -213,7 +213,8 @@ export class Comparison {
 
   /**
    * Compares and repairs, and records which slots are in sync. Resolves to undefined if the peer
-   * did not respond or this comparison was closed. Rejects if the local disk fails.
+   * did not respond, the topology changed, or this comparison was closed. Rejects if the local disk
+   * fails.
    */
   async run(compared: ComparisonScope): Promise<RecordedResult | undefined> {
     const { clock, rebuild, view } = this.#context;

@@ -38,7 +38,7 @@ export interface Repair {
   readonly tookMs: number;
   /** Estimated remaining time at the current rate, or undefined if there is no estimate yet. */
   readonly leftMs: number | undefined;
-  /** Members whose latest comparison in some keyspace has failed or was incomplete. */
+  /** Members that could not be compared, or only partially. Empty until the repair has ended. */
   readonly missed: readonly MemberIndex[];
 }
 
@@ -46,15 +46,16 @@ export interface Repair {
 interface Task {
   readonly member: MemberIndex;
   readonly keyspace: KeyspaceNumber;
-  state: 'pending' | 'failed' | 'done';
+  isDone: boolean;
   slotsTotal: number;
   slotsDone: number;
 }
 
 interface Progress {
   readonly id: number;
+  readonly keyspaces: readonly KeyspaceNumber[];
   readonly range: SlotRange;
-  readonly tasks: readonly Task[];
+  readonly tasks: Task[];
   keys: number;
   bytes: number;
   readonly begunMs: number;
@@ -70,8 +71,9 @@ type SlotRange = Pick<RepairRequest, 'fromSlot' | 'toSlot'>;
 const RUNNING_MAX = 4;
 /** Maximum number of repairs remembered. The oldest finished repairs are discarded first. */
 const REMEMBERED_REPAIRS_MAX = 32;
-/** Maximum number of attempts at each comparison, and the pause between two rounds of attempts. */
+/** Maximum number of rounds. A round makes one attempt at each unfinished comparison. */
 const ROUNDS_MAX = 5;
+/** Pause between two rounds, in which a new topology reaches all nodes. */
 const ROUND_PAUSE_MS = 1_000;
 
 export class Repairs {
@@ -101,17 +103,18 @@ export class Repairs {
   }
 
   #newProgress({ fromSlot, toSlot, keyspaces }: RepairRequest): Progress {
-    const range = { fromSlot, toSlot };
     this.#lastId += 1;
     const progress: Progress = {
       id: this.#lastId,
-      range,
-      tasks: this.#listTasks(keyspaces, range),
+      keyspaces: keyspaces.map(({ number }) => number),
+      range: { fromSlot, toSlot },
+      tasks: [],
       keys: 0,
       bytes: 0,
       begunMs: this.#context.clock.monotonicMs(),
       endedMs: undefined,
     };
+    this.#addMissingTasks(progress);
     this.#all.set(progress.id, progress);
     for (const [id, { endedMs }] of this.#all) {
       if (this.#all.size > REMEMBERED_REPAIRS_MAX && endedMs !== undefined) this.#all.delete(id);
@@ -119,44 +122,42 @@ export class Repairs {
     return progress;
   }
 
-  /** Returns a task for each member and keyspace that shares slots of the range with this node. */
-  #listTasks(keyspaces: readonly Keyspace[], range: SlotRange): Task[] {
+  /** Adds a task for each member and keyspace that shares slots of the range and has no task. */
+  #addMissingTasks({ keyspaces, range, tasks }: Progress): void {
     const { view } = this.#context;
-    const tasks: Task[] = [];
     for (let member = 0; member < view.memberCount; member++) {
       if (member === view.self) continue;
-      for (const keyspace of keyspaces) {
-        const slotsTotal = this.#countSlots(member, keyspace, range);
+      const listed = new Set(
+        tasks.flatMap((task) => (task.member === member ? task.keyspace : [])),
+      );
+      for (const keyspace of keyspaces.filter((number) => !listed.has(number))) {
+        const slotsTotal = this.#countSlots(member, view.keyspace(keyspace), range);
         if (slotsTotal === 0) continue;
-        tasks.push({
-          member,
-          keyspace: keyspace.number,
-          state: 'pending',
-          slotsTotal,
-          slotsDone: 0,
-        });
+        tasks.push({ member, keyspace, isDone: false, slotsTotal, slotsDone: 0 });
       }
     }
-    return tasks;
   }
 
   /** Runs all comparisons of a repair. Never rejects. */
   async #run(progress: Progress): Promise<void> {
     const { clock, log } = this.#context;
-    let remaining = progress.tasks;
-    for (let round = 1; round <= ROUNDS_MAX && remaining.length > 0; round++) {
-      if (round > 1 && !this.#comparison.isClosed) await sleep(clock, ROUND_PAUSE_MS);
-      for (const task of remaining) {
-        task.state = (await this.#compare(task, progress)) ? 'done' : 'failed';
-      }
-      remaining = remaining.filter(({ state }) => state === 'failed');
+    for (let round = 1; round <= ROUNDS_MAX && !this.#comparison.isClosed; round++) {
+      const unfinished = progress.tasks.filter(({ isDone }) => !isDone);
+      if (unfinished.length === 0) break;
+      if (round > 1) await sleep(clock, ROUND_PAUSE_MS);
+      for (const task of unfinished) task.isDone = await this.#compare(task, progress);
+      // Slots may have moved to further members during this round.
+      this.#addMissingTasks(progress);
     }
     progress.endedMs = clock.monotonicMs();
     const { id, keys, bytes, slotsDone, slotsTotal } = this.#toStatus(progress);
     log.info('repaired', { id, keys, bytes, slotsDone, slotsTotal });
   }
 
-  /** Compares the slots that the current topology shares. Resolves with whether they are in sync. */
+  /**
+   * Compares the slots that this node shares with the member in the current topology. Resolves with
+   * whether they are in sync.
+   */
   async #compare(task: Task, progress: Progress): Promise<boolean> {
     const { view, log } = this.#context;
     const { member } = task;
@@ -174,6 +175,7 @@ export class Repairs {
       if (task.slotsTotal === 0) return true;
       if (!view.isAlive(member)) return false;
       const result = await this.#comparison.run({ member, keyspace, ...range, onSlots });
+      if (result === undefined) task.slotsDone = 0;
       return result?.isComplete === true && result.outOfSync.size === 0;
     } catch (error) {
       log.warn('not repaired', { member, why: messageOf(error) });
@@ -188,11 +190,11 @@ export class Repairs {
   #toStatus({ id, range, tasks, keys, bytes, begunMs, endedMs }: Progress): Repair {
     const slotsTotal = tasks.reduce((sum, task) => sum + task.slotsTotal, 0);
     const slotsDone = tasks.reduce((sum, task) => sum + task.slotsDone, 0);
-    const failed = tasks.filter(({ state }) => state === 'failed');
+    const isRunning = endedMs === undefined;
+    const failed = isRunning ? [] : tasks.filter(({ isDone }) => !isDone);
     const missed = [...new Set(failed.map(({ member }) => member))];
     const tookMs = Math.round((endedMs ?? this.#context.clock.monotonicMs()) - begunMs);
     const share = slotsTotal === 0 ? 1 : slotsDone / slotsTotal;
-    const isRunning = endedMs === undefined;
     const leftMs = isRunning && share > 0 ? Math.round((tookMs * (1 - share)) / share) : undefined;
     return { id, ...range, slotsTotal, slotsDone, keys, bytes, missed, isRunning, tookMs, leftMs };
   }
