@@ -2,7 +2,7 @@
 // that already has data.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
-import { mock, test } from 'node:test';
+import { mock, type TestContext, test } from 'node:test';
 import { ByteReader } from '../../src/base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../src/base/ids.ts';
 import { fromMillis } from '../../src/causality/hybrid-clock.ts';
@@ -104,6 +104,28 @@ class BackupScenario {
     const order = { keyspace, extent, time: time || (await this.time(name)), parts };
     return await this.world.settle(this.node(name).backup.restore(order), 60_000);
   }
+
+  /** Restores the linearizable keyspace, and calls `interfere` between the reads and the writes. */
+  async restoreSlowly(
+    t: TestContext,
+    backup: { readonly parts: Buffer; readonly extent: RestoreExtent },
+    interfere: () => Promise<unknown>,
+  ): Promise<Restored> {
+    const [hasRead, mayWrite] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const { write } = RestoreBatches.prototype;
+    async function writeLate(this: RestoreBatches, keys: readonly SavedKey[], before: number) {
+      hasRead.resolve();
+      await mayWrite.promise;
+      return await write.call(this, keys, before);
+    }
+    t.mock.method(RestoreBatches.prototype, 'write', writeLate);
+    const order = { ...backup, keyspace: LINEAR.number, time: await this.time() };
+    const restoring = this.node('n1').backup.restore(order);
+    await this.world.settle(hasRead.promise, 60_000);
+    await interfere();
+    mayWrite.resolve();
+    return await this.world.settle(restoring, 60_000);
+  }
 }
 
 function keysIn(parts: Buffer): number {
@@ -200,6 +222,53 @@ test('a full restore replaces linearizable keys with terms ahead of the clock', 
   deepEqual(restored, { written: 1, deleted: 1, left: 0 });
   deepEqual((await site.read('{slot}changed', keyspace))[0], ['old']);
   deepEqual((await site.read('{slot}later', keyspace))[0], []);
+});
+
+for (const extent of ['missing', 'all'] as const) {
+  test(`a linearizable key is restored despite a concurrent purge: ${extent}`, async (t) => {
+    const site = await new BackupScenario(3).open();
+    const keyspace = LINEAR.number;
+    equal(await site.put('k', 'saved', { keyspace }), 'ok');
+    const parts = await site.backup(keyspace);
+    equal(await site.write('k', { kind: 'delete' }, { keyspace }), 'ok');
+    const waitForPurge = () => site.world.runFor(30_000);
+    const restored = await site.restoreSlowly(t, { parts, extent }, waitForPurge);
+    deepEqual(restored, { written: 1, deleted: 0, left: 0 });
+    deepEqual((await site.read('k', keyspace))[0], ['saved']);
+  });
+}
+
+test('a linearizable key is restored if its newer value expires meanwhile', async (t) => {
+  const site = await new BackupScenario(3).open();
+  const keyspace = LINEAR.number;
+  equal(await site.put('k', 'saved', { keyspace }), 'ok');
+  const parts = await site.backup(keyspace);
+  const expiresAt = site.node('n1').wallMs() + 5_000;
+  const change = { kind: 'put', value: Buffer.from('mistake'), expiresAt } as const;
+  equal(await site.write('k', change, { keyspace }), 'ok');
+  const expire = () => site.world.runFor(6_000);
+  const restored = await site.restoreSlowly(t, { parts, extent: 'all' }, expire);
+  deepEqual(restored, { written: 1, deleted: 0, left: 0 });
+  deepEqual((await site.read('k', keyspace))[0], ['saved']);
+});
+
+test('a restore keeps what clients do to linearizable keys after it has read them', async (t) => {
+  const site = await new BackupScenario(3).open();
+  const keyspace = LINEAR.number;
+  const keys = ['{slot}created', '{slot}changed', '{slot}deleted'] as const;
+  const [created, changed, deleted] = keys;
+  for (const key of keys) equal(await site.put(key, 'saved', { keyspace }), 'ok');
+  const parts = await site.backup(keyspace);
+  equal(await site.write(created, { kind: 'delete' }, { keyspace }), 'ok');
+  for (const key of [changed, deleted]) equal(await site.put(key, 'mistake', { keyspace }), 'ok');
+  const restored = await site.restoreSlowly(t, { parts, extent: 'all' }, async () => {
+    for (const key of [created, changed]) equal(await site.put(key, 'client', { keyspace }), 'ok');
+    equal(await site.write(deleted, { kind: 'delete' }, { keyspace }), 'ok');
+  });
+  deepEqual(restored, { written: 0, deleted: 0, left: 3 });
+  const values = [];
+  for (const key of keys) values.push((await site.read(key, keyspace))[0]);
+  deepEqual(values, [['client'], ['client'], []]);
 });
 
 test('a write with a pre-restore context is concurrent with the restored value', async () => {

@@ -214,6 +214,25 @@ test('fencing tokens are greater than the timestamps of values from before the l
   ok(outcome.kind === 'ok' && (outcome.receipt.token ?? 0) > time, JSON.stringify(outcome));
 });
 
+test('a full restore undoes a linearizable write from before the log', async () => {
+  const { world, node, peer, send, restart } = await startWithFakePeer(LINEARIZABLE);
+  await restart('n2');
+  // A node that has started votes only after it has given up on the silent members.
+  await world.runFor(5_000);
+  const key = Buffer.from('old');
+  const slot = slotOf(key);
+  const { backup } = node('n1');
+  const { parts } = await world.settle(backup.copies({ keyspace, slots: [slot] }));
+  const dot = { actor: actorOf(peer.number, 5), counter: 1 };
+  const siblings = [{ dot, time: fromMillis(1), expiresAt: 0, isTombstone: false, value: key }];
+  const object = encodeObject({ context: [dot], siblings });
+  equal((await send({ kind: 'store-copy', keyspace, slot, key, object }))?.kind, 'stored');
+  const { time } = await world.settle(backup.survey(keyspace));
+  const restored = await world.settle(backup.restore({ keyspace, extent: 'all', time, parts }));
+  deepEqual(restored, { written: 0, deleted: 1, left: 0 });
+  equal((await world.settle(node('n1').get({ keyspace, key }))).kind, 'missing');
+});
+
 test('a migration waits for the unsettled entries of its groups', async () => {
   const { world, cluster, node, edit, read } = await startLedGroup();
   // The followers get the entry, so that every later leader has it, but never learn its fate.

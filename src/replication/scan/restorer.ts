@@ -13,7 +13,7 @@
 // Client writes made during a restore are preserved. To identify them, a restore has a start time
 // and never overwrites a sibling with a later time. Siblings written by an interrupted attempt are
 // later too, and are recognized by their values. Timestamps in a linearizable keyspace are not
-// clock times, so there a key is changed only if it is unchanged since the restore read it.
+// clock times, so there a key is changed only if it still has the value that the restore has read.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -25,8 +25,8 @@ import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
-import type { Sibling } from '../../causality/stored-object.ts';
-import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
+import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
+import { EMPTY_VECTOR, withDot } from '../../causality/version-vector.ts';
 import { NO_PAGES } from '../../datatypes/envelope.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
@@ -35,7 +35,7 @@ import { type Chunk, readChunk } from '../../protocol/collection-chunks.ts';
 import type { CopyPosition } from '../../protocol/messages.ts';
 import type { RunOnPages } from '../../protocol/page-commands.ts';
 import { isPage } from '../../protocol/page-keys.ts';
-import type { WriteOutcome, WriteRequest } from '../../protocol/request.ts';
+import type { Change, LiveValue, WriteOutcome, WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { idOf } from '../pages/anchor.ts';
 import type { QuorumCopies } from './quorum-copies.ts';
@@ -247,13 +247,13 @@ export class Restorer {
     }
     const { context } = present;
     const { isLinearizable } = this.#view.keyspace(at.keyspace);
-    const unchanged = { context, condition: 'unchanged' } as const;
     if (!isLinearizable && present.siblings.some((sibling) => sibling.time > time)) {
       const isOurs =
         liveValues.length > 0 && liveValues.every((each) => wanted.some((v) => isSame(v, each)));
       if (!isOurs) return 'left';
       // An earlier attempt stopped before enough replicas had the value, or before all siblings
       // were written.
+      const unchanged = { context, condition: 'unchanged' } as const;
       if (wanted.length === 1) await this.#put(at, wanted[0] as Sibling, unchanged);
       for (const value of missingValues) await this.#put(at, value, { context: EMPTY_VECTOR });
       return 'written';
@@ -261,20 +261,37 @@ export class Restorer {
     if (isIdentical || (extent === 'missing' && (liveValues.length > 0 || wanted.length === 0))) {
       return 'left';
     }
-    const writeOptions = isLinearizable ? unchanged : { before: time };
-    if (wanted.length === 0) {
-      const { keyspace, key } = at;
-      const change = { kind: 'delete' } as const;
-      const outcome = await this.#write({ keyspace, key, change, ...writeOptions });
-      return isDone(outcome) ? 'deleted' : 'left';
-    }
-    if (wanted.length === 1) {
-      return (await this.#put(at, wanted[0] as Sibling, writeOptions)) ? 'written' : 'left';
+    if (wanted.length <= 1) {
+      const change: Change = value === undefined ? { kind: 'delete' } : putOf(value);
+      const write = { keyspace: at.keyspace, key: at.key, change };
+      const outcome = isLinearizable
+        ? await this.#writeIfSameValue(write, present)
+        : await this.#write({ ...write, before: time });
+      if (!isDone(outcome)) return 'left';
+      return value === undefined ? 'deleted' : 'written';
     }
     // Each sibling uses the same context, so it replaces the previous values but not the other
     // restored siblings.
     for (const value of wanted) await this.#put(at, value, { context });
     return 'written';
+  }
+
+  /**
+   * Writes a linearizable key if it still has the value of `read`. Its version can change without
+   * any client: its tombstone is purged, its value expires, or its leader logs a version from
+   * before the log. The write is then repeated with a condition on the new version.
+   */
+  async #writeIfSameValue(write: WriteRequest, read: StoredObject): Promise<WriteOutcome> {
+    const outcome = await this.#write({ ...write, context: read.context, condition: 'unchanged' });
+    if (outcome.kind !== 'condition-failed') return outcome;
+    const found = outcome.previous;
+    const [expected] = liveSiblings(read, this.#view.wallMs());
+    if (expected === undefined && found === undefined) {
+      return await this.#write({ ...write, condition: 'absent' });
+    }
+    if (expected === undefined || found === undefined || !isSame(expected, found)) return outcome;
+    const context = withDot(read.context, found.dot);
+    return await this.#write({ ...write, context, condition: 'unchanged' });
   }
 
   #hasExpired(pair: KeyPair): boolean {
@@ -293,12 +310,13 @@ export class Restorer {
   }
 
   /** Returns whether the value was written; a client may have written the key first. */
-  async #put(at: KeyAt, { value, expiresAt }: Sibling, writeOptions: Partial<WriteRequest>) {
-    const change = { kind: 'put', value, expiresAt } as const;
-    return isDone(
-      await this.#write({ keyspace: at.keyspace, key: at.key, change, ...writeOptions }),
-    );
+  async #put({ keyspace, key }: KeyAt, value: Sibling, writeOptions: Partial<WriteRequest>) {
+    return isDone(await this.#write({ keyspace, key, change: putOf(value), ...writeOptions }));
   }
+}
+
+function putOf({ value, expiresAt }: Sibling): Change {
+  return { kind: 'put', value, expiresAt };
 }
 
 /**
@@ -379,7 +397,7 @@ function isReached(end: KeyAt | undefined, { slot, after }: CopyPosition): boole
   return Buffer.compare(after, end.key) >= 0;
 }
 
-function isSame(a: Sibling, b: Sibling): boolean {
+function isSame(a: LiveValue, b: LiveValue): boolean {
   return (
     a.expiresAt === b.expiresAt && a.isCollection === b.isCollection && a.value.equals(b.value)
   );
