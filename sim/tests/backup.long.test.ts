@@ -252,23 +252,16 @@ test('a linearizable key is restored if its newer value expires meanwhile', asyn
   deepEqual((await site.read('k', keyspace))[0], ['saved']);
 });
 
-test('a restore keeps what clients do to linearizable keys after it has read them', async (t) => {
+test('a restore of missing keys keeps a linearizable key that a client creates', async (t) => {
   const site = await new BackupScenario(3).open();
   const keyspace = LINEAR.number;
-  const keys = ['{slot}created', '{slot}changed', '{slot}deleted'] as const;
-  const [created, changed, deleted] = keys;
-  for (const key of keys) equal(await site.put(key, 'saved', { keyspace }), 'ok');
+  equal(await site.put('k', 'saved', { keyspace }), 'ok');
   const parts = await site.backup(keyspace);
-  equal(await site.write(created, { kind: 'delete' }, { keyspace }), 'ok');
-  for (const key of [changed, deleted]) equal(await site.put(key, 'mistake', { keyspace }), 'ok');
-  const restored = await site.restoreSlowly(t, { parts, extent: 'all' }, async () => {
-    for (const key of [created, changed]) equal(await site.put(key, 'client', { keyspace }), 'ok');
-    equal(await site.write(deleted, { kind: 'delete' }, { keyspace }), 'ok');
-  });
-  deepEqual(restored, { written: 0, deleted: 0, left: 3 });
-  const values = [];
-  for (const key of keys) values.push((await site.read(key, keyspace))[0]);
-  deepEqual(values, [['client'], ['client'], []]);
+  equal(await site.write('k', { kind: 'delete' }, { keyspace }), 'ok');
+  const create = () => site.put('k', 'client', { keyspace });
+  const restored = await site.restoreSlowly(t, { parts, extent: 'missing' }, create);
+  deepEqual(restored, { written: 0, deleted: 0, left: 1 });
+  deepEqual((await site.read('k', keyspace))[0], ['client']);
 });
 
 test('a write with a pre-restore context is concurrent with the restored value', async () => {

@@ -12,8 +12,12 @@
 //
 // Client writes made during a restore are preserved. To identify them, a restore has a start time
 // and never overwrites a sibling with a later time. Siblings written by an interrupted attempt are
-// later too, and are recognized by their values. Timestamps in a linearizable keyspace are not
-// clock times, so there a key is changed only if it still has the value that the restore has read.
+// later too, and are recognized by their values.
+//
+// A linearizable keyspace is the exception, because its timestamps are not clock times. Its
+// versions do not identify client writes either: a version also changes when a tombstone is purged,
+// a value expires, or the leader logs a value from before the log. There the extent `all`
+// overwrites a key, and the extent `missing` writes it if it is absent.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -25,8 +29,8 @@ import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
-import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
-import { EMPTY_VECTOR, withDot } from '../../causality/version-vector.ts';
+import type { Sibling } from '../../causality/stored-object.ts';
+import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import { NO_PAGES } from '../../datatypes/envelope.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
@@ -35,7 +39,7 @@ import { type Chunk, readChunk } from '../../protocol/collection-chunks.ts';
 import type { CopyPosition } from '../../protocol/messages.ts';
 import type { RunOnPages } from '../../protocol/page-commands.ts';
 import { isPage } from '../../protocol/page-keys.ts';
-import type { Change, LiveValue, WriteOutcome, WriteRequest } from '../../protocol/request.ts';
+import type { WriteOutcome, WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { idOf } from '../pages/anchor.ts';
 import type { QuorumCopies } from './quorum-copies.ts';
@@ -79,6 +83,8 @@ export type Write = (request: WriteRequest) => MaybePromise<WriteOutcome>;
 
 /** Maximum number of concurrent writes. */
 const WRITE_CONCURRENCY = 128;
+
+const LINEARIZABLE_WRITE_OPTIONS = { missing: { condition: 'absent' }, all: {} } as const;
 
 /** The encoded objects of one key in the backup and in the cluster. */
 interface KeyPair {
@@ -261,37 +267,20 @@ export class Restorer {
     if (isIdentical || (extent === 'missing' && (liveValues.length > 0 || wanted.length === 0))) {
       return 'left';
     }
-    if (wanted.length <= 1) {
-      const change: Change = value === undefined ? { kind: 'delete' } : putOf(value);
-      const write = { keyspace: at.keyspace, key: at.key, change };
-      const outcome = isLinearizable
-        ? await this.#writeIfSameValue(write, present)
-        : await this.#write({ ...write, before: time });
-      if (!isDone(outcome)) return 'left';
-      return value === undefined ? 'deleted' : 'written';
+    const writeOptions = isLinearizable ? LINEARIZABLE_WRITE_OPTIONS[extent] : { before: time };
+    if (wanted.length === 0) {
+      const { keyspace, key } = at;
+      const change = { kind: 'delete' } as const;
+      const outcome = await this.#write({ keyspace, key, change, ...writeOptions });
+      return isDone(outcome) ? 'deleted' : 'left';
+    }
+    if (wanted.length === 1) {
+      return (await this.#put(at, wanted[0] as Sibling, writeOptions)) ? 'written' : 'left';
     }
     // Each sibling uses the same context, so it replaces the previous values but not the other
     // restored siblings.
     for (const value of wanted) await this.#put(at, value, { context });
     return 'written';
-  }
-
-  /**
-   * Writes a linearizable key if it still has the value of `read`. Its version can change without
-   * any client: its tombstone is purged, its value expires, or its leader logs a version from
-   * before the log. The write is then repeated with a condition on the new version.
-   */
-  async #writeIfSameValue(write: WriteRequest, read: StoredObject): Promise<WriteOutcome> {
-    const outcome = await this.#write({ ...write, context: read.context, condition: 'unchanged' });
-    if (outcome.kind !== 'condition-failed') return outcome;
-    const found = outcome.previous;
-    const [expected] = liveSiblings(read, this.#view.wallMs());
-    if (expected === undefined && found === undefined) {
-      return await this.#write({ ...write, condition: 'absent' });
-    }
-    if (expected === undefined || found === undefined || !isSame(expected, found)) return outcome;
-    const context = withDot(read.context, found.dot);
-    return await this.#write({ ...write, context, condition: 'unchanged' });
   }
 
   #hasExpired(pair: KeyPair): boolean {
@@ -310,13 +299,12 @@ export class Restorer {
   }
 
   /** Returns whether the value was written; a client may have written the key first. */
-  async #put({ keyspace, key }: KeyAt, value: Sibling, writeOptions: Partial<WriteRequest>) {
-    return isDone(await this.#write({ keyspace, key, change: putOf(value), ...writeOptions }));
+  async #put(at: KeyAt, { value, expiresAt }: Sibling, writeOptions: Partial<WriteRequest>) {
+    const change = { kind: 'put', value, expiresAt } as const;
+    return isDone(
+      await this.#write({ keyspace: at.keyspace, key: at.key, change, ...writeOptions }),
+    );
   }
-}
-
-function putOf({ value, expiresAt }: Sibling): Change {
-  return { kind: 'put', value, expiresAt };
 }
 
 /**
@@ -397,7 +385,7 @@ function isReached(end: KeyAt | undefined, { slot, after }: CopyPosition): boole
   return Buffer.compare(after, end.key) >= 0;
 }
 
-function isSame(a: LiveValue, b: LiveValue): boolean {
+function isSame(a: Sibling, b: Sibling): boolean {
   return (
     a.expiresAt === b.expiresAt && a.isCollection === b.isCollection && a.value.equals(b.value)
   );
