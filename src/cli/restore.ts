@@ -55,8 +55,9 @@ Examples:
   $ kvorum restore s3://backups/shop --backup 2026-11-20
   $ kvorum restore /backups/shop --print-keyspaces >> kvorum.toml
 
-The cluster may have any number of nodes. Client writes during the restore are kept. If it is
-interrupted, repeat it with --missing or --replace. KVORUM_URL is the default for --url.
+The cluster may have any number of nodes. Client writes during the restore are kept, except in a
+linearizable keyspace: stop its clients first. If the restore is interrupted, repeat it with
+--missing or --replace. KVORUM_URL is the default for --url.
 ${S3_HELP}
 Exit code 0 means that everything was restored. More: docs/operating/backup.md`;
 

@@ -8,6 +8,7 @@
 
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import type { SlotSpan } from '../../base/slot-set.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -54,15 +55,13 @@ interface Task {
 interface Progress {
   readonly id: number;
   readonly keyspaces: readonly KeyspaceNumber[];
-  readonly range: SlotRange;
+  readonly range: SlotSpan;
   readonly tasks: Task[];
   keys: number;
   bytes: number;
   readonly begunMs: number;
   endedMs: number | undefined;
 }
-
-type SlotRange = Pick<RepairRequest, 'fromSlot' | 'toSlot'>;
 
 /**
  * Maximum number of concurrent repairs. They share one window of work in flight, so more would not
@@ -183,7 +182,7 @@ export class Repairs {
     }
   }
 
-  #countSlots(member: MemberIndex, keyspace: Keyspace, range: SlotRange): number {
+  #countSlots(member: MemberIndex, keyspace: Keyspace, range: SlotSpan): number {
     return this.#comparison.sharing.with(member, keyspace).slots.within(range).size;
   }
 
