@@ -15,6 +15,7 @@
 //   npm run sim -- --redis              clients speak RESP: transactions, scripts, pub/sub, caches
 //   npm run sim -- --serial             strict serializability under all faults; with --moves too
 //   npm run sim -- --serial --spread    transactions across groups, on six nodes; also with --trees
+//   npm run sim -- --slow               computation takes time; with all of the above but --short
 //   npm run sim -- --raft               random schedules of the Raft model, on one core
 //   npm run sim -- --mutants            puts each known bug into the code; a test or one of --seeds
 //                                       seeds (40) must notice it
@@ -23,7 +24,7 @@
 //   npm run sim -- --mutant NAME        one known bug; --test FILE proposes a directed test
 
 import { availableParallelism } from 'node:os';
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { messageOf } from '../src/base/errors.ts';
 import { formatCounterexample } from './models/model-search.ts';
 import { searchRandomly } from './models/raft/random-search.ts';
@@ -52,6 +53,7 @@ interface Options {
   readonly backups?: boolean;
   readonly trees?: boolean;
   readonly spread?: boolean;
+  readonly slow?: boolean;
   readonly raft?: boolean;
   readonly mutant?: string;
   readonly mutants?: boolean;
@@ -82,6 +84,12 @@ const program = new Command('sim')
   .option('--backups', 'check that each backup is a state that the cluster has had')
   .option('--trees', 'check that collections keep their members and leave no pages behind')
   .option('--spread', 'with --serial or --trees: six nodes, and transactions across their groups')
+  .addOption(
+    new Option('--slow', 'slow processors: time limits strike in the middle of work').conflicts([
+      'short',
+      'raft',
+    ]),
+  )
   .option('--raft', 'check only the Raft core, in its model, and print a short trace of a failure')
   .option('--mutant <name>', 'inject this known bug into the code first')
   .option('--mutants', 'try all known bugs, and print what detected each')
@@ -102,9 +110,12 @@ const preset = options.powerCuts
     : options.moves
       ? MOVES
       : undefined;
+const scenario = options.slow
+  ? { ...preset, faultProfile: { ...preset?.faultProfile, hasSlowProcessors: true } }
+  : preset;
 const order: WorkerRequest = {
   mutant: options.mutant,
-  scenario: options.nodes === undefined ? preset : { ...preset, nodes: Number(options.nodes) },
+  scenario: options.nodes === undefined ? scenario : { ...scenario, nodes: Number(options.nodes) },
   isShort: options.short,
   isRedis: options.redis,
   isSerial: options.serial,
@@ -174,6 +185,7 @@ function print(report: Report): void {
     backups && '--backups',
     trees && '--trees',
     options.spread && '--spread',
+    options.slow && '--slow',
     short && '--short',
     options.keyspaces && '--keyspaces',
     options.nodes && `--nodes ${options.nodes}`,

@@ -45,6 +45,8 @@ export interface FaultProfile {
   readonly hasMoves: boolean;
   /** Whether a run with moves also creates, alters and drops keyspaces (keyspace-churn.ts). */
   readonly hasAlteredKeyspaces: boolean;
+  /** Whether computation takes time (slow-processors.ts). No random profile has this fault. */
+  readonly hasSlowProcessors: boolean;
   /** Mean milliseconds between two power cuts. */
   readonly powerCutMs: number;
   /** Mean milliseconds between the crash of a node and its restart. */
@@ -53,7 +55,7 @@ export interface FaultProfile {
 
 export type FaultKind = (typeof FAULT_KINDS)[number];
 
-const USUAL = { powerCutMs: 4_000, downMs: 800 };
+const USUAL = { hasSlowProcessors: false, powerCutMs: 4_000, downMs: 800 };
 
 const FAULT_KINDS = [
   'hasLossyNetwork',
@@ -107,6 +109,7 @@ export function onlyFaults(...kinds: readonly FaultKind[]): FaultProfile {
 
 export function describeFaults(faultProfile: FaultProfile): string {
   const kinds = FAULT_KINDS.filter((kind) => faultProfile[kind]).map((kind) => kind.slice(3));
+  if (faultProfile.hasSlowProcessors) kinds.push('SlowProcessors');
   return kinds.length === 0 ? 'calm' : kinds.join(' ');
 }
 

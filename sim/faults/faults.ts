@@ -17,6 +17,7 @@ import { isLogSegment, isStillThere, mayPreventStartup, pickBitToFlip } from './
 import type { DiskLoss, DiskLossGuard } from './disk-loss-guard.ts';
 import type { FaultProfile } from './fault-profile.ts';
 import { Moves } from './moves.ts';
+import { slowDownProcessors } from './slow-processors.ts';
 
 /** Number of times that each fault occurred. */
 export interface FaultCounts {
@@ -128,7 +129,8 @@ export class Faults {
       [this.#faultProfile.hasIslands, 3_000, () => this.#cutOff(island)],
     ];
     for (const [isOn, meanMs, strike] of kinds) if (isOn) this.#repeat(meanMs, strike);
-    const { hasAlteredKeyspaces, hasMoves, hasOldDisks } = this.#faultProfile;
+    const { hasAlteredKeyspaces, hasMoves, hasOldDisks, hasSlowProcessors } = this.#faultProfile;
+    if (hasSlowProcessors) void slowDownProcessors(world, cluster, () => this.#isFinished);
     // An early copy leaves most of the run for its return and for what follows.
     if (hasOldDisks) this.#later(random.between(0, 500), 'copy', () => this.#copyOrRestore());
     if (hasMoves) this.moves.start();

@@ -10,6 +10,7 @@
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { isPresent } from '../../src/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
+import { USUAL_STEP_MS } from '../faults/slow-processors.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { History } from './history.ts';
 
@@ -129,6 +130,8 @@ export class ProgressOracle {
       const sides = [placement, placement.moving];
       if (sides.some((side) => side?.owners.includes(index))) faults.push([member.name]);
     }
+    // A slow processor delays all machines.
+    if (names.some((name) => this.#world.node(name).processor.stepMs > USUAL_STEP_MS)) return [[]];
     // Fewer than three nodes have no majority without the faulty node.
     return names.length < 3 && faults.length > 0 ? [[]] : faults;
   }

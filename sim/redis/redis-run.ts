@@ -4,10 +4,11 @@
 
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { SerialFaults } from '../faults/serial-faults.ts';
+import { slowDownProcessors } from '../faults/slow-processors.ts';
 import { History } from '../oracles/history.ts';
 import { Coverage } from '../runs/coverage.ts';
 import { deliverHints, waitForRecovery } from '../runs/recovery.ts';
-import type { Report } from '../runs/scenario.ts';
+import type { Report, ScenarioOptions } from '../runs/scenario.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { CacheWorkload } from './cache-workload.ts';
@@ -23,7 +24,11 @@ const FAULTS_MS = 8_000;
  */
 const WARM_UP_MS = 3_000;
 
-export async function runRedis(seed: number): Promise<Report> {
+/** Of a fault profile, this run uses only `hasSlowProcessors`. */
+export async function runRedis(
+  seed: number,
+  { faultProfile }: Pick<ScenarioOptions, 'faultProfile'> = {},
+): Promise<Report> {
   const coverage = new Coverage();
   const world = new SimWorld(seed, { hear: (line) => coverage.addLogLine(line) });
   const cluster = await RedisCluster.started(world, 3, {
@@ -45,6 +50,7 @@ export async function runRedis(seed: number): Promise<Report> {
   const findings: string[] = [];
   const runWithFaultsAndCheck = async () => {
     let isFinished = false;
+    if (faultProfile?.hasSlowProcessors) void slowDownProcessors(world, cluster, () => isFinished);
     const injectFaults = async () => {
       await faults.injectFor(FAULTS_MS);
       isFinished = true;

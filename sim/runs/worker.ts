@@ -33,7 +33,10 @@ const run = await loadRun();
 
 async function loadRun(): Promise<(seed: number) => Promise<Report>> {
   const { isSpread } = workerRequest;
-  if (workerRequest.isRedis) return (await import('../redis/redis-run.ts')).runRedis;
+  if (workerRequest.isRedis) {
+    const { runRedis } = await import('../redis/redis-run.ts');
+    return (seed) => runRedis(seed, workerRequest.scenario);
+  }
   if (workerRequest.isSerial) {
     const { runSerial } = await import('../redis/serial-run.ts');
     return (seed) => runSerial(seed, { ...workerRequest.scenario, isSpread });

@@ -6,6 +6,7 @@ import { withDistinctTimes } from '../../src/host/distinct-times.ts';
 import type { Clock, Timer } from '../../src/host/host.ts';
 import type { SimEvents } from './sim-events.ts';
 import type { SimProcess } from './sim-process.ts';
+import type { SimProcessor } from './sim-processor.ts';
 
 /** The wall time at which every world begins: 2026-01-01. */
 export const WALL_MS_AT_START = 1_767_225_600_000;
@@ -36,6 +37,10 @@ export class SimQuartz {
   /** Milliseconds since the world began, as this clock counts them. */
   localMs(): number {
     return this.#anchorLocalMs + (this.#events.nowMs - this.#anchorMs) * this.#rate;
+  }
+
+  monotonicMs(): number {
+    return MONOTONIC_MS_AT_START + this.localMs();
   }
 
   wallMs(): number {
@@ -77,7 +82,7 @@ export class SimQuartz {
 
   /**
    * Sets the reported event-loop utilization, from 0 to 1. It must be set explicitly because
-   * simulated code takes no time.
+   * simulated code takes no time, unless its processor is slow.
    */
   setBusy(share: number): void {
     this.#busyBeforeMs = this.busyMs();
@@ -90,14 +95,17 @@ export class SimClock implements Clock {
   readonly wallUs = withDistinctTimes(() => this.#quartz.wallUs());
   readonly #quartz: SimQuartz;
   readonly #process: SimProcess;
+  readonly #processor: SimProcessor;
 
-  constructor(quartz: SimQuartz, life: SimProcess) {
+  constructor(quartz: SimQuartz, life: SimProcess, processor: SimProcessor) {
+    this.#processor = processor;
     this.#quartz = quartz;
     this.#process = life;
   }
 
   monotonicMs(): number {
-    return MONOTONIC_MS_AT_START + this.#quartz.localMs();
+    this.#processor.takeStep();
+    return this.#quartz.monotonicMs();
   }
 
   wallMs(): number {
@@ -105,16 +113,15 @@ export class SimClock implements Clock {
   }
 
   busyMs(): number {
-    return this.#quartz.busyMs();
+    return this.cpuMs() + this.#processor.stalledMs;
   }
 
-  /** A simulated node has its processor to itself. */
   cpuMs(): number {
-    return this.busyMs();
+    return this.#quartz.busyMs() + this.#processor.usedMs;
   }
 
   after(ms: number, run: () => void): Timer {
-    return new SimTimer(ms, run, this, this.#quartz, this.#process);
+    return new SimTimer(ms, run, this.#quartz, this.#process);
   }
 
   about(ms: number, run: () => void): Timer {
@@ -128,18 +135,16 @@ export class SimClock implements Clock {
 }
 
 class SimTimer implements Timer {
-  readonly #clock: SimClock;
   readonly #quartz: SimQuartz;
   readonly #process: SimProcess;
   readonly #dueMs: number;
   #run: (() => void) | undefined;
   #sleep: Timer;
 
-  constructor(ms: number, run: () => void, clock: SimClock, quartz: SimQuartz, life: SimProcess) {
-    this.#clock = clock;
+  constructor(ms: number, run: () => void, quartz: SimQuartz, life: SimProcess) {
     this.#quartz = quartz;
     this.#process = life;
-    this.#dueMs = clock.monotonicMs() + ms;
+    this.#dueMs = quartz.monotonicMs() + ms;
     this.#run = run;
     this.#sleep = this.#sleepFor(ms);
   }
@@ -159,7 +164,7 @@ class SimTimer implements Timer {
    * timer was set.
    */
   #wake(): void {
-    const leftMs = this.#dueMs - this.#clock.monotonicMs();
+    const leftMs = this.#dueMs - this.#quartz.monotonicMs();
     if (leftMs > 0) this.#sleep = this.#sleepFor(leftMs);
     else this.#run?.();
   }

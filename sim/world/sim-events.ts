@@ -8,7 +8,7 @@
 //
 // Time is counted in whole microseconds so that sums are exact.
 //
-// Invariant: #nowUs never decreases, and no event in the heap is earlier.
+// Invariant: #nowUs never decreases. An event runs late only after spend().
 
 import { assert } from '../../src/base/assert.ts';
 import { messageOf } from '../../src/base/errors.ts';
@@ -64,6 +64,7 @@ export class SimEvents {
   #nowUs = 0;
   #sequence = 0;
   #steps = 0;
+  #isInEvent = false;
 
   constructor(random: SimRandom, trace: SimTrace) {
     this.#random = random;
@@ -76,6 +77,17 @@ export class SimEvents {
 
   get nowMs(): number {
     return this.#nowUs / 1000;
+  }
+
+  /** Whether an event or one of its promise jobs is running. */
+  get isInEvent(): boolean {
+    return this.#isInEvent;
+  }
+
+  /** Lets time pass within the current event. */
+  spend(ms: number): void {
+    assert(ms >= 0, 'time never goes back');
+    this.#nowUs += Math.ceil(ms * 1000);
   }
 
   /**
@@ -105,18 +117,21 @@ export class SimEvents {
   async step(limitUs: number): Promise<boolean> {
     const event = this.#takeNext(limitUs);
     if (event === undefined) return false;
-    assert(event.atUs >= this.#nowUs, 'time never goes back');
-    this.onAdvance?.(event.atUs / 1000);
-    this.#nowUs = event.atUs;
-    this.#trace.note(event.atUs, event.label);
+    const atUs = Math.max(event.atUs, this.#nowUs);
+    this.onAdvance?.(atUs / 1000);
+    this.#nowUs = atUs;
+    this.#trace.note(atUs, event.label);
+    this.#isInEvent = true;
     try {
       event.fire();
     } catch (error) {
+      this.#isInEvent = false;
       const where = `at ${this.nowMs} ms, in "${event.label}"`;
       throw new Error(`${where}: ${messageOf(error)}`, { cause: error });
     }
     this.#steps += 1;
     await (this.#steps % STEPS_PER_TICK === 0 ? yieldToEventLoop() : drainPromiseJobs());
+    this.#isInEvent = false;
     return true;
   }
 

@@ -15,6 +15,7 @@ import type { SimEvents } from './sim-events.ts';
 import { type JobBodies, SimJobs } from './sim-jobs.ts';
 import type { SimNetwork } from './sim-network.ts';
 import { SimProcess } from './sim-process.ts';
+import { SimProcessor } from './sim-processor.ts';
 import type { SimRandom } from './sim-random.ts';
 
 export interface MachineDependencies {
@@ -47,6 +48,8 @@ export class SimMachine {
   readonly directory: SimDirectory;
   /** The machine's hardware clock, which survives crashes. Tests set skew, drift and jumps here. */
   readonly quartz: SimQuartz;
+  /** Tests make computation take time here. */
+  readonly processor: SimProcessor;
   readonly #dependencies: MachineDependencies;
   #process: SimProcess | undefined;
   #bootCount = 0;
@@ -56,6 +59,7 @@ export class SimMachine {
     this.#dependencies = dependencies;
     this.directory = new SimDirectory(dependencies.random.fork('disk'));
     this.quartz = new SimQuartz(dependencies.events);
+    this.processor = new SimProcessor(dependencies.events);
   }
 
   get isUp(): boolean {
@@ -77,7 +81,7 @@ export class SimMachine {
     this.#process = life;
     this.#bootCount += 1;
     events.note(`${this.name} boots`);
-    const clock = new SimClock(this.quartz, life);
+    const clock = new SimClock(this.quartz, life, this.processor);
     const disk = new SimDisk(this.directory, life);
     return {
       clock,
