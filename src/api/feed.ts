@@ -92,6 +92,7 @@ export const ConsumerStatus = Type.Object({
   name: text(),
   keyspace: Type.Union([Type.Null(), text()], { description: 'Null stands for all keyspaces.' }),
   user: text('The user who has registered the consumer.'),
+  location: optional(text('Where the backups of this consumer are, once a backup has finished.')),
   lagSeconds: number('The consumer has confirmed the changes that are older than this.'),
   retentionSeconds: integer('The lag at which the consumer is removed.'),
 });

@@ -192,7 +192,11 @@ export const BackupBody = exactObject({
   everyMs: Type.Optional(Count),
 });
 
-const BackupRecord = Type.Object({ ...BackupBody.properties, atMs: Time });
+const BackupRecord = Type.Object({
+  ...BackupBody.properties,
+  atMs: Time,
+  consumer: Type.Optional(Type.String({ description: 'The consumer of the location.' })),
+});
 
 export const BackupsResponse = Type.Object({ backups: Type.Array(BackupRecord), missing });
 

@@ -15,6 +15,7 @@ import {
   parseRetentionRules,
   type Retention,
 } from '../admin/backup/retention.ts';
+import { queryOf } from '../admin/http-request.ts';
 import { Progress } from '../admin/progress.ts';
 import { badOption, hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
@@ -137,8 +138,9 @@ class BackupJob {
     else printOutput(flags, withoutSecrets(report), () => formatReport(report, tookMs));
     const location = store instanceof DirectoryStore ? resolve(store.location) : store.location;
     const body = { number: report.number, location, ...totalsOf(report), tookMs, everyMs };
+    const path = `/v1/backups${queryOf({ consumer: report.consumer?.name })}`;
     // The console and the metrics show the latest backup. It is complete even if this fails.
-    const request = { method: 'POST', path: '/v1/backups', body, retryMs: 0 } as const;
+    const request = { method: 'POST', path, body, retryMs: 0 } as const;
     await this.#cluster.requestJson(request).catch(() => undefined);
   }
 

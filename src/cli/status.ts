@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
 import type { NodesResponse } from '../api/reports.ts';
+import { escapeControls } from '../base/byte-text.ts';
 import { KvorumError } from '../base/errors.ts';
 import { machineOf } from '../base/process-names.ts';
 import { formatByteSize } from '../base/size-text.ts';
@@ -129,9 +130,10 @@ export function machineLines({ members }: Pick<StatusPage, 'members'>): string[]
 
 /** Returns a line for each consumer of changes. A node of release 0.1.0 reports none. */
 function consumerLines({ consumers = [] }: Partial<StatusPage>): string[] {
-  return consumers.map(({ name, keyspace, lagSeconds, retentionSeconds }) => {
+  return consumers.map(({ name, keyspace, location, lagSeconds, retentionSeconds }) => {
     const source = keyspace === null ? 'all keyspaces' : `keyspace ${keyspace}`;
-    const line = `Consumer ${name} of ${source}: ${formatSilence(1000 * lagSeconds)} behind`;
+    const target = location === undefined ? '' : `, for ${escapeControls(location)}`;
+    const line = `Consumer ${name} of ${source}${target}: ${formatSilence(1000 * lagSeconds)} behind`;
     if (lagSeconds < retentionSeconds / 2) return line;
     const warning = `${line}; it is removed at ${formatSilence(1000 * retentionSeconds)}`;
     return styled('yellow', warning, process.stdout);

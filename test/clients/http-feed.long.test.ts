@@ -1,6 +1,9 @@
 // Tests the routes of the change feed on a real node: their lines, rights and errors.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import type {
   ChangeLine,
@@ -78,6 +81,29 @@ test('the change feed over HTTP', async (t) => {
     );
     const { stdout } = await runKvorum(['status', '--url', node.httpUrl]);
     match(stdout, /^Consumer index of keyspace default: .+ behind$/m);
+  });
+
+  await t.test('the consumer of a backup shows its location', async () => {
+    const location = await mkdtemp(join(tmpdir(), 'kvorum-backup-'));
+    t.after(() => rm(location, { recursive: true }));
+    equal((await runKvorum(['backup', location, '--url', node.httpUrl])).code, 0);
+    for (const command of [['consumer', 'list'], ['status']]) {
+      const { stdout } = await runKvorum([...command, '--url', node.httpUrl]);
+      ok(stdout.includes(location), stdout);
+    }
+  });
+
+  await t.test('each backup location has its metrics, until its schedule is ended', async () => {
+    const point = { number: 1, keys: 1, bytes: 1, tookMs: 1, everyMs: 60_000 };
+    for (const location of ['/first', 's3://key:secret@second']) {
+      equal((await send('POST', '/v1/backups', { body: { ...point, location } })).status, 200);
+    }
+    equal((await send('DELETE', '/v1/backups/schedule?location=/first')).status, 200);
+    equal((await send('DELETE', '/v1/backups/schedule?location=/third')).status, 400);
+    const metrics = await (await send('GET', '/metrics')).text();
+    match(metrics, /^kvorum_backup_location_timestamp_seconds\{location="\/first"\} \d{10}/m);
+    match(metrics, /^kvorum_backup_location_interval_seconds\{location="\/first"\} 0$/m);
+    match(metrics, /^kvorum_backup_location_interval_seconds\{location="s3:\/\/second"\} 60$/m);
   });
 
   await t.test('a wrong request says what is wrong', async () => {

@@ -61,6 +61,35 @@ export const ALERT_CASES: readonly AlertCase[] = [
     fires: { KvorumRestorePointOld: [{ ...JOB, ...warning }] },
   },
   {
+    name: 'one of two backup jobs has stopped, and a third location has a single backup',
+    after: '30m',
+    series: {
+      'kvorum_restore_point_timestamp_seconds{job="kvorum"}': '1+60x60',
+      'kvorum_restore_point_interval_seconds{job="kvorum"}': '60x60',
+      'kvorum_backup_location_timestamp_seconds{job="kvorum", location="/running"}': '1+60x60',
+      'kvorum_backup_location_interval_seconds{job="kvorum", location="/running"}': '60x60',
+      'kvorum_backup_location_timestamp_seconds{job="kvorum", location="/stopped"}': '1x60',
+      'kvorum_backup_location_interval_seconds{job="kvorum", location="/stopped"}': '60x60',
+      'kvorum_backup_location_timestamp_seconds{job="kvorum", location="/single"}': '1x60',
+      'kvorum_backup_location_interval_seconds{job="kvorum", location="/single"}': '0x60',
+    },
+    fires: { KvorumRestorePointOld: [{ ...JOB, ...warning, location: '/stopped' }] },
+  },
+  {
+    name: 'a consumer has stopped, and one node has missed the progress of another consumer',
+    after: '40m',
+    series: {
+      'kvorum_consumer_lag_seconds{job="kvorum", consumer="stopped"}': '0+60x60',
+      'kvorum_consumer_retention_seconds{job="kvorum", consumer="stopped"}': '3600x60',
+      'kvorum_consumer_lag_seconds{job="kvorum", instance="n1", consumer="index"}': '2x60',
+      'kvorum_consumer_lag_seconds{job="kvorum", instance="n2", consumer="index"}': '0+60x60',
+      'kvorum_consumer_retention_seconds{job="kvorum", consumer="index"}': '3600x60',
+      'kvorum_consumer_lag_seconds{job="kvorum", consumer="backup-0123abcd"}': '86000+60x60',
+      'kvorum_consumer_retention_seconds{job="kvorum", consumer="backup-0123abcd"}': '172800x60',
+    },
+    fires: { KvorumConsumerLags: [{ ...JOB, ...warning, consumer: 'stopped' }] },
+  },
+  {
     name: 'two of three nodes are dead',
     after: '10m',
     series: {

@@ -72,7 +72,7 @@ test('each alert has a remedy and a valid documentation link', async () => {
 
 test('every alert fires when it should, and only then', requires('promtool'), async (t) => {
   const tested = [...ALERT_CASES, ...SLOW_ALERT_CASES].flatMap(({ fires }) => Object.keys(fires));
-  deepEqual(tested.sort(), rules.map(({ alert }) => alert).sort());
+  deepEqual([...new Set(tested)].sort(), rules.map(({ alert }) => alert).sort());
   await promtool(t, 'check', alerts);
   await promtool(t, 'test', testFile(ALERT_CASES, '1m'));
   await promtool(t, 'test', testFile(SLOW_ALERT_CASES, '1h'));

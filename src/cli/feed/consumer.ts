@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import { fetchJson, type HttpFlags, sendJson } from '../../admin/http-request.ts';
 import { formatSeconds } from '../../admin/progress.ts';
 import type { ConsumerStatus, ConsumersResponse } from '../../api/feed.ts';
+import { escapeControls } from '../../base/byte-text.ts';
 import { addHttpOptions } from '../http-options.ts';
 import { type Column, printOutput, textTable } from '../output.ts';
 
@@ -22,6 +23,7 @@ const COLUMNS: readonly Column<ConsumerStatus>[] = [
   { title: 'User', text: ({ user }) => user },
   { title: 'Lag', align: 'right', text: ({ lagSeconds }) => formatSeconds(lagSeconds) },
   { title: 'Retention', align: 'right', text: (each) => formatSeconds(each.retentionSeconds) },
+  { title: 'Backup location', text: ({ location = '' }) => escapeControls(location) },
 ];
 
 export function defineConsumer(command: Command): void {

@@ -33,7 +33,7 @@ export function RecentEvents({ node }: { readonly node?: string }): Child {
   };
   const item = ({ level, text, atMs }: ClusterEvent) => {
     const light = span({ class: `light ${TONES[level]}`, role: 'img', 'aria-label': level });
-    return li(light, span({ title: text }, renderText(text)), renderAgo(atMs));
+    return li(light, span(renderText(text)), renderAgo(atMs));
   };
   return card(
     { title: 'Recent events', actions: a({ href: '#/events' }, 'All events') },

@@ -4,11 +4,11 @@ import type { ConsumerStatus, ConsumersResponse } from '../../api/feed.ts';
 import { requestCluster } from '../api/node-api.ts';
 import { useUser } from '../shell/contexts.ts';
 import { formatDuration } from '../text/formatting.ts';
-import { empty, iconButton, page, pill, whenLoaded } from '../ui/components.ts';
+import { empty, iconButton, page, pill, renderText, whenLoaded } from '../ui/components.ts';
 import { confirm } from '../ui/dialog.ts';
 import { useReport } from '../ui/hooks.ts';
 import { table } from '../ui/table.ts';
-import { type Child, section } from '../ui/tags.ts';
+import { type Child, code, div, section } from '../ui/tags.ts';
 
 const POLL_MS = 3_000;
 
@@ -42,7 +42,7 @@ export function ConsumersPage(): Child {
       if (consumers.length === 0)
         return section({ class: 'card' }, empty('reload', 'No consumers'));
       const rows = table(consumers, [
-        { title: 'Consumer', kind: 'text', cell: ({ name }) => name, sortBy: ({ name }) => name },
+        { title: 'Consumer', kind: 'text', cell: renderName, sortBy: ({ name }) => name },
         { title: 'Keyspace', from: 'medium', cell: ({ keyspace }) => keyspace ?? 'All' },
         { title: 'User', from: 'medium', cell: ({ user }) => user },
         { title: 'Lag', kind: 'number', cell: renderLag, sortBy: ({ lagSeconds }) => lagSeconds },
@@ -57,6 +57,10 @@ export function ConsumersPage(): Child {
       return section({ class: 'card' }, rows);
     }),
   );
+}
+
+function renderName({ name, location }: ConsumerStatus): Child {
+  return [name, location !== undefined && div(code(renderText(location)))];
 }
 
 function renderLag({ lagSeconds, retentionSeconds }: ConsumerStatus): Child {

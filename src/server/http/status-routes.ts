@@ -6,6 +6,7 @@ import { HealthResponse, ReadinessResponse, StatusResponse } from '../../api/sta
 import type { MetricsPage } from './metrics/metrics-page.ts';
 import type { NodeView, RunningNode } from './node-view.ts';
 import { REQUEST_KINDS, readinessOf } from './readiness.ts';
+import { withLocations } from './reports/backup-history.ts';
 import { type Route, route } from './route.ts';
 
 export const PROBE_ROUTES = [
@@ -91,6 +92,6 @@ function statusPage(node: RunningNode, view: NodeView) {
     moves,
     partitions,
     scale: node.scale,
-    consumers,
+    consumers: withLocations(consumers, view.backups),
   };
 }

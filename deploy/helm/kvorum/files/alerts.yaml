@@ -160,15 +160,31 @@ groups:
           summary: "{{ $labels.member }} defines {{ $value }} keyspaces differently."
           remedy: Run kvorum keyspace alter on a node with the right definition.
           docs: docs/operating/troubleshoot.md#a-keyspace-differs-between-nodes
+      # The part after `or` is for nodes of release 0.2.0, which report no locations.
       - alert: KvorumRestorePointOld
         expr: >-
-          time() - max by (job) (kvorum_restore_point_timestamp_seconds > 0)
+          time() - max by (job, location) (kvorum_backup_location_timestamp_seconds)
+          > 2 * max by (job, location) (kvorum_backup_location_interval_seconds > 0) + 600
+          or on (job) time() - max by (job) (kvorum_restore_point_timestamp_seconds > 0)
           > 2 * max by (job) (kvorum_restore_point_interval_seconds) + 600
         labels: { severity: warning }
         annotations:
-          summary: The last restore point is {{ $value | humanizeDuration }} old.
+          summary: >-
+            The last restore point{{ with $labels.location }} in {{ . }}{{ end }}
+            is {{ $value | humanizeDuration }} old.
           remedy: Check that kvorum backup --every is running, and read its warnings.
           docs: docs/operating/backup.md#restore-points
+      # The consumer of a backup always lags until the next backup.
+      - alert: KvorumConsumerLags
+        expr: >-
+          min by (job, consumer) (kvorum_consumer_lag_seconds{consumer!~"backup-[0-9a-f]{8}"})
+          > max by (job, consumer) (kvorum_consumer_retention_seconds) / 2
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The consumer {{ $labels.consumer }} is {{ $value | humanizeDuration }} behind.
+          remedy: Check its program before its cursor expires, or run kvorum consumer remove.
+          docs: docs/guides/change-feed.md#listing-and-removing-consumers
       - alert: KvorumLoginsFail
         expr: sum by (job, instance) (increase(kvorum_logins_failed_total[10m])) > 50
         labels: { severity: warning }

@@ -5,6 +5,7 @@ import { ChangesRequest, ConsumersResponse, type JsonBytes } from '../../../api/
 import { text } from '../../../api/schema.ts';
 import { databaseOf } from '../../../node/store.ts';
 import { badRequest, Problem } from '../problem.ts';
+import { withLocations } from '../reports/backup-history.ts';
 import { onResponseFinished } from '../request-memory.ts';
 import { sendPieces } from '../response-body.ts';
 import { KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
@@ -87,7 +88,9 @@ export const FEED_ROUTES = [
     summary: 'List the consumers of changes, with their lag',
     right: 'info',
     returns: ['All consumers of the cluster.', ConsumersResponse],
-    run: ({ node }) => ({ consumers: node.feed.consumers.list() }),
+    run: ({ node, view }) => ({
+      consumers: withLocations(node.feed.consumers.list(), view.backups),
+    }),
   }),
   route('DELETE /v1/consumers/:name', {
     id: 'removeConsumer',

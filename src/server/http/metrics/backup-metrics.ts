@@ -2,15 +2,20 @@
 
 import type { BackupRecord } from '../../../api/reports.ts';
 import type { NodeView } from '../node-view.ts';
-import { defineMetrics } from './metric-row.ts';
+import { findLatestByLocation, isPeriodic } from '../reports/backup-history.ts';
+import { defineMetrics, mapValues } from './metric-row.ts';
 
 function findPeriodic({ backups }: NodeView): BackupRecord | undefined {
-  return backups.records.find(({ everyMs }) => everyMs !== undefined);
+  return backups.records.find(isPeriodic);
 }
 
 /** A backup has the state of its start. */
 function toTimestamp(record: BackupRecord | undefined): number {
   return record === undefined ? 0 : (record.atMs - record.tookMs) / 1_000;
+}
+
+function toInterval(record: BackupRecord | undefined): number {
+  return (record?.everyMs ?? 0) / 1_000;
 }
 
 export const BACKUP_ROWS = defineMetrics((view) => view, {
@@ -24,6 +29,14 @@ export const BACKUP_ROWS = defineMetrics((view) => view, {
   ],
   kvorum_restore_point_interval_seconds: [
     'Interval of `backup --every`; 0 without such backups.',
-    (view) => (findPeriodic(view)?.everyMs ?? 0) / 1_000,
+    (view) => toInterval(findPeriodic(view)),
+  ],
+  'kvorum_backup_location_timestamp_seconds{location}': [
+    'Start of the latest finished backup, by location.',
+    ({ backups }) => mapValues(findLatestByLocation(backups.records), toTimestamp),
+  ],
+  'kvorum_backup_location_interval_seconds{location}': [
+    'Interval of `backup --every`, by location; 0 after a single backup.',
+    ({ backups }) => mapValues(findLatestByLocation(backups.records), toInterval),
   ],
 });

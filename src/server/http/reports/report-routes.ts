@@ -16,9 +16,10 @@ import {
   TrafficResponse,
 } from '../../../api/reports.ts';
 import { exactObject, optional } from '../../../api/schema.ts';
+import { badRequest } from '../problem.ts';
 import { type Route, route } from '../route.ts';
 import { accountOf } from '../route-rights.ts';
-import { mergeBackups } from './backup-history.ts';
+import { isPeriodic, mergeBackups, withoutCredentials, withoutSchedule } from './backup-history.ts';
 import { mergeEvents } from './events.ts';
 import { hottestOf, RANGES, type Range, SAMPLE_MS } from './history.ts';
 import type { Reporter } from './reporter.ts';
@@ -175,17 +176,44 @@ export function activityRoutes(reporter: Reporter): Route[] {
     route('POST /v1/backups', {
       id: 'recordBackup',
       summary: 'Report a finished backup, as `kvorum backup` does',
+      // The consumer is not in the body, where a node of release 0.2.0 would reject it.
+      query: Type.Object({
+        consumer: Type.Optional(
+          Type.String({ maxLength: 64, description: 'The consumer of the location.' }),
+        ),
+      }),
       body: BackupBody,
       ...returnsReport(BackupsResponse),
       run(call) {
         call.requireNode();
-        const { body, view, shared } = call;
+        const { body, query, view, shared } = call;
         shared.log.info('backup recorded', {
           number: body.number,
           keys: body.keys,
           isPeriodic: body.everyMs !== undefined,
         });
-        return exchangeBackups({ ...body, atMs: Math.round(view.store.wallMs()) });
+        return exchangeBackups({
+          ...body,
+          location: withoutCredentials(body.location),
+          consumer: query.consumer,
+          atMs: Math.round(view.store.wallMs()),
+        });
+      },
+    }),
+    route('DELETE /v1/backups/schedule', {
+      id: 'endBackupSchedule',
+      summary: 'Expect no further restore points in a location, which ends its alert',
+      query: Type.Object({ location: BackupBody.properties.location }),
+      ...returnsReport(BackupsResponse),
+      async run({ query }) {
+        const { backups } = await exchangeBackups(null);
+        const latest = backups.find(({ location }) => location === query.location);
+        if (latest === undefined) {
+          const fix = 'Give the location as the alert or GET /v1/backups shows it.';
+          throw badRequest('no backup was reported for this location', fix);
+        }
+        // A repeated request reaches the nodes that were down.
+        return exchangeBackups(isPeriodic(latest) ? withoutSchedule(latest) : latest);
       },
     }),
   ];
