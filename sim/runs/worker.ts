@@ -2,6 +2,7 @@
 // closed. Its argument holds the options common to all its runs. A mutant must change the code
 // before the product is loaded, so this file must not import the product statically.
 
+import { takeInternalErrors } from '../../test/support/internal-errors/internal-errors.ts';
 import { loadWithMutant } from '../mutants/mutant-loader.ts';
 import { mutantNamed } from '../mutants/mutants.ts';
 import type { Report, ScenarioOptions } from './scenario.ts';
@@ -73,7 +74,7 @@ process.on('uncaughtException', noteUncaught);
 
 process.on('message', async (seed: number) => {
   const report = await run(seed);
-  const findings = [...uncaught, ...report.findings];
+  const findings = [...uncaught, ...report.findings, ...takeInternalErrors()];
   uncaught = [];
   process.send?.({ ...report, findings });
 });

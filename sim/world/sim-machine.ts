@@ -8,6 +8,7 @@ import { runJob as merge } from '../../src/merge/merge-job.ts';
 import { runJob as compaction } from '../../src/node/expiry/filtered-compaction.ts';
 import { runJob as flush } from '../../src/node/expiry/filtered-flush.ts';
 import { runJob as scrub } from '../../src/storage/scrub/scrub-job.ts';
+import { watchLog } from '../../test/support/internal-errors/internal-errors.ts';
 import { SimClock, SimQuartz } from './sim-clock.ts';
 import { SimDirectory } from './sim-directory.ts';
 import { SimDisk } from './sim-disk.ts';
@@ -90,7 +91,7 @@ export class SimMachine {
       guests: new SimJobs(disk, clock, USER_MODULE_BODIES),
       network: network.seenBy(life),
       random: random.fork(`life ${this.#bootCount}`),
-      log: this.#logOf(life),
+      log: watchLog(this.name, this.#logOf(life)),
     };
   }
 

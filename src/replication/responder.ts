@@ -8,6 +8,7 @@ import { SlotSet } from '../base/slot-set.ts';
 import { encodeObject, readVersion } from '../causality/object-format.ts';
 import { EMPTY_OBJECT, type ObjectVersion } from '../causality/siblings.ts';
 import type { StoredObject } from '../causality/stored-object.ts';
+import type { Log } from '../host/host.ts';
 import type { KeyAt, MemberIndex } from '../protocol/addressing.ts';
 import type { ConsensusReply, ConsensusRequest } from '../protocol/consensus-messages.ts';
 import { type FeedRequest, isFeedRequest } from '../protocol/feed-messages.ts';
@@ -102,7 +103,8 @@ export class Responder {
    */
   respond(request: Request, reply: (reply: Reply) => void, lateMs = 0, senderNode = 0): void {
     const found = this.#tryRespond(request, lateMs, senderNode);
-    if (found instanceof Promise) found.then(reply, (error) => reply(refusal(error)));
+    if (found instanceof Promise)
+      found.then(reply, (error) => reply(refuseAfterFailure(error, this.#context.log)));
     else reply(found);
   }
 
@@ -112,7 +114,7 @@ export class Responder {
       if (applying === undefined) return this.#respond(request, lateMs, senderNode);
       return applying.then(() => this.#respond(request, lateMs, senderNode));
     } catch (error) {
-      return refusal(error);
+      return refuseAfterFailure(error, this.#context.log);
     }
   }
 
@@ -369,10 +371,15 @@ function wroteReply(outcome: WriteOutcome | undefined): Reply {
     : { kind: 'wrote', outcome: withFixedReceipt(outcome) };
 }
 
-export function refusal(error: unknown): Reply {
-  if (error instanceof KvorumError) {
-    return { kind: 'refused', code: error.code, why: error.message, fix: error.fix };
-  }
+export function refusal(error: KvorumError): Reply {
+  return { kind: 'refused', code: error.code, why: error.message, fix: error.fix };
+}
+
+/** Returns the reply for a request that has thrown. Unexpected errors are logged as bugs. */
+export function refuseAfterFailure(error: unknown, log: Log): Reply {
+  if (error instanceof KvorumError) return refusal(error);
+  const stack = error instanceof Error ? error.stack : undefined;
+  log.error('request of a peer failed', { why: messageOf(error), stack });
   const fix = 'Check the log of the node that reported this error.';
   return { kind: 'refused', code: 'IO_ERROR', why: messageOf(error), fix };
 }

@@ -17,6 +17,7 @@ import { tokenHash } from '../../src/server/access/passwords.ts';
 import { PROGRAM, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { TestAuthority } from '../support/host/test-certificates.ts';
+import { WATCHER_ENV } from '../support/internal-errors/internal-errors.ts';
 import { pidsOf } from '../support/machine-processes.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
@@ -37,7 +38,7 @@ function launch(t: TestContext, words: string, { program = PROGRAM, env = {} } =
   const line = `exec "$0" "$1" ${words}`;
   const child = spawn('bash', ['-c', line, process.execPath, program], {
     cwd: mkdtempSync(join(directory, 'run-')),
-    env: { PATH: process.env.PATH, ...env },
+    env: { PATH: process.env.PATH, ...WATCHER_ENV, ...env },
   });
   const run = { child, log: '', closed: once(child, 'close') };
   for (const stream of [child.stdout, child.stderr]) {

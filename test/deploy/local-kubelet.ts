@@ -22,6 +22,7 @@ import { dirname, join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { PROGRAM } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
+import { WATCHER_ENV } from '../support/internal-errors/internal-errors.ts';
 import { type Kubernetes, NAMESPACE } from '../support/kubernetes.ts';
 import { smallDisk } from '../support/small-disk.ts';
 import { type PodVariable, resolveEnv } from './image.ts';
@@ -69,7 +70,11 @@ export class PodProcess {
   readonly #child: ChildProcess;
 
   constructor([program = '', ...args]: readonly string[], env: Record<string, string>) {
-    this.#child = spawn(program, args, { env, stdio: ['ignore', 'pipe', 'pipe'], detached: true });
+    this.#child = spawn(program, args, {
+      env: { ...WATCHER_ENV, ...env },
+      stdio: ['ignore', 'pipe', 'pipe'],
+      detached: true,
+    });
     for (const stream of [this.#child.stdout, this.#child.stderr]) {
       stream?.on('data', (chunk) => {
         this.output += chunk;

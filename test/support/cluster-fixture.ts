@@ -26,6 +26,7 @@ import { HTTP_OFFSET, PEER_OFFSET } from '../../src/config/member-list.ts';
 import { PORT_STEP } from '../../src/config/process-count.ts';
 import type { ClusterStatus } from '../../src/node/store.ts';
 import { freePorts } from './free-ports.ts';
+import { watchChildProcesses } from './internal-errors/internal-errors.ts';
 import { until } from './until.ts';
 
 /** `npm test` builds the program first, which halves the startup time of each node. */
@@ -120,6 +121,9 @@ export function connectTo(
 ): Promise<RespConnection> {
   return RespConnection.open(address, { tls, timeoutMs: REPLY_MS_MAX, ...options });
 }
+
+// Scripts, and test files that are run directly, do not load test-process.ts.
+watchChildProcesses();
 
 const runningProcesses = new Set<ChildProcess>();
 process.on('exit', () => {

@@ -24,6 +24,7 @@ const run = promisify(execFile);
  * test.
  */
 export async function installRelease(commit: string, owner: TestContext): Promise<string> {
+  // internal-errors/log-watcher.js recognizes an earlier release by this name.
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-release-'));
   owner.after(() => rm(directory, { recursive: true, force: true }));
   const archive = join(directory, 'release.tar');

@@ -6,7 +6,9 @@
 //   KVORUM_PROPERTY_SEED=random npm test -- src/membership     or a number, to repeat a run
 
 import hooks, { type HookCallbacks } from 'node:async_hooks';
+import { afterEach, type TestContext } from 'node:test';
 import fc from 'fast-check';
+import { checkInternalErrors, watchChildProcesses } from './internal-errors/internal-errors.ts';
 
 const wanted = process.env.KVORUM_PROPERTY_SEED ?? '1';
 if (wanted !== 'random') {
@@ -26,3 +28,11 @@ hooks.createHook = (callbacks: HookCallbacks) => createHook({ ...callbacks, trac
 // Child processes must not inherit the test files' compile cache, because they have their own cache
 // and many are written for a single test.
 delete process.env.NODE_COMPILE_CACHE;
+
+// An internal error in a node's log fails the test. The check is the test's last hook, so that it
+// covers the stopping of nodes too.
+watchChildProcesses();
+afterEach((context) => {
+  const t = context as TestContext;
+  t.after(() => checkInternalErrors(t));
+});

@@ -13,7 +13,7 @@ import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { FeedRequest } from '../../protocol/feed-messages.ts';
 import type { RebuiltSlots } from '../../replication/repair/comparison.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import { refusal } from '../../replication/responder.ts';
+import { refuseAfterFailure } from '../../replication/responder.ts';
 import { Consumers, type Registration } from './consumers.ts';
 import { type Cursor, formatCursor, parseCursor } from './cursor.ts';
 import type { FeedContext, FeedDependencies } from './feed-context.ts';
@@ -193,7 +193,7 @@ export class ChangeFeed {
   }
 
   async #send(member: MemberIndex, request: FeedRequest): Promise<PeerResponse> {
-    const { clock, peers, requestMs, view } = this.#context;
+    const { clock, log, peers, requestMs, view } = this.#context;
     if (member !== view.self)
       return await callPeer(peers, member, request, requestMs, { endsOnSilence: true });
     const { promise, resolve } = Promise.withResolvers<PeerResponse>();
@@ -201,7 +201,7 @@ export class ChangeFeed {
     const timer = clock.after(requestMs, () => resolve({ kind: 'lost', wasSent: true }));
     this.member
       .respond(request, view.nodeNumber(member))
-      .then(resolve, (error) => resolve(refusal(error)));
+      .then(resolve, (error) => resolve(refuseAfterFailure(error, log)));
     return await promise.finally(() => timer.cancel());
   }
 }

@@ -242,7 +242,8 @@ function handleErrors(app: FastifyInstance, log: Log): void {
     if (problem.status === 500) {
       // The URL of a Redis command may hold a token, or the arguments of AUTH.
       const path = isRedisUrl(request.url) ? request.routeOptions.url : request.url;
-      log.error('request failed', { path, why: messageOf(error) });
+      const stack = problem.code === 'BUG' && error instanceof Error ? error.stack : undefined;
+      log.error('request failed', { path, why: messageOf(error), stack });
     }
     return sendProblem(reply, problem);
   });

@@ -7,6 +7,10 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
+import {
+  expectInternalError,
+  watchLog,
+} from '../../../test/support/internal-errors/internal-errors.ts';
 import { testAccess } from '../../../test/support/server/test-access.ts';
 import { startTestServer } from '../../../test/support/server/test-resp-server.ts';
 import { TestStore } from '../../../test/support/server/test-store.ts';
@@ -42,7 +46,7 @@ before(async () => {
   };
   const address = '127.0.0.1:0' as Address;
   const log = { ...silentLog, error: (...line: unknown[]) => void loggedErrors.push(line) };
-  http = await startHttpServer({ address, names: [], view, log });
+  http = await startHttpServer({ address, names: [], view, log: watchLog('n1', log) });
 });
 after(() => Promise.all([http.close(), resp.close()]));
 
@@ -265,12 +269,16 @@ test('unread values fill the budget, small requests pass, and closing frees it',
 });
 
 test('the log line of a failed request contains neither its token nor its arguments', async (t) => {
+  const bug = new Error('a bug');
+  expectInternalError(t, /a bug/);
   t.mock.method(resp, 'openHttpSession', () => {
-    throw new Error('a bug');
+    throw bug;
   });
   loggedErrors.length = 0;
   match(await fetchText('/auth/secret?_token=secret', ''), /^500 /);
-  deepEqual(loggedErrors, [['request failed', { path: '/redis/*', why: 'a bug' }]]);
+  deepEqual(loggedErrors, [
+    ['request failed', { path: '/redis/*', why: 'a bug', stack: bug.stack }],
+  ]);
 });
 
 const ANN = { authorization: `Bearer ${Buffer.from('ann:any').toString('base64')}` };

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { afterEach, describe, test } from 'node:test';
 import fc from 'fast-check';
+import { expectInternalError } from '../../../test/support/internal-errors/internal-errors.ts';
 import { startTestServer } from '../../../test/support/server/test-resp-server.ts';
 import { TestGate } from '../../../test/support/server/test-store.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -221,7 +222,6 @@ describe('RespServer replies', () => {
     ],
     ['a skipped reply is not sent', 'REPLY skip-next\r\nPING\r\nGET x\r\n', '$-1\r\n'],
     ['QUIT, and nothing after it', 'SET a 1\r\nQUIT\r\n', '+OK\r\n+OK\r\n'],
-    ['a bug in a handler', 'BUG\r\nPING\r\n', '-ERR internal error\r\n+PONG\r\n'],
     [
       'an operating failure',
       'FULL a\r\n',
@@ -275,6 +275,13 @@ describe('RespServer replies', () => {
       await raw.expectClose(expected);
     });
   }
+
+  test('a bug in a handler is logged, and fails only its command', async (t) => {
+    expectInternalError(t, /a bug in a handler/);
+    const raw = new RawClient(await start());
+    raw.send('BUG\r\nPING\r\n').socket.end();
+    await raw.expectClose('-ERR internal error\r\n+PONG\r\n');
+  });
 
   test('replies stay in order although handlers finish out of order', async () => {
     const raw = new RawClient(await start());

@@ -3,7 +3,6 @@
 import { SlotSet } from '../../../src/base/slot-set.ts';
 import type { Clock } from '../../../src/host/host.ts';
 import { nodeClock } from '../../../src/host/node-clock.ts';
-import { silentLog } from '../../../src/host/node-log.ts';
 import { nodeRandom } from '../../../src/host/node-random.ts';
 import type { ClusterView } from '../../../src/protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
@@ -11,6 +10,7 @@ import { Admission } from '../../../src/replication/load/admission.ts';
 import { SlotTraffic } from '../../../src/replication/load/slot-traffic.ts';
 import { WriteStalls } from '../../../src/replication/load/write-stalls.ts';
 import type { ReplicationContext } from '../../../src/replication/replica/context.ts';
+import { watchLog } from '../internal-errors/internal-errors.ts';
 
 /**
  * Fields that are not in `overrides` and have no default are undefined, so the component under test
@@ -23,7 +23,7 @@ export function testContext(
 ): ReplicationContext {
   const clock = (overrides.clock ?? nodeClock()) as Clock;
   const counters = { admission: new Admission(clock), traffic: new SlotTraffic() };
-  const machine = { clock, log: silentLog, random: nodeRandom(), ...counters };
+  const machine = { clock, log: watchLog('n1'), random: nodeRandom(), ...counters };
   const settings = { requestMs: 1_000, digestSeed: 7 };
   const view = overrides.view ?? {};
   if (view.keyspaces === undefined) Object.assign(view, { keyspaces: [DEFAULT_KEYSPACE] });

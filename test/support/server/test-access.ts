@@ -2,10 +2,10 @@
 
 import type { User, UserRecord } from '../../../src/access/user.ts';
 import type { Clock, Log } from '../../../src/host/host.ts';
-import { silentLog } from '../../../src/host/node-log.ts';
 import { AccessControl } from '../../../src/server/access/access-control.ts';
 import { Passwords } from '../../../src/server/access/passwords.ts';
 import { CATALOG } from '../../../src/server/resp/command-table.ts';
+import { watchLog } from '../internal-errors/internal-errors.ts';
 import { fixedSettings } from './fixed-settings.ts';
 
 interface TestDependencies {
@@ -17,7 +17,7 @@ interface TestDependencies {
 export function testAccess({
   clock,
   configured = [],
-  log = silentLog,
+  log = watchLog('n1'),
 }: TestDependencies): AccessControl {
   let users: readonly UserRecord[] = [];
   const access: AccessControl = new AccessControl({

@@ -10,7 +10,6 @@ import { ReplySize } from '../../../src/commands/replies/reply-size.ts';
 import { Scripts } from '../../../src/commands/scripts/scripts.ts';
 import { SharedWork } from '../../../src/commands/time-slices.ts';
 import { nodeClock } from '../../../src/host/node-clock.ts';
-import { silentLog } from '../../../src/host/node-log.ts';
 import { nodeRandom } from '../../../src/host/node-random.ts';
 import type { Store } from '../../../src/node/store.ts';
 import { CATALOG, COMMAND_INDEX, findCommand } from '../../../src/server/resp/command-table.ts';
@@ -33,6 +32,7 @@ import { recordRejection } from '../../../src/server/resp/session/open-transacti
 import type { RespServerInfo } from '../../../src/server/resp/session/server-state.ts';
 import { newSession, type Session } from '../../../src/server/resp/session/session.ts';
 import { SharedSettings } from '../../../src/server/resp/session/shared-settings.ts';
+import { watchLog } from '../internal-errors/internal-errors.ts';
 import { testAccess } from './test-access.ts';
 import { NodeStore } from './test-node-store.ts';
 import { TestStore } from './test-store.ts';
@@ -51,7 +51,7 @@ export function testServer(
     tracking: new Tracking(store, host),
     blockedClients: new BlockedClients(store.servers, host.clock),
     diagnostics: new Diagnostics(host.clock),
-    scripts: new Scripts(nodeClock(), silentLog),
+    scripts: new Scripts(nodeClock(), watchLog('n1')),
   };
   const server: Omit<Writable<RespServerInfo>, 'machine'> = {
     ...parts,

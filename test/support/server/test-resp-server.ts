@@ -3,13 +3,13 @@
 
 import type { Address } from '../../../src/base/ids.ts';
 import { nodeClock } from '../../../src/host/node-clock.ts';
-import { silentLog } from '../../../src/host/node-log.ts';
 import { nodeRandom } from '../../../src/host/node-random.ts';
 import {
   type RespServer,
   type RespServerOptions,
   startRespServer,
 } from '../../../src/server/resp/resp-server.ts';
+import { watchLog } from '../internal-errors/internal-errors.ts';
 import { testAccess } from './test-access.ts';
 import { NodeStore } from './test-node-store.ts';
 
@@ -26,7 +26,7 @@ export async function startTestServer(
     access,
     clock,
     random: nodeRandom(),
-    log: silentLog,
+    log: watchLog('n1'),
     ...options,
   });
 }
