@@ -92,7 +92,7 @@ export const LOCK_MUTANTS: readonly Mutant[] = [
   {
     name: 'the blocked clients of a large transaction are not served',
     file: `${LEADER}/execution/executor.ts`,
-    text: 'for (const name of names) this.leader.waiters.wakeKey(name);',
-    becomes: 'void names;',
+    text: 'waiters.size > 0 ? keys : []',
+    becomes: '[]',
   },
 ];

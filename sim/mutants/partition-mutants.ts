@@ -47,8 +47,8 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a served watcher lets later waiters take its element',
-    file: 'src/replication/leader/blocking/waiters.ts',
-    text: ' || waitOf(proposal)?.keepsPlace',
+    file: 'src/replication/leader/blocking/wakeups.ts',
+    text: ' && !waitOf(waiter.proposal)?.keepsPlace',
     becomes: '',
   },
   {

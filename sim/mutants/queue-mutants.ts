@@ -39,8 +39,8 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a waiter loses its place between two of its proposals',
     file: `${LOG}/blocking/waiters.ts`,
-    text: 'if (!proposal.isDone) yield proposal;',
-    becomes: 'if (proposal.isDone) continue; yield proposal;',
+    text: 'const AWAY_MS = 500;',
+    becomes: 'const AWAY_MS = 0;',
   },
   {
     name: 'a waiter that its leader does not hold is awaited for ever',
@@ -93,7 +93,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'waiters do not notice a plain write',
     file: `${LOG}/blocking/waiters.ts`,
-    text: '() => this.#changed.add(line)',
+    text: '() => this.#changed.add(key)',
     becomes: '() => undefined',
   },
   {
@@ -105,8 +105,8 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a leader with waiters does not confirm its term',
     file: `${LOG}/blocking/waiters.ts`,
-    text: 'of this.#changed.add(next))',
-    becomes: 'of this.#changed)',
+    text: '[next, ...this.#changed]',
+    becomes: '[...this.#changed]',
   },
   {
     name: 'the log waits for a silent leader',
@@ -138,8 +138,8 @@ const MUTANTS: readonly Mutant[] = [
     name: 'no waiter is ever served',
     oracle: /^asleep:/,
     file: `${LOG}/blocking/wakeups.ts`,
-    text: 'if (this.#waiters.has(key)) this.keys.add(key);',
-    becomes: 'void key;',
+    text: 'else return waiter.proposal;',
+    becomes: 'else this.#stopAt(undefined);',
   },
 ];
 

@@ -11,7 +11,7 @@ import {
   type PendingEntry,
   withDelivery,
 } from '../../datatypes/streams/consumer-groups.ts';
-import type { IdlePosition } from '../../datatypes/streams/idle-index.ts';
+import { claimableAt } from '../../datatypes/streams/idle-index.ts';
 import {
   formatId,
   MAX_ID,
@@ -152,16 +152,6 @@ export function* findClaimable(
     yield;
   }
   return found.slice(0, count);
-}
-
-/** Whether a search that has found nothing has stopped at its limit, and so must be repeated. */
-export function isSearchUnfinished(group: ConsumerGroup, nowMs: number, idleMsMin: number) {
-  if (!group.isIdleIndexComplete) return true;
-  return group.idleIndex.slice(0, 1).some(claimableAt(nowMs, idleMsMin));
-}
-
-function claimableAt(nowMs: number, idleMsMin: number): (position: IdlePosition) => boolean {
-  return ({ isReleased, order }) => isReleased || Math.max(0, nowMs - order) >= idleMsMin;
 }
 
 /** Maps each mode of XNACK to what it makes of the number of deliveries. */

@@ -19,7 +19,7 @@ import type { KeySpec } from '../command-spec.ts';
 import { elementsOf, elementsReply } from '../replies/elements-reply.ts';
 import { map, type Reply } from '../replies/reply.ts';
 import { openConsumer, recordAttempt } from './consumer-groups.ts';
-import { findClaimable, idleMsOf, isSearchUnfinished } from './pending-entries.ts';
+import { findClaimable, idleMsOf } from './pending-entries.ts';
 import {
   entriesOf,
   entryReply,
@@ -180,9 +180,9 @@ function* readGroup(call: Call, keys: CollectionKeys): Steps<Reply> {
   const kind = idleMsMin === undefined ? 'group' : `claim ${idleMsMin}`;
   const waited = sources.map(({ key }) => ({ key, need: `${kind} ${name.toString('latin1')}` }));
   if (idleMsMin === undefined) return block(call, keys, { keys: waited, timeoutMs });
-  // The runs of a waiter are undone, so only the client's next call can continue the search.
-  if (sources.some(({ group }) => isSearchUnfinished(group, keys.nowMs, idleMsMin)))
-    return NULL_ARRAY;
+  // The runs of a waiter are undone, so only the client's next call can continue a search that
+  // has stopped at its limit.
+  if (sources.some(({ group }) => group.mayHaveClaimable(keys.nowMs, idleMsMin))) return NULL_ARRAY;
   const { min, max } = CLAIM_INTERVAL_MS;
   const intervalMs = Math.min(Math.max(Math.ceil(idleMsMin / 10), min), max);
   return block(call, keys, { keys: waited, timeoutMs, intervalMs });

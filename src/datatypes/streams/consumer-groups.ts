@@ -14,7 +14,7 @@ import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { INT64_MAX } from '../../base/integer64.ts';
 import { type Entry, NO_BYTES } from '../tree/node.ts';
 import type { Tree } from '../tree/tree.ts';
-import { IdleIndex, type IdlePosition } from './idle-index.ts';
+import { claimableAt, IdleIndex, type IdlePosition } from './idle-index.ts';
 import { idOfKey, keyOfId, MAX_ID, MIN_ID, type StreamId } from './stream-id.ts';
 import {
   type IdRange,
@@ -238,6 +238,12 @@ export class ConsumerGroup {
 
   get isIdleIndexComplete(): boolean {
     return this.idleIndex.lastId >= this.stream.counters.lastId;
+  }
+
+  /** Returns false if the idle index shows that a search for idle entries would find nothing. */
+  mayHaveClaimable(nowMs: number, idleMsMin: number): boolean {
+    if (!this.isIdleIndexComplete) return true;
+    return this.idleIndex.slice(0, 1).some(claimableAt(nowMs, idleMsMin));
   }
 
   /**

@@ -81,3 +81,8 @@ export class IdleIndex {
     return keyOfId(id, prefix);
   }
 }
+
+/** Returns the test for the entries that a consumer may claim. */
+export function claimableAt(nowMs: number, idleMsMin: number): (position: IdlePosition) => boolean {
+  return ({ isReleased, order }) => isReleased || Math.max(0, nowMs - order) >= idleMsMin;
+}

@@ -18,6 +18,8 @@ export interface LogCounters {
   /** Number of batches that this node has executed as a leader, and of their commands. */
   batches: number;
   commands: number;
+  /** Number of times that a batch has looked at a key for its blocked commands (blocking/). */
+  probes: number;
   /** Number of times that this node has begun a large transaction (locking/). */
   largeTransactions: number;
   /** Number of times that a batch ran again, by the reason. */
@@ -46,6 +48,7 @@ export function createLogCounters(): LogCounters {
     electionsWon: 0,
     batches: 0,
     commands: 0,
+    probes: 0,
     largeTransactions: 0,
     reruns: { disk: 0, newer: 0 },
     direct: 0,

@@ -1,6 +1,9 @@
-// The blocked commands of one leader. A waiter is a proposal whose transaction runs after each
-// command that writes one of its keys, in the same batch, until it does not decline. The oldest
-// ticket goes first.
+// The blocked commands of one leader. A waiter is a proposal that stands in a queue for each of its
+// keys (wait-queue.ts). The batch that writes a key also serves its queues (wakeups.ts). For any
+// other reason to look at a key, this file gives the executor a wake-up.
+//
+// Invariant: if a key has something for the first waiter of a queue, then the queue is being served
+// or will get a wake-up, or that waiter is away. So a waiter that joins behind it needs no wake-up.
 //
 // A held waiter has no timer. It stays until it is served or cancelled, or until the lease of its
 // node ends (wait-leases.ts). Any other proposal waits until shortly before its deadline. After
@@ -11,74 +14,48 @@
 // One review a second, for all waiters together, finds what no command of this leader announces:
 //
 //   a later topology, in which a slot may have moved   all held waiters are sent again
-//   a plain write to a key, or its expiry              the waiters of that key run
-//   a later leader, or a lost majority                 the waiters of one key run, and are checked
+//   a plain write to a key, or its expiry              that key is probed
+//   a later leader, or a lost majority                 one key is probed, and the batch is checked
 
 import { assert } from '../../../base/assert.ts';
-import { decodeObject } from '../../../causality/object-format.ts';
 import type { LockHolder } from '../../../commit/lock-table.ts';
 import type { Timer } from '../../../host/host.ts';
-import type { KeyAt } from '../../../protocol/addressing.ts';
 import type { Wait } from '../../../protocol/log-commands.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
 import { nameOfKey } from '../execution/batch-record.ts';
-import { readCopy } from '../execution/local-copies.ts';
 import type { RememberedReplies } from '../log/remembered-replies.ts';
-import { type Proposal, waitOf } from '../routing/proposal.ts';
+import { type Proposal, type Submitter, waitOf } from '../routing/proposal.ts';
+import { type BlockingKey, listQueues, type Waiter, WaitQueue, Wakeup } from './wait-queue.ts';
 
 /** How long a waiter keeps its place between two of its proposals. */
 const AWAY_MS = 500;
 const REVIEW_MS = 1_000;
-
-interface Waiter {
-  readonly name: string;
-  readonly ticket: number;
-  /** Maps the name of each key to what the waiter needs there (see WaitedKey). */
-  readonly needs: ReadonlyMap<string, string>;
-  /** The proposal that waits or, while the waiter is away, that has waited last. */
-  proposal: Proposal;
-  isHeld: boolean;
-  /** Whether this is a watcher whose proposal has been served or refused. */
-  hasReported: boolean;
-  timer: Timer | undefined;
-}
-
-/** The waiters of one key. */
-interface Line {
-  readonly name: string;
-  readonly at: KeyAt;
-  readonly stopListening: () => void;
-  /** The cluster time at which the key expires, as of the last review that read it. */
-  expiresAt: number;
-  waiters: Set<Waiter>;
-  /** The highest ticket that was added, and whether all tickets were added in their order. */
-  lastTicket: number;
-  isSorted: boolean;
-  /** Maps each need to its number of waiters. */
-  readonly needs: Map<string, number>;
-  /** Set from a write of the key until its waiters have run, if a later batch runs them. */
-  served: (PromiseWithResolvers<void> & { isAwaited?: true }) | undefined;
-  /** The last transaction that has stopped a waiter, by a lock on any key of that waiter. */
-  obstacle: LockHolder | undefined;
-}
+/** More queues than this are woken in portions, so that other commands run in between. */
+const WAKEUPS_AT_ONCE = 128;
 
 export interface WaitersDependencies {
   readonly context: ReplicationContext;
   readonly replies: RememberedReplies;
   /** Called before each review. It may end the leadership. */
   readonly onReview: () => void;
-  /** Requests a batch that serves the keys of the proposal. */
-  readonly wake: (proposal: Proposal) => void;
+  /** Queues a wake-up behind the executor's other proposals. */
+  readonly enqueue: (wakeup: Wakeup) => void;
 }
 
 export class Waiters {
   readonly #dependencies: WaitersDependencies;
   readonly #byName = new Map<string, Waiter>();
-  readonly #lines = new Map<string, Line>();
-  /** The lines whose key is new or has changed since the last review. */
-  readonly #changed = new Set<Line>();
-  /** No key of a line expires before this cluster time. */
+  readonly #keys = new Map<string, BlockingKey>();
+  /** The keys that the next review probes, because they have changed or could not be checked. */
+  readonly #changed = new Set<BlockingKey>();
+  /** The queues that are woken in portions. */
+  readonly #backlog = new Set<WaitQueue>();
+  readonly #wakeupSubmitter: Submitter = {
+    onResult: (_, wakeup) => this.#changed.add((wakeup as Wakeup).waitQueue.key),
+  };
+  #arrivalCount = 0;
+  /** No key expires before this cluster time. */
   #expiresAt = Number.POSITIVE_INFINITY;
   #reviewTimer: Timer | undefined;
 
@@ -95,8 +72,7 @@ export class Waiters {
    * that.
    */
   add(proposal: Proposal, wait: Wait): void {
-    const { context, wake } = this.#dependencies;
-    const { clock, requestMs } = context;
+    const { clock, requestMs } = this.#dependencies.context;
     const known = this.#byName.get(nameOf(wait));
     if (wait.keys.length === 0) {
       if (known !== undefined) this.#dismiss(known);
@@ -121,7 +97,9 @@ export class Waiters {
       });
     }
     if (this.#reviewTimer === undefined) this.#reviewLater();
-    wake(proposal);
+    // A command that the passing of time may serve is never held, and is sent again to be probed.
+    const wakesAll = known !== undefined || !wait.isHeld;
+    this.#wakeAll(waiter.queues.filter(({ first }) => wakesAll || first === waiter));
   }
 
   /** Forgets a proposal that was served, refused or ended. */
@@ -145,76 +123,96 @@ export class Waiters {
     }
   }
 
-  has(key: string): boolean {
-    return this.#lines.has(key);
+  findKey(name: string): BlockingKey | undefined {
+    return this.#keys.get(name);
   }
 
-  /** Records that a batch has been logged without running the waiters of a key. */
-  noteUnserved(key: string): void {
-    const line = this.#lines.get(key);
-    if (line !== undefined) line.served ??= Promise.withResolvers();
+  /** Records that a write of the key has been logged without running its waiters. */
+  noteUnservedKey(name: string): void {
+    for (const queue of this.#keys.get(name)?.queues.values() ?? []) this.noteUnserved(queue);
   }
 
-  noteServed(key: string): void {
-    const line = this.#lines.get(key);
-    line?.served?.resolve();
-    if (line !== undefined) line.served = undefined;
+  noteUnserved(queue: WaitQueue): void {
+    if (queue.first === undefined) return;
+    queue.key.unserved ??= { queues: new Set(), served: Promise.withResolvers(), isAwaited: false };
+    queue.key.unserved.queues.add(queue);
+  }
+
+  noteServed(queue: WaitQueue): void {
+    const { unserved } = queue.key;
+    if (!unserved?.queues.delete(queue) || unserved.queues.size > 0) return;
+    unserved.served.resolve();
+    queue.key.unserved = undefined;
   }
 
   /** Returns a promise if the waiters of a key have yet to see its last write. */
-  whenServed(key: string): Promise<void> | undefined {
-    const served = this.#lines.get(key)?.served;
-    if (served !== undefined) served.isAwaited = true;
-    return served?.promise;
+  whenServed(name: string): Promise<void> | undefined {
+    const unserved = this.#keys.get(name)?.unserved;
+    if (unserved !== undefined) unserved.isAwaited = true;
+    return unserved?.served.promise;
   }
 
-  /** Whether a promise of whenServed() is pending. */
-  isAwaited(key: string): boolean {
-    return this.#lines.get(key)?.served?.isAwaited === true;
+  /** Records the expiry time that a probe has found; 0 stands for none. */
+  noteExpiry(key: BlockingKey, expiresAt: number): void {
+    if (expiresAt === 0) return;
+    key.expiresAt = Math.min(key.expiresAt, expiresAt);
+    this.#expiresAt = Math.min(this.#expiresAt, expiresAt);
   }
 
-  /** Records that a waiter with these keys has met a lock. */
-  noteObstacle(keys: readonly string[], holder: LockHolder): void {
-    for (const key of keys) {
-      const line = this.#lines.get(key);
-      if (line !== undefined) line.obstacle = holder;
-    }
+  /** Records that a waiter has met a lock. */
+  noteObstacle(waiter: Waiter, holder: LockHolder): void {
+    if (waiter.obstacle === holder) return;
+    waiter.obstacle = holder;
+    for (const { key } of waiter.queues) key.obstacle = holder;
   }
 
   /** Returns the transaction for whose locks a waiter of the key is waiting. */
-  obstacleOf(key: string): LockHolder | undefined {
-    const holder = this.#lines.get(key)?.obstacle;
+  obstacleOf(name: string): LockHolder | undefined {
+    const holder = this.#keys.get(name)?.obstacle;
     return holder?.state === 'released' ? undefined : holder;
   }
 
-  /** Requests a batch that serves a key. */
-  wakeKey(key: string): void {
-    const [first] = this.#lines.get(key)?.waiters ?? [];
-    if (first !== undefined) this.#dependencies.wake(first.proposal);
+  queuesOf(name: string): WaitQueue[] {
+    const key = this.#keys.get(name);
+    return key === undefined ? [] : listQueues(key);
   }
 
-  /**
-   * Yields the proposals that wait for a key, in order. The caller adds a proposal to `served`
-   * unless it goes on waiting, in which case the later proposals with the same need are left out.
-   */
-  *proposalsOf(key: string, served: ReadonlySet<Proposal>): Generator<Proposal, void> {
-    const line = this.#lines.get(key);
-    if (line === undefined) return;
-    if (!line.isSorted)
-      line.waiters = new Set([...line.waiters].sort((a, b) => a.ticket - b.ticket));
-    line.isSorted = true;
-    const unmet = new Set<string>();
-    for (const waiter of line.waiters) {
-      const { proposal, needs } = waiter;
-      const need = needs.get(key) as string;
-      if (unmet.has(need)) continue;
-      if (!served.has(proposal) && !waiter.hasReported) {
-        if (waiter.isHeld) this.#prepare(waiter);
-        if (!proposal.isDone) yield proposal;
-      }
-      if (!served.has(proposal) || waitOf(proposal)?.keepsPlace) unmet.add(need);
-      if (unmet.size >= line.needs.size) return;
+  /** Returns wake-ups that the caller puts before all other proposals. */
+  createWakeups(queues: readonly WaitQueue[]): Wakeup[] {
+    const occupied = queues.filter(({ first }) => first !== undefined);
+    return occupied.map((queue) => new Wakeup(queue, this.#wakeupSubmitter));
+  }
+
+  /** Has a later batch serve the queue. */
+  wake(queue: WaitQueue): void {
+    if (queue.hasWakeup || queue.first === undefined) return;
+    queue.hasWakeup = true;
+    this.#dependencies.enqueue(new Wakeup(queue, this.#wakeupSubmitter));
+  }
+
+  /** Wakes the next portion of the backlog. The executor calls this after each batch. */
+  wakeBacklog(): void {
+    if (this.#backlog.size === 0) return;
+    for (const queue of this.#backlog.values().take(WAKEUPS_AT_ONCE)) {
+      this.#backlog.delete(queue);
+      this.wake(queue);
     }
+  }
+
+  #wakeAll(queues: readonly WaitQueue[]): void {
+    let count = 0;
+    for (const queue of queues) {
+      if (queue.first === undefined) continue;
+      if (++count <= WAKEUPS_AT_ONCE) this.wake(queue);
+      else this.#backlog.add(queue);
+    }
+  }
+
+  /** Returns whether the waiter may run. Otherwise it is away. */
+  prepare(waiter: Waiter): boolean {
+    if (waiter.hasReported) return false;
+    if (waiter.isHeld) this.#prepareHeld(waiter);
+    return !waiter.proposal.isDone;
   }
 
   #hold(waiter: Waiter): void {
@@ -244,7 +242,7 @@ export class Waiters {
   }
 
   /** Gives a held waiter a deadline for its run, or releases it if it must not run. */
-  #prepare(waiter: Waiter): void {
+  #prepareHeld(waiter: Waiter): void {
     const { proposal } = waiter;
     proposal.lease?.releaseIfRestarted();
     // A reply look-up fences all earlier attempts of its node. A refusal would cost the place.
@@ -275,71 +273,64 @@ export class Waiters {
     const nowMs = this.#dependencies.context.view.wallMs();
     if (this.#expiresAt <= nowMs) {
       this.#expiresAt = Number.POSITIVE_INFINITY;
-      for (const line of this.#lines.values()) {
-        if (line.expiresAt <= nowMs) this.#changed.add(line);
-        else this.#expiresAt = Math.min(this.#expiresAt, line.expiresAt);
+      for (const key of this.#keys.values()) {
+        if (key.expiresAt <= nowMs) {
+          key.expiresAt = Number.POSITIVE_INFINITY;
+          this.#changed.add(key);
+        } else this.#expiresAt = Math.min(this.#expiresAt, key.expiresAt);
       }
     }
     // The keys take turns, so that a plain write which has not reached this node is found too.
-    const next = this.#lines.values().next().value as Line;
-    this.#lines.delete(next.name);
-    this.#lines.set(next.name, next);
-    for (const line of this.#changed.add(next)) {
-      void this.#readExpiry(line, nowMs);
-      this.wakeKey(line.name);
-    }
+    const next = this.#keys.values().next().value as BlockingKey;
+    this.#keys.delete(next.name);
+    this.#keys.set(next.name, next);
+    this.#wakeAll([next, ...this.#changed].flatMap(listQueues));
     this.#changed.clear();
   }
 
-  async #readExpiry(line: Line, nowMs: number): Promise<void> {
-    const stored = await readCopy(this.#dependencies.context, line.at);
-    const siblings = typeof stored === 'object' ? decodeObject(stored.value).siblings : [];
-    const times = siblings.map(({ expiresAt }) => expiresAt).filter((time) => time > nowMs);
-    line.expiresAt = Math.min(...times);
-    this.#expiresAt = Math.min(this.#expiresAt, line.expiresAt);
-  }
-
-  #openLine(name: string, { keyspace }: Proposal): Line {
-    const key = Buffer.from(name, 'latin1');
-    const at = { keyspace, slot: slotOf(key), key };
+  #openKey(name: string, { keyspace }: Proposal): BlockingKey {
+    const bytes = Buffer.from(name, 'latin1');
+    const at = { keyspace, slot: slotOf(bytes), key: bytes };
     const { listeners } = this.#dependencies.context.replica;
-    const line: Line = {
+    const key: BlockingKey = {
       name,
       at,
+      queues: new Map(),
+      lastArrival: 0,
       expiresAt: Number.POSITIVE_INFINITY,
-      served: undefined,
+      unserved: undefined,
       obstacle: undefined,
-      waiters: new Set(),
-      lastTicket: 0,
-      isSorted: true,
-      needs: new Map(),
-      stopListening: listeners.add(at, () => this.#changed.add(line)),
+      stopListening: listeners.add(at, () => this.#changed.add(key)),
     };
-    this.#lines.set(name, line);
-    this.#changed.add(line);
-    return line;
+    this.#keys.set(name, key);
+    return key;
   }
 
   #enter(proposal: Proposal, wait: Wait): Waiter {
-    const { ticket } = wait;
-    const needs = new Map(wait.keys.map(({ key, need }) => [nameOfKey(key), need]));
-    const waiter = {
+    const waiter: Waiter = {
       name: nameOf(wait),
-      ticket,
-      needs,
+      ticket: wait.ticket,
+      arrival: ++this.#arrivalCount,
+      queues: [],
       proposal,
       isHeld: false,
       hasReported: false,
       timer: undefined,
+      obstacle: undefined,
     };
     this.#byName.set(waiter.name, waiter);
-    for (const [key, need] of needs) {
-      const line = this.#lines.get(key) ?? this.#openLine(key, proposal);
-      line.waiters.add(waiter);
-      line.isSorted &&= ticket >= line.lastTicket;
-      line.lastTicket = Math.max(line.lastTicket, ticket);
-      line.needs.set(need, (line.needs.get(need) ?? 0) + 1);
+    // If a command names a key twice, the last need counts.
+    for (const { key: bytes, need } of wait.keys.toReversed()) {
+      const name = nameOfKey(bytes);
+      const key = this.#keys.get(name) ?? this.#openKey(name, proposal);
+      if (key.lastArrival === waiter.arrival) continue;
+      key.lastArrival = waiter.arrival;
+      let queue = key.queues.get(need);
+      if (queue === undefined) key.queues.set(need, (queue = new WaitQueue(key, need)));
+      queue.add(waiter);
+      waiter.queues.push(queue);
     }
+    waiter.queues.reverse();
     return waiter;
   }
 
@@ -348,26 +339,29 @@ export class Waiters {
     this.#unhold(waiter);
     waiter.timer?.cancel();
     this.#byName.delete(waiter.name);
-    for (const [key, need] of waiter.needs) {
-      const line = this.#lines.get(key) as Line;
-      const count = (line.needs.get(need) as number) - 1;
-      line.waiters.delete(waiter);
-      if (count === 0) line.needs.delete(need);
-      else line.needs.set(need, count);
-      if (line.waiters.size > 0) continue;
-      assert(line.needs.size === 0, 'each need of a key has a waiter');
-      this.noteServed(key);
-      this.#lines.delete(key);
-      this.#changed.delete(line);
-      line.stopListening();
+    for (const queue of waiter.queues) {
+      queue.remove(waiter);
+      if (queue.first === undefined) this.#closeQueue(queue);
     }
+  }
+
+  #closeQueue(queue: WaitQueue): void {
+    const { key, need } = queue;
+    this.noteServed(queue);
+    this.#backlog.delete(queue);
+    key.queues.delete(need);
+    if (key.queues.size > 0) return;
+    assert(key.unserved === undefined, 'nobody awaits the waiters of a key that has none');
+    this.#keys.delete(key.name);
+    this.#changed.delete(key);
+    key.stopListening();
   }
 
   /** Removes a waiter. If it was away, it may have kept others from being served. */
   #dismiss(waiter: Waiter): void {
     this.#leave(waiter);
     const isAway = waiter.proposal.isDone || waiter.hasReported;
-    if (isAway) for (const key of waiter.needs.keys()) this.wakeKey(key);
+    if (isAway) this.#wakeAll(waiter.queues);
     else waiter.proposal.finish({ kind: 'waited' });
   }
 }

@@ -13,6 +13,7 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { TransactionRunner } from '../../../protocol/execution.ts';
 import type { Result } from '../../../protocol/log-commands.ts';
 import { runPageTask } from '../../pages/page-tasks.ts';
+import { Wakeup } from '../blocking/wait-queue.ts';
 import { Wakeups } from '../blocking/wakeups.ts';
 import { CommitRequests } from '../locking/commit-requests.ts';
 import { type Proposal, waitOf } from '../routing/proposal.ts';
@@ -125,29 +126,24 @@ export class BatchRun {
   #next(): Proposal | undefined {
     const { admission, proposals } = this.#batch;
     while (this.state === 'open' && !this.#isFull) {
-      const waiter = this.wakeups?.next();
-      if (waiter !== undefined) {
-        if (admission.admitWaiter(waiter, this.#nowMs)) return waiter;
-        this.#openWakeups().drop(waiter);
-        continue;
-      }
-      if (this.visitedCount === proposals.length) return undefined;
+      const waiter = this.wakeups?.next(this.#nowMs);
+      if (waiter !== undefined) return waiter;
+      if (this.wakeups?.isFull || this.visitedCount === proposals.length) return undefined;
       const proposal = proposals[this.visitedCount] as Proposal;
-      const wait = waitOf(proposal);
+      const isWakeup = proposal instanceof Wakeup;
       // If a large transaction waits for the waiters, no later command may keep them unserved.
-      if (wait === undefined && this.wakeups?.isAwaited) return undefined;
+      if (!isWakeup && this.wakeups?.isAwaited) return undefined;
       this.visitedCount += 1;
-      if (wait === undefined && !admission.admit(proposal, this.#nowMs)) continue;
+      if (isWakeup ? proposal.isDone : !admission.admit(proposal, this.#nowMs)) continue;
       this.taken.push(proposal);
-      if (wait === undefined) return proposal;
-      // The copy of a blocked command is not executed, but has its keys served.
-      this.#openWakeups().request(wait);
+      if (!isWakeup) return proposal;
+      this.#openWakeups().request(proposal.waitQueue);
     }
     return undefined;
   }
 
   #openWakeups(): Wakeups {
-    return (this.wakeups ??= new Wakeups(this.#batch.leader.waiters));
+    return (this.wakeups ??= new Wakeups(this.#batch, this.keys));
   }
 
   #start(proposal: Proposal): MaybePromise<Result> {
@@ -200,7 +196,10 @@ export class BatchRun {
     const isDeclined = result.kind === 'executed' && result.isDeclined;
     assert(!(isDeclined && writeSet.hasWritten), 'a declined transaction has written nothing');
     if (isWaiter(proposal)) {
-      if (isDeclined || writeSet.isIncomplete) return;
+      if (isDeclined || writeSet.isIncomplete) {
+        this.#openWakeups().noteStopped(undefined);
+        return;
+      }
       this.#openWakeups().noteServed(proposal);
     }
     if (isDeclined && !writeSet.isIncomplete) proposal.queue.refuseAfter(proposal);
@@ -210,7 +209,10 @@ export class BatchRun {
     // The blocked commands of a large transaction's keys are served when its locks are released.
     if (waiters.size === 0 || writeSet.isLarge) return;
     const { undo } = writeSet;
-    for (let at = 0; at < undo.length; at++) this.#openWakeups().signal(undo.recordAt(at).name);
+    for (let at = 0; at < undo.length; at++) {
+      const key = waiters.findKey(undo.recordAt(at).name);
+      if (key !== undefined) this.#openWakeups().signal(key);
+    }
   }
 
   /** Fails the current command if it has written to a slot whose other side is unreachable. */
@@ -230,18 +232,13 @@ export class BatchRun {
 
   /** Undoes a proposal that cannot finish in this run, and passes it on. */
   #obstruct(proposal: Proposal, obstacle: Obstacle): void {
-    const { large, locks, slowReads, waiters } = this.#batch.leader;
-    const wait = waitOf(proposal);
     if (this.writeSet.isLarge) {
       this.#interrupt();
       return;
     }
     this.writeSet.undoCommand();
-    if (wait !== undefined) {
-      const names = this.#openWakeups().noteObstructed(wait);
-      const holder = obstacle === 'locked' ? locks.holderOf(this.writeSet.lockedName) : undefined;
-      if (holder !== undefined) waiters.noteObstacle(names, holder);
-      (obstacle === 'slow' ? slowReads : large).serveLater(names);
+    if (isWaiter(proposal)) {
+      this.#openWakeups().noteStopped(obstacle);
       return;
     }
     const last = this.taken.pop();

@@ -227,8 +227,9 @@ export class Batch implements RunningBatch {
   }
 
   /** The commit of an entry confirms the term too, so only a run that merely reads must ask. */
-  #mustConfirmTerm({ commitRequests, slots, writeSet }: BatchRun): boolean {
-    const hasRead = slots.length > 0 || commitRequests?.needsConfirmation === true;
+  #mustConfirmTerm({ commitRequests, slots, wakeups, writeSet }: BatchRun): boolean {
+    const hasProbed = wakeups !== undefined && wakeups.probeCount > 0;
+    const hasRead = slots.length > 0 || hasProbed || commitRequests?.needsConfirmation === true;
     return !this.#isConfirmed && writeSet.isEmpty && hasRead;
   }
 

@@ -20,6 +20,7 @@ import { mayExecute } from '../../../raft/leader.ts';
 import { lastOf } from '../../../raft/log-state.ts';
 import type { Backlog } from '../../../raft/state.ts';
 import { Freezes } from '../../pages/freezes.ts';
+import type { WaitQueue } from '../blocking/wait-queue.ts';
 import { Waiters } from '../blocking/waiters.ts';
 import type { Group, Leadership } from '../group.ts';
 import { removeWithMessages } from '../locking/draining.ts';
@@ -29,7 +30,6 @@ import { LockFreeGuard } from '../locking/lock-free-guard.ts';
 import { Participation } from '../locking/participation.ts';
 import { LeaderLog } from '../log/leader-log.ts';
 import type { RunningTransaction } from '../log-counters.ts';
-import { copyOf } from '../routing/client-queue.ts';
 import { type Proposal, waitOf } from '../routing/proposal.ts';
 import { Batch, type BatchFailure } from './batch.ts';
 import { SlowReads } from './batch-loads.ts';
@@ -124,7 +124,10 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
       waiters: new Waiters({
         context,
         replies: dependencies.replies,
-        wake: (proposal) => this.#wake(proposal),
+        enqueue: (wakeup) => {
+          this.#queue.push(wakeup);
+          this.#schedule();
+        },
         onReview: () => this.#stepDownIfHung(),
       }),
     };
@@ -222,12 +225,6 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     this.isHung = true;
     if (work === 'command') this.resign('its disk hangs');
     else void this.retire('its disk hangs');
-  }
-
-  /** Queues a copy of a blocked command. A batch does not execute the copy, but serves its keys. */
-  #wake(proposal: Proposal): void {
-    this.#queue.push(copyOf(proposal));
-    this.#schedule();
   }
 
   onProgress(): void {
@@ -356,18 +353,17 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     });
     const unexecuted = end === 'checked' ? left : proposals.concat(left);
     if (unexecuted.length > 0) this.#queue = unexecuted.concat(this.#queue);
-    if (end === 'checked') this.#serveRemaining(batch.run.wakeups?.keys);
+    if (end === 'checked') this.#serveRemaining(batch);
     else this.noteFailure(batch, end);
+    this.leader.waiters.wakeBacklog();
     if (this.isLeading) this.#proceed();
     else this.#refuseQueue();
   }
 
-  /** Serves the keys whose blocked commands a batch has left for the next batch. */
-  #serveRemaining(keys: ReadonlySet<string> | undefined): void {
-    if (keys === undefined || keys.size === 0) return;
-    // Waiters that have used up a batch without effect must not starve the other proposals.
-    if (this.#wasReadOnly) for (const key of keys) this.leader.waiters.wakeKey(key);
-    else this.#resume([], [keys]);
+  /** Lets the next batch begin with the blocked commands for which a batch has had no room. */
+  #serveRemaining({ run }: Batch): void {
+    const remaining = run.wakeups?.listRemaining();
+    if (remaining?.length) this.#resume(this.leader.waiters.createWakeups(remaining), []);
   }
 
   #answerAndLog(batch: Batch): void {
@@ -428,11 +424,18 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
   }
 
   #resume(proposals: readonly Proposal[], keys: readonly Iterable<string>[]): void {
-    const queued = this.#queue.splice(0);
-    if (this.leader.waiters.size > 0) {
-      for (const names of keys) for (const name of names) this.leader.waiters.wakeKey(name);
+    const { locks, waiters } = this.leader;
+    const ready: WaitQueue[] = [];
+    for (const names of waiters.size > 0 ? keys : []) {
+      for (const name of names) {
+        for (const queue of waiters.queuesOf(name)) {
+          // No command can overtake the waiters of a key that is still locked.
+          if (locks.holderOf(name) === undefined) ready.push(queue);
+          else waiters.wake(queue);
+        }
+      }
     }
-    this.#queue = [...this.#queue, ...proposals, ...queued];
+    this.#queue = [...waiters.createWakeups(ready), ...proposals, ...this.#queue];
     this.#schedule();
   }
 

@@ -159,7 +159,7 @@ export class LargeTransaction implements BatchGuard, LockingTransaction {
       renumberResult(this.proposal, writes.renumbering!.finalOf);
       this.#scheduler.logBatch(batch, writes);
       if (leader.waiters.size === 0) return;
-      for (const name of writes.records.keys()) leader.waiters.noteUnserved(name);
+      for (const name of writes.records.keys()) leader.waiters.noteUnservedKey(name);
     });
   }
 

@@ -186,7 +186,7 @@ export class Participation implements OpenTransactions {
       run.writtenSlots?.set(proposal, slots);
       const { undo } = run.writeSet;
       for (let at = 0; at < undo.length; at++)
-        this.#leader.waiters.noteUnserved(undo.recordAt(at).name);
+        this.#leader.waiters.noteUnservedKey(undo.recordAt(at).name);
     }
     const takesEffect = isYes && (kind === 'decide' || kind === 'commit');
     const needsResolution =

@@ -16,13 +16,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { Link } from '../../../base/linked-list.ts';
-import {
-  NO_SUBMITTER,
-  Proposal,
-  type ProposalQueue,
-  type ProposalResult,
-  type QueueKind,
-} from './proposal.ts';
+import type { Proposal, ProposalQueue, ProposalResult, QueueKind } from './proposal.ts';
 
 export interface QueueRouter {
   /** Called when proposals may be able to leave. A retry should leave after a pause. */
@@ -259,15 +253,4 @@ export class ClientQueue implements ProposalQueue {
       this.#onFirst.delete(first);
     }
   }
-}
-
-/** Returns a queued proposal with the same command, whose result nobody gets. */
-export function copyOf({ command, deadlineMs, home, request }: Proposal): Proposal {
-  const copy = new Proposal();
-  new ClientQueue('forwarded').add(copy);
-  copy.home = home;
-  copy.deadlineMs = deadlineMs;
-  copy.submit(command, request, NO_SUBMITTER);
-  copy.markQueued();
-  return copy;
 }
