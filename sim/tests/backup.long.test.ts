@@ -149,7 +149,7 @@ test('a backup has all acknowledged writes, even via a node that was down', asyn
   equal(keysIn(saved), 20);
 
   const other = await new BackupScenario(4, 2).open();
-  deepEqual(await other.restore(saved, 'missing'), { written: 20, deleted: 0, left: 10 });
+  deepEqual(await other.restore(saved, 'missing'), { written: 20, deleted: 0, left: 0 });
   for (let i = 0; i < 30; i++) {
     const values = i < 10 ? ['new'] : i < 20 ? [] : ['old'];
     deepEqual((await other.read(`k${i}`, LATEST, 'n4'))[0], values, `k${i}`);

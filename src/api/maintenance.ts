@@ -24,6 +24,7 @@ export const RestoreResponse = Type.Object({
   deleted: integer(),
   left: integer('Keys that were identical or had to be kept.'),
   expired: optional(integer('How many of the keys in `left` have expired.')),
+  dryRun: optional(boolean('True in the response to a dry run.')),
 });
 
 const Bytes = Type.String({ pattern: '^[\\u0000-\\u00ff]*$' });

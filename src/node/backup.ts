@@ -18,12 +18,13 @@ import {
   QuorumCopies,
 } from '../replication/scan/quorum-copies.ts';
 import { RestoreBatches } from '../replication/scan/restore-batches.ts';
+import type { RestoreCounts } from '../replication/scan/restore-counts.ts';
 import {
-  type RestoreCounts,
-  type RestoreRequest,
-  Restorer,
+  createClusterWrites,
+  createDryRunWrites,
   type Writers,
-} from '../replication/scan/restorer.ts';
+} from '../replication/scan/restore-writes.ts';
+import { type RestoreRequest, Restorer } from '../replication/scan/restorer.ts';
 import type { SendRequest } from '../replication/tombstone-gc/purge-round.ts';
 import { slotOf } from '../ring/slot.ts';
 
@@ -38,6 +39,7 @@ export class Backup {
   readonly #context: ReplicationContext;
   readonly #copies: QuorumCopies;
   readonly #restorer: Restorer;
+  readonly #dryRunRestorer: Restorer;
   readonly #writers: Writers;
 
   constructor(context: ReplicationContext, sendRequest: SendRequest, writers: Writers) {
@@ -48,7 +50,9 @@ export class Backup {
       context.digestSeed,
     );
     const batches = new RestoreBatches(context, sendRequest);
-    this.#restorer = new Restorer(context.view, this.#copies, { ...writers, batches });
+    const { view } = context;
+    this.#restorer = new Restorer(view, this.#copies, createClusterWrites(batches, writers));
+    this.#dryRunRestorer = new Restorer(view, this.#copies, createDryRunWrites(view, this.#copies));
   }
 
   /**
@@ -85,5 +89,11 @@ export class Backup {
   async restore(request: RestoreRequest): Promise<RestoreCounts> {
     await this.#context.admission.waitUntilNotBusy();
     return await this.#restorer.restore(request);
+  }
+
+  /** Returns the counts that restore() would return, and changes nothing. */
+  async previewRestore(request: RestoreRequest): Promise<RestoreCounts> {
+    await this.#context.admission.waitUntilNotBusy();
+    return await this.#dryRunRestorer.restore(request);
   }
 }

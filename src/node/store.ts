@@ -141,9 +141,9 @@ export type { CopyChange } from '../replication/replica/replica.ts';
 export { type ChunkPage, withCollections } from '../replication/scan/collection-parts.ts';
 export { countValues, readContents, readCopies } from '../replication/scan/part-contents.ts';
 export type { CopiesPage } from '../replication/scan/quorum-copies.ts';
+export type { RestoreCounts } from '../replication/scan/restore-counts.ts';
 export {
   RESTORE_EXTENTS,
-  type RestoreCounts,
   type RestoreExtent,
 } from '../replication/scan/restorer.ts';
 export { readPart, type SlotPart, writePart } from '../replication/scan/slot-part.ts';

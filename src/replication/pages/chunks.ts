@@ -5,6 +5,7 @@ import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
 import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
 import { pagesOfHead } from '../../datatypes/head.ts';
 import { pagesOfPage } from '../../datatypes/tree/node.ts';
@@ -15,10 +16,12 @@ import {
   TOKEN_COUNT,
   writeChunk,
 } from '../../protocol/collection-chunks.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Copy, Load } from '../../protocol/page-commands.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
 import type { BatchKeys } from '../leader/execution/batch-keys.ts';
 import { bytesOfPage, decodeAnchor, encodeAnchor, idOf } from './anchor.ts';
+import { visibleSiblings } from './expiring-head.ts';
 import type { Freeze } from './freezes.ts';
 import { PAGE_MISSING } from './write-set-pages.ts';
 
@@ -84,14 +87,11 @@ function readPages(keys: BatchKeys, freeze: Freeze, unread: PageNumber[]) {
  * Writes the pages of a chunk under a new id, and after the last chunk the head. Returns whether it
  * has written the key. A repeated chunk changes nothing.
  */
-export function loadChunk(keys: BatchKeys, slot: Slot, { chunk, keepsValue, time }: Load): boolean {
+export function loadChunk(keys: BatchKeys, slot: Slot, task: Load): boolean {
+  const { chunk, time } = task;
   const { isFirst, isLast, key, pages, token, value } = chunk;
-  const { isLinearizable, number: keyspace } = keys.writeSet.keyspace;
-  const present = keys.objectOf(slot, key);
-  const isKept =
-    (keepsValue && liveSiblings(present, keys.writeSet.nowMs).length > 0) ||
-    (!isLinearizable && present.siblings.some((sibling) => sibling.time > time));
-  if (isKept) return false;
+  const keyspace = keys.writeSet.keyspace.number;
+  if (!mayLoadOver(keys.objectOf(slot, key), task, keys.writeSet)) return false;
   const id = isFirst && pages.length === 0 ? NO_PAGES : ((token + time) % TOKEN_COUNT) + 1;
   if (id !== NO_PAGES) {
     const anchor = keys.pages.read({ slot, id, page: ANCHOR });
@@ -108,6 +108,16 @@ export function loadChunk(keys: BatchKeys, slot: Slot, { chunk, keepsValue, time
   const change = { kind: 'put', value: bytes, expiresAt, isCollection } as const;
   keys.write(slot, { keyspace, key, change }, 'command');
   return true;
+}
+
+/** Whether a restore may replace the present object of a key. */
+export function mayLoadOver(
+  present: StoredObject,
+  { keepsValue, time }: Load,
+  { keyspace, nowMs }: { readonly keyspace: Keyspace; readonly nowMs: number },
+): boolean {
+  if (keepsValue && visibleSiblings(present, nowMs).length > 0) return false;
+  return keyspace.isLinearizable || present.siblings.every((sibling) => sibling.time <= time);
 }
 
 function interrupted(): KvorumError {

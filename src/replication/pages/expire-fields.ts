@@ -31,7 +31,7 @@ export function expireFields(
   const isDue = nextMs <= nowMs || (cause === 'background' && expiredCount > 0);
   if (!isDue || keys.pages.isFlushed(slot, object)) return 'unchanged';
   if (hasOnlyExpiredFields(head.sibling, nowMs)) {
-    keys.replace(slot, key, undefined, 'derived');
+    keys.expire(slot, key, undefined);
     keys.noteFieldExpiry(slot, key, 'deleted');
     return 'deleted';
   }
@@ -49,7 +49,7 @@ export function expireFields(
   }
   const saved = collection.savePages();
   const value = encodeValue({ id: pages.id, head: saved });
-  keys.shrink(slot, key, { ...head.sibling, value });
+  keys.expire(slot, key, { ...head.sibling, value });
   if (hasExpired) keys.noteFieldExpiry(slot, key, 'expired');
   return hasExpired ? 'expired' : 'freed';
 }

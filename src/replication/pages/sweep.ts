@@ -38,7 +38,7 @@ export function sweep(
     const isExpired =
       siblings.some(({ isCollection }) => isCollection) &&
       !siblings.some((sibling) => isLive(sibling, erasableMs));
-    if (isExpired) keys.replace(slot, key, undefined, 'derived');
+    if (isExpired) keys.expire(slot, key, undefined);
     else keys.replicate(slot, key);
     keys.pages.write({ slot, id, page: ANCHOR }, undefined);
   }

@@ -112,6 +112,17 @@ export class QuorumCopies {
     return { parts: w.view(), next };
   }
 
+  /** Reads the object of a single key. Rejects like page(). */
+  async readObject(at: KeyAt): Promise<StoredObject> {
+    const { keyspace, slot } = at;
+    const { placement } = this.#source;
+    const { epoch } = placement;
+    const survey = await this.#source.survey({ keyspace, fromSlot: slot, toSlot: slot });
+    const object = await this.#merged(at, survey.requireVerdictOn(slot).members);
+    if (placement.epoch !== epoch) throw migratingError();
+    return object;
+  }
+
   /**
    * Adds slots until all are complete or the page is full. Returns the position at which to
    * continue if the page filled up first.

@@ -12,7 +12,8 @@
 //
 // Client writes made during a restore are preserved. To identify them, a restore has a start time
 // and never overwrites a sibling with a later time. Siblings written by an interrupted attempt are
-// later too, and are recognized by their values.
+// later too, and are recognized by their values. The writes that record an expiry are not later
+// (BatchKeys.expire()).
 //
 // A linearizable keyspace is the exception, because its timestamps are not clock times. Its
 // versions do not identify client writes either: a version also changes when a tombstone is purged,
@@ -20,30 +21,38 @@
 // overwrites a key, and the extent `missing` writes it if it is absent.
 
 import { ByteReader } from '../../base/bytes.ts';
-import { KvorumError } from '../../base/errors.ts';
 import { hasExpired } from '../../base/expiry.ts';
 import { fanOut } from '../../base/fan-out.ts';
+import type { Glob } from '../../base/glob.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
-import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
-import type { Sibling } from '../../causality/stored-object.ts';
+import { EMPTY_OBJECT } from '../../causality/siblings.ts';
+import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
-import { NO_PAGES } from '../../datatypes/envelope.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { type Chunk, readChunk } from '../../protocol/collection-chunks.ts';
 import type { CopyPosition } from '../../protocol/messages.ts';
-import type { RunOnPages } from '../../protocol/page-commands.ts';
+import type { Load } from '../../protocol/page-commands.ts';
 import { isPage } from '../../protocol/page-keys.ts';
-import type { WriteOutcome, WriteRequest } from '../../protocol/request.ts';
+import type { WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
-import { idOf } from '../pages/anchor.ts';
+import { visibleSiblings } from '../pages/expiring-head.ts';
 import type { QuorumCopies } from './quorum-copies.ts';
-import { type RestoreBatches, type SavedKey, unconfirmedWriteError } from './restore-batches.ts';
+import type { SavedKey } from './restore-batches.ts';
+import {
+  classifyLastChunk,
+  classifyObject,
+  countOutcome,
+  hasPagedHead,
+  type KeyOutcome,
+  type RestoreCounts,
+  type SavedState,
+} from './restore-counts.ts';
+import type { RestoreWrites } from './restore-writes.ts';
 import { readPart, type SlotPart } from './slot-part.ts';
 
 /**
@@ -61,25 +70,9 @@ export interface RestoreRequest {
   readonly time: HybridTime;
   /** The backup's slot parts, encoded by writePart(). */
   readonly parts: Buffer;
+  /** Keys that do not match are ignored, both in the backup and in the cluster. */
+  readonly match?: Glob | undefined;
 }
-
-/** Key counts of a restore, by outcome. */
-export interface RestoreCounts {
-  /** Number of keys restored to their backed-up values. */
-  written: number;
-  deleted: number;
-  /**
-   * Number of keys left unchanged: identical to the backup, already present, or written since the
-   * restore started.
-   */
-  left: number;
-  /** Number of keys in `left` that have only expired values in the backup. Absent if zero. */
-  expired?: number;
-}
-
-type Result = 'written' | 'deleted' | 'left';
-
-export type Write = (request: WriteRequest) => MaybePromise<WriteOutcome>;
 
 /** Maximum number of concurrent writes. */
 const WRITE_CONCURRENCY = 128;
@@ -93,29 +86,23 @@ interface KeyPair {
   readonly present: Buffer | undefined;
 }
 
-export interface Writers {
-  readonly write: Write;
-  readonly runOnPages: RunOnPages;
+/** A KeyPair whose objects are decoded. */
+interface DecodedPair {
+  readonly at: KeyAt;
+  readonly saved: StoredObject;
+  readonly present: StoredObject;
 }
 
 export class Restorer {
-  readonly #runOnPages: RunOnPages;
   readonly #view: ClusterView;
   readonly #copies: QuorumCopies;
-  readonly #write: Write;
-  readonly #batches: RestoreBatches;
+  readonly #writes: RestoreWrites;
   readonly #plain = new PlainObject();
 
-  constructor(
-    view: ClusterView,
-    copies: QuorumCopies,
-    { batches, write, runOnPages }: Writers & { readonly batches: RestoreBatches },
-  ) {
-    this.#batches = batches;
-    this.#runOnPages = runOnPages;
+  constructor(view: ClusterView, copies: QuorumCopies, writes: RestoreWrites) {
     this.#view = view;
     this.#copies = copies;
-    this.#write = write;
+    this.#writes = writes;
   }
 
   /**
@@ -143,25 +130,24 @@ export class Restorer {
     restored: RestoreCounts,
   ) {
     const chunks = parts.map(({ items }) => readChunk(new ByteReader(items)));
-    const collections = Map.groupBy(chunks, ({ token }) => token);
+    const selected = chunks.filter(({ key }) => isSelected(request, key));
+    const collections = Map.groupBy(selected, ({ token }) => token);
     await fanOut([...collections.values()], WRITE_CONCURRENCY, async (own) => {
       for (const chunk of own) {
-        const isExpired = hasExpired(chunk.value?.expiresAt ?? 0, this.#view.wallMs());
-        const result = isExpired ? 'left' : await this.#load(request, chunk);
-        if (chunk.isLast) restored[result] += 1;
-        if (isExpired) restored.expired = (restored.expired ?? 0) + 1;
+        const outcome = await this.#restoreChunk(request, chunk);
+        if (chunk.isLast) countOutcome(restored, outcome);
       }
     });
   }
 
-  async #load({ extent, keyspace, time }: RestoreRequest, chunk: Chunk): Promise<Result> {
-    const task = { kind: 'load', chunk, time, keepsValue: extent === 'missing' } as const;
-    const [isWritten] = await this.#runOnPages(keyspace, {
-      kind: 'pages',
-      slot: slotOf(chunk.key),
-      task,
-    });
-    return isWritten ? 'written' : 'left';
+  async #restoreChunk(request: RestoreRequest, chunk: Chunk): Promise<KeyOutcome> {
+    const at = { keyspace: request.keyspace, slot: slotOf(chunk.key), key: chunk.key };
+    const state = chunk.isLast ? classifyLastChunk(chunk, this.#view.wallMs()) : 'live';
+    if (state === 'live') {
+      return (await this.#writes.load(at, toLoadTask(request, chunk))) ? 'written' : 'left';
+    }
+    const present = await this.#copies.readObject(at);
+    return await this.#restoreAbsence(request, { at, present }, state);
   }
 
   /** Iterates over the backup's keys and the cluster's keys in the same key range. */
@@ -203,19 +189,17 @@ export class Restorer {
     const others: KeyPair[] = [];
     const nowMs = this.#view.wallMs();
     for (const pair of pairs) {
+      if (isPage(pair.at) || !isSelected(request, pair.at.key)) continue;
       if (this.#needsPlainPut(request, pair, nowMs)) batched.push(pair);
       else others.push(pair);
     }
-    const declined = await this.#batches.write(batched, request.time);
+    const declined = await this.#writes.putMany(batched, request.time);
     restored.written += batched.length - declined.length;
     await fanOut(others.concat(declined), WRITE_CONCURRENCY, async (pair) => {
-      // A collection with pages is restored from its chunks.
-      const saved = pair.saved === undefined ? [] : decodeObject(pair.saved).siblings;
-      if (isPage(pair.at) || saved.some((sibling) => idOf(sibling) !== NO_PAGES)) return;
-      const result = await this.#restoreKey(request, pair);
-      restored[result] += 1;
-      if (result === 'left' && this.#hasExpired(pair))
-        restored.expired = (restored.expired ?? 0) + 1;
+      const saved = pair.saved === undefined ? EMPTY_OBJECT : decodeObject(pair.saved);
+      if (hasPagedHead(saved)) return;
+      const present = pair.present === undefined ? EMPTY_OBJECT : decodeObject(pair.present);
+      countOutcome(restored, await this.#restoreKey(request, { at: pair.at, saved, present }));
     });
   }
 
@@ -227,33 +211,49 @@ export class Restorer {
   ): pair is KeyPair & SavedKey {
     const { at, present, saved } = pair;
     const plain = this.#plain;
-    if (saved === undefined || isPage(at) || !plain.read(saved, 0, saved.length)) return false;
+    if (saved === undefined || !plain.read(saved, 0, saved.length)) return false;
     if (plain.isTombstone || hasExpired(plain.expiresAt, nowMs)) return false;
     if (this.#view.keyspace(at.keyspace).isLinearizable) return false;
     if (present === undefined) return true;
     const object = decodeObject(present);
     if (object.siblings.some((sibling) => sibling.time > time)) return false;
-    const [live] = liveSiblings(object, nowMs);
+    const [live] = visibleSiblings(object, nowMs);
     if (live === undefined) return true;
     return extent === 'all' && !isSame(live, decodeObject(saved).siblings[0] as Sibling);
   }
 
-  async #restoreKey(request: RestoreRequest, pair: KeyPair): Promise<Result> {
-    const { extent, time } = request;
-    const { at } = pair;
-    const present = pair.present === undefined ? EMPTY_OBJECT : decodeObject(pair.present);
-    const liveValues = liveSiblings(present, this.#view.wallMs());
-    const wanted = this.#valuesIn(pair);
+  /** Restores a key for which the backup has no live value. */
+  async #restoreAbsence(
+    request: RestoreRequest,
+    { at, present }: Omit<DecodedPair, 'saved'>,
+    state: Exclude<SavedState, 'live'>,
+  ): Promise<KeyOutcome> {
+    if (visibleSiblings(present, this.#view.wallMs()).length === 0) return state;
+    const kept = state === 'expired' ? 'expired' : 'left';
+    if (request.extent === 'missing' || this.#isWrittenSinceStart(request, present)) return kept;
+    const deletion = { keyspace: at.keyspace, key: at.key, change: { kind: 'delete' } } as const;
+    const isDeleted = await this.#writes.write({ ...deletion, ...this.#chooseCondition(request) });
+    return isDeleted ? 'deleted' : kept;
+  }
+
+  async #restoreKey(request: RestoreRequest, pair: DecodedPair): Promise<KeyOutcome> {
+    const { at, present, saved } = pair;
+    const nowMs = this.#view.wallMs();
+    const state = classifyObject(saved, nowMs);
+    if (state !== 'live') return await this.#restoreAbsence(request, pair, state);
+    const liveValues = visibleSiblings(present, nowMs);
+    const wanted = this.#valuesIn(pair, nowMs);
     const missingValues = wanted.filter((value) => !liveValues.some((each) => isSame(each, value)));
     const isIdentical = missingValues.length === 0 && liveValues.length === wanted.length;
     const [value] = wanted;
     if (value?.isCollection) {
       const chunk = { key: at.key, token: 0, isFirst: true, isLast: true, pages: [], value };
-      return isIdentical ? 'left' : await this.#load(request, chunk);
+      if (isIdentical) return 'left';
+      const isWritten = await this.#writes.load(at, toLoadTask(request, chunk), present);
+      return isWritten ? 'written' : 'left';
     }
     const { context } = present;
-    const { isLinearizable } = this.#view.keyspace(at.keyspace);
-    if (!isLinearizable && present.siblings.some((sibling) => sibling.time > time)) {
+    if (this.#isWrittenSinceStart(request, present)) {
       const isOurs =
         liveValues.length > 0 && liveValues.every((each) => wanted.some((v) => isSame(v, each)));
       if (!isOurs) return 'left';
@@ -264,18 +264,10 @@ export class Restorer {
       for (const value of missingValues) await this.#put(at, value, { context: EMPTY_VECTOR });
       return 'written';
     }
-    if (isIdentical || (extent === 'missing' && (liveValues.length > 0 || wanted.length === 0))) {
-      return 'left';
-    }
-    const writeOptions = isLinearizable ? LINEARIZABLE_WRITE_OPTIONS[extent] : { before: time };
-    if (wanted.length === 0) {
-      const { keyspace, key } = at;
-      const change = { kind: 'delete' } as const;
-      const outcome = await this.#write({ keyspace, key, change, ...writeOptions });
-      return isDone(outcome) ? 'deleted' : 'left';
-    }
+    if (isIdentical || (request.extent === 'missing' && liveValues.length > 0)) return 'left';
     if (wanted.length === 1) {
-      return (await this.#put(at, wanted[0] as Sibling, writeOptions)) ? 'written' : 'left';
+      const isWritten = await this.#put(at, wanted[0] as Sibling, this.#chooseCondition(request));
+      return isWritten ? 'written' : 'left';
     }
     // Each sibling uses the same context, so it replaces the previous values but not the other
     // restored siblings.
@@ -283,15 +275,20 @@ export class Restorer {
     return 'written';
   }
 
-  #hasExpired(pair: KeyPair): boolean {
-    if (pair.saved === undefined || this.#valuesIn(pair).length > 0) return false;
-    return liveSiblings(decodeObject(pair.saved), 0).length > 0;
+  #isWrittenSinceStart({ keyspace, time }: RestoreRequest, present: StoredObject): boolean {
+    if (this.#view.keyspace(keyspace).isLinearizable) return false;
+    return present.siblings.some((sibling) => sibling.time > time);
+  }
+
+  /** Returns the options with which a write yields to a client that has written the key first. */
+  #chooseCondition({ extent, keyspace, time }: RestoreRequest): Partial<WriteRequest> {
+    const { isLinearizable } = this.#view.keyspace(keyspace);
+    return isLinearizable ? LINEARIZABLE_WRITE_OPTIONS[extent] : { before: time };
   }
 
   /** Returns the key's unexpired values in the backup, oldest first. */
-  #valuesIn({ at, saved }: KeyPair): Sibling[] {
-    if (saved === undefined) return [];
-    const newestFirst = liveSiblings(decodeObject(saved), this.#view.wallMs());
+  #valuesIn({ at, saved }: DecodedPair, nowMs: number): Sibling[] {
+    const newestFirst = visibleSiblings(saved, nowMs);
     const { conflictRule } = this.#view.keyspace(at.keyspace, at.slot);
     // A collection has no siblings after its next change, so it is restored alone or not at all.
     if (conflictRule === 'latest' || newestFirst[0]?.isCollection) return newestFirst.slice(0, 1);
@@ -299,31 +296,18 @@ export class Restorer {
   }
 
   /** Returns whether the value was written; a client may have written the key first. */
-  async #put(at: KeyAt, { value, expiresAt }: Sibling, writeOptions: Partial<WriteRequest>) {
+  #put(at: KeyAt, { value, expiresAt }: Sibling, writeOptions: Partial<WriteRequest>) {
     const change = { kind: 'put', value, expiresAt } as const;
-    return isDone(
-      await this.#write({ keyspace: at.keyspace, key: at.key, change, ...writeOptions }),
-    );
+    return this.#writes.write({ keyspace: at.keyspace, key: at.key, change, ...writeOptions });
   }
 }
 
-/**
- * Returns whether the write was applied. Throws NOT_ENOUGH_REPLICAS or NO_ANSWER, in which case the
- * restore must be retried.
- */
-function isDone(outcome: WriteOutcome): boolean {
-  if (outcome.kind === 'ok') return true;
-  if (outcome.kind === 'condition-failed') return false;
-  const fix = 'Run the restore again; keys that were already restored are left unchanged.';
-  if (outcome.kind === 'indeterminate') throw unconfirmedWriteError();
-  const { got, needed } = outcome;
-  const tooFew = `${got} of the ${needed} replicas that a restored key needs are reachable`;
-  const { code, message: why } =
-    outcome.why ??
-    (got < needed
-      ? { code: 'NOT_ENOUGH_REPLICAS', message: tooFew }
-      : { code: 'OVERLOADED', message: 'the write of a restored key could not start in time' });
-  throw new KvorumError(code, why, fix);
+function isSelected({ match }: RestoreRequest, key: Buffer): boolean {
+  return match?.matches(key) ?? true;
+}
+
+function toLoadTask({ extent, time }: RestoreRequest, chunk: Chunk): Load {
+  return { kind: 'load', chunk, time, keepsValue: extent === 'missing' };
 }
 
 /**

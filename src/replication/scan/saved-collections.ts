@@ -19,6 +19,7 @@ import { hashWords } from '../../protocol/hash-tree.ts';
 import { ANCHOR, isPage, isPageSpan, keyAfterPages, pageAt } from '../../protocol/page-keys.ts';
 import { bytesOfPage, idOf } from '../pages/anchor.ts';
 import { isFlushedHead } from '../pages/flushed-heads.ts';
+import { hasPagedHead } from './restore-counts.ts';
 import {
   ANY_KEYSPACE,
   filterItems,
@@ -86,7 +87,7 @@ const plain = new PlainObject();
 
 function isPagedHead({ object }: SlotItem): boolean {
   if (plain.read(object, 0, object.length)) return false;
-  return decodeObject(object).siblings.some((sibling) => idOf(sibling) !== NO_PAGES);
+  return hasPagedHead(decodeObject(object));
 }
 
 async function* readChunks(saved: SavedSlot): AsyncGenerator<Chunk> {
@@ -100,7 +101,7 @@ async function* readChunks(saved: SavedSlot): AsyncGenerator<Chunk> {
       // The copies keep the buffers of the pass from staying in memory.
       const value = newestLive(decodeObject(Buffer.from(object)), saved.savedAtMs);
       if (value === undefined || idOf(value) === NO_PAGES) {
-        yield { key, token: 0, isFirst: true, isLast: true, pages: [], value };
+        yield createChunkWithoutPages(key, value);
         continue;
       }
       collections.set(idOf(value), new Collection(Buffer.from(key), value, saved.slot));
@@ -114,6 +115,11 @@ async function* readChunks(saved: SavedSlot): AsyncGenerator<Chunk> {
   if (collections.size > 0) yield* readCollections(saved, collections);
 }
 
+/** Without a value, the chunk tells the restorer that the key did not exist. */
+function createChunkWithoutPages(key: Buffer, value: Sibling | undefined): Chunk {
+  return { key, token: 0, isFirst: true, isLast: true, pages: [], value };
+}
+
 async function* readCollections(
   saved: SavedSlot,
   collections: Map<CollectionId, Collection>,
@@ -123,9 +129,10 @@ async function* readCollections(
   }
   for (const [id, collection] of collections) {
     const flush = { position: saved.flushed, pageOf: () => collection.anchor };
-    if (saved.flushed > 0 && isFlushedHead(collection.head, saved.slot, flush))
+    if (saved.flushed > 0 && isFlushedHead(collection.head, saved.slot, flush)) {
       collections.delete(id);
-    else collection.walkTrees();
+      yield createChunkWithoutPages(collection.key, undefined);
+    } else collection.walkTrees();
   }
   for await (const { collection, page, object } of readPages(saved, collections)) {
     const chunk = collection.addPage(page, object);

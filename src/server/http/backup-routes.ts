@@ -6,8 +6,9 @@
 import type { FastifyReply } from 'fastify';
 import Type from 'typebox';
 import { RestoreResponse } from '../../api/maintenance.ts';
-import { exactObject, optional, text } from '../../api/schema.ts';
+import { boolean, exactObject, optional, text } from '../../api/schema.ts';
 import { hasCode } from '../../base/errors.ts';
+import { parseClientGlob } from '../../base/glob.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import {
   type ChunkPage,
@@ -84,13 +85,20 @@ export const BACKUP_ROUTES = [
           '`all`: every key is reset to its state in the backup.',
       }),
       time: Type.Integer({ minimum: 1, description: 'X-Kvorum-Time; newer writes are kept.' }),
+      match: optional(text('Writes and deletes only keys that match this glob, as in SCAN.')),
+      dryRun: optional(boolean('Only returns what would happen.')),
     }),
     body: BYTES,
     bodyLimit: BODY_BYTES_MAX,
     returns: ['Key counts.', RestoreResponse],
     problems: { ...NO_KEYSPACE, 403: 'The request came from a web page.' },
-    run: ({ node, keyspace, query, bytes }) =>
-      node.backup.restore({ keyspace: keyspace.number, ...query, parts: bytes }),
+    async run({ node, keyspace, query, bytes }) {
+      const { dryRun, extent, match: pattern, time } = query;
+      const match = pattern === undefined ? undefined : parseClientGlob(Buffer.from(pattern));
+      const request = { keyspace: keyspace.number, extent, time, match, parts: bytes };
+      if (!dryRun) return await node.backup.restore(request);
+      return { ...(await node.backup.previewRestore(request)), dryRun };
+    },
   }),
 ];
 

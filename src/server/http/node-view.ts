@@ -77,6 +77,6 @@ export interface RunningNode {
   readonly members: MemberChanges;
   readonly keyspaceChanges: KeyspaceChanges;
   readonly snapshots: Snapshots;
-  readonly backup: Pick<Backup, 'survey' | 'copies' | 'chunk' | 'restore'>;
+  readonly backup: Pick<Backup, 'survey' | 'copies' | 'chunk' | 'previewRestore' | 'restore'>;
   readonly repairScheduler: Pick<RepairScheduler, 'beginRepair' | 'findRepair' | 'syncedSlots'>;
 }

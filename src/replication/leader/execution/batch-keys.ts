@@ -28,6 +28,7 @@ import { expiringHeadOf } from '../../pages/expiring-head.ts';
 import { type MergedValues, mergedValues, mergeFailed } from '../../quorum/merged-values.ts';
 import { decide, decideOnStaleCopy, orderOf, type ReadCoverage } from '../../replica/change.ts';
 import {
+  type Author,
   type DecidedWrite,
   encodeChecked,
   mayOrder,
@@ -176,10 +177,28 @@ export class BatchKeys {
     this.#store(record, replacement(this.#current(record), put), order);
   }
 
-  /** Replaces a head whose collection has only lost elements. A full disk does not reject that. */
-  shrink(slot: Slot, key: Buffer, head: LiveValue): void {
-    const record = this.#read(slot, key);
-    this.#store(record, { ...replacement(this.#current(record), head), previous: head }, 'derived');
+  /**
+   * Records an expiry. `head` is what remains of the collection, or undefined if nothing remains. A
+   * full disk does not reject that. No client has made this change, so the new version gets the
+   * smallest time after the old version, and a restore does not take it for a client's write.
+   */
+  expire(slot: Slot, key: Buffer, head: LiveValue | undefined): void {
+    this.#storeExpiry(this.#read(slot, key), head);
+  }
+
+  #storeExpiry(record: KeyRecord, head: LiveValue | undefined): void {
+    const { writeSet } = this;
+    const known = this.#current(record);
+    const author = {
+      nextDot: () => writeSet.nextDot(),
+      nextTime() {
+        // The clock must advance in either case, so that it is not behind the new version.
+        const time = writeSet.nextTime();
+        // nextObject() raises a time until it follows the times of all siblings.
+        return writeSet.keyspace.isLinearizable ? time : 0;
+      },
+    };
+    this.#store(record, { ...replacement(known, head), previous: head }, 'derived', author);
   }
 
   /** Adds a key to the entry as it is, so that a majority gets it. */
@@ -232,7 +251,7 @@ export class BatchKeys {
     const hash = expiringHeadOf(object, this.writeSet.nowMs)?.sibling;
     const isFlushed = this.pages.isFlushed(record.slot, object);
     if (isFlushed || (hash && hasOnlyExpiredFields(hash, this.writeSet.nowMs))) {
-      this.#store(record, replacement(object, undefined), 'derived');
+      this.#storeExpiry(record, undefined);
       if (!isFlushed) this.writeSet.noteFieldExpiry(record.at, 'deleted');
       return this.#current(record);
     }
@@ -284,14 +303,14 @@ export class BatchKeys {
     return siblings.length === 0 ? known : { context: known.context, siblings };
   }
 
-  #store(record: KeyRecord, decision: DecidedWrite, order: WriteOrder) {
+  #store(record: KeyRecord, decision: DecidedWrite, order: WriteOrder, author?: Author) {
     const { keyspace, reads } = this.writeSet;
     const isDiskFull = this.writeSet.isDiskFullIn(record.slot);
     if (isDiskFull && needsSpace(decision)) this.writeSet.checkSpace(record.slot);
     const known = this.#current(record);
     const hasOrder = !keyspace.isLinearizable && mayOrder(keyspace, known, true);
     const next = nextObject(keyspace, known, decision, {
-      author: this.writeSet,
+      author: author ?? this.writeSet,
       order: hasOrder ? order : undefined,
       mayCount: !keyspace.isLinearizable,
       purgedTime: reads.purgedTimeOf(record),
