@@ -39,7 +39,7 @@ export async function registerConsumer(cluster: RedisCluster): Promise<void> {
 
 export class BackupChain {
   readonly #store = new MemoryStore();
-  readonly #dataFiles = new DataFiles(this.#store, this.#store, 0);
+  readonly #dataFiles = new DataFiles(this.#store, this.#store);
   #last: ChainedBackup | undefined;
   #attempts = 0;
 

@@ -5,7 +5,11 @@ import { readdir } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
-import { listBackupFiles, withoutSecrets } from '../admin/backup/backup-directory.ts';
+import {
+  isBackupFile,
+  refuseUnrelatedDirectory,
+  withoutSecrets,
+} from '../admin/backup/backup-directory.ts';
 import { type BackupOptions, type BackupReport, BackupSeries } from '../admin/backup/backup-run.ts';
 import type { BackupStore, StoreWriter } from '../admin/backup/backup-store.ts';
 import { ClusterCopies, TRANSIENT_ERRORS } from '../admin/backup/cluster-copies.ts';
@@ -17,11 +21,12 @@ import {
 } from '../admin/backup/retention.ts';
 import { queryOf } from '../admin/http-request.ts';
 import { Progress } from '../admin/progress.ts';
+import { StorageOutage } from '../admin/s3/storage-outage.ts';
 import { badOption, hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import { durationMs } from '../config/node-setting.ts';
 import { restrictAccess } from '../daemon/private-directory.ts';
-import { openNodeDisk } from '../host/node-disk.ts';
+import { LOCK_NAME_PREFIX, openNodeDisk } from '../host/node-disk.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
 import { addLocationOptions, type LocationFlags, openStore, S3_HELP } from './backup-location.ts';
 import { exitBySignal } from './exit-code.ts';
@@ -67,7 +72,7 @@ export function defineBackup(command: Command): void {
     .option('--every <duration>', 'keep running, and make a backup at this interval, such as 1m')
     .option(
       '--retain <rules>',
-      `which backups of --every stay, as INTERVAL:PERIOD (default: ${DEFAULT_RETENTION})`,
+      `which backups of --every stay, as [INTERVAL:]PERIOD (default: ${DEFAULT_RETENTION})`,
     )
     .option('--adopt', 'treat backups without a cluster UUID as backups of this cluster')
     .option('--no-snapshot', 'pause no writes; the copy may then have parts of transactions')
@@ -84,8 +89,9 @@ export function defineBackup(command: Command): void {
 }
 
 /**
- * Runs until the process is stopped. An unavailable cluster is waited for. Other errors end the
- * command only before its first backup, when they probably come from a wrong setting.
+ * Runs until the process is stopped. An outage of the cluster, the storage or the source of its
+ * credentials is waited for. Other errors end the command only before its first backup, when they
+ * probably come from a wrong setting.
  */
 async function repeat(job: BackupJob, everyMs: number): Promise<never> {
   for (let hasSucceeded = false; ; ) {
@@ -96,7 +102,8 @@ async function repeat(job: BackupJob, everyMs: number): Promise<never> {
     } catch (error) {
       const isUnavailable =
         TRANSIENT_ERRORS.some((code) => hasCode(error, code)) || hasCode(error, 'SNAPSHOT_LOST');
-      if (hasCode(error, 'FOREIGN_DIRECTORY') || !(isUnavailable || hasSucceeded)) throw error;
+      const mayPass = isUnavailable || hasSucceeded || error instanceof StorageOutage;
+      if (hasCode(error, 'FOREIGN_DIRECTORY') || !mayPass) throw error;
       const fix = error instanceof KvorumError ? `. ${error.fix}` : '';
       printNote(`warning: the backup failed, and will be repeated: ${messageOf(error)}${fix}`);
       if (!isUnavailable) await job.unlock();
@@ -158,12 +165,12 @@ class BackupJob {
     const isLocal = store instanceof DirectoryStore;
     if (isLocal) await openNodeDisk(store.location);
     // Validate the directory first, because taking the lock creates files in it.
-    await listBackupFiles(store);
+    await refuseUnrelatedDirectory(store);
     const writer = await store.lock();
     this.#writer = writer;
     if (isLocal) await makeDirectoryPrivate(store.location);
     else this.#stopListening = releaseOnSignal(writer);
-    return await BackupSeries.open({
+    return new BackupSeries({
       ...this.#schedule,
       store,
       writer,
@@ -207,7 +214,8 @@ function releaseOnSignal(writer: StoreWriter): () => void {
  */
 async function makeDirectoryPrivate(directory: string): Promise<void> {
   try {
-    await restrictAccess(directory, ['.', ...(await readdir(directory))]);
+    const isOwn = (name: string) => isBackupFile(name) || name.startsWith(LOCK_NAME_PREFIX);
+    await restrictAccess(directory, ['.', ...(await readdir(directory)).filter(isOwn)]);
   } catch (error) {
     printNote(`warning: other users may be able to read ${directory}: ${messageOf(error)}`);
   }

@@ -4,12 +4,14 @@ import type { Command } from 'commander';
 import {
   listBackupFiles,
   type Manifest,
-  readManifests,
+  refuseUnrelatedDirectory,
   timeOf,
   withoutSecrets,
 } from '../admin/backup/backup-directory.ts';
 import type { BackupStore } from '../admin/backup/backup-store.ts';
+import { checkFiles } from '../admin/backup/check-backup.ts';
 import { ClusterCopies } from '../admin/backup/cluster-copies.ts';
+import { describeDamaged, readManifests } from '../admin/backup/manifest-file.ts';
 import {
   describeRecreated,
   planKeyspaces,
@@ -22,14 +24,14 @@ import {
   restoreDefinitions,
 } from '../admin/backup/restore-definitions.ts';
 import {
-  checkFiles,
   checkRestore,
   describeDropped,
   type RestoredKeyspace,
   restore,
 } from '../admin/backup/restore-run.ts';
+import { parseRestoreTime } from '../admin/backup/restore-time.ts';
 import { printKeyspaces } from '../admin/backup/saved-keyspaces.ts';
-import { parseRestoreTime, selectBackup } from '../admin/backup/select-backup.ts';
+import { selectBackup } from '../admin/backup/select-backup.ts';
 import { formatSeconds } from '../admin/progress.ts';
 import { badOption } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
@@ -118,7 +120,7 @@ export function defineRestore(command: Command): void {
       const atMs = at === undefined ? undefined : parseRestoreTime(at, Date.now());
       const store = await openStore(location, flags);
       if (flags.list) return await list(store, flags);
-      const manifest = await selectBackup(store, { backup, atMs });
+      const manifest = await selectBackup(store, { backup, atMs }, warn);
       if (flags.printKeyspaces) return printSavedKeyspaces(manifest);
       if (atMs !== undefined && !flags.json) printData(`${describeChoice(manifest, atMs)}\n`);
       await checkFiles(store, manifest);
@@ -192,12 +194,18 @@ function describeChoice(manifest: Manifest, atMs: number): string {
 }
 
 async function list(store: BackupStore, flags: RestoreFlags): Promise<void> {
-  const manifests = readManifests(store, (await listBackupFiles(store)).manifestNames);
+  const { manifestNames } = await listBackupFiles(store);
+  if (manifestNames.length === 0) await refuseUnrelatedDirectory(store);
+  const manifests = readManifests(store, manifestNames, (each) => warn(describeDamaged(each)));
   if (flags.json) return printJson(await Array.fromAsync(manifests, withoutSecrets));
   const rows = await Array.fromAsync(manifests, ({ number, begunAt, keyspaces, files }) => {
     return { number, begunAt, keyspaces, fileCount: files.length };
   });
   printOutput(flags, rows, () => textTable(COLUMNS, rows));
+}
+
+function warn(text: string): void {
+  printNote(`warning: ${text}`);
 }
 
 function printCheckResult({ number, files }: Manifest, { json }: RestoreFlags): void {

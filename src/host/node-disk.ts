@@ -7,7 +7,7 @@
 // The exception is a setgid directory, which an operator or Kubernetes' fsGroup has given to a
 // group: its files grant that group what the directory grants it.
 
-import { readFileSync, type StatsFs, writeFileSync } from 'node:fs';
+import { readFileSync, type StatsFs, truncateSync, writeFileSync } from 'node:fs';
 import {
   mkdir,
   open,
@@ -188,6 +188,8 @@ async function withDiskErrors<T>(name: string, operation: () => Promise<T>): Pro
 }
 
 const SQLITE_BUSY = 5;
+const SQLITE_CORRUPT = 11;
+const SQLITE_NOTADB = 26;
 /**
  * The journal is in memory, because a file would need disk space and a node must start on a full
  * disk.
@@ -222,19 +224,23 @@ async function lockDirectory(directory: string): Promise<DiskLock> {
   };
 }
 
-function lockDatabase(path: string, mode: number): DatabaseSync | undefined {
+function lockDatabase(path: string, mode: number, isDamaged = false): DatabaseSync | undefined {
   // An import would also load SQLite on the job thread, where Node.js 22 warns about it.
   const sqlite = process.getBuiltinModule('node:sqlite');
   let database: DatabaseSync | undefined;
   try {
     createIfMissing(path, mode);
+    // The file has no data. It is emptied in place, because a lock belongs to its inode.
+    if (isDamaged) truncateSync(path);
     database = new sqlite.DatabaseSync(path);
     database.exec(TAKE_LOCK);
     return database;
   } catch (error) {
     database?.close();
-    if (error instanceof Error && 'errcode' in error && error.errcode === SQLITE_BUSY) {
-      return undefined;
+    const code = error instanceof Error && 'errcode' in error ? error.errcode : undefined;
+    if (code === SQLITE_BUSY) return undefined;
+    if (!isDamaged && (code === SQLITE_CORRUPT || code === SQLITE_NOTADB)) {
+      return lockDatabase(path, mode, true);
     }
     throw diskError('lock.db', error);
   }

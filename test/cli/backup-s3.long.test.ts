@@ -1,6 +1,6 @@
 // Tests backups in object storage against SeaweedFS. A relay in front of it injects faults.
 
-import { deepEqual, doesNotMatch, equal, match, ok, rejects } from 'node:assert/strict';
+import { deepEqual, doesNotMatch, equal, fail, match, ok, rejects } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
@@ -103,14 +103,19 @@ test('backups in object storage', requires('seaweedfs', 'openssl'), async (t) =>
     };
     match((await succeed('backup', '--keep', '1')).stdout, /^backup 2: 11 keys/);
     ok(downloaded > 0 && downloaded < 100_000, `${downloaded} bytes`);
-    deepEqual(await names(), ['backup-0002.json', 'slots-000001.kvslots', 'slots-000002.kvslots']);
+    deepEqual(await names(), [
+      'backup-0002.json',
+      'latest-0002.new',
+      'slots-000001.kvslots',
+      'slots-000002.kvslots',
+    ]);
   });
 
   await t.test(
     'a backup is restored by its date, with a private authority and a role',
     async () => {
       equal(await redis.send('FLUSHALL'), 'OK');
-      const { begunAt } = await selectBackup((await open(location)).store, {});
+      const { begunAt } = await selectBackup((await open(location)).store, {}, fail);
       const date = begunAt.slice(0, 10);
       const tls = ['--s3-endpoint', storage.httpsUrl, '--s3-ca', authority.ca];
       const args = ['restore', location, '--backup', date, ...tls, '--url', node.httpUrl];
@@ -147,6 +152,7 @@ test('backups in object storage', requires('seaweedfs', 'openssl'), async (t) =>
         AWS_ENDPOINT_URL: storage.httpsUrl,
         AWS_CONFIG_FILE: file,
         AWS_SHARED_CREDENTIALS_FILE: `${file}.absent`,
+        NO_PROXY: '<-loopback>',
         HTTPS_PROXY: `http://me:${password}@127.0.0.1:${(proxy.address() as AddressInfo).port}`,
       };
       return runKvorum(['restore', location, '--list'], { env: variables });

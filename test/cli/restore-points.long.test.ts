@@ -1,19 +1,20 @@
 // Tests `kvorum backup --every` and `kvorum restore --at` with real processes, and what a crash
 // between any two steps leaves in a backup directory.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, equal, fail, match, ok } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
-import { listBackupFiles, readManifests } from '../../src/admin/backup/backup-directory.ts';
+import { listBackupFiles } from '../../src/admin/backup/backup-directory.ts';
 import { type BackupReport, BackupSeries } from '../../src/admin/backup/backup-run.ts';
 import type { StoreWriter } from '../../src/admin/backup/backup-store.ts';
+import { checkFiles } from '../../src/admin/backup/check-backup.ts';
 import { ClusterCopies } from '../../src/admin/backup/cluster-copies.ts';
 import { DirectoryStore } from '../../src/admin/backup/directory-store.ts';
-import { checkFiles } from '../../src/admin/backup/restore-run.ts';
+import { readManifests } from '../../src/admin/backup/manifest-file.ts';
 import { Progress } from '../../src/admin/progress.ts';
 import { PROGRAM, type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { LONG_TIMEOUT } from '../support/load.ts';
@@ -130,13 +131,15 @@ test('a series of backups', async (t) => {
       for (const name of names) {
         await lock.remove([name]);
         const { manifestNames } = await listBackupFiles(store);
-        for await (const manifest of readManifests(store, manifestNames))
+        for await (const manifest of readManifests(store, manifestNames, ({ error }) =>
+          fail(error),
+        ))
           await checkFiles(store, manifest);
       }
     },
   };
   const progress = new Progress('backup', { isForTerminals: true });
-  const series = await BackupSeries.open({
+  const series = new BackupSeries({
     store,
     writer,
     progress,

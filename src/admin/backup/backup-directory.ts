@@ -4,25 +4,23 @@
 //   backup-0001.json …       one manifest per backup: its contents and the files that it needs
 //   slots-000001.kvslots …   data files (slot-file.ts)
 //   merged-000007.kvslots …  data files that a compaction has written (compaction.ts)
+//   latest-0001.new          the marker of the latest backup, with its time
 //
-// The manifest is written last, so an interrupted backup does not count as a backup. The next
+// The manifest follows the data, so an interrupted backup does not count as a backup. The next
 // backup reuses its finished data files. A manifest lists all files that its backup needs, so any
 // backup can be removed without touching the others.
+//
+// The marker follows the manifest, and reveals its loss. Releases up to 0.2.0 tolerate the marker
+// because of its suffix. Files with any other name are never read, changed or removed.
 
 import { createHash } from 'node:crypto';
 import { deflateSync, inflateSync } from 'node:zlib';
 import type { Definitions } from '../../api/maintenance.ts';
-import { badOption, hasCode, KvorumError, messageOf } from '../../base/errors.ts';
+import { badOption } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { libraryName } from '../../commands/scripts/library-name.ts';
 import { BACKUP_CURSOR, type BackupCursor, NO_CURSOR } from '../../node/backup-format.ts';
-import {
-  type BackupStore,
-  corruptionError,
-  type ListedFile,
-  readAhead,
-  type StoreWriter,
-} from './backup-store.ts';
+import type { BackupStore, ListedFile } from './backup-store.ts';
 import type { ClusterKeyspace } from './cluster-copies.ts';
 import type { ManifestFile } from './slot-file.ts';
 
@@ -53,6 +51,12 @@ export interface Manifest {
    */
   readonly definitions?: SavedDefinitions;
   readonly definitionsSha256?: string;
+  /** The time of the backup with the previous number, in case its manifest gets damaged. */
+  readonly previousAtMs?: number | undefined;
+  /** No earlier backup has a data file with a greater number. Absent up to release 0.2.0. */
+  readonly lastFileNumber?: number;
+  /** See manifest-text.ts. Absent up to release 0.2.0. */
+  readonly sha256?: string;
 }
 
 /** The users, function libraries and keyspace definitions of a cluster. */
@@ -75,16 +79,27 @@ export interface SavedKeyspace {
 }
 
 export const FORMAT = 2;
-const MANIFEST = /^backup-(\d{4,})\.json$/;
-const DATA_FILE = /^(?:slots|merged)-(\d{6,})\.kvslots$/;
-/**
- * Other allowed entries: lock files, temporary files of an interrupted backup, and `lost+found` in
- * the root of a volume.
- */
-const OTHER_ALLOWED_FILES = /^lock\.|\.new$|^lost\+found$/;
+const MANIFEST = /^backup-(\d{4}|[1-9]\d{4,14})\.json$/;
+const MARKER = /^latest-(\d{4}|[1-9]\d{4,14})\.new$/;
+const DATA_FILE = /^(?:slots|merged)-(\d{6}|[1-9]\d{6,14})\.kvslots$/;
+/** Entries that do not show that a directory without backups serves another purpose. */
+const INCIDENTAL_ENTRIES = [
+  /^lock\.|\.new$/,
+  // These are hidden files, the copies of editors, and the folders of network storage.
+  /^[.#@$]|~$/,
+  /^(lost\+found|thumbs\.db|desktop\.ini|system volume information|__macosx|readme(\.\w+)?)$/i,
+];
 
 export function isBackupFile(name: string): boolean {
-  return MANIFEST.test(name) || DATA_FILE.test(name);
+  return MANIFEST.test(name) || MARKER.test(name) || isDataFile(name);
+}
+
+export function isDataFile(name: string): boolean {
+  return DATA_FILE.test(name);
+}
+
+export function markerName(number: number): string {
+  return `latest-${String(number).padStart(4, '0')}.new`;
 }
 
 export function manifestName(number: number): string {
@@ -131,71 +146,47 @@ export function withoutSecrets<Whole extends Manifest>({ definitions, ...manifes
 }
 
 export interface BackupDirectory {
-  /** Oldest first. */
+  /** Oldest first. The manifest of the latest backup is included even if it is missing. */
   readonly manifestNames: readonly string[];
+  /** The tags of the existing manifests, by the numbers of their backups. */
+  readonly manifestTags: ReadonlyMap<number, string | undefined>;
+  /** Oldest first. A crash or a copying tool can leave several markers. */
+  readonly markerNames: readonly string[];
   /** All data files, in order, including unreferenced ones. */
   readonly dataFiles: readonly ListedFile[];
 }
 
-/** Rejects with BAD_OPTION if the directory is missing, or is not a backup directory. */
+/** Rejects with BAD_OPTION if the directory is missing. */
 export async function listBackupFiles(store: BackupStore): Promise<BackupDirectory> {
   const files: ListedFile[] = [];
-  for await (const file of store.list()) {
-    if (isBackupFile(file.name)) files.push(file);
-    else if (!OTHER_ALLOWED_FILES.test(file.name)) {
-      const why = `${store.location} is not a backup directory: it contains ${file.name}`;
-      throw badOption(why, 'Specify an empty directory or an existing backup directory.');
-    }
-  }
+  for await (const file of store.list()) if (isBackupFile(file.name)) files.push(file);
   files.sort((a, b) => numberOf(a.name) - numberOf(b.name));
-  const manifestNames = files.map(({ name }) => name).filter((name) => MANIFEST.test(name));
-  return { manifestNames, dataFiles: files.filter(({ name }) => DATA_FILE.test(name)) };
+  const manifests = files.filter(({ name }) => MANIFEST.test(name));
+  const manifestNames = manifests.map(({ name }) => name);
+  const markerNames = files.map(({ name }) => name).filter((name) => MARKER.test(name));
+  const latest = numberOf(markerNames.at(-1) ?? '');
+  if (latest > numberOf(manifestNames.at(-1) ?? '')) manifestNames.push(manifestName(latest));
+  return {
+    manifestNames,
+    manifestTags: new Map(manifests.map(({ name, etag }) => [numberOf(name), etag])),
+    markerNames,
+    dataFiles: files.filter(({ name }) => isDataFile(name)),
+  };
 }
 
-/** Yields the manifests that still exist. Rejects with NEWER_FORMAT or CORRUPTION. */
-export async function* readManifests(
-  store: BackupStore,
-  names: readonly string[],
-): AsyncGenerator<Manifest> {
-  for await (const manifest of readAhead(names, (name) => readManifest(store, name))) {
-    if (manifest !== undefined) yield manifest;
+/** Rejects with BAD_OPTION if a first backup would go among other files, as after a typing error. */
+export async function refuseUnrelatedDirectory(store: BackupStore): Promise<void> {
+  let unrelated: string | undefined;
+  for await (const { name } of store.list()) {
+    if (isBackupFile(name)) return;
+    if (!INCIDENTAL_ENTRIES.some((pattern) => pattern.test(name))) unrelated ??= name;
   }
+  if (unrelated === undefined) return;
+  const why = `${store.location} is not a backup directory: it contains ${unrelated}`;
+  throw badOption(why, 'Specify an empty directory or an existing backup directory.');
 }
 
-/** Returns undefined if a running backup has just removed the manifest. */
-export async function readManifest(
-  store: BackupStore,
-  name: string,
-): Promise<Manifest | undefined> {
-  try {
-    return parseManifest(name, String(await store.read(name, 0, await store.sizeOf(name))));
-  } catch (error) {
-    if (!hasCode(error, 'CORRUPTION')) throw error;
-    if ((await listBackupFiles(store)).manifestNames.includes(name)) throw error;
-    return undefined;
-  }
-}
-
-function parseManifest(name: string, text: string): Manifest {
-  let manifest: Manifest;
-  try {
-    manifest = JSON.parse(text);
-  } catch (error) {
-    throw corruptionError(name, messageOf(error));
-  }
-  if (typeof manifest?.format !== 'number') throw corruptionError(name, 'it is not a manifest');
-  if (manifest.format <= FORMAT && Array.isArray(manifest.files)) return manifest;
-  const message = `${name} has format ${manifest.format}, and this release reads up to ${FORMAT}`;
-  throw new KvorumError('NEWER_FORMAT', message, 'Use the release that wrote it, or a later one.');
-}
-
-export async function writeManifest(writer: StoreWriter, manifest: Manifest): Promise<void> {
-  const file = await writer.create(manifestName(manifest.number));
-  await file.append(Buffer.from(`${JSON.stringify(manifest, undefined, 2)}\n`));
-  await file.commit();
-}
-
-/** Returns the sequence number in the name of a data file or a manifest. */
+/** Returns the sequence number in the name of a data file, a manifest or a marker. */
 export function numberOf(name: string): number {
-  return Number((DATA_FILE.exec(name) ?? MANIFEST.exec(name))?.[1] ?? 0);
+  return Number((DATA_FILE.exec(name) ?? MANIFEST.exec(name) ?? MARKER.exec(name))?.[1] ?? 0);
 }

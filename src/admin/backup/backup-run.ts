@@ -2,9 +2,11 @@
 // fetches what differs from the previous backup, writes a manifest, and removes expired backups.
 
 import { createHash } from 'node:crypto';
+import { hasCode } from '../../base/errors.ts';
 import { KVORUM_VERSION } from '../../base/versions.ts';
 import type { BackupCursor } from '../../node/backup-format.ts';
 import type { Progress } from '../progress.ts';
+import { BackupCatalog } from './backup-catalog.ts';
 import {
   decodeCursor,
   encodeCursor,
@@ -14,23 +16,18 @@ import {
   type Manifest,
   manifestName,
   numberOf,
-  readManifest,
-  readManifests,
   type SavedKeyspace,
   timeOf,
-  writeManifest,
 } from './backup-directory.ts';
-import {
-  type ClusterIdentity,
-  hasSameUuid,
-  isOwnBackup,
-  refuseOtherCluster,
-} from './backup-origin.ts';
+import { hasSameUuid, isOwnBackup, refuseOtherCluster } from './backup-origin.ts';
 import type { BackupStore, StoreWriter } from './backup-store.ts';
+import { checkFiles } from './check-backup.ts';
 import type { ClusterCopies } from './cluster-copies.ts';
 import { ClusterSnapshot, lacksSnapshots, repeatIfSnapshotLost } from './cluster-snapshot.ts';
 import { DataFiles } from './data-files.ts';
-import { type RestorePoint, type Retention, selectExpired } from './retention.ts';
+import { describeDamaged, readManifest, writeManifest } from './manifest-file.ts';
+import { addChecksum } from './manifest-text.ts';
+import { type Retention, selectExpired } from './retention.ts';
 import { findReusableFiles } from './reusable-files.ts';
 import { type FetchCounts, SlotFetcher } from './slot-fetcher.ts';
 import type { ManifestFile } from './slot-file.ts';
@@ -60,17 +57,13 @@ export interface BackupOptions {
   readonly everyMs?: number | undefined;
 }
 
-/** What stays in memory of each manifest. */
-interface KnownBackup extends RestorePoint, ClusterIdentity {
-  readonly number: number;
-  readonly fileNumbers: Uint32Array;
-}
-
 /** The state of one backup, across the snapshots that it takes. */
 interface Attempt {
   readonly cluster: ClusterCopies;
   readonly number: number;
   readonly base: Manifest | undefined;
+  /** Data files with a greater number are left over from an interrupted backup. */
+  readonly lastFileNumber: number;
   readonly fetched: FetchCounts;
   readonly warnings: string[];
 }
@@ -84,29 +77,14 @@ const NO_SNAPSHOT =
 export class BackupSeries {
   readonly #options: BackupOptions;
   readonly #dataFiles: DataFiles;
-  #backups: KnownBackup[];
+  readonly #catalog: BackupCatalog;
+  /** The backup on which the next backup builds, if it is known to be usable. */
   #last: Manifest | undefined;
 
-  /** Rejects like readManifests(). */
-  static async open(options: BackupOptions): Promise<BackupSeries> {
-    const { dataFiles, manifestNames } = await listBackupFiles(options.store);
-    const backups: KnownBackup[] = [];
-    let last: Manifest | undefined;
-    for await (last of readManifests(options.store, manifestNames)) backups.push(summarize(last));
-    // The name of a missing file must not be reused, because a manifest still has its hash.
-    const lastNumber = Math.max(
-      findLastFileNumber(backups),
-      numberOf(dataFiles.at(-1)?.name ?? ''),
-    );
-    const series = new BackupSeries(options, backups, lastNumber);
-    series.#last = last;
-    return series;
-  }
-
-  private constructor(options: BackupOptions, backups: KnownBackup[], lastFileNumber: number) {
+  constructor(options: BackupOptions) {
     this.#options = options;
-    this.#backups = backups;
-    this.#dataFiles = new DataFiles(options.store, options.writer, lastFileNumber);
+    this.#catalog = new BackupCatalog(options.store);
+    this.#dataFiles = new DataFiles(options.store, options.writer);
   }
 
   /**
@@ -114,18 +92,10 @@ export class BackupSeries {
    * and with any cluster, disk or file error. After an error of the store, open a new series.
    */
   async backUp(cluster: ClusterCopies): Promise<BackupReport> {
-    const { everyMs, store, writer } = this.#options;
+    const { everyMs, writer } = this.#options;
     const dataFiles = this.#dataFiles;
-    refuseOtherCluster(store.location, this.#backups, cluster);
     const begunAt = new Date().toISOString();
-    const last = this.#last;
-    const attempt: Attempt = {
-      cluster,
-      number: (last?.number ?? 0) + 1,
-      base: last && (await this.#isOwn(last, cluster)) ? last : undefined,
-      fetched: { slots: 0, keys: 0, bytes: 0 },
-      warnings: [],
-    };
+    const attempt = await this.#prepare(cluster);
     const { base, fetched, number, warnings } = attempt;
     const baseFiles = dataFiles.applyCompactions(base?.files ?? [], warnings);
     // If this backup fails, the next backup must still find the results of the compactions.
@@ -139,7 +109,7 @@ export class BackupSeries {
       await dataFiles.waitForCompactions();
       files = dataFiles.applyCompactions(files, warnings);
     }
-    const manifest: Manifest = {
+    const manifest = addChecksum({
       format: FORMAT,
       number,
       clusterId: cluster.clusterId,
@@ -154,16 +124,59 @@ export class BackupSeries {
       files,
       definitions,
       definitionsSha256: hashDefinitions(definitions),
-    };
-    await writeManifest(writer, manifest);
+      previousAtMs: base?.number === number - 1 ? timeOf(base) : undefined,
+      lastFileNumber: dataFiles.lastNumber,
+    });
+    this.#catalog.add(manifest, await writeManifest(writer, manifest));
     this.#last = manifest;
-    this.#backups.push(summarize(manifest));
     await snapshot?.acknowledge(state.positions);
     return { ...manifest, fetched, spared: await this.#removeExpired(cluster), damage, warnings };
   }
 
   close(): Promise<void> {
     return this.#dataFiles.cancelCompactions();
+  }
+
+  /** Examines the directory, and chooses the number and the base of the next backup. */
+  async #prepare(cluster: ClusterCopies): Promise<Attempt> {
+    const { store } = this.#options;
+    const catalog = this.#catalog;
+    const directory = await listBackupFiles(store);
+    await catalog.refresh(directory);
+    catalog.markWrongUuids(cluster);
+    const intact = catalog.listIntact();
+    refuseOtherCluster(store.location, intact, cluster);
+    const warnings = catalog.listWarnings(directory);
+    const lastKnown = catalog.findLastFileNumber();
+    // The name of a missing file must not be reused, because a manifest still has its hash.
+    const lastUsed = Math.max(lastKnown, numberOf(directory.dataFiles.at(-1)?.name ?? ''));
+    this.#dataFiles.skipNumbers(lastUsed);
+    const latest = intact.at(-1);
+    const last = this.#last ?? (latest && (await this.#readBase(latest.number, warnings)));
+    return {
+      cluster,
+      number: catalog.lastNumber + 1,
+      base: last && (await this.#isOwn(last, cluster)) ? last : undefined,
+      // Nothing shows from which cluster the files of a damaged manifest come.
+      lastFileNumber: (latest?.number ?? 0) === catalog.lastNumber ? lastKnown : lastUsed,
+      fetched: { slots: 0, keys: 0, bytes: 0 },
+      warnings,
+    };
+  }
+
+  /** Verifies a manifest without a checksum, whose damage would pass into all later backups. */
+  async #readBase(number: number, warnings: string[]): Promise<Manifest | undefined> {
+    const { store } = this.#options;
+    const manifest = await readManifest(store, manifestName(number));
+    if (manifest === undefined || 'error' in manifest) return undefined;
+    try {
+      if (manifest.sha256 === undefined) await checkFiles(store, manifest);
+      return manifest;
+    } catch (error) {
+      if (!hasCode(error, 'CORRUPTION')) throw error;
+      warnings.push(`${describeDamaged({ number, error })}. All slots were fetched again.`);
+      return undefined;
+    }
   }
 
   /** Fetches the slots of a new snapshot, or without a snapshot their current contents. */
@@ -177,7 +190,7 @@ export class BackupSeries {
       listed: (await listBackupFiles(store)).dataFiles,
       base: baseFiles,
       baseAgeMs: base === undefined ? 0 : Date.now() - Date.parse(base.begunAt),
-      lastFileNumber: findLastFileNumber(this.#backups),
+      lastFileNumber: attempt.lastFileNumber,
       run: number,
     });
     if (damage.length > 0) await dataFiles.cancelCompactions();
@@ -205,7 +218,9 @@ export class BackupSeries {
             details.set(keyspace.number, { flushed: previous?.flushed });
             continue;
           }
-          const since = decodeCursor(snapshot.isBaseRetained ? previous?.cursor : undefined);
+          // A later backup, even if it is lost, has allowed the nodes to forget deletes.
+          const hasDeletes = snapshot.isBaseRetained && base?.number === number - 1;
+          const since = decodeCursor(hasDeletes ? previous?.cursor : undefined);
           const { cursor, flushed } = await fetcher.fetchChanges(
             keyspace.number,
             snapshot.openPages(keyspace),
@@ -255,22 +270,26 @@ export class BackupSeries {
    */
   async #removeExpired(cluster: ClusterCopies): Promise<number[]> {
     const { retention, store, writer } = this.#options;
+    const catalog = this.#catalog;
+    const { dataFiles, markerNames } = await listBackupFiles(store);
+    const successor = catalog.findSuccessorOfDamaged();
     const spared: number[] = [];
     // Manifests are removed first, so that every existing manifest has all of its files.
-    for (const backup of retention === undefined ? [] : selectExpired(this.#backups, retention)) {
+    for (const backup of retention ? selectExpired(catalog.listIntact(), retention) : []) {
+      if (backup === successor) continue;
       const name = manifestName(backup.number);
       const doubtful = hasSameUuid(backup, cluster) ? undefined : await readManifest(store, name);
+      if (doubtful && 'error' in doubtful) continue;
       if (doubtful && !isEmpty(doubtful) && !(await this.#isOwn(doubtful, cluster))) {
         spared.push(backup.number);
         continue;
       }
       await writer.remove([name]);
-      this.#backups = this.#backups.filter((each) => each !== backup);
+      catalog.remove(backup.number);
     }
-    const needed = new Set(this.#backups.values().flatMap(({ fileNumbers }) => fileNumbers));
-    const names = (await listBackupFiles(store)).dataFiles.map(({ name }) => name);
-    const unlisted = names.filter((name) => !needed.has(numberOf(name)));
-    await writer.remove(unlisted.filter((name) => !this.#dataFiles.isInUse(name)));
+    const unneeded = catalog.selectUnneeded(dataFiles.map(({ name }) => name));
+    const unused = unneeded.filter((name) => !this.#dataFiles.isInUse(name));
+    await writer.remove([...markerNames.slice(0, -1), ...unused]);
     return spared;
   }
 }
@@ -278,24 +297,6 @@ export class BackupSeries {
 /** The name depends only on the location, so that failing first backups register it only once. */
 function nameConsumer({ location }: BackupStore): string {
   return `backup-${createHash('sha256').update(location).digest('hex').slice(0, 8)}`;
-}
-
-function summarize(manifest: Manifest): KnownBackup {
-  const { clusterId, clusterUuid, everyMs, files, number } = manifest;
-  const fileNumbers = Uint32Array.from(files, ({ name }) => numberOf(name));
-  return {
-    clusterId,
-    clusterUuid,
-    number,
-    atMs: timeOf(manifest),
-    isPeriodic: everyMs !== undefined,
-    fileNumbers,
-  };
-}
-
-function findLastFileNumber(backups: readonly KnownBackup[]): number {
-  const numbers = backups.values().flatMap(({ fileNumbers }) => fileNumbers);
-  return numbers.reduce((a, b) => Math.max(a, b), 0);
 }
 
 function isEmpty({ files, definitions }: Manifest): boolean {

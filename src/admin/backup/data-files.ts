@@ -29,14 +29,21 @@ export class DataFiles {
   readonly #writer: StoreWriter;
   readonly #indexes = new Map<string, readonly StoredPart[]>();
   readonly #compactions = new Set<Compaction>();
-  #lastNumber: number;
+  #lastNumber = 0;
   #retryAtMs = 0;
 
-  /** New files get the numbers after `lastNumber`. */
-  constructor(store: BackupStore, writer: StoreWriter, lastNumber: number) {
+  constructor(store: BackupStore, writer: StoreWriter) {
     this.#store = store;
     this.#writer = writer;
-    this.#lastNumber = lastNumber;
+  }
+
+  get lastNumber(): number {
+    return this.#lastNumber;
+  }
+
+  /** Makes new files get numbers after `lastUsed`. */
+  skipNumbers(lastUsed: number): void {
+    this.#lastNumber = Math.max(this.#lastNumber, lastUsed);
   }
 
   beginRun(run: number, prefix: 'slots' | 'merged' = 'slots'): RunWriter {

@@ -6,6 +6,8 @@ import { join } from 'node:path';
 import { badOption, hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import type { Disk } from '../../host/host.ts';
 import { openNodeDisk } from '../../host/node-disk.ts';
+import { diskError, errnoOf } from '../../host/node-disk-file.ts';
+import { isBackupFile } from './backup-directory.ts';
 import {
   type BackupStore,
   corruptionError,
@@ -16,6 +18,8 @@ import {
 } from './backup-store.ts';
 
 const TEMPORARY = '.new';
+/** Other errors, such as those of a network file system, do not come from a wrong argument. */
+const PATH_ERRORS = new Set(['EACCES', 'ELOOP', 'ENAMETOOLONG', 'ENOENT', 'ENOTDIR', 'EPERM']);
 
 export class DirectoryStore implements BackupStore {
   readonly location: string;
@@ -27,6 +31,7 @@ export class DirectoryStore implements BackupStore {
 
   async *list(): AsyncGenerator<ListedFile> {
     const names = await readdir(this.location).catch((error) => {
+      if (!PATH_ERRORS.has(errnoOf(error) ?? '')) throw diskError(this.location, error);
       throw badOption(`cannot read ${this.location}: ${messageOf(error)}`, 'Specify a directory.');
     });
     yield* readAhead(names, async (name) => ({ name, etag: await readTag(this.location, name) }));
@@ -53,10 +58,16 @@ export class DirectoryStore implements BackupStore {
       throw new KvorumError('DIRECTORY_LOCKED', messageOf(error), fix);
     });
     const remove = async (names: readonly string[]) => {
-      for (const name of names) await disk.remove(name);
+      for (const name of names) {
+        // Someone else may have removed the file, or may have given its name to a folder.
+        const stats = await stat(join(this.location, name)).catch((error) => {
+          if (errnoOf(error) !== 'ENOENT') throw diskError(name, error);
+        });
+        if (stats?.isFile()) await disk.remove(name);
+      }
       await disk.syncDirectory();
     };
-    await remove((await disk.list()).filter((name) => name.endsWith(TEMPORARY)));
+    await remove((await disk.list()).filter(isUnfinished));
     return {
       create: (name) => createFile(disk, name, () => readTag(this.location, name)),
       remove,
@@ -70,11 +81,15 @@ export class DirectoryStore implements BackupStore {
       file = await open(join(this.location, name), 'r');
       return await read(file);
     } catch (error) {
-      throw corruptionError(name, messageOf(error));
+      throw corruptionError(name, errnoOf(error) === 'ENOENT' ? 'it is missing' : messageOf(error));
     } finally {
       await file?.close();
     }
   }
+}
+
+function isUnfinished(name: string): boolean {
+  return name.endsWith(TEMPORARY) && isBackupFile(name.slice(0, -TEMPORARY.length));
 }
 
 /** Returns undefined for a file that is gone or inaccessible. Reading it reports the reason. */

@@ -9,20 +9,13 @@ import { badOption, KvorumError } from '../../base/errors.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { countValues, type RestoreCounts, type RestoreExtent } from '../../node/store.ts';
 import { Progress } from '../progress.ts';
-import {
-  hashDefinitions,
-  type Manifest,
-  manifestName,
-  type SavedKeyspace,
-  timeOf,
-} from './backup-directory.ts';
+import { type Manifest, manifestName, type SavedKeyspace, timeOf } from './backup-directory.ts';
 import { hasSameUuid } from './backup-origin.ts';
 import { type BackupStore, corruptionError } from './backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace, Digests } from './cluster-copies.ts';
 import { LayerReader, sortSlots } from './layer-reader.ts';
 import { type RestorePage, readRestorePages } from './restore-pages.ts';
 import { SavedSlots, totalsOf } from './saved-slots.ts';
-import { checkFile } from './slot-file.ts';
 
 export interface RestoreRequest {
   readonly store: BackupStore;
@@ -69,28 +62,6 @@ const CONCURRENT_PAGES = 4;
 const DIGEST_BYTES = 8;
 const EXAMPLES = 3;
 const EXAMPLE_BYTES_MAX = 80;
-
-/** Verifies all files of the backup. Rejects with CORRUPTION, naming the first corrupt file. */
-export async function checkFiles(store: BackupStore, manifest: Manifest): Promise<void> {
-  const { files, definitions, definitionsSha256 } = manifest;
-  if ((definitions && hashDefinitions(definitions)) !== definitionsSha256) {
-    const why = 'its users, functions and keyspaces fail their checksum';
-    throw corruptionError(manifestName(manifest.number), why);
-  }
-  const progress = new Progress('check');
-  const total = files.reduce((sum, file) => sum + file.bytes, 0);
-  let bytes = 0;
-  try {
-    for (const file of files) {
-      await checkFile(store, file, (count) => {
-        bytes += count;
-        progress.show({ share: bytes / total, bytes });
-      });
-    }
-  } finally {
-    progress.end();
-  }
-}
 
 /**
  * Restores the keys. Rejects with CORRUPTION, after all other keys, if a collection lacks pages.

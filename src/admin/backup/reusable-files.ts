@@ -7,7 +7,7 @@ import { isCompacted, numberOf } from './backup-directory.ts';
 import { type BackupStore, type ListedFile, readAhead } from './backup-store.ts';
 import { sumBytes } from './compaction.ts';
 import type { DataFiles } from './data-files.ts';
-import { checkFile, hashFile, type ManifestFile } from './slot-file.ts';
+import { checkFile, checkUnlistedFile, type ManifestFile } from './slot-file.ts';
 
 /** Less than a day, so that a nightly backup verifies all files. */
 const CHECK_INTERVAL_MS = 20 * 3_600_000;
@@ -19,7 +19,7 @@ export interface ReuseRequest {
   /** The files of the previous backup, and its age. */
   readonly base: readonly ManifestFile[];
   readonly baseAgeMs: number;
-  /** The greatest number of a file that any backup lists. */
+  /** The greatest number of a file that may belong to a finished backup. */
   readonly lastFileNumber: number;
   /** The number of the new backup. */
   readonly run: number;
@@ -49,7 +49,9 @@ export async function findReusableFiles(request: ReuseRequest): Promise<Reusable
   for (const { name, etag } of listed) {
     if (isCompacted(name) || numberOf(name) <= lastFileNumber) continue;
     if (!(await isSelfContained(name))) continue;
-    leftovers.push({ ...(await hashFile(store, name)), etag, run, checkedAtMs: Date.now() });
+    const parts = await dataFiles.readIndex(name);
+    const file = await checkUnlistedFile(store, name, parts).catch(ignoreCorruption);
+    if (file !== undefined) leftovers.push({ ...file, etag, run, checkedAtMs: Date.now() });
   }
   const names = new Set(leftovers.map(({ name }) => name));
   return { files: [...files, ...leftovers], leftovers: names, damage };

@@ -2,7 +2,7 @@
 // Nothing is written to the local disk.
 
 import { GetObjectCommand, HeadObjectCommand } from '@aws-sdk/client-s3';
-import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
+import { KvorumError, messageOf } from '../../base/errors.ts';
 import type { S3Client } from '../s3/s3-client.ts';
 import { S3Error, type S3Response } from '../s3/s3-error.ts';
 import { S3Lease } from '../s3/s3-lease.ts';
@@ -50,12 +50,8 @@ export class S3Store implements BackupStore {
     if (length === 0) return Buffer.alloc(0);
     const range = `bytes=${offset}-${offset + length - 1}`;
     const command = new GetObjectCommand({ ...this.#client.locate(name), Range: range });
-    const { status, body } = await this.#receive(name, this.#client.send('read', command, length));
-    if (status !== 206 && (offset > 0 || body.length > length)) {
-      const fix = 'Check that no proxy removes the header Range.';
-      const message = `${this.location} answered with all of ${name} instead of a range`;
-      throw new KvorumError('OBJECT_STORAGE_FAILED', message, fix);
-    }
+    const response = this.#client.send('read', command, { offset, length });
+    const { body } = await this.#receive(name, response);
     if (body.length !== length) throw corruptionError(name, 'it is truncated');
     return body;
   }
@@ -101,7 +97,7 @@ export class S3Store implements BackupStore {
     try {
       await cleanUp();
     } catch (error) {
-      if (!hasCode(error, 'OBJECT_STORAGE_FAILED')) throw error;
+      if (!(error instanceof KvorumError)) throw error;
       this.#options.notify(`warning: could not ${purpose}: ${messageOf(error)}`);
     }
   }

@@ -52,7 +52,11 @@ export class SavedSlots {
   }
 
   /** Returns the keyspace's summary for the manifest, unless the keyspace never had a key. */
-  summaryOf({ number, name, conflictRule }: ClusterKeyspace): SavedKeyspace | undefined {
+  summaryOf({
+    number,
+    name,
+    conflictRule,
+  }: ClusterKeyspace | SavedKeyspace): SavedKeyspace | undefined {
     const slots = this.of(number);
     const keys = slots.values().reduce((sum, layers) => sum + totalsOf(layers).keys, 0);
     const bytes = this.partsOf([{ number }]).reduce((sum, part) => sum + part.length, 0);

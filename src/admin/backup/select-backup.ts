@@ -1,19 +1,29 @@
-// Finds the backup that `kvorum restore --backup` or `--at` asks for. A directory may have
-// thousands of manifests, so they are read from the latest backwards until one matches.
+// Finds the backup that `kvorum restore` asks for. A directory may have thousands of manifests, so
+// they are read from the latest backwards until one matches.
+//
+// An older backup never stands in for a damaged backup. A damaged manifest is passed over only if
+// it cannot be the requested backup: because an older backup is already too late, or because the
+// next manifest or the marker records its time.
 
-import { badOption } from '../../base/errors.ts';
-import { durationMs } from '../../config/node-setting.ts';
+import { badOption, KvorumError } from '../../base/errors.ts';
 import { formatRanges } from '../progress.ts';
 import {
+  type BackupDirectory,
+  isCompacted,
   listBackupFiles,
   type Manifest,
+  markerName,
   numberOf,
-  readManifests,
   timeOf,
 } from './backup-directory.ts';
 import type { BackupStore } from './backup-store.ts';
+import {
+  type DamagedManifest,
+  describeDamaged,
+  readManifests,
+  readMarker,
+} from './manifest-file.ts';
 
-const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?) ?(Z|[+-]\d\d:?\d\d)?$/;
 const LISTED_RANGES_MAX = 20;
 
 export interface BackupChoice {
@@ -22,43 +32,114 @@ export interface BackupChoice {
   readonly atMs?: number | undefined;
 }
 
-/** Parses a date and time, which is local without a zone, or `10m ago`. Throws BAD_OPTION. */
-export function parseRestoreTime(text: string, nowMs: number): number {
-  const [, age] = /^(\d[\d.]* ?[a-z]+)(?: ago)?$/i.exec(text) ?? [];
-  if (age !== undefined) return Math.max(0, nowMs - durationMs(age, '--at'));
-  const [, date = '', time, zone = ''] = TIME.exec(text) ?? [];
-  const atMs = Date.parse(`${date}T${time}${zone}`);
-  // Date.parse() takes February 30 for a day in March.
-  if (!Number.isNaN(atMs) && new Date(date).toJSON()?.startsWith(date)) return atMs;
-  const fix = 'Write 2026-11-20T14:05:00Z, "2026-11-20 14:05" for local time, or "10m ago".';
-  throw badOption(`--at "${text}" is not a time`, fix);
-}
-
-/** Returns the latest backup that matches. Rejects with BAD_OPTION, and like readManifests(). */
+/**
+ * Returns the latest backup that matches. Rejects with BAD_OPTION, with CORRUPTION if that backup
+ * may have a damaged manifest, and like readManifests().
+ */
 export async function selectBackup(
   store: BackupStore,
-  { backup, atMs }: BackupChoice,
+  choice: BackupChoice,
+  warn: (text: string) => void,
 ): Promise<Manifest> {
   const { location } = store;
-  const { manifestNames } = await listBackupFiles(store);
+  const { atMs, backup } = choice;
+  const directory = await listBackupFiles(store);
+  const { manifestNames } = directory;
   if (manifestNames.length === 0) {
-    throw badOption(`${location} has no complete backup`, 'Create one with kvorum backup.');
+    const fix = 'Check the location, or create a backup with kvorum backup.';
+    throw badOption(`${location} has no complete backup`, fix);
   }
-  const isNumber = backup !== undefined && !/^\d{4}-\d\d-\d\d/.test(backup);
-  const names = manifestNames.filter((name) => !isNumber || String(numberOf(name)) === backup);
-  let oldestMs = 0;
-  for await (const manifest of readManifests(store, names.reverse())) {
-    oldestMs = timeOf(manifest);
-    if (atMs !== undefined && oldestMs >= atMs) continue;
-    if (isNumber || manifest.begunAt.startsWith(backup ?? '')) return manifest;
-  }
-  if (atMs !== undefined) {
-    const why = `${location} has no backup from before ${new Date(atMs).toISOString()}`;
-    throw badOption(why, `The oldest backup is of ${new Date(oldestMs).toISOString()}.`);
+  if (backup !== undefined && !/^\d{4}-\d\d-\d\d/.test(backup)) {
+    const names = manifestNames.filter((name) => String(numberOf(name)) === backup);
+    const refuse = ({ error }: DamagedManifest) => {
+      throw error;
+    };
+    for await (const manifest of readManifests(store, names, refuse)) return manifest;
+  } else {
+    const { earlier, later, damaged } = await searchBackwards(store, directory, choice);
+    for (const each of damaged) {
+      if (await mayMatch(store, { number: each.number, later }, choice)) {
+        throw damagedChoiceError(each, earlier);
+      }
+      warn(describeDamaged(each));
+    }
+    if (earlier?.begunAt.startsWith(backup ?? '')) {
+      if (hasUnexplainedFiles(directory, earlier)) warn(describeLaterFiles(earlier));
+      return earlier;
+    }
+    if (atMs !== undefined) {
+      const why = `${location} has no backup from before ${new Date(atMs).toISOString()}`;
+      const oldest = later && new Date(timeOf(later)).toISOString();
+      throw badOption(why, oldest ? `The oldest backup is of ${oldest}.` : 'Use another copy.');
+    }
+    // A running backup has replaced all backups since they were listed.
+    if (backup === undefined) return await selectBackup(store, choice, warn);
   }
   const ranges = formatRanges(manifestNames.map(numberOf));
   const shown =
     ranges.length > LISTED_RANGES_MAX ? ['…', ...ranges.slice(-LISTED_RANGES_MAX)] : ranges;
   const fix = `Available backups: ${shown.join(', ')}. --list shows their dates.`;
   throw badOption(`${location} has no backup ${backup}`, fix);
+}
+
+/** Returns the intact backups on both sides of the requested time, and the damage on the way. */
+async function searchBackwards(
+  store: BackupStore,
+  { manifestNames }: BackupDirectory,
+  { atMs = Number.POSITIVE_INFINITY, backup: date = '' }: BackupChoice,
+) {
+  const damaged: DamagedManifest[] = [];
+  const manifests = readManifests(store, manifestNames.toReversed(), (each) => damaged.push(each));
+  let later: Manifest | undefined;
+  let earlier: Manifest | undefined;
+  for await (const manifest of manifests) {
+    const begun = manifest.begunAt.slice(0, date.length);
+    if (timeOf(manifest) < atMs && begun === date) return { earlier: manifest, later, damaged };
+    // The search for a date goes on, because the clock may have been set back.
+    if (begun < date) earlier ??= manifest;
+    else later = manifest;
+  }
+  const relevant = damaged.filter(({ number }) => number > (earlier?.number ?? 0));
+  return { earlier, later, damaged: relevant };
+}
+
+/** Whether a damaged backup may be the requested backup. `later` is known to be too late. */
+async function mayMatch(
+  store: BackupStore,
+  { number, later }: { number: number; later: Manifest | undefined },
+  { atMs, backup: date = '' }: BackupChoice,
+): Promise<boolean> {
+  if (later !== undefined && later.number < number) return false;
+  const ownMs = later?.number === number + 1 ? later.previousAtMs : await readMarker(store, number);
+  if (ownMs === undefined) return true;
+  return atMs === undefined ? new Date(ownMs).toISOString().startsWith(date) : ownMs < atMs;
+}
+
+function damagedChoiceError(
+  { error }: DamagedManifest,
+  earlier: Manifest | undefined,
+): KvorumError {
+  if (earlier === undefined) return error;
+  const fix =
+    'Nothing was changed. Take the file from another copy, or restore the earlier backup of ' +
+    `${new Date(timeOf(earlier)).toISOString()} with --backup ${earlier.number}.`;
+  return new KvorumError('CORRUPTION', error.message, fix);
+}
+
+/** Without a marker, only later data files can show that the latest manifest is lost. */
+function hasUnexplainedFiles(
+  { dataFiles, manifestNames, markerNames }: BackupDirectory,
+  { files, lastFileNumber, number }: Manifest,
+): boolean {
+  const isLatest = number === numberOf(manifestNames.at(-1) ?? '');
+  if (!isLatest || markerNames.includes(markerName(number))) return false;
+  const last = lastFileNumber ?? Math.max(...files.map(({ name }) => numberOf(name)));
+  return dataFiles.some(({ name }) => !isCompacted(name) && numberOf(name) > last);
+}
+
+function describeLaterFiles({ number }: Manifest): string {
+  return (
+    `backup ${number} is the latest, but there are later data files. ` +
+    'A later backup is running, was interrupted, or has lost its manifest.'
+  );
 }

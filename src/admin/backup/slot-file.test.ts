@@ -10,7 +10,7 @@ import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { readPart, writePart } from '../../node/store.ts';
 import { DirectoryStore } from './directory-store.ts';
-import { hashFile, readIndex, SlotFileWriter } from './slot-file.ts';
+import { checkUnlistedFile, readIndex, SlotFileWriter } from './slot-file.ts';
 
 const NAME = 'slots-000001.kvslots';
 const KEYSPACE = 1 as KeyspaceNumber;
@@ -62,8 +62,8 @@ test('a data file matches docs/internals/disk-format.md and reads back unchanged
   const file = await writeExampleFile(directory);
   const bytes = await readFile(join(directory, NAME));
   equal(bytes.toString('hex'), await exampleInDocs());
-  deepEqual({ ...(await hashFile(store, NAME)), etag: file.etag }, file);
   const parts = await readIndex(store, NAME);
+  deepEqual({ ...(await checkUnlistedFile(store, NAME, parts)), etag: file.etag }, file);
   equal(parts.length, 1);
   const [part] = parts as [(typeof parts)[0]];
   const { keyspace, slot, keys, digest } = part;
@@ -90,4 +90,16 @@ test('any corruption of a data file is reported with the file name', async (t) =
   await rejects(readIndex(store, NAME), (error: Error) => {
     return hasCode(error, 'CORRUPTION') && error.message.startsWith(`${NAME}: `);
   });
+});
+
+test('a changed byte is found without a manifest, wherever it is', async (t) => {
+  const directory = await temporary(t);
+  const store = new DirectoryStore(directory);
+  await writeExampleFile(directory);
+  const intact = await readFile(join(directory, NAME));
+  const check = async () => checkUnlistedFile(store, NAME, await readIndex(store, NAME));
+  for (const [offset, byte] of intact.entries()) {
+    await writeFile(join(directory, NAME), intact.with(offset, byte ^ 1));
+    await rejects(check, { code: 'CORRUPTION' }, `offset ${offset}`);
+  }
 });

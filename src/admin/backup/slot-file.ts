@@ -1,15 +1,16 @@
 // The data files of a backup. Each file holds the objects of some slots, as the cluster sent them,
 // followed by an index.
 //
-//   "KVBK" │ u32 format = 2 │ part* (replication/scan/slot-part.ts) │ index
+//   "KVBK" │ u32 format = 2 │ part* (replication/scan/slot-part.ts) │ hash │ index
+//   hash    the SHA-256 of all preceding bytes, which verifies a file that no manifest lists yet
 //   index   entry* │ u32 number of entries │ u32 length of the entries │ u32 crc32 of the entries
 //   entry   u8 keyspace │ u16 slot │ u64 digest │ varint keys │ varint offset │ varint length
 //           │ u8 kind: 0 chunked, 1 whole, 2 delta
 //
 // A large slot is stored as several consecutive parts. Format 1 has no kinds: its parts are
-// chunked.
+// chunked. Releases up to 0.2.0 write no hash, and skip it because no entry points to it.
 
-import { createHash } from 'node:crypto';
+import { createHash, type Hash } from 'node:crypto';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { messageOf } from '../../base/errors.ts';
@@ -63,6 +64,7 @@ const MAGIC = Buffer.from('KVBK');
 const FORMAT = 2;
 const HEAD_BYTES = 8;
 const FOOT_BYTES = 12;
+const HASH_BYTES = 32;
 const APPEND_BYTES = 1024 * 1024;
 const CHUNK_BYTES = 4 * 1024 * 1024;
 
@@ -113,6 +115,7 @@ export class SlotFileWriter {
   /** Writes the index and publishes the file, which is durable when this resolves. */
   async finish(): Promise<ManifestFile> {
     await this.#flush();
+    await this.#append(this.#hash.copy().digest());
     const w = new ByteWriter();
     for (const { keyspace, slot, kind, digest, keys, offset, length } of this.parts) {
       w.u8(keyspace);
@@ -176,7 +179,8 @@ export async function readIndex(store: BackupStore, name: string): Promise<Store
   if (crc32(entries) !== sum) throw corruptionError(name, 'its index fails its checksum');
   const r = new ByteReader(entries);
   try {
-    return Array.from({ length: count }, (): StoredPart => {
+    if (count > length) throw new Error('its index has too few entries');
+    const parts = Array.from({ length: count }, (): StoredPart => {
       const keyspace = r.u8() as KeyspaceNumber;
       const slot = r.u16() as Slot;
       const digest = (BigInt(r.u32()) << 32n) | BigInt(r.u32());
@@ -187,6 +191,8 @@ export async function readIndex(store: BackupStore, name: string): Promise<Store
       if (kind === undefined) throw new Error('a part has an unknown kind');
       return { file: name, keyspace, slot, kind, digest, keys, offset, length: size };
     });
+    if (r.left > 0) throw new Error('its index has too many entries');
+    return parts;
   } catch (error) {
     throw corruptionError(name, messageOf(error));
   }
@@ -195,26 +201,47 @@ export async function readIndex(store: BackupStore, name: string): Promise<Store
 /** Rejects with CORRUPTION unless the file's hash matches the manifest. */
 export async function checkFile(
   store: BackupStore,
-  { name, sha256 }: ManifestFile,
+  { name, bytes, sha256 }: ManifestFile,
   onBytes?: (count: number) => void,
 ): Promise<void> {
-  const found = await hashFile(store, name, onBytes);
-  if (found.sha256 !== sha256) throw corruptionError(name, 'it fails its checksum');
+  const size = await store.sizeOf(name);
+  if (size !== bytes) throw corruptionError(name, `it has ${size} bytes instead of ${bytes}`);
+  const hash = await hashStart(store, { name, bytes }, onBytes);
+  if (hash.digest('hex') !== sha256) throw corruptionError(name, 'it fails its checksum');
 }
 
-/** Computes the size and SHA-256 hash of a file. Rejects with CORRUPTION. */
-export async function hashFile(
+/**
+ * Verifies a file with these parts by its own hash, and returns its entry for a manifest. Rejects
+ * with CORRUPTION.
+ */
+export async function checkUnlistedFile(
   store: BackupStore,
   name: string,
-  onBytes: (count: number) => void = () => undefined,
+  parts: readonly StoredPart[],
 ): Promise<ManifestFile> {
   const bytes = await store.sizeOf(name);
+  const last = parts.at(-1);
+  const end = last === undefined ? HEAD_BYTES : last.offset + last.length;
+  const hash = await hashStart(store, { name, bytes: end });
+  const rest = await store.read(name, end, bytes - end);
+  if (!hash.copy().digest().equals(rest.subarray(0, HASH_BYTES))) {
+    throw corruptionError(name, 'it fails its checksum');
+  }
+  return { name, bytes, sha256: hash.update(rest).digest('hex') };
+}
+
+/** Hashes the first `bytes` of a file. Rejects with CORRUPTION. */
+async function hashStart(
+  store: BackupStore,
+  { name, bytes }: Pick<ManifestFile, 'name' | 'bytes'>,
+  onBytes?: (count: number) => void,
+): Promise<Hash> {
   const hash = createHash('sha256');
   const offsets = Array.from({ length: Math.ceil(bytes / CHUNK_BYTES) }, (_, i) => i * CHUNK_BYTES);
   const read = (offset: number) => store.read(name, offset, Math.min(CHUNK_BYTES, bytes - offset));
   for await (const chunk of readAhead(offsets, read)) {
     hash.update(chunk);
-    onBytes(chunk.length);
+    onBytes?.(chunk.length);
   }
-  return { name, bytes, sha256: hash.digest('hex') };
+  return hash;
 }

@@ -14,10 +14,12 @@ import { type TestContext, test } from 'node:test';
 import fc from 'fast-check';
 import { useAwsEnvironment } from '../../../test/support/aws-environment.ts';
 import { mutants } from '../../../test/support/inputs/test-fuzz.ts';
+import { S3Store } from '../backup/s3-store.ts';
 import { S3Client } from './s3-client.ts';
 import { listObjects } from './s3-listing.ts';
 import { resolveS3Settings } from './s3-settings.ts';
 import { S3Upload } from './s3-upload.ts';
+import { StorageOutage } from './storage-outage.ts';
 
 const KEYS = { AWS_ACCESS_KEY_ID: 'AKID', AWS_SECRET_ACCESS_KEY: 'SECRET\n' };
 
@@ -141,17 +143,68 @@ test('a web page is not taken for an empty bucket', async (t) => {
 test('an endpoint may have a path, and NO_PROXY exempts it from the proxy', async (t) => {
   const paths: unknown[] = [];
   const HTTP_PROXY = (await serve(t, () => [407, ''])).replace('http://', '');
-  const client = await connect(t, { ...KEYS, HTTP_PROXY }, ({ url }) => {
+  const client = await connect(t, { ...KEYS, HTTP_PROXY, NO_PROXY: '<-loopback>' }, ({ url }) => {
     paths.push(url?.split('?')[0]);
     return EMPTY;
   });
   await rejects(listAll(client), /answered 407/);
-  process.env.NO_PROXY = '127.0.0.1';
+  process.env.NO_PROXY = '<-loopback>,127.0.0.1';
   for (const path of ['/s3', '/s3/']) {
     process.env.AWS_ENDPOINT_URL_S3 = `${process.env.AWS_ENDPOINT_URL}${path}`;
     await listAll(await open());
   }
   deepEqual(paths, ['/s3/bucket/', '/s3/bucket/']);
+});
+
+test('a loopback endpoint is reached without the proxy', async (t) => {
+  const HTTP_PROXY = await serve(t, () => [407, '']);
+  deepEqual(await listAll(await connect(t, { ...KEYS, HTTP_PROXY }, () => EMPTY)), []);
+  process.env.NO_PROXY = 'storage.example.com';
+  process.env.AWS_ENDPOINT_URL_S3 = process.env.AWS_ENDPOINT_URL?.replace('127.0.0.1', 'localhost');
+  deepEqual(await listAll(await open()), []);
+});
+
+test('a range is read whatever its status, and also from a whole object', async (t) => {
+  const padding = '.'.repeat(9 * 1024 * 1024);
+  const offset = padding.length;
+  const range = (from: number) => ({ 'content-range': `bytes ${from}-${offset + 2}/*` });
+  const answers: Answer[] = [
+    [206, 'abc', range(offset)],
+    [200, 'abc', range(offset)],
+    [200, 'abc', { 'content-length': '3' }],
+    [206, '..abc', range(offset - 2)],
+    [200, `${padding}abc${padding}`],
+  ];
+  let answer = EMPTY;
+  const store = new S3Store(await connect(t, KEYS, () => answer), { notify: () => undefined });
+  for (answer of answers) equal(String(await store.read('x', offset, 3)), 'abc');
+  answer = [200, 'short'];
+  await rejects(store.read('x', offset, 3), { code: 'CORRUPTION' });
+  answer = [206, 'bc', range(offset + 1)];
+  await rejects(store.read('x', offset, 3), /another range/);
+});
+
+test('an outage at the first request is told from a mistake', async (t) => {
+  const token = join(makeHome(t), 'token');
+  writeFileSync(token, 'token');
+  const role = { AWS_ROLE_ARN: 'arn:aws:iam::1:role/a', AWS_MAX_ATTEMPTS: '1' };
+  const pod = { ...role, AWS_WEB_IDENTITY_TOKEN_FILE: token };
+  const stsError = (code: string) => `<ErrorResponse>${errorXml(code)}</ErrorResponse>`;
+  const cases: [name: string, env: object, answer: Answer, isOutage: boolean][] = [
+    ['busy storage', KEYS, [503, ''], true],
+    ['STS is down', pod, [502, 'Bad Gateway'], true],
+    ['STS throttles', pod, [400, stsError('Throttling')], true],
+    ['wrong keys', KEYS, [403, errorXml('InvalidAccessKeyId')], false],
+    ['wrong role', pod, [403, stsError('AccessDenied')], false],
+    ['no token', { ...role, AWS_WEB_IDENTITY_TOKEN_FILE: `${token}.absent` }, EMPTY, false],
+    ['no credentials', {}, EMPTY, false],
+  ];
+  for (const [name, env, answer, isOutage] of cases) {
+    await t.test(name, async (t) => {
+      const client = await connect(t, env, () => answer);
+      await rejects(listAll(client), (error) => error instanceof StorageOutage === isOutage);
+    });
+  }
 });
 
 test('credentials come from a pod, a container, SSO or a program', async (t) => {

@@ -4,7 +4,7 @@
 //
 // Redirects are not followed: credentials go only to the endpoint that the user has named.
 
-import { Agent, type IncomingHttpHeaders } from 'node:http';
+import { Agent } from 'node:http';
 import { Agent as TlsAgent } from 'node:https';
 import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -16,13 +16,20 @@ import {
   type ServiceOutputTypes,
 } from '@aws-sdk/client-s3';
 import { NodeHttpHandler } from '@smithy/node-http-handler';
-import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
+import { badOption, hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import { tlsFault } from '../../base/tls-fault.ts';
 import { errnoOf } from '../../host/node-disk-file.ts';
 import { readAuthorities } from '../../host/tls-files.ts';
-import { CREDENTIALS_FIX, type CredentialSource, type S3Credentials } from './s3-credentials.ts';
+import { type ByteRange, readBody, type SdkResponse } from './s3-body.ts';
+import {
+  CREDENTIALS_FIX,
+  type CredentialSource,
+  classifyFailure,
+  type S3Credentials,
+} from './s3-credentials.ts';
 import { ENDPOINT_FIX, explainResponse, S3Error, type S3Response } from './s3-error.ts';
 import { describeServer, type S3Settings } from './s3-settings.ts';
+import { isBusyStatus, StorageOutage } from './storage-outage.ts';
 
 type Command<Input extends ServiceInputTypes, Output extends ServiceOutputTypes> = $Command<
   Input,
@@ -31,12 +38,6 @@ type Command<Input extends ServiceInputTypes, Output extends ServiceOutputTypes>
   ServiceInputTypes,
   ServiceOutputTypes
 >;
-
-interface SdkResponse {
-  readonly statusCode: number;
-  readonly headers: IncomingHttpHeaders;
-  body: Readable;
-}
 
 export interface S3Timing {
   /** Maximum time without any data from the server. */
@@ -50,8 +51,10 @@ const ATTEMPTS = 9;
 /** A server that has never answered is more likely a wrong address, which is reported quickly. */
 const ATTEMPTS_AT_FIRST_CONTACT = 3;
 const FIRST_PAUSE_MS = 250;
-/** A page of a listing has 1,000 keys of at most 1 KB each. */
-const RESPONSE_BYTES_MAX = 8 * 1024 * 1024;
+/** On a proxy, these addresses would mean the machine of the proxy. */
+const LOOPBACK_HOSTS = 'localhost,.localhost,127.0.0.0-127.255.255.255,0.0.0.0,::1,[::1]';
+/** As in Chromium, this entry of NO_PROXY sends loopback addresses through the proxy too. */
+const PROXY_LOOPBACK = '<-loopback>';
 const PASSING_CODES = new Set([
   'BadDigest',
   'ConditionalRequestConflict',
@@ -97,13 +100,14 @@ export class S3Client {
   }
 
   /**
-   * Resolves with a successful response. `downloadBytes` is the size of the requested data. Rejects
-   * with OBJECT_STORAGE_FAILED, or with BAD_OPTION if there are no credentials to begin with.
+   * Resolves with a successful response, whose body is the `range` that the command asks for.
+   * Rejects with OBJECT_STORAGE_FAILED, or with BAD_OPTION if there are no credentials to begin
+   * with. The error is a StorageOutage if it may end by itself.
    */
   async send<Input extends ServiceInputTypes, Output extends ServiceOutputTypes>(
     verb: 'list' | 'read' | 'write' | 'delete',
     command: Command<Input, Output>,
-    downloadBytes = 0,
+    range?: ByteRange,
   ): Promise<S3Response & { readonly output: Output }> {
     const { settings } = this;
     const key = 'Key' in command.input ? command.input.Key : settings.prefix;
@@ -112,7 +116,7 @@ export class S3Client {
     command.middlewareStack.add(
       (next) => async (request) => {
         const result = await next(request);
-        received.push(await bufferResponse(result.response as SdkResponse, downloadBytes));
+        received.push(await bufferResponse(result.response as SdkResponse, range));
         this.#hasAnswered = true;
         return result;
       },
@@ -129,8 +133,10 @@ export class S3Client {
         const request = credentials && { action, settings, credentials, source: this.#source.name };
         const error = response && request ? explainResponse(response, cause, request) : cause;
         const attempts = this.#hasAnswered ? ATTEMPTS : ATTEMPTS_AT_FIRST_CONTACT;
-        if (attempt >= attempts || !(await this.#mayPass(error, credentials))) {
-          throw error instanceof KvorumError ? error : this.#connectionError(action, error);
+        const mayPass = await this.#mayPass(error, credentials);
+        if (attempt >= attempts || !mayPass) {
+          const last = error instanceof KvorumError ? error : this.#connectionError(action, error);
+          throw mayPass ? new StorageOutage(last.code, last.message, last.fix) : last;
         }
       }
       const { firstPauseMs = FIRST_PAUSE_MS } = this.#timing;
@@ -168,14 +174,19 @@ export class S3Client {
       return await this.#sdk.config.credentials();
     } catch (error) {
       const why = `got no S3 credentials from ${this.#source.name}: ${describeFailure(error)}`;
-      const code = this.#hasAnswered ? 'OBJECT_STORAGE_FAILED' : 'BAD_OPTION';
-      throw new KvorumError(code, why, CREDENTIALS_FIX);
+      const failure = this.#hasAnswered ? 'outage' : classifyFailure(error, this.#source);
+      // A provider of the SDK may remember its failure.
+      this.#sdk = this.#createSdk();
+      if (failure === 'mistake') throw badOption(why, CREDENTIALS_FIX);
+      if (failure === 'unknown') throw new StorageOutage('BAD_OPTION', why, CREDENTIALS_FIX);
+      const fix = 'Check the service that issues the credentials, and try again.';
+      throw new StorageOutage('OBJECT_STORAGE_FAILED', why, fix);
     }
   }
 
   /** Returns whether another attempt may succeed. Loads renewed credentials if that helps. */
   async #mayPass(error: unknown, used: S3Credentials | undefined): Promise<boolean> {
-    if (used === undefined) return this.#hasAnswered;
+    if (used === undefined) return hasCode(error, 'OBJECT_STORAGE_FAILED');
     if (!(error instanceof S3Error)) return describeTlsFailure(error) === undefined;
     const { status, s3Code } = error;
     // The response to HEAD has no body, so an expired token shows only in its status.
@@ -184,8 +195,7 @@ export class S3Client {
       this.#sdk = this.#createSdk();
       return (await this.#loadCredentials()).sessionToken !== used.sessionToken;
     }
-    const isBusy = status === 408 || status === 429 || (status >= 500 && status !== 501);
-    return isBusy || PASSING_CODES.has(s3Code);
+    return isBusyStatus(status) || PASSING_CODES.has(s3Code);
   }
 
   #connectionError(action: string, cause: unknown): KvorumError {
@@ -204,10 +214,11 @@ export class S3Client {
 
 /** The agents of Node.js apply HTTPS_PROXY, HTTP_PROXY and NO_PROXY. Throws BAD_OPTION. */
 function createHandler(timeoutMs: number, ca: Buffer | undefined): NodeHttpHandler {
+  const exempt = process.env.no_proxy || process.env.NO_PROXY || '';
   const proxyEnv = {
     http_proxy: readProxy('HTTP_PROXY'),
     https_proxy: readProxy('HTTPS_PROXY'),
-    no_proxy: process.env.no_proxy || process.env.NO_PROXY,
+    no_proxy: exempt.includes(PROXY_LOOPBACK) ? exempt : `${exempt},${LOOPBACK_HOSTS}`,
   };
   const options = { keepAlive: true, timeout: timeoutMs, proxyEnv };
   return new NodeHttpHandler({
@@ -247,16 +258,8 @@ function describeTlsFailure(error: unknown): string | undefined {
 }
 
 /** Reads the body before the SDK parses it. Rejects if it is cut off or too large. */
-async function bufferResponse(response: SdkResponse, downloadBytes: number): Promise<S3Response> {
-  const bytesMax = RESPONSE_BYTES_MAX + downloadBytes;
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  for await (const chunk of response.body) {
-    bytes += chunk.length;
-    if (bytes > bytesMax) throw new Error('the response is larger than what was requested');
-    chunks.push(chunk);
-  }
-  const body = Buffer.concat(chunks, bytes);
+async function bufferResponse(response: SdkResponse, range?: ByteRange): Promise<S3Response> {
+  const body = await readBody(response, range);
   response.body = Readable.from([body], { objectMode: false });
   return { status: response.statusCode, headers: response.headers, body };
 }

@@ -10,7 +10,9 @@ import { defaultProvider } from '@aws-sdk/credential-provider-node';
 import { fromTokenFile } from '@aws-sdk/credential-provider-web-identity';
 import type { NodeHttpHandler } from '@smithy/node-http-handler';
 import { badOption } from '../../base/errors.ts';
+import { errnoOf } from '../../host/node-disk-file.ts';
 import { type Environment, loadAwsProfile, type Section } from './aws-profile.ts';
+import { isBusyStatus } from './storage-outage.ts';
 
 export interface S3Credentials {
   readonly accessKeyId: string;
@@ -18,9 +20,14 @@ export interface S3Credentials {
   readonly sessionToken?: string;
 }
 
+/** A failing program, or a silent metadata service, may be either an outage or a mistake. */
+export type CredentialFailure = 'outage' | 'mistake' | 'unknown';
+
 export interface CredentialSource {
   /** Where the credentials come from, for error messages. */
   readonly name: string;
+  /** The meaning of a failure without details, which the SDK's default chain discards. */
+  readonly usualFailure?: CredentialFailure;
   /** Requests to STS and SSO go through `requestHandler`, which knows the proxy. */
   createProvider(requestHandler: NodeHttpHandler): () => Promise<S3Credentials>;
 }
@@ -34,6 +41,10 @@ const BEFORE_CREDENTIALS_FILE = [
 ];
 /** Settings that select other credentials than the keys in the configuration file. */
 const BEFORE_CONFIG_FILE = ['login_session', 'credential_process'];
+
+/** STS reports some passing failures with status 400. */
+const PASSING_ERRORS = /^(Throttling|IDPCommunicationError|TimeoutError)/;
+const NETWORK_ERRORS = /^E(CONN|HOST|NET|AI_AGAIN|NOTFOUND|PIPE|TIMEDOUT)/;
 
 export const CREDENTIALS_FIX =
   'Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, choose a profile with AWS_PROFILE, or give ' +
@@ -64,9 +75,29 @@ export async function selectCredentials(env: Environment): Promise<CredentialSou
   if (env.AWS_WEB_IDENTITY_TOKEN_FILE) return useSdk('AWS_WEB_IDENTITY_TOKEN_FILE', fromTokenFile);
   return (
     readFile(inCredentialsFile, BEFORE_CREDENTIALS_FILE) ??
-    readFile(inConfigFile, BEFORE_CONFIG_FILE) ??
-    useSdk('the role of this container or instance', defaultProvider)
+    readFile(inConfigFile, BEFORE_CONFIG_FILE) ?? {
+      ...useSdk('the role of this container or instance', defaultProvider),
+      usualFailure: classifyRoleFailure(env),
+    }
   );
+}
+
+function classifyRoleFailure(env: Environment): CredentialFailure {
+  if (env.AWS_CONTAINER_CREDENTIALS_FULL_URI || env.AWS_CONTAINER_CREDENTIALS_RELATIVE_URI) {
+    return 'outage';
+  }
+  return (env.AWS_EC2_METADATA_DISABLED || 'false') === 'false' ? 'unknown' : 'mistake';
+}
+
+export function classifyFailure(error: unknown, source: CredentialSource): CredentialFailure {
+  const { $metadata, name } = error as Error & { $metadata?: { httpStatusCode?: number } };
+  const status = $metadata?.httpStatusCode ?? 0;
+  const errno = errnoOf(error) ?? '';
+  if (isBusyStatus(status) || PASSING_ERRORS.test(name) || NETWORK_ERRORS.test(errno)) {
+    return 'outage';
+  }
+  if (status >= 400 || errno === 'ENOENT' || errno === 'EACCES') return 'mistake';
+  return source.usualFailure ?? 'unknown';
 }
 
 /** Takes all parts of the credentials from one place. Returns undefined if it has no keys. */

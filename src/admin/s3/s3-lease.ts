@@ -15,6 +15,8 @@ import { type ListedObject, listObjects } from './s3-listing.ts';
 import { deleteObject, putObject } from './s3-upload.ts';
 
 const LOCK = 'lock.';
+/** Other objects whose names begin like a lock belong to the user. */
+const LOCK_NAME = /^lock\.[\da-f-]{36}$/;
 const EXPIRY_MS = 30_000;
 const RENEWALS_PER_EXPIRY = 6;
 
@@ -93,6 +95,7 @@ export class S3Lease {
   async #listLiveLocks(): Promise<ListedObject[]> {
     const live: ListedObject[] = [];
     for await (const lock of listObjects(this.#client, LOCK)) {
+      if (!LOCK_NAME.test(lock.name)) continue;
       if (lock.ageMs < this.#expiryMs) live.push(lock);
       else await deleteObject(this.#client, lock.name);
     }
