@@ -14,7 +14,7 @@ const OUTCOMES: Readonly<Record<keyof ImportReport['counts'], string>> = {
     'already existed with a different value or expiry, and were kept (--overwrite ' +
     'replaces them)',
   expired: 'had expired',
-  skipped: 'skipped: Kvorum cannot store them',
+  skipped: 'skipped, wholly or in part: the target cannot store them',
 };
 
 export interface Summary {

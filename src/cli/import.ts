@@ -80,7 +80,10 @@ export function defineImport(command: Command): void {
     .argument('[source]', source, '-')
     .option('--overwrite', 'replace the values of existing keys')
     .option('--mirror', 'overwrite, and delete the other keys of the keyspaces written to')
-    .option('--skip-unsupported', 'skip values of modules and other data that Kvorum cannot store')
+    .option(
+      '--skip-unsupported',
+      'skip values of modules and other data that the target cannot store',
+    )
     .option('--dry-run', 'read everything and write nothing')
     .option('--report <file>', 'write the outcome for each key to a file, as JSON lines')
     .addOption(follow.conflicts(['overwrite', 'dryRun', 'report']))

@@ -79,3 +79,40 @@ it(
     assert.equal(await server.run('DBSIZE'), 0);
   },
 );
+
+it('a stream keeps the pending entries that were removed', requires('redis7'), async (t) => {
+  const server = await TestSource.start('redis7');
+  t.after(() => server.stop());
+  const send: Send = (...words) => server.run(...words);
+  const stream = { keyspace: '0', key: Buffer.from('s'), type: 'stream', expiresAt: 0 } as const;
+  const read = async () => {
+    const parts: CollectionPart[] = [];
+    const budget = new DumpBudget(BATCH_LIMITS.bytes);
+    await new CollectionReader({ ...stream, send, budget }).read(
+      (some) => void parts.push(...some),
+    );
+    return parts.map((part) => (part.kind === 'consumer' ? { ...part, seenAt: 0 } : part));
+  };
+  for (const removals of [
+    ['XTRIM s MAXLEN 5'],
+    ['XTRIM s MAXLEN 0'],
+    ['XDEL s 1 4 9'],
+    ['XDEL s 6', 'XTRIM s MINID 3', 'XSETID s 20 ENTRIESADDED 6'],
+  ]) {
+    await server.runAll([
+      'DEL s',
+      ...Array.from({ length: 9 }, (_, at) => `XADD s ${at + 1} field value`),
+      'XGROUP CREATE s all 0',
+      'XREADGROUP GROUP all ann STREAMS s >',
+      'XGROUP CREATE s some 2',
+      'XREADGROUP GROUP some bob COUNT 4 STREAMS s >',
+      ...removals,
+    ]);
+    const parts = await read();
+    const collection = { ...stream, dump: undefined, bytes: 0, parts: () => parts };
+    await writeCollection({ send: (_, { words }) => send(...words) }, collection, {
+      overwrites: true,
+    });
+    assert.deepEqual(await read(), parts);
+  }
+});

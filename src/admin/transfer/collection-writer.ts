@@ -32,6 +32,7 @@ import type { ImportTarget } from './import-target.ts';
 import { excerpt } from './omissions.ts';
 import { stagedParts } from './staged-collections.ts';
 import type { StagingArea } from './staging-area.ts';
+import { StreamPlaceholders, toStateCommand } from './stream-placeholders.ts';
 
 export interface ReadyCollection extends Omit<StagedCollection, 'envelope'> {
   /** The payload for RESTORE; undefined if the collection is too large for it. */
@@ -51,6 +52,8 @@ const SORTED_WINDOW = { count: 50_000, bytes: 4 * 1024 * 1024 } as const;
 const SORTED_BATCH = { ...BATCH_LIMITS, count: 4_000 } as const;
 const TEMPORARY_TTL_MS = 3_600_000;
 const INCOMPLETE = -1;
+/** Valkey has expiring fields too, but does not read the encoding that Redis has for them. */
+const UNREADABLE_DUMP = /^(DUMP payload version|Bad data format)/;
 const ADDING = { list: 'RPUSH', set: 'SADD', hash: 'HSET', zset: 'ZADD' } as const;
 /** The fields of a hash may expire meanwhile, so it has a first field that HDEL counts instead. */
 const COUNTING = {
@@ -91,8 +94,13 @@ else redis.call('PEXPIREAT', KEYS[2], ARGV[2]) end
 return 1`;
 
 export function prepareCollection(staging: StagingArea, staged: StagedCollection): ReadyCollection {
-  const { keyspace, key, type, expiresAt } = staged;
-  const parts = () => stagedParts(staging, staged);
+  return prepareParts(staged, () => stagedParts(staging, staged));
+}
+
+export function prepareParts(
+  { keyspace, key, type, expiresAt }: Omit<StagedCollection, 'envelope'>,
+  parts: ReadyCollection['parts'],
+): ReadyCollection {
   const [first = []] = batchesOf(parts(), RESTORED_MAX);
   const bytes = first.reduce((sum, part) => sum + partBytes(part), 0);
   const isSmall = first.length < RESTORED_MAX.count && bytes < RESTORED_MAX.bytes;
@@ -109,7 +117,7 @@ export async function writeCollection(
   const { keyspace, key, dump, expiresAt } = collection;
   const read: Send = (...words) => target.send(keyspace, { key, words, isRead: true });
   const write: Send = (...words) => target.send(keyspace, { key, words, isRead: false });
-  let isWritten: boolean;
+  let isWritten: boolean | undefined;
   if (dump !== undefined) {
     const restoring = write(
       'RESTORE',
@@ -121,9 +129,11 @@ export async function writeCollection(
     );
     isWritten = await restoring.then(Boolean, (error: unknown) => {
       if (hasCode(error, 'BAD_OPTION') && error.message.startsWith('BUSYKEY')) return false;
+      if (hasCode(error, 'BAD_OPTION') && UNREADABLE_DUMP.test(error.message)) return undefined;
       throw error;
     });
-  } else {
+  }
+  if (isWritten === undefined) {
     const isFree = overwrites || (await read('EXISTS', key)) === 0;
     isWritten =
       isFree && (await buildAndRename(write, collection, overwrites ? 'RENAME' : 'RENAMENX'));
@@ -139,17 +149,22 @@ async function buildAndRename(
 ): Promise<boolean> {
   const { key, type, expiresAt } = collection;
   const temporary = temporaryKeyFor(key);
+  const placeholders =
+    type === 'stream' ? await StreamPlaceholders.plan(collection.parts()) : undefined;
+  const parts = placeholders?.insertInto(collection.parts()) ?? collection.parts();
   let isRenamed = false;
   let count = 0;
   try {
     if (type === 'hash') await write('HSET', temporary, temporary, '');
-    for (const batch of batchesToWrite(collection)) {
+    for (const batch of batchesToWrite(type, parts)) {
       const needsScript = type === 'stream' || batch.some((part) => expiryOf(part) !== undefined);
       if (needsScript) await writeSingleParts(write, temporary, batch);
       else await write(ADDING[type], temporary, ...batch.flatMap(elementWords));
       await write('PEXPIRE', temporary, TEMPORARY_TTL_MS);
       count += batch.filter(({ kind }) => ELEMENT_KINDS.includes(kind)).length;
     }
+    await placeholders?.remove(write, temporary);
+    count -= placeholders?.count ?? 0;
     const counted = type === 'hash' ? [1, temporary] : [count];
     const options = [rename, expiresAt, COUNTING[type], ...counted];
     const result = await write('EVAL', PUBLISH, 2, temporary, key, ...options);
@@ -171,9 +186,12 @@ async function buildAndRename(
  * second tree, by hash. Sorting a range of scores by hash keeps a batch within a part of each tree,
  * which writes about a third of the pages.
  */
-function* batchesToWrite({ type, parts }: ReadyCollection): Generator<CollectionPart[], void> {
-  if (type !== 'zset') return yield* batchesOf(parts(), BATCH_LIMITS);
-  for (const members of batchesOf(parts(), SORTED_WINDOW) as Iterable<PartOf<'member'>[]>) {
+function* batchesToWrite(
+  type: ReadyCollection['type'],
+  parts: Iterable<CollectionPart>,
+): Generator<CollectionPart[], void> {
+  if (type !== 'zset') return yield* batchesOf(parts, BATCH_LIMITS);
+  for (const members of batchesOf(parts, SORTED_WINDOW) as Iterable<PartOf<'member'>[]>) {
     const hashed = members.map((part) => ({ part, hash: NAME_HASHES[2](part.member) }));
     const sorted = hashed.sort((a, b) => a.hash - b.hash).map(({ part }) => part);
     yield* batchesOf(sorted, SORTED_BATCH);
@@ -210,34 +228,25 @@ async function writeSingleParts(write: Send, key: string, parts: readonly Collec
 
 /**
  * Returns the commands that add a part to a hash or a stream. No command sets the time at which a
- * consumer was seen, or makes an entry pending that has been deleted.
+ * consumer was seen.
  */
 function commandsOf(key: string, part: CollectionPart): Words[] {
   switch (part.kind) {
     case 'field': {
-      const expiry = part.expiresAt === undefined ? [] : ['PXAT', part.expiresAt];
-      return [['HSETEX', key, ...expiry, 'FIELDS', 1, part.field, part.value]];
+      // Redis 7.4 has expiring fields, but no HSETEX.
+      const setting = ['HSET', key, part.field, part.value];
+      if (part.expiresAt === undefined) return [setting];
+      return [setting, ['HPEXPIREAT', key, part.expiresAt, 'FIELDS', 1, part.field]];
     }
     case 'entry':
       return [['XADD', key, formatId(part.id), ...part.fields]];
-    case 'state': {
-      const lastId = formatId(part.lastId);
-      const maxDeletedId = formatId(part.maxDeletedId);
+    case 'state':
       // Only a group can create a stream without entries.
       return [
         ['XGROUP', 'CREATE', key, key, '0', 'MKSTREAM'],
         ['XGROUP', 'DESTROY', key, key],
-        [
-          'XSETID',
-          key,
-          lastId,
-          'ENTRIESADDED',
-          String(part.entriesAdded),
-          'MAXDELETEDID',
-          maxDeletedId,
-        ],
+        toStateCommand(key, part),
       ];
-    }
     case 'group':
       return [
         [

@@ -13,6 +13,8 @@ import type { RespValue } from '../../client/reply-parser.ts';
 import { type ReadyCollection, writeCollection } from './collection-writer.ts';
 import { ARGUMENT_BYTES_MAX, type Entry, type MovedValue } from './entry.ts';
 import { type ImportTarget, isUnknownCommand } from './import-target.ts';
+import { excerpt } from './omissions.ts';
+import { TargetFeatures } from './target-features.ts';
 
 /**
  * The outcome of writing one entry. `same`: the key existed with this value and expiry. `kept`: it
@@ -54,6 +56,7 @@ type KeyName = Pick<Entry, 'keyspace' | 'key'>;
 
 export class EntryWriter {
   readonly #target: ImportTarget;
+  readonly #features: TargetFeatures;
   readonly #overwrites: boolean;
   #inFlight = 0;
   #bytes = 0;
@@ -62,6 +65,7 @@ export class EntryWriter {
 
   constructor(target: ImportTarget, { overwrites }: { readonly overwrites: boolean }) {
     this.#target = target;
+    this.#features = new TargetFeatures(target);
     this.#overwrites = overwrites;
   }
 
@@ -122,7 +126,7 @@ export class EntryWriter {
       if (leftOut !== undefined) return { leftOut };
       // The target has a collection under the key of a string.
       if (isWrongType(error)) return 'kept';
-      throw error;
+      throw withKeyName(error, entry.key);
     }
   }
 
@@ -134,11 +138,14 @@ export class EntryWriter {
     return values.length === 1 ? this.#storeOne(entry, newest) : this.#storeSiblings(entry, values);
   }
 
-  async #storeCollection(collection: ReadyCollection): Promise<Outcome> {
-    if (hasExpired(collection.expiresAt, Date.now())) return 'expired';
+  async #storeCollection(original: ReadyCollection): Promise<Outcome> {
+    if (hasExpired(original.expiresAt, Date.now())) return 'expired';
+    const { collection, loss } = await this.#features.adapt(original);
+    if (collection === undefined) return 'expired';
     const outcome = await writeCollection(this.#target, collection, {
       overwrites: this.#overwrites,
     });
+    if (loss !== undefined && outcome !== 'kept') return { leftOut: loss };
     if (outcome !== 'same') return outcome;
     return (await this.#hasExpiry(collection, collection.expiresAt)) ? 'same' : 'kept';
   }
@@ -225,6 +232,14 @@ export class EntryWriter {
   ): Promise<RespValue> {
     return this.#target.send(keyspace, { key, words, isRead, isPlain });
   }
+}
+
+/** Adds the key to an error reply of the target. Other errors are returned unchanged. */
+function withKeyName(error: unknown, key: Buffer): unknown {
+  if (!hasCode(error, 'BAD_OPTION') && !hasCode(error, 'NOT_PERMITTED')) return error;
+  const message = `the target has refused the key ${excerpt(key)}: ${error.message}`;
+  const fix = 'Check the limits of the target and the rights of its user, and repeat the import.';
+  return new KvorumError(error.code, message, fix);
 }
 
 function includesAll(all: readonly Buffer[], some: readonly Buffer[]): boolean {

@@ -3,7 +3,7 @@
 
 import { importFeed } from '../../admin/feed/feed-import.ts';
 import { ImportTarget } from '../../admin/transfer/import-target.ts';
-import { excerpt } from '../../admin/transfer/omissions.ts';
+import { printable } from '../../base/byte-text.ts';
 import { badOption } from '../../base/errors.ts';
 import { EXIT } from '../exit-code.ts';
 import { type KeyFlags, resolveDestination } from '../key-command.ts';
@@ -17,14 +17,16 @@ interface FeedImportFlags extends KeyFlags {
 
 export async function runFeedImport(from: string, flags: FeedImportFlags): Promise<void> {
   if (from !== '-' || process.stdin.isTTY) {
-    const fix = 'Name a server, redis://HOST:PORT, or pipe kvorum export --follow into the import.';
+    const fix =
+      'Name a server, redis://HOST:PORT, or pipe kvorum export --follow into the import. ' +
+      'To import a file, omit --follow.';
     throw badOption('the source is not a running server', fix);
   }
   const { keyspace, addresses: nodes, ...options } = await resolveDestination(flags);
   const server = new ImportTarget({ ...options, nodes });
   let leftOut = 0;
   const onLeftOut = (reason: string, key: Buffer) => {
-    const what = `the target cannot store all of ${excerpt(key)}: ${reason}`;
+    const what = `the target cannot store all of ${printable(key)}: ${reason}`;
     if (!flags.skipUnsupported) throw badOption(what, 'Change the key, or add --skip-unsupported.');
     printNote(`warning: ${what}`);
     leftOut += 1;
