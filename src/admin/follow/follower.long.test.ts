@@ -2,15 +2,20 @@
 // delay its requests and lose their replies. test/cli/follow.release.test.ts has the real faults.
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { after, type TestContext, test } from 'node:test';
 import {
+  addressOf,
   type RunningCluster,
   type RunningNode,
   runKvorum,
   startCluster,
 } from '../../../test/support/cluster-fixture.ts';
+import { freePorts } from '../../../test/support/free-ports.ts';
 import { isThorough, seedsFrom, timesOf } from '../../../test/support/inputs/test-repeats.ts';
-import { requires } from '../../../test/support/tools.ts';
+import { requires, toolPath } from '../../../test/support/tools.ts';
 import { PROMPT_SOURCE } from '../../../test/support/transfer/test-follower.ts';
 import {
   LIBRARY,
@@ -28,6 +33,7 @@ import { until } from '../../../test/support/until.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { ClusterRequest } from '../../client/cluster.ts';
 import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
+import { RespConnection } from '../../client/resp-connection.ts';
 import { fetchJson } from '../http-request.ts';
 import { KEY_BYTES_MAX } from '../transfer/entry.ts';
 import { ImportPlan } from '../transfer/import-plan.ts';
@@ -363,3 +369,42 @@ test('--check reads keys again that have changed since its scan', VALKEY, async 
   equal((await check()).length, 2_501);
   ok(reads <= 8, `only the first page waits for the follower, but there were ${reads} reads`);
 });
+
+test('a large stream keeps its trimmed and deleted pending entries', VALKEY, async (t) => {
+  const { source, copy, start, cutOver } = await setUp(t);
+  await source.runAll([
+    ...Array.from({ length: 9 }, (_, at) => `XADD s ${at + 1} field ${'x'.repeat(300_000)}`),
+    'XGROUP CREATE s group 0',
+    'XREADGROUP GROUP group consumer STREAMS s >',
+    'XTRIM s MINID 3',
+    'XDEL s 5 9',
+  ]);
+  await start();
+  await cutOver();
+  equal(String(await copy.send('XPENDING', 's', 'group')), '9,1-0,9-0,consumer,9');
+});
+
+for (const tool of SOURCE_TOOLS) {
+  test(`a sentinel of ${tool} does not record the follower`, requires(tool), async (t) => {
+    const { source, start, cutOver } = await setUp(t, tool);
+    const port = await freePorts(1);
+    const path = join(source.directory, 'sentinel.conf');
+    const monitor = `sentinel monitor main 127.0.0.1 ${source.port} 1`;
+    await writeFile(path, `port ${port}\nbind 127.0.0.1\n${monitor}\n`);
+    const child = spawn(toolPath(tool), [path, '--sentinel'], { stdio: 'ignore' });
+    t.after(() => child.kill('SIGKILL'));
+    await until(
+      'the sentinel watches',
+      async () => String(await source.run('PUBSUB', 'CHANNELS')) !== '',
+    );
+    const sentinel = await RespConnection.open(addressOf(port), { timeoutMs });
+    t.after(() => sentinel.close());
+    await sentinel.send('SENTINEL', 'DEBUG', 'INFO-PERIOD', 100);
+    await start();
+    await until('the sentinel has seen the follower', async () => {
+      return String(await sentinel.send('SENTINEL', 'INFO-CACHE', 'main')).includes('slave0:');
+    });
+    deepEqual(await sentinel.send('SENTINEL', 'REPLICAS', 'main'), []);
+    await cutOver();
+  });
+}

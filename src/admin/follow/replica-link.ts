@@ -9,6 +9,7 @@ import { unreachable } from '../../client/open-socket.ts';
 import { ReplyError } from '../../client/reply-parser.ts';
 import { encodeCommand, RespConnection } from '../../client/resp-connection.ts';
 import { refusal, type SourceOptions } from '../transfer/source-servers.ts';
+import type { SourceUrl } from '../transfer/source-url.ts';
 import { isTransient, RETRY_PAUSE_MS, SnapshotNeeded } from './interruptions.ts';
 import { type PsyncReceiver, PsyncReplyParser } from './psync-reply.ts';
 import { Spool } from './spool.ts';
@@ -27,9 +28,15 @@ const TRANSIENT_REPLY = /^(LOADING|NOMASTERLINK|MASTERDOWN|BUSY|ERR max number o
  * Valkey sends expiring fields only to a replica that names its version. Redis rejects the option.
  */
 const VALKEY_VERSION = '9.1.0';
+/**
+ * Sentinel records each replica that the primary lists, and never forgets it, unless its port is
+ * invalid. Without Sentinel the port stays 0, because clients that read the list may reject this.
+ */
+const PORT_THAT_SENTINEL_IGNORES = 65_536;
 const LAG_RESOLUTION_MS = 100;
 
 interface LinkOptions extends SourceOptions {
+  readonly sentinels: readonly SourceUrl[];
   readonly signal: AbortSignal;
   onNote(text: string): void;
 }
@@ -144,11 +151,21 @@ export class ReplicaLink implements PsyncReceiver {
       const configured = await connection.send('REPLCONF', 'capa', 'eof', 'capa', 'psync2');
       if (configured instanceof ReplyError) this.onRefusal(configured);
       await connection.send('REPLCONF', 'version', VALKEY_VERSION);
+      if (await this.#isWatchedBySentinel(connection)) {
+        await connection.send('REPLCONF', 'listening-port', PORT_THAT_SENTINEL_IGNORES);
+      }
       if (address !== this.address) throw unreachable(address, 'it is not the primary');
       throw await this.#synchronize(connection);
     } finally {
       await connection.close();
     }
+  }
+
+  /** Each sentinel subscribes to a channel of the server. The right to ask for that is optional. */
+  async #isWatchedBySentinel(connection: RespConnection): Promise<boolean> {
+    if (this.#options.sentinels.length > 0) return true;
+    const reply = await connection.send('PUBSUB', 'NUMSUB', '__sentinel__:hello');
+    return Array.isArray(reply) && Number(reply[1]) > 0;
   }
 
   async #synchronize(connection: RespConnection): Promise<KvorumError> {
