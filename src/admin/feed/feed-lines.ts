@@ -1,6 +1,6 @@
 // The lines that `kvorum export --follow` writes, and `kvorum import --follow` reads:
 //
-//   {"follow":{"consumer":"a","keyspace":"default",…}}   the header, once
+//   {"follow":{"consumer":"a","keyspace":"default",…}}   the header, once for each run
 //   {"keyspace":"default","reset":"start"}
 //   {"keyspace":"default","key":"k","value":"v"}         the lines of an export (json-entries.ts)
 //   {"keyspace":"default","key":"k","deleted":true}
@@ -8,7 +8,7 @@
 //   {"caughtUp":true}                                    the end, with --until-caught-up
 
 import { badOption } from '../../base/errors.ts';
-import { parseBytes, parseEntry, parseJson } from '../transfer/json-entries.ts';
+import { parseBytes, parseEntry, parseJson, parseKeyspace } from '../transfer/json-entries.ts';
 import type { RawJsonObject } from '../transfer/json-splitter.ts';
 
 export interface FeedHeader {
@@ -30,10 +30,16 @@ export interface FeedHeader {
 
 export type FeedLine =
   | { readonly kind: 'entry'; readonly entry: ReturnType<typeof parseEntry> }
-  | { readonly kind: 'deleted'; readonly key: Buffer }
-  | { readonly kind: 'reset' }
+  | { readonly kind: 'deleted'; readonly keyspace: string; readonly key: Buffer }
+  | { readonly kind: 'reset'; readonly keyspace: string }
   | { readonly kind: 'cursor'; readonly cursor: string }
   | { readonly kind: 'end' };
+
+export const HEADER_START = '{"follow":{"consumer":';
+
+export function isHeader({ json }: RawJsonObject): boolean {
+  return /^\{\s*"follow"\s*:/.test(json.toString('latin1', 0, HEADER_START.length));
+}
 
 /** Throws BAD_OPTION. */
 export function parseHeader({ json }: RawJsonObject, where: string): FeedHeader {
@@ -47,11 +53,13 @@ export function parseHeader({ json }: RawJsonObject, where: string): FeedHeader 
 
 /** Parses a line after the header. Throws BAD_OPTION. */
 export function parseFeedLine(object: RawJsonObject, where: string): FeedLine {
-  const { key, deleted, reset, cursor, caughtUp } = Object(parseJson(object.json, where));
+  const fields = Object(parseJson(object.json, where));
+  const { key, deleted, reset, cursor, caughtUp } = fields;
+  const keyspace = parseKeyspace(fields.keyspace, where);
   if (deleted === true && key !== undefined)
-    return { kind: 'deleted', key: parseBytes(key, `${where}: "key"`) };
+    return { kind: 'deleted', keyspace, key: parseBytes(key, `${where}: "key"`) };
   if (key === undefined) {
-    if (typeof reset === 'string') return { kind: 'reset' };
+    if (typeof reset === 'string') return { kind: 'reset', keyspace };
     if (typeof cursor === 'string') return { kind: 'cursor', cursor };
     if (caughtUp === true) return { kind: 'end' };
   }

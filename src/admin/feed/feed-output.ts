@@ -1,17 +1,8 @@
 // The destination of `kvorum export --follow`: standard output, or a file to which it appends.
 
-import {
-  fdatasyncSync,
-  fstatSync,
-  ftruncateSync,
-  openSync,
-  readSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { fdatasyncSync, fstatSync, openSync, statSync, writeFileSync } from 'node:fs';
 import { badOption, KvorumError } from '../../base/errors.ts';
-
-const BLOCK_BYTES = 64 * 1024;
+import { finishLastLine } from './last-line.ts';
 
 export class FeedOutput {
   readonly #name: string;
@@ -31,7 +22,7 @@ export class FeedOutput {
         throw badOption(why, 'Name another file, or redirect standard output.');
       }
       this.#file = openSync(path, 'a+', 0o600);
-      removeUnfinishedLine(this.#file);
+      finishLastLine(this.#file);
     } catch (error) {
       throw error instanceof KvorumError ? error : this.#writeError(error);
     }
@@ -63,16 +54,4 @@ export class FeedOutput {
     const fix = 'Free disk space, or write to another location.';
     return new KvorumError('IO_ERROR', `cannot write to ${this.#name}`, fix, cause);
   }
-}
-
-/** A killed export may have written a part of a line, which its cursor does not cover. */
-function removeUnfinishedLine(file: number): void {
-  const block = Buffer.alloc(BLOCK_BYTES);
-  let offset = fstatSync(file).size;
-  let newline = -1;
-  while (offset > 0 && newline < 0) {
-    offset = Math.max(0, offset - BLOCK_BYTES);
-    newline = block.subarray(0, readSync(file, block, { position: offset })).lastIndexOf('\n');
-  }
-  ftruncateSync(file, offset + newline + 1);
 }

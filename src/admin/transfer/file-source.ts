@@ -38,9 +38,8 @@ const UNSUPPORTED_FORMATS: readonly (readonly [RegExp, string, string])[] = [
  */
 export async function readFileSource(path: string, content: SourceContent): Promise<void> {
   if (path === '-') {
-    const hasEndMark = await readSingleFile(process.stdin, 'standard input', content);
-    content.mayBeCutOff = !hasEndMark && !fstatSync(process.stdin.fd).isFile();
-    return;
+    content.mayBeCutOff = !fstatSync(process.stdin.fd).isFile();
+    return readSingleFile(process.stdin, 'standard input', content);
   }
   const directory = await findAofDirectory(path);
   if (directory !== undefined) return readAofDirectory(directory, content);
@@ -48,8 +47,8 @@ export async function readFileSource(path: string, content: SourceContent): Prom
     throw cannotOpen(path, error);
   });
   try {
-    const hasEndMark = await readSingleFile(streamOf(file), path, content);
-    content.mayBeCutOff = !hasEndMark && !(await file.stat()).isFile();
+    content.mayBeCutOff = !(await file.stat()).isFile();
+    await readSingleFile(streamOf(file), path, content);
   } finally {
     await file.close();
   }
@@ -59,24 +58,17 @@ export async function readFileSource(path: string, content: SourceContent): Prom
   }
 }
 
-/**
- * Reads one file. Returns whether its content proves that it is complete, as the end marker of an
- * RDB file does.
- */
 async function readSingleFile(
   stream: Readable,
   name: string,
   content: SourceContent,
-): Promise<boolean> {
+): Promise<void> {
   content.name = name;
   const input = await openInput(stream, name);
   const [, what, fix] = UNSUPPORTED_FORMATS.find(([pattern]) => pattern.test(input.head)) ?? [];
   if (what !== undefined && fix !== undefined) throw badOption(`${name} is ${what}`, fix);
   if (input.head === '') throw badOption(`${name} is empty`, FORMATS);
-  if (!isRedisFile(input.head)) {
-    await readJson(input, content);
-    return false;
-  }
+  if (!isRedisFile(input.head)) return await readJson(input, content);
   const end = await readRedisFile(input, content, new AofReplay(content));
   recordTruncation(name, end, content);
   if (end.isBareBase || isNamedLikeAofPart(name)) {
@@ -85,7 +77,8 @@ async function readSingleFile(
       'the other files of the append-only directory (specify the directory to read its whole log)';
     content.omissions.add(reason, name);
   }
-  return !end.hasCommands;
+  // The end marker of an RDB file proves that it is complete.
+  if (!end.hasCommands) content.mayBeCutOff = false;
 }
 
 async function readAofDirectory(directory: AofDirectory, content: SourceContent): Promise<void> {

@@ -47,18 +47,15 @@ export function parseEntry(
   }
   const parsed = parseJson(json, where);
   if (Object(parsed).follow?.consumer !== undefined) {
-    const fix = 'Pipe a single run of it into kvorum import --follow.';
+    const fix = 'Name its file, kvorum import FILE, or pipe one run into kvorum import --follow.';
     throw entryError(where, 'this is the output of kvorum export --follow', fix);
   }
   const isPiece = typeof parsed === 'object' && parsed !== null && 'items' in parsed;
   const fields = parseFields(parsed, isPiece ? PIECE_FIELDS : FIELDS, where);
   if (countFields(fields) !== written)
     throw entryError(where, 'the entry has the same field twice');
-  const { keyspace: rawKeyspace = '0', siblings = [] } = fields;
-  const keyspace = typeof rawKeyspace === 'number' ? String(rawKeyspace) : rawKeyspace;
-  if (typeof keyspace !== 'string' || !KEYSPACE_NAME.test(keyspace)) {
-    throw entryError(where, '"keyspace" is neither a name nor a number');
-  }
+  const { siblings = [] } = fields;
+  const keyspace = parseKeyspace(fields.keyspace, where);
   if (fields.key === undefined) throw entryError(where, 'the entry has no "key"');
   const key = parseBytes(fields.key, `${where}: "key"`);
   if (isPiece) return { keyspace, key, ...parsePiece(fields, where) };
@@ -72,6 +69,14 @@ export function parseEntry(
     return { keyspace, key, misfit: LONG_VALUE, expiresAt: newest.expiresAt };
   }
   return { keyspace, key, values };
+}
+
+/** Throws BAD_OPTION. */
+export function parseKeyspace(field: unknown, where: string): string {
+  if (field === undefined) return '0';
+  const keyspace = typeof field === 'number' ? String(field) : field;
+  if (typeof keyspace === 'string' && KEYSPACE_NAME.test(keyspace)) return keyspace;
+  throw entryError(where, '"keyspace" is neither a name nor a number');
 }
 
 function parsePiece(fields: Fields, where: string): Omit<CollectionPiece, 'keyspace' | 'key'> {

@@ -1,7 +1,10 @@
-// Reads a JSON file of entries, in UTF-8 or UTF-16.
+// Reads a JSON file of entries, in UTF-8 or UTF-16. From the first header of a change feed on, the
+// lines are changes.
 
 import { badOption } from '../../base/errors.ts';
 import { ContentDigest } from '../../server/content-digest.ts';
+import { isHeader } from '../feed/feed-lines.ts';
+import { FeedReplay } from '../feed/feed-replay.ts';
 import { isEntry, isUnsupportedKey, type SourceItem } from './entry.ts';
 import { formatEntryLine, parseEntry } from './json-entries.ts';
 import { JsonSplitter } from './json-splitter.ts';
@@ -20,9 +23,16 @@ export async function readJson(input: OpenInput, content: SourceContent): Promis
   const { name } = input;
   const splitter = new JsonSplitter(name);
   const collections = new PieceJoiner(content.keys);
+  let feed: FeedReplay | undefined;
   for await (const piece of toUtf8(input)) {
     for (const object of splitter.split(piece)) {
       const { line } = object;
+      // A feed in a pipe may never end, so parseEntry() rejects its header.
+      if (!content.mayBeCutOff && isHeader(object)) feed ??= new FeedReplay(content);
+      if (feed !== undefined) {
+        feed.apply(object, `${name}:${line}`);
+        continue;
+      }
       const parsed = parseEntry(object, `${name}:${line}`);
       const found = 'parts' in parsed ? collections.add(parsed, `${name}:${line}`) : parsed;
       if (found === undefined) continue;
@@ -39,7 +49,8 @@ export async function readJson(input: OpenInput, content: SourceContent): Promis
       }
     }
   }
-  splitter.end();
+  if (feed === undefined) splitter.end();
+  else feed.end({ isInsideLine: splitter.isInsideObject });
   collections.end(name);
 }
 

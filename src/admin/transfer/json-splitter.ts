@@ -83,6 +83,10 @@ export class JsonSplitter {
     return found;
   }
 
+  get isInsideObject(): boolean {
+    return this.#depth > 0;
+  }
+
   /** Throws BAD_OPTION if the input has ended too early. */
   end(): void {
     const fix = 'The file is truncated: copy the complete file again.';

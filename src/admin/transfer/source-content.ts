@@ -26,7 +26,7 @@ export class SourceContent {
   mayBeCutOff = false;
   /**
    * Describes the incomplete tail if the last append-only file ends inside a command or a
-   * transaction.
+   * transaction, or a feed ends inside a change.
    */
   truncatedTail: string | undefined;
   /** The database that the URL of a live source names. */

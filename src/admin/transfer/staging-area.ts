@@ -111,6 +111,11 @@ export class StagingArea {
     this.#query(`DELETE FROM keys WHERE ${BY_NAME}`, ...this.#nameOf(keyspace, key));
   }
 
+  deleteByPrefix(keyspace: string, prefix: Buffer): void {
+    const sql = 'DELETE FROM keys WHERE space = ? AND hex(substr(key, 1, ?)) = upper(?)';
+    this.#query(sql, this.#spaceOf(keyspace), prefix.length, prefix.toString('hex'));
+  }
+
   /** Deletes the keys in a range of slots, from one keyspace or from all. */
   deleteSlots([first, last]: readonly [number, number], keyspace?: string): void {
     const sql = 'DELETE FROM keys WHERE space = ? AND slot BETWEEN ? AND ?';
