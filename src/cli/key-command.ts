@@ -42,7 +42,11 @@ export function levelOption(flag: '--r' | '--w', what: string): Option {
  * Returns the addresses and connection settings for the cluster at --url. Rejects with BAD_OPTION.
  */
 export async function resolveDestination(flags: KeyFlags) {
-  const url = await resolveRedisUrl(flags);
+  return await describeDestination(await resolveRedisUrl(flags), flags);
+}
+
+/** Like resolveDestination(), for a URL that need not accept the Redis protocol. */
+export async function describeDestination(url: URL, flags: KeyFlags) {
   const found = parseDestination([url.href], flags.keyspace);
   const { addresses, keyspace, login = loginFrom(process.env) } = found;
   const tls = await tlsFor(url);

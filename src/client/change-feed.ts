@@ -8,7 +8,7 @@ import { checkBytes, checkInteger, checkText, rejectUnknownOptions } from './arg
 import { type Change, type ChangesOptions, parseChange } from './change.ts';
 import { abortable, type Cluster } from './cluster.ts';
 import { isPermanent } from './failure.ts';
-import { HttpTunnel, NotFoundError } from './http-tunnel.ts';
+import { type HttpDestination, HttpTunnel, NotFoundError } from './http-tunnel.ts';
 
 /** Lines of the feed, without their line endings. Lines about keys are not parsed yet. */
 export type FeedPart =
@@ -49,7 +49,7 @@ export async function* readChanges(
 
 /** Like readChanges(), for a caller that passes the lines on. */
 export async function* readFeed(
-  cluster: Cluster,
+  cluster: HttpDestination,
   consumer: string,
   options: ChangesOptions,
 ): AsyncGenerator<FeedPart, void> {
@@ -101,7 +101,7 @@ export async function* readFeed(
 }
 
 /** See KvorumClient.removeConsumer(). */
-export async function removeConsumer(cluster: Cluster, consumer: string): Promise<boolean> {
+export async function removeConsumer(cluster: HttpDestination, consumer: string): Promise<boolean> {
   const path = `/v1/consumers/${checkName(consumer)}`;
   const tunnel = new HttpTunnel(cluster);
   try {

@@ -1,5 +1,6 @@
 // Sends HTTP requests to the cluster over one of the client's own connections, which KV.HTTP has
 // switched to HTTP. So the requests need no second address, and pass the same check of the cluster.
+// A reverse proxy forwards only HTTP, so it gets the requests over a plain connection.
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -7,10 +8,17 @@ import { Agent, type IncomingMessage, request } from 'node:http';
 import type { Socket } from 'node:net';
 import { badOption, ERROR_CODES, KvorumError, messageOf } from '../base/errors.ts';
 import type { Address } from '../base/ids.ts';
-import { abortable, type Cluster } from './cluster.ts';
+import { abortable, Cluster, type ClusterOptions } from './cluster.ts';
 import type { Lease } from './node-pool.ts';
-import { noAnswer, unreachable } from './open-socket.ts';
+import { noAnswer, openSocket, unreachable } from './open-socket.ts';
 import { ReplyError } from './reply-parser.ts';
+
+/** A reverse proxy in front of the HTTP ports. Its address is the first of `options.nodes`. */
+interface ReverseProxy {
+  readonly options: ClusterOptions;
+}
+
+export type HttpDestination = Cluster | ReverseProxy;
 
 export interface TunnelRequest {
   readonly method: 'POST' | 'DELETE';
@@ -25,13 +33,13 @@ export interface TunnelRequest {
 export class NotFoundError extends KvorumError {}
 
 export class HttpTunnel {
-  readonly #cluster: Cluster;
+  readonly #destination: HttpDestination;
   readonly #agent = new Agent({ keepAlive: true, maxSockets: 1 });
   /** The node of the latest connection. */
   #address: Address | undefined;
 
-  constructor(cluster: Cluster) {
-    this.#cluster = cluster;
+  constructor(destination: HttpDestination) {
+    this.#destination = destination;
     this.#agent.createConnection = (_, onCreated) => {
       this.#connect().then(
         (socket) => onCreated?.(null, socket),
@@ -46,9 +54,9 @@ export class HttpTunnel {
    * UNREACHABLE or NO_ANSWER. The time that the caller takes does not count towards the timeout.
    */
   async *send({ method, path, body, waitMs, signal }: TunnelRequest): AsyncGenerator<string, void> {
-    const { login, timeoutMs, nodes } = this.#cluster.options;
-    const auth = login && `${login.user}:${login.password}`;
-    const sent = request({ method, path, auth, agent: this.#agent });
+    const destination = this.#destination;
+    const { timeoutMs, nodes } = destination.options;
+    const sent = request({ method, path, headers: buildHeaders(destination), agent: this.#agent });
     // A failure is reported by the step that waits for the response or its body.
     sent.on('error', () => undefined).end(body && JSON.stringify(body));
     let isLate = false;
@@ -74,7 +82,7 @@ export class HttpTunnel {
       if (status >= 300) throw parseProblem(status, problem);
     } catch (error) {
       signal?.throwIfAborted();
-      this.#cluster.closed.throwIfAborted();
+      if (destination instanceof Cluster) destination.closed.throwIfAborted();
       if (error instanceof KvorumError) throw error;
       const address = this.#address ?? (nodes[0] as Address);
       if (isLate) throw noAnswer(address, timeoutMs + waitMs);
@@ -87,7 +95,14 @@ export class HttpTunnel {
     this.#agent.destroy();
   }
 
-  async #connect(): Promise<Socket> {
+  #connect(): Promise<Socket> {
+    const destination = this.#destination;
+    if (destination instanceof Cluster) return this.#switchConnection(destination);
+    const { nodes, timeoutMs, tls } = destination.options;
+    return openSocket(nodes[0] as Address, { timeoutMs, tls });
+  }
+
+  async #switchConnection(cluster: Cluster): Promise<Socket> {
     let avoided = this.#address;
     let socket: Socket | undefined;
     const exchangeAlone = async ({ connection, release }: Lease) => {
@@ -103,12 +118,28 @@ export class HttpTunnel {
       return reply;
     };
     // A random key spreads the clients over the nodes.
-    await this.#cluster.send({ key: randomBytes(8), words: [], isRead: true, exchangeAlone });
+    await cluster.send({ key: randomBytes(8), words: [], isRead: true, exchangeAlone });
     return socket as Socket;
   }
 }
 
+function buildHeaders(destination: HttpDestination): Record<string, string> {
+  const { login, nodes } = destination.options;
+  const token = login && Buffer.from(`${login.user}:${login.password}`).toString('base64');
+  if (destination instanceof Cluster) return token ? { authorization: `Basic ${token}` } : {};
+  // The routes under /redis need a bearer token even in a cluster without passwords.
+  return { host: nodes[0] as Address, authorization: `Bearer ${token ?? 'any'}` };
+}
+
 function parseProblem(status: number, text: string): KvorumError {
+  if (!text.startsWith('{') || !text.includes('"fix":')) {
+    const why = `a proxy or another HTTP server has answered with status ${status}`;
+    return new KvorumError(
+      'UNREACHABLE',
+      why,
+      'Check that it forwards all paths to running nodes.',
+    );
+  }
   const { code, message, fix } = JSON.parse(text);
   if (code === 'NO_SUCH_PATH') {
     return badOption(`the node's release cannot do this: ${message}`, 'Upgrade all nodes.');

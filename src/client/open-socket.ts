@@ -29,6 +29,9 @@ export interface SocketOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** An HTTP server has refused to switch to the Redis protocol, as a reverse proxy does. */
+export class TunnelRefusedError extends KvorumError {}
+
 const CONNECT_REQUEST = 'CONNECT redis:0 HTTP/1.1\r\nHost: redis:0\r\n\r\n';
 const SHOWN_CHARACTERS_MAX = 100;
 
@@ -59,9 +62,16 @@ export async function openRedisTunnel(address: Address, options: SocketOptions):
   if (response.startsWith('HTTP/1.1 200 ')) return socket;
   socket.destroy();
   const [head = '', body = ''] = response.split('\r\n\r\n');
-  const said = body.startsWith('This port') ? body : head.split('\r\n', 1)[0];
+  const isFromNode = body.startsWith('This port');
+  const said = isFromNode ? body : head.split('\r\n', 1)[0];
   const shown = JSON.stringify(said?.trim().slice(0, SHOWN_CHARACTERS_MAX));
-  throw unreachable(address, `this HTTP server does not forward the Redis protocol: ${shown}`);
+  const error = unreachable(
+    address,
+    `this HTTP server does not forward the Redis protocol: ${shown}`,
+  );
+  if (isFromNode || !head.startsWith('HTTP/')) throw error;
+  const fix = 'Use the address of a node, or of a proxy that forwards TCP connections.';
+  throw new TunnelRefusedError(error.code, error.message, fix);
 }
 
 /** Sends PING without credentials, and returns the first bytes of the response as text. */

@@ -70,6 +70,7 @@ const PROGRAMS = {
   curl: {},
   faketime: {},
   fish: {},
+  nginx: { directory: '/usr/sbin' },
   openssl: {},
   'prometheus-redis-exporter': {},
   promtool: {},

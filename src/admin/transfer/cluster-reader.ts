@@ -36,13 +36,16 @@ export interface ListedKeyspace {
 export async function listKeyspaces(options: ClusterOptions): Promise<ListedKeyspace[]> {
   const cluster = new Cluster(options);
   try {
-    const words = ['KV.KEYSPACES'];
-    const reply = await cluster.send({ key: undefined, words, isRead: true });
-    const rows = reply as readonly (readonly [number, Buffer, number])[];
-    return rows.map(([number, name, keys]) => ({ number, name: name.toString('utf8'), keys }));
+    return await requestKeyspaces(cluster);
   } finally {
     await cluster.close();
   }
+}
+
+export async function requestKeyspaces(cluster: Pick<Cluster, 'send'>): Promise<ListedKeyspace[]> {
+  const reply = await cluster.send({ key: undefined, words: ['KV.KEYSPACES'], isRead: true });
+  const rows = reply as readonly (readonly [number, Buffer | string, number])[];
+  return rows.map(([number, name, keys]) => ({ number, name: String(name), keys }));
 }
 
 /**

@@ -8,16 +8,20 @@ import { readCursorFile } from '../../admin/feed/cursor-file.ts';
 import { exportFeed } from '../../admin/feed/feed-export.ts';
 import type { FeedHeader } from '../../admin/feed/feed-lines.ts';
 import { FeedOutput } from '../../admin/feed/feed-output.ts';
+import { ProxiedCluster } from '../../admin/feed/proxied-cluster.ts';
 import { FENCE_KEY } from '../../admin/follow/fenced-target.ts';
-import { listKeyspaces } from '../../admin/transfer/cluster-reader.ts';
+import { resolveRedisUrl } from '../../admin/http-request.ts';
+import { parseNodeUrl } from '../../admin/node-urls.ts';
+import { requestKeyspaces } from '../../admin/transfer/cluster-reader.ts';
 import { badOption, hasCode, KvorumError } from '../../base/errors.ts';
 import { checkFeedOptions, readFeed, removeConsumer } from '../../client/change-feed.ts';
 import { abortable, Cluster } from '../../client/cluster.ts';
-import { durationMs } from '../../config/node-setting.ts';
+import { TunnelRefusedError } from '../../client/open-socket.ts';
+import { durationMs, parseTimeoutMs } from '../../config/node-setting.ts';
 import { errnoOf } from '../../host/node-disk-file.ts';
 import { onStopSignals } from '../../host/stop-signals.ts';
 import { exitBySignal } from '../exit-code.ts';
-import { type KeyFlags, resolveDestination } from '../key-command.ts';
+import { describeDestination, type KeyFlags } from '../key-command.ts';
 import { printNote } from '../output.ts';
 
 export interface FollowFlags extends KeyFlags {
@@ -72,9 +76,8 @@ export async function runFollowingExport(
   if (file !== undefined && cursorFile !== undefined && resolve(file) === resolve(cursorFile)) {
     throw badOption(`${file} is both the output and the cursor file`, 'Name two files.');
   }
-  const { addresses: nodes, keyspace = '0', ...access } = await resolveDestination(flags);
+  const cluster = await createClient(flags);
   const output = new FeedOutput(file);
-  const cluster = new Cluster({ ...access, nodes, keyspace });
   const stopping = new AbortController();
   const { signal } = stopping;
   const ignoreSignals = onStopSignals({
@@ -85,7 +88,7 @@ export async function runFollowingExport(
   process.stdout.removeAllListeners('error').on('error', () => undefined);
   let isRemovable = false;
   try {
-    await cluster.open();
+    if (cluster instanceof Cluster) await cluster.open();
     const header: FeedHeader = {
       consumer,
       ...(await describeSource(cluster, flags)),
@@ -113,6 +116,20 @@ export async function runFollowingExport(
     ignoreSignals();
   }
   if (signal.aborted) exitBySignal(signal.reason);
+}
+
+async function createClient(flags: FollowFlags): Promise<Cluster | ProxiedCluster> {
+  const toOptions = async (url: URL) => {
+    const { addresses: nodes, keyspace = '0', ...access } = await describeDestination(url, flags);
+    return { ...access, nodes, keyspace };
+  };
+  try {
+    return new Cluster(await toOptions(await resolveRedisUrl(flags)));
+  } catch (error) {
+    if (!(error instanceof TunnelRefusedError)) throw error;
+    const url = await parseNodeUrl(flags.url, parseTimeoutMs(flags.timeout));
+    return new ProxiedCluster(await toOptions(url));
+  }
 }
 
 /** Combines the flags with the cursor file. Rejects with BAD_OPTION. */
@@ -152,10 +169,10 @@ function nameConsumer(cursorFile: string | undefined): string {
 }
 
 /** Also names the keyspaces that an export without --follow would have included. */
-async function describeSource(cluster: Cluster, flags: FollowFlags) {
+async function describeSource(cluster: Cluster | ProxiedCluster, flags: FollowFlags) {
   const { keyspace } = cluster.options;
   const uuid = await cluster.send({ key: undefined, words: ['KV.CLUSTER'], isRead: true });
-  const all = await listKeyspaces(cluster.options).catch((error) => {
+  const all = await requestKeyspaces(cluster).catch((error) => {
     if (hasCode(error, 'NOT_PERMITTED')) return [];
     throw error;
   });
@@ -168,7 +185,7 @@ async function describeSource(cluster: Cluster, flags: FollowFlags) {
 }
 
 /** Returns undefined if the user may not read the fence of an import. */
-async function hasFence(cluster: Cluster): Promise<boolean | undefined> {
+async function hasFence(cluster: Cluster | ProxiedCluster): Promise<boolean | undefined> {
   const request = { key: FENCE_KEY, words: ['EXISTS', FENCE_KEY], isRead: true };
   try {
     return (await cluster.send(request)) === 1;

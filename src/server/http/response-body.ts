@@ -21,6 +21,9 @@ export type Pieces = Iterable<string | Buffer>;
 
 export const JSON_TYPE = 'application/json; charset=utf-8';
 
+/** Tells nginx to pass each part of a response on at once, instead of filling its buffers. */
+export const UNBUFFERED_HEADERS = { 'x-accel-buffering': 'no' };
+
 const CHUNK_BYTES = 64 * 1024;
 /**
  * Input bytes per piece of text. A multiple of 3, so that base64 needs no padding between pieces.
@@ -65,6 +68,7 @@ export async function sendPieces(
     yield* held.splice(0);
     if (reply.request.method !== 'HEAD') yield* chunks;
   }
+  reply.headers(UNBUFFERED_HEADERS);
   return reply.type(type).send(Readable.from(all(), { objectMode: false }));
 }
 

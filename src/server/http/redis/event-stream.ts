@@ -2,15 +2,22 @@
 // Messages wait in a queue and are encoded as fast as the client reads. A client that falls too far
 // behind is disconnected, as it is on the Redis port.
 
+import type { OutgoingHttpHeaders } from 'node:http';
 import type { FastifyReply } from 'fastify';
 import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
 import { COPIED_BYTES_MAX } from '../../../commands/replies/resp-writer.ts';
 import { FREE_BYTES } from '../request-memory.ts';
-import { type SharedResources, textPieces } from '../response-body.ts';
+import { type SharedResources, textPieces, UNBUFFERED_HEADERS } from '../response-body.ts';
 
 /** Memory overhead of a queued message, in addition to its bytes. */
 const MESSAGE_OVERHEAD_BYTES = 400;
 const WRITE_CHARACTERS = 64 * 1024;
+/**
+ * An idle stream gets a comment at this interval, because proxies close a response that is silent
+ * for 30 or 60 seconds. The write also reveals a client that has vanished.
+ */
+const HEARTBEAT_MS = 15_000;
+const HEARTBEAT = ': keep-alive\n\n';
 
 export class EventStream {
   readonly #reply: FastifyReply;
@@ -55,12 +62,14 @@ export class EventStream {
     this.#change.resolve();
   }
 
-  /** Sends `first`, and then the added messages until the stream is closed. */
+  /** Sends the headers, `first`, and then the added messages until the stream is closed. */
   async send(first: readonly (readonly Reply[])[]): Promise<void> {
     const { raw } = this.#reply;
+    this.#reply.header('content-type', 'text/event-stream').headers(UNBUFFERED_HEADERS).hijack();
+    raw.writeHead(200, this.#reply.getHeaders() as OutgoingHttpHeaders);
     raw.write(first.flatMap((message) => [...eventPieces(message)]).join(''));
     while (!this.#isClosed) {
-      if (this.#queue.length === 0) await this.#nextChange();
+      if (this.#queue.length === 0) await this.#waitWithHeartbeats();
       else await this.#sendBatch(this.#queue.splice(0));
     }
     raw.end();
@@ -84,6 +93,15 @@ export class EventStream {
       this.#charge(-sizeOf(message));
     }
     await flush();
+  }
+
+  async #waitWithHeartbeats(): Promise<void> {
+    const { raw } = this.#reply;
+    const timer = setInterval(() => {
+      if (!raw.writableNeedDrain) raw.write(HEARTBEAT);
+    }, HEARTBEAT_MS);
+    await this.#nextChange();
+    clearInterval(timer);
   }
 
   async #nextChange(): Promise<void> {

@@ -10,7 +10,6 @@
 // another site can make its visitor's browser submit forms and fetch images with the passwords that
 // the browser remembers, but it cannot set a header of its own choice.
 
-import type { OutgoingHttpHeaders } from 'node:http';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import Type from 'typebox';
 import { boolean, number, optional, text } from '../../../api/schema.ts';
@@ -51,7 +50,6 @@ const WORD_OVERHEAD_BYTES = 150;
 const MULTI = [Buffer.from('MULTI')];
 const EXEC = [Buffer.from('EXEC')];
 const BEARER = /^bearer +[^ ]/i;
-const KEEP_ALIVE_MS = 60_000;
 const NO_BODY = Buffer.alloc(0);
 
 const CommandResponse = Type.Object({
@@ -254,9 +252,6 @@ class RedisRoutes {
     const httpSession = this.#openSession(reply, stream);
     const [first = null] = await httpSession.run([command]);
     if (!isPushes(first)) return this.#sendError(reply, first, 'utf8');
-    reply.header('content-type', 'text/event-stream').hijack();
-    reply.request.socket.setKeepAlive(true, KEEP_ALIVE_MS);
-    reply.raw.writeHead(200, reply.getHeaders() as OutgoingHttpHeaders);
     await stream.send(first.messages);
     return reply;
   }
