@@ -1,6 +1,6 @@
 // A stream may refer to entries that were trimmed or deleted: as pending entries of a group, and as
 // messages of idempotent producers. But XCLAIM and XIDMPRECORD accept only existing entries. So a
-// stream that is built with commands gets a placeholder entry for each such id, until it is complete.
+// stream that is built with commands gets a temporary placeholder entry for each such id.
 
 import { setImmediate as nextTick } from 'node:timers/promises';
 import { batchesOf, type CollectionPart, type PartOf } from '../../datatypes/collection-part.ts';

@@ -44,7 +44,7 @@ export function isPeriodic({ everyMs }: BackupRecord): boolean {
   return everyMs !== undefined;
 }
 
-/** Returns the same backup without its interval. It ends a millisecond later, to replace `record`. */
+/** Returns the backup without its interval. It ends a millisecond later, to replace `record`. */
 export function withoutSchedule(record: BackupRecord): BackupRecord {
   return { ...record, everyMs: undefined, atMs: record.atMs + 1, tookMs: record.tookMs + 1 };
 }
