@@ -5,6 +5,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { startOfSlot } from '../../src/node/store.ts';
 import { RemotePeers } from '../../src/node/transport/remote-peers.ts';
+import { SHORT_CURSORS } from '../../src/replication/listing/cursor-numbers.ts';
 import { LATEST } from '../cluster/cluster.ts';
 import { loseRequests } from '../cluster/led-group.ts';
 import { assertSameKeys, keysOf, ListingScenario } from './test-listing-scenario.ts';
@@ -112,13 +113,43 @@ test('a scan returns each key once through an upgrade, and through a downgrade',
   );
 });
 
+test('cursors are long while a node runs release 0.2.0, and stay valid afterwards', async (t) => {
+  const s = await startWithJobs(3);
+  let isUpgraded = false;
+  const { supports } = RemotePeers.prototype;
+  t.mock.method(RemotePeers.prototype, 'supports', function (this: RemotePeers, ...args: Asked) {
+    const isHidden = !isUpgraded && args[0] === 2 && args[1] === 'short-cursors';
+    return !isHidden && supports.apply(this, args);
+  });
+  const afterPage = (pages: number) => {
+    isUpgraded = pages >= 3;
+  };
+  const { keys, cursors } = await s.scan({ afterPage });
+  assertSameKeys(keys, JOBS);
+  const digits = cursors.map((cursor) => String(cursor).length);
+  deepEqual(digits, [16, 16, 16, 14, 14, 14, 14, 1]);
+});
+
+test('a cursor whose serial number comes round again skips no key', async (t) => {
+  t.mock.property(SHORT_CURSORS, 'serials', 2);
+  const s = await startWithJobs(3);
+  const slow = await s.page('n1', 0);
+  const second = await s.page('n1', slow.cursor);
+  await s.world.runFor(100);
+  await s.restart('n1');
+  for (let scan = 0; scan < 2; scan++) await s.page('n1', 0, ['COUNT', '500']);
+  await s.world.runFor(100);
+  const { keys } = await s.page('n2', slow.cursor, ['COUNT', '200']);
+  assertSameKeys(keys, [...slow.keys, ...second.keys]);
+});
+
 test('a script pages through a large slot, and sees its own writes', async () => {
   const s = await startWithJobs(3);
   const script = `
     for _, key in ipairs(ARGV) do redis.call('SET', key .. '+', 'new') end
     local cursor, found = 0, {}
     repeat
-      local page = redis.call('SCAN', cursor, 'MATCH', '{mail}*', 'TYPE', 'string')
+      local page = redis.call('SCAN', tostring(cursor), 'MATCH', '{mail}*', 'TYPE', 'string')
       cursor = tonumber(page[1])
       for _, key in ipairs(page[2]) do
         found[#found + 1] = key

@@ -21,6 +21,8 @@ export const CAPABILITIES = {
   'change-feed': 41,
   /** Batches of restored keys (replication/scan/restore-batches.ts). */
   'restore-batches': 42,
+  /** Cursors of SCAN with 14 digits (replication/listing/cursor-numbers.ts). */
+  'short-cursors': 43,
   /**
    * Direct writes with every edit, in every keyspace (replication/coordinator/old-node-edits.ts).
    */

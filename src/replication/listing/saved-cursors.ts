@@ -2,25 +2,26 @@
 // into a number. So the node issues a new number, and saves the position in its own memory and on
 // the primaries of the slot. Any node can continue the scan while one of these nodes has it.
 //
-//   1 │ slot, 14 bits │ issuing member, 10 bits │ serial number, 28 bits
-//
-// That is 53 bits, because some clients keep a cursor in a double. If no node has the position, the
-// scan begins the slot again: it repeats keys, as SCAN may, but misses none.
+// If no node has the position, the scan begins the slot again: it repeats keys, as SCAN may, but
+// misses none. So the number contains the slot (cursor-numbers.ts).
 
-import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
 import type { CursorReply, CursorRequest } from '../../protocol/listing-messages.ts';
 import type { KeyPosition } from '../../protocol/request.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { startOfSlot } from './key-positions.ts';
+import {
+  decodeCursor,
+  encodeCursor,
+  hasFormat,
+  LONG_CURSORS,
+  SHORT_CURSORS,
+} from './cursor-numbers.ts';
+import { isBefore, startOfSlot } from './key-positions.ts';
 
-const SERIALS = 2 ** 28;
-const ISSUERS = 2 ** 10;
-const CURSORS_PER_SLOT = ISSUERS * SERIALS;
-const FIRST_CURSOR = SLOT_COUNT * CURSORS_PER_SLOT;
-/** SERIALS divided by the golden ratio, so that the runs of a node begin far from each other. */
-const SERIALS_PER_INCARNATION = 165_902_235;
+/** Multiples of this ratio spread evenly, so that the runs of a node begin far from each other. */
+const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2;
 
 /** Room for about 20,000 scans in progress, and for 5,000 cursors that clients may send again. */
 const UNUSED_BYTES_MAX = 4 * 1024 * 1024;
@@ -28,7 +29,7 @@ const USED_BYTES_MAX = 1024 * 1024;
 const POSITION_OVERHEAD_BYTES = 160;
 
 export function isSavedCursor(cursor: number): boolean {
-  return cursor >= FIRST_CURSOR && cursor < 2 * FIRST_CURSOR;
+  return hasFormat(cursor, SHORT_CURSORS) || hasFormat(cursor, LONG_CURSORS);
 }
 
 export class SavedCursors {
@@ -40,15 +41,14 @@ export class SavedCursors {
 
   constructor(context: ReplicationContext) {
     this.#context = context;
-    this.#serial = Math.imul(context.engine.identity.incarnation, SERIALS_PER_INCARNATION) >>> 0;
+    const run = context.engine.identity.incarnation + context.view.self;
+    this.#serial = Math.floor(((run * GOLDEN_RATIO) % 1) * SHORT_CURSORS.serials);
   }
 
   /** Returns a new cursor for the position. `previous` is the cursor that the client has sent. */
   save(keyspace: KeyspaceNumber, position: KeyPosition, previous: number): number {
     const { peers, requestMs, view } = this.#context;
-    this.#serial = (this.#serial + 1) % SERIALS;
-    const inSlot = (view.self % ISSUERS) * SERIALS + this.#serial;
-    const cursor = FIRST_CURSOR + position.slot * CURSORS_PER_SLOT + inSlot;
+    const cursor = this.#chooseNumber(position.slot);
     const request = { kind: 'save-cursor', cursor, position, previous } as const;
     this.respond(request);
     // The reply to the client need not wait, because the other nodes can ask the issuer.
@@ -63,10 +63,9 @@ export class SavedCursors {
     const own = this.#use(cursor);
     if (own !== undefined) return own;
     const { peers, requestMs, view } = this.#context;
-    const slot = Math.floor((cursor - FIRST_CURSOR) / CURSORS_PER_SLOT) as Slot;
-    const issuer = Math.floor(cursor / SERIALS) % ISSUERS;
+    const { slot, issuers } = decodeCursor(cursor, view.memberCount);
     const request = { kind: 'read-cursor', cursor } as const;
-    for (const member of new Set([issuer, ...view.primaries(view.keyspace(keyspace), slot)])) {
+    for (const member of new Set([...issuers, ...view.primaries(view.keyspace(keyspace), slot)])) {
       if (!this.#canAsk(member)) continue;
       const reply = await callPeer(peers, member, request, requestMs, { endsOnSilence: true });
       if (reply.kind === 'cursor' && reply.position !== undefined) return reply.position;
@@ -78,20 +77,39 @@ export class SavedCursors {
     if (request.kind === 'read-cursor') {
       return { kind: 'cursor', position: this.#use(request.cursor) };
     }
-    this.#use(request.previous);
-    this.#unused.add(request.cursor, request.position);
+    const { cursor, position, previous } = request;
+    this.#use(previous);
+    // A member that has forgotten a number may issue it again. Neither scan may then skip keys.
+    const known = this.#take(cursor) ?? position;
+    const isAmbiguous = isBefore(known, position) || isBefore(position, known);
+    this.#unused.add(cursor, isAmbiguous ? startOfSlot(position.slot) : position);
     return { kind: 'cursor', position: undefined };
   }
 
+  #chooseNumber(slot: Slot): number {
+    const { peers, view } = this.#context;
+    // A member that has been down since this node started does not hold the short cursors back.
+    const format = peers.allSupport('short-cursors') === false ? LONG_CURSORS : SHORT_CURSORS;
+    for (;;) {
+      this.#serial += 1;
+      const cursor = encodeCursor(format, { slot, issuer: view.self, serial: this.#serial });
+      if (!this.#unused.has(cursor) && !this.#used.has(cursor)) return cursor;
+    }
+  }
+
+  #take(cursor: number): KeyPosition | undefined {
+    return this.#unused.take(cursor) ?? this.#used.take(cursor);
+  }
+
   #use(cursor: number): KeyPosition | undefined {
-    const position = this.#unused.take(cursor) ?? this.#used.take(cursor);
+    const position = this.#take(cursor);
     if (position !== undefined) this.#used.add(cursor, position);
     return position;
   }
 
   #canAsk(member: MemberIndex): boolean {
     const { peers, view } = this.#context;
-    if (member === view.self || member >= view.memberCount || !view.isAlive(member)) return false;
+    if (member === view.self || !view.isAlive(member)) return false;
     return peers.supports(member, 'ordered-listings') === true;
   }
 }
@@ -107,8 +125,12 @@ class RecentPositions {
     this.#bytesMax = bytesMax;
   }
 
+  has(cursor: number): boolean {
+    return this.#positions.has(cursor);
+  }
+
+  /** The cursor must not be in the map. */
   add(cursor: number, { slot, hash, after }: KeyPosition): void {
-    if (this.#positions.has(cursor)) return;
     this.#positions.set(cursor, { slot, hash, after: after?.toString('latin1') });
     this.#bytes += POSITION_OVERHEAD_BYTES + (after?.length ?? 0);
     while (this.#bytes > this.#bytesMax) this.take(this.#positions.keys().next().value as number);

@@ -1,9 +1,9 @@
-// The cursors of SCAN and KV.SCAN. A cursor is a decimal number below 2^53 that stands for a
+// The cursors of SCAN and KV.SCAN. A cursor is a decimal number below 10^14 that stands for a
 // position in the order of all keys, and is valid on every node.
 //
 //   0                          begins and ends a scan
 //   slot × 2^32 + hash + 1     a position without a key, which needs no state; at most 2^46
-//   from 2^52                  a position after a key (replication/listing/saved-cursors.ts)
+//   above 2^46                 a position after a key (replication/listing/saved-cursors.ts)
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { isSavedCursor, type KeyPosition, startOfSlot } from '../../../node/store.ts';
