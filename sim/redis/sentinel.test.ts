@@ -127,8 +127,10 @@ test('a node without a quorum sends its clients to the next sentinel', async () 
   await s.world.runFor(10_000);
   for (const subcommand of ['get-master-addr-by-name', 'master', 'slaves']) {
     match(await s.read(inside, `SENTINEL ${subcommand} jobs`), /^IDONTKNOW /);
-    match(await s.read('n1 7000', `SENTINEL ${subcommand} jobs`), /^IDONTKNOW /);
   }
+  match(await s.read('n1 7000', 'SENTINEL master jobs'), /^IDONTKNOW /);
+  match(await s.read('n1 7000', 'SENTINEL slaves jobs'), /^LOST /);
+  match(await s.findMaster('n1 7000'), /^LOST /);
   match(await s.findMaster('n1 10000'), /^LOST /);
   deepEqual(await s.list('n1 7000', 'MASTERS'), ['n1 7000 s_down,o_down,master']);
   equal((await s.list('n1 7000', 'SENTINELS jobs')).length, 2);

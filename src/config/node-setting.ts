@@ -58,11 +58,11 @@ const SETTING_TABLE = [
   ['redirect', '<rule>', 'how requests for keys of other nodes are handled (auto)'],
   ['notify-keyspace-events', '<classes>', 'keyspace events to publish, as in Redis: KEA'],
   ['sentinel-names', '<names>', 'master names for Sentinel clients, with commas (mymaster)'],
-  ['sentinel-port', '<port>', 'where Sentinel clients connect, or off (client port + 3000)'],
+  ['sentinel-port', '<port>', 'where Sentinel clients connect; or on, off (client port + 3000)'],
   [
     'replica-port',
     '<port>',
-    'the port that sentinels list as a replica, or off (client port + 4000)',
+    'the port that sentinels list as a replica; or on, off (client port + 4000)',
   ],
   ['sentinel-no-auth', '', 'let clients use the Sentinel port without a password'],
   ['gossip', '<network>', 'network type between the nodes; the same on all (lan)'],

@@ -12,6 +12,16 @@ test('the ports follow the client port, unless they are set or turned off', asyn
   deepEqual(await readPorts({ sentinelPort: '26379', replicaPort: 'off' }), ['sentinel 26379']);
 });
 
+test('a port is requested by its own setting, and by sentinel-no-auth', async () => {
+  const listRequested = async (flags: Record<string, unknown>) => {
+    const { sentinel } = await readNodeConfig(flags, {});
+    return sentinel.ports.flatMap(({ isRequested, port }) => (isRequested ? port : []));
+  };
+  deepEqual(await listRequested({}), []);
+  deepEqual(await listRequested({ sentinelNoAuth: true }), [10_001]);
+  deepEqual(await listRequested({ sentinelPort: 'on', replicaPort: 'true' }), [10_001, 11_001]);
+});
+
 test('a default port gives way to the other ports of the cluster', async () => {
   deepEqual(await readPorts({ peer: '127.0.0.1:10001' }), ['replica 11001']);
   deepEqual(await readPorts({ listen: '127.0.0.1:62000' }), ['sentinel 65000']);
@@ -36,6 +46,7 @@ test('ports that cannot work are rejected', async () => {
   for (const sentinelPort of ['0', '65536', '1e3', 'localhost:26379']) {
     await rejects(readPorts({ sentinelPort }), /--sentinel-port is ".*", not a port/);
   }
+  await rejects(readPorts({ replicaPort: 'on', listen: '127.0.0.1:62000' }), /above 65535/);
   await rejects(readPorts({ replicaPort: '8001' }), /which another server/);
   await rejects(readPorts({ sentinelPort: '6000', replicaPort: '6000' }), /which another server/);
   await rejects(readPorts({ sentinelPort: 'off', sentinelNoAuth: true }), /this node has none/);

@@ -16,6 +16,8 @@ export interface RolePort {
   readonly port: number;
   /** Whether the operator has chosen the port, so that the node must not start without it. */
   readonly isRequired: boolean;
+  /** Whether any setting asks for the port. Otherwise the data directory decides. */
+  readonly isRequested: boolean;
 }
 
 export interface SentinelConfig {
@@ -44,21 +46,26 @@ export function configureSentinel(
   clientAddress: Address,
   taken: readonly number[],
 ): SentinelConfig {
+  const { names, isLoginOptional } = settings;
   const takenPorts = new Set(taken);
   const offsets = { sentinel: SENTINEL_OFFSET, replica: REPLICA_OFFSET };
   const ports: RolePort[] = [];
   for (const role of ['sentinel', 'replica'] as const) {
-    const port = settings[role] ?? splitAddress(clientAddress).port + offsets[role];
-    if (port === 'off') continue;
+    const setting = settings[role] ?? 'on';
+    if (setting === 'off') continue;
+    const port = setting === 'on' ? splitAddress(clientAddress).port + offsets[role] : setting;
     const isRequired = settings[role] !== undefined;
-    if (port <= PORT_MAX && !takenPorts.has(port)) ports.push({ role, port, isRequired });
-    else if (isRequired) {
-      const why = `"${role}-port" is ${port}, which another server of the cluster needs`;
+    const isRequested = isRequired || (role === 'sentinel' && isLoginOptional);
+    if (port <= PORT_MAX && !takenPorts.has(port)) {
+      ports.push({ role, port, isRequired, isRequested });
+    } else if (isRequired) {
+      const obstacle =
+        port > PORT_MAX ? `is above ${PORT_MAX}` : 'another server of the cluster needs';
+      const why = `"${role}-port" is ${port}, which ${obstacle}`;
       throw badOption(why, `Give "${role}-port" another port.`);
     }
     takenPorts.add(port);
   }
-  const { names, isLoginOptional } = settings;
   if (isLoginOptional && !ports.some(({ role }) => role === 'sentinel')) {
     const why = '"sentinel-no-auth" applies to the Sentinel port, and this node has none';
     throw badOption(why, 'Set "sentinel-port" to a free port.');
@@ -66,12 +73,13 @@ export function configureSentinel(
   return { names, isLoginOptional, ports };
 }
 
-function parsePort({ value, from }: Setting): number | 'off' {
-  // YAML turns an unquoted `off` into `false`.
+function parsePort({ value, from }: Setting): number | 'on' | 'off' {
+  // YAML turns an unquoted `on` or `off` into a boolean.
+  if (/^(on|true)$/i.test(value)) return 'on';
   if (/^(off|false)$/i.test(value)) return 'off';
   const port = Number(value);
   if (/^\d+$/.test(value) && port >= 1 && port <= PORT_MAX) return port;
-  const fix = `Write a number from 1 to ${PORT_MAX}, or off. The host is that of "listen".`;
+  const fix = `Write a number from 1 to ${PORT_MAX}, on, or off. The host is that of "listen".`;
   throw badOption(`${from} is "${value}", not a port`, fix);
 }
 

@@ -28,6 +28,7 @@ import type { ScalingOptions } from '../node/control/machines.ts';
 import { FILTERED_JOBS } from '../node/expiry/filtered-jobs.ts';
 import { beginRejoin, finishRejoin, type Rejoin } from '../node/identity/rejoin.ts';
 import { type Node, startNode } from '../node/node.ts';
+import type { OpenedDirectory } from '../node/node-options.ts';
 import type { ClusterWarning } from '../node/store.ts';
 import type { AccessControl } from '../server/access/access-control.ts';
 import { requireClientCertificates } from '../server/http/client-certificates.ts';
@@ -40,6 +41,7 @@ import { readIdentity } from '../storage/open-engine.ts';
 import { type ClusterMember, isPresent, PlacedTopology } from '../topology/topology.ts';
 import { BackupHistoryFile } from './backup-history-file.ts';
 import { keepSettings } from './cluster-settings.ts';
+import { type DefaultPorts, decideDefaultPorts } from './default-ports-file.ts';
 import { findMembers, type JoinedCluster, joinCluster } from './join-cluster.ts';
 import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
 import { applyUserSettings, openAccessControl } from './node-access.ts';
@@ -94,7 +96,9 @@ export class NodeProcess implements LinkedNode {
   /** Handles the connections that the supervisor has accepted. It listens on no port itself. */
   #sharedServer: Server | undefined;
   /** Unused if the process has a supervisor, which listens for it. */
-  readonly #sentinelListeners = new SentinelListeners();
+  readonly #sentinelListeners: SentinelListeners;
+  /** The choice of the data directory; known only to the first process of a machine. */
+  defaultPorts: DefaultPorts | undefined;
 
   constructor(config: NodeConfig, { link, log: output, security }: NodeProcessParts) {
     const clock = nodeClock();
@@ -109,6 +113,10 @@ export class NodeProcess implements LinkedNode {
     const network = tcpNetwork({ log, security });
     this.#host = { clock, log, random: nodeRandom(), network, jobs, guests };
     this.#store = new StartingStore(config.topology, config.member, () => clock.wallMs());
+    this.#sentinelListeners = new SentinelListeners(config, {
+      log,
+      createServer: () => this.#createRedisServer(),
+    });
     this.#link = link;
     link?.attach(this);
   }
@@ -187,7 +195,8 @@ export class NodeProcess implements LinkedNode {
       const parts = { topology: placed, self, addresses, peerBind, storage, gossip, sizeLimit };
       const onRejoin = this.#rejoinDue.resolve;
       const options = { ...parts, hostName, clusterUuid, servers, onUsers, onRejoin, ...pace };
-      const node = await startNode({ ...this.#host, disk }, options);
+      const onDirectoryOpen = (opened: OpenedDirectory) => this.#decideDefaultPorts(disk, opened);
+      const node = await startNode({ ...this.#host, disk }, { ...options, onDirectoryOpen });
       await this.#inspectDirectory();
       await this.#backups.open(disk);
       (this.#resp as RespServer).spools.disk = disk;
@@ -208,6 +217,13 @@ export class NodeProcess implements LinkedNode {
     } catch (error) {
       throw await explainForeignDirectory(error, this.#config);
     }
+  }
+
+  async #decideDefaultPorts(disk: Disk, directory: OpenedDirectory): Promise<void> {
+    if (!isFirstProcess(this.#config.member)) return;
+    this.defaultPorts = await decideDefaultPorts({ disk, log: this.#log }, directory);
+    if (this.#link === undefined) await this.#sentinelListeners.applyDefaults(this.defaultPorts);
+    else this.#link.reportStatus();
   }
 
   async #inspectDirectory(): Promise<void> {
@@ -391,17 +407,19 @@ export class NodeProcess implements LinkedNode {
         requireClientCertificates(server, (socket) => security.refuseClient(socket));
       },
     });
-    const createRedisServer = () => {
-      const server = createServer(SOCKET_OPTIONS, (socket) => resp.accept(withCheapReads(socket)));
-      security.guardClients(server, REDIS_PORT);
-      return server;
-    };
     if (this.#link === undefined) {
-      await this.#sentinelListeners.open(this.#config, log, createRedisServer);
+      await this.#sentinelListeners.open();
       return;
     }
-    this.#sharedServer = createRedisServer();
+    this.#sharedServer = this.#createRedisServer();
     this.#link.reportStatus();
+  }
+
+  #createRedisServer(): Server {
+    const resp = this.#resp as RespServer;
+    const server = createServer(SOCKET_OPTIONS, (socket) => resp.accept(withCheapReads(socket)));
+    this.#security.guardClients(server, REDIS_PORT);
+    return server;
   }
 }
 

@@ -16,6 +16,7 @@ import { errnoOf } from '../host/node-disk-file.ts';
 import { isNodeFile } from '../storage/open-engine.ts';
 import { temporaryNameOf } from '../storage/whole-file.ts';
 import { BACKUP_HISTORY_NAME } from './backup-history-file.ts';
+import { DEFAULT_PORTS_NAME } from './default-ports-file.ts';
 import { isSetAsideFolder } from './set-aside.ts';
 
 const GROUP_AND_OTHERS = 0o077;
@@ -40,7 +41,7 @@ export async function makePrivate(directory: string, log: Pick<Log, 'warn'>): Pr
 }
 
 function isOwnFile(name: string): boolean {
-  const isProcessFile = [SAVED_USERS_NAME, BACKUP_HISTORY_NAME].some((own) => {
+  const isProcessFile = [SAVED_USERS_NAME, BACKUP_HISTORY_NAME, DEFAULT_PORTS_NAME].some((own) => {
     return name === own || name === temporaryNameOf(own);
   });
   if (isNodeFile(name) || isProcessFile) return true;

@@ -54,6 +54,13 @@ export interface NodeOptions {
   readonly sizeLimit?: SizeLimit | undefined;
   /** The link through which this node's Redis server sends requests to those of other nodes. */
   readonly servers?: ServerLink;
+  /** Called when the data directory is open, before the node writes to it or contacts others. */
+  readonly onDirectoryOpen?: (directory: OpenedDirectory) => Promise<void>;
   /** Called with the users that the cluster has agreed on, at startup and after each change. */
   readonly onUsers?: ((users: readonly UserRecord[]) => void) | undefined;
+}
+
+export interface OpenedDirectory {
+  /** Whether the directory has last run release 0.1.0; see identity/earlier-release.ts. */
+  hasLastRunFirstRelease(): Promise<boolean>;
 }

@@ -77,6 +77,7 @@ import { ChangeFeed } from './feed/change-feed.ts';
 import { retentionAtStart } from './feed/retention.ts';
 import { GossipAgent, type LoadSnapshot } from './gossip-agent.ts';
 import { ClusterIdentity } from './identity/cluster-identity.ts';
+import { hasLastRunFirstRelease } from './identity/earlier-release.ts';
 import { ForeignClusters } from './identity/foreign-clusters.ts';
 import { IntentMigration } from './intent-migration.ts';
 import { takeLoadSnapshot } from './load-snapshot.ts';
@@ -129,6 +130,8 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
   if (!configured.members.some(({ id }) => id === self)) throw notAMember(self);
   const engine = await openEngine(host, owner, { ...options.storage, retentionAtStart });
   try {
+    const directory = { hasLastRunFirstRelease: () => hasLastRunFirstRelease(engine) };
+    if (options.onDirectoryOpen !== undefined) await options.onDirectoryOpen(directory);
     const known = { directory: engine.identity, joined: options.clusterUuid };
     const topology = await loadTopology(engine, configured);
     const map = new ClusterMap({ topology, self, clock: host.clock, random: host.random, preset });

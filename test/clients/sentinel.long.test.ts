@@ -4,15 +4,17 @@
 
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { Redis, type RedisOptions } from 'ioredis';
 import { REPLICA_OFFSET, SENTINEL_OFFSET } from '../../src/config/sentinel-config.ts';
+import { DEFAULT_PORTS_NAME } from '../../src/daemon/default-ports-file.ts';
 import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { TestAuthority } from '../support/host/test-certificates.ts';
 import { installLibraries } from '../support/install-libraries.ts';
+import { listExtraRoles } from '../support/sentinel/extra-roles.ts';
 import {
   type ClientSetup,
   retryRoundTrip,
@@ -156,6 +158,43 @@ test('a taken port stops the start only if the operator has chosen it', async (t
   await node.start();
   deepEqual(await send({ port: node.port }, 'SENTINEL', 'REPLICAS', NAME), []);
   await until('the node warns', () => node.log.includes('port for Sentinel clients not opened'));
+});
+
+test('clients get past the Redis port of a node without a quorum', OPTIONS, async (t) => {
+  const broken = await startCluster({ nodes: 2, owner: t });
+  await broken.kill(1);
+  const { port } = broken.nodes[0] as RunningNode;
+  const master = (await startCluster({ nodes: 1, owner: t })).nodes[0] as RunningNode;
+  await until('the quorum is lost', async () => {
+    return String(await send({ port }, 'SENTINEL', 'MASTERS')).includes('s_down');
+  });
+  const ports = [port, master.port];
+  const setup = { name: 'mymaster', password: null, ports, hasTimeouts: false };
+  const clients: Clients = {};
+  for (const [name, connect] of Object.entries(SENTINEL_CLIENTS)) clients[name] = connect(setup);
+  try {
+    await expectMaster(clients, master, 'found');
+  } finally {
+    await Promise.all(Object.values(clients).map((client) => client.close()));
+  }
+});
+
+test('the data directory decides the ports that no setting asks for', async (t) => {
+  const cluster = await startCluster({ nodes: 1, processesMax: 2, owner: t });
+  const node = cluster.nodes[0] as RunningNode;
+  const file = join(node.directory, DEFAULT_PORTS_NAME);
+  const restartWith = async (env: RunningNode['env']) => {
+    await cluster.kill(0, 'SIGTERM');
+    node.env = env;
+    await node.start();
+    return await listExtraRoles(node);
+  };
+  writeFileSync(file, 'closed\n');
+  deepEqual(await restartWith({ KVORUM_SENTINEL_PORT: 'on' }), ['sentinel']);
+  // Without the file, the directory is that of a single node of release 0.2.0.
+  rmSync(file);
+  deepEqual(await restartWith({ KVORUM_PROCESSES: '2' }), ['sentinel', 'slave']);
+  equal(readFileSync(file, 'utf8'), 'open\n');
 });
 
 /** Asserts that each client uses this master, without any error. */

@@ -139,12 +139,17 @@ test('the nodes listen on IPv6 and IPv4, unless extraEnv names an address', HELM
 });
 
 test('the ports for Sentinel clients follow the settings', HELM, () => {
-  const objects = render('settings.sentinel-port=26379,settings.replica-port=off');
-  const { spec } = objects.find((each) => each.spec?.clusterIP === 'None');
-  deepEqual(
-    spec.ports.filter(({ name = '' }) => name === 'sentinel' || name === 'replica'),
-    [{ name: 'sentinel', port: 26_379 }],
-  );
+  const listPorts = (values: string) => {
+    const { spec } = render(values).find((each) => each.spec?.clusterIP === 'None');
+    return spec.ports.filter(({ name = '' }) => name === 'sentinel' || name === 'replica');
+  };
+  deepEqual(listPorts('settings.sentinel-port=26379,settings.replica-port=off'), [
+    { name: 'sentinel', port: 26_379 },
+  ]);
+  deepEqual(listPorts('settings.sentinel-port=on,settings.replica-port=true'), [
+    { name: 'replica', port: 11_001 },
+    { name: 'sentinel', port: 10_001 },
+  ]);
 });
 
 test('each process of a pod gets its own ports', HELM, async () => {

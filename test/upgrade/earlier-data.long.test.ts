@@ -1,7 +1,7 @@
 // Opens the data directories and the backup that earlier releases wrote (test/releases/), and reads
 // every key back through every node. The directories hold tables, value files and unflushed logs.
 
-import { deepEqual, equal, ok } from 'node:assert/strict';
+import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -9,9 +9,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
+import { splitAddress } from '../../src/base/ids.ts';
 import { ReplyError } from '../../src/client/reply-parser.ts';
 import { RespConnection } from '../../src/client/resp-connection.ts';
 import { HTTP_OFFSET } from '../../src/config/member-list.ts';
+import { REPLICA_OFFSET, SENTINEL_OFFSET } from '../../src/config/sentinel-config.ts';
 import { addressOf, PROGRAM, runKvorum } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { LONG_TIMEOUT } from '../support/load.ts';
@@ -170,7 +172,9 @@ const READS_0A0594DD: Reads = [
 ];
 
 test('the data of 6e9e787', async (t) => {
-  await expectContents(await openRelease(t, '6e9e787'), CONTENTS_6E9E787);
+  const release = await openRelease(t, '6e9e787');
+  await expectContents(release, CONTENTS_6E9E787);
+  await expectOnlyRedisPorts(release);
 });
 
 test('the data of 967a4e78, after a node has joined and left', async (t) => {
@@ -225,12 +229,25 @@ test('the data of 0a0594dd, with expiring fields and a stream with a producer', 
     await expectReads(release.connections[0] as RespConnection, READS_0A0594DD);
   };
   await t.test('every key is there', expectAll);
+  await t.test('Sentinel clients keep using the Redis ports', () => expectOnlyRedisPorts(release));
 
   await t.test('its backup restores every key into the emptied cluster', async () => {
     await restoreIntoEmptied(release);
     await expectAll();
   });
 });
+
+async function expectOnlyRedisPorts({ connections }: OpenRelease): Promise<void> {
+  const ports = connections.map(({ address }) => splitAddress(address).port);
+  for (const port of ports.flatMap((each) => [each + SENTINEL_OFFSET, each + REPLICA_OFFSET])) {
+    await rejects(RespConnection.open(addressOf(port)), { code: 'UNREACHABLE' });
+  }
+  for (const subcommand of ['REPLICAS', 'SENTINELS']) {
+    const entries = (await connections[0]?.send('SENTINEL', subcommand, 'mymaster')) as Buffer[][];
+    const listed = entries.map((fields) => Number(fields[5]));
+    deepEqual(listed, ports.slice(1), subcommand);
+  }
+}
 
 async function expectReads(connection: RespConnection, reads: Reads): Promise<void> {
   for (const [command, expected, order] of reads) {

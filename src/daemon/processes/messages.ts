@@ -6,6 +6,7 @@ import type { ErrorCode } from '../../base/errors.ts';
 import type { InputFile } from '../../host/input-files.ts';
 import type { JoiningNode } from '../../node/store.ts';
 import type { MachinePorts } from '../../server/resp/sentinel/sentinel-report.ts';
+import type { DefaultPorts } from '../default-ports-file.ts';
 
 /** Interval between two status messages of a process. */
 export const STATUS_INTERVAL_MS = 1_000;
@@ -17,6 +18,8 @@ export interface ProcessStatus {
   readonly isServing: boolean;
   /** Whether the process is no member, and has no data left to hand over. */
   readonly hasLeft: boolean;
+  /** The first process reports this choice once it has opened the data directory. */
+  readonly defaultPorts?: DefaultPorts | undefined;
 }
 
 /**

@@ -20,6 +20,7 @@ import type { JoiningNode } from '../../node/store.ts';
 import type { MachineView, Stage } from '../../server/http/node-view.ts';
 import type { MachinePorts } from '../../server/resp/sentinel/sentinel-report.ts';
 import { isPresent } from '../../topology/topology.ts';
+import type { DefaultPorts } from '../default-ports-file.ts';
 import {
   type Call,
   type CallMessage,
@@ -40,6 +41,7 @@ export interface LinkedNode {
   readonly stage: Stage;
   readonly node: Node | undefined;
   readonly isListening: boolean;
+  readonly defaultPorts: DefaultPorts | undefined;
   acceptClient(socket: Socket): void;
   renderMetrics(): Promise<string>;
 }
@@ -118,9 +120,9 @@ export class SupervisorLink implements MachineView {
   }
 
   reportStatus(): void {
-    const { isListening = false, stage } = this.#running ?? {};
+    const { defaultPorts, isListening = false, stage } = this.#running ?? {};
     const isServing = stage === 'serving' || stage === 'suspended';
-    this.#send({ kind: 'status', isListening, isServing, hasLeft: this.#hasLeft });
+    this.#send({ kind: 'status', isListening, isServing, hasLeft: this.#hasLeft, defaultPorts });
   }
 
   /** Asks the first process for membership. Rejects with NO_ANSWER, or like members.join(). */

@@ -56,7 +56,7 @@ export class Supervisor {
   readonly #processes = new Map<number, SupervisedProcess>();
   readonly #firstHasServed = Promise.withResolvers<void>();
   #server: Server | undefined;
-  readonly #sentinelListeners = new SentinelListeners();
+  readonly #sentinelListeners: SentinelListeners;
   readonly #waiting: Socket[] = [];
   /** Each port has its own turn, because a client alternates between a sentinel and its master. */
   readonly #connectionCounts = new Map<number | undefined, number>();
@@ -68,6 +68,13 @@ export class Supervisor {
   constructor(options: SupervisorOptions) {
     this.#options = options;
     const { clock, config, log, spawn, stored } = options;
+    this.#sentinelListeners = new SentinelListeners(config, {
+      log,
+      createServer: () => this.#createServer(),
+      onOpened: () => {
+        for (const number of this.#processes.keys()) this.#sendPorts(number);
+      },
+    });
     const numbers = [...new Set([...listWantedProcesses(config), ...stored])];
     processConfigs(config, numbers);
     for (const number of numbers) {
@@ -88,10 +95,9 @@ export class Supervisor {
    * PORT_IN_USE or BAD_OPTION if a shared address cannot be bound.
    */
   async run(): Promise<number> {
-    const { config, log } = this.#options;
-    if (config.processes > 1) await this.#listen();
+    if (this.#options.config.processes > 1) await this.#listen();
     try {
-      await this.#sentinelListeners.open(config, log, () => this.#createServer());
+      await this.#sentinelListeners.open();
     } catch (error) {
       this.#closeServers();
       throw error;
@@ -144,6 +150,7 @@ export class Supervisor {
     else if (message.kind !== 'status') this.#processes.get(message.to)?.send(message);
     else if (!this.#isStopping) {
       if (this.#processes.get(1)?.hasServed) this.#firstHasServed.resolve();
+      if (message.defaultPorts) void this.#sentinelListeners.applyDefaults(message.defaultPorts);
       this.#sendPorts(from);
       this.#publishStatus();
       this.#handOverConnections();

@@ -1,5 +1,5 @@
-// Real Sentinel clients behind one interface. Each has a password for the master and none for its
-// sentinels, and otherwise its default options.
+// Real Sentinel clients behind one interface. Each may have a password for the master, has none for
+// its sentinels, and otherwise its default options.
 //
 // A client in another language is a program that gets its ClientSetup as JSON in its argument. For
 // each line `key value` of its input, it prints the result of roundTrip().
@@ -14,7 +14,7 @@ import { until } from '../until.ts';
 
 export interface ClientSetup {
   readonly name: string;
-  readonly password: string;
+  readonly password: string | null;
   readonly ports: readonly number[];
   /** Whether the client sets the options that docs/guides/sentinel.md gives for a hanging node. */
   readonly hasTimeouts: boolean;
@@ -70,7 +70,12 @@ export function startProgram(program: string, script: string, setup: ClientSetup
 
 function connectIoredis({ name, password, ports, hasTimeouts }: ClientSetup): SentinelClient {
   const timeouts = hasTimeouts ? { socketTimeout: 3_000, sentinelCommandTimeout: 3_000 } : {};
-  const options = { name, password, sentinels: listAddresses(ports), ...timeouts };
+  const options = {
+    name,
+    ...(password && { password }),
+    sentinels: listAddresses(ports),
+    ...timeouts,
+  };
   const master = new Redis(options);
   const replica = new Redis({ ...options, role: 'slave' });
   // Each attempt to reach a dead node is reported as an event.
@@ -92,7 +97,7 @@ function connectNodeRedis({ name, password, ports }: ClientSetup): SentinelClien
     name,
     sentinelRootNodes: listAddresses(ports),
     replicaPoolSize: 1,
-    nodeClientOptions: { password },
+    nodeClientOptions: password === null ? {} : { password },
   });
   sentinel.on('error', () => undefined);
   const connected = sentinel.connect();

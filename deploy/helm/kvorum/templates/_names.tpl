@@ -29,6 +29,8 @@
 {{- $port := dig (print $role "-port") $default $.Values.settings }}
 {{- if regexMatch "^[0-9]+$" (toString $port) }}
 {{ $role }}: {{ $port }}
+{{- else if regexMatch "^(?i)(on|true)$" (toString $port) }}
+{{ $role }}: {{ $default }}
 {{- end }}
 {{- end }}
 {{- end -}}

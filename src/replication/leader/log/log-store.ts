@@ -5,10 +5,10 @@
 //   key: 08 │ group                value: varint term │ base │ base epoch │ lost position
 //   key: 09 │ group │ varint cell  value: entry (protocol/log-messages.ts)
 //
-// The flags are 1, which is unused, 2 while the node is recovering, 4 if marked entries were just
-// skipped, and 8 if the directory has no intents. The terms after them are fences: there is no
-// election up to such a term. The base is the last trimmed position. The lost position is one that
-// a lost log may have reached, or 0.
+// The flags are 1 if release 0.1.0 has written the record, 2 while the node is recovering, 4 if
+// marked entries were just skipped, and 8 if the directory has no intents. The terms after them are
+// fences: there is no election up to such a term. The base is the last trimmed position. The lost
+// position is one that a lost log may have reached, or 0.
 //
 // An entry takes the lowest free cell of its group. A few keys are thus overwritten again and
 // again, and trimmed entries leave no trail of removals that a start would have to scan.
@@ -35,6 +35,7 @@ const SLOT_TERM = 6;
 const NODE = 7;
 const HEADER = 8;
 const ENTRY = 9;
+const IS_FROM_FIRST_RELEASE = 1;
 const IS_RECOVERING = 2;
 const HAS_SKIPPED = 4;
 const IS_FREE_OF_INTENTS = 8;
@@ -220,6 +221,13 @@ export class LogStore {
     }
     return putOf(Buffer.from([NODE]), w, isFirst);
   }
+}
+
+/** Whether a release after 0.1.0 has stored the flags. Rejects with the errors of Engine.get. */
+export async function hasNodeRecordAfterFirstRelease(engine: Engine): Promise<boolean> {
+  const key = Buffer.of(NODE);
+  const stored = await engine.get({ keyspace: PURGE_KEYSPACE, slot: LOG_SLOT, key });
+  return stored !== undefined && (stored.value.readUInt8() & IS_FROM_FIRST_RELEASE) === 0;
 }
 
 export function nameOfGroup({ keyspace, members }: GroupId): string {

@@ -11,7 +11,7 @@ import { type ClientCall, type ServerRow, serverCommands } from '../session/clie
 
 type Fields = readonly (readonly [name: string, value: string | number | Buffer])[];
 
-/** Clients ask the next sentinel after this error, whereas nil means that the name is wrong. */
+/** Most clients ask the next sentinel after this error, but take nil for a wrong name. */
 const NO_MASTER = error(
   'IDONTKNOW this node is starting, or reaches too few other nodes to name a master: ask another ' +
     'sentinel [NOT_ENOUGH_REPLICAS]',
@@ -20,6 +20,17 @@ const UNKNOWN_NAME = error(
   `ERR No such master with that name (A cluster learns up to ${LEARNED_NAMES_MAX} names of up to ` +
     '256 bytes without spaces. Use a name of --sentinel-names.) [BAD_OPTION]',
 );
+
+/**
+ * Closes the connection instead of replying, because no reply suits all clients: redis-rb 4 raises
+ * every error, and Predis raises nil. redis-rb connects anew for each question, which the Sentinel
+ * port already prevents.
+ */
+function sendToNextSentinel({ session, transaction }: ClientCall): Reply {
+  if (session.role === 'sentinel' || session.isHttp || transaction !== undefined) return NO_MASTER;
+  session.isQuitting = true;
+  return { kind: 'silence' };
+}
 
 /** As in Redis Sentinel, numbers are sent as strings. Some clients rely on the order of fields. */
 function encodeFields(fields: Fields): Reply {
@@ -81,7 +92,7 @@ const SUBCOMMANDS: readonly Subcommand[] = [
     syntax: 'master-name',
     summary: 'Returns the host and port of the node to connect to.',
     reply(call, view) {
-      if (view === undefined) return NO_MASTER;
+      if (view === undefined) return sendToNextSentinel(call);
       const { host, port } = findMasterEndpoint(call);
       return [host, String(port)];
     },
@@ -102,13 +113,16 @@ const SUBCOMMANDS: readonly Subcommand[] = [
   {
     names: ['replicas', 'slaves'],
     syntax: 'master-name',
-    summary: 'Describes the replica ports of the machines other than the master.',
-    reply: (call, view) => view?.replicas.map((each) => describeReplica(call, each)) ?? NO_MASTER,
+    summary: 'Describes the machines other than the master as replicas.',
+    reply(call, view) {
+      if (view === undefined) return sendToNextSentinel(call);
+      return view.replicas.map((each) => describeReplica(call, each));
+    },
   },
   {
     names: ['sentinels'],
     syntax: 'master-name',
-    summary: 'Describes the Sentinel ports of the other machines.',
+    summary: 'Describes the other machines as sentinels.',
     /** Predis replaces its list with this reply, so a node without a quorum must give it too. */
     reply(call) {
       const sentinels = call.server.sentinel.listOtherSentinels();

@@ -71,6 +71,6 @@ export function findMasterEndpoint(call: ClientCall) {
 /** Every Redis port is a master for cluster clients, but only the named master has replicas. */
 function listOwnReplicas(call: ClientCall) {
   const { view } = call.server.sentinel;
-  if (view === undefined || view.master !== view.own) return [];
+  if (view === undefined || view.master !== view.own || view.listsRedisPorts) return [];
   return view.replicas.flatMap(({ address, isUp }) => (isUp ? findEndpoint(call, address) : []));
 }

@@ -37,20 +37,22 @@ export function listChanges(before: SentinelView, after: SentinelView): Sentinel
   };
   const former = indexInstances(before);
   const current = indexInstances(after);
-  for (const [address, instance] of current) {
-    const known = former.get(address);
+  for (const [key, instance] of current) {
+    const known = former.get(key);
     if (known === undefined) add(`+${instance.role}`, instance);
     if (instance.isUp !== (known?.isUp ?? true)) add(instance.isUp ? '-sdown' : '+sdown', instance);
   }
-  for (const [address, instance] of former) {
-    const hasLeft = !current.has(address) && instance.id !== after.master.id;
+  for (const [key, instance] of former) {
+    const hasLeft = !current.has(key) && instance.id !== after.master.id;
     if (hasLeft && instance.isUp) add('+sdown', instance);
   }
   return events;
 }
 
-function indexInstances({ replicas, sentinels }: SentinelView): Map<Address, Instance> {
-  return new Map([...replicas, ...sentinels].map((instance) => [instance.address, instance]));
+/** A Redis port may be listed both as a replica and as a sentinel. */
+function indexInstances({ replicas, sentinels }: SentinelView): Map<string, Instance> {
+  const instances = [...replicas, ...sentinels];
+  return new Map(instances.map((each) => [`${each.role} ${each.address}`, each]));
 }
 
 function formatAddress(address: Address): string {

@@ -6,6 +6,9 @@
 // of a data center apply one rule: the master is the ready machine with the highest failover epoch,
 // and then with the first name. A machine that takes over raises its epoch above all others, so
 // that the former master returns as a replica.
+//
+// A machine with neither a Sentinel port nor a replica port lists the Redis ports of all machines
+// in every role, because its clients may be unable to reach any other port.
 
 import { type Address, joinAddress, type NodeId, splitAddress } from '../../../base/ids.ts';
 import { machineOf } from '../../../base/process-names.ts';
@@ -44,6 +47,8 @@ export interface SentinelView {
   readonly sentinels: readonly Instance[];
   /** The highest failover epoch of all machines, including the machines that are down. */
   readonly highestEpoch: number;
+  /** Whether the replicas and the sentinels are Redis ports, which report the role `master`. */
+  readonly listsRedisPorts: boolean;
 }
 
 type Reports = ReadonlyMap<NodeId, SentinelReport>;
@@ -57,18 +62,23 @@ export function buildView(
   if (ownMember === undefined) return undefined;
   const sorted = members.toSorted((a, b) => (a.name < b.name ? -1 : 1));
   const groups = Map.groupBy(sorted, ({ name }) => machineOf(name));
-  const machines = Array.from(groups.values(), (processes) => describeMachine(processes, reports));
+  const { sentinel, replica } = reports.get(self)?.ports ?? {};
+  const listsRedisPorts = sentinel === undefined && replica === undefined;
+  const described = Array.from(groups.values(), (processes) => describeMachine(processes, reports));
+  const machines = listsRedisPorts ? described.map(useRedisPort) : described;
   const own = machines.find(({ name }) => name === machineOf(ownMember.name)) as Machine;
   const master = chooseMaster(machines, own);
   const replicas = machines.filter((machine) => machine !== master).flatMap(describeReplica);
   // Most clients that read from replicas fail without a replica, although the master could serve.
-  if (!replicas.some(({ isUp }) => isUp)) replicas.push(...describeReplica(master));
+  const hasReplica = replicas.some(({ isUp }) => isUp);
+  if (!hasReplica && !listsRedisPorts) replicas.push(...describeReplica(master));
   return {
     own,
     master,
     replicas,
     sentinels: machines.filter((machine) => machine !== own).map(describeSentinel),
     highestEpoch: Math.max(...machines.map(({ failoverEpoch }) => failoverEpoch)),
+    listsRedisPorts,
   };
 }
 
@@ -93,10 +103,15 @@ function describeMachine(processes: readonly MemberStatus[], reports: Reports): 
     isReady: ready !== undefined,
     failoverEpoch: Math.max(0, ...known.map(({ failoverEpoch }) => failoverEpoch)),
     masterAddress: joinAddress(host, shared ?? port),
-    // The Redis port answers SENTINEL too, but it cannot stand in for the replica port.
+    // The Redis port answers SENTINEL too, but clients that check ROLE reject it as a replica.
     sentinelAddress: joinAddress(host, sentinel ?? shared ?? port),
     replicaAddress: replica === undefined ? undefined : joinAddress(host, replica),
   };
+}
+
+function useRedisPort(machine: Machine): Machine {
+  const { masterAddress } = machine;
+  return { ...machine, sentinelAddress: masterAddress, replicaAddress: masterAddress };
 }
 
 function describeReplica({ id, isReady, replicaAddress: address }: Machine): Instance[] {
