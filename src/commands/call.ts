@@ -161,6 +161,8 @@ export interface Transaction {
   readonly subscriptions: Buffer | undefined;
   /** For a single blocking command: whether it runs for the first time, or as a waiter. */
   readonly blocking: 'first' | 'waiting' | undefined;
+  /** Throws if the run has been given up. Call it after each pause; see Execution.checkActive(). */
+  checkActive(): void;
   /** Runs a command that is not a data command, such as INFO or PUBLISH for a script. */
   runServerCommand(call: Call): MaybePromise<Reply>;
 }

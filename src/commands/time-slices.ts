@@ -7,13 +7,22 @@ import type { Clock } from '../host/host.ts';
 /** Length of a time slice, after which long-running work yields to the event loop. */
 export const SLICE_MS = 4;
 
+/** Work that may be given up while it pauses, such as the run of a transaction. */
+export interface Abortable {
+  /** Throws if the work must not continue. */
+  checkActive(): void;
+}
+
 export class TimeSlices {
   readonly #clock: Clock;
+  readonly #owner: Abortable | undefined;
   #sinceMs: number;
   #tick: Promise<void> | undefined;
 
-  constructor(clock: Clock) {
+  /** Once `owner` has been given up, a pause rejects with its error. */
+  constructor(clock: Clock, owner?: Abortable) {
     this.#clock = clock;
+    this.#owner = owner;
     this.#sinceMs = clock.monotonicMs();
   }
 
@@ -26,11 +35,16 @@ export class TimeSlices {
   /** Ends the current slice. The next slice begins in a later event-loop tick. */
   nextTick(): Promise<void> {
     const clock = this.#clock;
-    this.#tick ??= new Promise((resolve) => {
+    this.#tick ??= new Promise((resolve, reject) => {
       clock.after(0, () => {
         this.#sinceMs = clock.monotonicMs();
         this.#tick = undefined;
-        resolve();
+        try {
+          this.#owner?.checkActive();
+          resolve();
+        } catch (error) {
+          reject(error);
+        }
       });
     });
     return this.#tick;

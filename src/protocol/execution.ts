@@ -150,8 +150,8 @@ export type TransactionOutcome =
 
 /**
  * Runs a transaction and returns its result, which may have any size. If it throws or rejects with
- * a KvorumError, its writes are undone. A run whose promise is pending for long is abandoned: its
- * next use of a key throws, and the transaction begins again beside the other commands, with locks.
+ * a KvorumError, its writes are undone. A run whose promise is pending for long is abandoned (see
+ * Execution.checkActive), and the transaction begins again beside the other commands, with locks.
  */
 export type TransactionRunner = (
   transaction: Payload,
@@ -228,6 +228,11 @@ export interface Execution {
    * in memory. Only a run that is too long to repeat needs this.
    */
   load(keys: Iterable<Buffer>): Promise<void> | undefined;
+  /**
+   * Throws a KvorumError if the run has been given up, as every use of a key then does. A runner
+   * calls this after each pause, so that it also stops if it uses no key or catches the errors.
+   */
+  checkActive?(): void;
   /**
    * Announces a long run. Unless the transaction already runs beside the other commands, this
    * throws a KvorumError, and the transaction begins again there.

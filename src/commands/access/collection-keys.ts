@@ -91,7 +91,7 @@ function runSteps(call: Call, steps: Steps<Reply>, begun?: TimeSlices): MaybePro
   for (;;) {
     const step = steps.next();
     if (step.done) return step.value;
-    const tick = (slices ??= new TimeSlices(call.environment.clock)).next();
+    const tick = (slices ??= new TimeSlices(call.environment.clock, call.transaction)).next();
     if (tick !== undefined) return tick.then(() => runSteps(call, steps, slices));
   }
 }

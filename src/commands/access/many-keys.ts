@@ -34,7 +34,7 @@ export class ManyKeys {
   constructor(call: Call, putEvent?: 'none') {
     this.#call = call;
     this.#keys = new KeyAccess(call, putEvent);
-    this.#slices = new TimeSlices(call.environment.clock);
+    this.#slices = new TimeSlices(call.environment.clock, call.transaction);
   }
 
   /**

@@ -165,6 +165,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     this.#sliced?.check();
     this.#isContinuing = true;
     return work.run(clock, () => {
+      this.#checkActive();
       this.resume();
       const time = this.#sliced?.time;
       return time === undefined ? this.#execute(run) : time.charge(() => this.#execute(run));
@@ -185,9 +186,14 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   #restart(): MaybePromise<Reply> {
     const { clock, work } = this.#call.environment;
     return work.run(clock, () => {
+      this.#checkActive();
       this.resume();
       return this.attempt();
     });
+  }
+
+  #checkActive(): void {
+    this.#call.transaction?.checkActive();
   }
 
   #record(value: ScriptValue): void {
@@ -221,6 +227,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
         this.#replyBytes += sizeOf(value);
         return value;
       },
+      checkActive: () => this.#checkActive(),
       isAllowed: (words) => this.isAllowed(words),
       log: (level, text) => scripts.log[level]('script-says', { text }),
     };

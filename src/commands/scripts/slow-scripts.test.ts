@@ -1,4 +1,4 @@
-import { equal, throws } from 'node:assert/strict';
+import { equal, fail, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { shown, TestConnection } from '../../../test/support/server/test-connection.ts';
 import { TestStore } from '../../../test/support/server/test-store.ts';
@@ -16,6 +16,27 @@ test('lua-time-limit raises the time limit of scripts, but does not lower it', a
     equal(shown(await client.run(`CONFIG SET lua-time-limit ${value}`)), '+OK');
     equal(client.server.scripts.slow.limitMs, limitMs);
   }
+});
+
+test('an endless script loses its thread when its transaction is given up', async (t) => {
+  const slow = new SlowScripts(nodeClock());
+  t.after(() => slow.close());
+  const text = Buffer.from("redis.log(redis.LOG_NOTICE, 'running') while true do end");
+  const source = { sha: 'endless', text, luaFrom: 0, keys: [], args: [], randomState: 1 };
+  const job = { ...source, replies: [], clockReadings: [], loggedLineCount: 0, mayEncode: false };
+  let isGivenUp = false;
+  const running = slow.run(job, {
+    call: () => fail('the script calls no command'),
+    isAllowed: () => true,
+    log() {
+      isGivenUp = true;
+    },
+    checkActive() {
+      if (isGivenUp) throw new Error('given up');
+    },
+  });
+  await rejects(running, /given up/);
+  equal(slow.busy, 0);
 });
 
 function slicedScript() {

@@ -68,6 +68,8 @@ export interface ThreadData {
 /** The part of ScriptHost that runs in the server's thread, where a command may wait. */
 export interface ThreadHost extends Pick<ScriptHost, 'isAllowed' | 'log'> {
   call(words: readonly string[], protocol: Protocol): MaybePromise<ScriptValue>;
+  /** Throws if the script's transaction has been given up. */
+  checkActive?(): void;
 }
 
 /**
@@ -82,6 +84,8 @@ export const TIME_LIMIT_MS = { min: 5_000, max: 60_000 };
 const WAITING_MS_MAX = 60_000;
 /** The shortest pause between two readings of a thread's processor time. */
 const CHECK_MS_MIN = 50;
+/** A script whose transaction has been given up keeps its thread for at most this long. */
+const ACTIVE_CHECK_MS = 50;
 /** Maximum number of script threads. More would take CPU time from other requests. */
 const THREADS_MAX = 4;
 const IDLE_MS = 10_000;
@@ -181,6 +185,7 @@ export class SlowScripts {
     const thread = this.#takeIdleThread() ?? new ScriptThread(this.#clock);
     this.#running.add(thread);
     try {
+      host.checkActive?.();
       return await thread.run(job, host, this.#limitMs);
     } finally {
       this.#running.delete(thread);
@@ -302,6 +307,7 @@ class ScriptThread {
   readonly #worker: Worker;
   #run: Run | undefined;
   #timer: Timer | undefined;
+  #activeCheck: Timer | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -330,11 +336,30 @@ class ScriptThread {
       const time = new RunTime(this.#clock, limitMs);
       this.#run = { ...message, host, time, usedBeforeMs: this.#usedMs(), settle };
       this.#worker.postMessage(message);
+      this.#checkActiveLater(this.#run);
     });
     this.#run = undefined;
     this.#timer.cancel();
+    this.#activeCheck?.cancel();
     if (outcome instanceof Error) throw outcome;
     return outcome;
+  }
+
+  #checkActiveLater(run: Run): void {
+    this.#activeCheck = this.#clock.after(ACTIVE_CHECK_MS, () => {
+      try {
+        run.host.checkActive?.();
+        this.#checkActiveLater(run);
+      } catch (thrown) {
+        this.#fail(run, thrown);
+      }
+    });
+  }
+
+  /** Ends the run with an error of its host. */
+  #fail(run: Run, thrown: unknown): void {
+    run.settle(thrown as Error);
+    this.terminate(null);
   }
 
   /** A thread that has not started yet, or has exited, reports no time. */
@@ -387,8 +412,7 @@ class ScriptThread {
       else if (request.kind !== 'call') run.settle(request);
       else this.#send(await time.charge(() => host.call(request.words, request.protocol)));
     } catch (thrown) {
-      run.settle(thrown as Error);
-      this.terminate(null);
+      this.#fail(run, thrown);
     }
   }
 

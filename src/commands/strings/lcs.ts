@@ -1,7 +1,6 @@
 // LCS: the longest common subsequence of two values, by the standard dynamic programming table.
 
 import { integer64 } from '../../base/integer64.ts';
-import type { Clock } from '../../host/host.ts';
 import type { Call } from '../call.ts';
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../replies/error-replies.ts';
 import { error, map, type Reply } from '../replies/reply.ts';
@@ -40,7 +39,7 @@ interface Match {
 
 /** Returns the reply of LCS for the values of its two keys. */
 export async function longestCommonSubsequence(
-  { args, environment }: Call,
+  { args, environment, transaction }: Call,
   a: Buffer,
   b: Buffer,
 ): Promise<Reply> {
@@ -49,7 +48,10 @@ export async function longestCommonSubsequence(
   if (options.isLength && options.isIndexed) return LEN_WITH_IDX_ERROR;
   const cells = (a.length + 1) * (b.length + 1);
   if (cells > CELLS_MAX) return TOO_LARGE;
-  const compare = async () => replyOf(a, b, await computeLengths(a, b, environment.clock), options);
+  const compare = async () => {
+    const slices = new TimeSlices(environment.clock, transaction);
+    return replyOf(a, b, await computeLengths(a, b, slices), options);
+  };
   if (cells <= CELLS_PER_STEP) return compare();
   // A node computes only one large table at a time.
   return environment.work.enqueue('lcs', compare);
@@ -101,10 +103,9 @@ function matchReply({ a, b, length }: Match, withLength: boolean): Reply {
  * Builds the table. The LCS length of the first i bytes of `a` and the first j of `b` is at index i
  * × (b.length + 1) + j.
  */
-async function computeLengths(a: Buffer, b: Buffer, clock: Clock): Promise<Uint16Array> {
+async function computeLengths(a: Buffer, b: Buffer, slices: TimeSlices): Promise<Uint16Array> {
   const width = b.length + 1;
   const lengths = new Uint16Array((a.length + 1) * width);
-  const slices = new TimeSlices(clock);
   for (let from = width; from < lengths.length; from += CELLS_PER_STEP) {
     // The first step of a large table waits too, because another table may have just been filled.
     if (lengths.length > CELLS_PER_STEP) await (from === width ? slices.nextTick() : slices.next());

@@ -155,7 +155,7 @@ export class QueuedCommands {
   constructor(scope: TransactionScope, commands: Commands) {
     this.#scope = scope;
     this.#commands = readCommands(commands);
-    this.#slices = new TimeSlices(scope.environment.clock);
+    this.#slices = new TimeSlices(scope.environment.clock, scope);
     scope.journal.queuedCommands = commands;
   }
 
@@ -202,6 +202,7 @@ export class QueuedCommands {
 
   async #collectLater(command: CommandSpec, reply: Promise<Reply>): Promise<void> {
     this.#collect(command, await reply);
+    this.#scope.checkActive();
     await this.#slices.next();
   }
 

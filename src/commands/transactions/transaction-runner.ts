@@ -135,6 +135,8 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
   run(): MaybePromise<TransactionResult> {
     this.#startedMs = this.environment.clock.monotonicMs();
     try {
+      // The run may have waited for its share of a tick.
+      this.checkActive();
       this.#admit();
       const { versions, wordCount } = this.#message;
       const readsFirst = versions.length > 0 || wordCount > REPEATED_WORDS_MAX;
@@ -161,7 +163,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     const { environment } = this;
     const message = this.#message;
     const { args, queued = [args], versions, wordCount } = message;
-    const slices = new TimeSlices(environment.clock);
+    const slices = new TimeSlices(environment.clock, this);
     let loading: MaybePromise<void> | undefined;
     if (wordCount > REPEATED_WORDS_MAX) {
       const keys = [versions.map(({ key }) => key), declaredKeys(environment, queued)];
@@ -321,6 +323,10 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
       this.#recordedReplies = undefined;
     }
     return this.#dependencies.runServerCommand(call);
+  }
+
+  checkActive(): void {
+    this.#execution?.checkActive?.();
   }
 
   onLeader(): Execution {

@@ -114,9 +114,14 @@ export class BatchCommit {
   }
 
   readonly #renew = (): void => {
-    for (const group of this.#reads.groups.values()) void group.renew(0);
+    for (const group of this.#reads.groups.values()) void this.#renewIn(group);
     this.#renewal = this.#dependencies.context.clock.after(RENEWAL_MS, this.#renew);
   };
+
+  /** A run that asks for no further key learns only here that it has been wounded. */
+  async #renewIn(group: LockedGroup): Promise<void> {
+    if ((await group.renew(0)) === 'lost') this.#reads.loss ??= 'conflict';
+  }
 
   #listLockedGroups(): LockedGroup[] {
     return [...this.#reads.groups.values()].filter(({ reply }) => reply !== undefined);

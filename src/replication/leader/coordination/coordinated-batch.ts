@@ -114,6 +114,10 @@ export class CoordinatedBatch implements KeyGuard {
     return this.#commit.receipts;
   }
 
+  get isAborted(): boolean {
+    return this.#reads.loss !== undefined;
+  }
+
   claim(name: string): Obstacle | KvorumError | undefined {
     const { loss, obstacles } = this.#reads;
     return this.#noteObstacle(loss ?? (obstacles.size === 0 ? undefined : obstacles.get(name)));
@@ -264,7 +268,7 @@ export class CoordinatedBatch implements KeyGuard {
       if (obstacles.get(writeSet.lockedName) === 'conflict') {
         this.#options.onLocked(proposal, records.get(writeSet.lockedName)!.at);
       }
-      this.#retry(proposal, this.#retryCause);
+      this.#retry(proposal, this.#reads.loss ?? this.#retryCause);
     } else {
       const isDeclined = result.kind === 'executed' && result.isDeclined;
       if (isDeclined && !writeSet.isIncomplete) proposal.queue.refuseAfter(proposal);

@@ -77,12 +77,15 @@ export class LockedGroup {
     return reply;
   }
 
-  /** Renews the lease of the locks. If they are lost, the commit finds that out. */
-  async renew(extraLeaseMs: number): Promise<void> {
-    if (this.reply === undefined || (this.#isRenewing && extraLeaseMs === 0)) return;
+  /** Renews the lease of the locks. Resolves with `lost` if the leader does not have them. */
+  async renew(extraLeaseMs: number): Promise<'lost' | undefined> {
+    if (this.reply === undefined || (this.#isRenewing && extraLeaseMs === 0)) return undefined;
     this.#isRenewing = true;
-    await this.#send([], 0, { extraLeaseMs });
+    const result = await this.#send([], 0, { extraLeaseMs });
     this.#isRenewing = false;
+    const isLost =
+      result.kind === 'executed' && decodeWith(LOCK_REPLY, result.result) === undefined;
+    return isLost ? 'lost' : undefined;
   }
 
   #send(keys: readonly SlotKey[], collectionCount: number, options: CallOptions) {

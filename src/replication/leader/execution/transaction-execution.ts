@@ -182,6 +182,10 @@ export class TransactionExecution implements Execution {
     return this.#load(wanted);
   }
 
+  checkActive(): void {
+    this.#writeSet.checkActive();
+  }
+
   requireLargeTransaction(): void {
     this.#writeSet.requireLarge();
   }
@@ -249,7 +253,10 @@ export class TransactionExecution implements Execution {
       return reads.bytes <= heldBytesMax && !this.#keys.prefetch(slot, key);
     });
     if (missing.length === 0) return undefined;
-    return reads.load(heldBytesMax).then(() => this.#load(missing));
+    return reads.load(heldBytesMax).then(() => {
+      this.checkActive();
+      return this.#load(missing);
+    });
   }
 }
 

@@ -55,6 +55,8 @@ export interface KeyGuard {
    * large transaction thereby locks it.
    */
   claim(name: string): Obstacle | KvorumError | undefined;
+  /** Whether the batch can no longer be committed, for example because its locks are lost. */
+  readonly isAborted?: boolean;
 }
 
 export interface ProvisionalPositions {
@@ -217,6 +219,13 @@ export class WriteSet implements Author {
     throw this.#stopCommand(obstacle);
   }
 
+  /** Throws if the result of the current command will not be used. See Execution.checkActive(). */
+  checkActive(): void {
+    if (this.#state === 'discarded') throw this.#obstruct('large');
+    if (this.obstacle !== undefined) throw this.#obstruct(this.obstacle);
+    if (this.#options.guard.isAborted) throw this.#obstruct('locked');
+  }
+
   #stopCommand(obstacle: Obstacle | KvorumError): KvorumError {
     return typeof obstacle === 'string' ? this.#obstruct(obstacle) : (this.failure ??= obstacle);
   }
@@ -367,7 +376,7 @@ export class WriteSet implements Author {
     return true;
   }
 
-  /** Clears the records for another run. A transaction that is still running can use no key. */
+  /** Clears the records for another run. A transaction that has paused does not continue. */
   discard(): void {
     assert(this.#state !== 'encoded', 'the records of an entry do not change');
     this.#state = 'discarded';

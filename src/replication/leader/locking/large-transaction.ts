@@ -73,6 +73,11 @@ export class LargeTransaction implements BatchGuard, LockingTransaction {
     return this.#state !== 'logged' && this.#batch.proposals.length > 0;
   }
 
+  /** The end of the leadership releases the locks, and the deadline ends the proposal. */
+  get isAborted(): boolean {
+    return this.proposal.isDone || this.holder.state === 'released';
+  }
+
   get waitingSinceMs(): number {
     return this.#batch.reads.waitingSinceMs;
   }
@@ -109,8 +114,8 @@ export class LargeTransaction implements BatchGuard, LockingTransaction {
   claim(name: string): Obstacle | KvorumError | undefined {
     const { locks, participation, waiters } = this.#leader;
     const { holder, proposal } = this;
-    if (proposal.isDone || this.waitersServed !== undefined) return 'locked';
-    if (holder.state !== 'active' || this.awaitedHolder !== undefined) return 'locked';
+    if (this.isAborted || this.waitersServed !== undefined) return 'locked';
+    if (this.awaitedHolder !== undefined) return 'locked';
     if (locks.holderOf(name) === holder) return undefined;
     this.waitersServed = waiters.whenServed(name);
     if (this.waitersServed === undefined) {
