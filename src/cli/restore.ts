@@ -11,24 +11,26 @@ import {
 import type { BackupStore } from '../admin/backup/backup-store.ts';
 import { checkFiles } from '../admin/backup/check-backup.ts';
 import { ClusterCopies } from '../admin/backup/cluster-copies.ts';
+import { describeEmptiedKeyspaces } from '../admin/backup/emptied-keyspaces.ts';
 import { describeDamaged, readManifests } from '../admin/backup/manifest-file.ts';
 import {
   describeRecreated,
-  planKeyspaces,
+  previewKeyspaces,
   recreateKeyspaces,
 } from '../admin/backup/recreate-keyspaces.ts';
-import { renameKeyspace } from '../admin/backup/restore-beside.ts';
 import {
   describeRestored,
+  describeSaved,
   listOmitted,
   restoreDefinitions,
 } from '../admin/backup/restore-definitions.ts';
 import {
-  checkRestore,
   describeDropped,
-  type RestoredKeyspace,
-  restore,
-} from '../admin/backup/restore-run.ts';
+  findSavedKeyspace,
+  planRestore,
+  type RestorePlan,
+} from '../admin/backup/restore-plan.ts';
+import { type RestoredKeyspace, restoreKeys, sumCounts } from '../admin/backup/restore-run.ts';
 import { parseRestoreTime } from '../admin/backup/restore-time.ts';
 import { printKeyspaces } from '../admin/backup/saved-keyspaces.ts';
 import { selectBackup } from '../admin/backup/select-backup.ts';
@@ -43,10 +45,14 @@ import { type Column, printData, printJson, printNote, printOutput, textTable } 
 const HELP = `
 Examples:
   $ kvorum restore /backups/shop             into keyspaces without keys
+  backup 2 has the state of 2026-11-21T02:00:00.131Z
   default: 1000212 keys written, 0 deleted, 0 left as they are
   users: 2 written (report, shop), 0 identical, 0 kept, 0 left out
   $ kvorum restore /backups/shop --missing   only keys that the cluster does not have
-  $ kvorum restore /backups/shop --replace   every key as it was; later ones are deleted
+  $ kvorum restore /backups/shop --replace   every key as it was; later keys are deleted
+  $ kvorum restore /backups/shop --replace --match 'tenant:42:*' --dry-run
+  backup 2 has the state of 2026-11-21T02:00:00.131Z
+  default: 310 keys would be written, 12 deleted, 4077 left as they are
   $ kvorum restore /backups/shop --at 2026-11-20T14:05:00Z --into before
   backup 845 has the state of 2026-11-20T14:04:12.031Z, 48 s before 2026-11-20T14:05:00.000Z
   $ kvorum restore /backups/shop --list
@@ -74,6 +80,8 @@ interface RestoreFlags extends LocationFlags {
   readonly at?: string;
   readonly keyspace?: string;
   readonly into?: string;
+  readonly match?: string;
+  readonly dryRun?: boolean;
   readonly missing?: boolean;
   readonly replace?: boolean;
   readonly keysOnly?: boolean;
@@ -102,12 +110,14 @@ export function defineRestore(command: Command): void {
     .argument('<location>', 'the backup directory, or s3://BUCKET/PREFIX')
     .option('--backup <number>', 'number or date of a backup, as in --list (default: the latest)')
     .option('--at <time>', 'the latest backup before this time: "2026-11-20 14:05", "10m ago"')
-    .option('--keyspace <name>', 'only this keyspace, and no users or functions')
+    .option('--keyspace <name>', 'only this keyspace or database number, and no users or functions')
+    .option('--match <pattern>', 'only keys that match this glob, as in SCAN', parsePattern)
     .option('--into <name>', 'write the keys into this other keyspace, which is created if missing')
     .option('--missing', 'write only keys that the cluster does not have')
     .option('--replace', 'reset every key to the backup, and delete keys created since')
     .option('--keys-only', 'ignore the users, functions, keyspaces and settings of the backup')
     .option('--drop-siblings', 'where the conflict rule has become latest, keep the newest value')
+    .option('--dry-run', 'only count the keys that would be written and deleted')
     .option('--print-keyspaces', "only print the backup's keyspaces as configuration")
     .option('--list', 'only list the backups')
     .option('--check', 'only verify all files of the backup')
@@ -122,45 +132,80 @@ export function defineRestore(command: Command): void {
       if (flags.list) return await list(store, flags);
       const manifest = await selectBackup(store, { backup, atMs }, warn);
       if (flags.printKeyspaces) return printSavedKeyspaces(manifest);
-      if (atMs !== undefined && !flags.json) printData(`${describeChoice(manifest, atMs)}\n`);
+      const isNamed = !flags.json && (atMs !== undefined || !flags.check);
+      if (isNamed) printData(`${describeChoice(manifest, atMs)}\n`);
       await checkFiles(store, manifest);
       if (flags.check) return printCheckResult(manifest, flags);
       await restoreAll(store, manifest, flags);
     });
 }
 
-/** Returns the keyspaces to restore under their names in the cluster, and those to define first. */
-async function planTargets(cluster: ClusterCopies, manifest: Manifest, flags: RestoreFlags) {
-  const { into, keyspace, keysOnly } = flags;
-  if (into !== undefined) {
-    const renamed = renameKeyspace(manifest, { from: keyspace, into }, await cluster.keyspaces());
-    return keysOnly ? { ...renamed, steps: [] } : renamed;
+/** Throws BAD_OPTION for a pattern that would not select what the user has in mind. */
+function parsePattern(pattern: string, previous: string | undefined): string {
+  if (previous !== undefined) {
+    throw badOption('--match takes only one pattern', 'Run a restore for each pattern.');
   }
-  const definitions = keysOnly ? [] : (manifest.definitions?.keyspaces ?? []);
-  return { manifest, keyspace, steps: await planKeyspaces(cluster, definitions, keyspace) };
+  if (pattern !== '') return pattern;
+  throw badOption('the pattern of --match is empty', "Give a key, or a glob such as 'user:*'.");
 }
 
-async function restoreAll(store: BackupStore, chosen: Manifest, flags: RestoreFlags) {
+async function restoreAll(store: BackupStore, manifest: Manifest, flags: RestoreFlags) {
   const extent = parseExtent(flags);
-  const cluster = await ClusterCopies.open(flags);
-  const { manifest, keyspace, steps } = await planTargets(cluster, chosen, flags);
-  const mayDropSiblings = flags.dropSiblings === true;
-  const order = { store, manifest, cluster, extent, keyspace, mayDropSiblings };
-  const saved = flags.keysOnly || flags.into !== undefined ? undefined : manifest.definitions;
-  const planned = steps.map((step) => step.saved);
-  const checked = await checkRestore(order, planned);
-  const created = await recreateKeyspaces(cluster, steps);
-  if (!flags.json) for (const each of created) printData(`${describeRecreated(each)}\n`);
-  const keyspaces = await restore(checked);
-  if (!flags.json) for (const each of keyspaces) printData(`${formatRestored(each)}\n`);
-  const existing = flags.replace ? 'replace' : flags.missing ? 'keep' : 'refuse';
-  const definitions =
-    saved && (await restoreDefinitions(cluster, saved, { existing, onlyKeyspace: keyspace }));
-  const omitted = definitions === undefined ? [] : listOmitted(definitions);
+  const keyspace =
+    flags.keyspace === undefined ? undefined : findSavedKeyspace(manifest, flags.keyspace);
+  const isLatest = flags.at === undefined && flags.backup === undefined;
+  const warnings = isLatest ? await describeEmptiedKeyspaces(store, manifest, keyspace?.name) : [];
+  for (const warning of warnings) warn(warning);
+  const plan = await planRestore({
+    store,
+    manifest,
+    cluster: await ClusterCopies.open(flags),
+    extent,
+    keyspace,
+    into: flags.into,
+    match: flags.match,
+    isKeysOnly: flags.keysOnly,
+    mayDropSiblings: flags.dropSiblings,
+    isDryRun: flags.dryRun,
+  });
+  const results = await runPlan(plan, flags);
   const { number: backup, snapshotAt } = manifest;
-  if (flags.json) printJson({ backup, snapshotAt, created, keyspaces, definitions, omitted });
-  else for (const line of definitions ? describeRestored(definitions) : []) printData(`${line}\n`);
-  if (manifest.definitions === undefined && !flags.keysOnly) printNote(KEYS_ONLY);
+  const { untouched } = plan;
+  const { dryRun, json, keysOnly, match } = flags;
+  if (json) printJson({ backup, snapshotAt, dryRun, ...results, untouched, warnings });
+  for (const name of untouched) warn(`keyspace ${name} is not in the backup, and keeps its keys`);
+  if (match !== undefined && results.keyspaces.every((each) => sumCounts(each) === 0)) {
+    warn(`no key of backup ${backup} matches ${JSON.stringify(match)}`);
+  }
+  if (manifest.definitions === undefined && !keysOnly && match === undefined) printNote(KEYS_ONLY);
+  reportOmitted(results.omitted);
+}
+
+/** Restores the keyspaces, the keys and the other definitions, and prints each result. */
+async function runPlan(plan: RestorePlan, flags: RestoreFlags) {
+  const { cluster, into, isDryRun, isKeysOnly, keyspace, manifest, match } = plan.request;
+  const print = (lines: readonly string[]) => {
+    if (!flags.json) for (const line of lines) printData(`${line}\n`);
+  };
+  const created = await (isDryRun ? previewKeyspaces : recreateKeyspaces)(cluster, plan.steps);
+  print(created.map(describeRecreated));
+  const keyspaces = await restoreKeys(plan);
+  print(keyspaces.map((each) => formatRestored(each, flags)));
+  const wantsDefinitions = !isKeysOnly && into === undefined && match === undefined;
+  const saved = wantsDefinitions ? manifest.definitions : undefined;
+  if (isDryRun) {
+    if (saved !== undefined && keyspace === undefined) print(describeSaved(saved));
+    print(['This was a dry run. Nothing was changed.']);
+  }
+  if (isDryRun || saved === undefined) return { created, keyspaces, omitted: [] };
+  const existing = flags.replace ? 'replace' : flags.missing ? 'keep' : 'refuse';
+  const onlyKeyspace = keyspace?.name;
+  const definitions = await restoreDefinitions(cluster, saved, { existing, onlyKeyspace });
+  print(describeRestored(definitions));
+  return { created, keyspaces, definitions, omitted: listOmitted(definitions) };
+}
+
+function reportOmitted(omitted: readonly string[]): void {
   if (omitted.length === 0) return;
   printNote(`The keys were restored, but ${omitted.length} definitions were skipped:`);
   for (const line of omitted) printNote(`  ${line}`);
@@ -183,12 +228,13 @@ function parseExtent({ missing, replace }: RestoreFlags): 'missing' | 'all' | un
   return missing ? 'missing' : undefined;
 }
 
-function describeChoice(manifest: Manifest, atMs: number): string {
+function describeChoice(manifest: Manifest, atMs: number | undefined): string {
   const { number, snapshotAt, endedAt } = manifest;
   const state =
     snapshotAt === undefined
       ? `is not a snapshot, and ended at ${endedAt}`
       : `has the state of ${snapshotAt}`;
+  if (atMs === undefined) return `backup ${number} ${state}`;
   const distance = formatSeconds((atMs - timeOf(manifest)) / 1_000);
   return `backup ${number} ${state}, ${distance} before ${new Date(atMs).toISOString()}`;
 }
@@ -213,12 +259,15 @@ function printCheckResult({ number, files }: Manifest, { json }: RestoreFlags): 
   else printData(`backup ${number} is intact: ${files.length} files read\n`);
 }
 
-function formatRestored(keyspace: RestoredKeyspace): string {
+function formatRestored(keyspace: RestoredKeyspace, { dryRun }: RestoreFlags): string {
   const { name, written, deleted, left, expired = 0, dropped } = keyspace;
+  const verb = dryRun ? 'would be written' : 'written';
   return [
-    `${name}: ${written} keys written, ${deleted} deleted, ${left - expired} left as they are`,
+    `${name}: ${written} keys ${verb}, ${deleted} deleted, ${left - expired} left as they are`,
     ...(expired === 0 ? [] : [`${expired} expired`]),
-    ...(dropped === undefined ? [] : [`dropped ${describeDropped(dropped)}`]),
+    ...(dropped === undefined
+      ? []
+      : [`${dryRun ? 'would drop' : 'dropped'} ${describeDropped(dropped)}`]),
   ].join(', ');
 }
 

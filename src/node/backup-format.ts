@@ -2,6 +2,7 @@
 
 export { readChunk } from '../protocol/collection-chunks.ts';
 export { isPage } from '../protocol/page-keys.ts';
+export { addCounts, countSavedKeys } from '../replication/scan/restore-counts.ts';
 export { hasPages, prepareForRestore } from '../replication/scan/saved-collections.ts';
 export {
   decodeItems,

@@ -48,10 +48,19 @@ export interface ClusterRequest {
   readonly retryMs?: number | undefined;
 }
 
+export type RestoreOptions = {
+  readonly extent: RestoreExtent;
+  readonly time: string;
+  readonly match?: string | undefined;
+  readonly dryRun?: boolean | undefined;
+};
+
 type KeyPage = { readonly keys: readonly unknown[]; readonly next: string | null };
 
 const DEFAULT_RETRY_MS = 60_000;
 const PAUSE_MS = 500;
+/** Number of keys that one request compares with a pattern. */
+const SEARCHED_KEYS = 10_000;
 const DEFINITIONS = '/v1/definitions';
 
 /** Transient errors, after which a retry may succeed. */
@@ -146,11 +155,13 @@ export class ClusterCopies {
     });
   }
 
-  async isEmpty(keyspace: string): Promise<boolean> {
+  /** Whether the keyspace has no key, or no key that matches the glob. */
+  async isEmpty(keyspace: string, match?: string): Promise<boolean> {
+    const count = String(match === undefined ? 1 : SEARCHED_KEYS);
     let cursor: string | null = '';
     while (cursor !== null) {
-      const query = new URLSearchParams({ count: '1', ...(cursor && { cursor }) });
-      const path = `${keyspacePath(keyspace)}/keys?${query}`;
+      const query = queryOf({ count, match, cursor: cursor || undefined });
+      const path = `${keyspacePath(keyspace)}/keys${query}`;
       const page: KeyPage = await this.#json('GET', path);
       if (page.keys.length > 0) return false;
       cursor = page.next;
@@ -158,12 +169,26 @@ export class ClusterCopies {
     return true;
   }
 
-  restore(
-    keyspace: string,
-    options: { readonly extent: RestoreExtent; readonly time: string },
-    parts: Buffer,
-  ): Promise<RestoreCounts> {
-    return this.#json('POST', `${keyspacePath(keyspace)}/copies${queryOf(options)}`, parts);
+  /** Restores a page. Rejects with NOT_UPGRADED if the node does not know an option. */
+  async restore(keyspace: string, options: RestoreOptions, parts: Buffer): Promise<RestoreCounts> {
+    const path = `${keyspacePath(keyspace)}/copies${queryOf(options)}`;
+    try {
+      return await this.#json('POST', path, parts);
+    } catch (error) {
+      // Every release that can share a cluster with this release rejects unknown parameters.
+      const isUnknown = error instanceof KvorumError && error.message.includes('unknown parameter');
+      throw isUnknown ? missingOptionsError() : error;
+    }
+  }
+
+  /**
+   * Rejects with NOT_UPGRADED unless the node knows `match` and `dryRun`. The request has no keys,
+   * so it is harmless even for an early build of 0.1.0, which ignores unknown parameters.
+   */
+  async requireRestoreOptions(keyspace: string, match: string | undefined): Promise<void> {
+    const options = { extent: 'missing', time: '1', match, dryRun: true } as const;
+    const response = await this.restore(keyspace, options, Buffer.alloc(0));
+    if (!('dryRun' in response)) throw missingOptionsError();
   }
 
   /** Rejects with UNREACHABLE if the URL leads to another cluster. The user has named URL 0. */
@@ -213,6 +238,12 @@ export class ClusterCopies {
       }
     }
   }
+}
+
+function missingOptionsError(): KvorumError {
+  const why = 'the node runs an earlier release, which cannot restore with --dry-run or --match';
+  const fix = 'That node has changed nothing. Upgrade it, or name an upgraded node with --url.';
+  return new KvorumError('NOT_UPGRADED', why, fix);
 }
 
 function isTransient(error: unknown): boolean {

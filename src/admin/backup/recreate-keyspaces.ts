@@ -10,7 +10,8 @@ import { compareKeyspaces, savedOptionsOf } from './saved-keyspaces.ts';
 
 export interface RecreatedKeyspace {
   readonly name: string;
-  readonly number: number;
+  /** The database number; absent in a dry run. */
+  readonly number?: number;
   /** How the keyspace differs from the backup, and the warnings of the cluster. */
   readonly notes: readonly string[];
 }
@@ -53,6 +54,22 @@ export async function planKeyspaces(
 }
 
 /**
+ * Asks the cluster whether it accepts the keyspaces, and changes nothing. The results have no
+ * numbers, because each definition would change which numbers are free.
+ */
+export async function previewKeyspaces(
+  cluster: ClusterCopies,
+  steps: readonly KeyspaceStep[],
+): Promise<RecreatedKeyspace[]> {
+  const results: RecreatedKeyspace[] = [];
+  for (const step of steps) {
+    const { name, notes } = await define(cluster, step, true);
+    results.push({ name, notes });
+  }
+  return results;
+}
+
+/**
  * Defines the keyspaces, once dry runs have shown that the cluster accepts all of them. Rejects
  * with the cluster's error, which names the keyspaces that were defined before it.
  */
@@ -60,7 +77,7 @@ export async function recreateKeyspaces(
   cluster: ClusterCopies,
   steps: readonly KeyspaceStep[],
 ): Promise<RecreatedKeyspace[]> {
-  for (const step of steps) await define(cluster, step, true);
+  await previewKeyspaces(cluster, steps);
   const results: RecreatedKeyspace[] = [];
   try {
     for (const step of steps) results.push(await define(cluster, step, false));
@@ -119,5 +136,6 @@ async function define(
 }
 
 export function describeRecreated({ name, notes, number }: RecreatedKeyspace): string {
-  return [`keyspace ${name} is defined as number ${number}`, ...notes].join('\n  ');
+  const outcome = number === undefined ? 'would be defined' : `is defined as number ${number}`;
+  return [`keyspace ${name} ${outcome}`, ...notes].join('\n  ');
 }

@@ -6,10 +6,9 @@ import type { Manifest, SavedKeyspace } from './backup-directory.ts';
 import type { ClusterKeyspace } from './cluster-copies.ts';
 import type { KeyspaceStep } from './recreate-keyspaces.ts';
 
-export interface RenamedBackup {
-  /** A manifest that has only the chosen keyspace, under the name of the target. */
-  readonly manifest: Manifest;
-  readonly keyspace: string;
+export interface RenamedKeyspace {
+  /** The chosen keyspace of the backup, under the name of the target. */
+  readonly saved: SavedKeyspace;
   /** Creates the target with the definition of the saved keyspace, if it is missing. */
   readonly steps: readonly KeyspaceStep[];
 }
@@ -17,25 +16,24 @@ export interface RenamedBackup {
 /** `current` are the keyspaces of the cluster. Throws BAD_OPTION. */
 export function renameKeyspace(
   manifest: Manifest,
-  { from, into }: { readonly from: string | undefined; readonly into: string },
+  { from, into }: { readonly from: SavedKeyspace | undefined; readonly into: string },
   current: readonly ClusterKeyspace[],
-): RenamedBackup {
-  const saved = chooseKeyspace(manifest, from);
+): RenamedKeyspace {
+  const saved = from ?? findOnlyKeyspace(manifest);
   const target = current.find((each) => each.name === into || String(databaseOf(each)) === into);
   const name = target?.name ?? into;
-  const renamed = { ...manifest, keyspaces: [{ ...saved, name }] };
+  const renamed = { ...saved, name };
   const definition = manifest.definitions?.keyspaces.find((each) => each.name === saved.name);
   if (target !== undefined || definition === undefined) {
-    return { manifest: renamed, keyspace: name, steps: [] };
+    return { saved: renamed, steps: [] };
   }
   const step = { saved: { ...definition, name }, target, isNumberInUse: false, isCopy: true };
-  return { manifest: renamed, keyspace: name, steps: [step] };
+  return { saved: renamed, steps: [step] };
 }
 
-function chooseKeyspace({ keyspaces, number }: Manifest, name: string | undefined): SavedKeyspace {
+function findOnlyKeyspace({ keyspaces, number }: Manifest): SavedKeyspace {
   const filled = keyspaces.filter(({ keys }) => keys > 0);
-  const [first, ...others] =
-    name === undefined ? filled : keyspaces.filter((each) => each.name === name);
+  const [first, ...others] = filled;
   if (first !== undefined && others.length === 0) return first;
   if (filled.length === 0) {
     throw badOption(
@@ -43,9 +41,6 @@ function chooseKeyspace({ keyspaces, number }: Manifest, name: string | undefine
       'Choose an earlier backup with --at or --backup.',
     );
   }
-  const why =
-    name === undefined
-      ? '--into takes one keyspace, and the backup has several'
-      : `the backup has no keyspace "${name}"`;
+  const why = '--into takes one keyspace, and the backup has several';
   throw badOption(why, `Choose with --keyspace: ${filled.map((each) => each.name).join(', ')}.`);
 }

@@ -59,6 +59,18 @@ function refuseAll(
   };
 }
 
+/** Returns the lines of a dry run, which names the definitions without comparing them. */
+export function describeSaved({ users, libraries, settings = {} }: Definitions): string[] {
+  const namesByTitle = {
+    users: users.map(({ name }) => name),
+    'function libraries': libraries.map(libraryName),
+    settings: Object.keys(settings),
+  };
+  return Object.entries(namesByTitle)
+    .filter(([, names]) => names.length > 0)
+    .map(([title, names]) => `${title} to restore: ${printable(names.join(', '))}`);
+}
+
 /** Returns human-readable lines on what was restored and what was deliberately kept. */
 export function describeRestored(restored: RestoredDefinitions): string[] {
   const { users, libraries, keyspaces, settings = [] } = restored;

@@ -2,8 +2,16 @@
 // (replication/scan/restorer.ts).
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import type { Glob } from '../../base/glob.ts';
 import type { Slot } from '../../base/ids.ts';
-import { hasPages, NO_DIGEST, prepareForRestore, readChunk } from '../../node/backup-format.ts';
+import {
+  filterItems,
+  hasPages,
+  isPage,
+  NO_DIGEST,
+  prepareForRestore,
+  readChunk,
+} from '../../node/backup-format.ts';
 import { type SlotPart, writePart } from '../../node/store.ts';
 import type { BackupStore } from './backup-store.ts';
 import { LayerReader } from './layer-reader.ts';
@@ -17,6 +25,8 @@ const SLOTS_PER_PAGE = 256;
 export interface SavedContents {
   readonly store: BackupStore;
   readonly layers: ReadonlyMap<Slot, SlotLayers>;
+  /** Keys that do not match may be left out. The request must then have the same pattern. */
+  readonly match?: Glob | undefined;
   /** See SavedSlot for this field and the next two. */
   readonly savedAtMs: number;
   readonly flushed: number;
@@ -61,6 +71,7 @@ async function* readSlot(
   slot: Slot,
 ): AsyncGenerator<SlotPart> {
   const layers = contents.layers.get(slot) ?? [];
+  const { match } = contents;
   const [first] = layers;
   if (first === undefined) {
     yield {
@@ -73,6 +84,14 @@ async function* readSlot(
     };
   } else if (first.kind === 'chunked') {
     for (const part of layers) yield await reader.readPart(part);
+  } else if (match !== undefined) {
+    const read = () => {
+      return filterItems(
+        reader.readItems(layers),
+        (item) => isPage(item) || match.matches(item.key),
+      );
+    };
+    yield* prepareForRestore({ ...contents, slot, read });
   } else {
     const only = layers.length === 1 ? await reader.readPart(first) : undefined;
     if (only !== undefined && !hasPages(only.items)) yield only;

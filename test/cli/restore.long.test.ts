@@ -1,0 +1,238 @@
+// Tests which keys `kvorum restore` changes in a cluster that has data: against a model, and
+// through the options of the command line. sim/backup/restore-expiries.test.ts has the races.
+
+import { deepEqual, doesNotMatch, equal, match, ok, rejects } from 'node:assert/strict';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { SimRandom } from '../../sim/world/sim-random.ts';
+import { BackupSeries } from '../../src/admin/backup/backup-run.ts';
+import { ClusterCopies } from '../../src/admin/backup/cluster-copies.ts';
+import { DirectoryStore } from '../../src/admin/backup/directory-store.ts';
+import {
+  findSavedKeyspace,
+  planRestore,
+  type RestoreRequest,
+} from '../../src/admin/backup/restore-plan.ts';
+import { restoreKeys } from '../../src/admin/backup/restore-run.ts';
+import { Progress } from '../../src/admin/progress.ts';
+import { ReplyError } from '../../src/client/reply-parser.ts';
+import type { RespConnection } from '../../src/client/resp-connection.ts';
+import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { seedsFrom } from '../support/inputs/test-repeats.ts';
+import { LONG_TIMEOUT } from '../support/load.ts';
+import { until } from '../support/until.ts';
+import {
+  type Contents,
+  LINEARIZABLE_DATABASE,
+  RestoreModel,
+  readContents,
+  type Send,
+} from './restore-model.ts';
+
+const LOCKS = `[[keyspaces]]
+number = ${LINEARIZABLE_DATABASE}
+name = "locks"
+consistency = "linearizable"
+`;
+/** The keys that expire usually outlive the backup. */
+const LIFETIME_MS = 1_500;
+/** Globs, with the regular expressions that select the same names in Contents. */
+const PATTERNS = new Map([
+  ['*a:*', /a:/],
+  ['{t}b:*', / \{t\}b:/],
+  ['*:[0-2]', /:[0-2]$/],
+  ['?:[^1]', / .:[^1]$/],
+  ['{t}a:3', / \{t\}a:3$/],
+]);
+
+type Site = Awaited<ReturnType<typeof openSite>>;
+
+async function openSite(t: TestContext) {
+  const running = await startCluster({ nodes: 1, owner: t, configuration: LOCKS });
+  const { httpUrl } = running.nodes[0] as RunningNode;
+  const cluster = await ClusterCopies.open({ url: httpUrl, timeout: '60s' });
+  const store = new DirectoryStore(join(running.directory, 'backups'));
+  const connections = new Map<number, Promise<RespConnection>>();
+  const connect = async (database: number) => {
+    const connection = await running.connect(0, LONG_TIMEOUT);
+    t.after(() => connection.close());
+    equal(await connection.send('SELECT', database), 'OK');
+    return connection;
+  };
+  const send: Send = async (database, ...words) => {
+    const connecting = connections.get(database) ?? connect(database);
+    connections.set(database, connecting);
+    const reply = await (await connecting).send(...words);
+    if (reply instanceof ReplyError) throw new Error(`${words[0]}: ${reply.text}`);
+    return reply;
+  };
+  /** Makes a backup, and returns the request that replaces all keys with it. */
+  const backUp = async (wantsSnapshot = true): Promise<RestoreRequest> => {
+    const writer = await store.lock();
+    const progress = new Progress('backup', { isForTerminals: true });
+    const series = new BackupSeries({ store, writer, progress, wantsSnapshot });
+    const manifest = await series.backUp(cluster).finally(() => writer.release());
+    return { store, manifest, cluster, extent: 'all' };
+  };
+  const restore = async (line: string, expectedCode = 0) => {
+    const result = await runKvorum([
+      'restore',
+      store.location,
+      '--url',
+      httpUrl,
+      ...line.split(' '),
+    ]);
+    equal(result.code, expectedCode, result.stderr);
+    return result;
+  };
+  return { backUp, cluster, httpUrl, restore, send };
+}
+
+/** Returns the keyspaces in which the restore has written or deleted keys. */
+async function runRestore(request: RestoreRequest) {
+  const keyspaces = await restoreKeys(await planRestore(request));
+  return keyspaces
+    .filter(({ written, deleted }) => written + deleted > 0)
+    .map(({ name, written, deleted }) => ({ name, written, deleted }));
+}
+
+function predictRestore(
+  request: RestoreRequest,
+  { saved, present }: Record<'saved' | 'present', Contents>,
+): Contents {
+  const isSelected = (name: string) => PATTERNS.get(request.match ?? '')?.test(name) ?? true;
+  const restored = [...saved].filter(([name]) => isSelected(name));
+  const kept = [...present].filter(([name]) => request.extent === 'missing' || !isSelected(name));
+  return new Map([...restored, ...kept]);
+}
+
+/** Backs up random keys, changes them, and restores them in three steps, each after a dry run. */
+async function compareWithModel({ backUp, send }: Site, seed: number, run = runRestore) {
+  await send(0, 'FLUSHALL');
+  const random = new SimRandom(seed);
+  const model = new RestoreModel(random, send);
+  const deadlineMs = await model.fill(LIFETIME_MS);
+  // A backup without a snapshot has its collections in the format of release 0.1.0.
+  const replaceAll = await backUp(seed % 3 !== 0);
+  const saved = model.predict();
+  await model.change();
+  await until('the deadline', () => Date.now() > deadlineMs);
+  let present = model.predict();
+  const [first, second] = random.shuffle([...PATTERNS.keys()]);
+  const requests: RestoreRequest[] = [
+    { ...replaceAll, match: first },
+    { ...replaceAll, match: random.pick([second, undefined]), extent: 'missing' },
+    replaceAll,
+  ];
+  for (const request of requests) {
+    const predicted = await run({ ...request, isDryRun: true });
+    deepEqual(await readContents(send), present);
+    deepEqual(await run(request), predicted);
+    const expected = predictRestore(request, { saved, present });
+    deepEqual(await readContents(send), expected);
+    const sum = (field: 'written' | 'deleted') =>
+      predicted.reduce((all, each) => all + each[field], 0);
+    equal(sum('deleted'), [...present.keys()].filter((name) => !expected.has(name)).length);
+    const changed = [...expected].filter(([name, value]) => present.get(name) !== value);
+    // A large collection in a changed slot is replaced without a comparison.
+    if (request.extent === 'all') ok(sum('written') >= changed.length);
+    else equal(sum('written'), changed.length);
+    present = expected;
+  }
+}
+
+test('restores into a cluster that has keys', async (t) => {
+  const site = await openSite(t);
+  const { backUp, cluster, httpUrl, restore, send } = site;
+  const read = async (database: number, ...keys: string[]) => {
+    return String(await send(database, 'MGET', ...keys));
+  };
+  const readDefinitions = async () => {
+    const names = (await cluster.keyspaces()).map(({ name }) => name);
+    return { names, ...(await cluster.definitions()) };
+  };
+
+  for (const seed of seedsFrom(1, 3)) {
+    await t.test(`the keys equal the model, seed ${seed}`, () => compareWithModel(site, seed));
+  }
+
+  await t.test('the model detects a restore that ignores its pattern', async () => {
+    const ignorePattern = (request: RestoreRequest) => runRestore({ ...request, match: undefined });
+    await rejects(compareWithModel(site, 1, ignorePattern), { code: 'ERR_ASSERTION' });
+  });
+
+  await t.test('a number names the database as clients saw it, also after a swap', async () => {
+    await send(0, 'FLUSHALL');
+    await send(7, 'MSET', 'a:1', 'saved', 'a:2', 'saved', 'b:1', 'saved');
+    await send(0, 'SWAPDB', 0, 7);
+    const { manifest } = await backUp();
+    const names = ['0', '3', '7', '9'].map((number) => findSavedKeyspace(manifest, number).name);
+    deepEqual(names, ['default', 'locks', '7', '9']);
+  });
+
+  await t.test('the backup after a flush is named, with a warning', async () => {
+    await send(0, 'FLUSHDB');
+    const full = (await backUp()).manifest.number - 1;
+    const { number, snapshotAt } = (await backUp()).manifest;
+    const { stdout, stderr } = await restore('--keyspace 0');
+    ok(stdout.startsWith(`backup ${number} has the state of ${snapshotAt}\n`), stdout);
+    match(
+      stderr,
+      new RegExp(`^warning: keyspace default is empty .* 3 keys .*--backup ${full}\\.$`, 'm'),
+    );
+    doesNotMatch((await restore(`--backup ${full}`)).stderr, /warning/);
+    equal(await read(0, 'a:1', 'b:1'), 'saved,saved');
+  });
+
+  await cluster.defineKeyspace(undefined, { name: 'notes', number: 20 }, false);
+  await send(20, 'SET', 'note', 'saved');
+  // This list takes several chunks.
+  await send(20, 'RPUSH', 'log', ...Array.from({ length: 1_500 }, () => '.'.repeat(1_000)));
+  await send(0, 'ACL', 'SETUSER', 'shop', 'on');
+  const request = await backUp();
+  ok((await fetch(`${httpUrl}/v1/keyspaces/notes?confirm=notes`, { method: 'DELETE' })).ok);
+  await cluster.defineKeyspace(undefined, { name: 'later', number: 21 }, false);
+  for (const database of [9, 21]) await send(database, 'SET', 'key', 'new');
+  await send(0, 'ACL', 'DELUSER', 'shop');
+  await send(0, 'MSET', 'a:1', 'new', 'a:3', 'new', 'b:1', 'new');
+  const definitions = await readDefinitions();
+
+  await t.test('--match restores no other key and no definition', async () => {
+    const { stdout } = await restore('--match a:* --replace');
+    match(stdout, /^default: 1 keys written, 1 deleted, 1 left/m);
+    equal(await read(0, 'a:1', 'a:2', 'a:3', 'b:1'), 'saved,saved,,new');
+    deepEqual(await readDefinitions(), definitions);
+    await rejects(runRestore({ ...request, match: 'note' }), { code: 'NO_SUCH_KEYSPACE' });
+    match((await restore('--match a:* --match b:*', 2)).stderr, /only one pattern/);
+  });
+
+  await t.test('--match alone requires only that the matching keys are absent', async () => {
+    const plain = { ...request, extent: undefined };
+    await send(0, 'DEL', 'a:1');
+    await rejects(runRestore({ ...plain, match: 'a:*' }), /has matching keys/);
+    deepEqual(await runRestore({ ...plain, match: 'a:1' }), [
+      { name: 'default', written: 1, deleted: 0 },
+    ]);
+  });
+
+  await t.test('a backup that does not list its empty databases empties none', async () => {
+    const { definitions: _, ...manifest } = request.manifest;
+    const { keyspaces, untouched } = await planRestore({ ...request, manifest, match: 'key' });
+    ok(keyspaces.every(({ saved }) => saved.name !== '9'));
+    ok(untouched.includes('9'));
+  });
+
+  await t.test('--dry-run defines nothing, and predicts the counts', async () => {
+    for (const line of ['--replace', '--keyspace notes --into copy --match l*']) {
+      const before = await readDefinitions();
+      const predicted = JSON.parse((await restore(`${line} --dry-run --json`)).stdout);
+      deepEqual(await readDefinitions(), before);
+      const actual = JSON.parse((await restore(`${line} --json`)).stdout);
+      deepEqual(predicted.keyspaces, actual.keyspaces);
+      equal(predicted.created[0].name, actual.created[0].name);
+      deepEqual(actual.untouched, line === '--replace' ? ['later'] : []);
+    }
+    equal(await read(9, 'key'), '');
+    equal(await read(21, 'key'), 'new');
+  });
+});
