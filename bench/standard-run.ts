@@ -7,6 +7,7 @@ import { type ClusterBenchmark, runClusterBenchmark } from './cluster/benchmark-
 import { resetPage, writePart } from './figures-page.ts';
 import { describeMachine } from './machine.ts';
 import { acrossGroups } from './parts/across-groups.ts';
+import { blocking } from './parts/blocking.ts';
 import { nodes } from './parts/commands.ts';
 import { failover } from './parts/failover.ts';
 import { inMemory } from './parts/in-memory.ts';
@@ -24,6 +25,7 @@ import { scan } from './parts/scan.ts';
 const SECONDS_MAX = new Map<ClusterBenchmark, number>([
   [inMemory, 1_680],
   [jobs, 300],
+  [blocking, 270],
   [linearizable, 360],
   [nodes, 480],
   [acrossGroups, 420],

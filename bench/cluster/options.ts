@@ -14,6 +14,9 @@ const DESCRIPTIONS = {
   'more-keys': 'the number of keys in the second measurement',
   elements: 'the sizes of the collections',
   jobs: 'the number of jobs that are added before the queue is drained',
+  queues: 'the number of queues that get jobs',
+  'idle-queues': 'the number of empty queues on which one worker waits',
+  'blocked-clients': 'the number of clients that block at the same moment',
   'value-bytes': 'the size of a value',
   memory: 'the --memory of each node, or "default"',
   maxmemory: 'the size limit of the cache; "half" is half the size of the values',
@@ -81,6 +84,7 @@ export class Options {
   validate(): void {
     const declared = (...names: OptionName[]) => names.filter((name) => name in this.#defaults);
     for (const name of declared('keys', 'connections', 'pipeline', 'rounds')) this.integer(name);
+    for (const name of declared('queues', 'blocked-clients')) this.integer(name);
     for (const name of declared('seconds', 'warm-seconds', 'age-seconds')) this.positive(name);
   }
 

@@ -60,7 +60,12 @@ export const latency: ClusterBenchmark = {
   },
 };
 
-function createOpenTrial({ options }: BenchmarkRun, system: System, workload: Workload): Trial {
+/** Returns an open loop with the rate and the connections that the options name. */
+export function createOpenTrial(
+  { options }: BenchmarkRun,
+  system: System,
+  workload: Workload,
+): Trial {
   const load = { connections: options.integer('connections'), perSecond: options.integer('rate') };
   const runLoad = async (seconds: number) => {
     const figures = new LoadFigures();
