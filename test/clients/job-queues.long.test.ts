@@ -10,7 +10,8 @@
 // it, so with any server they lose that job if their own connection breaks at that moment.
 //
 // A second test runs the libraries on six nodes, through a node that has none of their keys. A
-// third test runs them in a keyspace that is spread.
+// third test runs them in a keyspace that is spread, and a fourth gives Sidekiq and Celery 200
+// queues, which the variable QUEUES lists for their clients.
 //
 // That is the size of the release suite. The long suite runs the first test only, with BullMQ,
 // 300 jobs and one kill.
@@ -31,13 +32,15 @@ import { LibraryRun, POLL_MS, STALL_MS_MAX } from '../support/library-run.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
-import { LIBRARIES, TOOLS } from './test-job-libraries.ts';
+import { configureQueues, LIBRARIES, TOOLS } from './test-job-libraries.ts';
 
 const JOBS = Number(process.env.KVORUM_JOBS ?? (isThorough ? 10_000 : 300));
 const KILLS = isThorough ? 2 : 1;
 /** On six nodes, each library runs batches of this size for as long as a change takes. */
 const BATCH_JOBS = 50;
 const SPREAD_JOBS = 300;
+/** Celery has four lists for each queue, so its BRPOP names 800 keys. */
+const MANY_QUEUES = 200;
 
 test('job queues lose no job when the leader dies', requires(...TOOLS), async (t) => {
   const folder = join(installLibraries(t), 'jobs');
@@ -58,6 +61,35 @@ test('job queues lose no job when the leader dies', requires(...TOOLS), async (t
 if (isThorough) test('job queues lose no job on six nodes', requires(...TOOLS), runOnSixNodes);
 
 if (isThorough) test('job queues lose no job when spread', requires(...TOOLS), runSpread);
+
+if (isThorough) test('workers wait on 200 queues', requires(...TOOLS), runOnManyQueues);
+
+/** Each queue gets two jobs, while another client increments a counter. */
+async function runOnManyQueues(t: TestContext): Promise<void> {
+  const folder = join(installLibraries(t), 'jobs');
+  const cluster = await startCluster({ nodes: 3, owner: t });
+  const [workerNode, clientNode] = cluster.nodes as [RunningNode, RunningNode];
+  const runs = configureQueues(MANY_QUEUES).map((library) => new LibraryRun(t, library, folder));
+  const stops = runs.map((run) => run.startWorkers(workerNode));
+  const jobs = Array.from({ length: 2 * MANY_QUEUES }, (_, number) => number);
+  let isDone = false;
+  const runJobs = async () => {
+    // After the first job, the workers wait on empty queues.
+    await Promise.all(runs.map((run) => run.runJobs(clientNode, 0, 1)));
+    await Promise.all(runs.map((run) => run.runJobs(clientNode, 1, jobs.length)));
+  };
+  const increment = async () => {
+    const connection = await cluster.connect(2);
+    for (let count = 1; !isDone; count++) equal(await connection.send('INCR', 'visits'), count);
+    await connection.close();
+  };
+  await Promise.all([runJobs().finally(() => (isDone = true)), increment()]);
+  await Promise.all(stops.map((stop) => stop()));
+  for (const run of runs) {
+    const done = run.doneJobs().sort((a, b) => a - b);
+    deepEqual(done, jobs, run.name);
+  }
+}
 
 /** Each library has keys in several replica groups. Two of the five nodes are killed in turn. */
 async function runSpread(t: TestContext): Promise<void> {

@@ -23,6 +23,8 @@ export interface Library {
   readonly tools: readonly Tool[];
   /** The number of worker processes, for a library whose worker runs one job at a time. */
   readonly workerCount?: number;
+  /** Further environment variables of its programs. */
+  readonly env?: Readonly<Record<string, string>>;
   client(): readonly string[];
   worker(url: string): readonly string[];
 }
@@ -112,7 +114,7 @@ export class LibraryRun {
   }
 
   #start(node: Target, [command = '', ...args]: readonly string[]) {
-    const env = { REDIS_URL: node.url, DONE_FILE: this.#doneFile };
+    const env = { ...this.#library.env, REDIS_URL: node.url, DONE_FILE: this.#doneFile };
     const child = spawn(command, args, {
       cwd: this.#folder,
       env: { ...process.env, ...env },

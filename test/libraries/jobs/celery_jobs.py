@@ -34,8 +34,9 @@ def flaky(task):
 
 if __name__ == '__main__':
     if sys.argv[1] == 'add':
+        queues = os.environ.get('QUEUES', 'celery').split(',')
         for number in range(int(sys.argv[2]), int(sys.argv[3])):
-            note.delay(number)
+            note.apply_async((number,), queue=queues[number % len(queues)])
     else:
         assert add.delay(4, 4).get(timeout=120) == 8
         assert add.apply_async((1, 2), countdown=1).get(timeout=120) == 3

@@ -31,7 +31,10 @@ end
 
 case ARGV[0]
 when 'add'
-  (ARGV[1].to_i...ARGV[2].to_i).each { |number| NoteJob.perform_async(number) }
+  queues = ENV.fetch('QUEUES', 'default').split(',')
+  (ARGV[1].to_i...ARGV[2].to_i).each do |number|
+    NoteJob.set(queue: queues[number % queues.size]).perform_async(number)
+  end
 when 'example'
   NoteJob.perform_async('now')
   NoteJob.perform_in(3600, 'later')
