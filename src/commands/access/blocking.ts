@@ -13,12 +13,18 @@ import type { CollectionType } from '../../datatypes/head.ts';
 import type { WaitedKey } from '../../protocol/execution.ts';
 import { type Call, DECLINED } from '../call.ts';
 import type { Handler } from '../command.ts';
-import { type Reply, simple } from '../replies/reply.ts';
+import { error, type Reply, simple } from '../replies/reply.ts';
 import { type CollectionKeys, onLeader } from './collection-keys.ts';
 
 export const NULL_ARRAY: Reply = { kind: 'null-array' };
 /** Begins the reply of step 1. No real reply of a blocking command begins with a status. */
 const BLOCKED = simple('BLOCKED');
+/** A leader registers a waiter without a pause, and keeps about a kilobyte for each key. */
+const WAITED_KEYS_MAX = 20_000;
+const TOO_MANY_KEYS = error(
+  `ERR a command can wait for at most ${WAITED_KEYS_MAX} keys; divide the keys among several ` +
+    'connections',
+);
 
 export interface Blocking {
   readonly keys: readonly WaitedKey[];
@@ -54,6 +60,7 @@ export function block({ transaction }: Call, keys: CollectionKeys, wanted: Block
   if (transaction?.blocking === 'waiting') throw DECLINED;
   const { otherwise = NULL_ARRAY, timeoutMs, intervalMs, args = [] } = wanted;
   if (transaction?.blocking === undefined) return otherwise;
+  if (wanted.keys.length > WAITED_KEYS_MAX) return TOO_MANY_KEYS;
   const needs = wanted.keys.map(({ key, need }) => [key, Buffer.from(need)] as const);
   const ms = Math.min(timeoutMs, Number.MAX_SAFE_INTEGER);
   const reply = [BLOCKED, keys.nowMs, ms, needs, args] as const satisfies BlockedReply;

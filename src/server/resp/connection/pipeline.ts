@@ -216,7 +216,7 @@ export class Pipeline {
     if (spec !== undefined) session.lastCommand = spec.name;
     const rejection =
       findRejection(found, args, this.#dependencies.isReady() || mayWait(spec)) ??
-      (isOverdue ? this.#overloadReply(spec) : undefined);
+      (isOverdue ? this.#overloadReply(spec, args) : undefined);
     if (spec === undefined || rejection !== undefined) {
       if (spec !== undefined) callsOf(server.counters, spec).rejected += 1;
       if (reservedBytes > 0) this.#dependencies.commandMemory.take(-reservedBytes);
@@ -290,9 +290,12 @@ export class Pipeline {
    * Returns the error for an overdue command if the node is overloaded. The command is rejected
    * before it enters the command order.
    */
-  #overloadReply(command: ServerCommand | undefined): Reply | undefined {
+  #overloadReply(command: ServerCommand | undefined, args: readonly Buffer[]): Reply | undefined {
+    const { gate } = this.#dependencies.store;
+    // After a pause of the process, a blocking command waits instead (blocking-commands.ts).
+    if (!this.#isQueueing && command?.run?.mayBlock?.(args) && gate.afterStop) return undefined;
     const kind = command && admissionClassOf(command);
-    const why = kind && this.#dependencies.store.gate.refusal(kind);
+    const why = kind && gate.refusal(kind);
     return why && replyOfRefusal(why);
   }
 

@@ -3,8 +3,9 @@
 import { type BlockedReply, isBlocked, NULL_ARRAY } from '../../../commands/access/blocking.ts';
 import { keysOf } from '../../../commands/command-keys.ts';
 import { recheckPermission } from '../../../commands/permissions.ts';
-import { error, type Reply } from '../../../commands/replies/reply.ts';
+import { error, isError, type Reply } from '../../../commands/replies/reply.ts';
 import { countServable, encodeProbe } from '../../../commands/transactions/probe.ts';
+import { sleep } from '../../../host/host.ts';
 import type { RunningWait, WaitRequest } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { BlockedCommand } from '../session/blocked-clients.ts';
@@ -14,6 +15,7 @@ import { runOnLeader, WAITED } from './leader-call.ts';
 import type { SubmitWaiter } from './leader-work.ts';
 
 const UNBLOCKED = error('UNBLOCKED client unblocked via CLIENT UNBLOCK');
+const RESUME_POLL_MS = 100;
 
 /** An element that the leader has served before the cancellation arrived is still delivered. */
 export async function runBlocking(call: ClientCall): Promise<Reply> {
@@ -28,12 +30,32 @@ export async function runBlocking(call: ClientCall): Promise<Reply> {
   };
   server.blockedClients.add(blocked);
   try {
-    const first = await runOnLeader(call, { blocking: 'first' });
+    const first = await attemptFirst(call, () => denial);
     if (!isBlocked(first)) return first;
     const reply = denial ?? (await awaitKeys(call, first, blocked));
     return reply === UNBLOCKED ? (denial ?? reply) : reply;
   } finally {
     server.blockedClients.remove(blocked);
+  }
+}
+
+async function attemptFirst(call: ClientCall, findDenial: () => Reply | undefined): Promise<Reply> {
+  const { server, session, store } = call;
+  const { window } = server.blockedClients;
+  const entering = window.enter();
+  const isDelayed = entering instanceof Promise || store.gate.afterStop !== undefined;
+  const period = entering instanceof Promise ? await entering : entering;
+  let isServed = false;
+  try {
+    // After a pause of the process, the node first has to learn which clients have left.
+    while (store.gate.afterStop !== undefined) await sleep(server.clock, RESUME_POLL_MS);
+    // An element for a client that has left meanwhile would be lost.
+    if (isDelayed && session.unblocksAtOnce) return endWait(call, session.unblocksAtOnce);
+    const reply = findDenial() ?? (await runOnLeader(call, { blocking: 'first' }));
+    isServed = !isBlocked(reply) && !isError(reply);
+    return reply;
+  } finally {
+    window.leave(period, isServed);
   }
 }
 
@@ -101,6 +123,10 @@ async function awaitKeys(
       session.blockedMs += server.clock.monotonicMs() - sinceMs;
     }
   }
+  return endWait(call, ending);
+}
+
+function endWait({ session }: ClientCall, ending: Unblocking | undefined): Reply {
   if (ending !== 'disconnect') return ending === 'error' ? UNBLOCKED : NULL_ARRAY;
   // The client reconnects to another node, and sends its unanswered commands again.
   session.isQuitting = true;

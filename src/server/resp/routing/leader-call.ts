@@ -59,6 +59,8 @@ export const WAITED: Reply = { kind: 'null-array' };
 const DECLINE_PAUSE_MS = 100;
 /** The second attempt may wait, and the third has the replies of its trial run. */
 const PROMPT_ATTEMPTS = 3;
+/** The first attempt of a blocking command is repeated as often as its waiter would be. */
+const LATE_ATTEMPTS_MAX = 2;
 const KEEPS_DECLINING = replyOf(
   'OVERLOADED',
   'the leader has other function libraries or databases than this node, or the script uses ' +
@@ -86,6 +88,7 @@ class LeaderCall implements TransactionRequest, Replay {
   /** Set while a request is open. */
   #receiver: ReplyReceiver | undefined;
   #declineCount = 0;
+  #lateCount = 0;
   /** The monotonic time after which a declined transaction is not submitted again. */
   #retryEndMs: number | undefined;
   /** The keys that client tracking knew before the leader read them. */
@@ -263,9 +266,16 @@ class LeaderCall implements TransactionRequest, Replay {
       case 'failed':
         return this.#explain(outcome.error);
       default:
+        if (outcome.kind === 'not-applied' && this.#mayOutwait(outcome)) return this.#sendAgain();
         // A transaction that cannot write fails like a read, which clients retry.
         return this.#isReadOnly ? leaderReadFailedReply(outcome) : writeFailedReply(outcome);
     }
+  }
+
+  /** A client that is ready to block also waits for a leader that is too busy. */
+  #mayOutwait({ why }: Extract<SubmittedOutcome, { kind: 'not-applied' }>): boolean {
+    if (this.#work.blocking !== 'first' || why?.code !== 'NOT_ENOUGH_REPLICAS') return false;
+    return this.call.session.unblocksAtOnce === undefined && ++this.#lateCount <= LATE_ATTEMPTS_MAX;
   }
 
   #replyOfResult(result: TransactionResult): MaybePromise<Reply> {

@@ -7,6 +7,7 @@
 
 import { type Clock, sleep } from '../../../host/host.ts';
 import type { Store } from '../../../node/store.ts';
+import { BlockingWindow } from './blocking-window.ts';
 
 /** What INFO reports of a command that waits. */
 interface Wait {
@@ -30,12 +31,14 @@ const HAS_REVOKED = 11;
 const POLL_MS = 10;
 
 export class BlockedClients {
+  readonly window: BlockingWindow;
   readonly #servers: Store['servers'];
   readonly #clock: Clock;
   readonly #permitted = new Set<BlockedCommand>();
   readonly #revoked = new Set<BlockedCommand>();
 
   constructor(servers: Store['servers'], clock: Clock) {
+    this.window = new BlockingWindow(clock);
     this.#servers = servers;
     this.#clock = clock;
     servers.setKindHandler(HAS_REVOKED, () => Buffer.of(Number(this.#revoked.size > 0)));
