@@ -109,6 +109,30 @@ const MUTANTS: readonly Mutant[] = [
     becomes: '[...this.#changed]',
   },
   {
+    name: 'a waiter that arrives during a batch is not woken',
+    file: `${LOG}/blocking/wakeups.ts`,
+    text: "if (end === 'emptied') waiters.wake(queue);",
+    becomes: '',
+  },
+  {
+    name: 'a full batch forgets its remaining waiters',
+    file: `${LOG}/execution/executor.ts`,
+    text: 'if (remaining?.length)',
+    becomes: 'if (false)',
+  },
+  {
+    name: 'a command that has stalled its leader goes to the next leader',
+    file: `${LOG}/execution/executor.ts`,
+    text: "culprit?.finish({ kind: 'failed', error: STALLED_LEADER });",
+    becomes: '',
+  },
+  {
+    name: 'a slow command may lose any number of leaders',
+    file: `${LOG}/routing/router.ts`,
+    text: 'LOST_LEADERS_MAX = 1;',
+    becomes: 'LOST_LEADERS_MAX = 99;',
+  },
+  {
     name: 'the log waits for a silent leader',
     file: `${LOG}/group.ts`,
     text: ' && !view.isSilent(member)',

@@ -41,6 +41,7 @@ const Health = Type.Object({
     refusedPerSecond: number('Reads and writes rejected with OVERLOADED.'),
     isRebuilding: boolean('Whether the node is rebuilding lost data.'),
     hints: integer('Writes stored for nodes that missed them.'),
+    stalledGroups: optional(integer('Replica groups that the node leads without progress.')),
   }),
 });
 

@@ -193,6 +193,9 @@ function healthLine(page: StatusPage): string {
       stdout,
     );
   }
+  if (page.warnings.some(({ kind }) => kind === 'stalled-leader')) {
+    return styled('red', `Degraded: ${count}, a leader makes no progress`, stdout);
+  }
   // A cluster that never had more nodes is in its intended state, so its missing replicas are only
   // a note. So is the advice of the autoscaler.
   const areNotes = page.warnings.every(({ kind }) => kind === 'copies' || kind === 'scaling');

@@ -33,6 +33,7 @@ const LOAD_EXTENSION = {
   refusedPerSecond: 150,
   isRebuilding: true,
   hints: 0,
+  stalledGroups: 0,
 };
 
 const plain = { noNullPrototype: true };
@@ -62,6 +63,7 @@ const loadExtension = fc.record(
     refusedPerSecond: fc.nat(),
     isRebuilding: fc.boolean(),
     hints: fc.nat(),
+    stalledGroups: fc.nat(),
   },
   plain,
 );

@@ -20,11 +20,12 @@
 //   stamp       varint member │ varint generation │ varint 2 · version + hasLeft
 //   heartbeat   stamp │ varint epoch │ u8 flags: 1 disk full │ u8 free disk space in per cent
 //               varint timer lateness in ms │ varint requests per second │ extension?
-//   extension   varint 2^21 + member │ varint 0 │ varint 0 │ varint hints │ u8 flags: 1 rebuilding
-//               u8 busy in per cent │ varint data in per cent │ varint rejections per second
+//   extension   varint 2^21 + member │ varint 0 │ varint 2 · stalled groups │ varint hints
+//               u8 flags: 1 rebuilding │ u8 busy in per cent │ varint data in per cent
+//               varint rejections per second
 //
 // The load extension is encoded and counted as the heartbeat of a member that cannot exist, because
-// node numbers have 21 bits.
+// node numbers have 21 bits. Release 0.2.0 ignores the stalled groups, and sends 0.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 
@@ -95,6 +96,8 @@ export interface Load {
   readonly isRebuilding: boolean;
   /** Number of hints that the member stores for nodes that missed writes. */
   readonly hints: number;
+  /** Number of replica groups that the member leads without making progress. */
+  readonly stalledGroups: number;
 }
 
 const NO_LOAD_EXTENSION = {
@@ -103,6 +106,7 @@ const NO_LOAD_EXTENSION = {
   refusedPerSecond: 0,
   isRebuilding: false,
   hints: 0,
+  stalledGroups: 0,
 } as const;
 
 export const IDLE: Load = {
@@ -219,7 +223,8 @@ function writeHeartbeats(w: ByteWriter, heartbeats: readonly Heartbeat[]): void 
 }
 
 function writeExtension(w: ByteWriter, { member, load }: Heartbeat): void {
-  writeStamp(w, { member: EXTENSION_OFFSET + member, generation: 0, version: 0, hasLeft: false });
+  const version = load.stalledGroups;
+  writeStamp(w, { member: EXTENSION_OFFSET + member, generation: 0, version, hasLeft: false });
   w.varint(load.hints);
   w.u8(load.isRebuilding ? REBUILDING : 0);
   w.u8(load.busyPercent ?? 0);
@@ -259,13 +264,14 @@ function readHeartbeats(r: ByteReader): Heartbeat[] {
   return heartbeats;
 }
 
-function decodeExtension({ epoch, load }: Heartbeat): Partial<Load> {
+function decodeExtension({ epoch, load, version }: Heartbeat): Partial<Load> {
   return {
     busyPercent: load.freePercent,
     dataPercent: load.lateMs,
     refusedPerSecond: load.requestsPerSecond,
     isRebuilding: load.isDiskFull,
     hints: epoch,
+    stalledGroups: version,
   };
 }
 

@@ -1,5 +1,5 @@
 // Finds the problems that an operator should know about although requests are still served: wrong
-// clocks, keyspaces that differ between nodes, and missing replicas or processes.
+// clocks, keyspaces that differ between nodes, missing replicas or processes, and stalled leaders.
 
 import { isFirstProcess, machineOf, processNumberOf } from '../base/process-names.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
@@ -24,12 +24,22 @@ export function clusterWarnings(map: ClusterMap): ClusterWarning[] {
   const sinceMs = map.clock.monotonicMs() - LOST_NODE_WARNING_MS;
   const runningLost = [...map.lostContactMs].filter(([, contactMs]) => contactMs >= sinceMs);
   return [
+    ...members.flatMap(stallWarnings),
     ...runningLost.map(([index]) => lostNodeWarning(map.nameOf(index))),
     ...warningsOf({ self: map.self, members, keyspaces: map.topology.keyspaces }),
     ...redundancyWarnings(map),
     ...rebuildWarnings(map),
     ...processWarnings(map, members),
   ];
+}
+
+function stallWarnings({ health, isAlive, name }: MemberStatus): ClusterWarning[] {
+  const count = health.load.stalledGroups;
+  if (!isAlive || count === 0) return [];
+  const groups = count === 1 ? 'a replica group' : `${count} replica groups`;
+  const what = `${name} leads ${groups} but makes no progress, so counters and collections wait`;
+  const fix = `if no other node takes over within seconds, check the disk and the log of ${name}`;
+  return [{ kind: 'stalled-leader', name, message: `${what}: ${fix}` }];
 }
 
 function redundancyWarnings(map: ClusterMap): ClusterWarning[] {

@@ -32,6 +32,7 @@ const WARNING_EVENTS: Partial<Record<ClusterWarning['kind'], string>> = {
   'lost-node': 'lost node runs',
   'missing-process': 'process missing',
   rebuilding: 'node rebuilding',
+  'stalled-leader': 'leader stalled',
 };
 
 export interface GossipAgentDependencies {
@@ -48,7 +49,10 @@ export interface GossipAgentDependencies {
 }
 
 export interface LoadSnapshot
-  extends Pick<Load, 'isDiskFull' | 'freePercent' | 'dataPercent' | 'isRebuilding' | 'hints'> {
+  extends Pick<
+    Load,
+    'isDiskFull' | 'freePercent' | 'dataPercent' | 'isRebuilding' | 'hints' | 'stalledGroups'
+  > {
   /** Number of reads and writes coordinated since startup. */
   readonly requests: number;
   /** Number of reads and writes rejected since startup. */

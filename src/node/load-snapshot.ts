@@ -8,7 +8,7 @@ import type { LoadSnapshot } from './gossip-agent.ts';
 export function takeLoadSnapshot(
   { engine, admission, rebuild }: ReplicationContext,
   outcomes: readonly Readonly<Record<string, number>>[],
-  hints: number,
+  { hints, stalledGroups }: Pick<LoadSnapshot, 'hints' | 'stalledGroups'>,
 ): LoadSnapshot {
   const { state, disk, dataBytes } = engine.condition();
   const { read, write } = admission.refused;
@@ -18,6 +18,7 @@ export function takeLoadSnapshot(
     dataPercent: disk === undefined ? 0 : percentOf(dataBytes, disk),
     isRebuilding: rebuild.slotsWaiting > 0,
     hints,
+    stalledGroups,
     requests: outcomes.reduce((sum, counts) => sum + totalOf(counts), 0),
     refused: read + write,
   };

@@ -760,7 +760,9 @@ export class Node implements Store {
 
   #loadSnapshot(): LoadSnapshot {
     const outcomes = [this.#gets.counts, this.#writes.counts];
-    return takeLoadSnapshot(this.#context, outcomes, this.#delivery.deliverable);
+    const hints = this.#delivery.deliverable;
+    const { stalledGroups } = this.#coordinator.log.counters;
+    return takeLoadSnapshot(this.#context, outcomes, { hints, stalledGroups });
   }
 
   /** Whether the key exists. Also true if that cannot be determined. */

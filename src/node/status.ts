@@ -140,7 +140,8 @@ export interface ClusterWarning {
     | 'rebuilding'
     | 'scaling'
     | 'security'
-    | 'set-aside';
+    | 'set-aside'
+    | 'stalled-leader';
   /** Name of the node or keyspace concerned. */
   readonly name: string;
   readonly message: string;

@@ -18,6 +18,21 @@ const warning = { severity: 'warning' };
 
 export const ALERT_CASES: readonly AlertCase[] = [
   {
+    name: 'a leader is stalled, and another leader has stepped down between two scrapes',
+    after: '30m',
+    fires: {
+      KvorumLeaderStalled: [
+        { ...JOB, ...warning, instance: 'n1' },
+        { ...JOB, ...warning, instance: 'n2' },
+      ],
+    },
+    series: {
+      'kvorum_groups_stalled{job="kvorum", instance="n1"}': '0x29 1x5',
+      'kvorum_leader_stalls_total{job="kvorum", instance="n2"}': '0x25 1x10',
+      'kvorum_leader_stalls_total{job="kvorum", instance="n3"}': '0x5 1x30',
+    },
+  },
+  {
     name: 'a healthy cluster in which one node was restarted',
     after: '30m',
     fires: {},

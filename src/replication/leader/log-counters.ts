@@ -15,6 +15,10 @@ export interface RunningTransaction {
 export interface LogCounters {
   /** Number of elections that this node has won. */
   electionsWon: number;
+  /** Number of groups whose leader on this node makes no progress (execution/watchdog.ts). */
+  stalledGroups: number;
+  /** Number of times that a leader on this node has stepped down for lack of progress. */
+  stalls: number;
   /** Number of batches that this node has executed as a leader, and of their commands. */
   batches: number;
   commands: number;
@@ -46,6 +50,8 @@ export interface CoordinationCounters {
 export function createLogCounters(): LogCounters {
   return {
     electionsWon: 0,
+    stalledGroups: 0,
+    stalls: 0,
     batches: 0,
     commands: 0,
     probes: 0,

@@ -21,6 +21,13 @@ groups:
           summary: No node can serve reads or writes of some keys.
           remedy: Restart the nodes that are down, or free space on full disks.
           docs: docs/operating/monitor.md#readiness
+      - alert: KvorumLeaderStalled
+        expr: kvorum_groups_stalled > 0 or increase(kvorum_leader_stalls_total[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: A leader on {{ $labels.instance }} makes no progress, or has stepped down for that reason.
+          remedy: Look for "leader stepped down" in the log of the node, and check its disk.
+          docs: docs/operating/troubleshoot.md#a-leader-makes-no-progress
       - alert: KvorumNodeSilent
         expr: up{job="kvorum"} == 0
         for: 1m

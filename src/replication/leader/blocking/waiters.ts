@@ -104,11 +104,10 @@ export class Waiters {
 
   /** Forgets a proposal that was served, refused or ended. */
   remove(proposal: Proposal): void {
-    const wait = waitOf(proposal);
-    const waiter = wait && this.#byName.get(nameOf(wait));
+    const waiter = this.findWaiter(proposal);
     if (waiter?.proposal !== proposal) return;
     if (waiter.isHeld) proposal.resumeDeadline(this.#deadlineOf(proposal));
-    if (wait?.keepsPlace) {
+    if (waitOf(proposal)?.keepsPlace) {
       waiter.hasReported = true;
       this.#keepPlace(waiter);
     } else this.#leave(waiter);
@@ -121,6 +120,12 @@ export class Waiters {
       this.#leave(waiter);
       if (!waiter.hasReported) waiter.proposal.finish({ kind: 'waited' });
     }
+  }
+
+  /** Returns the waiter of a proposal, which may have a later proposal by now. */
+  findWaiter(proposal: Proposal): Waiter | undefined {
+    const wait = waitOf(proposal);
+    return wait && this.#byName.get(nameOf(wait));
   }
 
   findKey(name: string): BlockingKey | undefined {

@@ -57,9 +57,12 @@ export class BatchRun {
   writtenSlots: Map<Proposal, ReadonlySet<Slot>> | undefined;
   /**
    * `closed`: the run takes no further proposal. `interrupted`: it cannot be logged either, and its
-   * proposals need another batch.
+   * proposals need another batch. `abandoned`: they have been taken away, and are not touched.
    */
-  state: 'open' | 'closed' | 'interrupted' = 'open';
+  state: 'open' | 'closed' | 'interrupted' | 'abandoned' = 'open';
+  /** For the watchdog: the command that has paused, and the first command that has run in vain. */
+  running: Proposal | undefined;
+  fruitless: Proposal | undefined;
   readonly startMs: number;
   /** The monotonic time at the start, or after the last pause. */
   #nowMs: number;
@@ -91,9 +94,18 @@ export class BatchRun {
     }
   }
 
+  /** Stops the transaction that is running, if any. */
+  abandon(): void {
+    this.#interrupt();
+    this.state = 'abandoned';
+  }
+
   async #continueAfter(proposal: Proposal, running: Promise<Result>): Promise<void> {
     const { leader } = this.#batch;
+    this.running = proposal;
     const result = await this.#unlessLarge(proposal, running);
+    this.running = undefined;
+    if (this.state === 'abandoned') return;
     // At the end of its leadership, a large transaction has already gone to the next leader.
     if (this.writeSet.isLarge && !isLeading(leader)) this.#interrupt();
     else if (result === undefined) this.#obstruct(proposal, 'large');
@@ -195,6 +207,7 @@ export class BatchRun {
     const result = context.view.isMigrating ? this.#checkMovingSlots(proposal, outcome) : outcome;
     const isDeclined = result.kind === 'executed' && result.isDeclined;
     assert(!(isDeclined && writeSet.hasWritten), 'a declined transaction has written nothing');
+    if (isDeclined || writeSet.isIncomplete) this.fruitless ??= proposal;
     if (isWaiter(proposal)) {
       if (isDeclined || writeSet.isIncomplete) {
         this.#openWakeups().noteStopped(undefined);
@@ -274,6 +287,7 @@ export class BatchRun {
   }
 
   #interrupt(): void {
+    if (this.state === 'abandoned') return;
     this.state = 'interrupted';
     this.writeSet.discard();
   }

@@ -104,6 +104,10 @@ export class Batch implements RunningBatch {
     return this.#run as BatchRun;
   }
 
+  get latestRun(): BatchRun | undefined {
+    return this.#run;
+  }
+
   /** The position that the log must have reached before the proposals can be executed. */
   get requiredPosition(): number {
     return Math.max(this.admission.requiredPosition, this.reads.highestPosition);
@@ -132,6 +136,7 @@ export class Batch implements RunningBatch {
       if (!isLeading(leader)) return this.#fail('unconfirmed');
       const paused = run.execute();
       if (paused !== undefined) await paused;
+      if (run.state === 'abandoned') return this.#fail('interrupted');
       this.#endRun(run);
       if (run.state === 'interrupted') return this.#fail('interrupted');
       if (this.#isOutranked) return this.#fail('outranked');
@@ -181,6 +186,21 @@ export class Batch implements RunningBatch {
       if (proposal.isDone || proposal.deadlineMs <= nowMs) return false;
     for (const slot of slots) if (!this.admission.mayExecuteIn(slot)) return false;
     return !this.#isOutranked;
+  }
+
+  /**
+   * Gives up a batch that is being prepared, without waiting for it, after its leadership has
+   * ended. Returns the proposals that it still has, in their order.
+   */
+  abandon(): Proposal[] {
+    assert(!isLeading(this.leader) && this.#state !== 'logged', 'an abandoned batch has no entry');
+    const run = this.#run as BatchRun;
+    if (this.#state === 'running') this.#endRun(run);
+    run.abandon();
+    const open = this.proposals.concat(this.left);
+    this.proposals = NONE;
+    this.left = NONE;
+    return open;
   }
 
   /** Call this in the step that appends the batch's entry, before the append. */

@@ -20,7 +20,7 @@ import { mayExecute } from '../../../raft/leader.ts';
 import { lastOf } from '../../../raft/log-state.ts';
 import type { Backlog } from '../../../raft/state.ts';
 import { Freezes } from '../../pages/freezes.ts';
-import type { WaitQueue } from '../blocking/wait-queue.ts';
+import { type WaitQueue, Wakeup } from '../blocking/wait-queue.ts';
 import { Waiters } from '../blocking/waiters.ts';
 import type { Group, Leadership } from '../group.ts';
 import { removeWithMessages } from '../locking/draining.ts';
@@ -42,6 +42,7 @@ import { type BatchDependencies, type LeaderState, lastUsedPositionOf } from './
 import { LoggedBatches } from './logged-batches.ts';
 import { OldVoterIntents } from './old-voter-intents.ts';
 import { type EncodedWrites, Overlay } from './overlay.ts';
+import { STALLED_LEADER, Watchdog, type WatchedExecutor } from './watchdog.ts';
 
 /** A batch begins only while fewer entries than this are uncommitted. Meanwhile the queue grows. */
 const UNCOMMITTED_MAX = 2;
@@ -62,13 +63,11 @@ const UNREADABLE = {
   ),
 } as const;
 
-export class Executor implements Leadership, RoundMember, BatchScheduler {
+export class Executor implements Leadership, RoundMember, BatchScheduler, WatchedExecutor {
   readonly term: number;
   /** Resolves when the leadership has ended. */
   readonly ended: Promise<void>;
-  /**
-   * Whether the leadership ends because the local disk hangs, so that another member should lead.
-   */
+  /** Whether the leadership ends for lack of progress, so that another member should lead. */
   isHung = false;
   isAppending = false;
   readonly leader: LeaderState;
@@ -77,6 +76,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
   readonly #participation: Participation;
   readonly #pacer: BatchPacer;
   readonly #logged: LoggedBatches;
+  readonly #watchdog = new Watchdog(this);
   readonly #end = Promise.withResolvers<void>();
   /** The large transactions that wait for a turn. Each takes the place of a batch. */
   readonly #turns: (() => void)[] = [];
@@ -148,6 +148,14 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
 
   get hasRunningBatch(): boolean {
     return this.#batch !== undefined;
+  }
+
+  get runningBatch(): Batch | undefined {
+    return this.#batch;
+  }
+
+  get hasWork(): boolean {
+    return this.isLeading && (!this.#isIdle || this.#turns.length > 0);
   }
 
   get lockCount(): number {
@@ -222,9 +230,42 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
   #stepDownIfHung(): void {
     const work = findHungWork(this.leader, this.#batch);
     if (work === undefined || this.#group.liveOthers().length < this.#group.majority) return;
-    this.isHung = true;
-    if (work === 'command') this.resign('its disk hangs');
+    this.#noteHung('its disk hangs');
+    if (work === 'command') this.#resignWithoutBatch('its disk hangs');
     else void this.retire('its disk hangs');
+  }
+
+  onStall(culprit: Proposal | undefined): void {
+    // A new term on the same disk would not help.
+    if (findHungWork(this.leader, this.#batch) !== undefined) {
+      this.#stepDownIfHung();
+      return;
+    }
+    const why = culprit === undefined ? 'it makes no progress' : 'a command does not end';
+    this.#noteHung(why, culprit);
+    culprit?.finish({ kind: 'failed', error: STALLED_LEADER });
+    this.#resignWithoutBatch(why);
+  }
+
+  #noteHung(why: string, culprit?: Proposal): void {
+    if (this.isHung) return;
+    const { context, counters } = this.leader;
+    const keyspace = context.view.keyspace(this.#group.id.keyspace).name;
+    const slot = culprit?.command.kind === 'transaction' ? culprit.command.slot : undefined;
+    this.isHung = true;
+    counters.stalls += 1;
+    context.log.warn('leader stepped down', { keyspace, term: this.term, why, slot });
+  }
+
+  /** Ends the leadership, and refuses the proposals of a batch that may never return. */
+  #resignWithoutBatch(why: string): void {
+    this.resign(why);
+    const batch = this.#batch;
+    if (batch === undefined || this.isLeading) return;
+    this.#batch = undefined;
+    // The end of the leadership has refused a large transaction already.
+    if (!batch.guard.isLarge) this.#queue = batch.abandon().concat(this.#queue);
+    this.#refuseQueue();
   }
 
   onProgress(): void {
@@ -274,6 +315,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     if (group.leader === view.self) group.leader = undefined;
     this.leader.log.retained.close();
     log.debug('leadership ended', { keyspace: group.id.keyspace, term: this.term, why });
+    this.#watchdog.stop();
     this.leader.rounds.finish(this);
     this.leader.waiters.close();
     this.leader.large.close();
@@ -290,6 +332,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
   }
 
   #schedule(): void {
+    this.#watchdog.start();
     if (this.#isScheduled || !this.#mayBeginBatch()) return;
     const { context, rounds } = this.leader;
     this.#isScheduled = true;
@@ -340,8 +383,11 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     assert(this.#batch === undefined, 'batches take turns');
     this.#batch = batch;
     this.#pacer.noteBatchStart();
+    const taken = batch.proposals;
     let end = await batch.prepare();
     while (end === 'checked' && !batch.isValid()) end = await batch.prepare();
+    // The batch may have been abandoned.
+    if (this.#batch !== batch) return;
     if (end === 'checked') this.#answerAndLog(batch);
     this.#batch = undefined;
     this.#pacer.noteBatch(batch);
@@ -353,11 +399,20 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     });
     const unexecuted = end === 'checked' ? left : proposals.concat(left);
     if (unexecuted.length > 0) this.#queue = unexecuted.concat(this.#queue);
+    const hasExecuted = end === 'checked' && batch.run.executed.length > 0;
+    if (hasExecuted || this.#hasQueueAdvanced(taken, unexecuted)) this.#watchdog.noteProgress();
+    if (end !== 'checked' && !this.isLeading) for (const each of proposals) each.lostLeaders += 1;
     if (end === 'checked') this.#serveRemaining(batch);
     else this.noteFailure(batch, end);
     this.leader.waiters.wakeBacklog();
     if (this.isLeading) this.#proceed();
     else this.#refuseQueue();
+  }
+
+  /** Whether a batch has passed a command on, or has kept none waiting. */
+  #hasQueueAdvanced(taken: readonly Proposal[], unexecuted: readonly Proposal[]): boolean {
+    if (!this.#queue.some(isCommand)) return true;
+    return taken.filter(isTimelyCommand).length > unexecuted.filter(isTimelyCommand).length;
   }
 
   /** Lets the next batch begin with the blocked commands for which a batch has had no room. */
@@ -418,6 +473,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
       if (this.isLeading) await work();
     } finally {
       this.#batch = undefined;
+      this.#watchdog.noteProgress();
       if (this.isLeading) this.#proceed();
       else this.#refuseQueue();
     }
@@ -456,4 +512,13 @@ export class Executor implements Leadership, RoundMember, BatchScheduler {
     if (!isWaiting && this.leader.log.finished === lastOf(this.#group.log))
       this.resign(this.#retirement);
   }
+}
+
+function isCommand(proposal: Proposal): boolean {
+  return !(proposal instanceof Wakeup);
+}
+
+/** Dropping a command whose time is up is no progress. */
+function isTimelyCommand(proposal: Proposal): boolean {
+  return isCommand(proposal) && proposal.finalResult?.kind !== 'late';
 }

@@ -123,7 +123,9 @@ export class LargeTransactions {
     for (const proposal of this.#waiting.splice(0)) proposal.refuse();
     for (const { holder, isUnexecuted, proposal } of this.#running.keys()) {
       this.#dependencies.locks.release(holder);
-      if (isUnexecuted) proposal.refuse();
+      if (!isUnexecuted) continue;
+      proposal.lostLeaders += 1;
+      proposal.refuse();
     }
     this.#resumed?.resolve();
   }

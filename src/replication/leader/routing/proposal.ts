@@ -111,6 +111,8 @@ export class Proposal {
   isLarge = false;
   /** Whether this is a waiter whose client has stopped waiting. It does not leave again. */
   isCancelled = false;
+  /** The number of leaders that have failed while they may have been running the command. */
+  lostLeaders = 0;
   /** The result of the last run on the local leader, and whether that run has written. */
   result: Result | undefined;
   hasWritten = false;

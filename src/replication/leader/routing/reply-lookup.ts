@@ -67,6 +67,7 @@ export class ReplyFinder {
     if (proposals.every((proposal) => proposal.deadlineMs <= nowMs && !isPatient(proposal)))
       return proposals;
     for (const proposal of proposals) {
+      proposal.lostLeaders += 1;
       proposal.hasWritten = proposal.mayHaveWritten;
       // In this state, the router ends a proposal at its deadline.
       if (proposal.isOpen && !isPatient(proposal)) proposal.markLogged(proposal.hasWritten);

@@ -35,6 +35,8 @@ const MESSAGE_BYTES = 512 * 1024;
  * A proposal passes at most two nodes: one that cannot lead or reach the leader, and the leader.
  */
 const HOPS_MAX = 2;
+/** Any command may lose one leader by chance. */
+const LOST_LEADERS_MAX = 1;
 
 export interface RouterDependencies {
   readonly context: ReplicationContext;
@@ -201,6 +203,10 @@ export class Router implements QueueRouter {
     let areReads = true;
     let bytes = 0;
     for (let proposal = queue.peek(nowMs); proposal !== undefined; proposal = queue.peek(nowMs)) {
+      if (this.#mayStopLeaders(proposal, nowMs)) {
+        proposal.finish({ kind: 'late' });
+        continue;
+      }
       const spansGroups = this.#coordinated.spansGroups(proposal);
       if (queue.isIdle && (spansGroups || this.#coordinated.changesGroupsOften(proposal))) {
         const window = this.#coordinated.take(queue, nowMs);
@@ -231,6 +237,16 @@ export class Router implements QueueRouter {
       bytes += addToMessage(messages, group, proposal);
     }
     return bytes;
+  }
+
+  /**
+   * A command that blocks the event loop makes its leader silent, where no watchdog can run. It
+   * must not go from leader to leader, so it loses the additional time that slow commands have.
+   */
+  #mayStopLeaders(proposal: Proposal, nowMs: number): boolean {
+    if (proposal.lostLeaders <= LOST_LEADERS_MAX) return false;
+    if (proposal.command.kind !== 'transaction' || waitOf(proposal) !== undefined) return false;
+    return nowMs - proposal.activeSinceMs > this.#dependencies.context.requestMs;
   }
 
   #groupOf({ command, request }: Proposal): Group {
@@ -282,7 +298,7 @@ export class Router implements QueueRouter {
     const together = proposals.filter((proposal) => {
       proposal.queue.executor = undefined;
       // The results of a message return together, so each proposal that waits has its own.
-      const mayWait = proposal.isLarge || waitOf(proposal) !== undefined || isLockRequest(proposal);
+      const mayWait = proposal.isLarge || isWaiter(proposal) || isLockRequest(proposal);
       if (mayWait) void forwarding.send(group, member, [proposal]);
       return !mayWait;
     });
@@ -305,6 +321,11 @@ export class Router implements QueueRouter {
     for (const queue of this.#watched.toArray()) queue.expire(nowMs);
     this.#sweeper = this.#watched.isEmpty ? undefined : clock.after(SWEEP_MS, this.#sweep);
   };
+}
+
+/** The cancellation of a waiter has no keys, and ends at once. */
+function isWaiter(proposal: Proposal): boolean {
+  return (waitOf(proposal)?.keys.length ?? 0) > 0;
 }
 
 function isLockRequest({ command }: Proposal): boolean {

@@ -37,6 +37,14 @@ const LIMIT_ROWS = defineMetrics(limitsByName, {
 /** The metrics of the replicated log. */
 const LOG_ROWS = defineMetrics((_, node) => node, {
   kvorum_groups_led: ['Replica groups that this node leads.', 'groupsLed'],
+  kvorum_groups_stalled: [
+    'Replica groups that this node leads without making progress.',
+    (node) => node.log.stalledGroups,
+  ],
+  kvorum_leader_stalls_total: [
+    'Times that this node has stepped down as a leader for lack of progress.',
+    (node) => node.log.stalls,
+  ],
   kvorum_leader_elections_total: [
     'Elections that this node has won.',
     (node) => node.log.electionsWon,

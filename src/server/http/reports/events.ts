@@ -28,6 +28,8 @@ const PUBLIC_EVENTS: Readonly<Record<string, Describe>> = {
   'node no longer slow': ({ member }) => `${member} responds in time again`,
   'node disk-full': ({ member }) => `The disk of ${member} is full`,
   'node no longer disk-full': ({ member }) => `The disk of ${member} has free space again`,
+  'leader stepped down': ({ keyspace, why }, node) =>
+    `${node} stepped down as a leader in the keyspace ${keyspace}, because ${why}`,
   'disk-space-low': (_, node) => `${node} is running out of disk space`,
   topology: ({ news }) => (news === undefined ? undefined : `Membership changed: ${news}`),
   'share of slots changed': (_, node) => `The share of ${node} was adjusted to its load`,
