@@ -133,7 +133,8 @@ function consumerLines({ consumers = [] }: Partial<StatusPage>): string[] {
   return consumers.map(({ name, keyspace, location, lagSeconds, retentionSeconds }) => {
     const source = keyspace === null ? 'all keyspaces' : `keyspace ${keyspace}`;
     const target = location === undefined ? '' : `, for ${escapeControls(location)}`;
-    const line = `Consumer ${name} of ${source}${target}: ${formatSilence(1000 * lagSeconds)} behind`;
+    const lag = formatSilence(1000 * lagSeconds);
+    const line = `Consumer ${name} of ${source}${target}: ${lag} behind`;
     if (lagSeconds < retentionSeconds / 2) return line;
     const warning = `${line}; it is removed at ${formatSilence(1000 * retentionSeconds)}`;
     return styled('yellow', warning, process.stdout);
