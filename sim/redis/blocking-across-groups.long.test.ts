@@ -87,6 +87,22 @@ test('each job costs one transaction, and goes to the longest of 100 waiters', a
   ok(commits <= 12, `a burst has taken ${commits} commits`);
 });
 
+test('a worker on 300 queues in all groups takes two transactions for a job', async () => {
+  const queues = Array.from({ length: 300 }, (_, index) => `queue${index}`);
+  for (const queue of ['queue299', 'queue0']) {
+    const { transactions } = countWork();
+    const worker = await s.block('n2', `BRPOP ${queues.join(' ')} 0`);
+    await world.runFor(500);
+    await s.run('n3', `LPUSH ${queue} job`);
+    deepEqual(await s.repliesOf([worker]), [[queue, 'job']]);
+    equal(countWork().transactions - transactions, 2);
+  }
+  await world.runFor(2_000);
+  const { batches } = countWork();
+  await world.runFor(3_000);
+  equal(countWork().batches, batches, 'no watcher is left');
+});
+
 test('a waiter on one key does not overtake an earlier waiter on two groups', async () => {
   const waiters = [await s.block('n1', 'BLPOP a b 0'), await s.block('n2', 'BLPOP b 0')];
   await s.run('n3', 'RPUSH b first second');

@@ -9,6 +9,7 @@
 // of other nodes therefore do not race for the same element.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { LinkedList } from '../../../base/linked-list.ts';
 import { type Clock, sleep } from '../../../host/host.ts';
 import type {
   RunningWait,
@@ -23,6 +24,9 @@ import { nameOfKey } from '../execution/batch-record.ts';
 const TURN_MS = 250;
 /** The pause after a watcher has failed. */
 const RETRY_MS = 50;
+/** Watchers start and end in portions, so that a command on many keys does not delay others. */
+const PORTION_SIZE = 64;
+const PORTION_PAUSE_MS = 2;
 
 export interface WatchingCommand {
   readonly request: WaitRequest;
@@ -55,6 +59,8 @@ interface KeyQueue {
 export class KeyWatchers {
   readonly #dependencies: WatcherDependencies;
   readonly #queues = new Map<string, KeyQueue>();
+  /** The starts and ends of watchers that wait for a later portion. */
+  readonly #deferred = new LinkedList<() => void>();
 
   constructor(dependencies: WatcherDependencies) {
     this.#dependencies = dependencies;
@@ -69,7 +75,8 @@ export class KeyWatchers {
       if (places === undefined) {
         const queue = { name, places: [place], watcher: undefined };
         this.#queues.set(name, queue);
-        void this.#serve(queue, request, waited);
+        const probe = describeProbe(request, waited);
+        this.#pace(index, () => void this.#serve(queue, request, probe));
         continue;
       }
       const before = places.findLastIndex(({ ticket }) => ticket < place.ticket);
@@ -80,20 +87,38 @@ export class KeyWatchers {
 
   remove(command: WatchingCommand): void {
     const { keys, keyspace } = command.request;
-    for (const waited of keys) {
+    for (const [keyIndex, waited] of keys.entries()) {
       const queue = this.#queues.get(nameOf(keyspace, waited));
       const index = queue?.places.findIndex((place) => place.command === command) ?? -1;
       if (queue === undefined || index < 0) continue;
       queue.places.splice(index, 1);
-      if (queue.places.length === 0) queue.watcher?.cancel();
+      if (queue.places.length > 0) continue;
+      this.#pace(keyIndex, () => {
+        if (queue.places.length === 0) queue.watcher?.cancel();
+      });
     }
   }
 
-  async #serve(queue: KeyQueue, request: WaitRequest, waited: WaitedKey): Promise<void> {
+  /** Takes the step at once for the first keys of a command, and otherwise in a later portion. */
+  #pace(keyIndex: number, step: () => void): void {
+    if (keyIndex < PORTION_SIZE) {
+      step();
+      return;
+    }
+    if (this.#deferred.isEmpty) this.#dependencies.clock.after(PORTION_PAUSE_MS, this.#takePortion);
+    this.#deferred.add(step);
+  }
+
+  readonly #takePortion = (): void => {
+    for (let count = 0; count < PORTION_SIZE; count++) this.#deferred.shift()?.();
+    if (this.#deferred.isEmpty) return;
+    this.#dependencies.clock.after(PORTION_PAUSE_MS, this.#takePortion);
+  };
+
+  async #serve(queue: KeyQueue, request: WaitRequest, probe: WaitRequest): Promise<void> {
     const { clock, release, watch } = this.#dependencies;
     const { countServable } = request.acrossSlots as WaitAcrossSlots;
     const { places } = queue;
-    const probe = describeProbe(request, waited);
     // Commands that only read take nothing from each other.
     const keepsPlace = !request.isReadOnly;
     let keptTicket: number | undefined;
