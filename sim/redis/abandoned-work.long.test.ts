@@ -68,6 +68,13 @@ test('a transaction stops at the time limit of its batch', async () => {
   equal(await scenario.send('n2', 'GET', 'key'), '1');
 });
 
+/** All nodes stand still together, so that the leader stays the same. */
+async function passDeadlines({ world }: RedisScenario): Promise<void> {
+  for (const machine of world.nodes()) machine.pause();
+  await world.runFor(3 * LARGE_EXTRA_MS);
+  for (const machine of world.nodes()) machine.resume();
+}
+
 test('a large transaction stops at its deadline', async () => {
   const { client, countLarge, processor, scenario, world } = await begin();
   const commands = await prepareLongExec(scenario, 50);
@@ -75,13 +82,26 @@ test('a large transaction stops at its deadline', async () => {
   const replies = client.sendTogether(commands);
   await world.runUntil(() => countLarge() === 1);
   await world.runFor(20);
-  for (const machine of world.nodes()) machine.pause();
-  await world.runFor(2 * LARGE_EXTRA_MS);
-  for (const machine of world.nodes()) machine.resume();
+  await passDeadlines(scenario);
   match(textOf((await world.settle(replies)).at(-1)!), /no leader executed the request in time/);
   await world.runFor(5_000);
   equal(countLines(scenario, 'n1', 'ends'), 0);
   equal(await scenario.send('n2', 'GET', 'key'), null);
+});
+
+test('a large transaction that hangs loses its locks at its deadline', async (t) => {
+  const { client, scenario, world } = await begin();
+  const { scripts } = scenario.cluster.server('n1')!.info;
+  const learn = t.mock.method(scripts, 'learn', () => new Promise<never>(() => undefined));
+  const unknownScript = ['EVALSHA', '0'.repeat(40), 0];
+  void client.sendTogether([['MULTI'], ['INCR', 'key'], unknownScript, ['EXEC']]);
+  await world.runUntil(() => learn.mock.callCount() > 0);
+  const countRunning = () => scenario.cluster.node('n1')!.metrics().largeTransactions.length;
+  equal(countRunning(), 1);
+  await passDeadlines(scenario);
+  await world.runFor(5_000);
+  equal(countRunning(), 0);
+  equal(await scenario.send('n1', 'INCR', 'key'), 1);
 });
 
 test('a large script stops when its leader is replaced', async () => {

@@ -119,11 +119,12 @@ export class BatchKeys {
     request: WriteRequest,
     source: 'request' | 'command' | 'transaction',
   ): Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }> {
+    // The read comes first, because it stops a transaction that its batch has given up.
+    const record = this.#read(slot, request.key);
     const { coverage } = this.#quorums;
     const { writeReceipt } = this;
     const { keyspace } = this.writeSet;
     const isInTransaction = source === 'transaction';
-    const record = this.#read(slot, request.key);
     const known = this.#settled(record);
     const isExact = coverage === 'all' || (isInTransaction && coverage === 'all-but-sloppy');
     const decideOn = isExact ? decide : decideOnStaleCopy;

@@ -75,7 +75,7 @@ export class LargeTransaction implements BatchGuard, LockingTransaction {
 
   /** The end of the leadership releases the locks, and the deadline ends the proposal. */
   get isAborted(): boolean {
-    return this.proposal.isDone || this.holder.state === 'released';
+    return this.#state === 'aborted' || this.proposal.isDone || this.holder.state === 'released';
   }
 
   get waitingSinceMs(): number {
@@ -84,11 +84,20 @@ export class LargeTransaction implements BatchGuard, LockingTransaction {
 
   async prepare(): Promise<boolean> {
     assert(this.#state === 'running', 'a transaction is prepared once');
-    const end = await this.#run();
+    const end = await this.#runUntilDeadline();
     const isPrepared = end === 'checked' && this.isUnexecuted && this.#batch.isValid();
     this.#state = isPrepared ? 'prepared' : 'aborted';
     if (end !== 'checked' && isLeading(this.#leader)) this.#scheduler.noteFailure(this.#batch, end);
     return isPrepared;
+  }
+
+  /** A run that waits for something that never happens must not keep its locks. */
+  #runUntilDeadline(): Promise<'checked' | BatchFailure> {
+    const { clock } = this.#leader.context;
+    const late = Promise.withResolvers<BatchFailure>();
+    const leftMs = this.proposal.deadlineMs - clock.monotonicMs();
+    const timer = clock.after(leftMs, () => late.resolve('interrupted'));
+    return Promise.race([this.#run(), late.promise]).finally(() => timer.cancel());
   }
 
   async #run(): Promise<'checked' | BatchFailure> {
