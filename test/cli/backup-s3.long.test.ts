@@ -1,20 +1,24 @@
 // Tests backups in object storage against SeaweedFS. A relay in front of it injects faults.
 
 import { deepEqual, doesNotMatch, equal, fail, match, ok, rejects } from 'node:assert/strict';
+import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, request } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
+import { createInterface } from 'node:readline';
 import { pipeline } from 'node:stream';
 import { type TestContext, test } from 'node:test';
+import { ClusterCopies } from '../../src/admin/backup/cluster-copies.ts';
 import { S3Store } from '../../src/admin/backup/s3-store.ts';
 import { selectBackup } from '../../src/admin/backup/select-backup.ts';
 import { S3Client } from '../../src/admin/s3/s3-client.ts';
 import { listUploads } from '../../src/admin/s3/s3-listing.ts';
 import { resolveS3Settings } from '../../src/admin/s3/s3-settings.ts';
 import { useAwsEnvironment } from '../support/aws-environment.ts';
-import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { DamagedBackups } from '../support/backup-damage.contract.ts';
+import { PROGRAM, type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { TestAuthority } from '../support/host/test-certificates.ts';
 import { LONG_TIMEOUT } from '../support/load.ts';
 import { BUCKET, READER, ROLE, startSeaweedFs } from '../support/seaweedfs.ts';
@@ -169,6 +173,40 @@ test('backups in object storage', requires('seaweedfs', 'openssl'), async (t) =>
     equal((await storage.request('PUT', path, 'rotten')).status, 200);
     match((await run('restore', '--check')).stderr, /CORRUPTION: slots-000002/);
     match((await succeed('backup')).stderr, /fetched again/);
+  });
+
+  await t.test('after damage to any one object, each point is exact or refused', async () => {
+    const pathOf = (name: string) => `/${BUCKET}/damage/${encodeURI(name)}`;
+    const backups = await DamagedBackups.create({
+      store: (await open(`s3://${BUCKET}/damage`, storage.env)).store,
+      cluster: await ClusterCopies.open({ url: node.httpUrl, timeout: '60s' }),
+      redis,
+      write: async (name, bytes) => ok((await storage.request('PUT', pathOf(name), bytes)).ok),
+      remove: async (name) => ok((await storage.request('DELETE', pathOf(name))).ok),
+    });
+    await backups.checkProperty(1, [
+      { kind: 'remove', name: 'backup-0007.json', position: 0 },
+      { kind: 'add', name: 'lock.txt', position: 0 },
+    ]);
+  });
+
+  await t.test('--every outlasts a failure of its credentials at the start', async (t) => {
+    const keys = `${authority.ca}.keys`;
+    writeFileSync(`${keys}.config`, `[default]\ncredential_process = cat ${keys}`);
+    const { AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, ...others } = storage.env;
+    const args = [PROGRAM, 'backup', location, '--every', '1s', '--url', node.httpUrl];
+    const child = spawn(process.execPath, args, {
+      env: { ...others, PATH: process.env.PATH, AWS_CONFIG_FILE: `${keys}.config` },
+    });
+    const closed = once(child, 'close');
+    t.after(() => child.kill() && closed);
+    const readLine = async (stream: NodeJS.ReadableStream) => {
+      return String(await Promise.race([once(createInterface(stream), 'line'), closed]));
+    };
+    match(await readLine(child.stderr), /will be repeated: got no S3 credentials/);
+    const issued = { AccessKeyId: AWS_ACCESS_KEY_ID, SecretAccessKey: AWS_SECRET_ACCESS_KEY };
+    writeFileSync(keys, JSON.stringify({ Version: 1, ...issued }));
+    match(await readLine(child.stdout), /^backup \d+: /);
   });
 
   await t.test('every request survives a refusal and a lost or cut response', async () => {

@@ -21,7 +21,7 @@ export interface ObjectStorage {
   /** The variables for a command: the endpoint and credentials, and no files of the developer. */
   readonly env: Readonly<Record<string, string>>;
   /** Sends a signed request, independently of the client under test. */
-  request(method: string, path: string, body?: string): Promise<Response>;
+  request(method: string, path: string, body?: string | Buffer): Promise<Response>;
   /** Returns the variables with temporary credentials, which the server has issued. */
   assumeRole(): Promise<Record<string, string>>;
 }
@@ -89,7 +89,7 @@ export async function startSeaweedFs(t: TestContext, tls?: Issued): Promise<Obje
     await rm(directory, { recursive: true });
   });
   const url = `http://127.0.0.1:${port + 1}`;
-  const request = (method: string, path: string, body?: string, service = 's3') => {
+  const request = (method: string, path: string, body?: string | Buffer, service = 's3') => {
     const target = { host: new URL(url).host, service, region: 'us-east-1', method, path, body };
     const signed = Object.entries(aws4.sign(target, ADMIN).headers ?? {});
     const headers = signed.map(([name, value]): [string, string] => [name, String(value)]);

@@ -95,7 +95,8 @@ function isUnfinished(name: string): boolean {
 /** Returns undefined for a file that is gone or inaccessible. Reading it reports the reason. */
 async function readTag(directory: string, name: string): Promise<string | undefined> {
   const stats = await stat(join(directory, name), { bigint: true }).catch(() => undefined);
-  return stats && `${stats.size}-${stats.mtimeNs}`;
+  // Copying tools preserve the modification time, but cannot set the change time.
+  return stats && `${stats.size}-${stats.mtimeNs}-${stats.ctimeNs}`;
 }
 
 async function createFile(
