@@ -360,6 +360,8 @@ const UNIT_MS: Readonly<Record<string, number>> = {
   hour: HOUR,
   d: DAY,
   day: DAY,
+  w: 7 * DAY,
+  week: 7 * DAY,
 };
 
 /**

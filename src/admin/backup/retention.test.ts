@@ -31,8 +31,13 @@ test('rules remove neither a single backup, nor the last point before an outage'
   deepEqual(thin([1, 2, 3, 9_000, 9_001], [{ atMs: 0, isPeriodic: false }]), [0, 3, 9_000, 9_001]);
 });
 
+test('a rule may be only a period, and may have weeks, months and years', () => {
+  deepEqual(parseRetentionRules('4w'), parseRetentionRules('all:28d'));
+  deepEqual(parseRetentionRules('1w:2mo, 1mo:1 year'), parseRetentionRules('7d:62d,31d:366d'));
+});
+
 test('bad rules are explained', () => {
-  for (const text of ['', '1h', '1h:2h:3h', '7d:1h', 'all:7', 'all:1d,']) {
+  for (const text of ['', 'all', ':1h', '1h:2h:3h', '7d:1h', 'all:7', 'all:1d,']) {
     throws(() => parseRetentionRules(text), { code: 'BAD_OPTION' }, text);
   }
   const texts = fc.string({ unit: fc.constantFrom('all', '1h', '7d', ':', ',', '0', ' ') });

@@ -20,20 +20,26 @@ export interface RestorePoint {
   readonly isPeriodic: boolean;
 }
 
-/** Throws BAD_OPTION. */
+/** A period without an interval keeps all points. Throws BAD_OPTION. */
 export function parseRetentionRules(text: string): RetentionRule[] {
-  const fix = `Give pairs of INTERVAL:PERIOD, such as ${DEFAULT_RETENTION}.`;
+  const fix = `Give a period such as 4w, or pairs of INTERVAL:PERIOD, such as ${DEFAULT_RETENTION}.`;
   return text.split(',').map((rule) => {
-    const [interval, period, ...rest] = rule.trim().split(':');
+    const [period, interval = 'all', ...rest] = rule.trim().split(':').reverse();
     if (!interval || !period || rest.length > 0)
       throw badOption(`--retain cannot have "${rule}"`, fix);
-    const intervalMs = interval === 'all' ? 0 : durationMs(interval, '--retain');
-    const periodMs = durationMs(period, '--retain');
+    const intervalMs = interval === 'all' ? 0 : parsePeriodMs(interval);
+    const periodMs = parsePeriodMs(period);
     if (intervalMs > periodMs) {
       throw badOption(`the interval of "${rule}" in --retain is longer than its period`, fix);
     }
     return { intervalMs, periodMs };
   });
+}
+
+/** Months and years have their greatest length, so that no point is removed early. */
+function parsePeriodMs(text: string): number {
+  const [, count, months] = /^([1-9]\d{0,3}) ?(?:(mo|months?)|y|years?)$/i.exec(text.trim()) ?? [];
+  return durationMs(count ? `${Number(count) * (months ? 31 : 366)}d` : text, '--retain');
 }
 
 /** Returns the points to remove from a list that begins with the oldest point. */
