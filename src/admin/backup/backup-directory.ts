@@ -174,7 +174,7 @@ export async function listBackupFiles(store: BackupStore): Promise<BackupDirecto
   };
 }
 
-/** Rejects with BAD_OPTION if a first backup would go among other files, as after a typing error. */
+/** Rejects with BAD_OPTION if a first backup would go among other files, as in a wrong path. */
 export async function refuseUnrelatedDirectory(store: BackupStore): Promise<void> {
   let unrelated: string | undefined;
   for await (const { name } of store.list()) {

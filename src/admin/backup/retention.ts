@@ -22,7 +22,7 @@ export interface RestorePoint {
 
 /** A period without an interval keeps all points. Throws BAD_OPTION. */
 export function parseRetentionRules(text: string): RetentionRule[] {
-  const fix = `Give a period such as 4w, or pairs of INTERVAL:PERIOD, such as ${DEFAULT_RETENTION}.`;
+  const fix = `Give a period such as 4w, or INTERVAL:PERIOD pairs such as ${DEFAULT_RETENTION}.`;
   return text.split(',').map((rule) => {
     const [period, interval = 'all', ...rest] = rule.trim().split(':').reverse();
     if (!interval || !period || rest.length > 0)
