@@ -16,7 +16,8 @@ import type { BackupStore } from '../../src/admin/backup/backup-store.ts';
 import { checkFiles } from '../../src/admin/backup/check-backup.ts';
 import type { ClusterCopies } from '../../src/admin/backup/cluster-copies.ts';
 import { readManifests } from '../../src/admin/backup/manifest-file.ts';
-import { checkRestore, restore } from '../../src/admin/backup/restore-run.ts';
+import { findSavedKeyspace, planRestore } from '../../src/admin/backup/restore-plan.ts';
+import { restoreKeys } from '../../src/admin/backup/restore-run.ts';
 import { type BackupChoice, selectBackup } from '../../src/admin/backup/select-backup.ts';
 import { Progress } from '../../src/admin/progress.ts';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
@@ -163,8 +164,8 @@ export class DamagedBackups {
     const { cluster, redis, store } = this.#target;
     // A restore would skip the slots that still have the saved digest.
     equal(await redis.send('FLUSHDB'), 'OK');
-    const request = { store, manifest, cluster, keyspace: 'default', mayDropSiblings: false };
-    await restore(await checkRestore({ ...request, extent: 'all' }, []));
+    const keyspace = findSavedKeyspace(manifest, 'default');
+    await restoreKeys(await planRestore({ store, manifest, cluster, keyspace, extent: 'all' }));
     deepEqual(await this.readContents(), contents);
   }
 
