@@ -89,6 +89,20 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     match(await copyCluster(cluster, 'backup', 0), /this backup is not a snapshot/);
     match(await copyCluster(cluster, 'export', 1), /this export is not a snapshot/);
   });
+  await t.test('only an upgraded node previews a restore or applies its pattern', async () => {
+    const restore = (node: number, ...options: string[]) => {
+      const { url } = cluster.nodes[node] as RunningNode;
+      const location = join(cluster.directory, 'backup');
+      return runKvorum(['restore', location, '--replace', '--url', url, ...options]);
+    };
+    const pattern = ['--match', '{scanned}:1?'];
+    match((await restore(1, '--dry-run')).stderr, /NOT_UPGRADED/);
+    match((await restore(1, ...pattern)).stderr, /NOT_UPGRADED/);
+    const connection = await cluster.connect(1);
+    equal(await connection.send('SET', '{scanned}:10', 'changed'), 'OK');
+    await connection.close();
+    match((await restore(0, ...pattern)).stdout, /default: 1 keys written, 0 deleted, 9 left/);
+  });
   if (isThorough) {
     await t.test('the upgraded node is killed, and old nodes keep its writes', () => {
       return clients.interruptNode(0, { signal: 'SIGKILL' });
