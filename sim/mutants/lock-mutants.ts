@@ -95,4 +95,22 @@ export const LOCK_MUTANTS: readonly Mutant[] = [
     text: 'waiters.size > 0 ? keys : []',
     becomes: '[]',
   },
+  {
+    name: 'a transaction goes on after its batch has given it up',
+    file: `${LEADER}/execution/write-set.ts`,
+    text: "if (this.#state === 'discarded') throw this.#obstruct('large');",
+    becomes: '',
+  },
+  {
+    name: 'a transaction goes on after it has lost its locks',
+    file: `${LEADER}/execution/write-set.ts`,
+    text: 'this.#options.guard.isAborted',
+    becomes: 'false',
+  },
+  {
+    name: 'a large transaction that hangs keeps its locks',
+    file: `${LEADER}/locking/large-transaction.ts`,
+    text: 'await this.#runUntilDeadline()',
+    becomes: 'await this.#run()',
+  },
 ];

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { describe, it, test } from 'node:test';
 import { isThorough } from '../../test/support/inputs/test-repeats.ts';
+import { takeInternalErrors } from '../../test/support/internal-errors/internal-errors.ts';
 import {
   currentSelection,
   filesOfOracle,
@@ -38,6 +39,8 @@ describe(`${selected.length} of ${CANARIES.length} canaries are detected (${desc
       const scenario = { nodes: NODES, ...options, load, stopsAt: caughtAs };
       for (let seed = 1; seed <= SEEDS_MAX; seed++) {
         const { findings } = await runScenario(seed, scenario);
+        // A sabotaged node may fail its assertions too, but only the oracle counts here.
+        takeInternalErrors();
         if (findings.some((finding) => caughtAs.test(finding))) return t.diagnostic(`seed ${seed}`);
       }
       assert.fail(`the oracle for ${caughtAs} did not detect the fault in ${SEEDS_MAX} seeds`);
