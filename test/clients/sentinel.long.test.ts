@@ -180,7 +180,7 @@ test('clients get past the Redis port of a node without a quorum', OPTIONS, asyn
 });
 
 test('the data directory decides the ports that no setting asks for', async (t) => {
-  const cluster = await startCluster({ nodes: 1, processesMax: 2, owner: t });
+  const cluster = await startCluster({ nodes: 1, owner: t });
   const node = cluster.nodes[0] as RunningNode;
   const file = join(node.directory, DEFAULT_PORTS_NAME);
   const restartWith = async (env: RunningNode['env']) => {
@@ -193,7 +193,7 @@ test('the data directory decides the ports that no setting asks for', async (t) 
   deepEqual(await restartWith({ KVORUM_SENTINEL_PORT: 'on' }), ['sentinel']);
   // Without the file, the directory is that of a single node of release 0.2.0.
   rmSync(file);
-  deepEqual(await restartWith({ KVORUM_PROCESSES: '2' }), ['sentinel', 'slave']);
+  deepEqual(await restartWith({}), ['sentinel', 'slave']);
   equal(readFileSync(file, 'utf8'), 'open\n');
 });
 

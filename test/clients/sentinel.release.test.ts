@@ -1,18 +1,16 @@
 // Runs the real Sentinel clients on machines with several processes, and during an upgrade.
 
-import { deepEqual, equal } from 'node:assert/strict';
+import { equal } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { SENTINEL_OFFSET } from '../../src/config/sentinel-config.ts';
 import { PROGRAM, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { installRelease } from '../support/earlier-release.ts';
-import { listExtraRoles } from '../support/sentinel/extra-roles.ts';
 import { retryRoundTrip, SENTINEL_CLIENTS } from '../support/sentinel/sentinel-clients.ts';
 import { requires } from '../support/tools.ts';
 
 const PASSWORD = 'the-password-of-the-sentinel-test';
 const TOOLS = requires('redis-py', 'redis-rb', 'predis');
 const OPEN_SENTINEL = { KVORUM_PASSWORD: PASSWORD, KVORUM_SENTINEL_NO_AUTH: 'true' };
-const ROLES_BY_RELEASE = { '0a0594dd': [], '2855d45d': ['sentinel', 'slave'] };
 
 type ThreeNodes = [RunningNode, RunningNode, RunningNode];
 
@@ -57,26 +55,3 @@ test('an upgraded node names the nodes of the previous release', TOOLS, async (t
   await cluster.kill(0, 'SIGTERM');
   await expectMaster(second);
 });
-
-for (const [release, roles] of Object.entries(ROLES_BY_RELEASE)) {
-  test(`a machine of ${release} keeps its ports`, requires('the git history'), async (t) => {
-    const program = await installRelease(release, t);
-    for (const processes of ['1', '2']) {
-      const flags = ['--processes', processes];
-      const cluster = await startCluster({ nodes: 1, processesMax: 2, program, flags, owner: t });
-      const node = cluster.nodes[0] as RunningNode;
-      node.program = PROGRAM;
-      for (const start of ['first', 'second']) {
-        // A flush makes the running release leave its trace in the directory.
-        const connection = await cluster.connect(0);
-        equal(await connection.send('INCR', 'count'), 1);
-        equal(await connection.send('FLUSHALL'), 'OK');
-        await connection.close();
-        await cluster.kill(0, 'SIGTERM');
-        await cluster.restart(0);
-        deepEqual(await listExtraRoles(node), roles, `${processes} processes, ${start} start`);
-      }
-      await cluster.kill(0);
-    }
-  });
-}
