@@ -128,3 +128,27 @@ test('a command on too many keys gets an error instead of waiting', async () => 
   match(((await s.run('n2', command)) as ReplyError).text, /can wait for at most 20000 keys/);
   deepEqual(await s.pipeline('n2', 'RPUSH same x', command), [1, ['same', 'x']]);
 });
+
+test('a new leader serves commands while it probes the queues of all workers', async (t) => {
+  const workers = blockAtOnce(
+    'n2',
+    repeat(60, (worker) => `BLPOP ${repeat(100, (at) => `{e}${worker}.${at}`).join(' ')} 0`),
+  );
+  await world.runFor(500);
+  const countProbes = () =>
+    cluster.running().reduce((sum, node) => sum + node.metrics().log.probes, 0);
+  const before = countProbes();
+  world.network.setLink('n2', 'n3', { delayMsMin: 20 });
+  world.node('n1').pause();
+  t.after(() => {
+    world.node('n1').resume();
+    world.network.healAll();
+  });
+  await world.runUntil(() => countProbes() > before);
+  equal(await s.run('n2', 'INCR elected'), 1);
+  const early = countProbes() - before;
+  ok(early < 3_000, `the command has waited for ${early} probes`);
+  await world.runFor(3_000);
+  ok(countProbes() - before >= 6_000, 'every queue is probed in the end');
+  for (const { client } of workers) client.close();
+});

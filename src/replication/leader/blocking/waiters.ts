@@ -33,6 +33,10 @@ const AWAY_MS = 500;
 const REVIEW_MS = 1_000;
 /** More queues than this are woken in portions, so that other commands run in between. */
 const WAKEUPS_AT_ONCE = 128;
+/** A long backlog, as after an election, is woken in larger portions: this share of it. */
+const BACKLOG_SHARE = 1 / 16;
+/** The wake-ups of all waiters that may wait for a batch. Half of them are kept for the backlog. */
+const QUEUED_WAKEUPS_MAX = 1_024;
 
 export interface WaitersDependencies {
   readonly context: ReplicationContext;
@@ -55,6 +59,8 @@ export class Waiters {
     onResult: (_, wakeup) => this.#changed.add((wakeup as Wakeup).waitQueue.key),
   };
   #arrivalCount = 0;
+  /** The number of queues whose `hasWakeup` is set. */
+  #wakeupCount = 0;
   /** No key expires before this cluster time. */
   #expiresAt = Number.POSITIVE_INFINITY;
   #reviewTimer: Timer | undefined;
@@ -192,23 +198,35 @@ export class Waiters {
   wake(queue: WaitQueue): void {
     if (queue.hasWakeup || queue.first === undefined) return;
     queue.hasWakeup = true;
+    this.#wakeupCount += 1;
     this.#dependencies.enqueue(new Wakeup(queue, this.#wakeupSubmitter));
+  }
+
+  /** Records that a batch has begun a wake-up of the queue. */
+  noteWoken(queue: WaitQueue): void {
+    if (queue.hasWakeup) this.#wakeupCount -= 1;
+    queue.hasWakeup = false;
   }
 
   /** Wakes the next portion of the backlog. The executor calls this after each batch. */
   wakeBacklog(): void {
     if (this.#backlog.size === 0) return;
-    for (const queue of this.#backlog.values().take(WAKEUPS_AT_ONCE)) {
+    const portion = Math.max(WAKEUPS_AT_ONCE, Math.floor(this.#backlog.size * BACKLOG_SHARE));
+    for (const queue of this.#backlog.values().take(portion)) {
+      if (this.#wakeupCount >= QUEUED_WAKEUPS_MAX) return;
       this.#backlog.delete(queue);
       this.wake(queue);
     }
   }
 
+  /** The first queue is always woken at once, which costs no more than any other command. */
   #wakeAll(queues: readonly WaitQueue[]): void {
+    const room = QUEUED_WAKEUPS_MAX / 2 - this.#wakeupCount;
+    const countMax = Math.max(1, Math.min(WAKEUPS_AT_ONCE, room));
     let count = 0;
     for (const queue of queues) {
       if (queue.first === undefined) continue;
-      if (++count <= WAKEUPS_AT_ONCE) this.wake(queue);
+      if (++count <= countMax) this.wake(queue);
       else this.#backlog.add(queue);
     }
   }

@@ -60,7 +60,7 @@ export class Wakeups {
 
   /** Visits a queue, although the run may not have written its key. */
   request(queue: WaitQueue): void {
-    queue.hasWakeup = false;
+    this.#waiters.noteWoken(queue);
     this.#queues.push(queue);
     this.isAwaited ||= queue.key.unserved?.isAwaited === true;
   }
