@@ -2,6 +2,7 @@
 // a batch has cut it short.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { createHash } from 'node:crypto';
 import { mock, test } from 'node:test';
 import { TransactionExecution } from '../../src/replication/leader/execution/transaction-execution.ts';
 import type { ReplyError } from './redis-client.ts';
@@ -151,4 +152,29 @@ test('a new leader serves commands while it probes the queues of all workers', a
   await world.runFor(3_000);
   ok(countProbes() - before >= 6_000, 'every queue is probed in the end');
   for (const { client } of workers) client.close();
+});
+
+test('the streams of a blocked consumer are loaded from disk together', async () => {
+  const storage = { memtableBytesMax: 128 * 1024, blockCacheBytes: 64 * 1024 };
+  const cold = await QueueScenario.start(1, { storage });
+  // Tables cannot compress these values, so few streams share a block.
+  const valueFor = (seed: string, outputLength: number) =>
+    createHash('shake256', { outputLength }).update(seed).digest('base64');
+  const keys = repeat(150, (index) => `{c}${index}`);
+  for (const key of keys) {
+    await cold.pipeline('n1', `XADD ${key} 1 f ${valueFor(key, 700)}`, `XGROUP CREATE ${key} g $`);
+  }
+  const streams = [...keys, ...keys.map(() => '>')].join(' ');
+  const consumer = await cold.block('n1', `XREADGROUP GROUP g c BLOCK 0 STREAMS ${streams}`);
+  for (const key of repeat(70, (index) => `filler${index}`)) {
+    await cold.run('n1', `SET ${key} ${valueFor(key, 11_000)}`);
+  }
+  await cold.world.runFor(2_000);
+  cold.world.node('n1').directory.setPace({ memoryShare: 0 });
+  const countReruns = () => cold.cluster.node('n1')!.metrics().log.reruns.disk;
+  const before = countReruns();
+  await cold.run('n1', 'XADD {c}149 2 f v');
+  equal(String(await cold.repliesOf([consumer])), '{c}149,2-0,f,v');
+  const reruns = countReruns() - before;
+  ok(reruns > 0 && reruns <= 15, `${reruns} runs have needed the disk`);
 });

@@ -24,6 +24,8 @@ import type { Waiters } from './waiters.ts';
 
 /** Maximum number of probes in a run, and thereby of the waiters that it serves. */
 const PROBES_MAX = 1_024;
+/** After this many runs of a batch, a waiter that needs the disk has all its keys loaded. */
+const RUNS_BEFORE_PREFETCH = 3;
 
 export class Wakeups {
   /** Whether a large transaction waits until a requested key is served. */
@@ -99,8 +101,13 @@ export class Wakeups {
 
   /** Records that the last proposal goes on waiting. */
   noteStopped(obstacle: Obstacle | undefined): void {
-    this.#stopped.set(this.#waiter as Waiter, obstacle);
+    const waiter = this.#waiter as Waiter;
+    this.#stopped.set(waiter, obstacle);
     this.#stopAt(obstacle);
+    // A command may end at the first key or page that is on disk, and so take a run for each key.
+    if (this.#keys.writeSet.isIncomplete && this.#batch.runs > RUNS_BEFORE_PREFETCH) {
+      for (const queue of waiter.queues) this.#examine(queue);
+    }
   }
 
   /** Returns the queues that a full run has left, in their order. */
@@ -142,11 +149,18 @@ export class Wakeups {
     return waiter;
   }
 
-  /** Returns whether the queue's first command must run. It also runs to get the key's error. */
   #probe(queue: WaitQueue): boolean {
-    const { writeSet } = this.#keys;
     this.probeCount += 1;
     this.#batch.leader.counters.probes += 1;
+    return this.#examine(queue);
+  }
+
+  /**
+   * Reads the key, and returns whether the queue's first command must run. It also runs to get the
+   * key's error.
+   */
+  #examine(queue: WaitQueue): boolean {
+    const { writeSet } = this.#keys;
     writeSet.beginCommand();
     if (!this.#batch.admission.mayServe(queue.key.at.slot)) return true;
     try {
