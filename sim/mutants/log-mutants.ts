@@ -102,8 +102,8 @@ const EXECUTION: readonly Mutant[] = [
   {
     name: 'a leader whose disk hangs goes on leading',
     file: EXECUTOR,
-    text: 'this.#stepDownIfHung();',
-    becomes: '',
+    text: 'const work = findHungWork(this.leader, this.#batch);',
+    becomes: 'const work = undefined;',
   },
   {
     name: 'a leader writes below the timestamps that it finds in its data',

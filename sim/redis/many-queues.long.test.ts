@@ -4,7 +4,7 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { mock, test } from 'node:test';
-import { TransactionExecution } from '../../src/replication/leader/execution/transaction-execution.ts';
+import * as execution from '../../src/replication/leader/execution/transaction-execution.ts';
 import type { ReplyError } from './redis-client.ts';
 import { QueueScenario, type Waiter } from './test-queue-scenario.ts';
 
@@ -16,7 +16,7 @@ const repeat = (count: number, wordAt: (index: number) => string) =>
 
 /** Counts the runs of commands and the probes of keys on the leader. */
 async function countWork(work: () => Promise<unknown>) {
-  const running = mock.method(TransactionExecution.prototype, 'run');
+  const running = mock.method(execution.TransactionExecution.prototype, 'run');
   const countProbes = () => cluster.node('n1')!.metrics().log.probes;
   const before = countProbes();
   await work().finally(() => running.mock.restore());
@@ -51,7 +51,7 @@ test('a worker that joins other workers needs no probe', async () => {
   equal(String(await s.repliesOf(workers)), '{j}7,a,{j}7,b');
 });
 
-test('a worker that joins while the worker before it is being served gets the next job', async () => {
+test('a worker that joins while its predecessor is being served gets the next job', async () => {
   // The review would find the job too, so it is given other keys.
   const idle = await s.block('n1', `BLPOP ${repeat(500, (index) => `{i}${index}`).join(' ')} 0`);
   for (const peer of ['n2', 'n3']) world.network.setLink('n1', peer, { delayMsMin: 10 });

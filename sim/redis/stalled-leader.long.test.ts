@@ -7,22 +7,22 @@ import type { Wakeup } from '../../src/replication/leader/blocking/wait-queue.ts
 import { Wakeups } from '../../src/replication/leader/blocking/wakeups.ts';
 import { Checker } from '../../src/replication/leader/execution/check.ts';
 import { Executor } from '../../src/replication/leader/execution/executor.ts';
-import { TransactionExecution } from '../../src/replication/leader/execution/transaction-execution.ts';
+import * as execution from '../../src/replication/leader/execution/transaction-execution.ts';
 import { ReplyError } from './redis-client.ts';
 import { QueueScenario } from './test-queue-scenario.ts';
 
 const STOPPED = /^ERR the command was stopped, because it held up .*\[JOB_FAILED\]$/;
 
-type Run = () => ReturnType<TransactionExecution['run']>;
+type Run = () => ReturnType<execution.TransactionExecution['run']>;
 
 /** From here on, every leader runs the transactions that contain `word` through `inject`. */
 function injectInto({ mock }: TestContext, word: string, inject: (run: Run) => ReturnType<Run>) {
-  const { run } = TransactionExecution.prototype;
-  function replacement(this: TransactionExecution, ...args: Parameters<typeof run>) {
+  const { run } = execution.TransactionExecution.prototype;
+  function replacement(this: execution.TransactionExecution, ...args: Parameters<typeof run>) {
     const original = () => run.apply(this, args);
     return encodePayload(args[1]).includes(word) ? inject(original) : original();
   }
-  mock.method(TransactionExecution.prototype, 'run', replacement);
+  mock.method(execution.TransactionExecution.prototype, 'run', replacement);
 }
 
 function start(size: number): Promise<QueueScenario> {
