@@ -1,5 +1,5 @@
 // A run of a transaction that is given up must stop, and must leave its batch alone. The scripts
-// here log a line in each round, and call no command with a key, at which they would stop anyway.
+// here log a line in each round. The rounds use no key, because a run would stop there anyway.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -31,7 +31,7 @@ async function begin() {
   return { client, countLarge, processor: world.node('n1').processor, scenario, world };
 }
 
-test('a transaction applies once and logs no bug, at whichever step its leader stalls', async () => {
+test('a transaction applies once and logs no bug, wherever its leader stalls', async () => {
   const { client, countLarge, processor, scenario, world } = await begin();
   const reads = [
     ['GET', 'a'],
@@ -106,7 +106,8 @@ test('a large transaction that hangs loses its locks at its deadline', async (t)
 
 test('a large script stops when its leader is replaced', async () => {
   const { client, processor, scenario, world } = await begin();
-  const script = `${BECOME_LARGE} local n = redis.call('INCR', KEYS[1]) ${loop('round', 300)} return n`;
+  const increment = "local n = redis.call('INCR', KEYS[1])";
+  const script = `${BECOME_LARGE} ${increment} ${loop('round', 300)} return n`;
   const countRounds = () => countLines(scenario, 'n1', 'round');
   processor.stepMs = 1;
   const reply = client.send('EVAL', script, 1, 'key');

@@ -73,7 +73,7 @@ async function sendLongRequests(size: number, stepMs: number): Promise<Value[][]
   return all;
 }
 
-test('long commands end with the same replies, in one replica group and across groups', async () => {
+test('long commands end with the same replies, within and across replica groups', async () => {
   const expected = await sendLongRequests(1, 0);
   deepEqual(await sendLongRequests(3, 0.5), expected);
   deepEqual(await sendLongRequests(4, 0.5), expected);
