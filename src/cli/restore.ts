@@ -27,10 +27,11 @@ import {
 import {
   describeDropped,
   findSavedKeyspace,
+  hasAnySelectedKey,
   planRestore,
   type RestorePlan,
 } from '../admin/backup/restore-plan.ts';
-import { type RestoredKeyspace, restoreKeys, sumCounts } from '../admin/backup/restore-run.ts';
+import { type RestoredKeyspace, restoreKeys } from '../admin/backup/restore-run.ts';
 import { parseRestoreTime } from '../admin/backup/restore-time.ts';
 import { printKeyspaces } from '../admin/backup/saved-keyspaces.ts';
 import { selectBackup } from '../admin/backup/select-backup.ts';
@@ -50,6 +51,7 @@ Examples:
   users: 2 written (report, shop), 0 identical, 0 kept, 0 left out
   $ kvorum restore /backups/shop --missing   only keys that the cluster does not have
   $ kvorum restore /backups/shop --replace   every key as it was; later keys are deleted
+  $ kvorum restore /backups/shop --missing --match user:7 --at '10m ago'   one deleted key
   $ kvorum restore /backups/shop --replace --match 'tenant:42:*' --dry-run
   backup 2 has the state of 2026-11-21T02:00:00.131Z
   default: 310 keys would be written, 12 deleted, 4077 left as they are
@@ -71,6 +73,8 @@ Exit code 0 means that everything was restored. More: docs/operating/backup.md`;
 
 const KEYS_ONLY =
   'This backup has keys only: an earlier release wrote it, without users, functions or keyspaces.';
+const ADVICE_ON_MATCH =
+  'Expired keys do not count. Check the pattern, or choose another backup with --at or --backup.';
 const ADVICE_ON_OMITTED =
   'Remove the cause and repeat it with --missing. --replace overwrites users and libraries, ' +
   '--print-keyspaces shows the keyspaces to configure, and --keys-only ignores all of these.';
@@ -172,11 +176,15 @@ async function restoreAll(store: BackupStore, manifest: Manifest, flags: Restore
   const { number: backup, snapshotAt } = manifest;
   const { untouched } = plan;
   const { dryRun, json, keysOnly, match } = flags;
+  const hasWritten = results.keyspaces.some(({ written }) => written > 0);
+  if (match !== undefined && !hasWritten && !(await hasAnySelectedKey(plan))) {
+    const pattern = JSON.stringify(match);
+    const warning = `no key of backup ${backup} matches ${pattern}. ${ADVICE_ON_MATCH}`;
+    warnings.push(warning);
+    warn(warning);
+  }
   if (json) printJson({ backup, snapshotAt, dryRun, ...results, untouched, warnings });
   for (const name of untouched) warn(`keyspace ${name} is not in the backup, and keeps its keys`);
-  if (match !== undefined && results.keyspaces.every((each) => sumCounts(each) === 0)) {
-    warn(`no key of backup ${backup} matches ${JSON.stringify(match)}`);
-  }
   if (manifest.definitions === undefined && !keysOnly && match === undefined) printNote(KEYS_ONLY);
   reportOmitted(results.omitted);
 }

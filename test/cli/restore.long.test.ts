@@ -10,6 +10,7 @@ import { ClusterCopies } from '../../src/admin/backup/cluster-copies.ts';
 import { DirectoryStore } from '../../src/admin/backup/directory-store.ts';
 import {
   findSavedKeyspace,
+  hasAnySelectedKey,
   planRestore,
   type RestoreRequest,
 } from '../../src/admin/backup/restore-plan.ts';
@@ -190,7 +191,10 @@ test('restores into a cluster that has keys', async (t) => {
   await send(20, 'RPUSH', 'log', ...Array.from({ length: 1_500 }, () => '.'.repeat(1_000)));
   await send(0, 'ACL', 'SETUSER', 'shop', 'on');
   const request = await backUp();
-  ok((await fetch(`${httpUrl}/v1/keyspaces/notes?confirm=notes`, { method: 'DELETE' })).ok);
+  const dropNotes = async () => {
+    ok((await fetch(`${httpUrl}/v1/keyspaces/notes?confirm=notes`, { method: 'DELETE' })).ok);
+  };
+  await dropNotes();
   await cluster.defineKeyspace(undefined, { name: 'later', number: 21 }, false);
   for (const database of [9, 21]) await send(database, 'SET', 'key', 'new');
   await send(0, 'ACL', 'DELUSER', 'shop');
@@ -202,7 +206,6 @@ test('restores into a cluster that has keys', async (t) => {
     match(stdout, /^default: 1 keys written, 1 deleted, 1 left/m);
     equal(await read(0, 'a:1', 'a:2', 'a:3', 'b:1'), 'saved,saved,,new');
     deepEqual(await readDefinitions(), definitions);
-    await rejects(runRestore({ ...request, match: 'note' }), { code: 'NO_SUCH_KEYSPACE' });
     match((await restore('--match a:* --match b:*', 2)).stderr, /only one pattern/);
   });
 
@@ -214,6 +217,26 @@ test('restores into a cluster that has keys', async (t) => {
       { name: 'default', written: 1, deleted: 0 },
     ]);
   });
+
+  await t.test('--match warns if only the cluster has matching keys', async () => {
+    const { stdout } = await restore('--match key --replace --dry-run --json');
+    match(JSON.parse(stdout).warnings.at(-1), /^no key of backup \d+ matches "key"/);
+    ok(await hasAnySelectedKey(await planRestore({ ...request, match: 'a:2' })));
+  });
+
+  await t.test(
+    '--match recreates the keyspace of a key, and ignores its name elsewhere',
+    async () => {
+      const plain = { ...request, extent: undefined, match: 'note' };
+      await send(0, 'SET', 'note', 'unrelated');
+      await rejects(runRestore({ ...plain, isKeysOnly: true }), { code: 'NO_SUCH_KEYSPACE' });
+      const { stdout } = await restore('--match note');
+      match(stdout, /^keyspace notes is defined as number 20$/m);
+      match(stdout, /^notes: 1 keys written, 0 deleted/m);
+      equal(await read(0, 'note'), 'unrelated');
+      await dropNotes();
+    },
+  );
 
   await t.test('a backup that does not list its empty databases empties none', async () => {
     const { definitions: _, ...manifest } = request.manifest;

@@ -24,7 +24,7 @@ export interface RestoreRequest {
   readonly keyspace?: SavedKeyspace | undefined;
   /** The name or database number of another keyspace that gets the keys. */
   readonly into?: string | undefined;
-  /** A glob that selects the keys. With it, no keyspace other than `into` is defined. */
+  /** A glob that selects the keys. Only the missing keyspaces of these keys are defined. */
   readonly match?: string | undefined;
   /** Whether no keyspace may be defined. */
   readonly isKeysOnly?: boolean | undefined;
@@ -101,7 +101,7 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
   }
   const files = manifest.files.map(({ name }) => name);
   const selection = { request, glob, slots: await SavedSlots.read(store, files) };
-  const { chosen, steps } = await chooseKeyspaces(request, current);
+  const { chosen, steps } = await chooseKeyspaces(selection, current);
   const planned = steps.map((step) => step.saved);
   const targets = [...planned, ...current];
   const missing = chosen.filter(({ name }) => !includesName(targets, name));
@@ -114,7 +114,7 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
     const dropped = isNarrower ? await countSiblings(selection, saved) : undefined;
     if (dropped !== undefined && !request.mayDropSiblings) throw siblingLossError(saved, dropped);
     const isNew = planned.includes(target);
-    if (extent === undefined && !isNew) await refuseKeys(request, saved);
+    if (extent === undefined && !isNew) await refuseKeys(selection, saved);
     keyspaces.push({ saved, dropped, isNew });
   }
   const untouched: string[] = [];
@@ -125,18 +125,30 @@ export async function planRestore(request: RestoreRequest): Promise<RestorePlan>
 }
 
 /** Returns the keyspaces to restore under their names in the cluster, and what to define first. */
-async function chooseKeyspaces(request: RestoreRequest, current: readonly ClusterKeyspace[]) {
-  const { cluster, into, isKeysOnly, keyspace, manifest, match } = request;
+async function chooseKeyspaces(selection: Selection, current: readonly ClusterKeyspace[]) {
+  const { request } = selection;
+  const { into, isKeysOnly, keyspace, manifest } = request;
   if (into !== undefined) {
     const { saved, steps } = renameKeyspace(manifest, { from: keyspace, into }, current);
     return { chosen: [saved], steps: isKeysOnly ? [] : steps };
   }
-  const definitions = isKeysOnly || match !== undefined ? undefined : manifest.definitions;
-  const steps = await planKeyspaces(cluster, definitions?.keyspaces ?? [], keyspace?.name);
+  const steps = isKeysOnly ? [] : await chooseSteps(selection, current);
   if (keyspace !== undefined) return { chosen: [keyspace], steps };
   const unused = isReplacingAll(request) ? listUnusedKeyspaces(manifest) : [];
   const existing = unused.filter(({ name }) => includesName(current, name));
   return { chosen: [...manifest.keyspaces, ...existing], steps };
+}
+
+async function chooseSteps(selection: Selection, current: readonly ClusterKeyspace[]) {
+  const { cluster, keyspace, manifest, match } = selection.request;
+  const steps = await planKeyspaces(cluster, manifest.definitions?.keyspaces ?? [], keyspace?.name);
+  if (match === undefined) return steps;
+  const needed: KeyspaceStep[] = [];
+  for (const step of steps) {
+    const isMissing = !includesName(current, step.saved.name);
+    if (isMissing && (await hasSelectedKey(selection, step.saved))) needed.push(step);
+  }
+  return needed;
 }
 
 function isReplacingAll({ extent, into, keyspace }: RestoreRequest): boolean {
@@ -154,26 +166,27 @@ async function refuseMissing(selection: Selection, missing: readonly SavedKeyspa
   for (const saved of missing) {
     if (match === undefined || (await hasSelectedKey(selection, saved))) needed.push(saved);
   }
-  const [first] = needed;
-  if (first === undefined) return;
+  if (needed.length === 0) return;
   const names = needed.map(({ name, keys }) => `"${name}" (${keys} keys)`).join(', ');
-  let how = 'Create it as in the cluster of the backup (kvorum keyspace create)';
-  if (manifest.definitions !== undefined) {
-    if (isKeysOnly) how = 'Restore without --keys-only, which creates it';
-    else if (match !== undefined)
-      how = `Create it with --keyspace ${first.name} --into ${first.name}`;
-  }
+  const how =
+    isKeysOnly && manifest.definitions !== undefined
+      ? 'Restore without --keys-only, which creates it'
+      : 'Create it as in the cluster of the backup (kvorum keyspace create)';
   const fix = `Nothing was changed. ${how}, or restore others with --keyspace.`;
   throw new KvorumError('NO_SUCH_KEYSPACE', `there is no keyspace ${names}`, fix);
 }
 
-/** Rejects with BAD_OPTION if the cluster has a selected key in the keyspace. */
-async function refuseKeys({ cluster, match }: RestoreRequest, { name }: SavedKeyspace) {
+/** Rejects with BAD_OPTION if the restore would mix saved keys with existing selected keys. */
+async function refuseKeys(selection: Selection, saved: SavedKeyspace) {
+  const { cluster, match } = selection.request;
+  const { name } = saved;
   if (!(await hasObjects(cluster, name)) || (await cluster.isEmpty(name, match))) return;
+  if (match !== undefined && !(await hasSelectedKey(selection, saved))) return;
   const keys = match === undefined ? 'keys' : 'matching keys';
   const fix =
     'Nothing was changed. Add --missing to write only absent keys or to continue an ' +
-    `interrupted restore, or --replace to revert all ${keys} to the backup.`;
+    `interrupted restore, or --replace to revert all ${keys} to the backup, which deletes ` +
+    'the keys created since. --dry-run shows the effect of either option.';
   throw badOption(`the keyspace "${name}" has ${keys}`, fix);
 }
 
@@ -183,7 +196,10 @@ async function hasObjects(cluster: ClusterCopies, name: string): Promise<boolean
 }
 
 /** Yields the selected keys of a saved keyspace, in batches. */
-async function* readSelectedKeys({ glob, request, slots }: Selection, { number }: SavedKeyspace) {
+async function* readSelectedKeys(
+  { glob, request, slots }: Selection,
+  { number }: Pick<SavedKeyspace, 'number'>,
+) {
   const reader = new LayerReader(request.store, slots.of(number));
   for (const [, layers] of sortSlots(slots.of(number))) {
     for await (const items of reader.readItems(layers)) {
@@ -192,7 +208,18 @@ async function* readSelectedKeys({ glob, request, slots }: Selection, { number }
   }
 }
 
-async function hasSelectedKey(selection: Selection, saved: SavedKeyspace): Promise<boolean> {
+/** Whether the backup has a live value for any key that the restore selects. */
+export async function hasAnySelectedKey(plan: RestorePlan): Promise<boolean> {
+  for (const { saved } of plan.keyspaces) {
+    if (await hasSelectedKey(plan, saved)) return true;
+  }
+  return false;
+}
+
+async function hasSelectedKey(
+  selection: Selection,
+  saved: Pick<SavedKeyspace, 'number'>,
+): Promise<boolean> {
   for await (const items of readSelectedKeys(selection, saved)) {
     if (items.some((item) => countValues(item, Date.now()) > 0)) return true;
   }

@@ -80,7 +80,7 @@ export async function restoreKeys(plan: RestorePlan): Promise<RestoredKeyspace[]
   throw corruptionError(manifestName(manifest.number), `${what}; ${others}`);
 }
 
-export function sumCounts({ written, deleted, left }: RestoreCounts): number {
+function sumCounts({ written, deleted, left }: RestoreCounts): number {
   return written + deleted + left;
 }
 
