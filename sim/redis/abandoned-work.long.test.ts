@@ -134,11 +134,11 @@ async function expectWoundedScriptToStop(
     return cluster.connect(node).send('EVAL', `${BECOME_LARGE} ${body}`, own.length, ...own);
   };
   world.node(node).processor.stepMs = 0.5;
-  const older = start('older', `${loop('older', 100)} return ${take}`);
+  const older = start('older', `${loop('older', 300)} return ${take}`);
   await world.runUntil(() => countLines(scenario, node, 'older') > 0);
-  const younger = start('younger', `local n = ${take} ${loop('younger', 400)} ${ends} return n`);
+  const younger = start('younger', `local n = ${take} ${loop('younger', 600)} ${ends} return n`);
   deepEqual(await world.settle(Promise.all([older, younger])), [1, 2]);
-  ok(countLines(scenario, node, 'younger') > 400, 'the younger script has not begun twice');
+  ok(countLines(scenario, node, 'younger') > 600, 'the younger script has not begun twice');
   equal(countLines(scenario, node, 'ends'), 1);
 }
 
