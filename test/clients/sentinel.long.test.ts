@@ -179,6 +179,26 @@ test('clients get past the Redis port of a node without a quorum', OPTIONS, asyn
   }
 });
 
+test('clients read from replicas in a cluster with only Redis ports', OPTIONS, async (t) => {
+  const flags = ['--sentinel-port', 'off', '--replica-port', 'off'];
+  const cluster = await startCluster({ nodes: 2, flags, owner: t });
+  const [master, replica] = cluster.nodes as [RunningNode, RunningNode];
+  await until('the replica is listed', async () => {
+    const listed = String(await send({ port: master.port }, 'SENTINEL', 'REPLICAS', 'mymaster'));
+    return listed.includes(`port,${replica.port},`) && listed.includes('flags,slave,');
+  });
+  const setup = { name: 'mymaster', password: null, ports: [master.port], hasTimeouts: false };
+  for (const library of ['ioredis', 'node-redis', 'redis-py', 'Predis'] as const) {
+    await t.test(library, async (subtest) => {
+      const client = SENTINEL_CLIENTS[library](setup);
+      subtest.after(() => client.close());
+      await expectMaster({ [library]: client }, master, 'read');
+    });
+  }
+  const direct = new Redis(replica.port, '127.0.0.1');
+  match(await direct.info().finally(() => direct.disconnect()), /^role:master/m);
+});
+
 test('the data directory decides the ports that no setting asks for', async (t) => {
   const cluster = await startCluster({ nodes: 1, owner: t });
   const node = cluster.nodes[0] as RunningNode;

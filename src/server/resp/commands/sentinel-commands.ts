@@ -66,10 +66,21 @@ function listInstanceFields(call: ClientCall, { address, id, isUp, role }: Insta
   ];
 }
 
+/**
+ * Predis fails at a replica whose ROLE is `master`, but reads from the master if all replicas are
+ * disconnected. It takes the fifth field for the flags, whereas the clients that can read from a
+ * Redis port find the flags by their name.
+ */
+function hideFromPredis(fields: Fields): Fields {
+  return fields.toSpliced(4, 0, ['replica-port-status', 'disconnected']);
+}
+
 function describeReplica(call: ClientCall, replica: Instance): Reply {
   const { host, port } = findMasterEndpoint(call);
+  const fields = listInstanceFields(call, replica);
+  const isRedisPort = call.server.sentinel.view?.listsRedisPorts === true;
   return encodeFields([
-    ...listInstanceFields(call, replica),
+    ...(isRedisPort ? hideFromPredis(fields) : fields),
     ['role-reported', 'slave'],
     ['master-link-down-time', 0],
     ['master-link-status', replica.isUp ? 'ok' : 'err'],

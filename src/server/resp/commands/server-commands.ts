@@ -36,7 +36,9 @@ export const SERVER_COMMANDS = serverCommands('server', [
       const names = call.args.slice(1).map((word) => word.toString('latin1').toLowerCase());
       const buildReply = () => {
         return thenOrNow(call.server.machine.measure(call), (figures) => {
-          return { kind: 'verbatim', text: infoText(call, names, figures) } as const;
+          const text = infoText(call, names, figures);
+          call.session.hasReceivedInfo = true;
+          return { kind: 'verbatim', text } as const;
         });
       };
       const view = call.session.role === 'master' ? undefined : call.server.sentinel.fetchView();

@@ -43,7 +43,18 @@ export function listRoleFields(call: ClientCall): Fields {
   const replicas: Fields = listOwnReplicas(call).map(({ host, port }, index) => {
     return [`slave${index}`, `ip=${host},port=${port},state=online,offset=0,lag=0`];
   });
-  return [['role', 'master'], ['connected_slaves', replicas.length], ...replicas];
+  const role: Fields = isReadyCheckOfReplica(call) ? [] : [['role', 'master']];
+  return [...role, ['connected_slaves', replicas.length], ...replicas];
+}
+
+/**
+ * ioredis disconnects if its first INFO has another role than it has asked a sentinel for, but
+ * accepts an INFO without a role. A Redis port that is listed as a replica serves both roles, and
+ * cannot know which role the client wants.
+ */
+function isReadyCheckOfReplica({ args, server, session }: ClientCall): boolean {
+  if (args.length > 1 || session.hasReceivedInfo) return false;
+  return session.libraryName.startsWith('ioredis') && server.sentinel.mayRedisPortBeReplica;
 }
 
 /** Returns the fields of INFO's section Sentinel. */

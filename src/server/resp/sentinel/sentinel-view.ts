@@ -13,7 +13,7 @@
 import { type Address, joinAddress, type NodeId, splitAddress } from '../../../base/ids.ts';
 import { machineOf } from '../../../base/process-names.ts';
 import type { ClusterStatus, MemberStatus } from '../../../node/store.ts';
-import type { SentinelReport } from './sentinel-report.ts';
+import type { MachinePorts, SentinelReport } from './sentinel-report.ts';
 
 export interface Machine {
   readonly name: string;
@@ -62,8 +62,7 @@ export function buildView(
   if (ownMember === undefined) return undefined;
   const sorted = members.toSorted((a, b) => (a.name < b.name ? -1 : 1));
   const groups = Map.groupBy(sorted, ({ name }) => machineOf(name));
-  const { sentinel, replica } = reports.get(self)?.ports ?? {};
-  const listsRedisPorts = sentinel === undefined && replica === undefined;
+  const listsRedisPorts = hasOnlyRedisPort(reports.get(self)?.ports ?? {});
   const described = Array.from(groups.values(), (processes) => describeMachine(processes, reports));
   const machines = listsRedisPorts ? described.map(useRedisPort) : described;
   const own = machines.find(({ name }) => name === machineOf(ownMember.name)) as Machine;
@@ -107,6 +106,10 @@ function describeMachine(processes: readonly MemberStatus[], reports: Reports): 
     sentinelAddress: joinAddress(host, sentinel ?? shared ?? port),
     replicaAddress: replica === undefined ? undefined : joinAddress(host, replica),
   };
+}
+
+export function hasOnlyRedisPort({ sentinel, replica }: MachinePorts): boolean {
+  return sentinel === undefined && replica === undefined;
 }
 
 function useRedisPort(machine: Machine): Machine {

@@ -28,7 +28,7 @@ import {
   SENTINEL_REPORT,
   type SentinelReport,
 } from './sentinel-report.ts';
-import { buildView, type Instance, type SentinelView } from './sentinel-view.ts';
+import { buildView, hasOnlyRedisPort, type Instance, type SentinelView } from './sentinel-view.ts';
 
 /** The name in the sample configuration of Redis Sentinel, which most installations keep. */
 const DEFAULT_NAMES = ['mymaster'];
@@ -111,6 +111,16 @@ export class Sentinel {
   /** Whether this node has started, and reaches enough other nodes to name a master. */
   get hasQuorum(): boolean {
     return this.#dependencies.isReady() && this.#readStatus().isServing;
+  }
+
+  /**
+   * Whether any sentinel may list the Redis port of this machine as a replica. That includes the
+   * master, because the sentinels of other data centers and of release 0.1.0 choose their own.
+   */
+  get mayRedisPortBeReplica(): boolean {
+    const reported = Array.from(this.#reports.values(), ({ ports }) => ports);
+    if (![this.listPorts(), ...reported].some(hasOnlyRedisPort)) return false;
+    return this.#readStatus().members.length > 1;
   }
 
   findRole(port: number | undefined): PortRole {

@@ -81,6 +81,7 @@ export interface Session extends Listener, TransactionState {
   lastReceipt: WriteReceipt | undefined;
   /** Whether any write of this connection was acknowledged before its sync, for WAITAOF. */
   hasUnsyncedWrite: boolean;
+  hasReceivedInfo: boolean;
   lastCommand: string;
   lastActiveMs: number;
   commandCount: number;
@@ -169,6 +170,7 @@ export function newSession(
     notices: undefined,
     lastReceipt: undefined,
     hasUnsyncedWrite: false,
+    hasReceivedInfo: false,
     lastCommand: '',
     lastActiveMs: from.connectedAtMs,
     commandCount: 0,
