@@ -62,7 +62,11 @@ export function printDryRun(summary: Summary): void {
   if (summary.isJson) {
     printJson({
       keyspaces: Object.fromEntries(plan.counts),
-      unsupported: { ...plan.unsupportedKeys.counts(), ...content.omissions.counts() },
+      unsupported: {
+        ...plan.unsupportedKeys.counts(),
+        ...plan.partialKeys.counts(),
+        ...content.omissions.counts(),
+      },
       functions: libraries.length,
       ...(surplus && { [isMirror ? 'deleted' : 'remaining']: surplus.keys.count }),
     });
@@ -73,7 +77,11 @@ export function printDryRun(summary: Summary): void {
   for (const [keyspace, count] of plan.counts) {
     lines.push(`  ${formatInteger(count)} for keyspace ${plan.destinationOf(keyspace)}`);
   }
-  const omitted = [...plan.unsupportedKeys.lines(), ...content.omissions.lines()];
+  const omitted = [
+    ...plan.unsupportedKeys.lines(),
+    ...plan.partialKeys.lines(),
+    ...content.omissions.lines(),
+  ];
   if (omitted.length > 0) lines.push(`  cannot be stored: ${omitted.join(', ')}`);
   if (libraries.length > 0) lines.push(`Function libraries: ${libraries.join(', ')}`);
   lines.push(...surplusLines(summary, isMirror ? 'Would be deleted' : 'Would remain'));

@@ -141,6 +141,7 @@ async function importOnce(from: string, server: LiveSource | undefined, flags: I
       const readAgain = server && readServer.bind(undefined, server);
       return await runCheck({ content, plan, target, coversAllDatabases, readAgain }, flags);
     }
+    await plan.findPartialKeys(content, target);
     if (flags.skipUnsupported !== true) plan.refuseOmissions(content);
     if (isMirror) refuseUnsafeMirror(content, plan);
     // Like Redis, an import ignores a truncated tail. Unlike Redis, it reports the result as
@@ -225,7 +226,8 @@ async function write(job: Job): Promise<void> {
 
 async function writeKeys(job: Job, report: ImportReport, progress: Progress): Promise<void> {
   const { content, target, plan, overwrites } = job;
-  const writer = new EntryWriter(target, { overwrites });
+  const allowsLoss = job.flags.skipUnsupported === true;
+  const writer = new EntryWriter(target, { overwrites, allowsLoss });
   const total = plan.importable + plan.unsupportedKeys.count;
   try {
     for (const found of content.keys.all({ hasValues: true })) {

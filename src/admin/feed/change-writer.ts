@@ -14,6 +14,12 @@ import { PieceJoiner } from '../transfer/piece-joiner.ts';
 import { StagingArea } from '../transfer/staging-area.ts';
 import type { FeedTarget } from './feed-target.ts';
 
+export interface ChangeWriterOptions {
+  /** Whether a collection is written although the target cannot store all its details. */
+  readonly allowsLoss?: boolean;
+  readonly onLeftOut: (reason: string, key: Buffer) => void;
+}
+
 export class ChangeWriter {
   readonly #target: FeedTarget;
   readonly #writer: EntryWriter;
@@ -26,9 +32,9 @@ export class ChangeWriter {
   /** Holds a collection whose last piece has not arrived. */
   #joiner: PieceJoiner | undefined;
 
-  constructor(target: FeedTarget, onLeftOut: (reason: string, key: Buffer) => void) {
+  constructor(target: FeedTarget, { allowsLoss = false, onLeftOut }: ChangeWriterOptions) {
     this.#target = target;
-    this.#writer = new EntryWriter(target.server, { overwrites: true });
+    this.#writer = new EntryWriter(target.server, { overwrites: true, allowsLoss });
     this.#onLeftOut = onLeftOut;
   }
 

@@ -5,18 +5,17 @@ import { badOption, KvorumError } from '../../base/errors.ts';
 import type { ImportTarget } from '../transfer/import-target.ts';
 import { JsonSplitter } from '../transfer/json-splitter.ts';
 import { excerpt } from '../transfer/omissions.ts';
-import { ChangeWriter } from './change-writer.ts';
+import { ChangeWriter, type ChangeWriterOptions } from './change-writer.ts';
 import { readCursorFile, writeCursorFile } from './cursor-file.ts';
 import { type FeedHeader, type FeedLine, parseFeedLine, parseHeader } from './feed-lines.ts';
 import { FeedTarget } from './feed-target.ts';
 
-export interface FeedImportOptions {
+export interface FeedImportOptions extends ChangeWriterOptions {
   readonly server: ImportTarget;
   readonly keyspace: string | undefined;
   readonly cursorFile: string | undefined;
   /** Whether keys that this import has not written may be deleted. */
   readonly isMirror: boolean;
-  readonly onLeftOut: (reason: string, key: Buffer) => void;
 }
 
 interface Session extends FeedImportOptions {
@@ -62,7 +61,7 @@ export async function importFeed(
 }
 
 async function openSession(header: FeedHeader, options: FeedImportOptions): Promise<Session> {
-  const { server, keyspace, cursorFile, isMirror, onLeftOut } = options;
+  const { server, keyspace, cursorFile, isMirror } = options;
   if (header.keysOnly) throw badOption('the export has no values', 'Omit --keys-only.');
   if (header.savedBy === 'export') {
     const why = 'export --cursor would skip the lines that are in the pipe when the import stops';
@@ -85,7 +84,7 @@ async function openSession(header: FeedHeader, options: FeedImportOptions): Prom
       throw badOption(why, 'Nothing was written. With --mirror they are deleted before the copy.');
     }
   }
-  const writer = new ChangeWriter(target, onLeftOut);
+  const writer = new ChangeWriter(target, options);
   return { ...options, consumer: header.consumer, target, identity, writer };
 }
 

@@ -54,19 +54,27 @@ return redis.call('APPEND', KEYS[1], ARGV[2])`;
 
 type KeyName = Pick<Entry, 'keyspace' | 'key'>;
 
+interface WriterOptions {
+  readonly overwrites: boolean;
+  /** Whether a collection is written although the target cannot store all its details. */
+  readonly allowsLoss: boolean;
+}
+
 export class EntryWriter {
   readonly #target: ImportTarget;
   readonly #features: TargetFeatures;
   readonly #overwrites: boolean;
+  readonly #allowsLoss: boolean;
   #inFlight = 0;
   #bytes = 0;
   #failure: { readonly error: unknown } | undefined;
   #onCapacity: () => void = () => undefined;
 
-  constructor(target: ImportTarget, { overwrites }: { readonly overwrites: boolean }) {
+  constructor(target: ImportTarget, { overwrites, allowsLoss }: WriterOptions) {
     this.#target = target;
     this.#features = new TargetFeatures(target);
     this.#overwrites = overwrites;
+    this.#allowsLoss = allowsLoss;
   }
 
   /**
@@ -142,6 +150,7 @@ export class EntryWriter {
     if (hasExpired(original.expiresAt, Date.now())) return 'expired';
     const { collection, loss } = await this.#features.adapt(original);
     if (collection === undefined) return 'expired';
+    if (loss !== undefined && !this.#allowsLoss) return { leftOut: loss };
     const outcome = await writeCollection(this.#target, collection, {
       overwrites: this.#overwrites,
     });

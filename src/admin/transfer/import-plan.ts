@@ -4,10 +4,19 @@ import { badOption, hasCode, KvorumError } from '../../base/errors.ts';
 import { hasExpired } from '../../base/expiry.ts';
 import { formatInteger } from '../progress.ts';
 import type { ListedKeyspace } from './cluster-reader.ts';
-import { isEntry, isUnsupportedKey, KEY_BYTES_MAX, LONG_KEY, type SourceItem } from './entry.ts';
+import { prepareCollection } from './collection-writer.ts';
+import {
+  isEntry,
+  isUnsupportedKey,
+  KEY_BYTES_MAX,
+  LONG_KEY,
+  type SourceItem,
+  type StagedCollection,
+} from './entry.ts';
 import type { ImportTarget } from './import-target.ts';
 import { excerpt, Omissions } from './omissions.ts';
 import type { SourceContent } from './source-content.ts';
+import { TargetFeatures } from './target-features.ts';
 
 export interface PlanOptions {
   /** The target keyspace for all keys; undefined if each key goes to the keyspace that it names. */
@@ -25,6 +34,8 @@ export class ImportPlan {
   readonly counts = new Map<string, number>();
   /** The keys that cannot be imported. */
   readonly unsupportedKeys = new Omissions();
+  /** The importable keys that would lose a detail; filled by findPartialKeys(). */
+  readonly partialKeys = new Omissions();
   /** Maps each source keyspace to its target keyspace, if it has one. */
   readonly #destinations = new Map<string, string>();
   #isKeyspaceMissing = false;
@@ -68,11 +79,28 @@ export class ImportPlan {
     return `key for keyspace ${found.keyspace}, which does not exist`;
   }
 
+  /** Finds the collections that use a feature which the target lacks. */
+  async findPartialKeys({ keys }: SourceContent, target: ImportTarget): Promise<void> {
+    const features = new TargetFeatures(target);
+    for (const found of keys.all({ hasValues: false })) {
+      if (!('envelope' in found) || (await features.supportsFully(found.type))) continue;
+      if (this.reasonToSkip(found) !== undefined || isExpiredKey(found, Date.now())) continue;
+      const staged = keys.get(found.keyspace, found.key) as StagedCollection;
+      const { loss } = await features.adapt(prepareCollection(keys, staged));
+      if (loss !== undefined) this.partialKeys.add(loss, found.key);
+    }
+  }
+
   /** Throws unless everything in the source can be imported. */
   refuseOmissions({ name, omissions }: SourceContent): void {
-    const lines = [...this.unsupportedKeys.lines(), ...omissions.lines()];
+    const lines = [this.unsupportedKeys, this.partialKeys, omissions].flatMap((each) =>
+      each.lines(),
+    );
     if (lines.length === 0) return;
-    const others = `imports the other ${formatInteger(this.importable)}`;
+    const others =
+      this.partialKeys.count > 0
+        ? 'imports the rest'
+        : `imports the other ${formatInteger(this.importable)}`;
     const define = this.#isKeyspaceMissing
       ? ' Or define the keyspace, or choose one: --keyspace.'
       : '';
@@ -80,7 +108,7 @@ export class ImportPlan {
     const code = this.#isKeyspaceMissing ? 'NO_SUCH_KEYSPACE' : 'BAD_OPTION';
     throw new KvorumError(
       code,
-      `${name} contains data that Kvorum cannot store: ${lines.join(', ')}`,
+      `${name} contains data that the target cannot store: ${lines.join(', ')}`,
       fix,
     );
   }

@@ -1,7 +1,8 @@
 // Writes collections with recent features to real servers of several releases.
 
-import { deepEqual, equal } from 'node:assert/strict';
+import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
+import { runKvorum } from '../../../test/support/cluster-fixture.ts';
 import { requires } from '../../../test/support/tools.ts';
 import { SOURCE_TOOLS, TestSource } from '../../../test/support/transfer/test-source-server.ts';
 import { type CollectionPart, fieldPart } from '../../datatypes/collection-part.ts';
@@ -22,7 +23,7 @@ for (const tool of SOURCE_TOOLS) {
       const target = new ImportTarget({ nodes, login: undefined, timeoutMs: 60_000 });
       t.after(() => Promise.all([target.close(), server.stop()]));
       await target.open('0');
-      const writer = new EntryWriter(target, { overwrites: true });
+      const writer = new EntryWriter(target, { overwrites: true, allowsLoss: true });
       const write = async (type: 'hash' | 'stream', parts: readonly CollectionPart[]) => {
         let result = '';
         const collection = prepareParts({ keyspace: '0', key, type, expiresAt: 0 }, () => parts);
@@ -55,3 +56,26 @@ for (const tool of SOURCE_TOOLS) {
     },
   );
 }
+
+test('a field loses its expiry only with --skip-unsupported', requires('redis7'), async (t) => {
+  const server = await TestSource.start('redis7');
+  t.after(() => server.stop());
+  const hash = { key: 'session', type: 'hash', items: [['token', 'a', LATER]] };
+  const header = { follow: { consumer: 'a', cluster: 'c', keyspace: 'default', database: 0 } };
+  for (const { lines, flags } of [
+    { lines: [{ key: 'other', value: '1' }, hash], flags: [] },
+    { lines: [header, hash, { caughtUp: true }], flags: ['--follow'] },
+  ]) {
+    const args = ['import', '--url', `redis://${server.connection.address}/0`, ...flags];
+    const stdin = lines.map((line) => JSON.stringify(line)).join('\n');
+    const refused = await runKvorum(args, { stdin });
+    equal(await server.run('DBSIZE'), 0);
+    match(refused.stderr, /expiries of hash fields/);
+    match(refused.stderr, /session/);
+    const allowed = await runKvorum([...args, '--skip-unsupported'], { stdin });
+    match(allowed.stdout + allowed.stderr, /the fields never expire/);
+    deepEqual([refused.code, allowed.code], [2, 6]);
+    equal(await server.run('HLEN', 'session'), 1);
+    await server.run('FLUSHDB');
+  }
+});

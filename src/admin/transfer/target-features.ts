@@ -25,14 +25,14 @@ interface Feature {
 const FEATURES: Partial<Record<CollectionType, Feature>> = {
   hash: {
     command: 'HPEXPIREAT',
-    loss: 'expiries of hash fields (the fields are written without them)',
+    loss: 'expiries of hash fields (with --skip-unsupported, the fields never expire)',
     isUsedBy: (part) => expiryOf(part) !== undefined,
     removeFrom: (part, nowMs) =>
       part.kind === 'field' && isLivePart(part, nowMs) ? [fieldPart(part.field, part.value)] : [],
   },
   stream: {
     command: 'XIDMPRECORD',
-    loss: 'idempotent producers (the stream is written without them)',
+    loss: 'idempotent producers (with --skip-unsupported, the stream lacks them)',
     isUsedBy: isProducerPart,
     removeFrom: (part) => (isProducerPart(part) ? [] : [part]),
   },
@@ -41,7 +41,7 @@ const FEATURES: Partial<Record<CollectionType, Feature>> = {
 interface Adapted {
   /** Undefined if all its elements have expired. */
   readonly collection: ReadyCollection | undefined;
-  readonly loss?: string;
+  readonly loss?: string | undefined;
 }
 
 export class TargetFeatures {
@@ -52,6 +52,12 @@ export class TargetFeatures {
     this.#target = target;
   }
 
+  /** Whether the target can store every collection of this type. */
+  async supportsFully(type: CollectionType): Promise<boolean> {
+    const feature = FEATURES[type];
+    return feature === undefined || (await this.#isKnown(feature.command));
+  }
+
   async adapt(collection: ReadyCollection): Promise<Adapted> {
     const feature = FEATURES[collection.type];
     if (feature === undefined || (await this.#isKnown(feature.command))) return { collection };
@@ -60,7 +66,9 @@ export class TargetFeatures {
     const nowMs = Date.now();
     const keptParts = () => allParts().flatMap((part) => feature.removeFrom(part, nowMs));
     if (keptParts().next().done) return { collection: undefined };
-    return { collection: prepareParts(collection, keptParts), loss: feature.loss };
+    const hasLoss = allParts().some((part) => feature.isUsedBy(part) && isLivePart(part, nowMs));
+    const loss = hasLoss ? feature.loss : undefined;
+    return { collection: prepareParts(collection, keptParts), loss };
   }
 
   #isKnown(command: string): Promise<boolean> {

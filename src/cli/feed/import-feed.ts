@@ -38,6 +38,7 @@ export async function runFeedImport(from: string, flags: FeedImportFlags): Promi
       keyspace,
       cursorFile: flags.cursor,
       isMirror,
+      allowsLoss: flags.skipUnsupported === true,
       onLeftOut,
     });
   } finally {
