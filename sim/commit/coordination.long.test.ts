@@ -171,12 +171,10 @@ test('a copy into a group without a majority fails, and the coordinator goes on'
 
 longTest('a leader without a majority does not confirm the reads of a transaction', async () => {
   const own = await CommitScenario.begin();
-  const { follower, leader, third } = own.participant;
+  const { follower, third } = own.participant;
   const reads = [['MULTI'], ['GET', own.a], ['GET', own.b], ['EXEC']];
   const reply = own.request(own.coordinator, reads);
-  await own.world.runUntil(
-    () => own.cluster.node(leader)?.metrics().openTransactions.lockedKeys === 1,
-  );
+  await own.delay('validate');
   for (const name of [follower, third]) own.cluster.crash(name);
   ok((await own.world.settle(reply)) instanceof ReplyError);
 });

@@ -14,8 +14,9 @@ import { runTrees } from './tree-run.ts';
 const SLOW = { faultProfile: { hasSlowProcessors: true } };
 const RUNS = {
   '--slow --redis': (seed: number) => runRedis(seed, SLOW),
-  '--slow --trees': (seed: number) => runTrees(seed, SLOW),
-  '--slow --serial --spread': (seed: number) => runSerial(seed, { ...SLOW, isSpread: true }),
+  '--slow --trees --nodes 3': (seed: number) => runTrees(seed, { ...SLOW, nodes: 3 }),
+  '--slow --serial --spread --nodes 4': (seed: number) =>
+    runSerial(seed, { ...SLOW, isSpread: true, nodes: 4 }),
 };
 
 for (const [flags, run] of Object.entries(RUNS)) {
