@@ -30,6 +30,16 @@ function scanAll(set: MemberSet, count: number, betweenSteps = () => {}): string
   return steps;
 }
 
+test('a pick returns the members at its indexes, also if they repeat or share a page', () => {
+  const { set } = setOf(named('member', 400));
+  const members = set.slice();
+  const indexes = [399, 0, 7, 7, ...Array.from({ length: 60 }, (_, at) => 200 - at), 398, 0];
+  assert.deepEqual(
+    set.pick(indexes),
+    indexes.map((index) => members[index]),
+  );
+});
+
 test('a scan returns each member that stays exactly once, whatever else changes', () => {
   const leaving = named('leaves', 400);
   const arriving = named('arrives', 400);

@@ -155,8 +155,28 @@ export class Tree {
       const all = this.slice();
       return indexes.map((index) => all[index]!);
     }
-    if (indexes.length > 1) for (const index of indexes) this.prefetchRange(index, index + 1);
-    return indexes.map((index) => this.#seekIndex(index).entry());
+    if (indexes.length === 1) return [this.#seekIndex(indexes[0]!).entry()];
+    try {
+      const entries = this.#readAscending(Float64Array.from(indexes).sort());
+      return indexes.map((index) => entries.get(index)!);
+    } catch (error) {
+      for (const index of indexes) this.prefetchRange(index, index + 1);
+      throw error;
+    }
+  }
+
+  /** Maps ascending indexes to their elements. It descends only once to each leaf. */
+  #readAscending(indexes: Iterable<number>): Map<number, Entry> {
+    const entries = new Map<number, Entry>();
+    let cell: Cell | undefined;
+    let at = 0;
+    for (const index of indexes) {
+      while (at < index && cell?.next()) at += 1;
+      if (cell === undefined || at < index) cell = this.#seekIndex(index);
+      at = index;
+      entries.set(index, cell.entry());
+    }
+    return entries;
   }
 
   /** Inserts elements into a sequence, before the element at `index`. */
