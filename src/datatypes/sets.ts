@@ -10,7 +10,8 @@ import { checkHeld } from './command-memory.ts';
 import { Dictionary } from './dictionary.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from './encoding-limits.ts';
 import type { RandomIndexes } from './random-indexes.ts';
-import { collectRanges, forEachIndex, forEachRange, type Steps, sumOverBatches } from './steps.ts';
+import { filterByOperands, forEachOperandRange, mergeSubtrahends } from './set-operands.ts';
+import { collectRanges, forEachRange, type Steps, sumOverBatches } from './steps.ts';
 import type { ScanStep } from './tree/hashed-tree.ts';
 import { type Entry, NO_BYTES } from './tree/node.ts';
 import { keyAt } from './tree/tree.ts';
@@ -145,15 +146,17 @@ type Sets = readonly (MemberSet | undefined)[];
 
 export function intersectSets(sets: Sets): Steps<Buffer[]> {
   const [smallest, ...others] = smallestFirst(sets);
-  return filterMembers(smallest, others, true);
+  return collectRanges(sizeOf(smallest), (start, end) => {
+    return filter(sliceOf(smallest, start, end), others, true);
+  });
 }
 
 /** Returns the size of the intersection, but at most `limit`. */
 export function* countCommonMembers(sets: Sets, limit: number): Steps<number> {
   const [smallest, ...others] = smallestFirst(sets);
   let count = 0;
-  yield* forEachRange(smallest?.size ?? 0, (start, end) => {
-    count += filter(smallest?.slice(start, end) ?? [], others, true).length;
+  yield* forEachRange(sizeOf(smallest), function* (start, end) {
+    count += (yield* filter(sliceOf(smallest, start, end), others, true)).length;
     return count >= limit && 'stop';
   });
   return Math.min(count, limit);
@@ -161,13 +164,9 @@ export function* countCommonMembers(sets: Sets, limit: number): Steps<number> {
 
 export function* uniteSets(sets: Sets): Steps<Buffer[]> {
   const united = new Map<string, Buffer>();
-  const existing = sets.filter((each) => each !== undefined);
-  yield* forEachIndex(existing.length, (index) => {
-    const set = existing[index]!;
-    return forEachRange(set.size, (start, end) => {
-      for (const member of set.slice(start, end)) united.set(member.toString('latin1'), member);
-      checkHeld(united.size);
-    });
+  yield* forEachOperandRange(sets, sizeOf, (set, start, end) => {
+    for (const member of sliceOf(set, start, end)) united.set(member.toString('latin1'), member);
+    checkHeld(united.size);
   });
   return sortLeadingIntegers([...united.values()]);
 }
@@ -181,8 +180,13 @@ function sortLeadingIntegers(members: Buffer[]): Buffer[] {
 }
 
 /** Returns the members of the first set that are in no other set. */
-export function subtractSets([first, ...others]: Sets): Steps<Buffer[]> {
-  return filterMembers(first, others, false);
+export function* subtractSets(sets: Sets): Steps<Buffer[]> {
+  const [first] = sets;
+  const { isExcluded, remaining } = yield* mergeSubtrahends(sets, sliceOf);
+  return yield* collectRanges(sizeOf(first), (start, end) => {
+    const members = sliceOf(first, start, end).filter((member) => !isExcluded(member));
+    return filter(members, remaining, false);
+  });
 }
 
 /**
@@ -195,26 +199,28 @@ export function* subtractSetsForStoring(sets: Sets): Steps<Buffer[]> {
   const total = sizes.reduce((sum, size) => sum + size, 0);
   const isSmall = first !== undefined && first.size <= DEFAULT_ENCODING_LIMITS.setEntries;
   return isSmall && Math.floor((first.size * sizes.length) / 2) > total
-    ? filter(sortLeadingIntegers(first.slice()), others, false)
+    ? yield* filter(sortLeadingIntegers(first.slice()), others, false)
     : sortLeadingIntegers(yield* subtractSets(sets));
 }
 
 function smallestFirst(sets: Sets): Sets {
-  return sets.toSorted((a, b) => (a?.size ?? 0) - (b?.size ?? 0));
+  return sets.toSorted((a, b) => sizeOf(a) - sizeOf(b));
 }
 
-function filterMembers(set: MemberSet | undefined, others: Sets, isMember: boolean) {
-  return collectRanges(set?.size ?? 0, (start, end) => {
-    return filter(set?.slice(start, end) ?? [], others, isMember);
-  });
+function sizeOf(set: MemberSet | undefined): number {
+  return set?.size ?? 0;
+}
+
+function sliceOf(set: MemberSet | undefined, start: number, end: number): Buffer[] {
+  return set?.slice(start, end) ?? [];
 }
 
 /** Keeps the members that are in all of the sets, or in none of them. */
-function filter(members: Buffer[], sets: Sets, isMember: boolean): Buffer[] {
-  return sets.reduce((kept, set) => {
+function filter(members: Buffer[], sets: Sets, isMember: boolean): Steps<Buffer[]> {
+  return filterByOperands(members, sets, (kept, set) => {
     const found = set?.hasEach(kept);
     return kept.filter((_, index) => (found?.[index] ?? false) === isMember);
-  }, members);
+  });
 }
 
 function entryOf(member: Buffer): Entry {

@@ -71,14 +71,18 @@ export function* forEachIndex(
   if (isIncomplete) throw PAGE_NOT_LOADED;
 }
 
-/** Visits the indexes below `count` in consecutive ranges, until `visit` returns `stop`. */
+/**
+ * Visits the indexes below `count` in consecutive ranges, until `visit` returns `stop`. A visit may
+ * itself take steps.
+ */
 export function forEachRange(
   count: number,
   visit: (start: number, end: number) => unknown,
 ): Steps<void> {
   return forEachIndex(Math.ceil(count / STEP_ELEMENTS), function* (step) {
     if (step > 0) yield;
-    return visit(step * STEP_ELEMENTS, Math.min(count, (step + 1) * STEP_ELEMENTS));
+    const result = visit(step * STEP_ELEMENTS, Math.min(count, (step + 1) * STEP_ELEMENTS));
+    return isSteps(result) ? yield* result : result;
   });
 }
 
@@ -106,15 +110,18 @@ export function applyInBatches<Target, Item>(
 /** Concatenates what `itemsOf` returns for consecutive ranges of the indexes below `count`. */
 export function* collectRanges<Item>(
   count: number,
-  itemsOf: (start: number, end: number) => readonly Item[],
+  itemsOf: (start: number, end: number) => MaybeSteps<readonly Item[]>,
 ): Steps<Item[]> {
   if (count > 0 && count <= STEP_ELEMENTS) {
-    const only = itemsOf(0, count);
+    const result = itemsOf(0, count);
+    const only = isSteps(result) ? yield* result : result;
     checkHeld(only.length);
     return only.slice();
   }
   const items: Item[] = [];
-  yield* forEachRange(count, (start, end) => checkHeld(items.push(...itemsOf(start, end))));
+  yield* forEachRange(count, (start, end) => {
+    return afterSteps(itemsOf(start, end), (range) => checkHeld(items.push(...range)));
+  });
   return items;
 }
 

@@ -2,6 +2,7 @@
 // commands run on the leader like those of collections, so that concurrent additions are never
 // lost.
 
+import { afterSteps, type MaybeSteps, type Steps } from '../../datatypes/steps.ts';
 import {
   addToDense,
   cachedCount,
@@ -24,6 +25,8 @@ const CORRUPT = error('INVALIDOBJ Corrupted HLL object detected');
 const SELF_TEST_COUNT = 10_000;
 /** Six times the standard error. */
 const SELF_TEST_ERROR_MAX = (6 * 1.04) / Math.sqrt(REGISTER_COUNT);
+/** Merging this many dense values takes about a millisecond. */
+const KEYS_PER_STEP = 16;
 
 export const HYPERLOGLOG_COMMANDS = commandGroup('hyperloglog', [
   {
@@ -106,11 +109,12 @@ function add({ args, environment }: Call, keys: CollectionKeys): Reply {
   return 1;
 }
 
-function count({ args }: Call, keys: CollectionKeys): Reply {
+function count({ args }: Call, keys: CollectionKeys): MaybeSteps<Reply> {
   const key = args[1] as Buffer;
   if (args.length > 2) {
-    const union = unionOf(args.slice(1), keys);
-    return 'refusal' in union ? union.refusal : union.registers.count();
+    return afterSteps(unite(args.slice(1), keys), (union): Reply => {
+      return 'refusal' in union ? union.refusal : union.registers.count();
+    });
   }
   const value = keys.readString(key);
   if (value === undefined) return 0;
@@ -124,9 +128,9 @@ function count({ args }: Call, keys: CollectionKeys): Reply {
   return estimate;
 }
 
-function merge({ args, environment }: Call, keys: CollectionKeys): Reply {
+function* merge({ args, environment }: Call, keys: CollectionKeys): Steps<Reply> {
   const key = args[1] as Buffer;
-  const union = unionOf(args.slice(1), keys);
+  const union = yield* unite(args.slice(1), keys);
   if ('refusal' in union) return union.refusal;
   const sparseBytesMax = union.hasDense
     ? 0
@@ -136,13 +140,19 @@ function merge({ args, environment }: Call, keys: CollectionKeys): Reply {
   return OK;
 }
 
-function unionOf(
+interface Union {
+  readonly registers: Registers;
+  readonly hasDense: boolean;
+}
+
+function* unite(
   names: readonly Buffer[],
   keys: CollectionKeys,
-): { readonly registers: Registers; readonly hasDense: boolean } | { readonly refusal: Reply } {
+): Steps<Union | { readonly refusal: Reply }> {
   const registers = new Registers();
   let hasDense = false;
-  for (const key of names) {
+  for (const [index, key] of names.entries()) {
+    if (index > 0 && index % KEYS_PER_STEP === 0) yield;
     const value = keys.readString(key);
     if (value === undefined) continue;
     if (!isHyperLogLog(value)) return { refusal: NOT_A_HYPERLOGLOG };

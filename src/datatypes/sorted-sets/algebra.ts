@@ -2,8 +2,9 @@
 // scores are 1. All results are in ascending order.
 
 import { checkHeld } from '../command-memory.ts';
+import { filterByOperands, forEachOperandRange, mergeSubtrahends } from '../set-operands.ts';
 import { MemberSet } from '../sets.ts';
-import { collectRanges, forEachIndex, forEachRange, type Steps, sortInSteps } from '../steps.ts';
+import { collectRanges, forEachRange, type Steps, sortInSteps } from '../steps.ts';
 import { compareScored, memberOf, type Scored, type SortedSet } from './sorted-sets.ts';
 
 export interface Operand {
@@ -21,18 +22,14 @@ type Operands = readonly Operand[];
 
 export function* uniteScored(operands: Operands, aggregate: Aggregate): Steps<Scored[]> {
   const united = new Map<string, { member: Buffer; score: number }>();
-  const sorted = smallestFirst(operands);
-  yield* forEachIndex(sorted.length, (index) => {
-    const operand = sorted[index]!;
-    return forEachRange(sizeOf(operand), (start, end) => {
-      for (const element of weightedSlice(operand, { start, end }, aggregate)) {
-        const name = element.member.toString('latin1');
-        const known = united.get(name);
-        if (known === undefined) united.set(name, element);
-        else known.score = combine(known.score, element.score, aggregate);
-      }
-      checkHeld(united.size);
-    });
+  yield* forEachOperandRange(smallestFirst(operands), sizeOf, (operand, start, end) => {
+    for (const element of weightedSlice(operand, { start, end }, aggregate)) {
+      const name = element.member.toString('latin1');
+      const known = united.get(name);
+      if (known === undefined) united.set(name, element);
+      else known.score = combine(known.score, element.score, aggregate);
+    }
+    checkHeld(united.size);
   });
   return yield* sortInSteps([...united.values()], compareScored);
 }
@@ -49,24 +46,27 @@ export function* intersectScored(operands: Operands, aggregate: Aggregate): Step
 export function* countIntersection(operands: Operands, limit: number): Steps<number> {
   const [smallest, ...others] = smallestFirst(operands) as [Operand, ...Operand[]];
   let count = 0;
-  yield* forEachRange(sizeOf(smallest), (start, end) => {
-    count += keepCommon(sliceOf(smallest.set, start, end), others, 'sum').length;
+  yield* forEachRange(sizeOf(smallest), function* (start, end) {
+    count += (yield* keepCommon(sliceOf(smallest.set, start, end), others, 'sum')).length;
     return count >= limit && 'stop';
   });
   return Math.min(count, limit);
 }
 
 export function* subtractScored(operands: Operands): Steps<Scored[]> {
-  const [first, ...others] = operands as [Operand, ...Operand[]];
-  const remaining = yield* collectRanges(sizeOf(first), (start, end) => {
-    let kept = sliceOf(first.set, start, end);
-    for (const { set } of others) {
+  const first = operands[0] as Operand;
+  const { isExcluded, remaining } = yield* mergeSubtrahends(
+    operands.map(({ set }) => set),
+    (set, start, end) => sliceOf(set, start, end).map(memberOf),
+  );
+  const difference = yield* collectRanges(sizeOf(first), (start, end) => {
+    const elements = sliceOf(first.set, start, end).filter(({ member }) => !isExcluded(member));
+    return filterByOperands(elements, remaining, (kept, set) => {
       const scores = scoresIn(set, kept);
-      kept = kept.filter((_, index) => scores[index] === undefined);
-    }
-    return kept;
+      return kept.filter((_, index) => scores[index] === undefined);
+    });
   });
-  return yield* sortInSteps(remaining, compareScored);
+  return yield* sortInSteps(difference, compareScored);
 }
 
 function weightedSlice(
@@ -80,17 +80,15 @@ function weightedSlice(
 }
 
 function keepCommon(elements: Scored[], others: readonly Operand[], aggregate: Aggregate) {
-  let kept = elements;
-  for (const { set, weight } of others) {
+  return filterByOperands(elements, others, (kept, { set, weight }) => {
     const scores = scoresIn(set, kept);
-    kept = kept.flatMap(({ member, score }, index) => {
+    return kept.flatMap(({ member, score }, index) => {
       const other = scores[index];
       return other === undefined
         ? []
         : { member, score: combine(score, weigh(other, weight, aggregate), aggregate) };
     });
-  }
-  return kept;
+  });
 }
 
 /** Redis adds the scores in this order, on which the rounding of a sum depends. */
