@@ -208,9 +208,7 @@ class ListeningServer implements RespServer, RespServerInfo {
       this.counters.evictedKeys += 1;
       this.events.publish('evicted', keyspace, key);
     };
-    this.tracking = new Tracking(options.store, options, (id) => {
-      return this.#connections.get(id)?.session;
-    });
+    this.tracking = new Tracking(options.store, options, (id) => this.findSession(id));
     this.settings = new SharedSettings(this, options.store, options.clock);
     servers.setRequestHandler((request) => {
       return (
@@ -320,6 +318,10 @@ class ListeningServer implements RespServer, RespServerInfo {
 
   *sessions(): Iterable<Session> {
     for (const connection of this.#connections.values()) yield connection.session;
+  }
+
+  findSession(id: number): Session | undefined {
+    return this.#connections.get(id)?.session;
   }
 
   connectionCount(): number {

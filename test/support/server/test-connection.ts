@@ -80,6 +80,7 @@ export function testServer(
     sentinel: new Sentinel({ store, clock: host.clock, channels, isReady: () => true }),
     isReady: () => true,
     sessions: () => sessions,
+    findSession: (id) => sessions.find((session) => session.id === id),
     connectionCount: () => sessions.length,
     disconnect: () => undefined,
     sendPush: () => undefined,

@@ -36,7 +36,7 @@ const FILTERS_TOO_LARGE = replyOf(
 const LIST_BYTES_MAX = 20 * 1024 * 1024;
 const NOT_DB = Buffer.from('NOT-DB');
 
-type Server = Pick<RespServerInfo, 'access' | 'clock' | 'sessions' | 'disconnect'>;
+type Server = Pick<RespServerInfo, 'access' | 'clock' | 'sessions' | 'findSession' | 'disconnect'>;
 
 interface Selection {
   /** The matching connections of this node. */
@@ -153,7 +153,7 @@ export function unblockClient(
 
 /** Returns undefined if the client is not connected to this node. */
 function unblockHere(server: Server, { id, how }: UnblockRequest): number | undefined {
-  const session = [...server.sessions()].find((each) => each.id === id);
+  const session = server.findSession(id);
   const unblock = session?.unblock;
   unblock?.(how);
   return session && Number(unblock !== undefined);
@@ -175,13 +175,12 @@ export function handleClientRequest(
     w.varint(unblockHere(server, { id: r.varint(), how: r.u8() === 1 ? 'error' : 'timeout' }) ?? 0);
     return w.view();
   }
-  const sessions = openSessions(server);
   if (kind === FIND_CLIENT) {
-    const id = r.varint();
-    const isHere = sessions.some((session) => session.id === id);
+    const isHere = server.findSession(r.varint())?.isKilled === false;
     if (isHere) w.bytes(Buffer.from(store.cluster.nodeName(store.cluster.status().self)));
     return w.view();
   }
+  const sessions = openSessions(server);
   const words: Buffer[] = [];
   while (r.left > 0) words.push(r.bytes());
   const filter = parseClientFilter(server, kind === KILL_CLIENTS ? 'kill' : 'list', words);

@@ -192,6 +192,9 @@ function checkOverlap(
   prefixes: readonly string[],
   previous: readonly string[],
 ): string | undefined {
+  // If any two prefixes overlap, then so do two neighbours in the sorted order.
+  const sorted = [...prefixes, ...previous].sort();
+  if (!sorted.some((prefix, index) => sorted[index + 1]?.startsWith(prefix))) return undefined;
   for (const [index, prefix] of prefixes.entries()) {
     const isOverlapping = (other: string) => other.startsWith(prefix) || prefix.startsWith(other);
     const old = previous.find(isOverlapping);

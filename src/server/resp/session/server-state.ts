@@ -51,6 +51,7 @@ export interface RespServerInfo extends Environment {
   /** Returns false while the node is starting; most commands then get the error LOADING. */
   isReady(): boolean;
   sessions(): Iterable<Session>;
+  findSession(id: number): Session | undefined;
   connectionCount(): number;
   /** Closes the connection of a session. */
   disconnect(session: Session): void;
