@@ -1,10 +1,10 @@
 // Runs a script in its transaction. A short script runs synchronously on the server's thread.
 //
-// If its transaction may wait, a script is suspended at a command that needs another node or the
-// disk, or that ends a time slice. Inside `pcall` or a coroutine it cannot be suspended. The run is
-// then abandoned, and the script restarts when the reply has arrived. It gets the same replies,
-// random numbers and clock readings as before, so no command runs twice. A script that exceeds its
-// budget between two suspensions restarts in the same way on a worker thread (slow-scripts.ts).
+// A script is suspended at a command whose reply is not ready and, if its transaction may wait, at
+// the end of a time slice. Inside `pcall` or a coroutine it cannot be suspended. The run is then
+// abandoned, and the script restarts when the reply has arrived. It gets the same replies, random
+// numbers and clock readings as before, so no command runs twice. A script that exceeds its budget
+// between two suspensions restarts in the same way on a worker thread (slow-scripts.ts).
 
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { sleep } from '../../host/host.ts';
@@ -154,7 +154,8 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     const { clock, scripts, work } = this.#call.environment;
     const awaited = this.#awaited;
     this.#awaited = undefined;
-    const isSliceOver = awaited === undefined || this.isSliceOver;
+    const mayWait = this.#call.transaction?.mayWait === true;
+    const isSliceOver = awaited === undefined || (mayWait && this.isSliceOver);
     this.pause();
     if (awaited !== undefined) this.#record(await awaited);
     if (isSliceOver) {
@@ -243,20 +244,20 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   }
 
   call(words: readonly string[], protocol: Protocol, maySuspend: boolean): ScriptValue | undefined {
-    const suspends = maySuspend && this.#call.transaction?.mayWait === true;
+    const isSliced = maySuspend && this.#call.transaction?.mayWait === true;
     if (this.#commandCount === this.#replies.length) {
       // A command on a large value takes more time than its cost in the work budget suggests.
-      if (!suspends) this.checkTime();
+      if (!isSliced) this.checkTime();
       if (this.#replyBytes > REPLIES_BYTES_MAX) throw new BudgetExceeded();
       const value = this.#runCommand(words, protocol);
       if (value instanceof Promise) {
-        if (!suspends) throw new PendingReply(value);
+        if (!maySuspend) throw new PendingReply(value);
         this.#awaited = value;
         return undefined;
       }
       this.#record(value);
     }
-    if (suspends && !this.#isContinuing && this.isSliceOver) return undefined;
+    if (isSliced && !this.#isContinuing && this.isSliceOver) return undefined;
     this.#isContinuing = false;
     return this.#replies[this.#commandCount++] as ScriptValue;
   }
