@@ -100,7 +100,9 @@ async function watch({ args, server, session, store }: ClientCall): Promise<Repl
   const memory = server.transactionMemory;
   const slices = new TimeSlices(server.clock);
   for (const word of args.slice(1)) {
-    await slices.next();
+    // The first read must take its permit at once, because the command has just been admitted.
+    const tick = slices.next();
+    if (tick !== undefined) await tick;
     const key = Buffer.from(word);
     const name = nameOf(keyspace, key);
     if (session.watched.has(name)) continue;
