@@ -8,7 +8,7 @@ import {
   subtractSetsForStoring,
   uniteSets,
 } from '../datatypes/sets.ts';
-import { applyInBatches, type Steps, stepsOf } from '../datatypes/steps.ts';
+import { applyInBatches, mapBatches, type Steps, stepsOf } from '../datatypes/steps.ts';
 import { type CollectionKeys, onLeader } from './access/collection-keys.ts';
 import { fail, failSyntax, optionOf, parseCount, parseKeyCount, parseLimit } from './arguments.ts';
 import type { Call } from './call.ts';
@@ -215,8 +215,10 @@ export const SET_COMMANDS = commandGroup('set', [
     summary: 'Returns for each of several members whether a set has it.',
     since: '6.2.0',
     run: onLeader(({ args }, keys) => {
-      const members = args.slice(2);
-      return readSet(keys, args[1])?.hasEach(members).map(Number) ?? members.map(() => 0);
+      const set = readSet(keys, args[1]);
+      return mapBatches(args.slice(2), (members) => {
+        return set?.hasEach(members).map(Number) ?? members.map(() => 0);
+      });
     }),
   },
   {

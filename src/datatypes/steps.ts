@@ -107,6 +107,27 @@ export function applyInBatches<Target, Item>(
   return sumOverBatches(items, method.bind(target));
 }
 
+/** Passes the items to `convert` in batches, and concatenates its results. */
+export function mapBatches<Item, Result>(
+  items: readonly Item[],
+  convert: (batch: readonly Item[]) => Result[],
+): MaybeSteps<Result[]> {
+  if (items.length <= STEP_ELEMENTS) return convert(items);
+  const results: Result[] = [];
+  const steps = forEachRange(items.length, (start, end) => {
+    results.push(...convert(items.slice(start, end)));
+  });
+  return actAfter(steps, () => results);
+}
+
+/** Like Array.map(), in steps. */
+export function mapInSteps<Item, Result>(
+  items: readonly Item[],
+  convert: (item: Item) => Result,
+): Steps<Result[]> {
+  return stepsOf(mapBatches(items, (batch) => batch.map(convert)));
+}
+
 /** Concatenates what `itemsOf` returns for consecutive ranges of the indexes below `count`. */
 export function* collectRanges<Item>(
   count: number,

@@ -33,8 +33,7 @@ import { ReplyTooLarge } from '../replies/reply-size.ts';
 import { TimeSlices } from '../time-slices.ts';
 import { newestOf, readErrorReply, recordHitOrMiss } from './key-access.ts';
 
-export type CollectionHandler = (call: Call, keys: CollectionKeys) => Reply;
-type SteppedHandler = (call: Call, keys: CollectionKeys) => MaybeSteps<Reply>;
+export type SteppedHandler = (call: Call, keys: CollectionKeys) => MaybeSteps<Reply>;
 
 /**
  * Thrown to end a command with an error reply. It is no Error, whose stack trace is slow to make.

@@ -16,7 +16,13 @@ import {
   type Scored,
   type SortedSet,
 } from '../../datatypes/sorted-sets/sorted-sets.ts';
-import { forEachRange, type Steps, sortInSteps, stepsOf } from '../../datatypes/steps.ts';
+import {
+  forEachRange,
+  mapBatches,
+  type Steps,
+  sortInSteps,
+  stepsOf,
+} from '../../datatypes/steps.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
@@ -114,7 +120,7 @@ export const GEO_COMMANDS = commandGroup('geo', [
     run: onLeader(({ args }, keys) => {
       if (args.length > 5) return SYNTAX_ERROR;
       const metersPerUnit = args.length === 5 ? parseUnit(args[4]) : 1;
-      const [from, to] = positionsOf(args.slice(0, 4), keys);
+      const [from, to] = positionsOf(readSortedSet(keys, args[1]!), args.slice(2, 4));
       return from && to ? formatDistance(distanceBetween(from, to) / metersPerUnit) : null;
     }),
   },
@@ -126,9 +132,7 @@ export const GEO_COMMANDS = commandGroup('geo', [
     summary: 'Returns the positions of members as geohash strings.',
     since: '3.2.0',
     complexity: 'O(log(N)) for each member',
-    run: onLeader(({ args }, keys) =>
-      positionsOf(args, keys).map((each) => (each ? geohashOf(each) : null)),
-    ),
+    run: positionsHandler((each) => (each ? geohashOf(each) : null)),
   },
   {
     ...READING,
@@ -138,11 +142,7 @@ export const GEO_COMMANDS = commandGroup('geo', [
     summary: 'Returns the longitudes and latitudes of members.',
     since: '3.2.0',
     complexity: 'O(log(N)) for each member',
-    run: onLeader(({ args }, keys) => {
-      return positionsOf(args, keys).map(
-        (each): Reply => (each ? positionReply(each) : { kind: 'null-array' }),
-      );
-    }),
+    run: positionsHandler((each) => (each ? positionReply(each) : { kind: 'null-array' })),
   },
   ...radiusRows('georadius', 'position'),
   ...radiusRows('georadiusbymember', 'member'),
@@ -184,9 +184,15 @@ function add(call: Call, keys: CollectionKeys) {
   return addScored(call, keys, { elements, only, countsChanges: options.has('ch') });
 }
 
-function positionsOf([, key, ...members]: readonly Buffer[], keys: CollectionKeys) {
-  const scores =
-    readSortedSet(keys, key as Buffer)?.scoresOf(members) ?? members.map(() => undefined);
+function positionsHandler(describe: (position: Position | undefined) => Reply) {
+  return onLeader(({ args }, keys) => {
+    const set = readSortedSet(keys, args[1]!);
+    return mapBatches(args.slice(2), (members) => positionsOf(set, members).map(describe));
+  });
+}
+
+function positionsOf(set: SortedSet | undefined, members: readonly Buffer[]) {
+  const scores = set?.scoresOf(members) ?? members.map(() => undefined);
   return scores.map((score) => (score === undefined ? undefined : positionOf(score)));
 }
 

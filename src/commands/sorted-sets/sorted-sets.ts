@@ -13,6 +13,7 @@ import {
   applyInBatches,
   collectRanges,
   type MaybeSteps,
+  mapBatches,
   STEP_ELEMENTS,
   type Steps,
 } from '../../datatypes/steps.ts';
@@ -215,9 +216,11 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     since: '6.2.0',
     complexity: PER_MEMBER,
     run: onLeader(({ args }, keys) => {
-      const members = args.slice(2);
-      const scores = readSortedSet(keys, args[1]!)?.scoresOf(members);
-      return members.map((_, index) => scoreReply(scores?.[index]));
+      const set = readSortedSet(keys, args[1]!);
+      return mapBatches(args.slice(2), (members) => {
+        const scores = set?.scoresOf(members);
+        return members.map((_, index) => scoreReply(scores?.[index]));
+      });
     }),
   },
   rankRow('zrank', 'lowest'),

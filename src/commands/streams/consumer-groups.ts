@@ -9,11 +9,7 @@ import {
 } from '../../datatypes/streams/consumer-groups.ts';
 import { MIN_ID } from '../../datatypes/streams/stream-id.ts';
 import type { Stream } from '../../datatypes/streams/streams.ts';
-import {
-  type CollectionHandler,
-  type CollectionKeys,
-  onLeader,
-} from '../access/collection-keys.ts';
+import { type CollectionKeys, onLeader, type SteppedHandler } from '../access/collection-keys.ts';
 import { fail, optionOf, parseBigInteger } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup, type Row } from '../command.ts';
@@ -119,7 +115,7 @@ function setId(call: Call, keys: CollectionKeys): Reply {
 function subcommand(
   row: Pick<Row, 'name' | 'arity' | 'syntax' | 'summary' | 'complexity'>,
   use: 'insert' | 'update' | 'delete',
-  handler: CollectionHandler,
+  handler: SteppedHandler,
 ): Row {
   return {
     complexity: 'O(log N)',

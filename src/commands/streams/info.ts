@@ -2,7 +2,7 @@
 // has added appear only for a stream that uses their feature, because some clients of Redis 7
 // reject unknown fields.
 
-import { type Steps, stepsOf } from '../../datatypes/steps.ts';
+import { mapInSteps, type Steps, stepsOf } from '../../datatypes/steps.ts';
 import {
   ALL_IDS,
   type ConsumerGroup,
@@ -20,6 +20,7 @@ import { commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import { map, type Reply } from '../replies/reply.ts';
+import { collectPending } from './pending-entries.ts';
 import {
   entriesOf,
   entryReply,
@@ -57,11 +58,13 @@ function* describeStream(stream: Stream, call: Call, keys: CollectionKeys): Step
   if (optionOf(args[3]) !== 'full' || !(args.length === 4 || hasCount)) failSubcommand(call);
   const wanted = hasCount ? parseInteger(args[5]) : -1;
   const range = { ...ALL_IDS, count: wanted < 0 ? LISTED_BY_DEFAULT : wanted || ALL_IDS.count };
-  return map([
-    ...fields,
-    ['entries', yield* stepsOf(elementsReply(call, entriesOf(stream, range)))],
-    ['groups', groupsOf(stream).map((group) => describeInFull(group, range))],
-  ]);
+  const entries = yield* stepsOf(elementsReply(call, entriesOf(stream, range)));
+  const groups: Reply[] = [];
+  for (const group of groupsOf(stream)) {
+    if (groups.length > 0) yield;
+    groups.push(yield* describeInFull(group, range));
+  }
+  return map([...fields, ['entries', entries], ['groups', groups]]);
 }
 
 function describeProducers({ state, producerCount, messageCount }: Producers): Fields {
@@ -83,20 +86,25 @@ function progressOf(group: ConsumerGroup): Fields {
   ];
 }
 
-function describeInFull(group: ConsumerGroup, range: IdRange): Reply {
-  const consumers = group.consumers().map((consumer) => {
-    const pending = group.pending(range, consumer).map(({ id, deliveredMs, deliveries }) => {
+function* describeInFull(group: ConsumerGroup, range: IdRange): Steps<Reply> {
+  const consumers: Reply[] = [];
+  for (const consumer of group.consumers()) {
+    if (consumers.length > 0) yield;
+    const owned = yield* collectPending(group, range, consumer);
+    const pending = owned.map(({ id, deliveredMs, deliveries }) => {
       return [formatId(id), deliveredMs, deliveries];
     });
-    return map([
+    const fields: Fields = [
       ['name', consumer.name],
       ['seen-time', consumer.seenMs],
       ['active-time', consumer.activeMs || -1],
       ['pel-count', group.pendingCount(consumer)],
       ['pending', pending],
-    ]);
-  });
-  const pending = group.pending(range).map(({ id, owner, deliveredMs, deliveries }) => {
+    ];
+    consumers.push(map(fields));
+  }
+  const all = yield* collectPending(group, range);
+  const pending = all.map(({ id, owner, deliveredMs, deliveries }) => {
     return [formatId(id), owner?.name ?? '', deliveredMs, deliveries];
   });
   return map([
@@ -109,8 +117,8 @@ function describeInFull(group: ConsumerGroup, range: IdRange): Reply {
   ]);
 }
 
-function describeGroups(stream: Stream): Reply {
-  return groupsOf(stream).map((group) => {
+function describeGroups(stream: Stream): Steps<Reply> {
+  return mapInSteps(groupsOf(stream), (group) => {
     return map([
       ['name', group.name],
       ['consumers', group.consumerCount],
@@ -120,10 +128,10 @@ function describeGroups(stream: Stream): Reply {
   });
 }
 
-function describeConsumers(stream: Stream, { args }: Call, keys: CollectionKeys): Reply {
+function describeConsumers(stream: Stream, { args }: Call, keys: CollectionKeys): Steps<Reply> {
   const [, , key, name] = args as [Buffer, Buffer, Buffer, Buffer];
   const group = findGroup(stream, name) ?? failNoGroup({ key, name });
-  return group.consumers().map((consumer) => {
+  return mapInSteps(group.consumers(), (consumer) => {
     return map([
       ['name', consumer.name],
       ['pending', group.pendingCount(consumer)],
@@ -135,7 +143,7 @@ function describeConsumers(stream: Stream, { args }: Call, keys: CollectionKeys)
 
 function subcommand(
   row: Pick<Row, 'name' | 'arity' | 'syntax' | 'summary' | 'tips'>,
-  describe: (stream: Stream, call: Call, keys: CollectionKeys) => Reply | Steps<Reply>,
+  describe: (stream: Stream, call: Call, keys: CollectionKeys) => Steps<Reply>,
 ): Row {
   return {
     ...row,

@@ -48,7 +48,7 @@ test('released entries are claimed first, and then the longest idle', () => {
       } else if (kind === 5) equal(group.acknowledge(id), model.delete(id));
       else if (kind === 6) group.stream.delete(id);
       else if (kind === 7 && ms < 20) {
-        group.deleteConsumer(owner);
+        finish(group.deleteConsumer(owner));
         for (const [each, time] of model) if (time >= 0) model.delete(each);
       } else if (kind === 7) group.extendIdleIndex(2);
       else if (at > 20) {

@@ -3,7 +3,15 @@
 
 import { INT64_MAX } from '../../base/integer64.ts';
 import { checkHeld } from '../../datatypes/command-memory.ts';
-import { STEP_ELEMENTS, type Steps, sumOverBatches } from '../../datatypes/steps.ts';
+import {
+  applyInBatches,
+  forEachRange,
+  type MaybeSteps,
+  mapInSteps,
+  STEP_ELEMENTS,
+  type Steps,
+  sumOverBatches,
+} from '../../datatypes/steps.ts';
 import {
   type Consumer,
   type ConsumerGroup,
@@ -57,14 +65,13 @@ const SEARCH_STEP = 128;
 /** One XREADGROUP adds about this many entries to an idle index, and may remove as many. */
 const INDEX_CHANGES_MAX = 10_000;
 
-function acknowledge(call: Call, keys: CollectionKeys): Reply {
+function acknowledge(call: Call, keys: CollectionKeys): MaybeSteps<Reply> {
   const [, key, name, ...words] = call.args as [Buffer, Buffer, Buffer, ...Buffer[]];
   const stream = readStream(call, keys, key);
   const group = stream && findGroup(stream, name);
   if (group === undefined) return 0;
   const ids = words.map((word) => parseStrictId(word));
-  group.prefetchPending(ids);
-  return ids.filter((id) => group.acknowledge(id)).length;
+  return applyInBatches(group, group.acknowledgeAll, ids);
 }
 
 /** Yields the pending entries of a range in growing steps, for a caller that may stop early. */
@@ -78,19 +85,34 @@ function* searchPending(group: ConsumerGroup, range: IdRange, owner?: Consumer) 
   }
 }
 
-function summarizePending(group: ConsumerGroup): Reply {
+/** Like ConsumerGroup.pending(), in steps. */
+export function* collectPending(
+  group: ConsumerGroup,
+  range: IdRange,
+  owner?: Consumer,
+): Steps<PendingEntry[]> {
+  const entries: PendingEntry[] = [];
+  for (const entry of searchPending(group, range, owner)) {
+    checkHeld(entries.push(entry));
+    if (entries.length === range.count) break;
+    if (entries.length % STEP_ELEMENTS === 0) yield;
+  }
+  return entries;
+}
+
+function* summarizePending(group: ConsumerGroup): Steps<Reply> {
   const bounds = group.pendingBounds();
   if (bounds === undefined) return [0, null, null, NULL_ARRAY];
-  const owners = group.consumers().flatMap((consumer) => {
+  const owners = yield* mapInSteps(group.consumers(), (consumer) => {
     const count = group.pendingCount(consumer);
     return count === 0 ? [] : [[consumer.name, String(count)]];
   });
-  return [group.pendingCount(), ...bounds.map(formatId), owners];
+  return [group.pendingCount(), ...bounds.map(formatId), owners.flat()];
 }
 
 function* listPending(call: Call, keys: CollectionKeys): Steps<Reply> {
   const { args } = call;
-  if (args.length === 3) return summarizePending(requireGroup(call, keys));
+  if (args.length === 3) return yield* summarizePending(requireGroup(call, keys));
   if (args.length < 6 || args.length > 9) failSyntax();
   const hasIdle = optionOf(args[3]) === 'idle';
   const idleMsMin = hasIdle ? parseInteger(args[4]) : 0;
@@ -260,7 +282,7 @@ class Claim {
   }
 }
 
-function claim(call: Call, keys: CollectionKeys): Reply {
+function* claim(call: Call, keys: CollectionKeys): Steps<Reply> {
   const { args } = call;
   const { nowMs } = keys;
   const group = requireGroup(call, keys);
@@ -290,10 +312,13 @@ function claim(call: Call, keys: CollectionKeys): Reply {
   }
   if (options.deliveredMs < 0 || options.deliveredMs > nowMs) options.deliveredMs = nowMs;
   if (lastId > group.position.lastId) group.moveTo({ ...group.position, lastId });
-  group.prefetchPending(ids);
-  group.stream.prefetch(ids);
   claiming.begin(group);
-  for (const id of ids) claiming.take(group, id, group.findPending(id));
+  yield* forEachRange(ids.length, (start, end) => {
+    const batch = ids.slice(start, end);
+    group.prefetchPending(batch);
+    group.stream.prefetch(batch);
+    for (const id of batch) claiming.take(group, id, group.findPending(id));
+  });
   claiming.end(group);
   return claiming.claimed;
 }

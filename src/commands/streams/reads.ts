@@ -35,6 +35,8 @@ const STREAMS_SYNTAX = 'STREAMS key [key ...] id [id ...]';
  * into one log entry. Without a limit, a consumer that omits COUNT could never read a long backlog.
  */
 const DELIVERED_MAX = 50_000;
+/** A read may pause after this many streams, because each can have up to a step of entries. */
+const STREAMS_PER_STEP = 4;
 /** Without COUNT, XREADGROUP stops at an eighth of the largest reply. */
 const PARTS_PER_REPLY_LIMIT = 8;
 /**
@@ -133,7 +135,9 @@ function* read(call: Call, keys: CollectionKeys): Steps<Reply> {
   const found: [Buffer, Reply][] = [];
   for (const { after, key, stream } of sources) {
     const entries = stream && entriesOf(stream, { first: after + 1n, last: MAX_ID, count });
-    if (entries?.count) found.push([key, yield* stepsOf(elementsReply(call, entries))]);
+    if (!entries?.count) continue;
+    found.push([key, yield* stepsOf(elementsReply(call, entries))]);
+    if (found.length % STREAMS_PER_STEP === 0) yield;
   }
   if (found.length > 0) return replyOf(keys, found);
   if (timeoutMs === undefined) return NULL_ARRAY;
@@ -173,6 +177,7 @@ function* readGroup(call: Call, keys: CollectionKeys): Steps<Reply> {
     const entries = yield* deliver(keys, source, options);
     if (entries.length === 0 && source.after === undefined) continue;
     found.push([source.key, yield* stepsOf(elementsReply(call, elementsOf('array', entries)))]);
+    if (found.length % STREAMS_PER_STEP === 0) yield;
   }
   if (found.length > 0) return replyOf(keys, found);
   if (options.timeoutMs === undefined) return NULL_ARRAY;

@@ -1,7 +1,7 @@
 // The commands that add, remove and list the entries of a stream. datatypes/streams/streams.ts has
 // their semantics.
 
-import type { Steps } from '../../datatypes/steps.ts';
+import { type Steps, sumOverBatches } from '../../datatypes/steps.ts';
 import { groupsOf } from '../../datatypes/streams/consumer-groups.ts';
 import { Producers } from '../../datatypes/streams/producers.ts';
 import {
@@ -290,13 +290,15 @@ export const STREAM_COMMANDS = commandGroup('stream', [
     summary: 'Removes entries from a stream.',
     since: '5.0.0',
     complexity: 'O(log N) for each entry',
-    run: onLeader((call, keys) => {
+    run: onLeader(function* (call, keys) {
       const key = call.args[1] as Buffer;
       const stream = updateStream(call, keys, key);
       if (stream === undefined) return 0;
       const ids = call.args.slice(2).map((word) => parseStrictId(word));
-      stream.prefetch(ids);
-      const removed = ids.filter((id) => stream.delete(id)).length;
+      const removed = yield* sumOverBatches(ids, (batch) => {
+        stream.prefetch(batch);
+        return batch.filter((id) => stream.delete(id)).length;
+      });
       if (removed > 0) keys.publish('xdel', key);
       return removed;
     }),

@@ -12,6 +12,7 @@
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { INT64_MAX } from '../../base/integer64.ts';
+import { forEachRange, type Steps } from '../steps.ts';
 import { type Entry, NO_BYTES } from '../tree/node.ts';
 import type { Tree } from '../tree/tree.ts';
 import { claimableAt, IdleIndex, type IdlePosition } from './idle-index.ts';
@@ -185,12 +186,15 @@ export class ConsumerGroup {
   }
 
   /** Deletes a consumer with its pending entries, and returns their number. */
-  deleteConsumer({ name, number }: Consumer): number {
+  *deleteConsumer({ name, number }: Consumer): Steps<number> {
     const keys = this.#owned.slice(...spanOf(this.#owned, number)).map(({ key }) => {
       return keyOfId(idOfKey(key), this.#number);
     });
-    for (const key of keys) this.#pending.prefetchKey(key);
-    for (const key of keys) this.#reindex(idOfKey(key), this.#pending.delete(key), undefined);
+    yield* forEachRange(keys.length, (start, end) => {
+      const batch = keys.slice(start, end);
+      for (const key of batch) this.#pending.prefetchKey(key);
+      for (const key of batch) this.#reindex(idOfKey(key), this.#pending.delete(key), undefined);
+    });
     removeAll(this.#owned, number);
     this.#consumers.delete(this.#consumerKey(name));
     return keys.length;
@@ -270,6 +274,12 @@ export class ConsumerGroup {
 
   #hasPendingAboveStream(): boolean {
     return (this.pendingBounds()?.[1] ?? MIN_ID) > this.stream.counters.lastId;
+  }
+
+  /** Returns the number of entries that were pending. */
+  acknowledgeAll(ids: readonly StreamId[]): number {
+    this.prefetchPending(ids);
+    return ids.filter((id) => this.acknowledge(id)).length;
   }
 
   /** Makes an entry pending, or changes its owner and its delivery. */
