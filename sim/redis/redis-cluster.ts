@@ -51,6 +51,7 @@ interface RunningServer {
 
 const REDIS_PORT = 7_000;
 const FIRST_CLIENT_PORT = 50_000;
+const CLIENT_PORTS = 65_536 - FIRST_CLIENT_PORT;
 
 export class RedisCluster extends SimCluster {
   readonly world: SimWorld;
@@ -58,7 +59,7 @@ export class RedisCluster extends SimCluster {
   onConnect: ((client: RedisClient) => void) | undefined;
   readonly #random: SimRandom;
   readonly #servers = new Map<string, RunningServer>();
-  #nextPort = FIRST_CLIENT_PORT;
+  #connectionCount = 0;
 
   constructor(world: SimWorld, size: number, options: RedisClusterOptions = {}) {
     super(world, size, {
@@ -94,7 +95,8 @@ export class RedisCluster extends SimCluster {
       const running = this.#servers.get(name);
       if (running === undefined || !running.listener.isOpen) return undefined;
       const { clock } = running.host;
-      const ends = { node: name, port, clientPort: this.#nextPort++, client };
+      const clientPort = FIRST_CLIENT_PORT + (this.#connectionCount++ % CLIENT_PORTS);
+      const ends = { node: name, port, clientPort, client };
       const socket = new SimSocket({ world: this.world, random: this.#random, clock, ...ends });
       running.listener.add(socket);
       return socket;
