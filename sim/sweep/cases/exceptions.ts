@@ -1,0 +1,41 @@
+// The commands that take linear time although Redis documents constant time. The sweep checks that
+// they become no worse. docs/reference/limits.md lists them for users.
+
+import { linear, type SweepCase } from '../sweep-case.ts';
+import { USERS } from './server.ts';
+import { LIBRARIES, LIBRARY } from './transactions.ts';
+
+const STRING = 'SET @k $bytes';
+const HASH = 'HSET @k {%# v}';
+
+export const EXCEPTIONS: readonly SweepCase[] = [
+  // A string and its expiry are one object, which is read and written whole.
+  ...linear(
+    'bytes',
+    `${STRING} | APPEND @k v; GETRANGE @k -2 -1 => xv`,
+    `${STRING} | SETRANGE @k 1 v => $n`,
+    `${STRING} | SETBIT @k 1 0 => 1`,
+    `${STRING} | BITFIELD @k INCRBY u8 0 1 => 121`,
+    `${STRING} | EXPIRE @k 9000 => 1`,
+    `${STRING} | RENAME @k @to => OK`,
+  ),
+  // The pages of a collection are stored in its slot and keyspace, which other nodes may own.
+  ...linear(
+    'elements',
+    `${HASH} | RENAME @k @to => OK`,
+    `${HASH} | RENAMENX @k @to => 1`,
+    `${HASH} | MOVE @k 1 => 1`,
+  ),
+  // A pattern counts once, even if it has subscribers on several nodes.
+  ...linear('patterns', 'other PSUBSCRIBE {@c#_*} | PUBSUB NUMPAT => $n'),
+  // These commands add up figures of all connections.
+  ...linear('clients', 'clients PING | INFO => …', 'clients PING | MEMORY STATS => …'),
+  // Users and function libraries are part of the topology, which the cluster decides whole.
+  ...linear(
+    'definitions',
+    `${USERS} | ACL SETUSER @u on => OK`,
+    `${LIBRARIES} | ${LIBRARY} => @library`,
+    `${LIBRARIES} | FUNCTION DELETE @library1 => OK`,
+    `${LIBRARIES} | FUNCTION STATS => $n`,
+  ),
+];

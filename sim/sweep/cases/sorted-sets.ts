@@ -1,0 +1,101 @@
+// The sweep's cases for sorted sets and geospatial indexes.
+
+import { constant, linear, type SweepCase, upTo } from '../sweep-case.ts';
+
+const SET = 'ZADD @k {# %#}';
+const EQUAL_SCORES = 'ZADD @k {0 %#}';
+const TWO_SETS = `${SET}; ZADD @b {# %#}`;
+const WITH_SMALL_SET = `${SET}; ZADD @small 0 %0 1 %1`;
+const SETS = 'each ZADD @k# 0 %0 # %#';
+const PLACES = 'GEOADD @k {10.# 50.# %#} 0 0 %0';
+
+export const SORTED_SET_CASES: readonly SweepCase[] = [
+  ...constant(
+    'elements',
+    `${SET} | ZADD @k 0 %0 => 1`,
+    `${SET} | ZINCRBY @k 1 %1 => 2`,
+    `${SET} | ZREM @k %1 => 1`,
+    `${SET} | ZCARD @k => $n`,
+    `${SET} | ZSCORE @k %$n => $n`,
+    `${SET} | ZMSCORE @k %$n => $n`,
+    `${SET} | ZRANK @k %$n WITHSCORE => $n`,
+    `${SET} | ZREVRANK @k %1 WITHSCORE => 1`,
+    `${SET} | ZRANDMEMBER @k => %…`,
+    `${SET} | ZSCAN @k 0 => %…`,
+    `${SET} | ZRANGE @k -1 -1 => %$n`,
+    `${SET} | ZREVRANGE @k -1 -1 => %1`,
+    `${SET} | ZRANGEBYSCORE @k -inf +inf LIMIT 0 1 => %1`,
+    `${SET} | ZREVRANGEBYSCORE @k +inf -inf LIMIT 0 1 => %$n`,
+    `${SET} | ZRANGESTORE @to @k 0 0 => 1`,
+    `${SET} | ZCOUNT @k -inf +inf => $n`,
+    `${SET} | ZREMRANGEBYRANK @k 0 0 => 1`,
+    `${SET} | ZREMRANGEBYSCORE @k 1 1 => 1`,
+    `${SET} | ZPOPMIN @k => %1`,
+    `${SET} | ZPOPMAX @k => %$n`,
+    `${SET} | ZMPOP 1 @k MIN => %1`,
+    `${SET} | BZPOPMIN @k 0 => %1`,
+    `${SET} | BZPOPMAX @k 0 => %$n`,
+    `${SET} | BZMPOP 0 1 @k MIN => %1`,
+    `${EQUAL_SCORES} | ZRANGEBYLEX @k - + LIMIT 0 1 => %1`,
+    `${EQUAL_SCORES} | ZREVRANGEBYLEX @k [%1 - => %1`,
+    `${EQUAL_SCORES} | ZLEXCOUNT @k - + => $n`,
+    `${EQUAL_SCORES} | ZREMRANGEBYLEX @k - [%1 => 1`,
+    `${WITH_SMALL_SET} | ZINTER 2 @k @small => %1`,
+    `${WITH_SMALL_SET} | ZINTERCARD 2 @k @small => 1`,
+    `${WITH_SMALL_SET} | ZDIFF 2 @small @k => %0`,
+    `${PLACES} | GEOADD @k 1 1 %new => 1`,
+    `${PLACES} | GEODIST @k %1 %1 => 0.0000`,
+    `${PLACES} | GEOHASH @k %1 => u…`,
+    `${PLACES} | GEOPOS @k %1 => 10.…`,
+    `${PLACES} | GEORADIUS @k 0 0 1 KM => %0`,
+    `${PLACES} | GEORADIUS_RO @k 0 0 1 KM => %0`,
+    `${PLACES} | GEORADIUSBYMEMBER @k %0 1 KM => %0`,
+    `${PLACES} | GEORADIUSBYMEMBER_RO @k %0 1 KM => %0`,
+    `${PLACES} | GEOSEARCH @k FROMMEMBER %0 BYRADIUS 1 KM => %0`,
+  ),
+  ...linear(
+    'elements',
+    `${SET} | ZRANGE @k 0 -1 WITHSCORES => {%#}`,
+    `${SET} | ZREVRANGEBYSCORE @k +inf -inf => {%#}`,
+    `${SET} | ZRANGESTORE @to @k 0 -1 => $n`,
+    `${SET} | ZRANDMEMBER @k -$n => %…`,
+    `${SET}; ZADD @k 0 %0 | ZREMRANGEBYSCORE @k 1 +inf => $n`,
+    `${SET}; ZADD @k 0 %0 | ZPOPMAX @k $n => {%#}`,
+    `${TWO_SETS} | ZUNION 2 @k @b => {%#}`,
+    `${TWO_SETS} | ZUNIONSTORE @to 2 @k @b => $n`,
+    `${TWO_SETS} | ZINTERSTORE @to 2 @k @b => $n`,
+    `${TWO_SETS} | ZDIFFSTORE @to 2 @k @b => 0`,
+    `${PLACES} | GEOSEARCH @k FROMMEMBER %1 BYBOX 500 500 KM ASC WITHDIST => {%#}`,
+    `${PLACES} | GEOSEARCHSTORE @to @k FROMMEMBER %1 BYRADIUS 500 KM => $n`,
+  ),
+  ...linear(
+    'arguments',
+    `${SET} => $n`,
+    `${SET} | ZADD @k CH {-# %#} => $n`,
+    `${SET} | ZREM @k {%#} => $n`,
+    `${SET} | ZMSCORE @k {%#} => {#}`,
+    'GEOADD @k {10.# 50.# %#} => $n',
+    `${PLACES} | GEOHASH @k {%#} => u…`,
+    `${PLACES} | GEOPOS @k {%#} => 10.…`,
+  ),
+  ...upTo(
+    10_000,
+    linear(
+      'arguments',
+      'GEOADD @k 0 0 %0 | GEOSEARCH @k BYPOLYGON $n {10.# 50.#} => empty',
+      'GEOADD @k 0 0 %0 | GEOSEARCHSTORE @to @k BYPOLYGON $n {10.# 50.#} => 0',
+    ),
+  ),
+  ...linear(
+    'keys',
+    'ZADD @k$n 1 %1 | ZMPOP $n {@k#} MIN => %1',
+    `${SETS} | ZUNION $n {@k#} WEIGHTS {#} => {%#}`,
+    'each ZADD @k# # %# | ZUNIONSTORE @to $n {@k#} => $n',
+    `${SETS} | ZINTER $n {@k#} => %0`,
+    `${SETS} | ZINTERSTORE @to $n {@k#} => 1`,
+    `${SETS} | ZINTERCARD $n {@k#} => 1`,
+    `${SETS}; ZADD @k1 {# other#} | ZDIFF $n {@k#} => {other#}`,
+    `${SETS}; ZADD @k1 {# other#}; ZREM @k1 %1 | ZDIFFSTORE @to $n {@k#} => $n`,
+  ),
+  ...linear('commands', 'each ZADD @k # %# => 1', `${SET} | each ZPOPMIN @k => {%#}`),
+];

@@ -1,0 +1,114 @@
+// A simulated cluster that measures the cases of the sweep, while a bystander increments a counter.
+
+import type { KeyspaceNumber } from '../../src/base/ids.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { ReplyError } from '../redis/redis-client.ts';
+import { RedisCluster } from '../redis/redis-cluster.ts';
+import { decideFirstTopology } from '../redis/spread-keyspaces.ts';
+import { SimWorld } from '../world/sim-host.ts';
+import { CaseRun } from './case-run.ts';
+import { type Cost, measureCost } from './cost-meter.ts';
+import { StepTime } from './step-time.ts';
+import { expand, parseActions, type SweepCase } from './sweep-case.ts';
+
+export interface Measurement extends Cost {
+  readonly size: number;
+  /** The longest virtual time for which the bystander has waited for a reply. */
+  readonly bystanderWaitMs: number;
+  /** See StepTime. */
+  readonly uninterruptedMs: number;
+}
+
+/** The time in which all replicas apply a committed write. */
+const APPLY_MS = 10;
+const BYSTANDER_PAUSE_MS = 50;
+const LATE_REPLY_MS_MAX = 5_000;
+const HOUR_MS = 3_600_000;
+const SECOND_DATABASE = { ...DEFAULT_KEYSPACE, name: 'second', number: 1 as KeyspaceNumber };
+
+export class SweepCluster {
+  readonly #cluster: RedisCluster;
+  readonly #time: StepTime;
+  #runCount = 0;
+
+  private constructor(cluster: RedisCluster, time: StepTime) {
+    this.#time = time;
+    this.#cluster = cluster;
+  }
+
+  static async start(nodeCount: number): Promise<SweepCluster> {
+    const world = new SimWorld(1);
+    const time = new StepTime();
+    const cluster = await RedisCluster.started(world, nodeCount, {
+      keyspaces: [DEFAULT_KEYSPACE, SECOND_DATABASE],
+      storage: {},
+      requestMs: 3_000,
+      antiEntropyMs: HOUR_MS,
+      purgePauseMs: HOUR_MS,
+      saboteur: (host, name) => time.attach(host, world.node(name).processor),
+    });
+    await decideFirstTopology(cluster);
+    // All replica groups elect their leaders before the first measurement.
+    const run = new CaseRun(cluster, { size: 200, prefix: 'first_' });
+    await world.settle(run.perform(parseActions('each INCR @#')));
+    run.close();
+    return new SweepCluster(cluster, time);
+  }
+
+  /** Throws if the commands of the case, or of the bystander, do not succeed. */
+  async measure(sweepCase: SweepCase, size: number): Promise<Measurement> {
+    const { world } = this.#cluster;
+    const bindings = { size, prefix: `r${this.#runCount++}_` };
+    const expected = expand(sweepCase.expected, bindings);
+    const run = new CaseRun(this.#cluster, bindings);
+    this.#time.restart();
+    await world.settle(run.perform([...parseActions('PING'), ...sweepCase.preparation]));
+    await world.runFor(APPLY_MS);
+    run.checkReplies([]);
+    const perform = async () => {
+      await run.perform(sweepCase.measured);
+      const deadlineMs = world.nowMs + LATE_REPLY_MS_MAX;
+      do await world.sleep(APPLY_MS);
+      while (run.findMissing(expected) !== undefined && world.nowMs < deadlineMs);
+    };
+    let bystanderWaitMs = 0;
+    const cost = await measureCost(this.#cluster, async () => {
+      this.#time.restart();
+      bystanderWaitMs = await world.settle(this.#runBystander(perform()));
+    });
+    const { uninterruptedMs } = this.#time;
+    run.checkReplies(expected);
+    run.close();
+    await world.settle(this.#deleteUsers());
+    return { ...cost, size, bystanderWaitMs, uninterruptedMs };
+  }
+
+  /** The users of earlier runs would hide how a cost grows with the number of users. */
+  async #deleteUsers(): Promise<void> {
+    const client = this.#cluster.connect('n1');
+    const users = (await client.send('ACL', 'USERS')) as string[];
+    const added = users.filter((name) => name !== 'default');
+    if (added.length > 0) await client.send('ACL', 'DELUSER', ...added);
+    client.close();
+  }
+
+  /** Sends commands until `work` ends. Returns the longest delay of a reply. */
+  async #runBystander(work: Promise<void>): Promise<number> {
+    const { world } = this.#cluster;
+    const client = this.#cluster.connect('n1');
+    const ending = Promise.allSettled([work]).then(() => true);
+    let longestMs = 0;
+    // The delay counts from when the command was due, because long work also delays its sending.
+    let dueMs = world.nowMs;
+    for (let isOver = false; !isOver || world.nowMs > dueMs; ) {
+      const reply = await client.send('INCR', 'bystander');
+      if (reply instanceof ReplyError) throw new Error(`another client received ${reply.text}`);
+      longestMs = Math.max(longestMs, world.nowMs - dueMs);
+      dueMs = world.nowMs + BYSTANDER_PAUSE_MS;
+      isOver = await Promise.race([ending, world.sleep(BYSTANDER_PAUSE_MS).then(() => false)]);
+    }
+    client.close();
+    await work;
+    return longestMs;
+  }
+}
