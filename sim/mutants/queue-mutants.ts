@@ -123,7 +123,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a command that has stalled its leader goes to the next leader',
     file: `${LOG}/execution/executor.ts`,
-    text: "culprit?.finish({ kind: 'failed', error: STALLED_LEADER });",
+    text: "if (culprit?.isUnsent) culprit.finish({ kind: 'failed', error: STALLED_LEADER });",
     becomes: '',
   },
   {

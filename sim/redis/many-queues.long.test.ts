@@ -103,6 +103,10 @@ test('clients that block at the same moment leave the permits to other clients',
   const [gone] = blockAtOnce('n2', ['BLPOP kept 0']);
   await s.run('n1', 'RPUSH kept x');
   gone?.client.close();
+  await s.run('n1', 'RPUSH urgent x');
+  deepEqual(await s.run('n2', 'BLPOP urgent 0'), ['urgent', 'x']);
+  const blockedCount = Number(/blocked_clients:(\d+)/.exec(`${await s.run('n2', 'INFO')}`)?.[1]);
+  ok(blockedCount < 500, `a command on another key has waited for ${blockedCount} workers`);
   world.network.healAll();
   await world.runFor(1_000);
   await s.run('n1', `RPUSH crowd ${repeat(workers.length, () => 'job').join(' ')}`);

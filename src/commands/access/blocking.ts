@@ -61,7 +61,12 @@ export function block({ transaction }: Call, keys: CollectionKeys, wanted: Block
   const { otherwise = NULL_ARRAY, timeoutMs, intervalMs, args = [] } = wanted;
   if (transaction?.blocking === undefined) return otherwise;
   if (wanted.keys.length > WAITED_KEYS_MAX) return TOO_MANY_KEYS;
-  const needs = wanted.keys.map(({ key, need }) => [key, Buffer.from(need)] as const);
+  // Most commands have the same need of all their keys.
+  const firstNeed = wanted.keys[0]?.need ?? '';
+  const shared = Buffer.from(firstNeed);
+  const needs = wanted.keys.map(({ key, need }) => {
+    return [key, need === firstNeed ? shared : Buffer.from(need)] as const;
+  });
   const ms = Math.min(timeoutMs, Number.MAX_SAFE_INTEGER);
   const reply = [BLOCKED, keys.nowMs, ms, needs, args] as const satisfies BlockedReply;
   return intervalMs === undefined ? reply : [...reply, intervalMs];

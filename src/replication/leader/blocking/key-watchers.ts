@@ -79,9 +79,9 @@ export class KeyWatchers {
         this.#pace(index, () => void this.#serve(queue, request, probe));
         continue;
       }
-      const before = places.findLastIndex(({ ticket }) => ticket < place.ticket);
+      const at = findPlace(places, command);
       // A command may name a key twice.
-      if (places[before]?.command !== command) places.splice(before + 1, 0, place);
+      if (places[at]?.command !== command) places.splice(at, 0, place);
     }
   }
 
@@ -89,8 +89,9 @@ export class KeyWatchers {
     const { keys, keyspace } = command.request;
     for (const [keyIndex, waited] of keys.entries()) {
       const queue = this.#queues.get(nameOf(keyspace, waited));
-      const index = queue?.places.findIndex((place) => place.command === command) ?? -1;
-      if (queue === undefined || index < 0) continue;
+      if (queue === undefined) continue;
+      const index = findPlace(queue.places, command);
+      if (queue.places[index]?.command !== command) continue;
       queue.places.splice(index, 1);
       if (queue.places.length > 0) continue;
       this.#pace(keyIndex, () => {
@@ -152,6 +153,17 @@ export class KeyWatchers {
     await Promise.race([Promise.all(runs), promise]);
     timer.cancel();
   }
+}
+
+/** Returns the index at which the command has its place, or would have it. */
+function findPlace(places: readonly Place[], { ticket }: WatchingCommand): number {
+  let low = 0;
+  for (let high = places.length; low < high; ) {
+    const middle = (low + high) >>> 1;
+    if ((places[middle] as Place).command.ticket < ticket) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }
 
 function describeProbe(request: WaitRequest, { key, need }: WaitedKey): WaitRequest {

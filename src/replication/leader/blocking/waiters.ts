@@ -105,7 +105,7 @@ export class Waiters {
     if (this.#reviewTimer === undefined) this.#reviewLater();
     // A command that the passing of time may serve is never held, and is sent again to be probed.
     const wakesAll = known !== undefined || !wait.isHeld;
-    this.#wakeAll(waiter.queues.filter(({ first }) => wakesAll || first === waiter));
+    this.wakeAll(waiter.queues.filter(({ first }) => wakesAll || first === waiter));
   }
 
   /** Forgets a proposal that was served, refused or ended. */
@@ -220,7 +220,7 @@ export class Waiters {
   }
 
   /** The first queue is always woken at once, which costs no more than any other command. */
-  #wakeAll(queues: readonly WaitQueue[]): void {
+  wakeAll(queues: readonly WaitQueue[]): void {
     const room = QUEUED_WAKEUPS_MAX / 2 - this.#wakeupCount;
     const countMax = Math.max(1, Math.min(WAKEUPS_AT_ONCE, room));
     let count = 0;
@@ -307,7 +307,7 @@ export class Waiters {
     const next = this.#keys.values().next().value as BlockingKey;
     this.#keys.delete(next.name);
     this.#keys.set(next.name, next);
-    this.#wakeAll([next, ...this.#changed].flatMap(listQueues));
+    this.wakeAll([next, ...this.#changed].flatMap(listQueues));
     this.#changed.clear();
   }
 
@@ -384,7 +384,7 @@ export class Waiters {
   #dismiss(waiter: Waiter): void {
     this.#leave(waiter);
     const isAway = waiter.proposal.isDone || waiter.hasReported;
-    if (isAway) this.#wakeAll(waiter.queues);
+    if (isAway) this.wakeAll(waiter.queues);
     else waiter.proposal.finish({ kind: 'waited' });
   }
 }

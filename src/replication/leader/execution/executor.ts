@@ -243,7 +243,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     }
     const why = culprit === undefined ? 'it makes no progress' : 'a command does not end';
     this.#noteHung(why, culprit);
-    culprit?.finish({ kind: 'failed', error: STALLED_LEADER });
+    if (culprit?.isUnsent) culprit.finish({ kind: 'failed', error: STALLED_LEADER });
     this.#resignWithoutBatch(why);
   }
 
@@ -318,7 +318,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     this.#watchdog.stop();
     this.leader.rounds.finish(this);
     this.leader.waiters.close();
-    this.leader.large.close();
+    this.leader.large.close({ isOrderly: this.#retirement !== undefined });
     this.#participation.close();
     for (const beginTurn of this.#turns.splice(0)) beginTurn();
     this.#logged.close();
@@ -482,15 +482,17 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   #resume(proposals: readonly Proposal[], keys: readonly Iterable<string>[]): void {
     const { locks, waiters } = this.leader;
     const ready: WaitQueue[] = [];
+    const others: WaitQueue[] = [];
     for (const names of waiters.size > 0 ? keys : []) {
       for (const name of names) {
         for (const queue of waiters.queuesOf(name)) {
-          // No command can overtake the waiters of a key that is still locked.
-          if (locks.holderOf(name) === undefined) ready.push(queue);
-          else waiters.wake(queue);
+          // A command could overtake only the waiters of a key that is written and not locked.
+          const isReady = queue.key.unserved !== undefined && locks.holderOf(name) === undefined;
+          (isReady ? ready : others).push(queue);
         }
       }
     }
+    waiters.wakeAll(others);
     this.#queue = [...waiters.createWakeups(ready), ...proposals, ...this.#queue];
     this.#schedule();
   }

@@ -118,13 +118,13 @@ export class LargeTransactions {
   }
 
   /** Releases all locks and refuses all proposals, because the leadership has ended. */
-  close(): void {
+  close({ isOrderly }: { readonly isOrderly: boolean }): void {
     this.#isClosed = true;
     for (const proposal of this.#waiting.splice(0)) proposal.refuse();
     for (const { holder, isUnexecuted, proposal } of this.#running.keys()) {
       this.#dependencies.locks.release(holder);
       if (!isUnexecuted) continue;
-      proposal.lostLeaders += 1;
+      if (!isOrderly) proposal.lostLeaders += 1;
       proposal.refuse();
     }
     this.#resumed?.resolve();

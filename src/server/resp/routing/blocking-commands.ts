@@ -15,6 +15,7 @@ import { runOnLeader, WAITED } from './leader-call.ts';
 import type { SubmitWaiter } from './leader-work.ts';
 
 const UNBLOCKED = error('UNBLOCKED client unblocked via CLIENT UNBLOCK');
+const NO_KEY = Buffer.alloc(0);
 const RESUME_POLL_MS = 100;
 
 /** An element that the leader has served before the cancellation arrived is still delivered. */
@@ -42,7 +43,7 @@ export async function runBlocking(call: ClientCall): Promise<Reply> {
 async function attemptFirst(call: ClientCall, findDenial: () => Reply | undefined): Promise<Reply> {
   const { server, session, store } = call;
   const { window } = server.blockedClients;
-  const entering = window.enter();
+  const entering = window.enter(() => slotOf(keysOf(call.command, call.args)[0] ?? NO_KEY));
   const isDelayed = entering instanceof Promise || store.gate.afterStop !== undefined;
   const period = entering instanceof Promise ? await entering : entering;
   let isServed = false;
@@ -135,6 +136,7 @@ function endWait({ session }: ClientCall, ending: Unblocking | undefined): Reply
 
 function describeOtherSlots(call: ClientCall, dependsOnTime: boolean): WaitRequest['acrossSlots'] {
   const allKeys = keysOf(call.command, call.args);
-  if (allKeys.length === 1 || new Set(allKeys.map((key) => slotOf(key))).size === 1) return;
+  const slot = slotOf(allKeys[0] as Buffer);
+  if (allKeys.every((key) => slotOf(key) === slot)) return undefined;
   return { allKeys, dependsOnTime, createProbe: encodeProbe, countServable };
 }

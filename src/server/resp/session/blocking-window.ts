@@ -3,8 +3,10 @@
 // permits, and fill the queue of their leader until they and other clients' commands time out.
 // They have come to wait anyway, so they wait here, without a permit or a deadline.
 //
+// The slots take turns, so the workers of one queue do not hold up those of another queue.
 // A command that finds an element is as cheap as any other command, so it widens the window.
 
+import type { Slot } from '../../../base/ids.ts';
 import { LinkedList } from '../../../base/linked-list.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Clock, Timer } from '../../../host/host.ts';
@@ -21,7 +23,8 @@ export interface Period {
 
 export class BlockingWindow {
   readonly #clock: Clock;
-  readonly #waiting = new LinkedList<(period: Period) => void>();
+  /** The commands by the slots of their first keys. No list is empty. */
+  readonly #waiting = new Map<Slot, LinkedList<(period: Period) => void>>();
   #size = WINDOW_MIN;
   #period: Period = { openCount: 0 };
   #timer: Timer | undefined;
@@ -31,10 +34,13 @@ export class BlockingWindow {
   }
 
   /** Returns a promise if the command must wait. Pass the result to leave() after the attempt. */
-  enter(): MaybePromise<Period> {
+  enter(findSlot: () => Slot): MaybePromise<Period> {
     if (this.#period.openCount < this.#size) return this.#open();
     this.#timer ??= this.#clock.after(PERIOD_MS, this.#beginPeriod);
-    return new Promise((resolve) => void this.#waiting.add(resolve));
+    const slot = findSlot();
+    const waiting = this.#waiting.get(slot) ?? new LinkedList();
+    this.#waiting.set(slot, waiting);
+    return new Promise((resolve) => void waiting.add(resolve));
   }
 
   leave(period: Period, isServed: boolean): void {
@@ -49,8 +55,11 @@ export class BlockingWindow {
   }
 
   #admit(): void {
-    while (this.#period.openCount < this.#size && !this.#waiting.isEmpty) {
-      this.#waiting.shift()?.(this.#open());
+    for (const [slot, waiting] of this.#waiting) {
+      if (this.#period.openCount >= this.#size) return;
+      waiting.shift()?.(this.#open());
+      this.#waiting.delete(slot);
+      if (!waiting.isEmpty) this.#waiting.set(slot, waiting);
     }
   }
 
@@ -58,6 +67,6 @@ export class BlockingWindow {
     this.#period = { openCount: 0 };
     this.#timer = undefined;
     this.#admit();
-    if (!this.#waiting.isEmpty) this.#timer = this.#clock.after(PERIOD_MS, this.#beginPeriod);
+    if (this.#waiting.size > 0) this.#timer = this.#clock.after(PERIOD_MS, this.#beginPeriod);
   };
 }
