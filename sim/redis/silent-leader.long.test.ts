@@ -3,6 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { Waiters } from '../../src/replication/leader/blocking/waiters.ts';
 import { loseRequests } from '../cluster/led-group.ts';
 import type { Value } from './redis-client.ts';
 import { QueueScenario } from './test-queue-scenario.ts';
@@ -112,16 +113,19 @@ test('a leader keeps its term through stalls of any node, and over slow links', 
   equal(countLost(), lostBefore, 'n2 has given up a request to its leader');
 });
 
-test('the next leader pops nothing for a client that has left during the silence', async () => {
+test('the next leader pops nothing for a client that has left during the silence', async (t) => {
   const s = await start();
   const waiter = await s.block('n2', 'BLPOP left 0');
   s.world.node('n1').pause();
   const pushing = s.startPipeline('n3', 'RPUSH left x');
   await s.world.runFor(300);
+  const adding = t.mock.method(Waiters.prototype, 'add');
   waiter.client.close();
   await s.world.runFor(2_500);
   deepEqual(await s.world.settle(pushing), [1]);
   deepEqual(await s.run('n3', 'LRANGE left 0 -1'), ['x']);
+  const resent = adding.mock.calls.filter(({ arguments: [, wait] }) => wait.keys.length > 0);
+  equal(resent.length, 0, 'the waiter must not race with its cancellation');
 });
 
 test('members that are rebuilding wait for a silent leader that has the only copy', async () => {

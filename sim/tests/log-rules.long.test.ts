@@ -348,6 +348,9 @@ test('a new leader that cannot apply earlier entries makes way for another membe
   const outcomes: string[] = [];
   for (let count = 0; count < 4; count++) outcomes.push(await append('n3', '3'));
   equal(outcomes.at(-1), 'ok');
+  // The watchdog would end the leadership too, but later, and without naming the disk.
+  const warning = world.logLines().find(({ event }) => event === 'leader stepped down');
+  equal(warning?.fields?.why, 'its disk hangs');
 });
 
 test('a delete whose leader is lost is not repeated behind a later command', async () => {
