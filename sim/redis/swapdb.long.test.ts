@@ -85,8 +85,12 @@ async function swapUnderLoad(disturb: (scenario: KeyspaceScenario) => Promise<vo
   const [moved, stayed]: [Write[], Write[]] = [[], []];
   for (const each of writes) {
     const [found, ...others] = DATABASES.filter((database) => keys.get(database)?.has(each.key));
-    ok(found !== undefined && others.length === 0, each.key);
-    (found === each.database ? stayed : moved).push(each);
+    ok(found !== undefined, each.key);
+    if (others.length > 0) {
+      ok(isSwapped, each.key);
+      await checkDividedWrites(scenario, each);
+      moved.push(each);
+    } else (found === each.database ? stayed : moved).push(each);
   }
   if (isSwapped) {
     const from = Math.max(startedAt, ...moved.map(({ sentAt }) => sentAt));
@@ -96,6 +100,17 @@ async function swapUnderLoad(disturb: (scenario: KeyspaceScenario) => Promise<vo
   } else deepEqual(moved, []);
   ok(stayed.length > 20);
   return { reply, isSwapped, failures };
+}
+
+/**
+ * A key is in both databases only if the swap has come between its three writes. The values then
+ * show that each of these writes is in exactly one database.
+ */
+async function checkDividedWrites(scenario: KeyspaceScenario, { database, key }: Write) {
+  const other = DATABASES.find((each) => each !== database) as string;
+  const before = await scenario.sendIn(other, 'n2', 'GET', key);
+  const after = await scenario.sendIn(database, 'n2', 'GET', key);
+  match(`${key}: ${before}, then ${after}`, /s: (1, then 3|2, then 1)$/);
 }
 
 function untilClosed(scenario: KeyspaceScenario, node: string): Promise<unknown> {
