@@ -86,13 +86,15 @@ test('a pipeline does not pass a key that stays locked', async () => {
   const first = transact(incrementBoth('locked'));
   await scenario.hold('commit', 'inquire');
   expectSuccess(await world.settle(first));
-  const keys = [`${a}1`, `${b}2`, `${a}3`, `${b}locked`, `${a}last`, `${b}last`];
+  // Commits are held, so this key is readable only if it is in the home group of its batch.
+  const third = a + PADDING;
+  const keys = [`${a}1`, `${b}2`, third, `${b}locked`, `${a}last`, `${b}last`];
   const pipeline = scenario.request(
     home.follower,
     keys.map((key) => ['INCR', key]),
   );
   await world.runFor(600);
-  deepEqual(await scenario.run(home.leader, 'MGET', `${a}3`, `${a}last`), ['1', null]);
+  deepEqual(await scenario.run(home.leader, 'MGET', third, `${a}last`), ['1', null]);
   scenario.release();
   equal(await world.settle(pipeline), 1);
   deepEqual(await readBoth('locked'), ['1', '2']);
