@@ -45,6 +45,8 @@ await story.pipeline('n1', [
     ['XADD', 'streams', '*', 'f', BIG],
   ]),
 ]);
+// A simulated disk allocates its files, so the last replica must have stored these writes.
+await story.world.runFor(1_000);
 refuseLargeAllocations(8 * BYTES_MAX);
 
 function range(count: number): number[] {
