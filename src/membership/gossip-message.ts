@@ -177,7 +177,7 @@ function extensionBytes({ member, load }: Heartbeat): number {
   if (load.busyPercent === undefined) return 0;
   const { dataPercent, refusedPerSecond, hints } = load;
   const figures = varintBytes(dataPercent) + varintBytes(refusedPerSecond) + varintBytes(hints);
-  return varintBytes(EXTENSION_OFFSET + member) + 4 + figures;
+  return varintBytes(EXTENSION_OFFSET + member) + varintBytes(2 * load.stalledGroups) + 3 + figures;
 }
 
 export function messageBytes(message: GossipMessage): number {
