@@ -119,6 +119,8 @@ async function compareWithModel({ backUp, send }: Site, seed: number, run = runR
   await model.change();
   await until('the deadline', () => Date.now() > deadlineMs);
   let present = model.predict();
+  // Reading a hash removes its due fields. That must not happen between a dry run and its restore.
+  deepEqual(await readContents(send), present);
   const [first, second] = random.shuffle([...PATTERNS.keys()]);
   const requests: RestoreRequest[] = [
     { ...replaceAll, match: first },

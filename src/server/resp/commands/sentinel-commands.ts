@@ -23,7 +23,7 @@ const UNKNOWN_NAME = error(
 
 /**
  * Closes the connection instead of replying, because no reply suits all clients: redis-rb 4 raises
- * every error, and Predis raises nil. redis-rb connects anew for each question, which the Sentinel
+ * every error, and Predis raises nil. redis-rb reconnects for each question, which the Sentinel
  * port already prevents.
  */
 function sendToNextSentinel({ session, transaction }: ClientCall): Reply {
