@@ -2,8 +2,6 @@
 
 import type { Mutant } from './mutant.ts';
 
-const EVICTION = 'src/replication/eviction';
-
 export const EVICTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'an eviction is ordered by the present time',
@@ -13,37 +11,37 @@ export const EVICTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'eviction ignores reads through other nodes',
-    file: `${EVICTION}/size-limits.ts`,
+    file: 'src/replication/eviction/size-limits.ts',
     text: 'else this.#exchange.queueAccess(member, hash);',
     becomes: '',
   },
   {
     name: 'a volatile policy evicts keys without an expiry',
-    file: `${EVICTION}/victims.ts`,
+    file: 'src/replication/eviction/victims.ts',
     text: "(policy !== 'noeviction' && expiresAt !== 0)",
     becomes: "policy !== 'noeviction'",
   },
   {
     name: 'expired keys are reported as used space',
-    file: `${EVICTION}/limited-keys.ts`,
+    file: 'src/replication/eviction/limited-keys.ts',
     text: 'ledger.dropExpired(STEP_WORK);',
     becomes: 'ledger.dropExpired(0);',
   },
   {
     name: 'writes in flight do not count towards maxmemory',
-    file: `${EVICTION}/write-room.ts`,
+    file: 'src/replication/eviction/write-room.ts',
     text: ' || this.#reservedBytes >= freeBytes()',
     becomes: ' || freeBytes() <= 0',
   },
   {
     name: 'a write waits for room that a later write of its connection holds',
-    file: `${EVICTION}/write-room.ts`,
+    file: 'src/replication/eviction/write-room.ts',
     text: 'freeBytes > 0 && waitedMs >= STALL_MS',
     becomes: 'false',
   },
   {
     name: 'maxmemory evicts from a linearizable or added keyspace',
-    file: `${EVICTION}/size-limits.ts`,
+    file: 'src/replication/eviction/size-limits.ts',
     text: 'keyspaces.filter(sharesSizeLimit)',
     becomes: 'keyspaces',
   },

@@ -2,8 +2,6 @@
 
 import type { Mutant } from './mutant.ts';
 
-const FAST_PATH = 'src/replication/fast-path';
-
 export const FORWARD_MUTANTS: readonly Mutant[] = [
   {
     name: 'a forwarded request does not wait for the earlier write of its client',
@@ -14,7 +12,7 @@ export const FORWARD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'forwarded requests overtake a put that their coordinator declined',
-    file: `${FAST_PATH}/forward-responder.ts`,
+    file: 'src/replication/fast-path/forward-responder.ts',
     text: '(blocked ??= new Set()).add(key.slot);',
     becomes: 'blocked = undefined;',
     nodes: 6,
@@ -28,55 +26,55 @@ export const FORWARD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a direct read does not compare the versions of its replicas',
-    file: `${FAST_PATH}/direct-reads.ts`,
+    file: 'src/replication/fast-path/direct-reads.ts',
     text: '    if (bytes !== undefined) {\n',
     becomes: '    if (bytes !== undefined && from < 0) {\n',
     nodes: 6,
   },
   {
     name: 'a direct read shows a copy that is not durable',
-    file: `${FAST_PATH}/read-responder.ts`,
+    file: 'src/replication/fast-path/read-responder.ts',
     text: 'if (sequence > this.#lastSequence) this.#lastSequence = sequence;',
     becomes: '',
     nodes: 6,
   },
   {
     name: 'a replica that is being rebuilt answers direct reads',
-    file: `${FAST_PATH}/read-responder.ts`,
+    file: 'src/replication/fast-path/read-responder.ts',
     text: ' && !this.#context.rebuild.isRebuilding(at);',
     becomes: ';',
     nodes: 6,
   },
   {
     name: 'a replica that is being rebuilt stores a batch that other primaries have not confirmed',
-    file: `${FAST_PATH}/rebuild-checks.ts`,
+    file: 'src/replication/fast-path/rebuild-checks.ts',
     text: 'for (const at of differing) unconfirmed.add(indexes[at] as number);',
     becomes: '',
   },
   {
     name: 'a fallback confirms a batch of hints before it is durable',
-    file: `${FAST_PATH}/store-hints.ts`,
+    file: 'src/replication/fast-path/store-hints.ts',
     text: '    await replica.whenKept(configured, merged);\n',
     becomes: '',
     nodes: 6,
   },
   {
     name: 'the slots of a batch have different fallbacks',
-    file: `${FAST_PATH}/replica-sets.ts`,
+    file: 'src/replication/fast-path/replica-sets.ts',
     text: '[primaries, other, absent, fallbacks]',
     becomes: '[primaries, other, absent]',
     nodes: 6,
   },
   {
     name: 'a batch counts a fallback although a slow primary could give the copy',
-    file: `${FAST_PATH}/put-batch.ts`,
+    file: 'src/replication/fast-path/put-batch.ts',
     text: 'if (!quorum.canSucceedWithoutFallbacks()) this.#confirm();',
     becomes: 'if (quorum.fallbacks.length >= 0) this.#confirm();',
     nodes: 6,
   },
   {
     name: 'a batch of a moving slot needs a quorum on one side only',
-    file: `${FAST_PATH}/replica-sets.ts`,
+    file: 'src/replication/fast-path/replica-sets.ts',
     text: ',\n        ...restrictToMembers(needThere, other.primaries),\n      ];',
     becomes: '];',
   },
