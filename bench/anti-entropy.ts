@@ -27,7 +27,7 @@ import { nodeRandom } from '../src/host/node-random.ts';
 import type { KeyAt } from '../src/protocol/addressing.ts';
 import { digestChange } from '../src/protocol/hash-tree.ts';
 import { DEFAULT_KEYSPACE } from '../src/protocol/keyspace.ts';
-import { writeReply } from '../src/protocol/message-codec.ts';
+import { writeReply } from '../src/protocol/messages/message-codec.ts';
 import { AntiEntropy } from '../src/replication/repair/anti-entropy.ts';
 import { listLocalKeys } from '../src/replication/replica/local-keys.ts';
 import type { MergeResult } from '../src/replication/replica/replica.ts';

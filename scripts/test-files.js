@@ -22,7 +22,7 @@ const FILES_PER_PROCESS = { long: 5, quick: 20 };
 /** Tests that use only simulated time or no time at all. */
 const SIMULATED = new RegExp(
   '^(sim|test/tidy|src/(base|causality|consensus|datatypes|membership|node|protocol|raft|' +
-    'replication|ring|storage|topology))/',
+    'keyspace|leader|replication|ring|storage|topology))/',
 );
 /** Marks the exceptions among them: tests with an outside program or with the real clock. */
 const REAL_TIME = /^import .*\/(tools|node-clock|test-context)\.ts';$/m;

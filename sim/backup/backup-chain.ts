@@ -4,19 +4,19 @@
 import { deepEqual, fail } from 'node:assert/strict';
 import { DataFiles } from '../../src/admin/backup/data-files.ts';
 import { LayerReader, sortSlots } from '../../src/admin/backup/layer-reader.ts';
-import { readRestorePages } from '../../src/admin/backup/restore-pages.ts';
 import {
   type FetchCounts,
   type PageSource,
   SlotFetcher,
 } from '../../src/admin/backup/slot-fetcher.ts';
 import type { ManifestFile } from '../../src/admin/backup/slot-file.ts';
+import { readRestorePages } from '../../src/admin/restore/restore-pages.ts';
 import { crc32 } from '../../src/base/checksum.ts';
 import { SlotSet } from '../../src/base/slot-set.ts';
+import type { TakenSnapshot } from '../../src/keyspace/snapshot/take-snapshot.ts';
 import { type BackupCursor, NO_CURSOR } from '../../src/node/backup-format.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { Keyspace } from '../../src/node/store.ts';
-import type { TakenSnapshot } from '../../src/replication/snapshot/take-snapshot.ts';
 import type { RedisCluster } from '../redis/redis-cluster.ts';
 import { MemoryStore } from './memory-store.ts';
 import type { CallNode, SavedParts } from './take-backup.ts';

@@ -4,9 +4,9 @@
 // A backup may fail during the faults, but must succeed after them, and leave no snapshot behind.
 
 import { hasCode, KvorumError } from '../../src/base/errors.ts';
+import { SNAPSHOT_LEASE_MS } from '../../src/keyspace/snapshot/snapshot-member.ts';
+import { PAGE_MISSING } from '../../src/leader/pages/write-set-pages.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { PAGE_MISSING } from '../../src/replication/pages/write-set-pages.ts';
-import { SNAPSHOT_LEASE_MS } from '../../src/replication/snapshot/snapshot-member.ts';
 import { prepareFaultRun } from '../redis/fault-run.ts';
 import type { RedisCluster } from '../redis/redis-cluster.ts';
 import type { SerialRunOptions } from '../redis/serial-run.ts';

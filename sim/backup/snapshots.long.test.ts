@@ -2,11 +2,11 @@
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import { SNAPSHOT_LEASE_MS } from '../../src/keyspace/snapshot/snapshot-member.ts';
+import type { TakenSnapshot } from '../../src/keyspace/snapshot/take-snapshot.ts';
 import type { Node } from '../../src/node/node.ts';
 import { readContents } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { SNAPSHOT_LEASE_MS } from '../../src/replication/snapshot/snapshot-member.ts';
-import type { TakenSnapshot } from '../../src/replication/snapshot/take-snapshot.ts';
 import { hideCapability } from '../cluster/hidden-capability.ts';
 import { loseRequests } from '../cluster/led-group.ts';
 import { membersFrom, PageScenario } from '../redis/test-page-scenario.ts';

@@ -1,9 +1,9 @@
 // Backs a simulated cluster up and restores the result, with the requests of the command line.
 
 import { SLOT_COUNT, type Slot } from '../../src/base/ids.ts';
+import type { TakenSnapshot } from '../../src/keyspace/snapshot/take-snapshot.ts';
 import type { Node } from '../../src/node/node.ts';
 import { type CopyPosition, type Keyspace, withCollections } from '../../src/node/store.ts';
-import type { TakenSnapshot } from '../../src/replication/snapshot/take-snapshot.ts';
 import { RedisCluster } from '../redis/redis-cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 

@@ -5,8 +5,8 @@ import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import type { Address, ClusterId } from '../../src/base/ids.ts';
 import type { Endpoint } from '../../src/host/host.ts';
 import type { Node } from '../../src/node/node.ts';
-import { OWN_CAPABILITIES } from '../../src/protocol/capabilities.ts';
-import type { Reply } from '../../src/protocol/messages.ts';
+import type { Reply } from '../../src/protocol/messages/messages.ts';
+import { OWN_CAPABILITIES } from '../../src/protocol/wire/capabilities.ts';
 import {
   clusterTagOf,
   type Message,
@@ -14,7 +14,7 @@ import {
   readMessage,
   writeHeader,
   writeMessage,
-} from '../../src/protocol/wire.ts';
+} from '../../src/protocol/wire/wire.ts';
 import { nodeNumberOf } from '../../src/topology/topology.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimCluster } from './cluster.ts';

@@ -1,8 +1,8 @@
 // Lets simulated nodes pass for an earlier release, by removing a capability from their frames.
 
 import { ByteReader } from '../../src/base/bytes.ts';
-import { CAPABILITIES, type Capability } from '../../src/protocol/capabilities.ts';
-import { readHeader } from '../../src/protocol/wire.ts';
+import { CAPABILITIES, type Capability } from '../../src/protocol/wire/capabilities.ts';
+import { readHeader } from '../../src/protocol/wire/wire.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 
 /** Applies to the nodes that are in `names` when they send a frame. */

@@ -2,9 +2,9 @@
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { TakenSnapshot } from '../../src/keyspace/snapshot/take-snapshot.ts';
 import { readContents } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import type { TakenSnapshot } from '../../src/replication/snapshot/take-snapshot.ts';
 import { readSnapshot } from '../backup/take-backup.ts';
 import { CommitScenario, expectSuccess } from './test-commit-scenario.ts';
 

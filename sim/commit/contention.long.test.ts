@@ -2,9 +2,9 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
-import type { LockRequest } from '../../src/protocol/commit-messages.ts';
-import { decodeCommands } from '../../src/protocol/log-commands.ts';
-import type { Request } from '../../src/protocol/messages.ts';
+import type { LockRequest } from '../../src/protocol/messages/commit-messages.ts';
+import { decodeCommands } from '../../src/protocol/messages/log-commands.ts';
+import type { Request } from '../../src/protocol/messages/messages.ts';
 import { REQUEST_MS } from '../cluster/cluster.ts';
 import type { Value } from '../redis/redis-client.ts';
 import { CommitScenario, expectSuccess, textOf } from './test-commit-scenario.ts';

@@ -1,9 +1,9 @@
 // Directed tests of the rules by which nodes drive the core of atomic commit: those of
-// replication/leader/coordination/ and locking/. The tests share a cluster, and use their own keys.
+// leader/cross-group/ and locking/. The tests share a cluster, and use their own keys.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
-import { LOCK_LEASE_MS } from '../../src/protocol/commit-messages.ts';
+import { LOCK_LEASE_MS } from '../../src/protocol/messages/commit-messages.ts';
 import { longTest } from '../../test/support/inputs/test-repeats.ts';
 import { ReplyError, type Value } from '../redis/redis-client.ts';
 import { findLeftovers } from '../redis/spread-keyspaces.ts';

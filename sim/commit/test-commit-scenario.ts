@@ -6,9 +6,9 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import type { CommitRequest } from '../../src/protocol/commit-messages.ts';
-import { decodeCommands } from '../../src/protocol/log-commands.ts';
-import type { Request } from '../../src/protocol/messages.ts';
+import type { CommitRequest } from '../../src/protocol/messages/commit-messages.ts';
+import { decodeCommands } from '../../src/protocol/messages/log-commands.ts';
+import type { Request } from '../../src/protocol/messages/messages.ts';
 import { REQUEST_MS } from '../cluster/cluster.ts';
 import type { DiskImage } from '../cluster/disk-image.ts';
 import { requestsIn } from '../cluster/led-group.ts';

@@ -14,7 +14,7 @@ import type {
   ConsensusReply,
   ConsensusRequest,
   Decision,
-} from '../../src/protocol/consensus-messages.ts';
+} from '../../src/protocol/messages/consensus-messages.ts';
 import type { Engine, Written } from '../../src/storage/engine.ts';
 import type { Change, Stored } from '../../src/storage/engine-key.ts';
 import { SimEvents } from '../world/sim-events.ts';

@@ -2,14 +2,14 @@
 
 import type { Mutant } from './mutant.ts';
 
-const IMPORT = 'src/admin/feed/feed-import.ts';
-const WRITER = 'src/admin/feed/change-writer.ts';
+const IMPORT = 'src/admin/import/feed/feed-import.ts';
+const WRITER = 'src/admin/import/feed/change-writer.ts';
 const CLIENT = 'src/client/change-feed.ts';
 
 export const CONSUMER_MUTANTS: readonly Mutant[] = [
   {
     name: 'an export confirms lines that are still in the pipe',
-    file: 'src/admin/feed/feed-export.ts',
+    file: 'src/admin/export/feed-export.ts',
     text: 'await waitForReader({ ...job, cursorFile }, cursor);',
     becomes: '',
   },
@@ -63,7 +63,7 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'an import empties a Redis that another import follows',
-    file: 'src/admin/feed/feed-target.ts',
+    file: 'src/admin/import/feed/feed-target.ts',
     text: "replicas?.includes(' name=kvorum-import')",
     becomes: 'false',
   },

@@ -5,19 +5,19 @@ import type { Mutant } from './mutant.ts';
 export const FIELD_MUTANTS: readonly Mutant[] = [
   {
     name: 'a transaction reads a hash without expiring its fields',
-    file: 'src/replication/leader/execution/transaction-execution.ts',
+    file: 'src/leader/execution/transaction-execution.ts',
     text: "expireFields(this.#keys, { slot, key }, 'transaction');",
     becomes: "'unchanged';",
   },
   {
     name: 'a write finds a hash whose last field has expired',
-    file: 'src/replication/leader/execution/batch-keys.ts',
+    file: 'src/leader/execution/batch-keys.ts',
     text: '(hash && hasOnlyExpiredFields(hash, this.writeSet.nowMs))',
     becomes: '(hash && false)',
   },
   {
     name: 'a quorum read finds a hash whose last field has expired',
-    file: 'src/replication/pages/expiring-head.ts',
+    file: 'src/replication/replica/expiring-head.ts',
     text: 'hasOnlyExpiredFields(values[0], nowMs)',
     becomes: 'false',
   },
@@ -29,7 +29,7 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a hash that does not fit into the index is forgotten',
-    file: 'src/replication/pages/field-expirer.ts',
+    file: 'src/leader/pages/field-expirer.ts',
     text: 'index.unindexedFromMs = Math.min(index.unindexedFromMs, dueMs);',
     becomes: '',
   },

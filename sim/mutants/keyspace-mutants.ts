@@ -17,19 +17,19 @@ export const KEYSPACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the number of a dropped keyspace is freed without a flush',
-    file: 'src/node/control/keyspace-eraser.ts',
+    file: 'src/node/control/keyspaces/keyspace-eraser.ts',
     text: '!(await flush(number, isWanted)) || ',
     becomes: '',
   },
   {
     name: 'databases are swapped while their commands run',
-    file: 'src/node/control/database-swapper.ts',
+    file: 'src/node/control/keyspaces/database-swapper.ts',
     text: 'servers.databaseUsers?.isDrained() ?? true',
     becomes: 'true',
   },
   {
     name: 'databases are swapped without a member that does not respond',
-    file: 'src/node/control/database-swapper.ts',
+    file: 'src/node/control/keyspaces/database-swapper.ts',
     text: 'response[0] === 1',
     becomes: 'response[0] !== 0',
   },

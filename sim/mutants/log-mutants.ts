@@ -3,13 +3,13 @@
 
 import type { Mutant } from './mutant.ts';
 
-const CHECK = 'src/replication/leader/execution/check.ts';
-const EXECUTOR = 'src/replication/leader/execution/executor.ts';
-const FORWARDING = 'src/replication/leader/routing/forwarding.ts';
-const HAND_OVER = 'src/replication/leader/log/hand-over.ts';
-const READS = 'src/replication/leader/execution/batch-reads.ts';
-const STORE = 'src/replication/leader/log/log-store.ts';
-const BATCH = 'src/replication/leader/execution/batch.ts';
+const CHECK = 'src/leader/check/check.ts';
+const EXECUTOR = 'src/leader/execution/executor.ts';
+const FORWARDING = 'src/leader/routing/forwarding.ts';
+const HAND_OVER = 'src/leader/log/hand-over.ts';
+const READS = 'src/leader/execution/batch-reads.ts';
+const STORE = 'src/leader/log/log-store.ts';
+const BATCH = 'src/leader/execution/batch.ts';
 
 const RAFT: readonly Mutant[] = [
   {
@@ -20,7 +20,7 @@ const RAFT: readonly Mutant[] = [
   },
   {
     name: 'a new disk is trusted once the members of an old topology have reported',
-    file: 'src/replication/leader/log/recovery.ts',
+    file: 'src/leader/log/recovery.ts',
     text: ' && !view.isBehind',
     becomes: '',
   },
@@ -65,25 +65,25 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a read does not wait for the write that it shows',
-    file: 'src/replication/leader/execution/logged-batches.ts',
+    file: 'src/leader/execution/logged-batches.ts',
     text: 'this.#batches.push({\n      position,',
     becomes: "this.#batches[hasEntry ? 'push' : 'unshift']({ position: hasEntry ? position : 0,",
   },
   {
     name: 'a logged write is ordered by the present time',
-    file: 'src/replication/leader/execution/batch-keys.ts',
+    file: 'src/leader/execution/batch-keys.ts',
     text: 'order: hasOrder ? order : undefined,',
     becomes: 'order: undefined,',
   },
   {
     name: 'a conditional write loses to the version that its client has read',
-    file: 'src/replication/leader/execution/batch-keys.ts',
+    file: 'src/leader/execution/batch-keys.ts',
     text: "isBehind ? 'blind' : ",
     becomes: '',
   },
   {
     name: 'a leader that cannot apply its entries goes on leading',
-    file: 'src/replication/leader/execution/disk-health.ts',
+    file: 'src/leader/execution/disk-health.ts',
     text: 'isApplyStuck || ',
     becomes: '',
   },
@@ -95,7 +95,7 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a leader does not notice that a read which it went on without hangs',
-    file: 'src/replication/leader/execution/disk-health.ts',
+    file: 'src/leader/execution/disk-health.ts',
     text: 'slowReads.waitingSinceMs < limitMs || ',
     becomes: '',
   },
@@ -113,7 +113,7 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'an expiry that a client has seen is not logged',
-    file: 'src/replication/leader/execution/batch-keys.ts',
+    file: 'src/leader/execution/batch-keys.ts',
     text: 'if (latest.dot.actor === LOG && (isAlive || latest.isTombstone)) return object;',
     becomes: 'if (latest.dot.actor === LOG) return object;',
   },
@@ -143,7 +143,7 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a command overtakes a refused command of its connection',
-    file: 'src/replication/leader/execution/batch-admission.ts',
+    file: 'src/leader/execution/batch-admission.ts',
     text: '!queue.isBehindRefusal(proposal) &&',
     becomes: '',
   },
@@ -152,7 +152,7 @@ const EXECUTION: readonly Mutant[] = [
 const SURROUNDINGS: readonly Mutant[] = [
   {
     name: 'a purge watermark covers positions that are only logged',
-    file: 'src/replication/leader/replicated-log.ts',
+    file: 'src/leader/replicated-log.ts',
     text: 'return this.#groups.ofSlot(keyspace, slot).raft.applied;',
     becomes:
       'const g = this.#groups.ofSlot(keyspace, slot);\n' +
@@ -160,13 +160,13 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'a keyspace without a log may elect a leader during a flush',
-    file: 'src/replication/leader/replicated-log.ts',
+    file: 'src/leader/replicated-log.ts',
     text: 'this.#leaders.hold(keyspace, FLUSH_HOLD_MS);',
     becomes: 'if (term > 0) this.#leaders.hold(keyspace, FLUSH_HOLD_MS);',
   },
   {
     name: 'a flush does not cover logged writes',
-    file: 'src/replication/tombstone-gc/flush-round.ts',
+    file: 'src/keyspace/flush/flush-round.ts',
     text: 'if (term === 0) return EMPTY_VECTOR;',
     becomes: 'if (term !== undefined) return EMPTY_VECTOR;',
   },
@@ -184,19 +184,19 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'objects that the other side of a migration lacks are trimmed from the log',
-    file: 'src/replication/leader/log/pending-copies.ts',
+    file: 'src/leader/log/pending-copies.ts',
     text: 'taken.map(({ entry }) => entry.items)',
     becomes: '[]',
   },
   {
     name: 'a barrier does not wait for objects that were logged again',
-    file: 'src/replication/leader/execution/logged-batches.ts',
+    file: 'src/leader/execution/logged-batches.ts',
     text: 'log.copies.isCopiedUpTo(position)',
     becomes: 'true',
   },
   {
     name: 'a slot accepts writes although its other side stores nothing',
-    file: 'src/replication/leader/execution/batch-run.ts',
+    file: 'src/leader/execution/batch-run.ts',
     text: 'if (copies.isEmpty) return result;',
     becomes: 'if (copies) return result;',
   },
@@ -226,13 +226,13 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'an unfinished transaction of the previous release is ignored',
-    file: 'src/replication/leader/execution/old-intents.ts',
+    file: 'src/leader/execution/old-intents.ts',
     text: 'if (intent === undefined) return;',
     becomes: 'if (true) return;',
   },
   {
     name: 'a command runs before the intent of its slot is finished',
-    file: 'src/replication/leader/execution/batch-admission.ts',
+    file: 'src/leader/execution/batch-admission.ts',
     text: '!context.intents.isPending(group.id.keyspace, slot) && ',
     becomes: '',
   },
@@ -244,7 +244,7 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'a batch counts although an old voter has an intent in its slot',
-    file: 'src/replication/leader/execution/batch.ts',
+    file: 'src/leader/execution/batch.ts',
     text: 'leader.oldVoterIntents.foundCount !== intentCount',
     becomes: 'false',
   },
@@ -262,13 +262,13 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'a receipt lists a follower that has skipped the write',
-    file: 'src/replication/leader/execution/logged-batches.ts',
+    file: 'src/leader/execution/logged-batches.ts',
     text: 'if (previous > position) this.#skipped[follower] = previous;',
     becomes: '',
   },
   {
     name: 'WAIT counts a member that has skipped the write',
-    file: 'src/replication/leader/routing/copy-count.ts',
+    file: 'src/leader/routing/copy-count.ts',
     text: ' || reply.skipped > entries.previous',
     becomes: '',
   },

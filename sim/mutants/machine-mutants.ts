@@ -23,13 +23,13 @@ export const MACHINE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a machine is declared lost while a further process runs',
-    file: 'src/node/control/member-changes.ts',
+    file: 'src/node/control/members/member-changes.ts',
     text: 'return !verdicts.includes(false);',
     becomes: 'return verdicts.includes(true);',
   },
   {
     name: 'a reservation to stop covers only one process of a machine',
-    file: 'src/node/control/stop-advice.ts',
+    file: 'src/node/control/members/stop-advice.ts',
     text: '[...holders].flatMap((member) => map.processesOf(member))',
     becomes: 'holders',
   },

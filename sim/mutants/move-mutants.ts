@@ -8,7 +8,7 @@
 import type { Mutant } from './mutant.ts';
 
 const HANDOVER = 'src/replication/repair/handover.ts';
-const CONTROLLER = 'src/node/control/controller.ts';
+const CONTROLLER = 'src/node/control/decisions/controller.ts';
 
 /**
  * A load with many requests on few keys, so that some requests overlap with each migration stage.
@@ -67,7 +67,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a flush forgets what former members wrote',
-    file: 'src/replication/tombstone-gc/flush-round.ts',
+    file: 'src/keyspace/flush/flush-round.ts',
     text: 'mergeVectors(raisedWatermark(positioned), former)',
     becomes: 'mergeVectors(raisedWatermark(positioned), former.slice(former.length))',
     faultProfile: ['hasMoves'],

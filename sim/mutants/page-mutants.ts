@@ -3,11 +3,11 @@
 
 import type { Mutant } from './mutant.ts';
 
-const CACHE = 'src/replication/pages/hot-pages.ts';
-const FLUSHED = 'src/replication/pages/flushed-heads.ts';
-const SWEEP = 'src/replication/pages/sweep.ts';
-const SWEEPER = 'src/replication/pages/sweeper.ts';
-const PAGES = 'src/replication/pages/write-set-pages.ts';
+const CACHE = 'src/leader/pages/hot-pages.ts';
+const FLUSHED = 'src/leader/pages/flushed-heads.ts';
+const SWEEP = 'src/leader/pages/sweep.ts';
+const SWEEPER = 'src/leader/pages/sweeper.ts';
+const PAGES = 'src/leader/pages/write-set-pages.ts';
 
 export const PAGE_MUTANTS: readonly Mutant[] = [
   {
@@ -30,25 +30,25 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'an undone command keeps its edits in place',
-    file: 'src/replication/leader/execution/write-set.ts',
+    file: 'src/leader/write-set/write-set.ts',
     text: 'this.dirtyNodes.undoTo(editCount);',
     becomes: '',
   },
   {
     name: 'a half-saved collection is opened again',
-    file: 'src/replication/leader/execution/write-set.ts',
+    file: 'src/leader/write-set/write-set.ts',
     text: 'this.#halfSaved?.has(id)',
     becomes: 'false',
   },
   {
     name: 'a discarded run undoes the edits of a transaction that still runs',
-    file: 'src/replication/leader/execution/write-set.ts',
+    file: 'src/leader/write-set/write-set.ts',
     text: 'its nodes.\n    this.dirtyNodes.keepEdits();',
     becomes: 'its nodes.',
   },
   {
     name: 'a leader does not have the pages of earlier terms checked',
-    file: 'src/replication/leader/execution/batch-reads.ts',
+    file: 'src/leader/execution/batch-reads.ts',
     text: 'if (!isTrusted || !this.isOwnWrite(record))',
     becomes: 'if (!record.isPage && (!isTrusted || !this.isOwnWrite(record)))',
   },
@@ -119,7 +119,7 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a backup reads pages that were overwritten after it began',
-    file: 'src/replication/pages/chunks.ts',
+    file: 'src/leader/pages/chunks.ts',
     text: 'dot.counter <= position',
     becomes: 'dot.counter > 0',
   },
@@ -137,13 +137,13 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a full disk rejects pops',
-    file: 'src/replication/leader/execution/batch-keys.ts',
+    file: 'src/leader/execution/batch-keys.ts',
     text: 'return sizeOfValue(write) > sizeOfValue(previous);',
     becomes: 'return true;',
   },
   {
     name: 'the last entry with the new pages of a large result is not logged',
-    file: 'src/replication/leader/locking/large-entry.ts',
+    file: 'src/leader/locking/large-entry.ts',
     text: '  }\n  yield pages;\n}',
     becomes: '  }\n}',
   },

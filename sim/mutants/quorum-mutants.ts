@@ -41,7 +41,7 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica confirms before its copy is durable',
-    file: 'src/replication/responder.ts',
+    file: 'src/node/transport/responder.ts',
     text: 'return thenOrNow(kept, (): Reply =>',
     becomes:
       'Promise.resolve(kept).catch(() => {});\n      return thenOrNow(undefined, (): Reply =>',

@@ -4,7 +4,7 @@
 import type { Mutant } from './mutant.ts';
 
 const SUCCESSOR = 'src/causality/successor.ts';
-const FLUSH = 'src/replication/tombstone-gc/flush-round.ts';
+const FLUSH = 'src/keyspace/flush/flush-round.ts';
 const CHANGE = 'src/replication/replica/change.ts';
 
 export const RACE_MUTANTS: readonly Mutant[] = [

@@ -26,7 +26,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a pipelined command overtakes the commands of another replica group',
-    file: 'src/replication/leader/routing/router.ts',
+    file: 'src/leader/routing/router.ts',
     text: ' && !isOneGroup && !areReads) break;',
     becomes: ' && false) break;',
   },
@@ -80,7 +80,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the commands behind a declined script overtake it',
-    file: 'src/replication/leader/routing/client-queue.ts',
+    file: 'src/leader/routing/client-queue.ts',
     text: ' || this.#isBehindDecline(proposal)',
     becomes: '',
   },
@@ -203,7 +203,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a join makes the cluster count as not upgraded',
-    file: 'src/node/control/member-changes.ts',
+    file: 'src/node/control/members/member-changes.ts',
     text: '{ ...next, isUpgraded: true }',
     becomes: 'next',
   },

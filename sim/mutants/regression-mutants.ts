@@ -75,7 +75,7 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'no voter finishes a decision whose proposer has crashed',
-    file: 'src/node/control/controller.ts',
+    file: 'src/node/control/decisions/controller.ts',
     text: 'if (alive.length >= quorumOf(voters)) await this.#propose(next, DECISION_TIMEOUT_MS);',
     becomes: '',
   },

@@ -187,13 +187,13 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a flush raises no watermark',
-    file: 'src/replication/tombstone-gc/flush-round.ts',
+    file: 'src/keyspace/flush/flush-round.ts',
     text: 'await watermarks.raiseKeyspace(keyspace, watermark, replica.time);',
     becomes: '',
   },
   {
     name: 'a flush leaves keys that were written before it dropped the slots',
-    file: 'src/replication/tombstone-gc/flush-round.ts',
+    file: 'src/keyspace/flush/flush-round.ts',
     text: 'for (const slot of touched) await this.#flushSlot(begun.record, slot);',
     becomes: '',
     faultProfile: [],

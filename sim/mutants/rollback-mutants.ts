@@ -40,7 +40,7 @@ export const ROLLBACK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'an entry is applied without the disk states of the followers',
-    file: 'src/replication/leader/log/driver.ts',
+    file: 'src/leader/log/driver.ts',
     text: 'rollback.savePeers(group.id.members);',
     becomes: '',
   },
@@ -58,13 +58,13 @@ export const ROLLBACK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a node that has lost its log does not ask an idle group for a leader',
-    file: 'src/replication/leader/routing/leaders.ts',
+    file: 'src/leader/routing/leaders.ts',
     text: 'void this.#requestLeader(group);',
     becomes: 'void group;',
   },
   {
     name: 'a rolled-back node still counts in its replica groups',
-    file: 'src/replication/leader/replicated-log.ts',
+    file: 'src/leader/replicated-log.ts',
     text: '() => recovery.distrust();',
     becomes: '() => undefined;',
   },

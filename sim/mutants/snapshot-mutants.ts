@@ -1,11 +1,11 @@
-// Mutants of the snapshots that backups and exports read (src/replication/snapshot/).
+// Mutants of the snapshots that backups and exports read (src/keyspace/snapshot/).
 
 import type { Mutant } from './mutant.ts';
 
-const CUT = 'src/replication/snapshot/consistent-cut.ts';
-const LOCAL = 'src/replication/snapshot/local-snapshot.ts';
-const MEMBER = 'src/replication/snapshot/snapshot-member.ts';
-const SOURCES = 'src/replication/snapshot/change-sources.ts';
+const CUT = 'src/keyspace/snapshot/consistent-cut.ts';
+const LOCAL = 'src/keyspace/snapshot/local-snapshot.ts';
+const MEMBER = 'src/keyspace/snapshot/snapshot-member.ts';
+const SOURCES = 'src/keyspace/snapshot/change-sources.ts';
 
 export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {
@@ -58,7 +58,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a batch of a restore overwrites later writes',
-    file: 'src/replication/scan/restore-batches.ts',
+    file: 'src/keyspace/restore/restore-batches.ts',
     text: 'copies.time <= before',
     becomes: 'true',
   },

@@ -14,7 +14,7 @@ import {
   setTime,
   writeHeader,
   writeMessage,
-} from '../../src/protocol/wire.ts';
+} from '../../src/protocol/wire/wire.ts';
 import { Summary } from '../../src/storage/slot-summary.ts';
 import {
   decodeManifest,

@@ -6,8 +6,8 @@
 import { messageOf } from '../../src/base/errors.ts';
 import { isLive } from '../../src/causality/siblings.ts';
 import { decodeEnvelope, NO_PAGES } from '../../src/datatypes/envelope.ts';
+import { bytesOfPage, decodeAnchor } from '../../src/leader/pages/anchor.ts';
 import { ANCHOR } from '../../src/protocol/page-keys.ts';
-import { bytesOfPage, decodeAnchor } from '../../src/replication/pages/anchor.ts';
 import { checkTrees } from '../../test/support/datatypes/test-tree-check.ts';
 import { type DiskImage, nameOfPage, slotAtOf } from '../cluster/disk-image.ts';
 

@@ -2,9 +2,9 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { type Check, Checker } from '../../src/leader/check/check.ts';
 import type { ListRequest } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { type Check, Checker } from '../../src/replication/leader/execution/check.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import type { RedisClient, ReplyError, Value } from './redis-client.ts';
 import { RedisCluster } from './redis-cluster.ts';

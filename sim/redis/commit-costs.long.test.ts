@@ -2,10 +2,10 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { ChunkPage } from '../../src/keyspace/slot-reads/collection-parts.ts';
 import type { Node } from '../../src/node/node.ts';
-import { encodeCursor } from '../../src/protocol/collection-chunks.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import type { ChunkPage } from '../../src/replication/scan/collection-parts.ts';
+import { encodeCursor } from '../../src/protocol/messages/collection-chunks.ts';
 import type { Value, Word } from './redis-client.ts';
 import { type Cost, CostScenario } from './test-cost-scenario.ts';
 import { membersFrom } from './test-page-scenario.ts';

@@ -6,11 +6,8 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { DirtyNodes } from '../../src/datatypes/tree/dirty-nodes.ts';
 import { PAGE_NOT_LOADED } from '../../src/datatypes/tree/pages.ts';
-import {
-  WriteSet,
-  type WriteSetOptions,
-} from '../../src/replication/leader/execution/write-set.ts';
-import { BatchPages } from '../../src/replication/pages/batch-pages.ts';
+import { BatchPages } from '../../src/leader/pages/batch-pages.ts';
+import { WriteSet, type WriteSetOptions } from '../../src/leader/write-set/write-set.ts';
 import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import type { Value } from './redis-client.ts';
 import { QueueScenario } from './test-queue-scenario.ts';

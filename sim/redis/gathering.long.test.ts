@@ -1,5 +1,5 @@
 // While a member runs an earlier release, the first request across slots gathers a small keyspace
-// and waits for that: see node/control/partitioner.ts.
+// and waits for that: see node/control/keyspaces/partitioner.ts.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';

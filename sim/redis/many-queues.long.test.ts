@@ -4,7 +4,7 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { mock, test } from 'node:test';
-import * as execution from '../../src/replication/leader/execution/transaction-execution.ts';
+import * as execution from '../../src/leader/execution/transaction-execution.ts';
 import type { ReplyError } from './redis-client.ts';
 import { QueueScenario, type Waiter } from './test-queue-scenario.ts';
 

@@ -1,8 +1,8 @@
-// Keyspaces that spread and gather by themselves: see node/control/partition-policy.ts.
+// Keyspaces that spread and gather by themselves: see node/control/keyspaces/partition-policy.ts.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { formatPartitions } from '../../src/cli/partition-format.ts';
+import { formatPartitions } from '../../src/cli/cluster/partition-format.ts';
 import { PartitionScenario } from './test-partition-scenario.ts';
 
 const OPTIONS = { gatherBytesMax: 2 ** 16 };

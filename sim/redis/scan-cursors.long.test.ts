@@ -3,9 +3,9 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { SHORT_CURSORS } from '../../src/keyspace/listing/cursor-numbers.ts';
 import { startOfSlot } from '../../src/node/store.ts';
 import { RemotePeers } from '../../src/node/transport/remote-peers.ts';
-import { SHORT_CURSORS } from '../../src/replication/listing/cursor-numbers.ts';
 import { LATEST } from '../cluster/cluster.ts';
 import { loseRequests } from '../cluster/led-group.ts';
 import { assertSameKeys, keysOf, ListingScenario } from './test-listing-scenario.ts';

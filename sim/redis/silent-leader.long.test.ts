@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { Waiters } from '../../src/replication/leader/blocking/waiters.ts';
+import { Waiters } from '../../src/leader/blocking/waiters.ts';
 import { loseRequests } from '../cluster/led-group.ts';
 import type { Value } from './redis-client.ts';
 import { QueueScenario } from './test-queue-scenario.ts';

@@ -3,7 +3,7 @@
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseKeyspaces } from '../../src/config/keyspace-list.ts';
-import { TopologyFollower } from '../../src/node/control/topology-follower.ts';
+import { TopologyFollower } from '../../src/node/control/decisions/topology-follower.ts';
 import { KeyspaceFingerprints } from '../../src/node/keyspace-fingerprints.ts';
 import { applyRecords } from '../../src/topology/keyspace-records.ts';
 import { KeyspaceScenario } from './test-keyspace-scenario.ts';

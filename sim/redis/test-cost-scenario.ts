@@ -5,7 +5,7 @@ import { ok } from 'node:assert/strict';
 import { ByteReader } from '../../src/base/bytes.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { readHeader, readMessage } from '../../src/protocol/wire.ts';
+import { readHeader, readMessage } from '../../src/protocol/wire/wire.ts';
 import { needsPlan } from '../../src/topology/partitions.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { type RedisClient, ReplyError, type Word } from './redis-client.ts';

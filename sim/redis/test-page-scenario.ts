@@ -1,7 +1,7 @@
 // A simulated cluster with large sorted sets, for the tests of their pages.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
-import { bytesOfPage } from '../../src/replication/pages/anchor.ts';
+import { bytesOfPage } from '../../src/leader/pages/anchor.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { ReplyError, type Value, type Word } from './redis-client.ts';
 import { RedisCluster, type RedisClusterOptions } from './redis-cluster.ts';

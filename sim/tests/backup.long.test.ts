@@ -6,6 +6,7 @@ import { mock, type TestContext, test } from 'node:test';
 import { ByteReader } from '../../src/base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../src/base/ids.ts';
 import { fromMillis } from '../../src/causality/hybrid-clock.ts';
+import { RestoreBatches, type SavedKey } from '../../src/keyspace/restore/restore-batches.ts';
 import type { Node } from '../../src/node/node.ts';
 import {
   type Change,
@@ -14,7 +15,6 @@ import {
   readPart,
   type VersionVector,
 } from '../../src/node/store.ts';
-import { RestoreBatches, type SavedKey } from '../../src/replication/scan/restore-batches.ts';
 import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { KEYSPACES, LATEST, SIBLINGS, SimCluster } from '../cluster/cluster.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';

@@ -2,7 +2,7 @@
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { CapabilitySet, OWN_CAPABILITIES } from '../../src/protocol/capabilities.ts';
+import { CapabilitySet, OWN_CAPABILITIES } from '../../src/protocol/wire/capabilities.ts';
 import { member, SimCluster } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { SimWorld } from '../world/sim-host.ts';

@@ -3,10 +3,10 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Slot } from '../../src/base/ids.ts';
+import { BatchKeys } from '../../src/leader/execution/batch-keys.ts';
+import { LARGE_EXTRA_MS } from '../../src/leader/routing/proposal.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { CommandStream } from '../../src/protocol/request.ts';
-import { BatchKeys } from '../../src/replication/leader/execution/batch-keys.ts';
-import { LARGE_EXTRA_MS } from '../../src/replication/leader/routing/proposal.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
 import { KEY, requestsIn, startLedGroup } from '../cluster/led-group.ts';
 import { type Item, transact, waitForever } from '../cluster/test-transactions.ts';

@@ -9,7 +9,7 @@ import { encodeObject } from '../../src/causality/object-format.ts';
 import { firstPositionOf, termAt } from '../../src/causality/position.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import type { Request } from '../../src/protocol/messages.ts';
+import type { Request } from '../../src/protocol/messages/messages.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { FILLING, SWITCHING } from '../../src/topology/topology.ts';
 import { LATEST as keyspace, TINY_STORAGE } from '../cluster/cluster.ts';

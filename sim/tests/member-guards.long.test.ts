@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
-import { RESERVATION_MS } from '../../src/node/control/stop-reservations.ts';
+import { RESERVATION_MS } from '../../src/node/control/members/stop-reservations.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { copiesOf } from '../../src/topology/keyspace-copies.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address } from '../../src/base/ids.ts';
-import { MoveProgress } from '../../src/node/control/move-progress.ts';
+import { MoveProgress } from '../../src/node/control/members/move-progress.ts';
 import type { Node } from '../../src/node/node.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { withChangedMember, withNextEpoch } from '../../src/topology/steps.ts';

@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { ReplyError } from '../../src/client/reply-parser.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE, PRESETS } from '../../src/protocol/keyspace.ts';
-import type { Reply, Request } from '../../src/protocol/messages.ts';
+import type { Reply, Request } from '../../src/protocol/messages/messages.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { withLibraries } from '../../src/topology/steps.ts';
 import { nodeNumberOf } from '../../src/topology/topology.ts';

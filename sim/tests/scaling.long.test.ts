@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Machines, MachineTarget } from '../../src/node/control/machines.ts';
+import type { Machines, MachineTarget } from '../../src/node/control/scaling/machines.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { isPresent } from '../../src/topology/topology.ts';
 import { type Saboteur, SimCluster } from '../cluster/cluster.ts';

@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Machines, MachineTarget } from '../../src/node/control/machines.ts';
+import type { Machines, MachineTarget } from '../../src/node/control/scaling/machines.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_SCALE_DELAYS } from '../../src/topology/scaling.ts';
 import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';

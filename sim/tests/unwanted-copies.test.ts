@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { actorOf } from '../../src/causality/dot.ts';
 import { encodeObject } from '../../src/causality/object-format.ts';
 import type { Node } from '../../src/node/node.ts';
-import { BatchItems } from '../../src/protocol/batch-items.ts';
+import { BatchItems } from '../../src/protocol/messages/batch-items.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { KeySpan } from '../../src/storage/engine.ts';
 import { type ClusterOptions, LATEST, SimCluster } from '../cluster/cluster.ts';

@@ -8,7 +8,7 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { messageOf } from '../base/errors.ts';
-import type { MachineTarget } from '../node/control/machines.ts';
+import type { MachineTarget } from '../node/control/scaling/machines.ts';
 import { lastOf, type MachineProvider, scalingFailed } from './machine-driver.ts';
 
 /**

@@ -9,7 +9,7 @@ import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { loopbackCertificate } from '../../test/support/host/test-certificate.ts';
 import { hasCode } from '../base/errors.ts';
-import type { MachineTarget } from '../node/control/machines.ts';
+import type { MachineTarget } from '../node/control/scaling/machines.ts';
 import { kubernetesProvider, replicasFor } from './kubernetes-provider.ts';
 
 const NEVER = new AbortController().signal;

@@ -12,7 +12,7 @@
 
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { MachineTarget } from '../node/control/machines.ts';
+import type { MachineTarget } from '../node/control/scaling/machines.ts';
 import { callJson, type JsonCall, type JsonResponse } from './json-call.ts';
 import { type MachineProvider, scalingFailed } from './machine-driver.ts';
 

@@ -2,7 +2,7 @@ import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { LogFields } from '../host/host.ts';
 import { nodeClock } from '../host/node-clock.ts';
-import type { MachineTarget } from '../node/control/machines.ts';
+import type { MachineTarget } from '../node/control/scaling/machines.ts';
 import { lastOf, MachineDriver, scalingFailed } from './machine-driver.ts';
 
 const MINUTE = 60_000;

@@ -7,7 +7,7 @@
 
 import { formatErrorWithFix, hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import type { Clock, Log } from '../host/host.ts';
-import type { Machines, MachineTarget } from '../node/control/machines.ts';
+import type { Machines, MachineTarget } from '../node/control/scaling/machines.ts';
 
 export interface MachineProvider {
   /** A description for the log, such as `command /usr/local/bin/scale`. */

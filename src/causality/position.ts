@@ -1,4 +1,4 @@
-// Positions in the replicated log (replication/leader/). A position is term × 2^25 + the number of
+// Positions in the replicated log (leader/). A position is term × 2^25 + the number of
 // a write in that term. A logged write has the dot (LOG, position), and in a linearizable keyspace
 // its position is also its hybrid time and its fencing token.
 //

@@ -9,7 +9,7 @@ import {
   type Value,
   zshScript,
 } from './completion-scripts.ts';
-import { printData } from './output.ts';
+import { printData } from './terminal/output.ts';
 
 const HELP = `
 Examples:

@@ -3,8 +3,8 @@
 
 import type { Command } from 'commander';
 import { Manual } from '../admin/manual.ts';
-import { printData, printJson, textTable } from './output.ts';
-import { adaptCommands } from './suggested-commands.ts';
+import { printData, printJson, textTable } from './terminal/output.ts';
+import { adaptCommands } from './terminal/suggested-commands.ts';
 
 const HELP = `
 Examples:

@@ -10,9 +10,9 @@ import { Command, CommanderError } from 'commander';
 import { badOption, KvorumError } from '../base/errors.ts';
 import { KVORUM_VERSION } from '../base/versions.ts';
 import { adviseOnRedisSetting } from '../config/redis-settings.ts';
-import { EXIT, EXIT_CODES_HELP, exitCodeOf } from './exit-code.ts';
-import { printError } from './output.ts';
-import { adaptCommands } from './suggested-commands.ts';
+import { EXIT, EXIT_CODES_HELP, exitCodeOf } from './terminal/exit-code.ts';
+import { printError } from './terminal/output.ts';
+import { adaptCommands } from './terminal/suggested-commands.ts';
 
 interface CommandRow {
   readonly name: string;
@@ -24,107 +24,107 @@ const COMMANDS: readonly CommandRow[] = [
   {
     name: 'dev',
     summary: 'run a local cluster of real node processes (start here)',
-    load: async () => (await import('./dev.ts')).defineDev,
+    load: async () => (await import('./dev/dev.ts')).defineDev,
   },
   {
     name: 'start',
     summary: 'run one node',
-    load: async () => (await import('./start.ts')).defineStart,
+    load: async () => (await import('./node/start.ts')).defineStart,
   },
   {
     name: 'status',
     summary: 'show the health, load and data of all nodes',
-    load: async () => (await import('./status.ts')).defineStatus,
+    load: async () => (await import('./cluster/status.ts')).defineStatus,
   },
   {
     name: 'plan',
     summary: 'preview the slot migration for a join, leave or capacity change',
-    load: async () => (await import('./plan.ts')).definePlan,
+    load: async () => (await import('./cluster/plan.ts')).definePlan,
   },
   {
     name: 'safe-to-stop',
     summary: 'check whether a node may be restarted now',
-    load: async () => (await import('./safe-to-stop.ts')).defineSafeToStop,
+    load: async () => (await import('./cluster/safe-to-stop.ts')).defineSafeToStop,
   },
   {
     name: 'leave',
     summary: 'remove a node from its cluster',
-    load: async () => (await import('./leave.ts')).defineLeave,
+    load: async () => (await import('./cluster/leave.ts')).defineLeave,
   },
   {
     name: 'recover',
     summary: 'recover a cluster that has lost a majority of its voters',
-    load: async () => (await import('./recover.ts')).defineRecover,
+    load: async () => (await import('./cluster/recover.ts')).defineRecover,
   },
   {
     name: 'keyspace',
     summary: 'list, create, alter and drop the keyspaces of a cluster',
-    load: async () => (await import('./keyspace.ts')).defineKeyspace,
+    load: async () => (await import('./cluster/keyspace.ts')).defineKeyspace,
   },
   {
     name: 'settings',
     summary: 'show and change the settings of a cluster',
-    load: async () => (await import('./settings.ts')).defineSettings,
+    load: async () => (await import('./cluster/settings.ts')).defineSettings,
   },
   {
     name: 'config',
     summary: 'check a configuration file before a node starts with it',
-    load: async () => (await import('./config-check.ts')).defineConfig,
+    load: async () => (await import('./node/config-check.ts')).defineConfig,
   },
   {
     name: 'doctor',
     summary: 'check the data directory of a stopped node',
-    load: async () => (await import('./doctor.ts')).defineDoctor,
+    load: async () => (await import('./node/doctor.ts')).defineDoctor,
   },
   {
     name: 'repair',
     summary: 'compare replicas now and repair differences',
-    load: async () => (await import('./repair.ts')).defineRepair,
+    load: async () => (await import('./cluster/repair.ts')).defineRepair,
   },
   {
     name: 'backup',
     summary: 'back up a running cluster to a directory or object storage',
-    load: async () => (await import('./backup.ts')).defineBackup,
+    load: async () => (await import('./backup/backup.ts')).defineBackup,
   },
   {
     name: 'restore',
     summary: 'restore keys from a backup',
-    load: async () => (await import('./restore.ts')).defineRestore,
+    load: async () => (await import('./backup/restore.ts')).defineRestore,
   },
   {
     name: 'get',
     summary: 'print the value of a key',
-    load: async () => (await import('./get.ts')).defineGet,
+    load: async () => (await import('./keys/get.ts')).defineGet,
   },
   {
     name: 'put',
     summary: 'store a value under a key',
-    load: async () => (await import('./put.ts')).definePut,
+    load: async () => (await import('./keys/put.ts')).definePut,
   },
   {
     name: 'del',
     summary: 'delete keys',
-    load: async () => (await import('./del.ts')).defineDel,
+    load: async () => (await import('./keys/del.ts')).defineDel,
   },
   {
     name: 'export',
     summary: 'write all keys as JSON lines, or follow their changes',
-    load: async () => (await import('./export.ts')).defineExport,
+    load: async () => (await import('./export/export.ts')).defineExport,
   },
   {
     name: 'import',
     summary: 'import keys from Redis, an RDB file or an export',
-    load: async () => (await import('./import.ts')).defineImport,
+    load: async () => (await import('./import/import.ts')).defineImport,
   },
   {
     name: 'consumer',
     summary: 'list and remove the consumers of the change feed',
-    load: async () => (await import('./feed/consumer.ts')).defineConsumer,
+    load: async () => (await import('./export/consumer.ts')).defineConsumer,
   },
   {
     name: 'explain',
     summary: 'show the state of a key on each replica, and why',
-    load: async () => (await import('./explain.ts')).defineExplain,
+    load: async () => (await import('./keys/explain.ts')).defineExplain,
   },
   {
     name: 'docs',

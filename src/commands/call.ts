@@ -17,6 +17,7 @@ import type { EncodingLimits } from '../datatypes/encoding-limits.ts';
 import type { Clock, Random } from '../host/host.ts';
 import type { Execution, Rewind } from '../protocol/execution.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
+import type { KeyAccesses } from '../protocol/messages/usage-messages.ts';
 import type {
   GetOutcome,
   GetRequest,
@@ -26,7 +27,6 @@ import type {
   WriteRequest,
 } from '../protocol/request.ts';
 import type { SizeLimit } from '../protocol/size-limit.ts';
-import type { KeyAccesses } from '../protocol/usage-messages.ts';
 import type { Found } from './command-index.ts';
 import type { CommandSpec } from './command-spec.ts';
 import type { Effects } from './effects.ts';

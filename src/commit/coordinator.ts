@@ -16,6 +16,7 @@
 // Distributed Database Management System" (TODS 1986); replicated participants in Corbett et al.:
 // "Spanner: Google's Globally-Distributed Database" (OSDI 2012).
 
+import type { GroupId } from '../protocol/group-id.ts';
 import type {
   Answer,
   CommitRequest,
@@ -24,8 +25,7 @@ import type {
   Intent,
   LockRequest,
   TransactionId,
-} from '../protocol/commit-messages.ts';
-import type { GroupId } from '../protocol/group-id.ts';
+} from '../protocol/messages/commit-messages.ts';
 
 export interface Call {
   readonly group: GroupId;

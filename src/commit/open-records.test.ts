@@ -1,7 +1,7 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import type { CommitRecord } from '../protocol/commit-messages.ts';
+import type { CommitRecord } from '../protocol/messages/commit-messages.ts';
 import { findOpenRecords, findSettleLimit, type RecordedEntry } from './open-records.ts';
 
 /** Each text is an entry, at positions 10, 20 and so on. `A` opens a record, and `a` ends it. */

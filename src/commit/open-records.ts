@@ -8,7 +8,12 @@
 // log, and every majority has a member that knows them. A leader logs a record again if it stays
 // open for long, so that the entries before the repetition can be settled.
 
-import type { CommitRecord, Decision, Intent, TransactionId } from '../protocol/commit-messages.ts';
+import type {
+  CommitRecord,
+  Decision,
+  Intent,
+  TransactionId,
+} from '../protocol/messages/commit-messages.ts';
 
 export interface RecordedEntry {
   readonly position: number;

@@ -27,7 +27,7 @@ import type {
   PrepareRequest,
   SlotKey,
   TransactionId,
-} from '../protocol/commit-messages.ts';
+} from '../protocol/messages/commit-messages.ts';
 import type { LockHolder, LockTable } from './lock-table.ts';
 
 /** What a participant may know about its node. */

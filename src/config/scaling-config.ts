@@ -6,7 +6,7 @@ import { kubernetesProvider } from '../autoscale/kubernetes-provider.ts';
 import type { MachineProvider } from '../autoscale/machine-driver.ts';
 import { webhookProvider } from '../autoscale/webhook-provider.ts';
 import { badOption } from '../base/errors.ts';
-import { DEFAULT_SCALE_DELAYS, type ScalingOptions } from '../node/control/machines.ts';
+import { DEFAULT_SCALE_DELAYS, type ScalingOptions } from '../node/control/scaling/machines.ts';
 import {
   ifSet,
   parseDuration,

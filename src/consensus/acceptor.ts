@@ -21,6 +21,7 @@ import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { hasCode, KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
 import type { Random } from '../host/host.ts';
+import { PURGE_KEYSPACE } from '../protocol/keyspace.ts';
 import {
   ACCEPTED,
   type Accepted,
@@ -29,8 +30,7 @@ import {
   type ConsensusReply,
   type ConsensusRequest,
   type Decision,
-} from '../protocol/consensus-messages.ts';
-import { PURGE_KEYSPACE } from '../protocol/keyspace.ts';
+} from '../protocol/messages/consensus-messages.ts';
 import type { Engine } from '../storage/engine.ts';
 import type { EngineKey, Put } from '../storage/engine-key.ts';
 

@@ -5,7 +5,7 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { nodeClock } from '../host/node-clock.ts';
 import { nodeRandom } from '../host/node-random.ts';
-import type { ConsensusReply, ConsensusRequest } from '../protocol/consensus-messages.ts';
+import type { ConsensusReply, ConsensusRequest } from '../protocol/messages/consensus-messages.ts';
 import { Proposer } from './proposer.ts';
 
 const VOTERS = [0, 1, 2].map((member) => ({ member, birth: member + 1 }));

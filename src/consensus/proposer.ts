@@ -19,7 +19,7 @@ import type {
   ConsensusReply,
   ConsensusRequest,
   Decision,
-} from '../protocol/consensus-messages.ts';
+} from '../protocol/messages/consensus-messages.ts';
 import { compareBallots, UNKNOWN_DISK_ID } from './acceptor.ts';
 
 export interface Voter {

@@ -24,7 +24,7 @@ import { nodeRandom } from '../host/node-random.ts';
 import { findReadFallback } from '../host/read-fallback.ts';
 import type { NodeSecurity } from '../host/security.ts';
 import { tcpNetwork } from '../host/tcp-network.ts';
-import type { ScalingOptions } from '../node/control/machines.ts';
+import type { ScalingOptions } from '../node/control/scaling/machines.ts';
 import { FILTERED_JOBS } from '../node/expiry/filtered-jobs.ts';
 import { beginRejoin, finishRejoin, type Rejoin } from '../node/identity/rejoin.ts';
 import { type Node, startNode } from '../node/node.ts';
@@ -266,7 +266,7 @@ export class NodeProcess implements LinkedNode {
   #warnIfLocationDiffers({ topology }: Node): void {
     const { isListed, member, hostName } = this.#config;
     const known = topology.members.find(({ name }) => name === member.name);
-    // A configured host is announced, or else reported, by node/control/address-updater.ts.
+    // A configured host is announced, or else reported, by node/control/members/address-updater.ts.
     const fields = LOCATION_FIELDS.filter((field) => {
       return known?.[field] !== member[field] && (field !== 'host' || hostName === undefined);
     });

@@ -1,22 +1,20 @@
 // What the command line needs to know about the contents of a backup.
 
-export { readChunk } from '../protocol/collection-chunks.ts';
-export { isPage } from '../protocol/page-keys.ts';
-export { addCounts, countSavedKeys } from '../replication/scan/restore-counts.ts';
-export { hasPages, prepareForRestore } from '../replication/scan/saved-collections.ts';
+export { addCounts, countSavedKeys } from '../keyspace/restore/restore-counts.ts';
+export { hasPages, prepareForRestore } from '../keyspace/restore/saved-collections.ts';
 export {
   decodeItems,
   filterItems,
   type ItemStream,
   mergeItems,
   packItems,
-} from '../replication/scan/slot-items.ts';
+} from '../keyspace/slot-reads/slot-items.ts';
 export {
   joinDigest,
   NO_DIGEST,
   splitDigest,
   UNKNOWN_DIGEST,
-} from '../replication/scan/slot-part.ts';
+} from '../keyspace/slot-reads/slot-part.ts';
 export {
   BACKUP_CURSOR,
   BACKUP_PAGE,
@@ -28,4 +26,6 @@ export {
   type KeyspaceOutline,
   NO_CURSOR,
   nameSource,
-} from '../replication/snapshot/backup-messages.ts';
+} from '../keyspace/snapshot/backup-messages.ts';
+export { readChunk } from '../protocol/messages/collection-chunks.ts';
+export { isPage } from '../protocol/page-keys.ts';

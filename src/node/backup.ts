@@ -1,30 +1,30 @@
 // Restores backups, and reads the current contents of slots from a quorum. Backups read a snapshot
-// instead (replication/snapshot/), unless a node or the command line is of release 0.1.0 or
+// instead (keyspace/snapshot/), unless a node or the command line is of release 0.1.0 or
 // older. Clients have priority: this work pauses while the node rejects requests.
 
 import { ByteReader } from '../base/bytes.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
-import { decodeCursor } from '../protocol/collection-chunks.ts';
-import type { ReplicationContext } from '../replication/replica/context.ts';
-import {
-  type ChunkPage,
-  encodeChunkPart,
-  withToken,
-} from '../replication/scan/collection-parts.ts';
-import { createLiveSource } from '../replication/scan/copy-source.ts';
-import {
-  type CopiesPage,
-  type CopiesRequest,
-  QuorumCopies,
-} from '../replication/scan/quorum-copies.ts';
-import { RestoreBatches } from '../replication/scan/restore-batches.ts';
-import type { RestoreCounts } from '../replication/scan/restore-counts.ts';
+import { RestoreBatches } from '../keyspace/restore/restore-batches.ts';
+import type { RestoreCounts } from '../keyspace/restore/restore-counts.ts';
 import {
   createClusterWrites,
   createDryRunWrites,
   type Writers,
-} from '../replication/scan/restore-writes.ts';
-import { type RestoreRequest, Restorer } from '../replication/scan/restorer.ts';
+} from '../keyspace/restore/restore-writes.ts';
+import { type RestoreRequest, Restorer } from '../keyspace/restore/restorer.ts';
+import {
+  type ChunkPage,
+  encodeChunkPart,
+  withToken,
+} from '../keyspace/slot-reads/collection-parts.ts';
+import { createLiveSource } from '../keyspace/slot-reads/copy-source.ts';
+import {
+  type CopiesPage,
+  type CopiesRequest,
+  QuorumCopies,
+} from '../keyspace/slot-reads/quorum-copies.ts';
+import { decodeCursor } from '../protocol/messages/collection-chunks.ts';
+import type { ReplicationContext } from '../replication/replica/context.ts';
 import type { SendRequest } from '../replication/tombstone-gc/purge-round.ts';
 import { slotOf } from '../ring/slot.ts';
 

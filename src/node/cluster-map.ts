@@ -19,7 +19,7 @@ import type { GossipPreset } from '../membership/gossip-preset.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { ClusterView, OtherSide } from '../protocol/cluster-view.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
-import { clusterTagOf } from '../protocol/wire.ts';
+import { clusterTagOf } from '../protocol/wire/wire.ts';
 import { findRecord } from '../topology/keyspace-records.ts';
 import {
   type Addresses,

@@ -10,9 +10,9 @@ import { CUT_ACTOR, type VectorEntry } from '../causality/version-vector.ts';
 import { decodeEnvelope, sizeOfValue } from '../datatypes/envelope.ts';
 import { type CollectionType, countOfHead, decodeHead } from '../datatypes/head.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
-import type { IntentSummary } from '../protocol/log-messages.ts';
-import type { Fate, KeyExplanation, ReplicaReport } from '../replication/scan/explain.ts';
+import type { IntentSummary } from '../protocol/messages/log-messages.ts';
 import type { ClusterMap } from './cluster-map.ts';
+import type { Fate, KeyExplanation, ReplicaReport } from './explain.ts';
 
 export interface Explanation {
   readonly keyspace: string;

@@ -1,10 +1,10 @@
 // The metrics of a node, kept as plain integers so that counting is cheap. They become Prometheus
 // text only when a scraper asks for them.
 
+import type { LogCounters, RunningTransaction } from '../leader/log-counters.ts';
+import type { OpenTransactionFigures } from '../leader/open-transactions.ts';
 import type { MergeCounters } from '../merge/merger.ts';
 import type { FastPathCounters } from '../protocol/fast-path-counters.ts';
-import type { LogCounters, RunningTransaction } from '../replication/leader/log-counters.ts';
-import type { OpenTransactionFigures } from '../replication/leader/open-transactions.ts';
 import type { Admission } from '../replication/load/admission.ts';
 import type { HedgeCounters } from '../replication/quorum/hedger.ts';
 import type { ReadCounters } from '../replication/quorum/quorum-reader.ts';

@@ -7,7 +7,7 @@ import type { SizeLimit } from '../protocol/size-limit.ts';
 import type { HintLimits } from '../replication/replica/hint-store.ts';
 import type { EngineOptions } from '../storage/open-engine.ts';
 import type { Addresses, PlacedTopology } from '../topology/topology.ts';
-import type { ScalingOptions } from './control/machines.ts';
+import type { ScalingOptions } from './control/scaling/machines.ts';
 import type { Rejoin } from './identity/rejoin.ts';
 import type { ServerLink } from './server-link.ts';
 

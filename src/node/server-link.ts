@@ -12,6 +12,7 @@ import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { NodeId } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import { sleep } from '../host/host.ts';
+import type { ClientCommands } from '../keyspace/snapshot/snapshot-member.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { Peers } from '../protocol/cluster-view.ts';
 import type { FieldExpiryListener } from '../protocol/execution.ts';
@@ -21,7 +22,6 @@ import type {
   ExpiryNotifier,
 } from '../replication/replica/expiry-notifier.ts';
 import type { Replica } from '../replication/replica/replica.ts';
-import type { ClientCommands } from '../replication/snapshot/snapshot-member.ts';
 import type { Closing } from '../topology/topology.ts';
 import type { ClusterMap } from './cluster-map.ts';
 

@@ -4,6 +4,8 @@
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { SlotSet } from '../base/slot-set.ts';
+import type { Limits } from '../keyspace/eviction/size-limits.ts';
+import type { KeyStatistics } from '../keyspace/listing/key-counts.ts';
 import type { Transactions } from '../protocol/execution.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { Partitioning } from '../protocol/partitioning.ts';
@@ -17,10 +19,8 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from '../protocol/request.ts';
-import type { Limits } from '../replication/eviction/size-limits.ts';
-import type { KeyStatistics } from '../replication/listing/key-counts.ts';
 import type { Gate } from '../replication/load/admission.ts';
-import type { ChangeOutcome } from './control/member-changes.ts';
+import type { ChangeOutcome } from './control/members/member-changes.ts';
 import type { Explanation } from './explanation.ts';
 import type { ServerLink } from './server-link.ts';
 import type { ClusterInfo } from './status.ts';
@@ -37,8 +37,35 @@ export {
 export { type Edit, evaluateEdit, validateEdit } from '../datatypes/strings/edit.ts';
 export type { EditReply } from '../datatypes/strings/edited.ts';
 export { formatLongDouble, parseLongDouble, sumOf } from '../datatypes/strings/long-double.ts';
+export type { SettingsFile } from '../keyspace/eviction/limit-settings.ts';
+export { type LimitStatus, NO_LIMITS } from '../keyspace/eviction/size-limits.ts';
+export type { KeyStatistics } from '../keyspace/listing/key-counts.ts';
+export {
+  isOnPage,
+  type PageBounds,
+  positionBefore,
+  startOfSlot,
+} from '../keyspace/listing/key-positions.ts';
+export { isSavedCursor } from '../keyspace/listing/saved-cursors.ts';
+export type { RestoreCounts } from '../keyspace/restore/restore-counts.ts';
+export {
+  RESTORE_EXTENTS,
+  type RestoreExtent,
+} from '../keyspace/restore/restorer.ts';
+export { type ChunkPage, withCollections } from '../keyspace/slot-reads/collection-parts.ts';
+export { countValues, readContents, readCopies } from '../keyspace/slot-reads/part-contents.ts';
+export type { CopiesPage } from '../keyspace/slot-reads/quorum-copies.ts';
+export { readPart, type SlotPart, writePart } from '../keyspace/slot-reads/slot-part.ts';
+export {
+  BACKUP_PAGE,
+  BACKUP_PAGE_REQUEST,
+  KEYSPACE_OUTLINE,
+} from '../keyspace/snapshot/backup-messages.ts';
+export { SNAPSHOT_RENEWAL_MS } from '../keyspace/snapshot/snapshot-member.ts';
+export type { Snapshots } from '../keyspace/snapshot/snapshots.ts';
+export { ClientQueue } from '../leader/routing/client-queue.ts';
+export { Proposal } from '../leader/routing/proposal.ts';
 export { MEMBER_STATES } from '../membership/failure-detector.ts';
-export type { Chunk } from '../protocol/collection-chunks.ts';
 export {
   type ConsistencyLevel,
   LEVEL_NAMES,
@@ -72,7 +99,9 @@ export {
   KEYSPACE_NUMBER_MAX,
   type Keyspace,
 } from '../protocol/keyspace.ts';
-export type { CopyPosition } from '../protocol/messages.ts';
+export type { Chunk } from '../protocol/messages/collection-chunks.ts';
+export type { CopyPosition } from '../protocol/messages/messages.ts';
+export type { KeyAccesses } from '../protocol/messages/usage-messages.ts';
 export type { Partitioning } from '../protocol/partitioning.ts';
 export type { Payload } from '../protocol/payload.ts';
 export { describeValidLevels, parseConsistencyLevel } from '../protocol/quorum-requirement.ts';
@@ -115,64 +144,35 @@ export {
   SAMPLES_MAX,
   type SizeLimit,
 } from '../protocol/size-limit.ts';
-export type { KeyAccesses } from '../protocol/usage-messages.ts';
-export type { SettingsFile } from '../replication/eviction/limit-settings.ts';
-export { type LimitStatus, NO_LIMITS } from '../replication/eviction/size-limits.ts';
 export {
   BatchedRequests,
   getBatched,
   writeBatched,
 } from '../replication/fast-path/batched-requests.ts';
-export { ClientQueue } from '../replication/leader/routing/client-queue.ts';
-export { Proposal } from '../replication/leader/routing/proposal.ts';
-export type { KeyStatistics } from '../replication/listing/key-counts.ts';
-export {
-  isOnPage,
-  type PageBounds,
-  positionBefore,
-  startOfSlot,
-} from '../replication/listing/key-positions.ts';
-export { isSavedCursor } from '../replication/listing/saved-cursors.ts';
 export type { Gate } from '../replication/load/admission.ts';
 export { mayMissWrites } from '../replication/quorum/read-coverage.ts';
 export type { SyncState } from '../replication/repair/anti-entropy.ts';
 export { decide } from '../replication/replica/change.ts';
 export type { CopyChange } from '../replication/replica/replica.ts';
-export { type ChunkPage, withCollections } from '../replication/scan/collection-parts.ts';
-export { countValues, readContents, readCopies } from '../replication/scan/part-contents.ts';
-export type { CopiesPage } from '../replication/scan/quorum-copies.ts';
-export type { RestoreCounts } from '../replication/scan/restore-counts.ts';
-export {
-  RESTORE_EXTENTS,
-  type RestoreExtent,
-} from '../replication/scan/restorer.ts';
-export { readPart, type SlotPart, writePart } from '../replication/scan/slot-part.ts';
-export {
-  BACKUP_PAGE,
-  BACKUP_PAGE_REQUEST,
-  KEYSPACE_OUTLINE,
-} from '../replication/snapshot/backup-messages.ts';
-export { SNAPSHOT_RENEWAL_MS } from '../replication/snapshot/snapshot-member.ts';
-export type { Snapshots } from '../replication/snapshot/snapshots.ts';
 export { copiesOf, type KeyspaceCopies } from '../topology/keyspace-copies.ts';
 export type { Backup } from './backup.ts';
-export type { ProposedChange } from './control/change-preview.ts';
 export type {
   KeyspaceChange,
   KeyspaceChanges,
   KeyspaceReport,
-} from './control/keyspace-changes.ts';
+} from './control/keyspaces/keyspace-changes.ts';
+export type { ProposedChange } from './control/members/change-preview.ts';
 export type {
   ChangeOutcome,
   JoiningNode,
   MemberChanges,
   MemberReport,
   TopologyReport,
-} from './control/member-changes.ts';
-export type { MigrationProgress, MovePreview } from './control/move-progress.ts';
-export type { PartitionReport } from './control/partition-report.ts';
-export type { ScaleReport } from './control/scaler.ts';
-export type { StopAdvice } from './control/stop-advice.ts';
+} from './control/members/member-changes.ts';
+export type { MigrationProgress, MovePreview } from './control/members/move-progress.ts';
+export type { PartitionReport } from './control/members/partition-report.ts';
+export type { StopAdvice } from './control/members/stop-advice.ts';
+export type { ScaleReport } from './control/scaling/scaler.ts';
 export type { Explanation } from './explanation.ts';
 export type { ChangeFeed, FeedEvent } from './feed/change-feed.ts';
 export type { NamedRepair, RepairScheduler } from './repair-scheduler.ts';

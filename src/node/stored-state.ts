@@ -4,10 +4,10 @@
 import { KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
 import { type Host, sleep } from '../host/host.ts';
+import { LimitSettings } from '../keyspace/eviction/limit-settings.ts';
+import { LOG_SLOT } from '../leader/log/log-store.ts';
 import { PURGE_KEYSPACE } from '../protocol/keyspace.ts';
 import { NO_SIZE_LIMIT } from '../protocol/size-limit.ts';
-import { LimitSettings } from '../replication/eviction/limit-settings.ts';
-import { LOG_SLOT } from '../replication/leader/log/log-store.ts';
 import type { BaseContext } from '../replication/replica/base-context.ts';
 import { type HintLimits, HintStore } from '../replication/replica/hint-store.ts';
 import { OwnActor } from '../replication/replica/own-actor.ts';

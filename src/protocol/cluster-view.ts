@@ -5,9 +5,9 @@
 import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { SlotSet } from '../base/slot-set.ts';
 import type { MemberIndex } from './addressing.ts';
-import type { Capability } from './capabilities.ts';
 import type { Keyspace } from './keyspace.ts';
-import type { RelayableRequest, Reply, Request } from './messages.ts';
+import type { RelayableRequest, Reply, Request } from './messages/messages.ts';
+import type { Capability } from './wire/capabilities.ts';
 
 export interface ClusterView {
   readonly self: MemberIndex;

@@ -1,4 +1,4 @@
-// The interface between the servers and the replicated log (replication/leader/). A server submits
+// The interface between the servers and the replicated log (leader/). A server submits
 // a transaction, such as a command or a script, as an opaque payload. The leader of the
 // transaction's slot passes it to the runner that its own server has registered, and logs the
 // writes.

@@ -68,7 +68,7 @@ export interface Keyspace {
   /** The merge rule. It is defined if and only if the conflict rule is `merge`. */
   readonly merge?: MergeRule | undefined;
   /**
-   * Whether each read and write happens at one moment for everybody (replication/leader/).
+   * Whether each read and write happens at one moment for everybody (leader/).
    * Then the rule is `latest`, and R and W are more than half of all copies.
    */
   readonly isLinearizable: boolean;

@@ -17,7 +17,7 @@ import type { PageNumber } from '../datatypes/tree/pages.ts';
 import { slotOf } from '../ring/slot.ts';
 import { hashWords } from './hash-tree.ts';
 
-/** The number of the page that names the collection's key (replication/pages/anchor.ts). */
+/** The number of the page that names the collection's key (leader/pages/anchor.ts). */
 export const ANCHOR: PageNumber = 0;
 
 const USUAL_PREFIX = Buffer.from('\0\0{0}');

@@ -1,5 +1,5 @@
 // The check for transactions and scripts that span slots. The node implements it
-// (node/control/partitioner.ts).
+// (node/control/keyspaces/partitioner.ts).
 
 import type { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';

@@ -12,7 +12,7 @@ import type { Edit } from '../datatypes/strings/edit.ts';
 import type { ConsistencyLevel } from './consistency-level.ts';
 import type { FastPathCounters } from './fast-path-counters.ts';
 import type { Durability } from './keyspace.ts';
-import type { EntryRange } from './log-messages.ts';
+import type { EntryRange } from './messages/log-messages.ts';
 import type { Progress } from './quorum-requirement.ts';
 
 /**

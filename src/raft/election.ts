@@ -10,7 +10,7 @@
 
 import { assert } from '../base/assert.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
-import type { VoteReply, VoteRequest } from '../protocol/log-messages.ts';
+import type { VoteReply, VoteRequest } from '../protocol/messages/log-messages.ts';
 import type { Sender } from './follower.ts';
 import { becomeLeader, syncOwn } from './leader.ts';
 import { lastOf, withTerm } from './log-state.ts';

@@ -2,7 +2,7 @@
 // both are durable.
 
 import type { MemberIndex } from '../protocol/addressing.ts';
-import type { AppendRequest } from '../protocol/log-messages.ts';
+import type { AppendRequest } from '../protocol/messages/log-messages.ts';
 import { bytesOf, LOG_BYTES_MAX, withLeadersEntries, withTerm } from './log-state.ts';
 import { applyCommitted, changeLog, stepDown } from './member.ts';
 import type { Step, Ticket } from './state.ts';

@@ -8,7 +8,7 @@
 import { assert } from '../base/assert.ts';
 import { firstPositionOf, termOf } from '../causality/position.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
-import type { AppendReply, AppendRequest, LogEntry } from '../protocol/log-messages.ts';
+import type { AppendReply, AppendRequest, LogEntry } from '../protocol/messages/log-messages.ts';
 import { entriesAfter, epochOf, lastOf, withEntry } from './log-state.ts';
 import { isMajority, majorityOf } from './majority.ts';
 import { applyCommitted, changeLog, liveOthersOf, stepDown } from './member.ts';

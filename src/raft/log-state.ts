@@ -12,8 +12,8 @@
 
 import { assert } from '../base/assert.ts';
 import { termOf } from '../causality/position.ts';
-import { sizeOfCommitPart } from '../protocol/commit-messages.ts';
-import type { AppendRequest, LogEntry } from '../protocol/log-messages.ts';
+import { sizeOfCommitPart } from '../protocol/messages/commit-messages.ts';
+import type { AppendRequest, LogEntry } from '../protocol/messages/log-messages.ts';
 
 export interface LogState {
   /** The highest term that this member has promised. It rejects the leaders of earlier terms. */

@@ -5,7 +5,7 @@ import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../base/ids.ts';
 import { firstPositionOf } from '../causality/position.ts';
-import type { CommitRecord } from '../protocol/commit-messages.ts';
+import type { CommitRecord } from '../protocol/messages/commit-messages.ts';
 import { hasNews, mayExecute } from './leader.ts';
 import { EMPTY_LOG, lastOf } from './log-state.ts';
 import { createRaft, paceOf, step } from './raft.ts';

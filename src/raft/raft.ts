@@ -2,7 +2,7 @@
 //
 //   messages, proposals, disk completions, ticks ──► step() ──► the next state, and actions
 //
-// A driver performs the actions (replication/leader/log/driver.ts), and so does the model checker.
+// A driver performs the actions (leader/log/driver.ts), and so does the model checker.
 // The core reads only the position, the epoch, the size and the records of an entry.
 //
 // There are no heartbeats, no snapshots and no changes of membership: gossip detects failures,
@@ -14,7 +14,7 @@
 import { assert } from '../base/assert.ts';
 import { termOf } from '../causality/position.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
-import type { GroupId } from '../protocol/log-messages.ts';
+import type { GroupId } from '../protocol/messages/log-messages.ts';
 import { campaign, countOwnVote, countVote, defeat, timeOutBallot, vote } from './election.ts';
 import { acceptLeader, answerAppends, append } from './follower.ts';
 import {

@@ -16,7 +16,7 @@ import type {
   LogEntry,
   VoteReply,
   VoteRequest,
-} from '../protocol/log-messages.ts';
+} from '../protocol/messages/log-messages.ts';
 import type { LogState } from './log-state.ts';
 import type { Membership } from './majority.ts';
 

@@ -14,8 +14,8 @@
 // are under way at that moment.
 
 import type { MemberIndex } from '../protocol/addressing.ts';
-import type { Intent, TransactionId } from '../protocol/commit-messages.ts';
-import type { LogEntry } from '../protocol/log-messages.ts';
+import type { Intent, TransactionId } from '../protocol/messages/commit-messages.ts';
+import type { LogEntry } from '../protocol/messages/log-messages.ts';
 import { majorityOf } from './majority.ts';
 import type { Leader, Progress, Raft, View } from './state.ts';
 

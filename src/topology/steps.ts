@@ -1,5 +1,6 @@
-// Pure functions that compute the next topology. The controller (node/control/controller.ts)
-// proposes their result, and the voters of the current topology decide it (consensus/).
+// Pure functions that compute the next topology. The controller
+// (node/control/decisions/controller.ts) proposes their result, and the voters of the current
+// topology decide it (consensus/).
 //
 // Members may join and leave at any time. They gain and lose slots according to a plan, and a new
 // plan is made only while no slots are migrating. Slots start filling in waves, so that a new node

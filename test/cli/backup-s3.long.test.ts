@@ -12,7 +12,7 @@ import { pipeline } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import { ClusterCopies } from '../../src/admin/backup/cluster-copies.ts';
 import { S3Store } from '../../src/admin/backup/s3-store.ts';
-import { selectBackup } from '../../src/admin/backup/select-backup.ts';
+import { selectBackup } from '../../src/admin/restore/select-backup.ts';
 import { S3Client } from '../../src/admin/s3/s3-client.ts';
 import { listUploads } from '../../src/admin/s3/s3-listing.ts';
 import { resolveS3Settings } from '../../src/admin/s3/s3-settings.ts';

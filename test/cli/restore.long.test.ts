@@ -8,14 +8,14 @@ import { SimRandom } from '../../sim/world/sim-random.ts';
 import { BackupSeries } from '../../src/admin/backup/backup-run.ts';
 import { ClusterCopies } from '../../src/admin/backup/cluster-copies.ts';
 import { DirectoryStore } from '../../src/admin/backup/directory-store.ts';
+import { Progress } from '../../src/admin/progress.ts';
 import {
   findSavedKeyspace,
   hasAnySelectedKey,
   planRestore,
   type RestoreRequest,
-} from '../../src/admin/backup/restore-plan.ts';
-import { restoreKeys } from '../../src/admin/backup/restore-run.ts';
-import { Progress } from '../../src/admin/progress.ts';
+} from '../../src/admin/restore/restore-plan.ts';
+import { restoreKeys } from '../../src/admin/restore/restore-run.ts';
 import { ReplyError } from '../../src/client/reply-parser.ts';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';

@@ -9,7 +9,7 @@ import { ByteWriter } from '../../src/base/bytes.ts';
 import type { Address, KeyspaceNumber } from '../../src/base/ids.ts';
 import { encodeCommand, type RespConnection } from '../../src/client/resp-connection.ts';
 import { frameOf, preambleOf } from '../../src/host/frame-stream.ts';
-import { writeHeader, writeMessage } from '../../src/protocol/wire.ts';
+import { writeHeader, writeMessage } from '../../src/protocol/wire/wire.ts';
 import { type RunningCluster, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { isThorough } from '../support/inputs/test-repeats.ts';
 import { LONG_TIMEOUT } from '../support/load.ts';

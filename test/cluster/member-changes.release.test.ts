@@ -14,7 +14,7 @@ import { metricsOf } from '../support/node-metrics.ts';
 import { until } from '../support/until.ts';
 
 const MISSED_WRITES = 500;
-/** A new cluster decides one topology by itself (node/control/first-decision.ts). */
+/** A new cluster decides one topology by itself (node/control/decisions/first-decision.ts). */
 const FIRST_DECIDED_EPOCH = 2;
 /** Slot migration takes seconds, or up to a minute on a busy machine. */
 const LONG_WAIT = { everyMs: 250, msMax: 240_000 };

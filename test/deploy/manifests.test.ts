@@ -8,7 +8,7 @@ import { test } from 'node:test';
 import { Command } from 'commander';
 import { parse, parseAllDocuments } from 'yaml';
 import { DEFAULT_RETENTION } from '../../src/admin/backup/retention.ts';
-import { defineBackup } from '../../src/cli/backup.ts';
+import { defineBackup } from '../../src/cli/backup/backup.ts';
 import { bindAddress } from '../../src/config/bind-address.ts';
 import { type NodeConfig, readNodeConfig } from '../../src/config/node-config.ts';
 import { NODE_SETTINGS } from '../../src/config/node-setting.ts';

@@ -16,10 +16,10 @@ import type { BackupStore } from '../../src/admin/backup/backup-store.ts';
 import { checkFiles } from '../../src/admin/backup/check-backup.ts';
 import type { ClusterCopies } from '../../src/admin/backup/cluster-copies.ts';
 import { readManifests } from '../../src/admin/backup/manifest-file.ts';
-import { findSavedKeyspace, planRestore } from '../../src/admin/backup/restore-plan.ts';
-import { restoreKeys } from '../../src/admin/backup/restore-run.ts';
-import { type BackupChoice, selectBackup } from '../../src/admin/backup/select-backup.ts';
 import { Progress } from '../../src/admin/progress.ts';
+import { findSavedKeyspace, planRestore } from '../../src/admin/restore/restore-plan.ts';
+import { restoreKeys } from '../../src/admin/restore/restore-run.ts';
+import { type BackupChoice, selectBackup } from '../../src/admin/restore/select-backup.ts';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
 
 export interface DamageTarget {

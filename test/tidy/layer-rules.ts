@@ -45,7 +45,7 @@ const BELOW_COMMANDS = [
   'src/rdb/',
   'src/ring/slot.ts',
   // These files describe keyspaces, the requests on keys, and the leader's view of the keys.
-  ...['execution', 'keyspace', 'payload', 'request', 'size-limit', 'usage-messages'].map(
+  ...['execution', 'keyspace', 'payload', 'request', 'size-limit', 'messages/usage-messages'].map(
     (name) => `src/protocol/${name}.ts`,
   ),
 ];
@@ -56,6 +56,8 @@ const BELOW_NODE = [
   ...USERS,
   ...STORAGE_API,
   'src/replication/',
+  'src/leader/',
+  'src/keyspace/',
   'src/consensus/',
   'src/topology/',
 ];
@@ -140,21 +142,31 @@ export const LAYERS: readonly Layer[] = [
       'src/causality/position.ts',
       'src/commit/open-records.ts',
       'src/protocol/addressing.ts',
-      'src/protocol/commit-messages.ts',
+      'src/protocol/messages/commit-messages.ts',
       'src/protocol/consistency-level.ts',
-      'src/protocol/log-messages.ts',
+      'src/protocol/messages/log-messages.ts',
     ],
     why: 'it is pure, and only consumes and produces messages',
   },
   {
     folder: 'src/commit/',
-    may: ['src/base/', 'src/protocol/commit-messages.ts', 'src/protocol/group-id.ts'],
+    may: ['src/base/', 'src/protocol/messages/commit-messages.ts', 'src/protocol/group-id.ts'],
     why: 'it is pure, and only consumes and produces messages',
   },
   {
     folder: 'src/replication/',
-    may: [...BELOW_REPLICATION, 'src/raft/', 'src/commit/'],
+    may: [...BELOW_REPLICATION, 'src/raft/', 'src/commit/', 'src/leader/'],
     why: 'it uses storage only through its API',
+  },
+  {
+    folder: 'src/leader/',
+    may: [...BELOW_REPLICATION, 'src/raft/', 'src/commit/', 'src/replication/'],
+    why: 'the replicated log stores its results as replicated keys',
+  },
+  {
+    folder: 'src/keyspace/',
+    may: [...BELOW_REPLICATION, 'src/raft/', 'src/commit/', 'src/replication/', 'src/leader/'],
+    why: 'work on all keys uses both the quorums and the log',
   },
   {
     folder: 'src/consensus/',

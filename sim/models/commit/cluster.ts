@@ -2,7 +2,7 @@
 // the real coordinator. The key `a` may migrate from g0 to g1, after which g0 leaves the cluster.
 
 import { abort, decide, finish, type Part, recover } from '../../../src/commit/coordinator.ts';
-import type { Decision, Grant, Intent } from '../../../src/protocol/commit-messages.ts';
+import type { Decision, Grant, Intent } from '../../../src/protocol/messages/commit-messages.ts';
 import { encodeWrites, Group, type Surroundings, slotKeyOf } from './group.ts';
 import { History, KEYS, type Key, type Operation, type Values } from './history.ts';
 import { indexOfGroup, type Message, type ModelProcedure, Network } from './network.ts';

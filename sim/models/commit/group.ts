@@ -8,6 +8,7 @@ import type { KeyspaceNumber, Slot } from '../../../src/base/ids.ts';
 import { LockTable } from '../../../src/commit/lock-table.ts';
 import { findOpenRecords, findSettleLimit } from '../../../src/commit/open-records.ts';
 import { Participant, type ParticipantView } from '../../../src/commit/participant.ts';
+import type { GroupId } from '../../../src/protocol/group-id.ts';
 import type {
   CommitRecord,
   Decision,
@@ -15,8 +16,7 @@ import type {
   LockRequest,
   SlotKey,
   TransactionId,
-} from '../../../src/protocol/commit-messages.ts';
-import type { GroupId } from '../../../src/protocol/group-id.ts';
+} from '../../../src/protocol/messages/commit-messages.ts';
 import { type History, KEYS, type Key, keysOf, merge, type Writes } from './history.ts';
 import type { Exchange, Network, Reply } from './network.ts';
 

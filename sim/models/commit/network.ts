@@ -2,8 +2,8 @@
 // repeated or delayed for any time, and its sender may give up or crash at any moment.
 
 import type { Response } from '../../../src/commit/coordinator.ts';
-import type { CommitRequest, Grant } from '../../../src/protocol/commit-messages.ts';
 import type { GroupId } from '../../../src/protocol/group-id.ts';
+import type { CommitRequest, Grant } from '../../../src/protocol/messages/commit-messages.ts';
 
 /** The answer to `lock`. It has no value if another transaction has the key. */
 export interface LockAnswer {

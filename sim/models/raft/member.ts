@@ -5,7 +5,7 @@
 // writes. Each entry writes an object of its own, which is named by the position of the entry.
 
 import type { KeyspaceNumber } from '../../../src/base/ids.ts';
-import type { LogEntry } from '../../../src/protocol/log-messages.ts';
+import type { LogEntry } from '../../../src/protocol/messages/log-messages.ts';
 import { hasNews, mayExecute } from '../../../src/raft/leader.ts';
 import { EMPTY_LOG, entriesAfter, type LogState, lastOf } from '../../../src/raft/log-state.ts';
 import { createRaft, paceOf, type step } from '../../../src/raft/raft.ts';

@@ -8,11 +8,11 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import fc from 'fast-check';
 import { expectCode, mutants } from '../../../test/support/inputs/test-fuzz.ts';
+import { selectBackup } from '../restore/select-backup.ts';
 import { type Manifest, timeOf } from './backup-directory.ts';
 import { checkFiles } from './check-backup.ts';
 import { DirectoryStore } from './directory-store.ts';
 import { addChecksum, encodeManifest, parseManifest } from './manifest-text.ts';
-import { selectBackup } from './select-backup.ts';
 
 const ARCHIVE = join(import.meta.dirname, '../../../test/releases/2855d45d-backup.tar.xz');
 const NAME = 'backup-0007.json';

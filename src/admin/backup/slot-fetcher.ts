@@ -30,7 +30,7 @@ export interface FetchCounts {
   bytes: number;
 }
 
-/** A keyspace in a snapshot (replication/snapshot/backup-pages.ts). */
+/** A keyspace in a snapshot (keyspace/snapshot/backup-pages.ts). */
 export interface PageSource {
   readOutline(): Promise<KeyspaceOutline>;
   readPage(request: BackupPageRequest): Promise<BackupPage>;

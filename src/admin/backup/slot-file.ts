@@ -1,7 +1,7 @@
 // The data files of a backup. Each file holds the objects of some slots, as the cluster sent them,
 // followed by an index.
 //
-//   "KVBK" │ u32 format = 2 │ part* (replication/scan/slot-part.ts) │ hash │ index
+//   "KVBK" │ u32 format = 2 │ part* (keyspace/slot-reads/slot-part.ts) │ hash │ index
 //   hash    the SHA-256 of all preceding bytes, which verifies a file that no manifest lists yet
 //   index   entry* │ u32 number of entries │ u32 length of the entries │ u32 crc32 of the entries
 //   entry   u8 keyspace │ u16 slot │ u64 digest │ varint keys │ varint offset │ varint length
@@ -27,7 +27,7 @@ import {
 
 const PART_KINDS = ['chunked', 'whole', 'delta'] as const;
 
-/** See replication/scan/slot-part.ts. */
+/** See keyspace/slot-reads/slot-part.ts. */
 export type PartKind = (typeof PART_KINDS)[number];
 
 /** A part of a slot and its position in a data file. */

@@ -14,8 +14,8 @@ import { addSettingFlags } from '../../config/node-setting.ts';
 import { preloadSecretFiles } from '../../config/secret-files.ts';
 import { onStopSignals } from '../../host/stop-signals.ts';
 import type { ScaleReport, TopologyReport } from '../../node/store.ts';
-import { EXIT, type ExitCode } from '../exit-code.ts';
-import { printNote, styled } from '../output.ts';
+import { EXIT, type ExitCode } from '../terminal/exit-code.ts';
+import { printNote, styled } from '../terminal/output.ts';
 import type { FoundNodes } from './dev-data.ts';
 import {
   clusterFlag,

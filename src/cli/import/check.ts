@@ -1,12 +1,12 @@
 // `kvorum import SOURCE --check`: prints the differences between a source and the target.
 
-import { type CheckOptions, checkImport } from '../../admin/follow/check-run.ts';
+import { toJsonBytes } from '../../admin/entries/json-entries.ts';
+import { type CheckOptions, checkImport } from '../../admin/import/follow/check-run.ts';
+import { ImportReport } from '../../admin/import/target/import-report.ts';
 import { formatInteger, formatKeyCount, Progress } from '../../admin/progress.ts';
-import { ImportReport } from '../../admin/transfer/import-report.ts';
-import { toJsonBytes } from '../../admin/transfer/json-entries.ts';
 import { printable } from '../../base/byte-text.ts';
-import { EXIT } from '../exit-code.ts';
-import { printData, printJson, printNote } from '../output.ts';
+import { EXIT } from '../terminal/exit-code.ts';
+import { printData, printJson, printNote } from '../terminal/output.ts';
 
 const LISTED_MAX = 100;
 const DESCRIPTIONS = {

@@ -1,21 +1,21 @@
 // `kvorum import URL --follow` and `--cutover`: their options and their output.
 
-import { requestCutover } from '../../admin/follow/cutover-request.ts';
-import { follow } from '../../admin/follow/follower.ts';
-import { type LiveSource, nameOfSource } from '../../admin/follow/source-primaries.ts';
-import type { FollowStatus } from '../../admin/follow/synchronization.ts';
 import { fetchJson } from '../../admin/http-request.ts';
+import { requestCutover } from '../../admin/import/follow/cutover-request.ts';
+import { follow } from '../../admin/import/follow/follower.ts';
+import { type LiveSource, nameOfSource } from '../../admin/import/follow/source-primaries.ts';
+import type { FollowStatus } from '../../admin/import/follow/synchronization.ts';
+import { ImportTarget } from '../../admin/import/target/import-target.ts';
 import { formatInteger, formatKeyCount } from '../../admin/progress.ts';
-import { ImportTarget } from '../../admin/transfer/import-target.ts';
 import { escapeControls } from '../../base/byte-text.ts';
 import { badOption } from '../../base/errors.ts';
 import { formatByteSize } from '../../base/size-text.ts';
 import { durationMs } from '../../config/node-setting.ts';
 import { governMainHeap } from '../../host/heap-governor.ts';
 import { onStopSignals } from '../../host/stop-signals.ts';
-import { exitBySignal } from '../exit-code.ts';
-import { type KeyFlags, resolveDestination } from '../key-command.ts';
-import { printJson, printNote, printOutput } from '../output.ts';
+import { type KeyFlags, resolveDestination } from '../keys/key-command.ts';
+import { exitBySignal } from '../terminal/exit-code.ts';
+import { printJson, printNote, printOutput } from '../terminal/output.ts';
 
 export interface FollowFlags extends KeyFlags {
   readonly mirror?: boolean;

@@ -1,8 +1,8 @@
 // The options with which `kvorum import` reaches a running Redis or Valkey.
 
 import { createSecureContext } from 'node:tls';
-import type { LiveSource } from '../../admin/follow/source-primaries.ts';
-import { isUrl, parseSourceUrl } from '../../admin/transfer/source-url.ts';
+import type { LiveSource } from '../../admin/import/follow/source-primaries.ts';
+import { isUrl, parseSourceUrl } from '../../admin/import/live/source-url.ts';
 import { loadTrustedAuthorities } from '../../admin/trusted-certificates.ts';
 import { badOption, messageOf } from '../../base/errors.ts';
 import type { TlsTrust } from '../../client/open-socket.ts';

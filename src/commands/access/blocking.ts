@@ -3,7 +3,7 @@
 //   1. The command runs on the leader like any other. If it finds nothing, it replies with what it
 //      wants to wait for.
 //   2. The client's node submits it again as a waiter. The leader then runs it after each write to
-//      its keys (replication/leader/blocking/waiters.ts), and it declines for as long as it finds
+//      its keys (leader/blocking/waiters.ts), and it declines for as long as it finds
 //      nothing.
 //
 // In an EXEC or a script it never waits, and replies as if its time were up.

@@ -1,4 +1,4 @@
-// The transaction of a watcher (replication/leader/blocking/key-watchers.ts). It replies with the
+// The transaction of a watcher (leader/blocking/key-watchers.ts). It replies with the
 // number of blocked commands that a key could serve, and declines if that is 0.
 //
 //   u8 4 │ bytes key │ text need

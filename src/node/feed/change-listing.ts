@@ -10,7 +10,7 @@ import type {
   ListedChanges,
   ScanPosition,
   SlotKey,
-} from '../../protocol/feed-messages.ts';
+} from '../../protocol/messages/feed-messages.ts';
 import type { Cursor } from './cursor.ts';
 import type { Participants } from './participants.ts';
 

@@ -17,13 +17,6 @@ import type { VersionVector } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { DiskState } from '../../protocol/disk-state.ts';
 import {
-  DISK_STATE,
-  FLAG,
-  SCAN_POSITION,
-  type ScanPosition,
-  WATERMARK,
-} from '../../protocol/feed-messages.ts';
-import {
   BYTES,
   converted,
   KEYSPACE,
@@ -33,6 +26,13 @@ import {
   U32,
   VARINT,
 } from '../../protocol/field-codec.ts';
+import {
+  DISK_STATE,
+  FLAG,
+  SCAN_POSITION,
+  type ScanPosition,
+  WATERMARK,
+} from '../../protocol/messages/feed-messages.ts';
 import type { PacedCollection } from './collection-pace.ts';
 
 export type Positions = ReadonlyMap<MemberIndex, DiskState>;

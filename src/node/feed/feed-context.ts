@@ -1,15 +1,15 @@
 // What the parts of the change feed share, and how they reach the members.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { FlushMember } from '../../keyspace/flush/flush-round.ts';
+import type { ChunkPage } from '../../keyspace/slot-reads/collection-parts.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
-import type { FeedRequest } from '../../protocol/feed-messages.ts';
+import type { FeedRequest } from '../../protocol/messages/feed-messages.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import type { ChunkPage } from '../../replication/scan/collection-parts.ts';
-import type { FlushMember } from '../../replication/tombstone-gc/flush-round.ts';
 import type { ClusterMap } from '../cluster-map.ts';
-import type { Controller } from '../control/controller.ts';
+import type { Controller } from '../control/decisions/controller.ts';
 
 export interface FeedDependencies {
   readonly map: ClusterMap;

@@ -19,7 +19,7 @@ import type {
   ReplicaState,
   ShareProgress,
   StoreStates,
-} from '../../protocol/feed-messages.ts';
+} from '../../protocol/messages/feed-messages.ts';
 import type { FeedContext } from './feed-context.ts';
 import { listChangedKeys, listRemovedKeys } from './local-changes.ts';
 import type { Retention } from './retention.ts';

@@ -8,8 +8,8 @@
 import { descends } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { majority } from '../../protocol/consistency-level.ts';
-import type { ListedChanges, SlotKey } from '../../protocol/feed-messages.ts';
 import { findKeyspace } from '../../protocol/keyspace.ts';
+import type { ListedChanges, SlotKey } from '../../protocol/messages/feed-messages.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { mayHaveLostHistory } from '../../topology/disk-histories.ts';
 import { findRecord } from '../../topology/keyspace-records.ts';

@@ -1,22 +1,22 @@
 // Turns the states of keys into the events of the feed. The pages of a collection are read from its
-// leader, which shows them at one position of the log (replication/pages/chunks.ts).
+// leader, which shows them at one position of the log (leader/pages/chunks.ts).
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { STUB_EXPIRY } from '../../causality/stub.ts';
 import { descends } from '../../causality/version-vector.ts';
 import { NO_PAGES } from '../../datatypes/envelope.ts';
+import type { ChunkPage } from '../../keyspace/slot-reads/collection-parts.ts';
+import { readPart } from '../../keyspace/slot-reads/slot-part.ts';
+import { idOf } from '../../leader/pages/anchor.ts';
 import {
   type Chunk,
   type ChunkValue,
   encodeCursor,
   readChunk,
-} from '../../protocol/collection-chunks.ts';
-import { idOf } from '../../replication/pages/anchor.ts';
-import { visibleSiblings } from '../../replication/pages/expiring-head.ts';
+} from '../../protocol/messages/collection-chunks.ts';
 import { mergedValues } from '../../replication/quorum/merged-values.ts';
-import type { ChunkPage } from '../../replication/scan/collection-parts.ts';
-import { readPart } from '../../replication/scan/slot-part.ts';
+import { visibleSiblings } from '../../replication/replica/expiring-head.ts';
 import type { CollectionPace } from './collection-pace.ts';
 import { type KeyState, readMonotonically } from './monotonic-read.ts';
 import type { Participants } from './participants.ts';

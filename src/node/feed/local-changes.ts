@@ -2,7 +2,7 @@
 // listing is bounded, however large a slot is and however few of its keys have changed.
 
 import { sleep } from '../../host/host.ts';
-import type { ListChanges, ListedKeys, SlotKey } from '../../protocol/feed-messages.ts';
+import type { ListChanges, ListedKeys, SlotKey } from '../../protocol/messages/feed-messages.ts';
 import { isPage } from '../../protocol/page-keys.ts';
 import type { BaseContext } from '../../replication/replica/base-context.ts';
 import { scanClientKeys } from '../../replication/replica/client-keys.ts';

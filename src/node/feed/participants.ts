@@ -6,7 +6,7 @@ import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { majority } from '../../protocol/consistency-level.ts';
-import type { FeedReply, FeedRequest, InKeyspace } from '../../protocol/feed-messages.ts';
+import type { FeedReply, FeedRequest, InKeyspace } from '../../protocol/messages/feed-messages.ts';
 import { mayCountRebuilding } from '../../protocol/quorum-requirement.ts';
 import type { Pass } from './cursor.ts';
 import { type FeedContext, listReachable } from './feed-context.ts';

@@ -4,7 +4,7 @@
 
 import { fanOut } from '../../base/fan-out.ts';
 import { descends } from '../../causality/version-vector.ts';
-import type { ScanPosition } from '../../protocol/feed-messages.ts';
+import type { ScanPosition } from '../../protocol/messages/feed-messages.ts';
 import type { RebuiltSlots } from '../../replication/repair/comparison.ts';
 import type { FeedContext } from './feed-context.ts';
 import type { Retention } from './retention.ts';

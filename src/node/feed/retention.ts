@@ -12,9 +12,9 @@
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import type { Acknowledgement, ConsumerProgress } from '../../protocol/feed-messages.ts';
 import { list, record, VARINT } from '../../protocol/field-codec.ts';
 import { databaseOf, KEYSPACE_NUMBER_MAX, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
+import type { Acknowledgement, ConsumerProgress } from '../../protocol/messages/feed-messages.ts';
 import { type Identity, isCorruption, type RemovalRetention } from '../../storage/engine.ts';
 import { decodeTopology } from '../../topology/topology-codec.ts';
 import type { FeedContext } from './feed-context.ts';

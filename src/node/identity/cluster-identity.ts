@@ -14,7 +14,7 @@ import { messageOf } from '../../base/errors.ts';
 import { type ClusterUuid, UUID_BYTES, uuidFromBytes, uuidToBytes } from '../../base/ids.ts';
 import type { Host } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { FrameHeader } from '../../protocol/wire.ts';
+import type { FrameHeader } from '../../protocol/wire/wire.ts';
 import { type Identity, isCorruption } from '../../storage/engine.ts';
 import {
   type ClusterRecord,

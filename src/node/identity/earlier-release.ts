@@ -7,7 +7,7 @@
 //
 // A single node can have run both releases without either trace, and then counts as 0.1.0.
 
-import { hasNodeRecordAfterFirstRelease } from '../../replication/leader/log/log-store.ts';
+import { hasNodeRecordAfterFirstRelease } from '../../leader/log/log-store.ts';
 import { type Engine, isCorruption } from '../../storage/engine.ts';
 import { decodeTopology } from '../../topology/topology-codec.ts';
 

@@ -6,7 +6,7 @@ import type { ByteReader } from '../../base/bytes.ts';
 import { type Address, SLOT_COUNT, type Slot, uuidFromBytes } from '../../base/ids.ts';
 import type { Clock, Log } from '../../host/host.ts';
 import type { GossipMessage } from '../../membership/gossip-message.ts';
-import { type FrameHeader, readMessage } from '../../protocol/wire.ts';
+import { type FrameHeader, readMessage } from '../../protocol/wire/wire.ts';
 import type { Engine } from '../../storage/engine.ts';
 import { type ClusterMember, isPresent } from '../../topology/topology.ts';
 import { decodeTopology } from '../../topology/topology-codec.ts';

@@ -5,7 +5,7 @@
 // (replication/quorum/leader-clocks.ts), so a step of a wall clock is never taken for delay.
 
 import type { Clock } from '../../host/host.ts';
-import type { Reply, Sent } from '../../protocol/messages.ts';
+import type { Reply, Sent } from '../../protocol/messages/messages.ts';
 
 /** After a restart, the clock that other nodes read differs by a random multiple of this step. */
 const CLOCK_STEP_MS = 100_000;

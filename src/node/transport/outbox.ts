@@ -10,7 +10,7 @@ import {
   type SenderIdentity,
   setTime,
   writeHeader,
-} from '../../protocol/wire.ts';
+} from '../../protocol/wire/wire.ts';
 
 /** Size at which a frame is sent early. Beyond it, sharing a frame saves nothing. */
 const FULL_BYTES = 64 * 1024;

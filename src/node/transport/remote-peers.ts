@@ -17,15 +17,15 @@ import type { Outgoing } from '../../membership/gossip.ts';
 import type { GossipMessage } from '../../membership/gossip-message.ts';
 import { OwnPauses } from '../../membership/own-pauses.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { PeerCall, PeerResponse, Peers, RelayableCall } from '../../protocol/cluster-view.ts';
+import { reserveDiskStates, setDiskStates } from '../../protocol/disk-state.ts';
+import { COPIES_MAX } from '../../protocol/keyspace.ts';
+import type { Reply, Request } from '../../protocol/messages/messages.ts';
 import {
   type Capability,
   type CapabilitySet,
   combineSupport,
-} from '../../protocol/capabilities.ts';
-import type { PeerCall, PeerResponse, Peers, RelayableCall } from '../../protocol/cluster-view.ts';
-import { reserveDiskStates, setDiskStates } from '../../protocol/disk-state.ts';
-import { COPIES_MAX } from '../../protocol/keyspace.ts';
-import type { Reply, Request } from '../../protocol/messages.ts';
+} from '../../protocol/wire/capabilities.ts';
 import {
   type FrameHeader,
   isBatchAt,
@@ -38,13 +38,12 @@ import {
   setTime,
   writeHeader,
   writeMessage,
-} from '../../protocol/wire.ts';
+} from '../../protocol/wire/wire.ts';
 import type { Replica } from '../../replication/replica/replica.ts';
 import type { RollbackDetector } from '../../replication/replica/rollback-detector.ts';
-import type { Responder } from '../../replication/responder.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
-import type { TopologyFollower } from '../control/topology-follower.ts';
+import type { TopologyFollower } from '../control/decisions/topology-follower.ts';
 import type { GossipAgent } from '../gossip-agent.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { ForeignClusters } from '../identity/foreign-clusters.ts';
@@ -52,6 +51,7 @@ import { LateWrites } from './late-writes.ts';
 import { MESSAGE_BYTES_MAX, Outbox } from './outbox.ts';
 import { isWaitingFor, type PendingRequest, PendingRequests } from './pending-requests.ts';
 import { RequestDeduplicator } from './request-deduplicator.ts';
+import type { Responder } from './responder.ts';
 import { SilentPeers } from './silent-peers.ts';
 import { checkLinearizable, checkTopology, isForOtherKeyspace } from './topology-checks.ts';
 import { UnknownMembers } from './unknown-members.ts';

@@ -2,10 +2,10 @@
 // definition of the keyspace.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { Reply, Request } from '../../protocol/messages.ts';
+import type { Reply, Request } from '../../protocol/messages/messages.ts';
 import { isStray, slotNotHeldError } from '../../replication/fast-path/batch-responder.ts';
-import { refusal } from '../../replication/responder.ts';
 import type { ClusterMap } from '../cluster-map.ts';
+import { refusal } from './responder.ts';
 
 /** Requests that do not concern slots, and so are accepted from any member. */
 const SLOT_INDEPENDENT: ReadonlySet<Request['kind']> = new Set([

@@ -10,7 +10,7 @@
 import type { ByteReader } from '../../base/bytes.ts';
 import type { Address } from '../../base/ids.ts';
 import type { Clock, Sender } from '../../host/host.ts';
-import { type FrameHeader, type Message, readMessage } from '../../protocol/wire.ts';
+import { type FrameHeader, type Message, readMessage } from '../../protocol/wire/wire.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 

@@ -8,7 +8,7 @@
 //   PUT  new dot, write to the local copy → object to all other primaries → W durable copies
 //
 // A write that depends on the old value goes to the replicated log
-// (replication/leader/replicated-log.ts). Without a majority it is a direct write: the first live
+// (leader/replicated-log.ts). Without a majority it is a direct write: the first live
 // primary reads whom it can, and continues like PUT.
 //
 // This file routes requests. request-placement.ts finds their replicas and quorums, and
@@ -22,6 +22,7 @@ import { rejectFutureIncarnations } from '../../causality/context.ts';
 import { COMPARED_BYTES_MAX } from '../../datatypes/strings/comparisons.ts';
 import type { Edit } from '../../datatypes/strings/edit.ts';
 import { sleep } from '../../host/host.ts';
+import { ReplicatedLog, type Routing } from '../../leader/replicated-log.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { availableFallbacks, localFirst } from '../../protocol/cluster-view.ts';
@@ -35,9 +36,7 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from '../../protocol/request.ts';
-import { ReplicatedLog, type Routing } from '../leader/replicated-log.ts';
 import { carriedBytesOf, extraMs } from '../load/admission.ts';
-import { visibleSiblings } from '../pages/expiring-head.ts';
 import { Forwarder } from '../quorum/forwarder.ts';
 import { noHedges } from '../quorum/hedger.ts';
 import { LeaderClocks } from '../quorum/leader-clocks.ts';
@@ -50,6 +49,7 @@ import { isRequestError } from '../quorum/retry-rules.ts';
 import { StoreBatches } from '../quorum/store-batches.ts';
 import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { visibleSiblings } from '../replica/expiring-head.ts';
 import { CoordinatedWrites } from './coordinated-writes.ts';
 import { editOnOldNode } from './old-node-edits.ts';
 

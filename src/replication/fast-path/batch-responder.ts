@@ -9,10 +9,15 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { descends } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { ItemReader } from '../../protocol/batch-items.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { ItemsRequest, OtherCopy, Reply, StoreRequest } from '../../protocol/messages.ts';
+import { ItemReader } from '../../protocol/messages/batch-items.ts';
+import type {
+  ItemsRequest,
+  OtherCopy,
+  Reply,
+  StoreRequest,
+} from '../../protocol/messages/messages.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { DIFFERS, FastPathCopies, ON_DISK } from '../replica/fast-path-copies.ts';

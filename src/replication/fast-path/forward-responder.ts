@@ -13,15 +13,15 @@ import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { type VersionVector, writeVector } from '../../causality/version-vector.ts';
-import { ItemReader } from '../../protocol/batch-items.ts';
 import { writeDot } from '../../protocol/field-codec.ts';
+import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import {
   type Operation,
   RESULTS,
   readOperation,
   readPutItem,
-} from '../../protocol/forwarded-items.ts';
-import type { CoordinatedMany, ItemsRequest } from '../../protocol/messages.ts';
+} from '../../protocol/messages/forwarded-items.ts';
+import type { CoordinatedMany, ItemsRequest } from '../../protocol/messages/messages.ts';
 import {
   type Failure,
   FastPathValue,

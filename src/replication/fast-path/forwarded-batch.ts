@@ -8,10 +8,10 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/batch-items.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
-import { decodeOutcomes, readPutItem } from '../../protocol/forwarded-items.ts';
-import type { Request } from '../../protocol/messages.ts';
+import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/messages/batch-items.ts';
+import { decodeOutcomes, readPutItem } from '../../protocol/messages/forwarded-items.ts';
+import type { Request } from '../../protocol/messages/messages.ts';
 import { noProgress } from '../../protocol/quorum-requirement.ts';
 import {
   type Change,

@@ -4,11 +4,11 @@
 // individually if its versions differ, and reads all keys again if too few members respond.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { type BatchItems, ItemReader } from '../../protocol/batch-items.ts';
 import type { ClusterView, PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
 import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { Durability, Keyspace } from '../../protocol/keyspace.ts';
-import type { Request } from '../../protocol/messages.ts';
+import { type BatchItems, ItemReader } from '../../protocol/messages/batch-items.ts';
+import type { Request } from '../../protocol/messages/messages.ts';
 import type { GetOutcome, PreparedReplies, Receipt } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { DISK_SLOW_MS, type PendingRead } from '../quorum/hedger.ts';

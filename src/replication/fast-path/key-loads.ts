@@ -3,8 +3,8 @@
 // disk is slow: the keys that are still missing then leave the batch, and the others do not wait.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import { BatchItems, ItemReader } from '../../protocol/batch-items.ts';
-import type { ItemsRequest } from '../../protocol/messages.ts';
+import { BatchItems, ItemReader } from '../../protocol/messages/batch-items.ts';
+import type { ItemsRequest } from '../../protocol/messages/messages.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import { DISK_SLOW_MS } from '../quorum/hedger.ts';
 import type { ReplicationContext } from '../replica/context.ts';

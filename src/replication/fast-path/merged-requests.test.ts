@@ -2,9 +2,9 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { EMPTY_VECTOR as context } from '../../causality/version-vector.ts';
-import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/batch-items.ts';
 import type { PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
-import type { ItemsRequest } from '../../protocol/messages.ts';
+import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/messages/batch-items.ts';
+import type { ItemsRequest } from '../../protocol/messages/messages.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import { MergedRequests } from './merged-requests.ts';
 

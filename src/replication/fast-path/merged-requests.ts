@@ -5,9 +5,9 @@
 
 import { assert } from '../../base/assert.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { BATCH_BYTES_MAX, type BatchItems } from '../../protocol/batch-items.ts';
 import type { PeerCall, PeerResponse, RequestSender } from '../../protocol/cluster-view.ts';
-import type { Request } from '../../protocol/messages.ts';
+import { BATCH_BYTES_MAX, type BatchItems } from '../../protocol/messages/batch-items.ts';
+import type { Request } from '../../protocol/messages/messages.ts';
 
 /** An outgoing request that carries a batch of items. */
 export interface BatchCall extends PeerCall {

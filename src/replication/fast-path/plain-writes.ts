@@ -1,7 +1,7 @@
 // Handles fast-path writes of keys of which this node is a replica. The write is applied to the
 // local copy immediately, and a batch sends the new object to the other replicas (put-batch.ts).
 
-import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/batch-items.ts';
+import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/messages/batch-items.ts';
 import type { FastPathValue, PreparedReplies } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import { ON_DISK } from '../replica/fast-path-copies.ts';

@@ -16,8 +16,6 @@ import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { Timer } from '../../host/host.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
-import type { BatchItems } from '../../protocol/batch-items.ts';
-import { ItemReader } from '../../protocol/batch-items.ts';
 import {
   areLocal,
   availableFallbacks,
@@ -28,7 +26,9 @@ import {
 } from '../../protocol/cluster-view.ts';
 import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { OtherCopy, StoreManyRequest } from '../../protocol/messages.ts';
+import type { BatchItems } from '../../protocol/messages/batch-items.ts';
+import { ItemReader } from '../../protocol/messages/batch-items.ts';
+import type { OtherCopy, StoreManyRequest } from '../../protocol/messages/messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import {
   type Change,

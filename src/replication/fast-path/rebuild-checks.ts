@@ -5,9 +5,9 @@
 
 import { PlainObject } from '../../causality/plain-object.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { BatchItems, type ItemReader } from '../../protocol/batch-items.ts';
 import { areLocal, callPeer } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
+import { BatchItems, type ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
 /** The versions that one primary compares. */

@@ -11,7 +11,7 @@ import { ByteSpan } from '../../base/bytes.ts';
 import type { Actor } from '../../causality/dot.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { addGetItem, addPutItem } from '../../protocol/forwarded-items.ts';
+import { addGetItem, addPutItem } from '../../protocol/messages/forwarded-items.ts';
 import type { FastPathValue, PreparedReplies, WriteReceipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';

@@ -4,8 +4,8 @@
 import { ByteReader } from '../../base/bytes.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { descends } from '../../causality/version-vector.ts';
-import { ItemReader } from '../../protocol/batch-items.ts';
-import type { HintsRequest, OtherCopy, Reply } from '../../protocol/messages.ts';
+import { ItemReader } from '../../protocol/messages/batch-items.ts';
+import type { HintsRequest, OtherCopy, Reply } from '../../protocol/messages/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
 /** Resolves when all copies and hints are durable. Rejects if one of them cannot be stored. */

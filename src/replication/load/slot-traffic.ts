@@ -1,7 +1,7 @@
 // Counts the requests that this node coordinates, per slot, so that hot-node rebalancing moves
 // other slots away from a node rather than its hot slot (topology/load-shedding.ts). With
-// autoscaling, the last seconds are also counted by keyspace (node/control/hotspot.ts). Each count
-// costs one addition per request.
+// autoscaling, the last seconds are also counted by keyspace (node/control/scaling/hotspot.ts).
+// Each count costs one addition per request.
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';

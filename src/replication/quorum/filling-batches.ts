@@ -2,7 +2,7 @@
 // batch have the same receivers.
 
 import type { Clock } from '../../host/host.ts';
-import { BATCH_BYTES_MAX, type BatchItems } from '../../protocol/batch-items.ts';
+import { BATCH_BYTES_MAX, type BatchItems } from '../../protocol/messages/batch-items.ts';
 
 interface FillingBatch {
   readonly items: BatchItems;

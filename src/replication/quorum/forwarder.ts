@@ -12,7 +12,7 @@ import type { Clock } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { areLocal, type PeerCall, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { Refused, RemoteWriteOutcome, Request } from '../../protocol/messages.ts';
+import type { Refused, RemoteWriteOutcome, Request } from '../../protocol/messages/messages.ts';
 import { noProgress, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type {
   GetOutcome,

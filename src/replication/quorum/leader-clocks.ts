@@ -11,7 +11,7 @@
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type CallOptions, callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
-import type { Refused, Request } from '../../protocol/messages.ts';
+import type { Refused, Request } from '../../protocol/messages/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
 /** Upper bound on the relative drift rate of two clocks. */

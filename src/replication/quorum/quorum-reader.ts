@@ -21,7 +21,7 @@ import {
 } from '../../protocol/cluster-view.ts';
 import { majority } from '../../protocol/consistency-level.ts';
 import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
-import type { Request } from '../../protocol/messages.ts';
+import type { Request } from '../../protocol/messages/messages.ts';
 import {
   countsTowardShare,
   mayCountRebuilding,

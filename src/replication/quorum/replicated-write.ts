@@ -30,7 +30,7 @@ import {
   type RelayableCall,
 } from '../../protocol/cluster-view.ts';
 import type { Durability, Keyspace } from '../../protocol/keyspace.ts';
-import type { StoreRequest } from '../../protocol/messages.ts';
+import type { StoreRequest } from '../../protocol/messages/messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type { WriteOk, WriteOutcome, WriteReceipt } from '../../protocol/request.ts';
 import type { ReplicationContext } from '../replica/context.ts';

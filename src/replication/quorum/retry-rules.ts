@@ -12,7 +12,7 @@
 import type { ErrorCode } from '../../base/errors.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { RemoteWriteOutcome } from '../../protocol/messages.ts';
+import type { RemoteWriteOutcome } from '../../protocol/messages/messages.ts';
 import type { GetOutcome, WriteRequest } from '../../protocol/request.ts';
 import { needsRead } from '../replica/change.ts';
 

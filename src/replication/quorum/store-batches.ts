@@ -3,9 +3,9 @@
 
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { BatchItems } from '../../protocol/batch-items.ts';
 import type { PeerCall, PeerResponse, Peers } from '../../protocol/cluster-view.ts';
-import type { Request, StoreRequest } from '../../protocol/messages.ts';
+import { BatchItems } from '../../protocol/messages/batch-items.ts';
+import type { Request, StoreRequest } from '../../protocol/messages/messages.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FillingBatches } from './filling-batches.ts';

@@ -35,8 +35,8 @@ import type {
   CompareRequest,
   KeysRequest,
   Reply,
-} from '../../protocol/messages.ts';
-import type { RangeBucketsRequest, RangesRequest } from '../../protocol/range-messages.ts';
+} from '../../protocol/messages/messages.ts';
+import type { RangeBucketsRequest, RangesRequest } from '../../protocol/messages/range-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { isLargeSlot } from '../replica/local-pages.ts';
 import { DigestSnapshots } from './digest-snapshots.ts';

@@ -15,13 +15,13 @@ import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { Timer } from '../../host/host.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { DIGEST_BYTES, digestOf } from '../../protocol/hash-tree.ts';
-import type { Reply } from '../../protocol/messages.ts';
+import type { Reply } from '../../protocol/messages/messages.ts';
 import type {
   SlotKey,
   SnapshotKeysRequest,
   SnapshotRequest,
   SnapshotSlotsRequest,
-} from '../../protocol/purge-messages.ts';
+} from '../../protocol/messages/purge-messages.ts';
 import type { ChangeView } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 

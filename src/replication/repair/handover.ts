@@ -20,7 +20,7 @@ import { descends, EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type ClusterView, callPeer } from '../../protocol/cluster-view.ts';
 import { haveSameLevels, type Keyspace } from '../../protocol/keyspace.ts';
-import type { Watermarks } from '../../protocol/messages.ts';
+import type { Watermarks } from '../../protocol/messages/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { ComparedSlots } from './shared-slots.ts';
 

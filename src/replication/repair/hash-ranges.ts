@@ -3,7 +3,12 @@
 
 import type { SlotAt } from '../../protocol/addressing.ts';
 import { digestOf } from '../../protocol/hash-tree.ts';
-import type { ComparedPart, HashRange, KeysReply, KeysRequest } from '../../protocol/messages.ts';
+import type {
+  ComparedPart,
+  HashRange,
+  KeysReply,
+  KeysRequest,
+} from '../../protocol/messages/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { listLocalKeys } from '../replica/local-keys.ts';
 import { listLocalPages } from '../replica/local-pages.ts';

@@ -6,7 +6,7 @@ import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import { digestOf } from '../../protocol/hash-tree.ts';
-import type { KeyVersion } from '../../protocol/messages.ts';
+import type { KeyVersion } from '../../protocol/messages/messages.ts';
 import {
   type DigestedKey,
   findDifferences,

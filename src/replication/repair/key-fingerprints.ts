@@ -18,8 +18,8 @@ import {
   FINGERPRINT_BYTES,
   hashWords,
 } from '../../protocol/hash-tree.ts';
-import type { KeyVersion } from '../../protocol/messages.ts';
-import type { FingerprintMatch } from '../../protocol/range-messages.ts';
+import type { KeyVersion } from '../../protocol/messages/messages.ts';
+import type { FingerprintMatch } from '../../protocol/messages/range-messages.ts';
 import type { Digest } from '../../storage/engine-key.ts';
 
 /**

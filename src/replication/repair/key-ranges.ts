@@ -13,18 +13,18 @@ import { SlotSet } from '../../base/slot-set.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { ItemReader } from '../../protocol/batch-items.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import { digestOf } from '../../protocol/hash-tree.ts';
-import type { Reply } from '../../protocol/messages.ts';
-import { hashOfPage, isPage } from '../../protocol/page-keys.ts';
+import { ItemReader } from '../../protocol/messages/batch-items.ts';
+import type { Reply } from '../../protocol/messages/messages.ts';
 import type {
   ComparedRange,
   KeyRange,
   RangeBucketsRequest,
   RangesReply,
   RangesRequest,
-} from '../../protocol/range-messages.ts';
+} from '../../protocol/messages/range-messages.ts';
+import { hashOfPage, isPage } from '../../protocol/page-keys.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import {
   ALL_BUCKETS,

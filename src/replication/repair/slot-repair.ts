@@ -16,8 +16,8 @@ import type { KeyAt, MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
 import { digestOf } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { SlotKey } from '../../protocol/purge-messages.ts';
-import type { ComparedRange, KeyRange } from '../../protocol/range-messages.ts';
+import type { SlotKey } from '../../protocol/messages/purge-messages.ts';
+import type { ComparedRange, KeyRange } from '../../protocol/messages/range-messages.ts';
 import { isCorruption } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import {

@@ -21,7 +21,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import { DIGEST_BYTES } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { SlotKey, SnapshotRequest } from '../../protocol/purge-messages.ts';
+import type { SlotKey, SnapshotRequest } from '../../protocol/messages/purge-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { isLargeSlot } from '../replica/local-pages.ts';
 import type { DigestSnapshots } from './digest-snapshots.ts';

@@ -18,9 +18,9 @@ import {
 import { hasEarlierIncarnations } from '../../causality/pruning.ts';
 import { EMPTY_OBJECT, type ObjectVersion } from '../../causality/siblings.ts';
 import { EMPTY_VECTOR, writeVector } from '../../causality/version-vector.ts';
-import type { BatchItems } from '../../protocol/batch-items.ts';
 import { DigestSum } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { BatchItems } from '../../protocol/messages/batch-items.ts';
 import { isPageSpan } from '../../protocol/page-keys.ts';
 import type { Change, FastPathValue, FoundCopy } from '../../protocol/request.ts';
 import { ChangeView, type KeySpan, StoredSpan, VALUE } from '../../storage/engine.ts';

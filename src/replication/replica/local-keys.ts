@@ -9,7 +9,7 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { SlotSet } from '../../base/slot-set.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { type Clock, sleep } from '../../host/host.ts';
-import type { ListedKey, Listing, SlotsRequest } from '../../protocol/messages.ts';
+import type { ListedKey, Listing, SlotsRequest } from '../../protocol/messages/messages.ts';
 import type { KeyPosition } from '../../protocol/request.ts';
 import type { Engine, Entry, ScanRange } from '../../storage/engine.ts';
 import { scanClientKeys } from './client-keys.ts';

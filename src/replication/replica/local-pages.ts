@@ -4,7 +4,7 @@ import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
-import type { HashRange, ListedKey } from '../../protocol/messages.ts';
+import type { HashRange, ListedKey } from '../../protocol/messages/messages.ts';
 import { hashOfPage, isPage, keyBeforePages } from '../../protocol/page-keys.ts';
 import type { Engine, ScanPage, ScanRange } from '../../storage/engine.ts';
 

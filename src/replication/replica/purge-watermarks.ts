@@ -40,7 +40,7 @@ import {
 } from '../../causality/version-vector.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
-import type { SlotWatermark } from '../../protocol/purge-messages.ts';
+import type { SlotWatermark } from '../../protocol/messages/purge-messages.ts';
 import type { Engine, Entry } from '../../storage/engine.ts';
 import type { EngineKey, Put, Removal } from '../../storage/engine-key.ts';
 

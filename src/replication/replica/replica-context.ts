@@ -1,7 +1,7 @@
 // The base context with the state that a node has loaded from its data directory.
 
-import type { LogStore } from '../leader/log/log-store.ts';
-import type { FieldExpirer } from '../pages/field-expirer.ts';
+import type { LogStore } from '../../leader/log/log-store.ts';
+import type { FieldExpirer } from '../../leader/pages/field-expirer.ts';
 import type { BaseContext } from './base-context.ts';
 import type { DeadSlots } from './dead-slots.ts';
 import type { ExpiringKeys } from './expiring-keys.ts';

@@ -36,7 +36,6 @@ import { anchoredIdAt, isPage, isPageSpan } from '../../protocol/page-keys.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
 import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
 import type { SpaceUse, Stored } from '../../storage/engine-key.ts';
-import { withEndedHashExpired } from '../pages/expiring-head.ts';
 import { type Decision, decide, decideOnStaleCopy, orderOf, type ReadCoverage } from './change.ts';
 import {
   CopyWriter,
@@ -48,6 +47,7 @@ import {
   type PageListener,
   type SizeListener,
 } from './copy-writer.ts';
+import { withEndedHashExpired } from './expiring-head.ts';
 import type { Hint, HintStore, NeededHint } from './hint-store.ts';
 import { KeyListeners } from './key-listeners.ts';
 import { KeyLocks } from './key-locks.ts';

@@ -41,8 +41,8 @@ import {
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { Request } from '../../protocol/messages.ts';
-import type { PurgeOpened, SlotWatermark } from '../../protocol/purge-messages.ts';
+import type { Request } from '../../protocol/messages/messages.ts';
+import type { PurgeOpened, SlotWatermark } from '../../protocol/messages/purge-messages.ts';
 import { SLOTS_PER_MESSAGE } from '../repair/slot-repair.ts';
 import {
   SnapshotComparison,

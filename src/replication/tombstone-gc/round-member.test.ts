@@ -6,7 +6,7 @@ import { OWNER } from '../../../test/support/storage/test-engine.ts';
 import type { Slot } from '../../base/ids.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
-import type { OpenPurgeRequest, PurgeOpened } from '../../protocol/purge-messages.ts';
+import type { OpenPurgeRequest, PurgeOpened } from '../../protocol/messages/purge-messages.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import { RoundMember } from './round-member.ts';
 

@@ -18,12 +18,12 @@ import type { Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { covers } from '../../causality/version-vector.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
-import type { Reply } from '../../protocol/messages.ts';
+import type { Reply } from '../../protocol/messages/messages.ts';
 import type {
   OpenPurgeRequest,
   RaiseWatermarksRequest,
   SlotWatermark,
-} from '../../protocol/purge-messages.ts';
+} from '../../protocol/messages/purge-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { Eraser, type PurgeCounters } from './eraser.ts';
 import { SweepPace } from './sweep-pace.ts';

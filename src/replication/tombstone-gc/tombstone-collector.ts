@@ -6,12 +6,12 @@
 import { messageOf } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { Timer } from '../../host/host.ts';
+import { LogStore } from '../../leader/log/log-store.ts';
+import { FieldExpirer } from '../../leader/pages/field-expirer.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import { fallbackCoordinators } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
-import { LogStore } from '../leader/log/log-store.ts';
-import { FieldExpirer } from '../pages/field-expirer.ts';
 import type { DigestSnapshots } from '../repair/digest-snapshots.ts';
 import { PacedWindow } from '../repair/paced-window.ts';
 import { SlotRepair } from '../repair/slot-repair.ts';

@@ -1,4 +1,4 @@
-// Formats entries as the JSON lines of an export. admin/transfer/json-entries.ts parses them.
+// Formats entries as the JSON lines of an export. admin/entries/json-entries.ts parses them.
 
 import { isUtf8 } from 'node:buffer';
 import type { JsonBytes } from '../../api/feed.ts';

@@ -6,6 +6,8 @@ import { ByteReader, ByteWriter } from '../../../src/base/bytes.ts';
 import type { NodeId } from '../../../src/base/ids.ts';
 import { SlotSet } from '../../../src/base/slot-set.ts';
 import type { Clock } from '../../../src/host/host.ts';
+import { FieldExpirer } from '../../../src/leader/pages/field-expirer.ts';
+import { objectReply, refusal, watermarksIn } from '../../../src/node/transport/responder.ts';
 import type { MemberIndex } from '../../../src/protocol/addressing.ts';
 import type { ClusterView, PeerCall, RequestSender } from '../../../src/protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
@@ -14,9 +16,8 @@ import {
   readRequest,
   writeReply,
   writeRequest,
-} from '../../../src/protocol/message-codec.ts';
-import type { Reply, Request } from '../../../src/protocol/messages.ts';
-import { FieldExpirer } from '../../../src/replication/pages/field-expirer.ts';
+} from '../../../src/protocol/messages/message-codec.ts';
+import type { Reply, Request } from '../../../src/protocol/messages/messages.ts';
 import { Comparison } from '../../../src/replication/repair/comparison.ts';
 import { handleCopySlots } from '../../../src/replication/repair/slot-copier.ts';
 import type { ReplicationContext } from '../../../src/replication/replica/context.ts';
@@ -28,7 +29,6 @@ import { OwnActor } from '../../../src/replication/replica/own-actor.ts';
 import { PurgeWatermarks } from '../../../src/replication/replica/purge-watermarks.ts';
 import { RebuildState } from '../../../src/replication/replica/rebuild-state.ts';
 import { Replica } from '../../../src/replication/replica/replica.ts';
-import { objectReply, refusal, watermarksIn } from '../../../src/replication/responder.ts';
 import type { Engine } from '../../../src/storage/engine.ts';
 import { createSlotQueries, testContext } from './test-context.ts';
 

@@ -3,7 +3,7 @@
 //
 //   0                          begins and ends a scan
 //   slot × 2^32 + hash + 1     a position without a key, which needs no state; at most 2^46
-//   above 2^46                 a position after a key (replication/listing/saved-cursors.ts)
+//   above 2^46                 a position after a key (keyspace/listing/saved-cursors.ts)
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { isSavedCursor, type KeyPosition, startOfSlot } from '../../../node/store.ts';

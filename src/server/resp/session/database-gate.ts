@@ -2,7 +2,7 @@
 // commands wait before they start, and the gate reports when the earlier commands have ended. After
 // the swap, it gives each session the keyspace that its database number then stands for.
 //
-// A snapshot also asks the gate which commands are running (replication/snapshot/).
+// A snapshot also asks the gate which commands are running (keyspace/snapshot/).
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';

@@ -1,0 +1,63 @@
+// Finds the keys that exist in the target but not in the source. After a second import these
+// include keys deleted from the source in between, but also keys that clients wrote to the target.
+// The two cannot be distinguished, so they are deleted only on request.
+
+import { isUnsupportedKey } from '../../entries/entry.ts';
+import { Omissions } from '../../entries/omissions.ts';
+import type { SourceContent } from '../../entries/source-content.ts';
+import { retryIfIndeterminate } from './entry-writer.ts';
+import { type ImportPlan, isExpiredKey } from './import-plan.ts';
+import type { ImportTarget } from './import-target.ts';
+
+/** Limit for a search that only counts, so that a small import does not list a large cluster. */
+const COUNTED_MAX = 100_000;
+
+export interface SurplusOptions {
+  readonly content: SourceContent;
+  readonly plan: ImportPlan;
+  readonly target: ImportTarget;
+  /**
+   * `some` counts up to a limit, `all` counts without a limit, and `delete` also deletes the keys.
+   */
+  readonly action: 'some' | 'all' | 'delete';
+  /** Called for each key, after its deletion. */
+  readonly onKey: (keyspace: string, key: Buffer) => void;
+}
+
+export interface Surplus {
+  /** The surplus keys, grouped by keyspace. */
+  readonly keys: Omissions;
+  /** Whether the search stopped early. */
+  readonly hasMore: boolean;
+}
+
+/** Searches the keyspaces that the import writes to. */
+export async function findSurplusKeys(options: SurplusOptions): Promise<Surplus> {
+  const { content, plan, target, action, onKey } = options;
+  const keys = new Omissions();
+  for (const [keyspace, sources] of plan.sources) {
+    await target.open(keyspace);
+    // A string in the target is outdated if the source has another type under its key.
+    const isInSource = (key: Buffer) => {
+      return sources.some((source) => {
+        const found = content.keys.peek(source, key);
+        return found !== undefined && !isUnsupportedKey(found) && !isExpiredKey(found, Date.now());
+      });
+    };
+    const handle = async (key: Buffer) => {
+      const request = { key, words: ['DEL', key], isRead: false };
+      if (action === 'delete') await retryIfIndeterminate(() => target.send(keyspace, request));
+      keys.add(`keyspace ${keyspace}`, key);
+      onKey(keyspace, key);
+    };
+    let cursor = '0';
+    do {
+      if (action === 'some' && keys.count >= COUNTED_MAX) return { keys, hasMore: true };
+      const request = { key: undefined, words: ['KV.SCAN', cursor], isRead: true };
+      const [next, page] = (await target.send(keyspace, request)) as readonly [Buffer, Buffer[]];
+      await Promise.all(page.filter((key) => !isInSource(key)).map(handle));
+      cursor = String(next);
+    } while (cursor !== '0');
+  }
+  return { keys, hasMore: false };
+}

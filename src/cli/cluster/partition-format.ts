@@ -1,0 +1,49 @@
+// Formats which keyspaces are unpartitioned and why, for `kvorum status`, `plan` and `keyspace`.
+
+import type { PartitionReport } from '../../node/store.ts';
+
+const REASONS = {
+  contention: 'many of its transactions shared a key',
+  size: 'it had outgrown one replica group',
+  load: 'it overloaded its nodes',
+  disk: 'the disks of its nodes were filling up',
+} as const;
+
+/** Returns one line for each keyspace that is not partitioned, or that the cluster has spread. */
+export function formatPartitions(reports: readonly PartitionReport[]): string[] {
+  return reports
+    .filter(({ by, state }) => state !== 'partitioned' || by === 'request')
+    .map(formatPartition);
+}
+
+export function formatPartition(report: PartitionReport): string {
+  const { keyspace, nodes, state } = report;
+  const where = nodes.length === 0 ? '' : ` on ${nodes.join(', ')}`;
+  const what = {
+    partitioned: 'is partitioned',
+    spreading: 'is being spread over all nodes',
+    gathering: `is being gathered${where}`,
+    unpartitioned: `is not partitioned and stays${where}`,
+  }[state];
+  return `Keyspace ${keyspace} ${what}, because ${formatReason(report)}`;
+}
+
+/** Returns one line for each keyspace that is unpartitioned after a plan. */
+export function formatPlannedPartitions(reports: readonly PartitionReport[]): string[] {
+  return reports
+    .filter(({ nodes }) => nodes.length > 0)
+    .map((report) => {
+      const where = `${report.keyspace} is on ${report.nodes.join(', ')} alone`;
+      const why = report.by === 'operator' ? '' : `, because ${formatReason(report)}`;
+      return `afterwards keyspace ${where}${why}`;
+    });
+}
+
+function formatReason({ atMs, by, reason, state }: PartitionReport): string {
+  const time = `${new Date(atMs).toISOString().slice(0, 16)}Z`;
+  const isTogether = state === 'gathering' || state === 'unpartitioned';
+  if (by === 'configuration') return `of partition = "${isTogether ? 'none' : 'slots'}"`;
+  if (by === 'operator') return `an operator asked for that at ${time}`;
+  if (reason !== undefined) return `${REASONS[reason]} at ${time}`;
+  return `a transaction or script spanned slots at ${time}`;
+}

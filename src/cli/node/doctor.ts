@@ -1,0 +1,106 @@
+// `kvorum doctor` examines a data directory without starting a node and without changing anything.
+
+import { stat } from 'node:fs/promises';
+import { basename, join } from 'node:path';
+import type { Command } from 'commander';
+import { badOption } from '../../base/errors.ts';
+import { processDirectory } from '../../config/process-config.ts';
+import { listStoredProcesses } from '../../daemon/processes/process-directories.ts';
+import { openNodeDisk } from '../../host/node-disk.ts';
+import { silentLog } from '../../host/node-log.ts';
+import { findReadFallback, type ReadFallback } from '../../host/read-fallback.ts';
+import {
+  checkDirectory,
+  type DirectoryFinding,
+  type DirectoryReport,
+} from '../../storage/directory-check.ts';
+import { EXIT } from '../terminal/exit-code.ts';
+import { printOutput, styled } from '../terminal/output.ts';
+
+const HELP = `
+Examples:
+  $ kvorum doctor .kvorum/n1
+  sound     identity                  node 09491d61…, incarnation 28512, closed cleanly
+  sound     manifest                  1 tables, 790 live keys, with writes up to 812; …
+  damaged   table-0000000007.kvtable  CORRUPTION: table-0000000007.kvtable: at offset 8192: …
+            a start opens; what cannot be read is CORRUPTION until other nodes have rebuilt it
+  sound     log                       12 batches, 90 changes beyond the tables, up to write 902
+  Damaged: 1 of 4 findings. …
+  $ kvorum doctor .kvorum/n1 --json
+
+The node must be stopped: the directory is locked while it is read. Every block is read, so it
+takes as long as reading all of its files. Exit code 0: sound; 1: damaged or unreadable.`;
+
+interface DoctorReport extends DirectoryReport {
+  readonly readFallback: ReadFallback | undefined;
+}
+
+interface DoctorFlags {
+  readonly json?: boolean;
+}
+
+export function defineDoctor(command: Command): void {
+  command
+    .argument('<directory>', 'the data directory of a node that is not running')
+    .option('--json', 'print JSON')
+    .addHelpText('after', HELP)
+    .action(async (directory: string, flags: DoctorFlags) => {
+      const report = await examine(directory);
+      const readFallback = await findReadFallback(directory);
+      printOutput(flags, { ...report, readFallback }, formatReport);
+      if (!report.isSound) process.exitCode = EXIT.failed;
+    });
+}
+
+/**
+ * Checks a data directory, including the subdirectories of further processes. Rejects with
+ * BAD_OPTION if the directory does not exist, so that it is not created.
+ */
+async function examine(directory: string): Promise<DirectoryReport> {
+  const status = await stat(directory).catch(() => undefined);
+  if (!status?.isDirectory()) {
+    throw badOption(
+      `${directory} is not a directory`,
+      'Name the data directory of a node (--data).',
+    );
+  }
+  const { identity, findings: own } = await examineProcess(directory);
+  const findings = [...own];
+  for (const number of await listStoredProcesses(directory)) {
+    const path = processDirectory(directory, number);
+    const report = await examineProcess(path);
+    findings.push(
+      ...report.findings.map((each) => ({ ...each, file: join(basename(path), each.file) })),
+    );
+  }
+  return { identity, findings, isSound: findings.every(({ verdict }) => verdict !== 'damaged') };
+}
+
+async function examineProcess(directory: string): Promise<DirectoryReport> {
+  // The report contains what the recovery would log.
+  return checkDirectory({ disk: await openNodeDisk(directory), log: silentLog });
+}
+
+function formatReport({ findings, isSound, readFallback }: DoctorReport): string {
+  const width = Math.max(0, ...findings.map(({ file }) => file.length));
+  const lines = findings.map((finding) => formatFinding(finding, width));
+  if (readFallback !== undefined) {
+    lines.push(`Reads from disk take a slower path: ${readFallback.why}.`, readFallback.fix);
+  }
+  const damaged = findings.filter(({ verdict }) => verdict === 'damaged').length;
+  const { stdout } = process;
+  const verdict = isSound
+    ? styled('green', 'Sound: a restart will recover every acknowledged write.', stdout)
+    : styled('red', `Damaged: ${damaged} of ${findings.length} findings. ${ADVICE}`, stdout);
+  return [...lines, verdict].join('\n');
+}
+
+const ADVICE =
+  'Keep the directory: it may hold the only copy of some keys. If other nodes hold copies, ' +
+  'rename it and start the node with a new one (docs/operating/troubleshoot.md); otherwise ' +
+  'restore a backup.';
+
+function formatFinding({ verdict, file, what, onStart }: DirectoryFinding, width: number): string {
+  const line = `${verdict.padEnd(9)} ${file.padEnd(width)}  ${what}`;
+  return onStart === undefined ? line : `${line}\n            a start ${onStart}`;
+}

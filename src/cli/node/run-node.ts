@@ -1,0 +1,59 @@
+// Runs one node on the real machine, with its Redis server and its HTTP server.
+//
+//   servers listen ("starting") → data directory, peers open → members respond: "ready"
+//   SIGTERM: servers finish their requests → node closes → exit 0     second signal: exit at once
+//   SIGTERM before the node is open: exit 0; the directory is as after a crash, which is safe
+//
+// A node that must rejoin its cluster (node/identity/) is closed and started again in this process.
+
+import type { NodeConfig } from '../../config/node-config.ts';
+import type { ProcessPlace } from '../../config/process-config.ts';
+import { NodeProcess } from '../../daemon/node-process.ts';
+import { SupervisorLink } from '../../daemon/processes/supervisor-link.ts';
+import { fitCommandsToMemory } from '../../datatypes/command-memory.ts';
+import { governMainHeap } from '../../host/heap-governor.ts';
+import { nodeClock } from '../../host/node-clock.ts';
+import { openSecurity } from '../../host/security.ts';
+import { EXIT } from '../terminal/exit-code.ts';
+import { announce, openProcessLog, type RunOptions, untilStopped } from './server-process.ts';
+
+/**
+ * Resolves when a signal has stopped the node; rejects if it could not start. `place` is given if a
+ * supervisor has started this process.
+ */
+export async function runNode(
+  config: NodeConfig,
+  options: RunOptions,
+  place?: ProcessPlace,
+): Promise<void> {
+  governMainHeap(config.storage.memoryBytes);
+  fitCommandsToMemory(config.storage.memoryBytes ?? Number.POSITIVE_INFINITY);
+  const log = openProcessLog(config);
+  const link = place && new SupervisorLink(place, { name: config.member.name, log });
+  const security = await openSecurity(config.security, { clock: nodeClock(), log });
+  const stopped = untilStopped(log, options.stopsWithParent, link?.stopDue);
+  let isAnnounced = false;
+  try {
+    for (;;) {
+      const running = new NodeProcess(config, { link, log, security });
+      const ended = Promise.race([stopped, running.rejoinDue]);
+      try {
+        const isOpen = await Promise.race([running.open().then(() => true), stopped]);
+        if (!isOpen) process.exit(EXIT.ok);
+        await Promise.race([running.untilServing(), ended]);
+        if (running.stage === 'serving' && !isAnnounced) {
+          announce(config, options.asJson);
+          isAnnounced = true;
+        }
+        await ended;
+      } finally {
+        await running.close();
+      }
+      const rejoin = await ended;
+      if (rejoin === false) return;
+      await running.beginRejoin(rejoin);
+    }
+  } finally {
+    security.close();
+  }
+}

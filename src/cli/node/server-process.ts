@@ -1,0 +1,83 @@
+// What a node and a supervisor have in common as long-running processes: the log, the signals that
+// stop them, and the line that says that they are ready.
+//
+// An uncaught error ends the process with exit code 1. A node in an unknown state is worse than one
+// that restarts, and the restart is well tested.
+
+import { messageOf } from '../../base/errors.ts';
+import type { NodeConfig } from '../../config/node-config.ts';
+import type { Log, LogFields } from '../../host/host.ts';
+import { type NodeLog, nodeLog } from '../../host/node-log.ts';
+import { onStopSignals } from '../../host/stop-signals.ts';
+import { exitBySignal } from '../terminal/exit-code.ts';
+import { printData, printJson } from '../terminal/output.ts';
+
+export interface RunOptions {
+  readonly asJson: boolean;
+  /**
+   * Whether to stop when the IPC channel to the parent closes, so that `kvorum dev` leaves no
+   * orphans.
+   */
+  readonly stopsWithParent: boolean;
+}
+
+/** Opens the log, which from then on also reports uncaught errors. */
+export function openProcessLog({ logLevel, member }: NodeConfig): NodeLog {
+  const log = nodeLog({ node: member.name, level: logLevel });
+  process.on('exit', () => log.flush());
+  crashOnBugs(log);
+  ignoreOutputErrors(log);
+  return log;
+}
+
+/**
+ * Resolves to false at the first signal, when the parent process has exited, or when `otherReason`
+ * resolves. A second signal ends the process immediately.
+ */
+export function untilStopped(
+  log: Log,
+  stopsWithParent: boolean,
+  otherReason?: Promise<string>,
+): Promise<false> {
+  return new Promise((resolve) => {
+    const stop = (fields: LogFields) => {
+      log.info('stopping', fields);
+      resolve(false);
+    };
+    onStopSignals({
+      onStop: (signal) => stop({ signal }),
+      onSecond: exitBySignal,
+    });
+    void otherReason?.then((why) => stop({ why }));
+    if (!stopsWithParent) return;
+    const orphaned = () => stop({ why: 'the parent process is gone' });
+    process.on('disconnect', orphaned);
+    // The parent may have disconnected before the listener was added.
+    if (process.connected === false) orphaned();
+    process.channel?.unref();
+  });
+}
+
+/** Keeps the node running if the reader of standard output exits or runs out of disk space. */
+function ignoreOutputErrors(log: Log): void {
+  process.stdout.removeAllListeners('error');
+  process.stdout.on('error', ({ message: why }) => log.warn('output-not-written', { why }));
+}
+
+function crashOnBugs(log: Log): void {
+  const crash = (error: unknown) => {
+    const stack = error instanceof Error ? error.stack : undefined;
+    log.error('crash', { why: messageOf(error), stack });
+    process.exit(1);
+  };
+  process.on('uncaughtException', crash);
+  process.on('unhandledRejection', crash);
+}
+
+/** Prints the line that says that the server is ready. */
+export function announce({ member, security }: NodeConfig, asJson: boolean): void {
+  const { name, clientAddress, httpAddress, peerAddress } = member;
+  const s = security.isTlsRequired ? 's' : '';
+  if (asJson) printJson({ event: 'ready', node: name, clientAddress, httpAddress, peerAddress });
+  else printData(`ready ${name} redis${s}://${clientAddress} http${s}://${httpAddress}\n`);
+}

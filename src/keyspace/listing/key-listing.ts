@@ -1,0 +1,279 @@
+// Lists the keys of the whole cluster page by page, for SCAN, KEYS and FLUSHDB. Keys are ordered by
+// slot, then by key, so a position means the same on every replica. A key that exists from the
+// first page to the last is returned exactly once, whatever is written meanwhile.
+//
+// A page covers slots with the same primaries. It queries as many replicas as a read would and
+// merges their versions, so that it lists exactly the keys that a quorum read would find.
+//
+// Release 0.1.0 orders the keys of a slot by hash, and understands no other cursors. While a
+// member runs it, all nodes list in that order (replica/local-keys.ts).
+
+import { assert } from '../../base/assert.ts';
+import { KvorumError } from '../../base/errors.ts';
+import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { isLive, mergeObjects } from '../../causality/siblings.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { type ClusterView, callPeer, localFirst } from '../../protocol/cluster-view.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { ScanKeysRequest } from '../../protocol/messages/listing-messages.ts';
+import type { SlotsRequest } from '../../protocol/messages/messages.ts';
+import {
+  countsTowardShare,
+  mayCountRebuilding,
+  type QuorumRequirement,
+  requirementOf,
+} from '../../protocol/quorum-requirement.ts';
+import type {
+  GetRequest,
+  KeyPage,
+  KeyPosition,
+  ListRequest,
+  NoResponse,
+} from '../../protocol/request.ts';
+import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
+import type { ReplicationContext } from '../../replication/replica/context.ts';
+import { listLocalKeys } from '../../replication/replica/local-keys.ts';
+import { isBefore, startOfSlot } from './key-positions.ts';
+import {
+  commonEnd,
+  type KeyVersions,
+  type ReplicaListing,
+  versionsByKey,
+} from './listing-merge.ts';
+import { SKIPPED_ENTRIES_MAX, scanReplica } from './replica-scan.ts';
+
+/** Returns whether a read finds the key, or true if the read fails. */
+type KeyExistsCheck = (request: GetRequest) => Promise<boolean>;
+
+/**
+ * Lists one page of keys, range by range. A keyspace with few keys takes one page however it is
+ * spread, unless that takes half of the request timeout.
+ */
+export async function listKeys(
+  context: ReplicationContext,
+  request: ListRequest,
+  keyExists: KeyExistsCheck,
+): Promise<KeyPage> {
+  const { view } = context;
+  const deadlineMs = context.clock.monotonicMs() + context.requestMs;
+  const keys: Buffer[] = [];
+  const typedKeys = new Set<Buffer>();
+  let from: KeyPosition | undefined = request.from;
+  let examined = 0;
+  while (from !== undefined && keys.length < request.count) {
+    const count = request.count - keys.length;
+    // While the number of nodes changes, R may differ between slots.
+    const keyspace = view.keyspace(request.keyspace, from.slot);
+    const page = { ...request, from, count, deadlineMs, keyExists };
+    const range = await listRange(context, keyspace, page);
+    if (range.kind === 'no-answer') {
+      if (from === request.from) return range;
+      break;
+    }
+    assert(
+      range.next === undefined || isBefore(from, range.next),
+      'a page must advance the position',
+    );
+    keys.push(...range.keys);
+    for (const key of range.typedKeys) typedKeys.add(key);
+    from = range.next;
+    examined += range.examined;
+    if (!range.isComplete || examined >= request.count + SKIPPED_ENTRIES_MAX) break;
+    if (deadlineMs - context.clock.monotonicMs() < context.requestMs / 2) break;
+  }
+  return { kind: 'page', keys, typedKeys, next: from };
+}
+
+interface PageRange extends ListRequest {
+  readonly deadlineMs: number;
+  readonly keyExists: KeyExistsCheck;
+}
+
+interface ListedRange {
+  readonly kind: 'range';
+  readonly keys: readonly Buffer[];
+  readonly typedKeys: readonly Buffer[];
+  readonly next: KeyPosition | undefined;
+  /** Number of keys that a replica has read. */
+  readonly examined: number;
+  /** Whether the replicas reached the end of the range within the limits of a page. */
+  readonly isComplete: boolean;
+}
+
+async function listRange(
+  context: ReplicationContext,
+  keyspace: Keyspace,
+  page: PageRange,
+): Promise<ListedRange | NoResponse> {
+  const { view } = context;
+  const { from, count, deadlineMs, pattern, type, lastSlot = SLOT_COUNT - 1 } = page;
+  assert(from.slot <= lastSlot, 'a listing begins within its slots');
+  const { number, r: level } = keyspace;
+  const need = requirementOf(keyspace, { letter: 'R', level, home: view.dataCenterOf(view.self) });
+  const primaries = view.primaries(keyspace, from.slot);
+  const toSlot = Math.min(lastSlot, rangeEnd(view, keyspace, from.slot)) as Slot;
+  const range = { keyspace: number, from, toSlot, count };
+  const request: ReplicaRequest = listsInKeyOrder(context, primaries)
+    ? { kind: 'scan-keys', ...range, pattern, type }
+    : { kind: 'list-slots', ...range };
+  const listings = await collectListings(context, primaries, { need, request, deadlineMs });
+  if ('kind' in listings) return listings;
+  const end = commonEnd(listings, from);
+  const nowMs = view.wallMs();
+  const found = versionsByKey(listings, { from, next: end });
+  const keys = page.includesStale
+    ? keysLiveOnAnyReplica(found, nowMs)
+    : await liveKeys(found, nowMs, (key) => page.keyExists({ keyspace: number, key }));
+  const typed = found.filter(({ typedCopies }) => typedCopies === listings.length);
+  return {
+    kind: 'range',
+    keys,
+    typedKeys: typed.map(({ key }) => key),
+    next: end ?? (toSlot < lastSlot ? startOfSlot(toSlot + 1) : undefined),
+    examined: Math.max(
+      ...listings.map((each) => ('examined' in each ? each.examined : each.entries.length)),
+    ),
+    isComplete: end === undefined,
+  };
+}
+
+/**
+ * A member that has been down since this node started does not hold the key order back, because
+ * the hash order is too slow to be used for as long as a node is down.
+ */
+function listsInKeyOrder(
+  { peers, view }: ReplicationContext,
+  primaries: readonly MemberIndex[],
+): boolean {
+  return (
+    peers.allSupport('ordered-listings') ??
+    primaries.every((member) => !view.isAlive(member) || peers.supports(member, 'ordered-listings'))
+  );
+}
+
+/**
+ * Returns the last slot of the range that starts at `first` and has the same primaries, in any
+ * order.
+ */
+function rangeEnd(view: ClusterView, keyspace: Keyspace, first: Slot): number {
+  const primaries = view.primaries(keyspace, first);
+  const same = view.slotsWhere((slot) => areSame(view.primaries(keyspace, slot), primaries));
+  const range = same.spans().find(({ toSlot }) => toSlot >= first);
+  assert(range !== undefined && range.fromSlot <= first, 'a slot is in the range that it starts');
+  return range.toSlot;
+}
+
+function areSame(some: readonly MemberIndex[], others: readonly MemberIndex[]): boolean {
+  return some.length === others.length && some.every((member) => others.includes(member));
+}
+
+export type ReplicaRequest = ScanKeysRequest | SlotsRequest;
+
+interface ListingOptions {
+  readonly need: QuorumRequirement;
+  readonly request: ReplicaRequest;
+  readonly deadlineMs: number;
+}
+
+/**
+ * Collects the local listing and then the listings of other members, same data center first, until
+ * every part of the quorum requirement is met.
+ */
+async function collectListings(
+  context: ReplicationContext,
+  primaries: readonly MemberIndex[],
+  { need, request, deadlineMs }: ListingOptions,
+): Promise<ReplicaListing[] | NoResponse> {
+  const { view } = context;
+  const held = new Map<MemberIndex, ReplicaListing>();
+  let isUndecided = false;
+  if (primaries.includes(view.self)) {
+    const own = await localListing(context, request);
+    if (own instanceof KvorumError) isUndecided = own === UNDECIDED_TRANSACTION;
+    else held.set(view.self, own);
+  }
+  const inOrder = localFirst(view, primaries);
+  const isCounted = (member: MemberIndex) => held.get(member)?.isRebuilding === undefined;
+  for (const share of need) {
+    const eligible = inOrder.filter((member) => countsTowardShare(share, view, member));
+    const waiting = eligible.filter((member) => member !== view.self && view.isAlive(member));
+    const got = () => eligible.filter((member) => held.has(member) && isCounted(member)).length;
+    while (got() < share.needed && waiting.length > 0) {
+      const members = waiting.splice(0, share.needed - got());
+      const budgetMs = deadlineMs - context.clock.monotonicMs();
+      const options = { endsOnSilence: waiting.length > 0 };
+      const calls = members.map(async (member) => {
+        const reply = await callPeer(context.peers, member, request, budgetMs, options);
+        if (reply.kind === 'scanned-keys' || reply.kind === 'listing') held.set(member, reply);
+        else isUndecided ||= reportsUndecided(reply);
+      });
+      await Promise.all(calls);
+    }
+    if (got() >= share.needed) continue;
+    const rebuilding = [...held.keys()].filter((member) => !isCounted(member)).length;
+    const keyspace = view.keyspace(request.keyspace, request.from.slot);
+    // Replicas that are being rebuilt count under the same conditions as in
+    // quorum/quorum-reader.ts.
+    const haveAllResponded = eligible.every((member) => held.has(member));
+    if (haveAllResponded || mayCountRebuilding(rebuilding, keyspace)) continue;
+    const noResponse = { kind: 'no-answer', ...share, got: got() } as const;
+    if (isUndecided) return { ...noResponse, isUndecided };
+    return rebuilding > 0 ? { ...noResponse, isRebuilding: true } : noResponse;
+  }
+  return [...held.values()];
+}
+
+/**
+ * Returns the local listing, or the error that prevents it. Other replicas must then
+ * respond.
+ */
+async function localListing(
+  context: ReplicationContext,
+  request: ReplicaRequest,
+): Promise<ReplicaListing | KvorumError> {
+  try {
+    await context.replica.marks.whenListable(request);
+    return await listReplica(context, request);
+  } catch (error) {
+    if (error instanceof KvorumError) return error;
+    throw error;
+  }
+}
+
+/** Lists the keys that this node stores. Rejects if Engine.scan does. */
+export function listReplica(
+  context: ReplicationContext,
+  request: ReplicaRequest,
+): Promise<ReplicaListing> {
+  if (request.kind === 'scan-keys') return scanReplica(context, request);
+  return listLocalKeys(context, request);
+}
+
+/**
+ * Returns the keys that have a live value. If a key is missing on some replicas, it may have been
+ * deleted and its tombstone purged there. Only a read can decide this, and the read also repairs
+ * the stale replicas.
+ */
+async function liveKeys(
+  found: readonly KeyVersions[],
+  nowMs: number,
+  keyExists: (key: Buffer) => Promise<boolean>,
+): Promise<Buffer[]> {
+  const liveFlags = await Promise.all(
+    found.map(({ key, versions }) => {
+      const known = versions.filter((version) => version !== undefined);
+      const merged = known.reduce((one, other) => mergeObjects(one, other));
+      const isAlive = merged.siblings.some((sibling) => isLive(sibling, nowMs));
+      if (!isAlive || known.length === versions.length) return isAlive;
+      return keyExists(key);
+    }),
+  );
+  return found.filter((_, index) => liveFlags[index]).map(({ key }) => key);
+}
+
+function keysLiveOnAnyReplica(found: readonly KeyVersions[], nowMs: number): Buffer[] {
+  const live = found.filter(({ versions }) => {
+    return versions.some((version) => version?.siblings.some((each) => isLive(each, nowMs)));
+  });
+  return live.map(({ key }) => key);
+}

@@ -1,0 +1,152 @@
+// Snapshots of the whole cluster, which backups and exports read. A snapshot consists of a local
+// snapshot on each live member, and any of these members can serve its next page.
+// docs/internals/snapshots.md explains the design.
+//
+//   taking    take-snapshot.ts ──► snapshot-member.ts on each member ──► local-snapshot.ts
+//   backups   backup-pages.ts ──► snapshot-source.ts ──► local-snapshot.ts
+//   exports   quorum-copies.ts, snapshot-chunks.ts ──► snapshot-source.ts ──► local-snapshot.ts
+
+import { ByteWriter } from '../../base/bytes.ts';
+import type { Merger } from '../../merge/merger.ts';
+import { findKeyspace, type Keyspace } from '../../protocol/keyspace.ts';
+import {
+  decodeCursor,
+  encodeCursor,
+  writeChunk,
+} from '../../protocol/messages/collection-chunks.ts';
+import type { LeaseRequest, SnapshotId } from '../../protocol/messages/snapshot-messages.ts';
+import { slotOf } from '../../ring/slot.ts';
+import { type ChunkPage, encodeChunkPart, withToken } from '../slot-reads/collection-parts.ts';
+import { type CopiesPage, type CopiesRequest, QuorumCopies } from '../slot-reads/quorum-copies.ts';
+import type { BackupPage, BackupPageRequest, KeyspaceOutline } from './backup-messages.ts';
+import { outlineKeyspace, readBackupPage } from './backup-pages.ts';
+import { type LocalSnapshot, lostSnapshotError } from './local-snapshot.ts';
+import { withMergedValues } from './merged-parts.ts';
+import { readSnapshotChunk } from './snapshot-chunks.ts';
+import type { SnapshotMember } from './snapshot-member.ts';
+import { SnapshotSource } from './snapshot-source.ts';
+import {
+  listLiveMembers,
+  type TakeDependencies,
+  type TakenSnapshot,
+  takeSnapshot,
+} from './take-snapshot.ts';
+
+/** A read gets this multiple of the request timeout, because a page may have large values. */
+const READ_TIMEOUT_FACTOR = 3;
+
+export interface SnapshotDependencies extends Omit<TakeDependencies, 'selectKeyspaces'> {
+  readonly member: SnapshotMember;
+  readonly merger: Merger;
+  /** Returns the keyspaces that clients can use. */
+  readonly listKeyspaces: () => readonly Keyspace[];
+}
+
+/** A keyspace in a snapshot, by the name or database number that it had at that time. */
+export interface SnapshotKeyspace {
+  readonly id: SnapshotId;
+  readonly name: string;
+}
+
+export interface SnapshotPageRequest extends Omit<CopiesRequest, 'keyspace'> {
+  /** Whether the keyspace's merge function is applied to siblings, as in a read. */
+  readonly isMerged?: boolean | undefined;
+}
+
+/** The reads reject with SNAPSHOT_LOST, NO_SUCH_KEYSPACE, NO_ANSWER, or the error of a member. */
+export class Snapshots {
+  readonly #dependencies: SnapshotDependencies;
+  readonly #sources = new WeakMap<LocalSnapshot, SnapshotSource>();
+
+  constructor(dependencies: SnapshotDependencies) {
+    this.#dependencies = dependencies;
+  }
+
+  /** Takes a snapshot of one keyspace, or of all. Rejects like takeSnapshot(). */
+  take(only?: string): Promise<TakenSnapshot> {
+    const selectKeyspaces = () => {
+      const all = this.#dependencies.listKeyspaces();
+      return only === undefined ? all : [findKeyspace(all, only)];
+    };
+    return takeSnapshot({ ...this.#dependencies, selectKeyspaces });
+  }
+
+  /** Renews the lease on all members. Rejects with SNAPSHOT_LOST if no member confirms that. */
+  async renew(id: SnapshotId): Promise<void> {
+    const responses = await this.#broadcast({ kind: 'snapshot-lease', id, action: 'renew' });
+    if (!responses.some(({ kind }) => kind === 'snapshot-confirmed')) throw lostSnapshotError();
+  }
+
+  async release(id: SnapshotId): Promise<void> {
+    await this.#broadcast({ kind: 'snapshot-lease', id, action: 'release' });
+  }
+
+  /** See QuorumCopies.digests(). */
+  async digests(target: SnapshotKeyspace): Promise<Buffer> {
+    const { copies, keyspace } = await this.#open(target);
+    return await copies.digests(keyspace.number);
+  }
+
+  /** See QuorumCopies.page(). */
+  async copies(target: SnapshotKeyspace, request: SnapshotPageRequest): Promise<CopiesPage> {
+    const { copies, keyspace, source } = await this.#open(target);
+    const page = await source.withFailover(() => {
+      return copies.page({ ...request, keyspace: keyspace.number });
+    });
+    if (!request.isMerged || keyspace.merge === undefined) return page;
+    const { merger } = this.#dependencies;
+    const parts = await withMergedValues(page.parts, { keyspace, merger, nowMs: source.wallMs() });
+    return { ...page, parts };
+  }
+
+  async outline(target: SnapshotKeyspace): Promise<KeyspaceOutline> {
+    const { copies, keyspace, source } = await this.#open(target);
+    return await outlineKeyspace({ copies, source, keyspace: keyspace.number });
+  }
+
+  async backupPage(target: SnapshotKeyspace, request: BackupPageRequest): Promise<BackupPage> {
+    const { copies, keyspace, source } = await this.#open(target);
+    return await source.withFailover(() => {
+      return readBackupPage({ copies, source, keyspace: keyspace.number }, request);
+    });
+  }
+
+  /** Reads one chunk of a collection; see withCollections(). Also rejects with BAD_BYTES. */
+  async chunk(target: SnapshotKeyspace, encodedCursor: Buffer): Promise<ChunkPage> {
+    const cursor = withToken(decodeCursor(encodedCursor), this.#dependencies.context.random);
+    const { keyspace, source } = await this.#open(target);
+    const { chunk, next } = await source.withFailover(() => {
+      return readSnapshotChunk(source, keyspace.number, cursor);
+    });
+    const w = new ByteWriter();
+    writeChunk(w, chunk);
+    return {
+      parts: encodeChunkPart(slotOf(chunk.key), w.view()),
+      next: next && encodeCursor(next),
+    };
+  }
+
+  /** Prepares a read, when the node has capacity for it. */
+  async #open({ id, name }: SnapshotKeyspace) {
+    const { context, member, requestWithin } = this.#dependencies;
+    await context.admission.waitUntilNotBusy();
+    const local = member.use(id);
+    let source = this.#sources.get(local);
+    if (source === undefined) {
+      const sendRequest = requestWithin(READ_TIMEOUT_FACTOR * context.requestMs);
+      source = new SnapshotSource(context.view, sendRequest, local.description);
+      this.#sources.set(local, source);
+    }
+    const { keyspaces, placement } = local.description;
+    const included = keyspaces.map((number) => placement.keyspace(number));
+    const copies = new QuorumCopies(source, context.digestSeed);
+    return { copies, source, keyspace: findKeyspace(included, name) };
+  }
+
+  #broadcast(request: LeaseRequest) {
+    const { peers, requestMs, view } = this.#dependencies.context;
+    const send = this.#dependencies.requestWithin(requestMs);
+    const members = listLiveMembers(view).filter((each) => peers.supports(each, 'snapshots'));
+    return Promise.all(members.map((member) => send(member, request)));
+  }
+}

@@ -1,0 +1,128 @@
+// The follower's side of a check (check.ts). It compares the leader's contexts with its own copies
+// as bytes, and returns the copies that have writes which the leader has not seen.
+
+import { ByteReader, type ByteSpan, ByteWriter } from '../../base/bytes.ts';
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { encodeObject, readContext } from '../../causality/object-format.ts';
+import { descends, readVector, type VersionVector } from '../../causality/version-vector.ts';
+import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
+import type { ItemReader } from '../../protocol/messages/batch-items.ts';
+import type { CheckReply, CheckRequest } from '../../protocol/messages/log-messages.ts';
+import { serveItems } from '../../replication/fast-path/key-loads.ts';
+import type { ReplicationContext } from '../../replication/replica/context.ts';
+import { StoredSpan } from '../../storage/engine.ts';
+import type { Stored } from '../../storage/engine-key.ts';
+import type { Group } from '../group.ts';
+import { writeItem } from '../log/items.ts';
+import type { CheckDependencies } from './check.ts';
+import { readCopy } from './local-copies.ts';
+
+/** A reply takes no further object once it has this size. */
+const REPLY_BYTES = 1024 * 1024;
+const NOTHING = Buffer.alloc(0);
+const found = new StoredSpan();
+
+/** A key whose local copy may have writes that the leader's context does not cover. */
+interface Difference {
+  readonly index: number;
+  readonly at: KeyAt;
+  readonly context: Buffer;
+  readonly stored: MaybePromise<Stored | undefined | 'unreadable'>;
+}
+
+/** Rejects with the errors of Engine.write. */
+export function respondToCheck(
+  { context, driver }: CheckDependencies,
+  group: Group,
+  { keyspace, items, term }: CheckRequest,
+  leader: MemberIndex,
+): MaybePromise<CheckReply> {
+  const { engine, rebuild, watermarks } = context;
+  let { isTrusted } = group;
+  const differences: Difference[] = [];
+  driver.step(group, { kind: 'leader-heard', from: leader, term });
+  let count = 0;
+  const addDifference = ({ index, key, value }: ItemReader) => {
+    const at = { keyspace, slot: key.slot, key: key.view() };
+    differences.push({ index, at, context: value.view(), stored: readCopy(context, at) });
+  };
+  const request = { keyspace, items: term >= group.log.term ? items : NOTHING };
+  const loading = serveItems(context, request, {
+    serve: (item) => {
+      const { index, key, value } = item;
+      count = Math.max(count, index + 1);
+      isTrusted &&= !rebuild.isRebuilding(key);
+      const peeked = engine.peekPrefix(key, found);
+      if (peeked === 'on-disk') return false;
+      const isSeen =
+        peeked === 'found' ? isSeenBy(value, found) : coversOwn(value, watermarks.watermarkOf(key));
+      if (!isSeen) addDifference(item);
+      return true;
+    },
+    giveUp: addDifference,
+  });
+  return thenOrNow(loading, () => {
+    const reply = {
+      kind: 'log-checked',
+      term: group.log.term,
+      isTrusted,
+      count,
+      newer: NOTHING,
+    } as const;
+    if (differences.length === 0) return reply;
+    differences.sort((one, other) => one.index - other.index);
+    // The term is read last, because a copy may have been read after a later promise.
+    return addNewer(context, reply, differences).then((each) => ({
+      ...each,
+      term: group.log.term,
+    }));
+  });
+}
+
+/** Whether the leader's context certainly covers a local copy. */
+function isSeenBy(context: ByteSpan, copy: StoredSpan): boolean {
+  if (hasContext(copy, context)) return true;
+  // A key that is written often is usually behind here, because the last entry is not applied yet.
+  if (copy.omittedBytes > 0) return false;
+  return coversOwn(context, readContext(new ByteReader(copy.bytes, copy.from)));
+}
+
+function coversOwn({ bytes, from }: ByteSpan, own: VersionVector): boolean {
+  return own.length === 0 || descends(readVector(new ByteReader(bytes, from)), own);
+}
+
+/** An object begins with its format and its context, and no context is a prefix of another. */
+function hasContext(object: ByteSpan, { bytes, from, length }: ByteSpan): boolean {
+  const start = object.from + 1;
+  if (length >= object.length) return false;
+  for (let at = 0; at < length; at++)
+    if (bytes[from + at] !== object.bytes[start + at]) return false;
+  return true;
+}
+
+async function addNewer(
+  { engine, replica, view }: ReplicationContext,
+  reply: CheckReply,
+  differences: readonly Difference[],
+): Promise<CheckReply> {
+  const w = new ByteWriter();
+  let { count, isTrusted } = reply;
+  let sequence = 0;
+  for (const { at, context, index, stored: reading } of differences) {
+    const stored = reading instanceof Promise ? await reading : reading;
+    isTrusted &&= stored !== 'unreadable';
+    if (stored === 'unreadable') continue;
+    const absent = replica.objectOf(at, undefined);
+    const own = stored === undefined ? absent.context : readContext(new ByteReader(stored.value));
+    if (descends(readVector(new ByteReader(context)), own)) continue;
+    writeItem(w, at.slot, at.key, stored?.value ?? encodeObject(absent));
+    if (view.keyspace(at.keyspace).durability === 'fsync') {
+      sequence = Math.max(sequence, stored?.sequence ?? 0);
+    }
+    if (w.length < REPLY_BYTES) continue;
+    count = index + 1;
+    break;
+  }
+  if (sequence > engine.durableSequence()) await engine.whenDurable(sequence);
+  return { ...reply, count, isTrusted, newer: w.view() };
+}

@@ -1,0 +1,270 @@
+// One batch of the executor: runs proposals (batch-run.ts) until their results rest on checked
+// reads.
+//
+//   idle ──► running ──► loading    a key was on disk ──────────────► running
+//                    └─► checking   a follower has a newer value ───► running
+//                            └────► checked ──► logged
+//                                      └─ it is no longer valid ────► running
+//
+// Each run knows more keys than the run before, and no key is checked twice, so a key that is
+// written all the time cannot hold up a batch. A batch that cannot be checked has `failed`.
+
+import { assert } from '../../base/assert.ts';
+import type { KvorumError } from '../../base/errors.ts';
+import type { Slot } from '../../base/ids.ts';
+import { commandLimits } from '../../datatypes/command-memory.ts';
+import { usesKeys } from '../../protocol/messages/log-commands.ts';
+import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
+import { lastOf } from '../../raft/log-state.ts';
+import type { ReadCoverage } from '../../replication/replica/change.ts';
+import type { CheckFailure } from '../check/check-quorum.ts';
+import { BatchPages } from '../pages/batch-pages.ts';
+import type { Proposal } from '../routing/proposal.ts';
+import { WriteSet } from '../write-set/write-set.ts';
+import { BatchAdmission } from './batch-admission.ts';
+import { BatchKeys } from './batch-keys.ts';
+import { BatchReads } from './batch-reads.ts';
+import { BatchReceipts } from './batch-receipts.ts';
+import { BATCH_READ_BYTES, BatchRun } from './batch-run.ts';
+import { coverageOfCheck, requirementOfCheck } from './check-requirement.ts';
+import { isLeading, type LeaderState } from './leader-state.ts';
+import type { BatchGuard, RunningBatch } from './transaction-execution.ts';
+
+/**
+ * A run discovers only the next page on each path. The paths of the largest sorted set take fewer
+ * runs than this, so the commands of a batch that needs more depend on each other, as pops do. Each
+ * further run leaves half of them to the next batch.
+ */
+const RUNS_BEFORE_HALVING = 16;
+const NONE: readonly Proposal[] = [];
+
+type BatchState = 'idle' | 'running' | 'loading' | 'checking' | 'checked' | 'logged' | 'failed';
+
+const NEXT_STATES: Readonly<Record<BatchState, readonly BatchState[]>> = {
+  idle: ['running'],
+  running: ['loading', 'checking', 'failed'],
+  loading: ['running', 'checking'],
+  checking: ['running', 'checked', 'failed'],
+  checked: ['running', 'logged'],
+  logged: [],
+  failed: [],
+};
+
+/**
+ * `outranked`: the data or a barrier requires positions above `Batch.requiredPosition`.
+ * `interrupted`: the proposals that remain in the batch must run in another batch.
+ * `unreadable`: a local copy could not be read, and no other member can stand in for it.
+ */
+export type BatchFailure = 'outranked' | 'interrupted' | 'unreadable' | CheckFailure;
+
+export interface BatchOptions {
+  readonly guard: BatchGuard;
+  /** The error for writes that need disk space, if the group has none. */
+  readonly diskFull: KvorumError | undefined;
+}
+
+export class Batch implements RunningBatch {
+  readonly leader: LeaderState;
+  readonly guard: BatchGuard;
+  readonly admission: BatchAdmission;
+  readonly reads: BatchReads;
+  readonly receipts: BatchReceipts;
+  proposals: readonly Proposal[];
+  /** The proposals that the batch has left for the next batch. */
+  left = NONE;
+  runs = 0;
+  runsAlone = 0;
+  /** How long the last run has taken. */
+  runMs = 0;
+  readonly #diskFull: KvorumError | undefined;
+  readonly #need: QuorumRequirement;
+  #state: BatchState = 'idle';
+  #run: BatchRun | undefined;
+  #coverage: ReadCoverage | undefined;
+  /** Whether a check has confirmed the term. */
+  #isConfirmed = false;
+
+  constructor(leader: LeaderState, proposals: readonly Proposal[], options: BatchOptions) {
+    const { context, group, overlay, term } = leader;
+    const keyspace = context.view.keyspace(group.id.keyspace, firstSlotOf(proposals));
+    const slowReads = options.guard.isLarge ? undefined : leader.slowReads;
+    this.leader = leader;
+    this.guard = options.guard;
+    this.admission = new BatchAdmission(leader);
+    this.reads = new BatchReads(context, { keyspace, term, overlay, slowReads });
+    this.receipts = new BatchReceipts(context.view, group, keyspace);
+    this.proposals = proposals;
+    this.#diskFull = options.diskFull;
+    this.#need = requirementOfCheck(leader, keyspace, proposals);
+  }
+
+  /** The run whose results count. */
+  get run(): BatchRun {
+    assert(this.#state === 'checked' || this.#state === 'logged', 'only a checked run counts');
+    return this.#run as BatchRun;
+  }
+
+  get latestRun(): BatchRun | undefined {
+    return this.#run;
+  }
+
+  /** The position that the log must have reached before the proposals can be executed. */
+  get requiredPosition(): number {
+    return Math.max(this.admission.requiredPosition, this.reads.highestPosition);
+  }
+
+  /** Which acknowledged writes the check is certain to find. */
+  get coverage(): ReadCoverage {
+    this.#coverage ??= coverageOfCheck(this.leader, {
+      keyspace: this.reads.keyspace,
+      slot: firstSlotOf(this.proposals) as Slot,
+      need: this.#need,
+    });
+    return this.#coverage;
+  }
+
+  /**
+   * Runs the proposals until a run is checked. The caller may log that run in any tick in which
+   * isValid() holds, or may prepare the batch again.
+   */
+  async prepare(): Promise<'checked' | BatchFailure> {
+    const { leader, reads } = this;
+    const { reruns } = leader.counters;
+    for (;;) {
+      const run = this.#beginRun();
+      const intentCount = leader.oldVoterIntents?.foundCount;
+      if (!isLeading(leader)) return this.#fail('unconfirmed');
+      const paused = run.execute();
+      if (paused !== undefined) await paused;
+      if (run.state === 'abandoned') return this.#fail('interrupted');
+      this.#endRun(run);
+      if (run.state === 'interrupted') return this.#fail('interrupted');
+      if (this.#isOutranked) return this.#fail('outranked');
+
+      if (reads.isLoading || run.writeSet.isIncomplete) this.#enter('loading');
+      if (reads.isLoading) await reads.load(this.#readBytesMax);
+      reruns.disk += Number(run.writeSet.isIncomplete);
+      if (run.writeSet.isIncomplete) continue;
+
+      this.#enter('checking');
+      if (leader.oldVoterIntents !== undefined) {
+        const failure = await leader.oldVoterIntents.search(run.slots, leader.checker);
+        if (failure !== undefined) return this.#fail(failure);
+        if (leader.oldVoterIntents.foundCount !== intentCount) continue;
+      }
+      if (reads.hasUnchecked || this.#mustConfirmTerm(run)) {
+        const check = {
+          parts: reads.takeUnchecked(),
+          isTrusted: reads.isTrusted,
+          need: this.#need,
+        };
+        const checked = await leader.checker.run(check);
+        if (typeof checked === 'string') return this.#fail(checked);
+        if (reads.hasUnreadable && !checked.hasTrustedMember) return this.#fail('unreadable');
+        this.#isConfirmed = true;
+        this.receipts.noteChecked(checked.members);
+        const hasChanged = reads.learn(checked.newer);
+        if (this.#isOutranked) return this.#fail('outranked');
+        reruns.newer += Number(hasChanged);
+        if (hasChanged) continue;
+      }
+      if (!reads.isDurable && !(await reads.whenDurable())) return this.#fail('unconfirmed');
+      this.#enter('checked');
+      return 'checked';
+    }
+  }
+
+  /**
+   * Whether the checked run may still be logged: this node leads, no client has given up, no slot
+   * has moved, and no other transaction has taken a key.
+   */
+  isValid(): boolean {
+    const { executed, slots, writeSet } = this.run;
+    if (!isLeading(this.leader) || !this.guard.mayLog(writeSet)) return false;
+    const nowMs = this.leader.context.clock.monotonicMs();
+    for (const proposal of executed)
+      if (proposal.isDone || proposal.deadlineMs <= nowMs) return false;
+    for (const slot of slots) if (!this.admission.mayExecuteIn(slot)) return false;
+    return !this.#isOutranked;
+  }
+
+  /**
+   * Gives up a batch that is being prepared, without waiting for it, after its leadership has
+   * ended. Returns the proposals that it still has, in their order.
+   */
+  abandon(): Proposal[] {
+    assert(!isLeading(this.leader) && this.#state !== 'logged', 'an abandoned batch has no entry');
+    const run = this.#run as BatchRun;
+    if (this.#state === 'running') this.#endRun(run);
+    run.abandon();
+    const open = this.proposals.concat(this.left);
+    this.proposals = NONE;
+    this.left = NONE;
+    return open;
+  }
+
+  /** Call this in the step that appends the batch's entry, before the append. */
+  markLogged(): void {
+    assert(!this.reads.hasUnchecked, 'a majority has checked every key that a command has read');
+    assert(!this.#isOutranked, 'the data has no position beyond the log');
+    this.#enter('logged');
+  }
+
+  #beginRun(): BatchRun {
+    const { freezes, group, hotPages, ids } = this.leader;
+    const { guard, reads } = this;
+    this.#enter('running');
+    this.runs += 1;
+    if (this.runs > RUNS_BEFORE_HALVING) this.#leaveFrom(Math.ceil(this.proposals.length / 2));
+    if (this.proposals.length === 1) this.runsAlone += 1;
+    this.#run?.writeSet.discard();
+    this.#coverage = undefined;
+    const start = lastOf(group.log);
+    const writeSet = new WriteSet({ reads, guard, start, ids, diskFullIn: () => this.#diskFull });
+    const pages = new BatchPages(writeSet, hotPages, freezes);
+    this.#run = new BatchRun(this, new BatchKeys(pages, this.leader.merger, this));
+    return this.#run;
+  }
+
+  #endRun({ startMs, taken, visitedCount }: BatchRun): void {
+    this.runMs = this.leader.context.clock.monotonicMs() - startMs;
+    this.#leaveFrom(visitedCount);
+    this.proposals = taken;
+  }
+
+  #leaveFrom(index: number): void {
+    if (index === this.proposals.length) return;
+    this.left = this.proposals.slice(index).concat(this.left);
+    this.proposals = this.proposals.slice(0, index);
+  }
+
+  get #readBytesMax(): number {
+    return this.proposals.length > 1 ? BATCH_READ_BYTES : commandLimits().heldBytesMax;
+  }
+
+  get #isOutranked(): boolean {
+    return this.requiredPosition > lastOf(this.leader.group.log);
+  }
+
+  /** The commit of an entry confirms the term too, so only a run that merely reads must ask. */
+  #mustConfirmTerm({ commitRequests, slots, wakeups, writeSet }: BatchRun): boolean {
+    const hasProbed = wakeups !== undefined && wakeups.probeCount > 0;
+    const hasRead = slots.length > 0 || hasProbed || commitRequests?.needsConfirmation === true;
+    return !this.#isConfirmed && writeSet.isEmpty && hasRead;
+  }
+
+  #fail(failure: BatchFailure): BatchFailure {
+    this.#enter('failed');
+    return failure;
+  }
+
+  #enter(state: BatchState): void {
+    assert(NEXT_STATES[this.#state].includes(state), 'a batch passes its states in order');
+    this.#state = state;
+  }
+}
+
+function firstSlotOf(proposals: readonly Proposal[]): Slot | undefined {
+  for (const { command } of proposals) if (usesKeys(command)) return command.slot;
+  return undefined;
+}

@@ -1,0 +1,80 @@
+// What the batches of a leader share: the parts of its node, and the state of its term.
+
+import type { KvorumError } from '../../base/errors.ts';
+import type { LockHolder, LockTable } from '../../commit/lock-table.ts';
+import type { Merger } from '../../merge/merger.ts';
+import type { TransactionRunner } from '../../protocol/execution.ts';
+import type { CommitRequest, LockRequest } from '../../protocol/messages/commit-messages.ts';
+import { lastOf } from '../../raft/log-state.ts';
+import type { ReplicationContext } from '../../replication/replica/context.ts';
+import type { Waiters } from '../blocking/waiters.ts';
+import type { Checker } from '../check/check.ts';
+import type { CommitCalls } from '../cross-group/commit-calls.ts';
+import type { Group } from '../group.ts';
+import type { Groups } from '../groups.ts';
+import type { LargeTransactions } from '../locking/large-transactions.ts';
+import type { Driver } from '../log/driver.ts';
+import type { HandOver } from '../log/hand-over.ts';
+import type { LeaderLog } from '../log/leader-log.ts';
+import type { RememberedReplies } from '../log/remembered-replies.ts';
+import type { LogCounters } from '../log-counters.ts';
+import type { Freezes } from '../pages/freezes.ts';
+import type { HotPages, LeaderPages } from '../pages/hot-pages.ts';
+import type { ReplyFinder } from '../routing/reply-lookup.ts';
+import type { Overlay } from '../write-set/overlay.ts';
+import type { CollectionIds } from '../write-set/write-set.ts';
+import type { SlowReads } from './batch-loads.ts';
+import type { BatchRounds } from './batch-rounds.ts';
+import type { OldVoterIntents } from './old-voter-intents.ts';
+
+export interface BatchDependencies {
+  readonly context: ReplicationContext;
+  readonly calls: CommitCalls;
+  readonly counters: LogCounters;
+  readonly driver: Driver;
+  readonly merger: Merger;
+  readonly groups: Groups;
+  readonly handOver: HandOver;
+  readonly allHotPages: HotPages;
+  readonly replies: RememberedReplies;
+  readonly replyFinder: ReplyFinder;
+  readonly rounds: BatchRounds;
+  /** Undefined until a server has registered its runner. */
+  readonly runner: () => TransactionRunner | undefined;
+}
+
+/** What a batch knows about the transactions across groups (locking/participation.ts). */
+export interface OpenTransactions {
+  /** See Participant.mayPassBarrier(). */
+  mayPassBarrier(epoch: number): boolean;
+  /** Returns the error for the keys of a holder that cannot be expected to release them soon. */
+  errorOf(holder: LockHolder): KvorumError | undefined;
+  /** Returns at least the size that the answer adds to the entry. */
+  entryBytesOf(request: Exclude<CommitRequest, LockRequest>): number;
+}
+
+export interface LeaderState extends BatchDependencies {
+  readonly group: Group;
+  readonly term: number;
+  readonly checker: Checker;
+  readonly freezes: Freezes;
+  readonly hotPages: LeaderPages;
+  readonly ids: CollectionIds;
+  readonly large: LargeTransactions;
+  readonly locks: LockTable;
+  readonly log: LeaderLog;
+  readonly oldVoterIntents: OldVoterIntents | undefined;
+  readonly overlay: Overlay;
+  readonly participation: OpenTransactions;
+  readonly slowReads: SlowReads;
+  readonly waiters: Waiters;
+}
+
+export function isLeading({ group, term }: LeaderState): boolean {
+  return group.leadership?.term === term;
+}
+
+/** Returns the last position that an entry or the id of a collection has taken. */
+export function lastUsedPositionOf({ group, ids }: LeaderState): number {
+  return Math.max(lastOf(group.log), ids.last);
+}

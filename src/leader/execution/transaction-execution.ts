@@ -1,0 +1,271 @@
+// A run of a batch as its transactions see it (protocol/execution.ts), one after the other. It
+// admits each slot that a transaction uses beyond its first.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { Slot } from '../../base/ids.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { positionIn } from '../../causality/position.ts';
+import { liveSiblings } from '../../causality/siblings.ts';
+import { commandLimits } from '../../datatypes/command-memory.ts';
+import type { CollectionId } from '../../datatypes/envelope.ts';
+import type { HeadCache } from '../../datatypes/head-cache.ts';
+import type {
+  Execution,
+  FieldExpiryListener,
+  Rewind,
+  StoredPages,
+  TransactionRunner,
+} from '../../protocol/execution.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { SlotKey } from '../../protocol/messages/commit-messages.ts';
+import type { Result } from '../../protocol/messages/log-commands.ts';
+import type { Payload } from '../../protocol/payload.ts';
+import type { WriteRequest } from '../../protocol/request.ts';
+import type { ReplicationContext } from '../../replication/replica/context.ts';
+import { hasExpiringHead } from '../../replication/replica/expiring-head.ts';
+import { slotOf } from '../../ring/slot.ts';
+import { expireFields } from '../pages/expire-fields.ts';
+import { WriteSetPages } from '../pages/write-set-pages.ts';
+import type { Proposal, ProposalQueue } from '../routing/proposal.ts';
+import { nameOfKey } from '../write-set/batch-record.ts';
+import type { KeyGuard, WriteSet } from '../write-set/write-set.ts';
+import type { BatchAdmission } from './batch-admission.ts';
+import type { BatchKeys } from './batch-keys.ts';
+import type { LeaderState } from './leader-state.ts';
+
+/**
+ * The first runs of a large transaction load the paths of all its commands together. After this
+ * many runs, it repeats only the command that misses a page (Execution.savepoint).
+ */
+const RUNS_BEFORE_SAVEPOINTS = 6;
+
+type Partitioning = ReplicationContext['partitioning'];
+
+/** Isolates a batch from the batches that run beside it. The guards are in locking/. */
+export interface BatchGuard extends KeyGuard {
+  /** Whether no other batch has invalidated the write set since its run. */
+  mayLog(writeSet: WriteSet): boolean;
+  /** For a large transaction: resolves when the ordinary batch that is running has ended. */
+  awaitRunningBatch?(): Promise<void>;
+}
+
+/** What a run needs from its batch. */
+export interface RunningBatch {
+  readonly leader: LeaderState;
+  readonly guard: BatchGuard;
+  readonly admission: BatchAdmission;
+  readonly proposals: readonly Proposal[];
+  /** The number of runs that have begun, and of the runs with a single proposal. */
+  readonly runs: number;
+  readonly runsAlone: number;
+}
+
+/** What a transaction needs from its batch, which a leader or a coordinator runs. */
+interface ExecutingBatch {
+  readonly guard: Pick<BatchGuard, 'awaitRunningBatch'>;
+  readonly admission: Pick<BatchAdmission, 'mayServe'>;
+  readonly runs: number;
+}
+
+export class TransactionExecution implements Execution {
+  readonly keyspace: Keyspace;
+  readonly nowMs: number;
+  /** The slots that the run has used. A slot may occur several times. */
+  readonly slots: Slot[] = [];
+  readonly #batch: ExecutingBatch;
+  readonly #keys: BatchKeys;
+  readonly #writeSet: WriteSet;
+  /** The slots that transactions have used beyond their first. */
+  #otherSlots: Set<Slot> | undefined;
+  /** The queue of the current command, and the position after which only that queue has written. */
+  #queue: ProposalQueue | undefined;
+  #queueStart = 0;
+
+  /** This and the following fields belong to the current command. */
+  laterCommandCount = 0;
+  hasRefusedSlot = false;
+  onKey: Execution['onKey'];
+  onOverwrite: Execution['onOverwrite'];
+  #home: Slot | undefined;
+  #isDeclined = false;
+  #admission: ReturnType<Partitioning['admit']> | 'unasked' = 'unasked';
+
+  constructor(batch: ExecutingBatch, keys: BatchKeys) {
+    this.keyspace = keys.writeSet.keyspace;
+    this.nowMs = keys.writeSet.nowMs;
+    this.#batch = batch;
+    this.#keys = keys;
+    this.#writeSet = keys.writeSet;
+  }
+
+  /** Begins a command whose slot is admitted. */
+  begin(proposal: Proposal, home: Slot): void {
+    if (home !== this.#home) this.slots.push(home);
+    this.laterCommandCount = proposal.queue.countOpenAfter(proposal);
+    this.hasRefusedSlot = false;
+    this.onKey = undefined;
+    this.onOverwrite = undefined;
+    if (proposal.queue !== this.#queue) this.#queueStart = this.#writeSet.position;
+    this.#queue = proposal.queue;
+    this.#home = home;
+    this.#isDeclined = false;
+    this.#admission = 'unasked';
+  }
+
+  /** Throws or rejects with the errors of the runner, and with the write set's failure. */
+  run(runner: TransactionRunner, transaction: Payload): MaybePromise<Result> {
+    const result = runner(transaction, this);
+    return result instanceof Promise ? result.then(this.#finish) : this.#finish(result);
+  }
+
+  get isIncomplete(): boolean {
+    return this.#writeSet.isIncomplete;
+  }
+
+  get heads(): HeadCache {
+    return this.#writeSet.reads.heads;
+  }
+
+  set onFieldExpiry(listener: FieldExpiryListener | undefined) {
+    this.#writeSet.onFieldExpiry = listener;
+  }
+
+  get(key: Buffer) {
+    const slot = this.#enter(key);
+    if (hasExpiringHead(this.#keys.objectOf(slot, key))) {
+      expireFields(this.#keys, { slot, key }, 'transaction');
+    }
+    return this.#keys.get(slot, key);
+  }
+
+  hadKey(key: Buffer): boolean {
+    const object = this.#keys.objectBefore(this.#enter(key), key);
+    return liveSiblings(object, this.nowMs).length > 0;
+  }
+
+  write(request: WriteRequest, isAlone = false) {
+    const slot = this.#enter(request.key);
+    if (this.onOverwrite !== undefined) {
+      const position = positionIn(this.#keys.objectOf(slot, request.key).context);
+      if (position > this.#writeSet.base && position <= this.#queueStart)
+        this.onOverwrite(request.key);
+    }
+    return this.#keys.write(slot, request, isAlone ? 'command' : 'transaction');
+  }
+
+  pagesOf(key: Buffer, id: CollectionId): StoredPages {
+    return new WriteSetPages(this.#keys.pages, { slot: this.#enter(key), key }, id);
+  }
+
+  refusalOf(slot: Slot): KvorumError | undefined {
+    if (slot === this.#home) return undefined;
+    if (this.#admission === 'unasked') {
+      const { partitioning, traffic } = this.#writeSet.context;
+      this.#admission = partitioning.admit(this.keyspace.number);
+      traffic.keyspaces.noteTransaction(this.keyspace.number, this.#home as Slot, slot);
+    }
+    const refusal = this.#admission instanceof KvorumError ? this.#admission : undefined;
+    const isUsed = this.#otherSlots?.has(slot);
+    if (refusal === undefined && (isUsed || this.#batch.admission.mayServe(slot))) return undefined;
+    this.hasRefusedSlot = true;
+    return refusal ?? slotsMoving(this.keyspace);
+  }
+
+  load(keys: Iterable<Buffer>): Promise<void> | undefined {
+    const wanted: SlotKey[] = [];
+    for (const key of keys) {
+      const slot = slotOf(key);
+      if (this.refusalOf(slot) !== undefined) continue;
+      this.#writeSet.claim(nameOfKey(key));
+      wanted.push({ slot, key });
+    }
+    return this.#load(wanted);
+  }
+
+  checkActive(): void {
+    this.#writeSet.checkActive();
+  }
+
+  requireLargeTransaction(): void {
+    this.#writeSet.requireLarge();
+  }
+
+  awaitRunningCommands(): Promise<void> {
+    this.requireLargeTransaction();
+    // A coordinator gets its locks at the end of a leader's batch, when no command is running.
+    return this.#batch.guard.awaitRunningBatch?.() ?? Promise.resolve();
+  }
+
+  undo(): void {
+    this.#writeSet.undoCommand();
+  }
+
+  savepoint(isSlow: boolean): Rewind | undefined {
+    const writeSet = this.#writeSet;
+    const isOftenRepeated = writeSet.isLarge && this.#batch.runs > RUNS_BEFORE_SAVEPOINTS;
+    if (!isSlow && !isOftenRepeated) return undefined;
+    writeSet.setSavepoint();
+    if (writeSet.isIncomplete || writeSet.failure !== undefined) return undefined;
+    return this.#rewind.bind(this, this.hasRefusedSlot);
+  }
+
+  #rewind(hasRefusedSlot: boolean): Promise<void> | undefined {
+    if (!this.#writeSet.rewind()) return undefined;
+    this.hasRefusedSlot = hasRefusedSlot;
+    return this.#writeSet.reads.load(commandLimits().heldBytesMax);
+  }
+
+  decline(): void {
+    this.#isDeclined = true;
+  }
+
+  readonly #finish = (result: Payload): MaybePromise<Result> => {
+    const writeSet = this.#writeSet;
+    const isDeclined = this.#isDeclined;
+    if (writeSet.failure !== undefined) throw writeSet.failure;
+    if (isDeclined) writeSet.undoCommand();
+    const receipt = writeSet.hasWritten ? this.#keys.writeReceipt : undefined;
+    const executed = { kind: 'executed', result, receipt, isDeclined } as const;
+    // The first request across slots waits until the cluster has recorded its consequence.
+    return this.#admission instanceof Promise ? resultAfter(this.#admission, executed) : executed;
+  };
+
+  #enter(key: Buffer): Slot {
+    const slot = slotOf(key);
+    if (slot !== this.#home) this.#enterOther(slot);
+    this.onKey?.(key);
+    return slot;
+  }
+
+  #enterOther(slot: Slot): void {
+    const refusal = this.refusalOf(slot);
+    if (refusal !== undefined) throw refusal;
+    this.#otherSlots ??= new Set();
+    if (!this.#otherSlots.has(slot)) this.slots.push(slot);
+    this.#otherSlots.add(slot);
+  }
+
+  /** Loads keys, and then what the keyspace's merge function makes of them. */
+  #load(keys: readonly SlotKey[]): Promise<void> | undefined {
+    const { reads } = this.#writeSet;
+    const { heldBytesMax } = commandLimits();
+    const missing = keys.filter(({ slot, key }) => {
+      return reads.bytes <= heldBytesMax && !this.#keys.prefetch(slot, key);
+    });
+    if (missing.length === 0) return undefined;
+    return reads.load(heldBytesMax).then(() => {
+      this.checkActive();
+      return this.#load(missing);
+    });
+  }
+}
+
+async function resultAfter(admission: Promise<unknown>, result: Result): Promise<Result> {
+  await admission;
+  return result;
+}
+
+function slotsMoving({ name }: Keyspace): KvorumError {
+  const why = `the slots of keyspace "${name}" are moving to other nodes`;
+  return new KvorumError('KEYSPACE_GATHERING', why, 'Nothing was done. Retry the request.');
+}

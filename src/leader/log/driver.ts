@@ -1,0 +1,347 @@
+// Drives the Raft cores of all groups of this node: it feeds them their inputs, and performs their
+// actions on the disk and the network. It makes no decision that safety depends on.
+//
+// The cost does not grow with the number of groups. Their writes of one event-loop tick share a
+// sync of the commit log, and their entries leave together at the end of that tick, in one frame
+// for each peer. One timer announces the commits that are held back, and two timers tick the groups
+// that have unfinished work, so an idle group costs nothing.
+
+import { KvorumError, messageOf } from '../../base/errors.ts';
+import { termAt } from '../../causality/position.ts';
+import type { Timer } from '../../host/host.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { LogEntry } from '../../protocol/messages/log-messages.ts';
+import { hasNews } from '../../raft/leader.ts';
+import { bytesOf } from '../../raft/log-state.ts';
+import { paceOf, step } from '../../raft/raft.ts';
+import type { Action, Input, Pace, Reply, Request, Send, Synced } from '../../raft/state.ts';
+import { markedEntriesOf, markedIntentsOf } from '../../raft/visibility.ts';
+import { transferMs } from '../../replication/load/admission.ts';
+import type { ReplicationContext } from '../../replication/replica/context.ts';
+import type { SpaceUse } from '../../storage/engine-key.ts';
+import { ROUND_MS_MAX } from '../execution/batch-rounds.ts';
+import type { Candidacy, Group } from '../group.ts';
+import { Applier } from './apply.ts';
+import type { RememberedReplies } from './remembered-replies.ts';
+
+/**
+ * A fast tick retries, and tells the followers that the last entry is settled. Slow ticks suffice
+ * while only a follower that is down or failing is behind.
+ */
+const TICK_MS: Readonly<Record<Pace, number>> = { fast: 50, slow: 500 };
+/**
+ * Maximum time for which a commit waits for the next entry. Plain requests for its keys wait as
+ * long, and the check of the next batch usually takes less. If that batch is delayed on a busy
+ * node, the commit waits as long as a round may take, because announcing it would add to the load.
+ */
+const ANNOUNCE_MS = 5;
+/**
+ * Interval of the requests that show an idle leader to be alive while its log has open records.
+ * Only a leader ends these records, so its followers must notice its absence (Leaders.watch).
+ */
+const HEARTBEAT_MS = 200;
+/** Fraction of the request timeout for which a pre-vote waits for a silent leader. */
+const PRE_VOTE_SHARE = 1 / 3;
+
+type Ticket = PromiseWithResolvers<Reply>;
+
+export class Driver {
+  readonly #context: ReplicationContext;
+  readonly #replies: RememberedReplies;
+  readonly #applier: Applier;
+  /** The groups that have something to send at the end of the event-loop tick. */
+  #sending = new Set<Group>();
+  /** The groups that get the next tick of each pace. */
+  readonly #ticking = { fast: new Set<Group>(), slow: new Set<Group>() };
+  readonly #tickTimers = new Map<Pace, Timer>();
+  readonly #ballotTimers = new Map<Group, Timer>();
+  /** The groups that hold a commit back, with the monotonic time since which they have done so. */
+  readonly #holding = new Map<Group, number>();
+  #announceTimer: Timer | undefined;
+  #skipTimer: Timer | undefined;
+  #isStopped = false;
+
+  constructor(context: ReplicationContext, replies: RememberedReplies) {
+    this.#context = context;
+    this.#replies = replies;
+    this.#applier = new Applier(context);
+  }
+
+  /** Ends the ticks. Followers go on responding. */
+  stop(): void {
+    this.#isStopped = true;
+    for (const timer of this.#tickTimers.values()) timer.cancel();
+  }
+
+  /**
+   * Feeds an input to the group. If that changes its log, this throws the errors of Engine.write,
+   * in which case nothing has changed.
+   */
+  step(group: Group, input: Input, use: SpaceUse = 'drop'): void {
+    const { actions, raft } = step(group.raft, input, group.view);
+    const first = actions[0];
+    const isSkipping = actions.some(({ kind }) => kind === 'skipped');
+    if (isSkipping) this.#recordSkip(group);
+    if (first?.kind === 'persist') this.#context.logs.save(group.stored, first.log, use);
+    const hasOtherMarks = raft.log !== group.log || raft.applied !== group.raft.applied;
+    group.raft = raft;
+    if (isSkipping) group.skipped = raft.applied;
+    if (hasOtherMarks) {
+      const { marks } = this.#context.replica;
+      if (isSkipping) marks.skip(group);
+      marks.follow(group, markedEntriesOf(raft));
+      marks.followIntents(group, markedIntentsOf(raft));
+    }
+    this.#schedule(group);
+    for (const action of actions) this.#perform(group, action);
+  }
+
+  /** The marks of skipped entries do not survive a restart, so a start must wait instead. */
+  #recordSkip({ raft }: Group): void {
+    const hasItems = markedEntriesOf(raft).some(({ items }) => items.length > 0);
+    if (!hasItems && markedIntentsOf(raft).length === 0) return;
+    const { clock, logs, requestMs } = this.#context;
+    this.#skipTimer?.cancel();
+    this.#skipTimer = clock.after(requestMs, () => logs.clearSkipped());
+    logs.hasSkipped = true;
+    logs.saveNode().catch(() => undefined);
+  }
+
+  /** Responds to a candidate or leader. Rejects with the errors of Engine.write. */
+  respond(group: Group, request: Request, from: MemberIndex): Promise<Reply> {
+    const ticket: Ticket = Promise.withResolvers();
+    const isAppend = request.kind === 'log-append';
+    const use = isAppend && request.entries.length > 0 ? 'upkeep' : 'drop';
+    try {
+      this.step(group, { kind: 'request', from, request, ticket }, use);
+      if (isAppend && request.term === group.log.term) group.replicatedMs = group.heardMs;
+    } catch (error) {
+      if (isAppend) this.step(group, { kind: 'leader-heard', from, term: request.term });
+      ticket.reject(error);
+    }
+    return ticket.promise;
+  }
+
+  /** Begins an election, which ends with one call of the candidacy. */
+  campaign(group: Group, candidacy: Candidacy): void {
+    group.candidacy = candidacy;
+    this.#stepOrConcede(group, { kind: 'campaign', termMin: termAt(this.#context.clock.wallMs()) });
+  }
+
+  /** Records that a term exists. */
+  noteTerm(group: Group, term: number): void {
+    if (term > group.raft.seenTerm) this.step(group, { kind: 'term-seen', term });
+  }
+
+  /** Of these inputs, only those of an election change the log. If that fails, another may lead. */
+  #stepOrConcede(group: Group, input: Input): void {
+    try {
+      this.step(group, input);
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+      const candidacy = this.#endElection(group);
+      this.step(group, { kind: 'resign', why: error.message });
+      candidacy?.onDefeated(group.liveOthers()[0]);
+    }
+  }
+
+  #perform(group: Group, action: Action): unknown {
+    const { clock, requestMs } = this.#context;
+    switch (action.kind) {
+      case 'persist':
+        // step() has done this before it accepted the new state.
+        return;
+      case 'sync':
+        return this.#sync(group, action.input);
+      case 'send':
+        return this.#send(group, action);
+      case 'reply': {
+        const { reject, resolve } = action.ticket as Ticket;
+        if (action.reply !== undefined) return resolve(action.reply);
+        const why = 'the log has too many unapplied entries';
+        return reject(new KvorumError('OVERLOADED', why, 'Retry later.'));
+      }
+      case 'apply':
+        return this.#apply(group, action.entries);
+      case 'skipped':
+        return this.#replies.noteMissed('now');
+      case 'follow':
+        group.leader = action.leader;
+        group.heardMs = clock.monotonicMs();
+        return;
+      case 'ballot': {
+        if (!action.isPreVote) group.leader = undefined;
+        const ms = action.isPreVote ? requestMs * PRE_VOTE_SHARE : requestMs;
+        this.#ballotTimers.get(group)?.cancel();
+        const timer = clock.after(ms, () => this.#stepOrConcede(group, { kind: 'timeout' }));
+        return this.#ballotTimers.set(group, timer);
+      }
+      case 'elected':
+        group.applyingSinceMs = group.raft.isApplying ? clock.monotonicMs() : Infinity;
+        return this.#endElection(group)?.onElected(action.term);
+      case 'defeated':
+        return this.#endElection(group)?.onDefeated(action.next);
+      case 'progress':
+        return group.leadership?.onProgress();
+      case 'stepped-down':
+        return group.leadership?.onSteppedDown(action.why);
+    }
+  }
+
+  #endElection(group: Group): Candidacy | undefined {
+    const { candidacy } = group;
+    group.candidacy = undefined;
+    this.#ballotTimers.get(group)?.cancel();
+    this.#ballotTimers.delete(group);
+    return candidacy;
+  }
+
+  #sync(group: Group, input: Synced): void {
+    const { clock, engine } = this.#context;
+    const durable = engine.whenDurable(engine.lastSequence());
+    if (input.kind === 'reply-synced') {
+      durable.then(() => this.step(group, input), (input.ticket as Ticket).reject);
+      return;
+    }
+    group.syncingSinceMs = Math.min(group.syncingSinceMs, clock.monotonicMs());
+    const end = (next: Input) => {
+      group.syncingSinceMs = Number.POSITIVE_INFINITY;
+      this.#stepOrConcede(group, next);
+    };
+    durable.then(
+      () => end(input),
+      (error) => end({ kind: 'resign', why: messageOf(error) }),
+    );
+  }
+
+  #send(group: Group, sent: Send): void {
+    const { peers, requestMs } = this.#context;
+    const { request, to } = sent;
+    const bytes = request.kind === 'log-append' ? bytesOf(request.entries) : 0;
+    peers.sendRequest([to], {
+      request,
+      budgetMs: requestMs + transferMs(bytes),
+      endsOnSilence: request.kind === 'log-vote',
+      onResponse: (_, response) => {
+        const isReply = response.kind === 'log-voted' || response.kind === 'log-appended';
+        const reply = isReply ? response : undefined;
+        this.#stepOrConcede(group, { kind: 'response', sent, reply });
+      },
+    });
+  }
+
+  /** Applies the entries up to the first that has to wait for the disk, and then reports. */
+  #apply(group: Group, entries: readonly LogEntry[]): void {
+    const { clock, log, rollback } = this.#context;
+    group.applyingSinceMs = Math.min(group.applyingSinceMs, clock.monotonicMs());
+    let position = 0;
+    const noteApplied = (entry: LogEntry) => {
+      if (entry.replies !== undefined) this.#replies.add(entry.replies);
+      // The entry was committed on the disks of other members. The evidence of that becomes durable
+      // together with the entry's objects, and thus before the entry is settled.
+      rollback.savePeers(group.id.members);
+      position = entry.position;
+    };
+    const noteFailure = (error: unknown) => {
+      if (!(error instanceof KvorumError)) throw error;
+      if (error.code === 'CLOSED' || error.code === 'OVERLOADED') return;
+      log.warn('log entry not applied', { why: messageOf(error) });
+    };
+    const report = () => {
+      if (position > 0) group.applyingSinceMs = Number.POSITIVE_INFINITY;
+      this.step(group, { kind: 'applied', position });
+      group.leadership?.onApplied();
+    };
+    const onPause = () => this.step(group, { kind: 'apply-paused' });
+    try {
+      for (const entry of entries) {
+        const applying = this.#applier.apply(group.id.keyspace, entry, onPause);
+        if (applying !== undefined) {
+          void applying
+            .then(() => noteApplied(entry))
+            .catch(noteFailure)
+            .then(report);
+          return;
+        }
+        noteApplied(entry);
+      }
+    } catch (error) {
+      noteFailure(error);
+    }
+    report();
+  }
+
+  #schedule(group: Group): void {
+    const { raft, view } = group;
+    if (hasNews(raft, view)) {
+      if (this.#sending.size === 0) this.#context.clock.atTickEnd(this.#flush);
+      this.#sending.add(group);
+    }
+    this.#scheduleAnnouncement(group);
+    const pace = this.#isStopped ? undefined : paceOf(raft, view);
+    if (pace === 'fast') this.#tickSoon(group, 'fast');
+    if (pace !== undefined && raft.leader !== undefined) this.#tickSoon(group, 'slow');
+  }
+
+  #scheduleAnnouncement(group: Group): void {
+    const { committed, leader } = group.raft;
+    const { clock } = this.#context;
+    if (leader !== undefined && leader.announced !== committed) {
+      if (!this.#holding.has(group)) this.#holding.set(group, clock.monotonicMs());
+      this.#announceTimer ??= clock.after(ANNOUNCE_MS, this.#announce);
+    } else if (this.#holding.delete(group) && this.#holding.size === 0) {
+      this.#announceTimer?.cancel();
+      this.#announceTimer = undefined;
+    }
+  }
+
+  readonly #announce = (): void => {
+    const nextMs = this.#context.clock.monotonicMs() + ANNOUNCE_MS;
+    this.#announceTimer = undefined;
+    for (const [group, sinceMs] of [...this.#holding]) {
+      const mayWait = group.leadership?.isEntryDelayed && nextMs - sinceMs <= ROUND_MS_MAX;
+      if (mayWait) this.#scheduleAnnouncement(group);
+      else this.step(group, { kind: 'announce' });
+    }
+  };
+
+  readonly #flush = (): void => {
+    const groups = this.#sending;
+    this.#sending = new Set();
+    for (const group of groups) this.step(group, { kind: 'flush' });
+  };
+
+  #tickSoon(group: Group, pace: Pace): void {
+    this.#ticking[pace].add(group);
+    if (this.#tickTimers.has(pace)) return;
+    const timer = this.#context.clock.after(TICK_MS[pace], () => {
+      const groups = this.#ticking[pace];
+      this.#ticking[pace] = new Set();
+      this.#tickTimers.delete(pace);
+      for (const each of groups) this.#tick(each, pace);
+    });
+    this.#tickTimers.set(pace, timer);
+  }
+
+  #tick(group: Group, pace: Pace): void {
+    // The next entry tells the followers what is settled. Otherwise the next tick does.
+    const isNeedless =
+      group.leadership?.isAppending && !group.raft.leader?.followers.some((each) => each.isFailing);
+    group.leadership?.onTick();
+    if (group.leadership !== undefined && !isNeedless) this.#tickLeader(group, pace);
+    try {
+      this.step(group, { kind: 'trim' });
+    } catch (error) {
+      // The next change of the log trims it.
+      if (!(error instanceof KvorumError)) throw error;
+    }
+  }
+
+  #tickLeader(group: Group, pace: Pace): void {
+    const nowMs = this.#context.clock.monotonicMs();
+    const isHeartbeat = pace === 'fast' && group.leadership?.awaitsOnlyRecords;
+    if (isHeartbeat && nowMs - group.replicatedMs < HEARTBEAT_MS) return;
+    group.replicatedMs = nowMs;
+    this.step(group, { kind: 'tick', pace });
+  }
+}

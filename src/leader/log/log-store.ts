@@ -1,0 +1,267 @@
+// Stores the logs of this node's groups in the storage engine.
+//
+//   keyspace 255, slot 0
+//   key: 07                        value: u8 flags │ varint count │ (u8 keyspace │ varint term)*
+//   key: 08 │ group                value: varint term │ base │ base epoch │ lost position
+//   key: 09 │ group │ varint cell  value: entry (protocol/messages/log-messages.ts)
+//
+// The flags are 1 if release 0.1.0 has written the record, 2 while the node is recovering, 4 if
+// marked entries were just skipped, and 8 if the directory has no intents. The terms after them are
+// fences: there is no election up to such a term. The base is the last trimmed position. The lost
+// position is one that a lost log may have reached, or 0.
+//
+// An entry takes the lowest free cell of its group. A few keys are thus overwritten again and
+// again, and trimmed entries leave no trail of removals that a start would have to scan.
+
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { readKeyspace, readMany } from '../../protocol/field-codec.ts';
+import { readGroupId, writeGroupId } from '../../protocol/group-id.ts';
+import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
+import {
+  type GroupId,
+  type LogEntry,
+  readEntry,
+  writeEntry,
+} from '../../protocol/messages/log-messages.ts';
+import { bytesOfEntry, EMPTY_LOG, type LogState } from '../../raft/log-state.ts';
+import type { Engine, Entry } from '../../storage/engine.ts';
+import type { Change, Put, SpaceUse } from '../../storage/engine-key.ts';
+import { Retention } from './retention.ts';
+
+/** The term that build 967a4e78 promised for a slot of a linearizable keyspace. */
+const SLOT_TERM = 6;
+const NODE = 7;
+const HEADER = 8;
+const ENTRY = 9;
+const IS_FROM_FIRST_RELEASE = 1;
+const IS_RECOVERING = 2;
+const HAS_SKIPPED = 4;
+const IS_FREE_OF_INTENTS = 8;
+
+/** The slot of keyspace 255 that holds the records. */
+export const LOG_SLOT = 0 as Slot;
+
+export interface StoredLog {
+  readonly id: GroupId;
+  state: LogState;
+  /** The entry in each cell. */
+  cells: readonly (LogEntry | undefined)[];
+  /** Sequence number of the last write; 0 if there was none since the start. */
+  sequence: number;
+}
+
+export class LogStore {
+  /** Whether this node may have lost promises or entries (recovery.ts). */
+  isRecovering: boolean;
+  /** Whether marked entries were skipped within the last request timeout (key-marks.ts). */
+  hasSkipped = false;
+  /** Whether a search has found no intent in the directory (node/intent-migration.ts). */
+  isFreeOfIntents = false;
+  readonly retention: Retention;
+  readonly #engine: Engine;
+  readonly #logs = new Map<string, StoredLog>();
+  /** Maps a keyspace to the term up to which this node elects no leader in it. */
+  readonly #fences = new Map<KeyspaceNumber, number>();
+  #hasNodeRecord = false;
+
+  constructor(engine: Engine) {
+    this.#engine = engine;
+    this.retention = new Retention(engine.memory);
+    // The first run of a new directory may have crashed before it stored this flag, or anything
+    // else.
+    this.isRecovering = engine.identity.incarnationBefore === 0 || engine.newestTime() === 0;
+  }
+
+  get logs(): Iterable<StoredLog> {
+    return this.#logs.values();
+  }
+
+  /** Returns the log of a group, which is empty if nothing is stored. */
+  logOf(id: GroupId): StoredLog {
+    const name = nameOfGroup(id);
+    let log = this.#logs.get(name);
+    if (log === undefined) {
+      const { keyspace, members } = id;
+      log = { id: { keyspace, members }, state: EMPTY_LOG, cells: [], sequence: 0 };
+      this.#logs.set(name, log);
+    }
+    return log;
+  }
+
+  fenceOf(keyspace: KeyspaceNumber): number {
+    return this.#fences.get(keyspace) ?? 0;
+  }
+
+  /** Raises the fence in memory; saveNode() stores it. */
+  raiseFence(keyspace: KeyspaceNumber, term: number): void {
+    if (term > this.fenceOf(keyspace)) this.#fences.set(keyspace, term);
+  }
+
+  /** Stores the flags and fences. Throws and rejects with the errors of Engine.write. */
+  saveNode(): Promise<void> {
+    const { durable } = this.#engine.write([this.#nodePut(!this.#hasNodeRecord)], 0, 'drop');
+    this.#hasNodeRecord = true;
+    return durable;
+  }
+
+  /** Stores that the last skip is over. */
+  clearSkipped(): void {
+    this.hasSkipped = false;
+    this.#trySaveNode();
+  }
+
+  noteFreeOfIntents(): void {
+    this.isFreeOfIntents = true;
+    this.#trySaveNode();
+  }
+
+  /** Stores a flag whose loss only makes the next start take longer. */
+  #trySaveNode(): void {
+    try {
+      this.saveNode().catch(() => undefined);
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+    }
+  }
+
+  /**
+   * Replaces the state of a log in one atomic write. Throws the errors of Engine.write, in which
+   * case nothing has changed.
+   */
+  save(log: StoredLog, next: LogState, use: SpaceUse): void {
+    if (next === log.state) return;
+    const { id } = log;
+    const kept = new Set(next.entries);
+    const cells = log.cells.map((entry) => (entry && kept.delete(entry) ? entry : undefined));
+    const changes: Change[] = [headerPut(id, next, log.state === EMPTY_LOG)];
+    for (const entry of kept) {
+      const free = cells.indexOf(undefined);
+      const cell = free < 0 ? cells.length : free;
+      cells[cell] = entry;
+      changes.push(entryPut(id, cell, entry, log.cells[cell] === undefined));
+    }
+    for (const [cell, entry] of log.cells.entries()) {
+      if (entry === undefined || cells[cell] !== undefined) continue;
+      const key = keyOf(ENTRY, id, cell);
+      changes.push({ kind: 'removal', keyspace: PURGE_KEYSPACE, slot: LOG_SLOT, key, growth: -1 });
+    }
+    log.sequence = this.#engine.write(changes, 0, use).sequence;
+    log.state = next;
+    log.cells = cells.slice(0, cells.findLastIndex((entry) => entry !== undefined) + 1);
+  }
+
+  /** Loads a record at startup. Other kinds of records in its keyspace are ignored. */
+  load({ key, value }: Entry): void {
+    const k = new ByteReader(key);
+    const v = new ByteReader(Buffer.from(value));
+    const kind = k.u8();
+    // The fencing tokens of the log must be greater than those that were issued before it.
+    if (kind === SLOT_TERM) this.raiseFence(readKeyspace(k), v.varint());
+    else if (kind === NODE) this.#loadNode(v);
+    else if (kind === HEADER) {
+      const log = this.logOf(readGroupId(k));
+      const header = { term: v.varint(), base: v.varint(), baseEpoch: v.varint() };
+      log.state = { ...log.state, ...header, lost: v.varint() };
+    } else if (kind === ENTRY) {
+      const log = this.logOf(readGroupId(k));
+      const cell = k.varint();
+      const entry = readEntry(v);
+      const length = Math.max(log.cells.length, cell + 1);
+      log.cells = Array.from({ length }, (_, each) => (each === cell ? entry : log.cells[each]));
+      const entries = [...log.state.entries, entry].sort((a, b) => a.position - b.position);
+      log.state = { ...log.state, entries };
+    }
+  }
+
+  /**
+   * Discards what was loaded, because some of it was unreadable and a log with holes must not be
+   * used. Throws the errors of Engine.write.
+   */
+  discardLoaded(): void {
+    this.isRecovering = true;
+    const logs = [...this.#logs.values()].map((log) => [log, { ...EMPTY_LOG }] as const);
+    for (const [log, empty] of logs) log.state = { ...empty };
+    this.saveNode().catch(() => undefined);
+    for (const [log, empty] of logs) this.save(log, empty, 'drop');
+  }
+
+  /** Returns all records, so that they can be rewritten. */
+  records(): Put[] {
+    const logs = [...this.#logs.values()].filter(({ state }) => state !== EMPTY_LOG);
+    const puts = logs.flatMap(({ id, state, cells }) => [
+      headerPut(id, state, true),
+      ...cells.flatMap((entry, cell) => (entry ? [entryPut(id, cell, entry, true)] : [])),
+    ]);
+    this.#hasNodeRecord = true;
+    return [this.#nodePut(true), ...puts];
+  }
+
+  #loadNode(r: ByteReader): void {
+    const flags = r.u8();
+    this.#hasNodeRecord = true;
+    this.isRecovering = (flags & IS_RECOVERING) !== 0;
+    this.hasSkipped = (flags & HAS_SKIPPED) !== 0;
+    this.isFreeOfIntents = (flags & IS_FREE_OF_INTENTS) !== 0;
+    readMany(r, () => this.raiseFence(readKeyspace(r), r.varint()));
+  }
+
+  #nodePut(isFirst: boolean): Put {
+    const w = new ByteWriter(32);
+    w.u8(
+      (this.isFreeOfIntents ? IS_FREE_OF_INTENTS : 0) |
+        (this.isRecovering ? IS_RECOVERING : 0) |
+        (this.hasSkipped ? HAS_SKIPPED : 0),
+    );
+    w.varint(this.#fences.size);
+    for (const [keyspace, term] of this.#fences) {
+      w.u8(keyspace);
+      w.varint(term);
+    }
+    return putOf(Buffer.from([NODE]), w, isFirst);
+  }
+}
+
+/** Whether a release after 0.1.0 has stored the flags. Rejects with the errors of Engine.get. */
+export async function hasNodeRecordAfterFirstRelease(engine: Engine): Promise<boolean> {
+  const key = Buffer.of(NODE);
+  const stored = await engine.get({ keyspace: PURGE_KEYSPACE, slot: LOG_SLOT, key });
+  return stored !== undefined && (stored.value.readUInt8() & IS_FROM_FIRST_RELEASE) === 0;
+}
+
+export function nameOfGroup({ keyspace, members }: GroupId): string {
+  return `${keyspace}:${members.join()}`;
+}
+
+function headerPut(id: GroupId, { term, base, baseEpoch, lost }: LogState, isFirst: boolean): Put {
+  const w = new ByteWriter(40);
+  for (const number of [term, base, baseEpoch, lost]) w.varint(number);
+  return putOf(keyOf(HEADER, id), w, isFirst);
+}
+
+function entryPut(id: GroupId, cell: number, entry: LogEntry, isFirst: boolean): Put {
+  const w = new ByteWriter(bytesOfEntry(entry) + 32);
+  writeEntry(w, entry);
+  return putOf(keyOf(ENTRY, id, cell), w, isFirst);
+}
+
+function putOf(key: Buffer, value: ByteWriter, isFirst: boolean): Put {
+  const growth = isFirst ? 1 : 0;
+  return {
+    kind: 'put',
+    keyspace: PURGE_KEYSPACE,
+    slot: LOG_SLOT,
+    key,
+    value: value.view(),
+    growth,
+  };
+}
+
+function keyOf(kind: number, id: GroupId, cell?: number): Buffer {
+  const w = new ByteWriter(32);
+  w.u8(kind);
+  writeGroupId(w, id);
+  if (cell !== undefined) w.varint(cell);
+  return w.view();
+}

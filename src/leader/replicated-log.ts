@@ -1,0 +1,538 @@
+// The replicated log: the one path for everything that depends on the previous value of a key, such
+// as counters, conditions, deletes, transactions and scripts, and for all requests in linearizable
+// keyspaces. docs/internals/replicated-log.md explains it.
+//
+//   router ──► leader: execute ──────► check ──► commit ──► reply ───────────► apply
+//   router.ts  batch.ts, write-set.ts  check.ts  driver.ts  logged-batches.ts  apply.ts
+//
+// This file assembles the parts, and translates between client requests and proposals.
+
+import { formatErrorWithFix, KvorumError } from '../base/errors.ts';
+import type { KeyspaceNumber, Slot } from '../base/ids.ts';
+import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { Merger } from '../merge/merger.ts';
+import type { MemberIndex, SlotAt } from '../protocol/addressing.ts';
+import type {
+  CopyCountRequest,
+  RunningWait,
+  TransactionRunner,
+  WaitRequest,
+} from '../protocol/execution.ts';
+import { refuseDropped } from '../protocol/keyspace.ts';
+import type { Barrier, Command } from '../protocol/messages/log-commands.ts';
+import { usesKeys } from '../protocol/messages/log-commands.ts';
+import type { GroupId, LogRequest } from '../protocol/messages/log-messages.ts';
+import type { Reply } from '../protocol/messages/messages.ts';
+import { type PageCommand, sizeOfTask } from '../protocol/messages/page-commands.ts';
+import type { LogsReport } from '../protocol/messages/snapshot-messages.ts';
+import { encodePayload } from '../protocol/payload.ts';
+import {
+  defaultRequirement,
+  type Progress,
+  requirementOf,
+} from '../protocol/quorum-requirement.ts';
+import type {
+  Failure,
+  GetOutcome,
+  GetRequest,
+  NotApplied,
+  WriteOutcome,
+  WriteRequest,
+} from '../protocol/request.ts';
+import { bytesOf, lastOf } from '../raft/log-state.ts';
+import { reportOf } from '../raft/trust.ts';
+import { markedEntriesOf } from '../raft/visibility.ts';
+import { extraMs, transferMs } from '../replication/load/admission.ts';
+import type { LeaderClocks } from '../replication/quorum/leader-clocks.ts';
+import { countAlive } from '../replication/quorum/located-key.ts';
+import type { ReplicationContext } from '../replication/replica/context.ts';
+import { BlockedCommands } from './blocking/blocked-commands.ts';
+import type { StartedProposal } from './blocking/wait-across-groups.ts';
+import { respondToCheck } from './check/check-responder.ts';
+import { CommitCalls } from './cross-group/commit-calls.ts';
+import { Coordination } from './cross-group/coordination.ts';
+import { BatchRounds } from './execution/batch-rounds.ts';
+import { Group } from './group.ts';
+import { Groups } from './groups.ts';
+import { Driver } from './log/driver.ts';
+import { HandOver } from './log/hand-over.ts';
+import { Recovery } from './log/recovery.ts';
+import { RememberedReplies } from './log/remembered-replies.ts';
+import type { RunningTransaction } from './log-counters.ts';
+import { createLogCounters } from './log-counters.ts';
+import {
+  findIntentOfKey,
+  type OpenTransactionFigures,
+  summarizeOpenTransactions,
+} from './open-transactions.ts';
+import { HotPages } from './pages/hot-pages.ts';
+import { countCopies, reportApplied } from './routing/copy-count.ts';
+import { Forwarding } from './routing/forwarding.ts';
+import { Leaders } from './routing/leaders.ts';
+import type { Proposal, ProposalResult, RoutedRequest, Submitter } from './routing/proposal.ts';
+import { ReplyFinder } from './routing/reply-lookup.ts';
+import { Router } from './routing/router.ts';
+
+/** Maximum time for which a flush suspends elections. A flush that takes longer is repeated. */
+const FLUSH_HOLD_MS = 1_000;
+
+/** A barrier that passes when the entries that the leader has are settled. */
+const SETTLE: Barrier = { kind: 'barrier', epoch: 0, above: 0 };
+
+const NO_LEADER: NonNullable<NotApplied['why']> = {
+  code: 'NOT_ENOUGH_REPLICAS',
+  message: 'no leader executed the request in time; it is safe to retry',
+};
+
+export interface LogDependencies {
+  readonly merger: Merger;
+  readonly clocks: LeaderClocks;
+}
+
+/** How a single-key request runs. */
+export interface Routing<Outcome> {
+  readonly slot: Slot;
+  /** How long the client has already waited. */
+  readonly lateMs?: number | undefined;
+  /** Runs the request without the log. Undefined if it must fail while there is no majority. */
+  readonly direct?: (() => MaybePromise<Outcome>) | undefined;
+}
+
+/** What the outcome of a failed command depends on. */
+type FailedCommand = Pick<Proposal, 'command' | 'keyspace'> & Pick<RoutedRequest, 'home'>;
+type FailedOutcome = Extract<WriteOutcome, { kind: 'not-applied' | 'indeterminate' }>;
+
+export class ReplicatedLog {
+  readonly counters = createLogCounters();
+  readonly #context: ReplicationContext;
+  readonly #driver: Driver;
+  readonly #recovery: Recovery;
+  readonly #groups: Groups;
+  readonly #handOver: HandOver;
+  readonly #leaders: Leaders;
+  readonly #forwarding: Forwarding;
+  readonly #router: Router;
+  readonly #rounds: BatchRounds;
+  readonly #blocked: BlockedCommands;
+  #runner: TransactionRunner | undefined;
+
+  constructor(context: ReplicationContext, { clocks, merger }: LogDependencies) {
+    // The origin of this clock is random, and differs after each start.
+    const replies = new RememberedReplies(context.clock, Math.floor(context.peers.clockMs()));
+    const replyFinder = new ReplyFinder(context, (group, command) => {
+      return this.#run(command, { keyspace: group.id.keyspace, group });
+    });
+    const driver = new Driver(context, replies);
+    const groups = new Groups(context.view, (id) => {
+      const group = new Group(context, id, recovery.unheardAmong(id.members));
+      if (group.log.base > 0) replies.noteMissed('before-start');
+      return group;
+    });
+    const onAdopted = () => this.followTopology();
+    const recovery: Recovery = new Recovery({ context, driver, groups, onAdopted });
+    const pass = (group: Group, barrier: Barrier) => this.#pass(group, barrier);
+    const handOver = new HandOver(context, groups, pass);
+    const runner = () => this.#runner;
+    const { counters } = this;
+    const settle = (group: Group) => pass(group, SETTLE);
+    context.replica.marks.passBarrier = (id, above) => pass(groups.named(id), { ...SETTLE, above });
+    this.#rounds = new BatchRounds(context.clock);
+    const allHotPages = new HotPages(context);
+    const calls = new CommitCalls(context.view, groups, (command, request) =>
+      this.#run(command, request),
+    );
+    const shared = {
+      calls,
+      context,
+      counters,
+      driver,
+      merger,
+      groups,
+      handOver,
+      allHotPages,
+      runner,
+      replies,
+      replyFinder,
+      rounds: this.#rounds,
+    };
+    const leaders = new Leaders(shared, recovery, settle);
+    const forwarding = new Forwarding({
+      context,
+      clocks,
+      driver,
+      leaders,
+      pass,
+      replies,
+      replyFinder,
+    });
+    this.#router = new Router({
+      context,
+      groups,
+      leaders,
+      forwarding,
+      coordination: new Coordination(shared, `${context.view.self}-${replies.sender.toString(36)}`),
+      isAvailable: ({ command, home }, group) => this.#shortage(group, command, home) === undefined,
+    });
+    this.#blocked = this.#createBlockedCommands(context, groups, replies.sender);
+    this.#context = context;
+    this.#driver = driver;
+    this.#recovery = recovery;
+    this.#groups = groups;
+    this.#handOver = handOver;
+    this.#leaders = leaders;
+    this.#forwarding = forwarding;
+    context.rebuild.onDistrust = () => recovery.distrust();
+    context.rebuild.findSlotsWithLostLog = (keyspace) => groups.findSlotsWithLostLog(keyspace);
+    // The stored entries must mark their keys before the first request arrives.
+    for (const { id, state } of [...context.logs.logs]) {
+      if (state.entries.length > 0 && groups.isKnown(id)) groups.named(id);
+    }
+  }
+
+  start(): void {
+    this.#recovery.start();
+    this.followTopology();
+    // This node may have the last copy of an acknowledged entry, if another disk was rolled back.
+    for (const group of [...this.#groups.all]) {
+      if (markedEntriesOf(group.raft).length > 0) void this.#pass(group, SETTLE);
+    }
+  }
+
+  /** Looks after the stored logs, whose groups this node may know only from a later topology. */
+  followTopology(): void {
+    for (const { id, state } of [...this.#context.logs.logs]) {
+      const isOpen = state.entries.length > 0 || state.lost > lastOf(state);
+      if (isOpen && this.#groups.isKnown(id)) this.#leaders.watch(this.#groups.named(id));
+    }
+  }
+
+  /** Ends this node's leaderships in order. It goes on following and forwarding. */
+  async stop(): Promise<void> {
+    this.#recovery.close();
+    await this.#leaders.stop(this.#groups.all);
+  }
+
+  /** See HandOver.passBarriers(). */
+  passBarriers(): Promise<boolean> {
+    return this.#handOver.passBarriers();
+  }
+
+  /** Resolves with the position up to which the group has settled its log; undefined on failure. */
+  settle({ keyspace, members }: GroupId): Promise<number | undefined> {
+    return this.#pass(this.#groups.named({ keyspace, members }), SETTLE);
+  }
+
+  /** Whether all leaders of these keyspaces on this node are quiescent; see Executor. */
+  isQuiescent(keyspaces: readonly KeyspaceNumber[]): boolean {
+    const groups = [...this.#groups.all].filter(({ id }) => keyspaces.includes(id.keyspace));
+    return groups.every((group) => this.#leaders.runnerOf(group)?.isQuiescent ?? true);
+  }
+
+  /** Keeps the leaders on this node from executing commands, until resumeLeaders(). */
+  pauseLeaders(): void {
+    this.#rounds.isPaused = true;
+  }
+
+  resumeLeaders(): void {
+    this.#rounds.isPaused = false;
+    for (const group of [...this.#groups.all]) group.leadership?.onProgress();
+  }
+
+  /** Reports the logs of this node for a snapshot (snapshot/consistent-cut.ts). */
+  reportLogs(): LogsReport {
+    const { logs, view } = this.#context;
+    const used = [...logs.logs].filter(({ id, state }) => {
+      return reportOf(state).last > 0 && this.#groups.isKnown(id);
+    });
+    const members = Array.from({ length: view.memberCount }, (_, member) => member);
+    return {
+      logs: used.map(({ id }) => {
+        const group = this.#groups.named(id);
+        const { log, settled } = group.raft;
+        const cut = this.#leaders.runnerOf(group)?.leader.log.findCut();
+        return { ...id, last: reportOf(log).last, ...(cut ?? { applied: settled, settled }) };
+      }),
+      unheard: this.#recovery.unheardAmong(members.filter((member) => view.isPresent(member))),
+    };
+  }
+
+  /** Returns the position up to which this node has applied or skipped the log of the slot. */
+  appliedIn({ keyspace, slot }: SlotAt): number {
+    return this.#groups.ofSlot(keyspace, slot).raft.applied;
+  }
+
+  /** See Router.isBusy. */
+  get isBusy(): boolean {
+    return this.#router.isBusy;
+  }
+
+  get groupsLed(): number {
+    return [...this.#groups.all].filter(({ leadership }) => leadership !== undefined).length;
+  }
+
+  summarizeOpenTransactions(): OpenTransactionFigures {
+    return summarizeOpenTransactions(this.#groups.all, this.#context.view.wallMs());
+  }
+
+  listLargeTransactions(): RunningTransaction[] {
+    return [...this.#groups.all].flatMap(
+      (group) => group.leadership?.listLargeTransactions() ?? [],
+    );
+  }
+
+  /** Whether enough members seem alive to log the write. */
+  isAvailableFor(request: WriteRequest, slot: Slot): boolean {
+    const { view } = this.#context;
+    const group = this.#groups.ofSlot(request.keyspace, slot);
+    const home = request.home ?? view.dataCenterOf(view.self);
+    return !this.#shortage(group, { kind: 'write', slot, request }, home);
+  }
+
+  setRunner(runner: TransactionRunner): void {
+    this.#runner = runner;
+  }
+
+  /** Every command of this node enters the log here. See Router.submit(). */
+  submit(command: Command, request: RoutedRequest, submitter: Submitter): Proposal {
+    return this.#router.submit(command, request, submitter);
+  }
+
+  /**
+   * Returns the command's result. Rejects with a KvorumError; the command is then safe to repeat.
+   */
+  async runOnPages(keyspace: KeyspaceNumber, command: PageCommand): Promise<Buffer> {
+    const request = { keyspace, extraMs: transferMs(sizeOfTask(command.task)) };
+    const result = await this.#run(command, request);
+    if (result.kind === 'executed') return encodePayload(result.result);
+    if (result.kind === 'failed') throw result.error;
+    const fix = 'Try again; "kvorum status" shows which nodes are down or slow.';
+    throw new KvorumError('NO_ANSWER', 'the leader of a collection did not respond in time', fix);
+  }
+
+  wait(request: WaitRequest): RunningWait {
+    return this.#blocked.wait(request);
+  }
+
+  /** See Transactions.countCopies(). */
+  countCopies(request: CopyCountRequest): Promise<number> {
+    return countCopies({ context: this.#context, groups: this.#groups }, request);
+  }
+
+  #createBlockedCommands(
+    { clock, partitioning, view }: ReplicationContext,
+    groups: Groups,
+    sender: number,
+  ): BlockedCommands {
+    return new BlockedCommands({
+      clock,
+      sender,
+      groups,
+      partitioning,
+      attempt: ({ acrossSlots, keyspace, slot, transaction }) => {
+        refuseDropped(view.keyspace(keyspace));
+        const listKeys = () => acrossSlots?.allKeys ?? [];
+        const request = { keyspace, otherSlots: 'declared', listKeys } as const;
+        return this.#start({ kind: 'transaction', slot, transaction }, request);
+      },
+      start: ({ keyspace, transaction, slot }, { ms, ...wait }) => {
+        // A cancellation has no transaction, and must not fail.
+        if (transaction.length > 0) refuseDropped(view.keyspace(keyspace));
+        const command = { kind: 'transaction', slot, transaction, wait } as const;
+        return this.#start(command, { keyspace, extraMs: ms });
+      },
+      outcomeOf: ({ keyspace, transaction, slot }, result) => {
+        if (result.kind === 'executed') return result;
+        const command = { kind: 'transaction', slot, transaction } as const;
+        return throwIfFailed(this.failureOf({ command, keyspace }, result));
+      },
+    });
+  }
+
+  /** Reads a key on its leader. Rejects with errors in the request. */
+  async get(request: GetRequest, { slot }: Pick<SlotAt, 'slot'>): Promise<GetOutcome> {
+    const { keyspace, key, home } = request;
+    const command = { kind: 'get', slot, key } as const;
+    const result = await this.#run(command, request);
+    if (result.kind === 'found' || result.kind === 'missing') return result;
+    const failure = this.failureOf({ command, keyspace, home }, result);
+    const { kind: _, ...progress } = throwIfFailed(failure);
+    return { kind: 'no-answer', ...progress };
+  }
+
+  /** Writes a key on its leader. Rejects with errors in the request, and like `routing.direct`. */
+  write(request: WriteRequest, routing: Routing<WriteOutcome>): Promise<WriteOutcome> {
+    return new Promise((resolve, reject) => {
+      this.proposeWrite(request, routing, (outcome) => {
+        if (outcome.kind === 'failed') reject(outcome.error);
+        else resolve(outcome);
+      });
+    });
+  }
+
+  /** Like write(), but reports to a callback, in the middle of a step. */
+  proposeWrite(
+    request: WriteRequest,
+    { direct, lateMs = 0, slot }: Routing<WriteOutcome>,
+    onOutcome: (outcome: WriteOutcome | Failure) => void,
+  ): void {
+    const { keyspace, home, stream } = request;
+    const command = { kind: 'write', slot, request } as const;
+    const runDirectly =
+      direct &&
+      (() => {
+        this.counters.direct += 1;
+        const fail = (error: unknown) => onOutcome({ kind: 'failed', error });
+        return Promise.resolve().then(direct).then(onOutcome, fail);
+      });
+    const moreMs = extraMs(request) - lateMs;
+    const onResult = (result: ProposalResult, proposal: Proposal) => {
+      if (result.kind === 'ok' || result.kind === 'condition-failed') onOutcome(result);
+      else if (result.kind !== 'direct') onOutcome(this.failureOf(proposal, result));
+    };
+    this.submit(command, { keyspace, home, stream, runDirectly, extraMs: moreMs }, { onResult });
+  }
+
+  #start(command: Command, request: RoutedRequest): StartedProposal {
+    const { promise, resolve } = Promise.withResolvers<ProposalResult>();
+    return { proposal: this.submit(command, request, { onResult: resolve }), result: promise };
+  }
+
+  #run(command: Command, request: RoutedRequest): Promise<ProposalResult> {
+    return new Promise((onResult) => this.submit(command, request, { onResult }));
+  }
+
+  async #pass(group: Group, command: Barrier): Promise<number | undefined> {
+    const result = await this.#run(command, { keyspace: group.id.keyspace, group });
+    return result.kind === 'passed' ? result.position : undefined;
+  }
+
+  /** Returns the outcome of a command that did not succeed. */
+  failureOf(
+    { command, home, keyspace }: FailedCommand,
+    result: ProposalResult,
+  ): FailedOutcome | Failure {
+    const { view } = this.#context;
+    const group = this.#groups.ofSlot(keyspace, 'slot' in command ? command.slot : (0 as Slot));
+    const shortage = this.#shortage(group, command, home ?? view.dataCenterOf(view.self));
+    const live = group.liveOthers().length + Number(group.isMember);
+    const progress = shortage ?? { needed: group.majority, got: live };
+    if (result.kind === 'unknown')
+      return { kind: 'indeterminate', needed: progress.needed, got: 0 };
+    if (result.kind !== 'failed') {
+      return { kind: 'not-applied', ...progress, ...(shortage ? {} : { why: NO_LEADER }) };
+    }
+    const { error } = result;
+    if (!NODE_FAILURES.includes(error.code)) return result;
+    const why = { code: error.code, message: formatErrorWithFix(error) };
+    return { kind: 'not-applied', ...progress, why };
+  }
+
+  /**
+   * Returns the first requirement of the command that the live members cannot meet: a majority of
+   * its group, W, or a majority on the other side of a migration.
+   */
+  #shortage(group: Group, command: Command, home: string): Progress | undefined {
+    const { view } = this.#context;
+    const { keyspace: number, members } = group.id;
+    const lacking = this.#shortageOfMajority(group);
+    if (lacking !== undefined || command.kind === 'get' || !usesKeys(command)) return lacking;
+    const keyspace = view.keyspace(number, command.slot);
+    const level = command.kind === 'write' ? command.request.w : undefined;
+    const w = typeof level === 'number' ? Math.min(level, keyspace.n) : level;
+    const need =
+      w === undefined
+        ? defaultRequirement(keyspace, 'W', home)
+        : requirementOf(keyspace, { letter: 'W', level: w, home });
+    for (const share of need ?? []) {
+      const got = countAlive(view, members, share);
+      if (got < share.needed && !members.some(view.isUnknown, view)) return { ...share, got };
+    }
+    const other = this.#groups.otherSideOf(number, command.slot);
+    const isGone = other === undefined || !other.id.members.some(view.isPresent, view);
+    return isGone ? undefined : this.#shortageOfMajority(other);
+  }
+
+  /** Members that this node has had no time to hear from count as alive. */
+  #shortageOfMajority({ id, majority: needed }: Group): Progress | undefined {
+    const { view } = this.#context;
+    let got = 0;
+    for (const member of id.members) if (view.isAlive(member) || view.isUnknown(member)) got += 1;
+    return got < needed ? { needed, got } : undefined;
+  }
+
+  /** Handles a request from the member `sender`. Throws or rejects with a KvorumError. */
+  respond(request: LogRequest, sender: MemberIndex, lateMs: number): MaybePromise<Reply> {
+    const driver = this.#driver;
+    if (request.kind === 'log-state') return this.#recovery.report(sender);
+    if (request.kind === 'log-results') return this.#forwarding.nextPart(request.token);
+    if (request.kind === 'log-renew')
+      return this.#forwarding.leaseOf(sender).renew(request, lateMs);
+    if (request.kind === 'log-fence') return this.#fence(request.keyspace, request.term);
+    const group = this.#groups.isKnown(request) ? this.#groups.named(request) : undefined;
+    if (!group?.isMember || this.#context.view.isOverruled(request.keyspace)) {
+      const why = 'this node does not take part in the replica group yet';
+      return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Retry the request.' };
+    }
+    if (request.kind === 'log-execute') return this.#router.receive(group, request, lateMs, sender);
+    const hearing = this.#context.contacts.whenHeard(group.id.members);
+    if (hearing !== undefined) return hearing.then(() => this.respond(request, sender, lateMs));
+    switch (request.kind) {
+      case 'log-check':
+        return respondToCheck({ context: this.#context, driver }, group, request, sender);
+      case 'log-inspect':
+        return { kind: 'log-inspected', intent: findIntentOfKey(group.log, request.key) };
+      case 'log-progress':
+        return reportApplied(this.#context, group);
+      case 'log-vote':
+        this.#recovery.hurry(group);
+        return driver.respond(group, request, sender);
+      case 'log-append': {
+        const bytes = bytesOf(request.entries);
+        return this.#context.stalls.run(bytes, () => {
+          const reply = driver.respond(group, request, sender);
+          this.#leaders.watch(group);
+          return reply;
+        });
+      }
+    }
+  }
+
+  /** Prepares a flush (flush-round.ts). The keyspace then has no leader here until endFlush(). */
+  async #fence(keyspace: KeyspaceNumber, term: number): Promise<Reply> {
+    const { logs } = this.#context;
+    logs.raiseFence(keyspace, term);
+    this.#leaders.hold(keyspace, FLUSH_HOLD_MS);
+    const groups = [...this.#groups.all].filter(({ id }) => id.keyspace === keyspace);
+    const retiring = groups.map((group) => this.#leaders.runnerOf(group)?.retire('a flush'));
+    await Promise.all([term > 0 && logs.saveNode(), ...retiring]);
+    const terms = [...logs.logs].map(({ id, state }) =>
+      id.keyspace === keyspace ? state.term : 0,
+    );
+    return { kind: 'log-fenced', term: terms.reduce((a, b) => Math.max(a, b), 0) };
+  }
+
+  /** Returns the highest term in which this process has led a group of the keyspace, or 0. */
+  lastTermLed(keyspace: KeyspaceNumber): number {
+    return this.#leaders.lastTermLed(keyspace);
+  }
+
+  endFlush(keyspace: KeyspaceNumber): void {
+    this.#leaders.hold(keyspace, 0);
+  }
+}
+
+function throwIfFailed(outcome: FailedOutcome | Failure): FailedOutcome {
+  if (outcome.kind === 'failed') throw outcome.error;
+  return outcome;
+}
+
+/** Errors of the group's disks. A request that meets them is not wrong, and may be retried. */
+const NODE_FAILURES: readonly KvorumError['code'][] = [
+  'CLOSED',
+  'CORRUPTION',
+  'DISK_FULL',
+  'IO_ERROR',
+  'LOG_POISONED',
+  'OVERLOADED',
+  'NOT_ENOUGH_REPLICAS',
+];

@@ -1,0 +1,165 @@
+// Finds out whether a keyspace is small enough to be gathered (partition-policy.ts). The
+// storage engine knows no size by keyspace, and a count of keys says nothing about large values and
+// collections. So every live node scans its copies, and stops when they alone exceed the limit.
+//
+//   ask-server   u8 40 │ u8 keyspace   → varint bytes │ varint slots of which the node has copies
+
+import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { type Clock, sleep } from '../../../host/host.ts';
+import type { Engine, ScanPage, ScanRange } from '../../../storage/engine.ts';
+import type { ClusterMap } from '../../cluster-map.ts';
+import type { ServerLink } from '../../server-link.ts';
+
+const SIZE_REQUEST = 40;
+/** Enough for a busy node to scan a million small keys. */
+const SCAN_MS_MAX = 10_000;
+const SCAN_PAGE_LIMITS = { entriesMax: 1_000, bytesMax: 1024 * 1024, skipsCorrupt: true };
+/**
+ * A result is reused for this multiple of the time that its scan took, so that clients which keep
+ * getting the error for a large keyspace cost a node little.
+ */
+const REUSE_FACTOR = 30;
+/**
+ * A size is measured again after this time if anything was written, which may have been deletes.
+ */
+const SIZE_AGE_MS_MAX = 10 * 60_000;
+
+interface KeyspaceSizesDependencies {
+  readonly map: ClusterMap;
+  readonly clock: Clock;
+  readonly engine: Engine;
+  readonly servers: ServerLink;
+  /** The size up to which a keyspace is small. */
+  readonly bytesMax: number;
+}
+
+/** The copies that one node has of a keyspace. */
+export interface LocalSize {
+  readonly bytes: number;
+  readonly slots: number;
+}
+
+interface Scan {
+  readonly size: Promise<LocalSize>;
+  /** The monotonic time until which the result is reused. */
+  validUntilMs: number;
+}
+
+interface KnownSize {
+  readonly size: LocalSize;
+  /** The monotonic time, the epoch and the bytes written to the log, at the start of the scan. */
+  readonly atMs: number;
+  readonly epoch: number;
+  readonly writtenBytes: number;
+}
+
+export class KeyspaceSizes {
+  readonly #dependencies: KeyspaceSizesDependencies;
+  readonly #scans = new Map<KeyspaceNumber, Scan>();
+  readonly #known = new Map<KeyspaceNumber, KnownSize>();
+
+  constructor(dependencies: KeyspaceSizesDependencies) {
+    this.#dependencies = dependencies;
+    dependencies.servers.setKindHandler(SIZE_REQUEST, async (request) => {
+      const keyspace = new ByteReader(request.subarray(1)).u8() as KeyspaceNumber;
+      return encodeSize(await this.#measureLocally(keyspace));
+    });
+  }
+
+  get bytesMax(): number {
+    return this.#dependencies.bytesMax;
+  }
+
+  /**
+   * Estimates the stored bytes of one copy of the keyspace from the nodes that respond. Above
+   * `bytesMax` the result is only a lower bound. Resolves with undefined if no node with copies has
+   * responded. Rejects with the errors of Engine.scan.
+   */
+  async measure(keyspace: KeyspaceNumber): Promise<number | undefined> {
+    const [own, responses = []] = await Promise.all([
+      this.#measureLocally(keyspace),
+      this.#dependencies.servers.broadcast(Buffer.of(SIZE_REQUEST, keyspace), {
+        budgetMs: SCAN_MS_MAX,
+      }),
+    ]);
+    return estimateSize([own, ...responses.map(decodeSize)]);
+  }
+
+  /**
+   * Returns the last local size without waiting. If the keyspace may have crossed the limit since,
+   * this returns undefined and starts a scan. An idle node therefore scans nothing.
+   */
+  peek(keyspace: KeyspaceNumber): LocalSize | undefined {
+    const known = this.#known.get(keyspace);
+    if (known !== undefined && this.#isCurrent(known)) return known.size;
+    // A failed scan leaves the size unknown. The engine reports its own errors.
+    this.#measureLocally(keyspace).catch(() => undefined);
+    return undefined;
+  }
+
+  #isCurrent({ atMs, epoch, size, writtenBytes }: KnownSize): boolean {
+    const { bytesMax, clock, engine, map } = this.#dependencies;
+    const addedBytes = engine.stats().logBytesWritten - writtenBytes;
+    const ageMs = clock.monotonicMs() - atMs;
+    if (epoch !== map.epoch || (addedBytes > 0 && ageMs > SIZE_AGE_MS_MAX)) return false;
+    if (ageMs < SCAN_MS_MAX || size.slots === 0 || size.bytes > bytesMax) return true;
+    return addedBytes < Math.max(bytesMax - size.bytes, bytesMax / 4);
+  }
+
+  #measureLocally(keyspace: KeyspaceNumber): Promise<LocalSize> {
+    const { clock } = this.#dependencies;
+    const startMs = clock.monotonicMs();
+    const known = this.#scans.get(keyspace);
+    if (known !== undefined && startMs < known.validUntilMs) return known.size;
+    const size = this.#scan(keyspace).finally(() => {
+      const endMs = clock.monotonicMs();
+      scan.validUntilMs = endMs + REUSE_FACTOR * (endMs - startMs);
+    });
+    const scan: Scan = { size, validUntilMs: Number.POSITIVE_INFINITY };
+    this.#scans.set(keyspace, scan);
+    return size;
+  }
+
+  async #scan(keyspace: KeyspaceNumber): Promise<LocalSize> {
+    const { bytesMax, clock, engine, map } = this.#dependencies;
+    const slots = map.topology.heldBy(map.keyspace(keyspace), map.self).size;
+    const toSlot = (SLOT_COUNT - 1) as Slot;
+    let range: ScanRange | undefined = { keyspace, fromSlot: 0 as Slot, toSlot };
+    const writtenBytes = engine.stats().logBytesWritten;
+    const start = { atMs: clock.monotonicMs(), epoch: map.epoch, writtenBytes };
+    let bytes = 0;
+    while (range !== undefined && bytes <= bytesMax) {
+      const page: ScanPage = await engine.scan(range, SCAN_PAGE_LIMITS);
+      for (const { key, value } of page.entries) bytes += key.length + value.length;
+      range = page.next;
+      // A page that is in memory needs no I/O, so the requests of clients would not get their turn.
+      if (range !== undefined) await sleep(clock, 0);
+    }
+    const size = { bytes, slots };
+    this.#known.set(keyspace, { ...start, size });
+    return size;
+  }
+}
+
+/** Returns the size of one copy, or undefined if none of the nodes has slots of the keyspace. */
+export function estimateSize(localSizes: readonly LocalSize[]): number | undefined {
+  const sizes = localSizes.filter(({ slots }) => slots > 0);
+  if (sizes.length === 0) return undefined;
+  const bytes = sizes.map((size) => size.bytes);
+  const copies = sizes.reduce((sum, { slots }) => sum + slots, 0) / SLOT_COUNT;
+  return Math.max(...bytes, bytes.reduce((sum, each) => sum + each) / copies);
+}
+
+function encodeSize({ bytes, slots }: LocalSize): Buffer {
+  const w = new ByteWriter();
+  w.varint(bytes);
+  w.varint(slots);
+  return w.view();
+}
+
+/** Throws BAD_BYTES. */
+function decodeSize(response: Buffer): LocalSize {
+  const r = new ByteReader(response);
+  return { bytes: r.varint(), slots: r.varint() };
+}

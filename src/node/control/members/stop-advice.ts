@@ -1,0 +1,115 @@
+// Decides whether a node may stop temporarily, which an operator checks before each step of a
+// rolling restart. The processes of a machine stop together, so they are judged together.
+//
+// This node may learn of a problem later than others. So a node that is suspect, or has sent
+// nothing yet, counts as down here, although requests are still sent to a suspect node.
+
+import type { Load } from '../../../membership/gossip-message.ts';
+import type { MemberIndex } from '../../../protocol/addressing.ts';
+import { memberHealth } from '../../cluster-info.ts';
+import type { ClusterMap } from '../../cluster-map.ts';
+import { servedRequests } from '../../served-requests.ts';
+
+export interface StopAdvice {
+  readonly isSafe: boolean;
+  /** Why the node must keep running; undefined if it may stop. */
+  readonly why: string | undefined;
+}
+
+/** The repairs that a member has not finished. */
+export type Backlog = Pick<Load, 'hints' | 'isRebuilding'>;
+
+/** What the other members have reported about a stop. */
+export interface StopReports {
+  /** Members that hold a reservation to stop (stop-reservations.ts). They count as down. */
+  readonly reserved: ReadonlySet<MemberIndex>;
+  /** Backlogs that were just read. For any other member, its last heartbeat counts. */
+  readonly backlogs?: ReadonlyMap<MemberIndex, Backlog>;
+}
+
+export interface StopCircumstances extends StopReports {
+  /** Whether a membership change or a slot migration is in progress. */
+  readonly isMoving: boolean;
+}
+
+export function stopAdvice(
+  map: ClusterMap,
+  member: MemberIndex,
+  circumstances: StopCircumstances,
+): StopAdvice {
+  const leavers = map.processesOf(member);
+  const why = leavers.length > 0 ? reasonToStay(map, leavers, circumstances) : undefined;
+  return { isSafe: why === undefined, why };
+}
+
+function reasonToStay(
+  map: ClusterMap,
+  leavers: readonly MemberIndex[],
+  { backlogs, isMoving, reserved: holders }: StopCircumstances,
+): string | undefined {
+  const { present } = map;
+  const reserved = new Set([...holders].flatMap((member) => map.processesOf(member)));
+  const others = present.filter((member) => !leavers.includes(member));
+  const alive = new Set(others.filter((member) => memberHealth(map, member).state === 'alive'));
+  if (!isServedBy(map, alive)) {
+    const unable = others.filter((member) => !alive.has(member) || map.isDiskFull(member));
+    const besides = unable.length === 0 ? '' : `; down or full: ${namesOf(map, unable)}`;
+    return `without it some keys have too few replicas for reads or writes${besides}`;
+  }
+  if (leavers.some((leaver) => isNeededForMajority(map, leaver, alive))) {
+    return 'without it too few voters are left to decide membership changes';
+  }
+  const staying = new Set([...alive].filter((member) => !reserved.has(member)));
+  const mayLoseReserved = staying.size < alive.size && leavers.some((each) => map.isAlive(each));
+  if (mayLoseReserved && (!isServedBy(map, staying) || !keepsMajority(map, staying))) {
+    const names = namesOf(map, [...alive.intersection(reserved)]);
+    return `${names} may stop at any moment, and then too few nodes would be left`;
+  }
+  const loadOf = (member: MemberIndex) => {
+    return backlogs?.get(member) ?? map.gossip.heartbeat(member).load;
+  };
+  const rebuilding = present.filter((member) => loadOf(member).isRebuilding);
+  if (rebuilding.length > 0) return `copies are being rebuilt on ${namesOf(map, rebuilding)}`;
+  // Hints block a stop only if all nodes are up, because they stay for as long as their target is
+  // down.
+  const hintHolders = present.filter((member) => loadOf(member).hints > 0);
+  if (alive.size === others.length && hintHolders.length > 0) {
+    return `hints are still being delivered by ${namesOf(map, hintHolders)}`;
+  }
+  return isMoving ? 'slots are moving between nodes' : undefined;
+}
+
+/** Whether reads and writes of all keys find enough replicas, from each data center. */
+function isServedBy(map: ClusterMap, alive: ReadonlySet<MemberIndex>): boolean {
+  const view = {
+    dataCenterOf: (member: MemberIndex) => map.dataCenterOf(member),
+    isAlive: (member: MemberIndex) => alive.has(member),
+    acceptsWrites: (member: MemberIndex) => !map.isDiskFull(member),
+  };
+  // `local-quorum` needs different replicas in each data center.
+  const homes = new Set(map.present.map((member) => map.dataCenterOf(member)));
+  return [...homes].every((home) => {
+    const { reads, writes } = servedRequests(map.topology, { ...view, home });
+    return reads === 'all' && writes === 'all';
+  });
+}
+
+function keepsMajority({ topology: { voters } }: ClusterMap, alive: ReadonlySet<MemberIndex>) {
+  return 2 * voters.filter(({ member }) => alive.has(member)).length > voters.length;
+}
+
+/** Whether the live voters form a majority only with `leaver`. */
+function isNeededForMajority(
+  { topology: { voters } }: ClusterMap,
+  leaver: MemberIndex,
+  alive: ReadonlySet<MemberIndex>,
+): boolean {
+  if (!voters.some(({ member }) => member === leaver)) return false;
+  const left = voters.filter(({ member }) => alive.has(member)).length;
+  const majority = Math.floor(voters.length / 2) + 1;
+  return left < majority && left + 1 >= majority;
+}
+
+function namesOf({ members }: ClusterMap, indices: readonly MemberIndex[]): string {
+  return indices.map((member) => members[member]?.name).join(', ');
+}

@@ -1,0 +1,58 @@
+// Finds the hotspot of a cluster: the slot or unpartitioned keyspace that gets the most requests.
+// Either stays on N nodes however large the cluster is, so the autoscaler must not add nodes for it
+// (topology/scaling.ts).
+
+import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import type { KeyspaceTraffic } from '../../../replication/load/slot-traffic.ts';
+import type { Hotspot } from '../../../topology/scaling.ts';
+import type { PlacedTopology } from '../../../topology/topology.ts';
+
+/** With fewer requests, any slot may seem hot by chance. */
+const REQUESTS_MIN = 20;
+/**
+ * An unpartitioned keyspace is not blamed if one slot has this share of its requests, because
+ * spreading it would not help.
+ */
+const SLOT_SHARE_MIN = 0.9;
+
+interface Candidate {
+  readonly keyspace: KeyspaceNumber;
+  readonly slot: Slot | undefined;
+  readonly requests: number;
+}
+
+/** `traffic` has the reports of all nodes. Returns undefined if they have too few requests. */
+export function findHotspot(
+  topology: PlacedTopology,
+  traffic: readonly KeyspaceTraffic[],
+  staysTogether: (keyspace: KeyspaceNumber) => boolean,
+): Hotspot | undefined {
+  const known = traffic.filter(({ keyspace }) => topology.has(keyspace));
+  const total = sumOf(known.map(({ requests }) => requests));
+  if (total < REQUESTS_MIN) return undefined;
+  const byKeyspace = Map.groupBy(known, ({ keyspace }) => keyspace);
+  const candidates = Array.from(byKeyspace, ([keyspace, reports]): Candidate => {
+    const bySlot = Map.groupBy(reports, ({ hottestSlot }) => hottestSlot);
+    const hottest = busiestOf(
+      Array.from(bySlot, ([slot, each]) => {
+        return { keyspace, slot, requests: sumOf(each.map((report) => report.hottestRequests)) };
+      }),
+    );
+    const requests = sumOf(reports.map((report) => report.requests));
+    const isWhole = staysTogether(keyspace) && hottest.requests < SLOT_SHARE_MIN * requests;
+    return isWhole ? { keyspace, slot: undefined, requests } : hottest;
+  });
+  const { keyspace: number, slot, requests } = busiestOf(candidates);
+  const keyspace = topology.keyspace(number);
+  const primaries = topology.primaries(keyspace, slot ?? (0 as Slot));
+  const nodes = primaries.map((member) => topology.members[member]?.name ?? '').sort();
+  return { keyspace: keyspace.name, slot, share: requests / total, nodes };
+}
+
+function busiestOf(candidates: readonly Candidate[]): Candidate {
+  return candidates.reduce((best, each) => (each.requests > best.requests ? each : best));
+}
+
+function sumOf(numbers: readonly number[]): number {
+  return numbers.reduce((sum, each) => sum + each, 0);
+}

@@ -1,0 +1,103 @@
+// The messages of purge rounds (tombstone-gc/purge-round.ts) and of digest snapshots
+// (repair/digest-snapshots.ts). message-codec.ts defines their encoding.
+
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import type { Dot } from '../../causality/dot.ts';
+import type { VersionVector } from '../../causality/version-vector.ts';
+
+export type PurgeRequest = OpenPurgeRequest | RaiseWatermarksRequest | SnapshotRequest;
+export type SnapshotRequest = SnapshotSlotsRequest | SnapshotKeysRequest;
+export type PurgeReply = PurgeOpened | SnapshotDigests | ChangedKeys;
+
+/** Begins a purge round of these slots. Reply: `purge-opened`. */
+export interface OpenPurgeRequest {
+  readonly kind: 'open-purge';
+  readonly keyspace: KeyspaceNumber;
+  readonly slots: readonly Slot[];
+  /** The sender's node number, and the epoch of the topology that it uses for routing. */
+  readonly leader: number;
+  readonly epoch: number;
+  /** The union of the watermarks of these slots, as far as the sender knows them. */
+  readonly watermark: VersionVector;
+}
+
+export interface PurgeOpened {
+  readonly kind: 'purge-opened';
+  readonly token: number;
+  /** A dot that is not older than the last write of this node in any slot. */
+  readonly last: Dot;
+  /** The position up to which the node has applied or skipped the log of the slots. */
+  readonly position: number;
+  /** Values that expired before this time may be erased, in milliseconds since 1970. */
+  readonly erasableMs: number;
+  /** The slots for which the node participates in the round, each with its watermark. */
+  readonly slots: readonly SlotWatermark[];
+  /** The slots that the node must scan to find all dead keys. */
+  readonly unindexed: readonly Slot[];
+  /** The dots of non-primary nodes that prevent dead keys from being purged. */
+  readonly outsiders: readonly SlotWatermark[];
+}
+
+/**
+ * Ends the round. All primaries have the writes that these watermarks cover. Reply: `raised`, when
+ * the watermarks are durable.
+ */
+export interface RaiseWatermarksRequest {
+  readonly kind: 'raise-watermarks';
+  readonly keyspace: KeyspaceNumber;
+  /** The token from the reply `purge-opened`. */
+  readonly token: number;
+  /**
+   * The expiry cutoff in milliseconds since 1970. All primaries treat values that expire by this
+   * time as expired.
+   */
+  readonly nowMs: number;
+  readonly slots: readonly SlotWatermark[];
+  /** The slots that all primaries scan for dead keys. */
+  readonly swept: readonly Slot[];
+}
+
+/**
+ * `snapshot-digests` takes a snapshot of the digests of the slots. Reply: `digest-list`.
+ * `list-changes` narrows the snapshot to the slots, or ends it if there are none. Reply:
+ * `changed-keys`.
+ */
+export interface SnapshotSlotsRequest {
+  readonly kind: 'snapshot-digests' | 'list-changes';
+  readonly keyspace: KeyspaceNumber;
+  /** Identifies the snapshot. The sender chooses the token. */
+  readonly token: number;
+  readonly slots: readonly Slot[];
+}
+
+/**
+ * Reads the digests of some keys. Reply: `digest-list`, with two digests per key: the snapshot
+ * digest and the current digest.
+ */
+export interface SnapshotKeysRequest {
+  readonly kind: 'digest-keys';
+  readonly keyspace: KeyspaceNumber;
+  readonly token: number;
+  readonly keys: readonly SlotKey[];
+}
+
+export interface SlotWatermark {
+  readonly slot: Slot;
+  readonly watermark: VersionVector;
+}
+
+export interface SlotKey {
+  readonly slot: Slot;
+  readonly key: Buffer;
+}
+
+export interface SnapshotDigests {
+  readonly kind: 'digest-list';
+  /** The digests, eight bytes each, in request order. */
+  readonly digests: Buffer;
+}
+
+export interface ChangedKeys {
+  readonly kind: 'changed-keys';
+  readonly keys: readonly SlotKey[];
+}

@@ -1,0 +1,97 @@
+// The optional parts of the protocol that a node supports. Every frame carries the capabilities of
+// its sender (protocol/wire/wire.ts), so nodes of different releases send each other only what the
+// receiver understands, and a node that restarts with another release corrects its peers with its
+// first frame.
+//
+// The encoding is a bit set of any length. Capability n is bit n mod 8 of byte n / 8. A reader
+// ignores unknown bits and treats missing bytes as zero.
+
+/**
+ * Maps each capability to its number. To add a capability, add a line with the next number here and
+ * a row in docs/internals/wire-protocol.md. A number is never reused.
+ */
+export const CAPABILITIES = {
+  /** Snapshots of the cluster (snapshot-messages.ts). */
+  snapshots: 38,
+  /** Oversized transactions, the replies of trial runs, and reports of pending intents. */
+  'leader-transactions': 39,
+  /** Listings in the order of keys, and their cursors (listing-messages.ts). */
+  'ordered-listings': 40,
+  /** The change feed and its consumers (feed-messages.ts). */
+  'change-feed': 41,
+  /** Batches of restored keys (keyspace/restore/restore-batches.ts). */
+  'restore-batches': 42,
+  /** Cursors of SCAN with 14 digits (keyspace/listing/cursor-numbers.ts). */
+  'short-cursors': 43,
+  /**
+   * Direct writes with every edit, in every keyspace (replication/coordinator/old-node-edits.ts).
+   */
+  'direct-edits': 45,
+  /** The comparison of a slot in ranges of keys (range-messages.ts). */
+  'key-ranges': 46,
+  /** Transactions across replica groups (commit-messages.ts). */
+  'two-phase-commit': 47,
+} as const;
+
+export type Capability = keyof typeof CAPABILITIES;
+
+/**
+ * The capabilities of release 0.1.0, the oldest that can share a cluster with this release:
+ * numbers 0 to 12, 14 to 16, 19, 21, 23 to 26, 28 and 30 to 37. Every frame announces them, because
+ * that release checks for them. Frames without them are rejected, so no other code checks for them.
+ */
+const REQUIRED_BITS = Buffer.of(0xff, 0xdf, 0xa9, 0xd7, 0x3f);
+
+/** Length of an encoded set: enough bytes for the capabilities of this release. */
+export const CAPABILITY_BYTES = (Math.max(...Object.values(CAPABILITIES)) >> 3) + 1;
+
+/** An immutable set of capabilities. */
+export class CapabilitySet {
+  /** The encoded set, CAPABILITY_BYTES long. */
+  readonly bits: Buffer;
+  /** Whether the set includes all required capabilities. */
+  readonly isSupportedRelease: boolean;
+
+  private constructor(bits: Buffer) {
+    this.bits = bits;
+    this.isSupportedRelease = REQUIRED_BITS.every((byte, at) => ((bits[at] ?? 0) & byte) === byte);
+  }
+
+  /** Returns the set of the required capabilities and the given capabilities. */
+  static of(capabilities: Iterable<Capability>): CapabilitySet {
+    const bits = Buffer.alloc(CAPABILITY_BYTES);
+    REQUIRED_BITS.copy(bits);
+    for (const capability of capabilities) {
+      const number = CAPABILITIES[capability];
+      bits[number >> 3] = (bits[number >> 3] as number) | (1 << (number & 7));
+    }
+    return new CapabilitySet(bits);
+  }
+
+  /** Decodes a capability set. Accepts any bytes, and keeps no reference to them. */
+  static decode(bytes: Buffer): CapabilitySet {
+    // Shortcut for this release's own capabilities, because decoding runs for every frame and most
+    // frames come from the same release.
+    if (bytes.equals(OWN_CAPABILITIES.bits)) return OWN_CAPABILITIES;
+    const bits = Buffer.alloc(CAPABILITY_BYTES);
+    bytes.copy(bits);
+    return new CapabilitySet(bits);
+  }
+
+  has(capability: Capability): boolean {
+    const number = CAPABILITIES[capability];
+    return ((this.bits[number >> 3] as number) & (1 << (number & 7))) !== 0;
+  }
+}
+
+/** Everything that this release supports. */
+export const OWN_CAPABILITIES = CapabilitySet.of(Object.keys(CAPABILITIES) as Capability[]);
+
+/**
+ * Combines the support of several members: false if any value is false, otherwise undefined if any
+ * is undefined, otherwise true.
+ */
+export function combineSupport(replies: readonly (boolean | undefined)[]): boolean | undefined {
+  if (replies.includes(false)) return false;
+  return replies.includes(undefined) ? undefined : true;
+}

@@ -1,0 +1,274 @@
+import { deepEqual, equal, ok, throws } from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import {
+  mutants,
+  readOrExpectedError,
+  refuseLargeAllocations,
+} from '../../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { hasCode } from '../../base/errors.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import type { HybridTime } from '../../causality/hybrid-clock.ts';
+import { FRAME_BYTES_MAX } from '../../host/host.ts';
+import { MESSAGE_BYTES_MAX, Outbox } from '../../node/transport/outbox.ts';
+import { type DiskStates, reserveDiskStates, setDiskStates } from '../disk-state.ts';
+import {
+  CAPABILITIES,
+  type Capability,
+  CapabilitySet,
+  combineSupport,
+  OWN_CAPABILITIES,
+} from './capabilities.ts';
+import {
+  FRAME_HEADER_BYTES_MAX,
+  type FrameHeader,
+  type Message,
+  readHeader,
+  readMessage,
+  setTime,
+  writeHeader,
+  writeMessage,
+} from './wire.ts';
+
+refuseLargeAllocations(1024 * 1024);
+
+const HEADER: FrameHeader = {
+  ...{ clusterTag: 0xfedcba98, sender: 7, epoch: 3 },
+  time: (1_800_000_000_000 * 2048 + 5) as HybridTime,
+  capabilities: OWN_CAPABILITIES,
+  clusterUuid: Buffer.alloc(16, 0xa7),
+};
+const AT = { keyspace: 0 as KeyspaceNumber, slot: 12_182 as Slot, key: Buffer.from('foo') };
+const COPY = { kind: 'store-copy', ...AT, object: Buffer.from('any bytes') } as const;
+const MESSAGES: readonly Message[] = [
+  {
+    kind: 'request',
+    requestId: 0xffffffff,
+    request: { kind: 'store-copy', ...AT, object: Buffer.from('any bytes') },
+  },
+  {
+    kind: 'reply',
+    requestId: 9,
+    reply: { kind: 'refused', code: 'DISK_FULL', why: 'full', fix: 'Free it.' },
+  },
+  { kind: 'gossip', requestId: 4, gossip: { kind: 'closing', heartbeats: [] } },
+  { kind: 'request', requestId: 0, request: { kind: 'read-version', ...AT } },
+  { kind: 'relay', requestId: 5, targets: [1, 2 ** 21 - 1], request: COPY },
+  { kind: 'relay', requestId: 6, targets: [], request: COPY },
+  { kind: 'relayed', requestId: 7, requester: 2 ** 21 - 1, request: COPY },
+];
+
+const NAMES = Object.keys(CAPABILITIES) as Capability[];
+
+const DISK_STATES: DiskStates = {
+  sender: { run: 2 ** 48 - 1, sequence: 2 ** 40 + 3 },
+  receiver: { run: 32_774_400_123, sequence: 258 },
+};
+
+function written(messages: readonly Message[], hasDiskStates = true): Buffer {
+  const w = new ByteWriter();
+  writeHeader(w, HEADER);
+  const at = hasDiskStates ? reserveDiskStates(w) : undefined;
+  for (const message of messages) writeMessage(w, message);
+  setTime(w, HEADER.time);
+  if (at !== undefined) setDiskStates(w.view(), at, DISK_STATES);
+  return w.copy();
+}
+
+function read(frame: Buffer): { header: FrameHeader; messages: Message[] } {
+  const r = new ByteReader(frame);
+  const header = readHeader(r);
+  const messages: Message[] = [];
+  while (r.left > 0) messages.push(readMessage(r));
+  return { header, messages };
+}
+
+function bytesOf(message: Message): string {
+  const w = new ByteWriter();
+  writeMessage(w, message);
+  return w.copy().toString('hex');
+}
+
+/**
+ * Returns an empty frame of this format, in which the bytes `hex` follow the sender's node number.
+ */
+function frameEndingIn(format: number, hex: string): Buffer {
+  return Buffer.concat([Buffer.of(format), written([]).subarray(1, 17), Buffer.from(hex, 'hex')]);
+}
+
+function namesIn(capabilities: CapabilitySet): Capability[] {
+  return NAMES.filter((name) => capabilities.has(name));
+}
+
+test('any set of capabilities survives a frame, in any epoch', () => {
+  const epochs = fc.oneof(fc.nat(2 ** 22), fc.constantFrom(127, 128, 16_384, 2 ** 21, 2 ** 40));
+  const property = fc.property(fc.subarray(NAMES), epochs, (names, epoch) => {
+    const w = new ByteWriter();
+    writeHeader(w, { ...HEADER, epoch, capabilities: CapabilitySet.of(names) });
+    const { header, messages } = read(w.copy());
+    deepEqual([header.epoch, namesIn(header.capabilities), messages], [epoch, names, []]);
+  });
+  fc.assert(property, casesOf(200));
+});
+
+test('unknown capabilities are ignored, and missing bytes mean no support', () => {
+  const namesOf = (hex: string) => namesIn(read(frameEndingIn(14, hex)).header.capabilities);
+  deepEqual(namesOf(`0340${'ff'.repeat(64)}`), NAMES);
+  deepEqual(namesOf(`03400000000040${'00'.repeat(58)}ff`), ['snapshots']);
+  deepEqual(namesOf('0300'), []);
+});
+
+test('each capability has its own number, and its row in docs/internals/wire-protocol.md', () => {
+  equal(new Set(Object.values(CAPABILITIES)).size, NAMES.length);
+  const page = readFileSync(
+    new URL('../../../docs/internals/wire-protocol.md', import.meta.url),
+    'utf8',
+  );
+  for (const [name, number] of Object.entries(CAPABILITIES)) {
+    ok(page.includes(`| ${number} \`${name}\``), name);
+  }
+});
+
+test('one member without a capability outweighs members whose support is unknown', () => {
+  equal(combineSupport([true, true]), true);
+  equal(combineSupport([true, undefined]), undefined);
+  equal(combineSupport([undefined, false, true]), false);
+});
+
+test('releases before 0a0594dd are recognized by their format or their capabilities', () => {
+  throws(() => read(frameEndingIn(13, '03')), { message: /upgrade all nodes to 0a0594dd first/ });
+  const capabilitiesOf = (hex: string) => read(frameEndingIn(14, hex)).header.capabilities;
+  equal(capabilitiesOf('0304ffdf0057').isSupportedRelease, false);
+  equal(capabilitiesOf('0305ffdfa9d73f').isSupportedRelease, true);
+});
+
+test('a frame contains its header and its messages in order', () => {
+  const header = { ...HEADER, diskStates: DISK_STATES };
+  deepEqual(read(written(MESSAGES)), { header, messages: MESSAGES });
+});
+
+test('the disk states of a frame are optional', () => {
+  deepEqual(read(written(MESSAGES, false)), { header: HEADER, messages: MESSAGES });
+});
+
+test('the example frame matches docs/internals/wire-protocol.md', () => {
+  const counted: Message = { kind: 'reply', requestId: 258, reply: { kind: 'count', count: 5 } };
+  const w = new ByteWriter();
+  const capabilities = CapabilitySet.decode(Buffer.of(0x3f));
+  writeHeader(w, { ...HEADER, capabilities, clusterUuid: undefined });
+  setTime(w, HEADER.time);
+  writeMessage(w, counted);
+  const documented = '0e 000d18c2e2800005 fedcba98 00000007 03 01 3f 02 00000102 06 05';
+  deepEqual(read(Buffer.from(documented.replaceAll(' ', ''), 'hex')), read(w.copy()));
+});
+
+test('the relay and the relayed request match docs/internals/wire-protocol.md', () => {
+  const request = { ...COPY, object: Buffer.from('any') };
+  const relay: Message = { kind: 'relay', requestId: 258, targets: [9], request };
+  const relayed: Message = { kind: 'relayed', requestId: 258, requester: 7, request };
+  const copy = '00 00 2f96 03 666f6f 03 616e79';
+  const texts = [`04 00000102 01 00000009 ${copy}`, `05 00000102 00000007 ${copy}`];
+  for (const [index, message] of [relay, relayed].entries()) {
+    equal(bytesOf(message), texts[index]?.replaceAll(' ', ''));
+  }
+});
+
+test('the digest comparison matches docs/internals/wire-protocol.md', () => {
+  const nodes = (digest: string) => [{ node: 2_344, digests: Buffer.from(digest, 'hex') }];
+  const compareRequest = { kind: 'compare-digests', keyspace: AT.keyspace, from: 7 } as const;
+  const digestsReply = { kind: 'digests', nodes: nodes('00000102fffffffe') } as const;
+  const request = { ...compareRequest, nodes: nodes('00000102ffffffff') };
+  equal(
+    bytesOf({ kind: 'request', requestId: 258, request }),
+    '01 00000102 08 00 00000007 01 0928 00000102ffffffff'.replaceAll(' ', ''),
+  );
+  equal(
+    bytesOf({ kind: 'reply', requestId: 258, reply: digestsReply }),
+    '02 00000102 08 01 0928 00000102fffffffe'.replaceAll(' ', ''),
+  );
+});
+
+test('the fingerprint request and reply match docs/internals/wire-protocol.md', () => {
+  const fingerprints = Buffer.from('a1b2c3', 'hex');
+  const requestPart = {
+    slot: 7 as Slot,
+    after: undefined,
+    last: undefined,
+    buckets: 2 ** 32 - 1,
+    fingerprints,
+  };
+  const { keyspace } = AT;
+  const request = { kind: 'compare-ranges', keyspace, salt: 3, ranges: [requestPart] } as const;
+  const replyPart = { stoppedAt: undefined, digest: { high: 0, low: 0 }, unmatched: [0], keys: [] };
+  equal(
+    bytesOf({ kind: 'request', requestId: 258, request }),
+    '01 00000102 5b 00 00000003 01 0007 00 00 ffffffff 01 a1b2c3'.replaceAll(' ', ''),
+  );
+  equal(
+    bytesOf({
+      kind: 'reply',
+      requestId: 258,
+      reply: { kind: 'ranges', ranges: [replyPart], isRebuilding: false },
+    }),
+    '02 00000102 5b 01 00 0000000000000000 01 00 00 00'.replaceAll(' ', ''),
+  );
+});
+
+test('the vote matches docs/internals/wire-protocol.md', () => {
+  const ballot = { round: 1, node: 7 };
+  const request = { kind: 'prepare', epoch: 4, ballot, birth: 4_660 } as const;
+  const accepted = { ballot: { round: 1, node: 5 }, value: Buffer.from('any') };
+  equal(
+    bytesOf({ kind: 'request', requestId: 258, request }),
+    '01 00000102 11 04 01 07 b424'.replaceAll(' ', ''),
+  );
+  equal(
+    bytesOf({ kind: 'reply', requestId: 258, reply: { kind: 'promised', accepted } }),
+    '02 00000102 11 01 01 05 03 616e79'.replaceAll(' ', ''),
+  );
+});
+
+test('only copies to be stored can be relayed', () => {
+  const call = { kind: 'relay', requestId: 1, targets: [3] } as const;
+  const request = { kind: 'read-version', ...AT } as unknown as typeof COPY;
+  throws(
+    () => read(written([{ ...call, request }])),
+    (error) => hasCode(error, 'BAD_BYTES'),
+  );
+});
+
+test('a mutated frame is decoded or rejected with BAD_BYTES', () => {
+  const frames = MESSAGES.map((message) => written([message])).concat(written(MESSAGES));
+  const property = fc.property(mutants(frames), (bytes) => {
+    readOrExpectedError(() => read(bytes), ['BAD_BYTES']);
+  });
+  fc.assert(property, casesOf(5_000));
+});
+
+test('an outbox puts all messages into one frame, then starts another', () => {
+  const outbox = new Outbox(HEADER);
+  const frames = MESSAGES.map((_, count) => {
+    for (const message of MESSAGES.slice(0, count + 1)) {
+      const w = new ByteWriter();
+      writeMessage(w, message);
+      outbox.add(w);
+    }
+    return Buffer.from(outbox.take(HEADER.time, DISK_STATES));
+  });
+  deepEqual(
+    frames.map((frame) => read(frame).messages.length),
+    MESSAGES.map((_, before) => before + 1),
+  );
+  deepEqual(frames.at(-1), written(MESSAGES));
+});
+
+test('no header and no frame exceeds its maximum size', () => {
+  const w = new ByteWriter();
+  writeHeader(w, { ...HEADER, epoch: Number.MAX_SAFE_INTEGER });
+  reserveDiskStates(w);
+  equal(w.length, FRAME_HEADER_BYTES_MAX);
+  equal(MESSAGE_BYTES_MAX + 64 * 1024 + FRAME_HEADER_BYTES_MAX, FRAME_BYTES_MAX);
+});

@@ -1,0 +1,202 @@
+// The frame format between nodes. A header names the sender, its cluster, its epoch and its hybrid
+// time; it is followed by all messages for the receiver from one event-loop tick. They share one
+// header, one checksum and one system call. Since every frame names its cluster, a node of another
+// cluster that reaches the wrong port is rejected immediately.
+//
+//   frame    u8 format = 14 │ u64 hybrid time │ u32 cluster tag │ u32 sender's node number
+//            varint epoch │ bytes capabilities (protocol/wire/capabilities.ts)
+//            u8 6 │ 16 bytes cluster UUID, both only if the sender has one
+//            disk states (disk-state.ts), optional │ message*
+//   message  u8 direction: 1 request, 2 reply │ u32 request id │ message-codec.ts
+//            u8 direction: 3 gossip │ u32 exchange │ membership/gossip-message.ts
+//            u8 direction: 4 relay │ u32 request id │ varint count │ u32 node number* │ request
+//            u8 direction: 5 relayed │ u32 request id │ u32 requester's node number │ request
+//
+// The receiver of a `relay` executes the request and forwards it, as `relayed`, to the members that
+// the relay lists. Each of them replies to the requester directly. Only copies to be stored are
+// relayed.
+
+import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
+import { type ClusterId, UUID_BYTES } from '../../base/ids.ts';
+import type { HybridTime } from '../../causality/hybrid-clock.ts';
+import { type GossipMessage, readGossip, writeGossip } from '../../membership/gossip-message.ts';
+import { DISK_STATES_BYTES, type DiskStates, readDiskStates } from '../disk-state.ts';
+import { readMany } from '../field-codec.ts';
+import {
+  BATCH_REPLIES,
+  BATCH_REQUESTS,
+  readReply,
+  readRequest,
+  writeReply,
+  writeRequest,
+} from '../messages/message-codec.ts';
+import type { RelayableRequest, Reply, Request } from '../messages/messages.ts';
+import { CAPABILITY_BYTES, CapabilitySet, OWN_CAPABILITIES } from './capabilities.ts';
+
+const WIRE_FORMAT = 14;
+const TIME_OFFSET = 1;
+const REQUEST = 1;
+const REPLY = 2;
+const GOSSIP = 3;
+const RELAY = 4;
+const RELAYED = 5;
+/** The byte that precedes the cluster UUID. No message begins with this byte. */
+const UUID_MARK = Buffer.of(6);
+const DIRECTIONS = {
+  request: REQUEST,
+  reply: REPLY,
+  gossip: GOSSIP,
+  relay: RELAY,
+  relayed: RELAYED,
+} as const;
+
+/** Why a frame is refused that has an earlier format, or lacks a required capability. */
+export const OLD_RELEASE =
+  'the sender runs a release before 0a0594dd, which is too old to share a cluster with this ' +
+  'node: stop all nodes and start them with this release, or upgrade all nodes to 0a0594dd first';
+
+export const FRAME_HEADER_BYTES_MAX = 27 + CAPABILITY_BYTES + UUID_BYTES + DISK_STATES_BYTES;
+
+/** The part of a header that stays the same for all frames of a sender within an epoch. */
+export interface SenderIdentity {
+  /** First 32 bits of the cluster id. */
+  readonly clusterTag: number;
+  readonly sender: number;
+  readonly epoch: number;
+  /**
+   * The cluster UUID (identity/cluster-identity.ts). In a parsed header it is a view of the frame.
+   */
+  readonly clusterUuid?: Buffer | undefined;
+  /** The sender's capabilities; defaults to those of this release. */
+  readonly capabilities?: CapabilitySet;
+}
+
+export interface FrameHeader extends SenderIdentity {
+  readonly time: HybridTime;
+  readonly capabilities: CapabilitySet;
+  readonly diskStates?: DiskStates;
+}
+
+export type Message =
+  | { readonly kind: 'request'; readonly requestId: number; readonly request: Request }
+  | { readonly kind: 'reply'; readonly requestId: number; readonly reply: Reply }
+  | { readonly kind: 'gossip'; readonly requestId: number; readonly gossip: GossipMessage }
+  | Relay
+  | Relayed;
+
+/** A request to execute and to forward to the members with these node numbers. */
+export interface Relay {
+  readonly kind: 'relay';
+  readonly requestId: number;
+  readonly targets: readonly number[];
+  readonly request: RelayableRequest;
+}
+
+/** A forwarded request whose reply goes to the node with the number `requester`. */
+export interface Relayed {
+  readonly kind: 'relayed';
+  readonly requestId: number;
+  readonly requester: number;
+  readonly request: RelayableRequest;
+}
+
+export function clusterTagOf(id: ClusterId): number {
+  return Number.parseInt(id.slice(0, 8), 16);
+}
+
+/** Starts a frame. Disk states may follow. They and the time are set when the frame is sent. */
+export function writeHeader(w: ByteWriter, senderIdentity: SenderIdentity): void {
+  w.u8(WIRE_FORMAT);
+  w.u32(0);
+  w.u32(0);
+  w.u32(senderIdentity.clusterTag);
+  w.u32(senderIdentity.sender);
+  const { clusterUuid, epoch, capabilities = OWN_CAPABILITIES } = senderIdentity;
+  w.varint(epoch);
+  w.bytes(capabilities.bits);
+  if (clusterUuid !== undefined) {
+    w.raw(UUID_MARK);
+    w.raw(clusterUuid);
+  }
+}
+
+/** Sets the time of the frame that begins at the start of `w`. */
+export function setTime(w: ByteWriter, time: HybridTime): void {
+  w.patchU32(TIME_OFFSET, Math.floor(time / 2 ** 32));
+  w.patchU32(TIME_OFFSET + 4, time >>> 0);
+}
+
+export function writeMessage(w: ByteWriter, message: Message): void {
+  w.u8(DIRECTIONS[message.kind]);
+  w.u32(message.requestId);
+  switch (message.kind) {
+    case 'reply':
+      writeReply(w, message.reply);
+      return;
+    case 'gossip':
+      writeGossip(w, message.gossip);
+      return;
+    case 'relay':
+      w.varint(message.targets.length);
+      for (const target of message.targets) w.u32(target);
+      break;
+    case 'relayed':
+      w.u32(message.requester);
+      break;
+    case 'request':
+  }
+  writeRequest(w, message.request);
+}
+
+/** Reads a frame header. Throws BAD_BYTES. */
+export function readHeader(r: ByteReader): FrameHeader {
+  const format = r.u8();
+  if (format !== WIRE_FORMAT) {
+    const why = `unsupported wire format ${format}; this node supports ${WIRE_FORMAT}`;
+    throw badBytes(format < WIRE_FORMAT ? `${why}; ${OLD_RELEASE}` : why);
+  }
+  const time = r.u32() * 2 ** 32 + r.u32();
+  if (time > Number.MAX_SAFE_INTEGER) throw badBytes('a hybrid time has more than 53 bits');
+  const clusterTag = r.u32();
+  const sender = r.u32();
+  const epoch = r.varint();
+  const capabilities = CapabilitySet.decode(r.bytes());
+  const clusterUuid = r.skipIfNext(UUID_MARK) ? r.raw(UUID_BYTES) : undefined;
+  const diskStates = readDiskStates(r);
+  const header = { time, clusterTag, sender, epoch, capabilities, clusterUuid };
+  return diskStates === undefined ? header : Object.assign(header, { diskStates });
+}
+
+/**
+ * Whether the message at this offset belongs to a batch. Its receiver copies what it keeps, so the
+ * frame need not be copied for it.
+ */
+export function isBatchAt(frame: Buffer, at: number): boolean {
+  const direction = frame[at];
+  const kind = frame[at + 5] as number;
+  if (direction === REQUEST) return BATCH_REQUESTS.includes(kind);
+  return direction === REPLY && BATCH_REPLIES.includes(kind);
+}
+
+/** Reads the next message. Its buffers are views of the frame. Throws BAD_BYTES. */
+export function readMessage(r: ByteReader): Message {
+  const direction = r.u8();
+  const requestId = r.u32();
+  if (direction === REPLY) return { kind: 'reply', requestId, reply: readReply(r) };
+  if (direction === REQUEST) return { kind: 'request', requestId, request: readRequest(r) };
+  if (direction === GOSSIP) return { kind: 'gossip', requestId, gossip: readGossip(r) };
+  if (direction === RELAY) {
+    const targets = readMany(r, (each) => each.u32());
+    return { kind: 'relay', requestId, targets, request: readCopy(r) };
+  }
+  if (direction === RELAYED) {
+    return { kind: 'relayed', requestId, requester: r.u32(), request: readCopy(r) };
+  }
+  throw badBytes(`unknown message direction ${direction}`);
+}
+
+function readCopy(r: ByteReader): RelayableRequest {
+  const request = readRequest(r);
+  if (request.kind === 'store-copy' || request.kind === 'store-many') return request;
+  throw badBytes(`a ${request.kind} request cannot be relayed`);
+}
