@@ -25,9 +25,9 @@ const COUNT = 256;
 function isCalledForCommands(): boolean {
   const callers = getCallSites(6).map(({ scriptName }) => scriptName);
   const caller = callers.find((name) => name.startsWith('file:') && name !== import.meta.url);
-  return /\/src\/(base|commands|datatypes|replication|server|node\/(?!transport))/.test(
-    caller ?? '',
-  );
+  const path = caller?.split('/src/').at(-1) ?? '';
+  if (path.startsWith('node/transport/')) return path.endsWith('/responder.ts');
+  return /^(base|commands|datatypes|keyspace|leader|node|replication|server)\//.test(path);
 }
 
 /** Counts the promises that those layers make on all nodes while a pipeline runs. */
