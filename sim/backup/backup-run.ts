@@ -5,7 +5,7 @@
 
 import { hasCode, KvorumError } from '../../src/base/errors.ts';
 import { SNAPSHOT_LEASE_MS } from '../../src/keyspace/snapshot/snapshot-member.ts';
-import { PAGE_MISSING } from '../../src/leader/pages/write-set-pages.ts';
+import { PAGE_MISSING } from '../../src/leader/write-set/write-set-pages.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { prepareFaultRun } from '../redis/fault-run.ts';
 import type { RedisCluster } from '../redis/redis-cluster.ts';

@@ -47,7 +47,7 @@ export const COORDINATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a resolution serves no blocked client',
-    file: 'src/leader/execution/executor.ts',
+    file: 'src/leader/leadership/executor.ts',
     text: 'large.resumeWaiting(holder.names)',
     becomes: 'large.resumeWaiting([])',
   },
@@ -59,13 +59,13 @@ export const COORDINATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a decide without an answer counts as not executed',
-    file: 'src/leader/cross-group/commit-calls.ts',
+    file: 'src/leader/proposals/commit-calls.ts',
     text: " && result.kind !== 'unknown'",
     becomes: '',
   },
   {
     name: 'a leader validates reads without confirming its term',
-    file: 'src/leader/locking/commit-requests.ts',
+    file: 'src/leader/execution/commit-requests.ts',
     text: "request.kind === 'validate' || ",
     becomes: '',
   },

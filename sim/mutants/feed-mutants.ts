@@ -71,7 +71,7 @@ export const FEED_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a position counts on a restored disk',
-    file: 'src/replication/replica/rollback-detector.ts',
+    file: 'src/replication/replica/recovery/rollback-detector.ts',
     text: 'end !== undefined && sequence <= end.sequence',
     becomes: 'end !== undefined',
   },

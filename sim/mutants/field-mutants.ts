@@ -11,13 +11,13 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a write finds a hash whose last field has expired',
-    file: 'src/leader/execution/batch-keys.ts',
+    file: 'src/leader/write-set/batch-keys.ts',
     text: '(hash && hasOnlyExpiredFields(hash, this.writeSet.nowMs))',
     becomes: '(hash && false)',
   },
   {
     name: 'a quorum read finds a hash whose last field has expired',
-    file: 'src/replication/replica/expiring-head.ts',
+    file: 'src/replication/replica/expiry/expiring-head.ts',
     text: 'hasOnlyExpiredFields(values[0], nowMs)',
     becomes: 'false',
   },
@@ -29,7 +29,7 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a hash that does not fit into the index is forgotten',
-    file: 'src/leader/pages/field-expirer.ts',
+    file: 'src/replication/replica/expiry/field-expirer.ts',
     text: 'index.unindexedFromMs = Math.min(index.unindexedFromMs, dueMs);',
     becomes: '',
   },

@@ -1,4 +1,4 @@
-// Mutants of the rules for large transactions (leader/locking/large-transactions.ts).
+// Mutants of the rules for large transactions (leader/execution/large-transactions.ts).
 
 import type { Mutant } from './mutant.ts';
 
@@ -77,19 +77,19 @@ export const LOCK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a pipelined command overtakes a deferred command',
-    file: 'src/leader/routing/client-queue.ts',
+    file: 'src/leader/proposals/client-queue.ts',
     text: 'if (proposal.isLarge) this.refuseAfter(proposal);',
     becomes: '',
   },
   {
     name: 'a deferred command keeps its deadline',
-    file: 'src/leader/routing/proposal.ts',
+    file: 'src/leader/proposals/proposal.ts',
     text: ' * LARGE_EXTRA_MS;',
     becomes: ' * 0;',
   },
   {
     name: 'the blocked clients of a large transaction are not served',
-    file: 'src/leader/execution/executor.ts',
+    file: 'src/leader/leadership/executor.ts',
     text: 'waiters.size > 0 ? keys : []',
     becomes: '[]',
   },

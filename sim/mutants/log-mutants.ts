@@ -4,7 +4,7 @@
 import type { Mutant } from './mutant.ts';
 
 const CHECK = 'src/leader/check/check.ts';
-const EXECUTOR = 'src/leader/execution/executor.ts';
+const EXECUTOR = 'src/leader/leadership/executor.ts';
 const FORWARDING = 'src/leader/routing/forwarding.ts';
 const HAND_OVER = 'src/leader/log/hand-over.ts';
 const READS = 'src/leader/execution/batch-reads.ts';
@@ -65,19 +65,19 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a read does not wait for the write that it shows',
-    file: 'src/leader/execution/logged-batches.ts',
+    file: 'src/leader/leadership/logged-batches.ts',
     text: 'this.#batches.push({\n      position,',
     becomes: "this.#batches[hasEntry ? 'push' : 'unshift']({ position: hasEntry ? position : 0,",
   },
   {
     name: 'a logged write is ordered by the present time',
-    file: 'src/leader/execution/batch-keys.ts',
+    file: 'src/leader/write-set/batch-keys.ts',
     text: 'order: hasOrder ? order : undefined,',
     becomes: 'order: undefined,',
   },
   {
     name: 'a conditional write loses to the version that its client has read',
-    file: 'src/leader/execution/batch-keys.ts',
+    file: 'src/leader/write-set/batch-keys.ts',
     text: "isBehind ? 'blind' : ",
     becomes: '',
   },
@@ -113,7 +113,7 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'an expiry that a client has seen is not logged',
-    file: 'src/leader/execution/batch-keys.ts',
+    file: 'src/leader/write-set/batch-keys.ts',
     text: 'if (latest.dot.actor === LOG && (isAlive || latest.isTombstone)) return object;',
     becomes: 'if (latest.dot.actor === LOG) return object;',
   },
@@ -190,7 +190,7 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'a barrier does not wait for objects that were logged again',
-    file: 'src/leader/execution/logged-batches.ts',
+    file: 'src/leader/leadership/logged-batches.ts',
     text: 'log.copies.isCopiedUpTo(position)',
     becomes: 'true',
   },
@@ -226,7 +226,7 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'an unfinished transaction of the previous release is ignored',
-    file: 'src/leader/execution/old-intents.ts',
+    file: 'src/leader/maintenance/old-intents.ts',
     text: 'if (intent === undefined) return;',
     becomes: 'if (true) return;',
   },
@@ -262,7 +262,7 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'a receipt lists a follower that has skipped the write',
-    file: 'src/leader/execution/logged-batches.ts',
+    file: 'src/leader/leadership/logged-batches.ts',
     text: 'if (previous > position) this.#skipped[follower] = previous;',
     becomes: '',
   },

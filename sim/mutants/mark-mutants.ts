@@ -72,7 +72,7 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a member marks no keys after a restart',
-    file: 'src/leader/group.ts',
+    file: 'src/leader/log/group.ts',
     text: 'context.replica.marks.follow(this, markedEntriesOf(this.raft));',
     becomes: '',
   },
@@ -90,7 +90,7 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'marks count towards a W above a majority',
-    file: 'src/leader/check/required-copies.ts',
+    file: 'src/leader/proposals/required-copies.ts',
     text: 'group.majority - otherCount < share.needed',
     becomes: 'false',
   },

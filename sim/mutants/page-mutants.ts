@@ -5,9 +5,9 @@ import type { Mutant } from './mutant.ts';
 
 const CACHE = 'src/leader/pages/hot-pages.ts';
 const FLUSHED = 'src/leader/pages/flushed-heads.ts';
-const SWEEP = 'src/leader/pages/sweep.ts';
-const SWEEPER = 'src/leader/pages/sweeper.ts';
-const PAGES = 'src/leader/pages/write-set-pages.ts';
+const SWEEP = 'src/leader/maintenance/sweep.ts';
+const SWEEPER = 'src/leader/maintenance/sweeper.ts';
+const PAGES = 'src/leader/write-set/write-set-pages.ts';
 
 export const PAGE_MUTANTS: readonly Mutant[] = [
   {
@@ -119,7 +119,7 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a backup reads pages that were overwritten after it began',
-    file: 'src/leader/pages/chunks.ts',
+    file: 'src/leader/maintenance/chunks.ts',
     text: 'dot.counter <= position',
     becomes: 'dot.counter > 0',
   },
@@ -137,7 +137,7 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a full disk rejects pops',
-    file: 'src/leader/execution/batch-keys.ts',
+    file: 'src/leader/write-set/batch-keys.ts',
     text: 'return sizeOfValue(write) > sizeOfValue(previous);',
     becomes: 'return true;',
   },

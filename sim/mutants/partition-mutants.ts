@@ -47,7 +47,7 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a served watcher lets later waiters take its element',
-    file: 'src/leader/blocking/wakeups.ts',
+    file: 'src/leader/execution/wakeups.ts',
     text: ' && !waitOf(waiter.proposal)?.keepsPlace',
     becomes: '',
   },

@@ -42,7 +42,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'values are stripped before their expiry is published',
-    file: 'src/replication/replica/expiry-notifier.ts',
+    file: 'src/replication/replica/expiry/expiry-notifier.ts',
     text: '    return untilMs;\n',
     becomes: '    return Number.POSITIVE_INFINITY;\n',
   },

@@ -24,7 +24,7 @@ export const RECORD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'an open record fills the log',
-    file: 'src/leader/execution/executor.ts',
+    file: 'src/leader/leadership/executor.ts',
     text: 'this.leader.log.repeatOpenRecords();',
     becomes: '',
   },
@@ -42,7 +42,7 @@ export const RECORD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a barrier passes an intent that it names',
-    file: 'src/leader/execution/logged-batches.ts',
+    file: 'src/leader/leadership/logged-batches.ts',
     text: 'const { above } = proposal.command as Barrier;',
     becomes: 'const above = 0;',
   },
@@ -72,13 +72,13 @@ export const RECORD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a slot is rebuilt without its log',
-    file: 'src/replication/replica/rebuild-state.ts',
+    file: 'src/replication/replica/recovery/rebuild-state.ts',
     text: 'missing.without(this.findSlotsWithLostLog(keyspace.number))',
     becomes: 'missing',
   },
   {
     name: 'a leader that stops waits for its open records',
-    file: 'src/leader/execution/executor.ts',
+    file: 'src/leader/leadership/executor.ts',
     text: 'this.leader.log.finished === lastOf',
     becomes: 'this.#group.raft.settled === lastOf',
   },

@@ -80,7 +80,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the commands behind a declined script overtake it',
-    file: 'src/leader/routing/client-queue.ts',
+    file: 'src/leader/proposals/client-queue.ts',
     text: ' || this.#isBehindDecline(proposal)',
     becomes: '',
   },

@@ -45,7 +45,7 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a slot counts as rebuilt although its record was refused',
-    file: 'src/replication/replica/rebuild-state.ts',
+    file: 'src/replication/replica/recovery/rebuild-state.ts',
     text: '      progress.byMember.set(member, missing);\n      progress.slots = before;\n',
     becomes: '',
   },

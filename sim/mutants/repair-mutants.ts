@@ -162,7 +162,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a dead key that the index has no room for is never purged',
-    file: 'src/replication/replica/dead-slots.ts',
+    file: 'src/replication/replica/expiry/dead-slots.ts',
     text: 'index.unindexedFromMs = Math.min(index.unindexedFromMs, fromMs);',
     becomes: '',
   },
@@ -181,7 +181,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a restart forgets which slots have deleted keys',
-    file: 'src/replication/replica/dead-slots.ts',
+    file: 'src/replication/replica/expiry/dead-slots.ts',
     text: 'this.#add(at, sinceMs).index.unindexedFromMs = 0;',
     becomes: 'this.#add(at, sinceMs);',
   },

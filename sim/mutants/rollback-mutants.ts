@@ -2,7 +2,7 @@
 
 import type { Mutant } from './mutant.ts';
 
-const DETECTOR = 'src/replication/replica/rollback-detector.ts';
+const DETECTOR = 'src/replication/replica/recovery/rollback-detector.ts';
 
 export const ROLLBACK_MUTANTS: readonly Mutant[] = [
   {
@@ -46,7 +46,7 @@ export const ROLLBACK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a node votes before it has heard from the live members',
-    file: 'src/replication/replica/first-contacts.ts',
+    file: 'src/replication/replica/recovery/first-contacts.ts',
     text: 'if (!members.some((member) => this.#isAwaited(member))) return undefined;',
     becomes: 'if (members.length > 0) return undefined;',
   },

@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { LARGE_EXTRA_MS } from '../../src/leader/routing/proposal.ts';
+import { LARGE_EXTRA_MS } from '../../src/leader/proposals/proposal.ts';
 import { CommitScenario, textOf } from '../commit/test-commit-scenario.ts';
 import type { Word } from './redis-client.ts';
 import { RedisScenario } from './test-scenario.ts';

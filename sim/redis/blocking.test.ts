@@ -2,8 +2,8 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { waitOf } from '../../src/leader/proposals/proposal.ts';
 import { Forwarding } from '../../src/leader/routing/forwarding.ts';
-import { waitOf } from '../../src/leader/routing/proposal.ts';
 import type { ReplyError, Value } from './redis-client.ts';
 import { QueueScenario } from './test-queue-scenario.ts';
 

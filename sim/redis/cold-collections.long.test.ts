@@ -3,7 +3,7 @@
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { WriteSetPages } from '../../src/leader/pages/write-set-pages.ts';
+import { WriteSetPages } from '../../src/leader/write-set/write-set-pages.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { Word } from './redis-client.ts';
 import { membersFrom, PageScenario } from './test-page-scenario.ts';

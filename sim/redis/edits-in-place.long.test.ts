@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { DirtyNodes } from '../../src/datatypes/tree/dirty-nodes.ts';
 import { PAGE_NOT_LOADED } from '../../src/datatypes/tree/pages.ts';
-import { BatchPages } from '../../src/leader/pages/batch-pages.ts';
+import { BatchPages } from '../../src/leader/write-set/batch-pages.ts';
 import { WriteSet, type WriteSetOptions } from '../../src/leader/write-set/write-set.ts';
 import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import type { Value } from './redis-client.ts';

@@ -9,7 +9,7 @@
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { hasExpiringHead } from '../../src/replication/replica/expiring-head.ts';
+import { hasExpiringHead } from '../../src/replication/replica/expiry/expiring-head.ts';
 import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { WALL_MS_AT_START } from '../world/sim-clock.ts';
 import { SimWorld } from '../world/sim-host.ts';

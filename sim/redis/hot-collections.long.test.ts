@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { HeadCache } from '../../src/datatypes/head-cache.ts';
 import { BatchReads } from '../../src/leader/execution/batch-reads.ts';
-import { BatchPages } from '../../src/leader/pages/batch-pages.ts';
+import { BatchPages } from '../../src/leader/write-set/batch-pages.ts';
 import { WriteSet } from '../../src/leader/write-set/write-set.ts';
 import { ItemReader } from '../../src/protocol/messages/batch-items.ts';
 import { isPageSpan } from '../../src/protocol/page-keys.ts';

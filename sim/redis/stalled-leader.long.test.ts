@@ -3,10 +3,10 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { Wakeup } from '../../src/leader/blocking/wait-queue.ts';
-import { Wakeups } from '../../src/leader/blocking/wakeups.ts';
 import { Checker } from '../../src/leader/check/check.ts';
-import { Executor } from '../../src/leader/execution/executor.ts';
 import * as execution from '../../src/leader/execution/transaction-execution.ts';
+import { Wakeups } from '../../src/leader/execution/wakeups.ts';
+import { Executor } from '../../src/leader/leadership/executor.ts';
 import { encodePayload } from '../../src/protocol/payload.ts';
 import { ReplyError } from './redis-client.ts';
 import { QueueScenario } from './test-queue-scenario.ts';

@@ -1,14 +1,10 @@
 // A busy node runs the batches of its groups in rounds
-// (src/leader/execution/batch-rounds.ts).
+// (src/leader/log/batch-rounds.ts).
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import {
-  BatchRounds,
-  ROUND_MS_MAX,
-  type RoundMember,
-} from '../../src/leader/execution/batch-rounds.ts';
+import { BatchRounds, ROUND_MS_MAX, type RoundMember } from '../../src/leader/log/batch-rounds.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { SimCluster } from '../cluster/cluster.ts';

@@ -3,8 +3,8 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Slot } from '../../src/base/ids.ts';
-import { BatchKeys } from '../../src/leader/execution/batch-keys.ts';
-import { LARGE_EXTRA_MS } from '../../src/leader/routing/proposal.ts';
+import { LARGE_EXTRA_MS } from '../../src/leader/proposals/proposal.ts';
+import { BatchKeys } from '../../src/leader/write-set/batch-keys.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { CommandStream } from '../../src/protocol/request.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';

@@ -2,7 +2,7 @@
 // variants, HPERSIST, HGETEX, HSETEX and HGETDEL. Replies and errors are those of Redis 8.
 //
 // No handler meets a field whose time has passed, because the leader expires such fields before it
-// reads the key (leader/pages/expire-fields.ts).
+// reads the key (leader/maintenance/expire-fields.ts).
 
 import { FIELD_EXPIRY_MAX, type Field } from '../datatypes/expiring-fields.ts';
 import { Hash } from '../datatypes/hashes.ts';

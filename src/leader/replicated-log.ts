@@ -49,28 +49,28 @@ import type { ReplicationContext } from '../replication/replica/context.ts';
 import { BlockedCommands } from './blocking/blocked-commands.ts';
 import type { StartedProposal } from './blocking/wait-across-groups.ts';
 import { respondToCheck } from './check/check-responder.ts';
-import { CommitCalls } from './cross-group/commit-calls.ts';
 import { Coordination } from './cross-group/coordination.ts';
-import { BatchRounds } from './execution/batch-rounds.ts';
-import { Group } from './group.ts';
-import { Groups } from './groups.ts';
+import { BatchRounds } from './log/batch-rounds.ts';
 import { Driver } from './log/driver.ts';
+import { Group } from './log/group.ts';
+import { Groups } from './log/groups.ts';
 import { HandOver } from './log/hand-over.ts';
-import { Recovery } from './log/recovery.ts';
-import { RememberedReplies } from './log/remembered-replies.ts';
-import type { RunningTransaction } from './log-counters.ts';
-import { createLogCounters } from './log-counters.ts';
+import type { RunningTransaction } from './log/log-counters.ts';
+import { createLogCounters } from './log/log-counters.ts';
 import {
   findIntentOfKey,
   type OpenTransactionFigures,
   summarizeOpenTransactions,
-} from './open-transactions.ts';
+} from './log/open-transactions.ts';
+import { Recovery } from './log/recovery.ts';
+import { RememberedReplies } from './log/remembered-replies.ts';
 import { HotPages } from './pages/hot-pages.ts';
+import { CommitCalls } from './proposals/commit-calls.ts';
+import type { Proposal, ProposalResult, RoutedRequest, Submitter } from './proposals/proposal.ts';
+import { ReplyFinder } from './proposals/reply-lookup.ts';
 import { countCopies, reportApplied } from './routing/copy-count.ts';
 import { Forwarding } from './routing/forwarding.ts';
 import { Leaders } from './routing/leaders.ts';
-import type { Proposal, ProposalResult, RoutedRequest, Submitter } from './routing/proposal.ts';
-import { ReplyFinder } from './routing/reply-lookup.ts';
 import { Router } from './routing/router.ts';
 
 /** Maximum time for which a flush suspends elections. A flush that takes longer is repeated. */

@@ -14,7 +14,7 @@ import {
 } from '../causality/siblings.ts';
 import type { SiblingFacts } from '../causality/stored-object.ts';
 import { covers, EMPTY_VECTOR } from '../causality/version-vector.ts';
-import { findIntentOfKey } from '../leader/open-transactions.ts';
+import { findIntentOfKey } from '../leader/log/open-transactions.ts';
 import type { KeyAt, MemberIndex } from '../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../protocol/cluster-view.ts';
 import type { ConflictRule, Keyspace } from '../protocol/keyspace.ts';

@@ -1,5 +1,5 @@
 // Migrates a data directory that may have intents, the stored transactions of build 967a4e78
-// (leader/execution/old-intents.ts).
+// (leader/maintenance/old-intents.ts).
 //
 // 1. A starting node looks for intents in its own copies. Their slots are _pending_. Once a search
 //    has found nothing, the directory records that, and is not searched again.
@@ -15,7 +15,7 @@ import { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import { decodeObject } from '../causality/object-format.ts';
 import { sleep } from '../host/host.ts';
-import { findIntent, intentKeyOf } from '../leader/execution/old-intents.ts';
+import { findIntent, intentKeyOf } from '../leader/maintenance/old-intents.ts';
 import type { MemberIndex, SlotAt } from '../protocol/addressing.ts';
 import { readKeyspace, readSlot } from '../protocol/field-codec.ts';
 import type { RunOnPages } from '../protocol/messages/page-commands.ts';

@@ -1,8 +1,8 @@
 // The metrics of a node, kept as plain integers so that counting is cheap. They become Prometheus
 // text only when a scraper asks for them.
 
-import type { LogCounters, RunningTransaction } from '../leader/log-counters.ts';
-import type { OpenTransactionFigures } from '../leader/open-transactions.ts';
+import type { LogCounters, RunningTransaction } from '../leader/log/log-counters.ts';
+import type { OpenTransactionFigures } from '../leader/log/open-transactions.ts';
 import type { MergeCounters } from '../merge/merger.ts';
 import type { FastPathCounters } from '../protocol/fast-path-counters.ts';
 import type { Admission } from '../replication/load/admission.ts';

@@ -20,7 +20,7 @@ import type {
   CopyExpiryListener,
   ExpiryListener,
   ExpiryNotifier,
-} from '../replication/replica/expiry-notifier.ts';
+} from '../replication/replica/expiry/expiry-notifier.ts';
 import type { Replica } from '../replication/replica/replica.ts';
 import type { Closing } from '../topology/topology.ts';
 import type { ClusterMap } from './cluster-map.ts';

@@ -63,8 +63,8 @@ export {
 } from '../keyspace/snapshot/backup-messages.ts';
 export { SNAPSHOT_RENEWAL_MS } from '../keyspace/snapshot/snapshot-member.ts';
 export type { Snapshots } from '../keyspace/snapshot/snapshots.ts';
-export { ClientQueue } from '../leader/routing/client-queue.ts';
-export { Proposal } from '../leader/routing/proposal.ts';
+export { ClientQueue } from '../leader/proposals/client-queue.ts';
+export { Proposal } from '../leader/proposals/proposal.ts';
 export { MEMBER_STATES } from '../membership/failure-detector.ts';
 export {
   type ConsistencyLevel,

@@ -11,7 +11,7 @@ import { NO_SIZE_LIMIT } from '../protocol/size-limit.ts';
 import type { BaseContext } from '../replication/replica/base-context.ts';
 import { type HintLimits, HintStore } from '../replication/replica/hint-store.ts';
 import { OwnActor } from '../replication/replica/own-actor.ts';
-import { RebuildState } from '../replication/replica/rebuild-state.ts';
+import { RebuildState } from '../replication/replica/recovery/rebuild-state.ts';
 import type { ReplicaContext } from '../replication/replica/replica-context.ts';
 import { loadPurgeState } from '../replication/tombstone-gc/tombstone-collector.ts';
 import type { Engine } from '../storage/engine.ts';

@@ -1,5 +1,5 @@
 // The disk states in the header of a frame, by which a node finds out that its data directory was
-// rolled back (replication/replica/rollback-detector.ts).
+// rolled back (replication/replica/recovery/rollback-detector.ts).
 //
 //   u8 7 │ state of the sender's disk │ state of the receiver's disk
 //   state   u48 run │ u48 sequence

@@ -35,7 +35,7 @@ const PURE: readonly string[] = [
   'src/protocol/keyspace.ts',
   'src/protocol/messages/messages.ts',
   'src/protocol/quorum-requirement.ts',
-  'src/leader/execution/batch-size.ts',
+  'src/leader/leadership/batch-size.ts',
   'src/leader/check/check-quorum.ts',
   'src/leader/write-set/object-size.ts',
   'src/leader/write-set/undo-log.ts',

@@ -8,7 +8,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import type { ExpiryStats } from '../../replication/replica/expiring-keys.ts';
+import type { ExpiryStats } from '../../replication/replica/expiry/expiring-keys.ts';
 import { countLocalKeys } from '../../replication/replica/local-keys.ts';
 
 /** Counts the live keys, each slot on its first live primary. Throws NO_ANSWER. */

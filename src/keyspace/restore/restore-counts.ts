@@ -10,7 +10,7 @@ import { hasOnlyExpiredFields, NO_PAGES } from '../../datatypes/envelope.ts';
 import { idOf } from '../../leader/pages/anchor.ts';
 import { type Chunk, readChunk } from '../../protocol/messages/collection-chunks.ts';
 import { isPage } from '../../protocol/page-keys.ts';
-import { visibleSiblings } from '../../replication/replica/expiring-head.ts';
+import { visibleSiblings } from '../../replication/replica/expiry/expiring-head.ts';
 import { decodeItems } from '../slot-reads/slot-items.ts';
 import { readPart } from '../slot-reads/slot-part.ts';
 

@@ -5,7 +5,7 @@ import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import { mayLoadOver } from '../../leader/pages/chunks.ts';
+import { mayLoadOver } from '../../leader/maintenance/chunks.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Load, RunOnPages } from '../../protocol/messages/page-commands.ts';

@@ -39,7 +39,7 @@ import type { CopyPosition } from '../../protocol/messages/messages.ts';
 import type { Load } from '../../protocol/messages/page-commands.ts';
 import { isPage } from '../../protocol/page-keys.ts';
 import type { WriteRequest } from '../../protocol/request.ts';
-import { visibleSiblings } from '../../replication/replica/expiring-head.ts';
+import { visibleSiblings } from '../../replication/replica/expiry/expiring-head.ts';
 import { slotOf } from '../../ring/slot.ts';
 import type { QuorumCopies } from '../slot-reads/quorum-copies.ts';
 import { readPart, type SlotPart } from '../slot-reads/slot-part.ts';

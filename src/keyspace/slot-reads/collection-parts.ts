@@ -1,5 +1,5 @@
 // Completes the parts of a backup with the pages of their collections. These are read in chunks,
-// from a snapshot (snapshot/snapshot-chunks.ts) or else from the leader (pages/chunks.ts).
+// from a snapshot (snapshot/snapshot-chunks.ts) or else from the leader (maintenance/chunks.ts).
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';

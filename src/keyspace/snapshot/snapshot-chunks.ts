@@ -10,7 +10,7 @@ import { pagesOfPage } from '../../datatypes/tree/node.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import { bytesOfPage, idOf } from '../../leader/pages/anchor.ts';
 import { isFlushedHead } from '../../leader/pages/flushed-heads.ts';
-import { PAGE_MISSING } from '../../leader/pages/write-set-pages.ts';
+import { PAGE_MISSING } from '../../leader/write-set/write-set-pages.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import {
   CHUNK_BYTES,

@@ -8,8 +8,8 @@ import type { RunningWait, WaitOutcome, WaitRequest } from '../../protocol/execu
 import type { Wait } from '../../protocol/messages/log-commands.ts';
 import type { Partitioning } from '../../protocol/partitioning.ts';
 import { slotOf } from '../../ring/slot.ts';
-import type { Groups } from '../groups.ts';
-import type { Proposal, ProposalResult } from '../routing/proposal.ts';
+import type { Groups } from '../log/groups.ts';
+import type { Proposal, ProposalResult } from '../proposals/proposal.ts';
 import { KeyWatchers } from './key-watchers.ts';
 import { type StartedProposal, WaitAcrossGroups } from './wait-across-groups.ts';
 

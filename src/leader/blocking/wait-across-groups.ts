@@ -2,7 +2,7 @@
 // transaction whenever a watcher gives it a turn (key-watchers.ts), until it does not decline.
 
 import type { WaitRequest } from '../../protocol/execution.ts';
-import type { Proposal, ProposalResult } from '../routing/proposal.ts';
+import type { Proposal, ProposalResult } from '../proposals/proposal.ts';
 import type { KeyWatchers, WatchingCommand } from './key-watchers.ts';
 
 export interface StartedProposal {

@@ -7,8 +7,8 @@ import { assert } from '../../base/assert.ts';
 import type { LockHolder } from '../../commit/lock-table.ts';
 import type { Timer } from '../../host/host.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
-import { ClientQueue } from '../routing/client-queue.ts';
-import { Proposal, type Submitter } from '../routing/proposal.ts';
+import { ClientQueue } from '../proposals/client-queue.ts';
+import { Proposal, type Submitter } from '../proposals/proposal.ts';
 
 export interface Waiter {
   readonly name: string;

@@ -24,7 +24,7 @@ import type { Wait } from '../../protocol/messages/log-commands.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { slotOf } from '../../ring/slot.ts';
 import type { RememberedReplies } from '../log/remembered-replies.ts';
-import { type Proposal, type Submitter, waitOf } from '../routing/proposal.ts';
+import { type Proposal, type Submitter, waitOf } from '../proposals/proposal.ts';
 import { nameOfKey } from '../write-set/batch-record.ts';
 import { type BlockingKey, listQueues, type Waiter, WaitQueue, Wakeup } from './wait-queue.ts';
 

@@ -12,7 +12,7 @@ import { serveItems } from '../../replication/fast-path/key-loads.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { StoredSpan } from '../../storage/engine.ts';
 import type { Stored } from '../../storage/engine-key.ts';
-import type { Group } from '../group.ts';
+import type { Group } from '../log/group.ts';
 import { writeItem } from '../log/items.ts';
 import type { CheckDependencies } from './check.ts';
 import { readCopy } from './local-copies.ts';

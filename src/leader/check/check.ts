@@ -18,10 +18,10 @@ import type { CheckRequest } from '../../protocol/messages/log-messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import type { Group } from '../group.ts';
 import type { Driver } from '../log/driver.ts';
+import type { Group } from '../log/group.ts';
+import { hasCopies } from '../proposals/required-copies.ts';
 import { type CheckFailure, type CheckProgress, decideCheck } from './check-quorum.ts';
-import { hasCopies } from './required-copies.ts';
 
 /** If the members that were asked first take longer than this, all others are asked too. */
 const HEDGE_MS = 15;

@@ -19,8 +19,8 @@ import { LOCK_LEASE_MS, type TransactionId } from '../../protocol/messages/commi
 import type { Receipt, WriteReceipt } from '../../protocol/request.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import { AHEAD_ENTRY_BYTES } from '../locking/large-entry.ts';
+import { runProcedure } from '../proposals/commit-calls.ts';
 import type { WriteSet } from '../write-set/write-set.ts';
-import { runProcedure } from './commit-calls.ts';
 import type { LockedGroup } from './locked-group.ts';
 import { logPagesAhead } from './pages-ahead.ts';
 import type { RemoteDependencies, RemoteReads, RetryCause } from './remote-reads.ts';

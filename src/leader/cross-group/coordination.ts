@@ -4,8 +4,8 @@
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { SlotKey } from '../../protocol/messages/commit-messages.ts';
-import { RUNNING_MAX } from '../locking/large-transactions.ts';
-import type { Proposal } from '../routing/proposal.ts';
+import { RUNNING_MAX } from '../execution/large-transactions.ts';
+import type { Proposal } from '../proposals/proposal.ts';
 import { nameOfSlotKey } from '../write-set/batch-record.ts';
 import { CoordinatedBatch, type CoordinationDependencies } from './coordinated-batch.ts';
 

@@ -7,10 +7,10 @@ import type { Age } from '../../commit/lock-table.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';
 import { decodeWith, LOCK_REPLY } from '../../protocol/messages/commit-codec.ts';
 import type { LockReply, SlotKey } from '../../protocol/messages/commit-messages.ts';
-import type { Group } from '../group.ts';
-import type { ProposalResult } from '../routing/proposal.ts';
+import type { Group } from '../log/group.ts';
+import type { CallOptions, CommitCalls } from '../proposals/commit-calls.ts';
+import type { ProposalResult } from '../proposals/proposal.ts';
 import type { BatchRecord } from '../write-set/batch-record.ts';
-import type { CallOptions, CommitCalls } from './commit-calls.ts';
 
 export class LockedGroup {
   readonly group: Group;

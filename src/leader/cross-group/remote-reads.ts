@@ -16,12 +16,12 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { LockedKey } from '../../protocol/messages/commit-messages.ts';
 import type { ReadCoverage } from '../../replication/replica/change.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import type { Group } from '../group.ts';
-import type { Groups } from '../groups.ts';
 import { unavailableGroupError, undecidedKeyError } from '../locking/lock-errors.ts';
+import type { Group } from '../log/group.ts';
+import type { Groups } from '../log/groups.ts';
+import type { CommitCalls } from '../proposals/commit-calls.ts';
 import type { BatchRecord } from '../write-set/batch-record.ts';
 import type { Reads } from '../write-set/reads.ts';
-import type { CommitCalls } from './commit-calls.ts';
 import { LockedGroup } from './locked-group.ts';
 
 /** The limits of one request for locks. */

@@ -3,7 +3,7 @@
 import type { Slot } from '../../base/ids.ts';
 import type { Barrier, Command } from '../../protocol/messages/log-commands.ts';
 import { epochOf } from '../../raft/log-state.ts';
-import type { Proposal } from '../routing/proposal.ts';
+import type { Proposal } from '../proposals/proposal.ts';
 import type { LeaderState } from './leader-state.ts';
 
 export class BatchAdmission {

@@ -8,7 +8,7 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { GroupId } from '../../protocol/messages/log-messages.ts';
 import type { Receipt, WriteReceipt } from '../../protocol/request.ts';
 import { lastOf } from '../../raft/log-state.ts';
-import type { Group } from '../group.ts';
+import type { Group } from '../log/group.ts';
 
 const NO_FALLBACKS: Receipt['fallbacks'] = [];
 

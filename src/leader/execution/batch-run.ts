@@ -4,7 +4,7 @@
 //   executed     it has a result, which counts if this run is logged
 //   left         the run is full, so the next batch takes it
 //   refused      it is not admitted, or needs a slow read; its node sends it again
-//   handed over  it is large or needs a locked key (locking/large-transactions.ts)
+//   handed over  it is large or needs a locked key (execution/large-transactions.ts)
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -13,14 +13,14 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { TransactionRunner } from '../../protocol/execution.ts';
 import type { Result } from '../../protocol/messages/log-commands.ts';
 import { Wakeup } from '../blocking/wait-queue.ts';
-import { Wakeups } from '../blocking/wakeups.ts';
-import { CommitRequests } from '../locking/commit-requests.ts';
-import { runPageTask } from '../pages/page-tasks.ts';
-import { type Proposal, waitOf } from '../routing/proposal.ts';
+import { runPageTask } from '../maintenance/page-tasks.ts';
+import { type Proposal, waitOf } from '../proposals/proposal.ts';
+import type { BatchKeys } from '../write-set/batch-keys.ts';
 import type { Obstacle, WriteSet } from '../write-set/write-set.ts';
-import type { BatchKeys } from './batch-keys.ts';
+import { CommitRequests } from './commit-requests.ts';
 import { isLeading } from './leader-state.ts';
 import { type RunningBatch, TransactionExecution } from './transaction-execution.ts';
+import { Wakeups } from './wakeups.ts';
 
 /** A run takes no further proposal once the batch has written or read this much. */
 const BATCH_BYTES = 1024 * 1024;

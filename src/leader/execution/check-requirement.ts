@@ -11,7 +11,7 @@ import {
 import { countAlive } from '../../replication/quorum/located-key.ts';
 import { coverageOf } from '../../replication/quorum/read-coverage.ts';
 import type { ReadCoverage } from '../../replication/replica/change.ts';
-import type { Proposal } from '../routing/proposal.ts';
+import type { Proposal } from '../proposals/proposal.ts';
 import type { LeaderState } from './leader-state.ts';
 
 /**

@@ -8,7 +8,7 @@ import {
   type Result,
 } from '../../protocol/messages/log-commands.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
-import type { Proposal, ProposalQueue } from '../routing/proposal.ts';
+import type { Proposal, ProposalQueue } from '../proposals/proposal.ts';
 
 /** The replies of one entry may have this size. Further writes are recorded as `unknown`. */
 const ENTRY_REPLY_BYTES_MAX = 8 * 1024 * 1024;

@@ -10,9 +10,9 @@ import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { Checker } from '../check/check.ts';
 import type { CheckFailure } from '../check/check-quorum.ts';
-import type { Group } from '../group.ts';
+import type { Group } from '../log/group.ts';
 import { writeItem } from '../log/items.ts';
-import { findIntent, intentKeyOf } from './old-intents.ts';
+import { findIntent, intentKeyOf } from '../maintenance/old-intents.ts';
 
 export class OldVoterIntents {
   /** A run is repeated if this has grown since its start. */

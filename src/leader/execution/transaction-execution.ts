@@ -22,15 +22,15 @@ import type { Result } from '../../protocol/messages/log-commands.ts';
 import type { Payload } from '../../protocol/payload.ts';
 import type { WriteRequest } from '../../protocol/request.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import { hasExpiringHead } from '../../replication/replica/expiring-head.ts';
+import { hasExpiringHead } from '../../replication/replica/expiry/expiring-head.ts';
 import { slotOf } from '../../ring/slot.ts';
-import { expireFields } from '../pages/expire-fields.ts';
-import { WriteSetPages } from '../pages/write-set-pages.ts';
-import type { Proposal, ProposalQueue } from '../routing/proposal.ts';
+import { expireFields } from '../maintenance/expire-fields.ts';
+import type { Proposal, ProposalQueue } from '../proposals/proposal.ts';
+import type { BatchKeys } from '../write-set/batch-keys.ts';
 import { nameOfKey } from '../write-set/batch-record.ts';
 import type { KeyGuard, WriteSet } from '../write-set/write-set.ts';
+import { WriteSetPages } from '../write-set/write-set-pages.ts';
 import type { BatchAdmission } from './batch-admission.ts';
-import type { BatchKeys } from './batch-keys.ts';
 import type { LeaderState } from './leader-state.ts';
 
 /**

@@ -6,7 +6,7 @@
 // spoil the cut that it has reported.
 
 import type { Participant } from '../../commit/participant.ts';
-import type { Proposal } from '../routing/proposal.ts';
+import type { Proposal } from '../proposals/proposal.ts';
 
 /** Whether a paused leader executes the proposal. */
 export function isDraining({ command }: Proposal, participant: Participant): boolean {

@@ -20,13 +20,13 @@ import type { LockHolder } from '../../commit/lock-table.ts';
 import { sleep } from '../../host/host.ts';
 import { Batch, type BatchFailure } from '../execution/batch.ts';
 import { diskFullErrorOf } from '../execution/disk-health.ts';
+import type { LockingTransaction } from '../execution/large-transactions.ts';
 import { isLeading, type LeaderState, lastUsedPositionOf } from '../execution/leader-state.ts';
 import type { BatchGuard } from '../execution/transaction-execution.ts';
-import type { Proposal } from '../routing/proposal.ts';
+import type { Proposal } from '../proposals/proposal.ts';
 import type { EncodedWrites } from '../write-set/overlay.ts';
 import type { Obstacle, ProvisionalPositions } from '../write-set/write-set.ts';
 import { AHEAD_ENTRY_BYTES, renumber, renumberingGapOf } from './large-entry.ts';
-import type { LockingTransaction } from './large-transactions.ts';
 import { logAhead } from './log-ahead.ts';
 import { renumberResult } from './result-positions.ts';
 

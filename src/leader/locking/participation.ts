@@ -28,14 +28,14 @@ import {
 } from '../../protocol/messages/commit-messages.ts';
 import type { CommitCommand } from '../../protocol/messages/log-commands.ts';
 import { lastOf } from '../../raft/log-state.ts';
-import { isMetByMajority, requiredCopiesOf } from '../check/required-copies.ts';
 import type { Batch } from '../execution/batch.ts';
 import { BatchAdmission } from '../execution/batch-admission.ts';
+import type { CommitRequests, TakenLock } from '../execution/commit-requests.ts';
 import { encodeReplies } from '../execution/entry-replies.ts';
 import { isLeading, type LeaderState, type OpenTransactions } from '../execution/leader-state.ts';
-import type { Proposal } from '../routing/proposal.ts';
+import type { Proposal } from '../proposals/proposal.ts';
+import { isMetByMajority, requiredCopiesOf } from '../proposals/required-copies.ts';
 import { type BatchRecord, nameOfSlotKey } from '../write-set/batch-record.ts';
-import type { CommitRequests, TakenLock } from './commit-requests.ts';
 import { isDraining } from './draining.ts';
 import { undecidedKeyError } from './lock-errors.ts';
 import { RecordRecovery } from './record-recovery.ts';

@@ -4,8 +4,8 @@ import { recover } from '../../commit/coordinator.ts';
 import { findOpenRecords } from '../../commit/open-records.ts';
 import type { GroupId } from '../../protocol/group-id.ts';
 import type { Decision, Intent, TransactionId } from '../../protocol/messages/commit-messages.ts';
-import { runProcedure } from '../cross-group/commit-calls.ts';
 import type { LeaderState } from '../execution/leader-state.ts';
+import { runProcedure } from '../proposals/commit-calls.ts';
 
 /** The time that a record is left to its coordinator, and the pause between two attempts. */
 const FIRST_ATTEMPT_MS = 1_000;

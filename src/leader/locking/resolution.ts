@@ -10,8 +10,8 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { FinalPosition } from '../../protocol/messages/commit-messages.ts';
 import { pageAt } from '../../protocol/page-keys.ts';
-import type { BatchKeys } from '../execution/batch-keys.ts';
 import { bytesOfPage } from '../pages/anchor.ts';
+import type { BatchKeys } from '../write-set/batch-keys.ts';
 import type { WriteSet } from '../write-set/write-set.ts';
 
 /** Returns the slots of the writes. Adds the positions of the written keys to `positions`. */

@@ -3,7 +3,7 @@
 
 import type { Renumbering } from '../../causality/renumbering.ts';
 import type { Encodable } from '../../protocol/payload.ts';
-import type { Proposal } from '../routing/proposal.ts';
+import type { Proposal } from '../proposals/proposal.ts';
 
 export function needsFinalPositions(proposal: Proposal): boolean {
   return findPayloadWithPositions(proposal) !== undefined;

@@ -19,9 +19,9 @@ import { markedEntriesOf, markedIntentsOf } from '../../raft/visibility.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { SpaceUse } from '../../storage/engine-key.ts';
-import { ROUND_MS_MAX } from '../execution/batch-rounds.ts';
-import type { Candidacy, Group } from '../group.ts';
 import { Applier } from './apply.ts';
+import { ROUND_MS_MAX } from './batch-rounds.ts';
+import type { Candidacy, Group } from './group.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
 
 /**

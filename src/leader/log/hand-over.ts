@@ -23,8 +23,8 @@ import { EMPTY_LOG } from '../../raft/log-state.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import { countAlive } from '../../replication/quorum/located-key.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import type { Group } from '../group.ts';
-import type { Groups } from '../groups.ts';
+import type { Group } from './group.ts';
+import type { Groups } from './groups.ts';
 import { writeItem } from './items.ts';
 
 /** Resolves with the position at which the group passed the barrier, or undefined if it did not. */

@@ -14,8 +14,8 @@ import { bytesOf, epochOf, LOG_BYTES_MAX, lastOf } from '../../raft/log-state.ts
 import { transferMs } from '../../replication/load/admission.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { SpaceUse } from '../../storage/engine-key.ts';
-import type { Group } from '../group.ts';
 import type { Driver } from './driver.ts';
+import type { Group } from './group.ts';
 import type { HandOver } from './hand-over.ts';
 import { PendingCopies } from './pending-copies.ts';
 import { RecordRepeater } from './record-repeater.ts';

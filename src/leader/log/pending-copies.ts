@@ -13,7 +13,7 @@ import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { LogEntry } from '../../protocol/messages/log-messages.ts';
-import type { Group } from '../group.ts';
+import type { Group } from './group.ts';
 import type { HandOver } from './hand-over.ts';
 
 /** An entry that repeats objects takes no further entry's objects beyond this size. */

@@ -10,9 +10,9 @@ import type { Reply } from '../../protocol/messages/messages.ts';
 import { EMPTY_LOG } from '../../raft/log-state.ts';
 import { reportOf } from '../../raft/trust.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import type { Group } from '../group.ts';
-import type { Groups } from '../groups.ts';
 import type { Driver } from './driver.ts';
+import type { Group } from './group.ts';
+import type { Groups } from './groups.ts';
 
 /** Interval between checks while a member has not been heard. */
 const CHECK_MS = 100;

@@ -4,10 +4,10 @@ import { ByteWriter } from '../../base/bytes.ts';
 import { nodeClock } from '../../host/node-clock.ts';
 import type { Command } from '../../protocol/messages/log-commands.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import type { Group } from '../group.ts';
-import { ClientQueue } from '../routing/client-queue.ts';
-import { Proposal, type RoutedRequest } from '../routing/proposal.ts';
-import { ReplyFinder } from '../routing/reply-lookup.ts';
+import { ClientQueue } from '../proposals/client-queue.ts';
+import { Proposal, type RoutedRequest } from '../proposals/proposal.ts';
+import { ReplyFinder } from '../proposals/reply-lookup.ts';
+import type { Group } from './group.ts';
 import { RememberedReplies } from './remembered-replies.ts';
 
 const SENDER = 7;

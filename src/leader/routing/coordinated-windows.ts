@@ -5,10 +5,10 @@
 import type { Slot } from '../../base/ids.ts';
 import type { Partitioning } from '../../protocol/partitioning.ts';
 import { slotOf } from '../../ring/slot.ts';
-import type { Group } from '../group.ts';
-import type { Groups } from '../groups.ts';
-import type { ClientQueue } from './client-queue.ts';
-import { type Proposal, waitOf } from './proposal.ts';
+import type { Group } from '../log/group.ts';
+import type { Groups } from '../log/groups.ts';
+import type { ClientQueue } from '../proposals/client-queue.ts';
+import { type Proposal, waitOf } from '../proposals/proposal.ts';
 
 /** A commit across groups takes about as long as this many windows within single groups. */
 const WINDOWS_PER_COMMIT = 3;

@@ -12,8 +12,8 @@ import { callPeer } from '../../protocol/cluster-view.ts';
 import type { CopyCountRequest } from '../../protocol/execution.ts';
 import type { AppliedReply, EntryRange } from '../../protocol/messages/log-messages.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import type { Group } from '../group.ts';
-import type { Groups } from '../groups.ts';
+import type { Group } from '../log/group.ts';
+import type { Groups } from '../log/groups.ts';
 
 /** The pause before a member that is behind is asked again. It doubles each time. */
 const PAUSE_MS = { first: 1, max: 64 };

@@ -19,14 +19,14 @@ import { transferMs } from '../../replication/load/admission.ts';
 import { GRACE_MS } from '../../replication/quorum/forwarder.ts';
 import type { LeaderClocks } from '../../replication/quorum/leader-clocks.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import { type HeldAttempt, Lease, LeaseRenewer, leaseMs } from '../blocking/wait-leases.ts';
-import type { Group } from '../group.ts';
 import type { Driver } from '../log/driver.ts';
+import type { Group } from '../log/group.ts';
 import type { PassBarrier } from '../log/hand-over.ts';
 import { type Attempt, DRIFT_FACTOR, type RememberedReplies } from '../log/remembered-replies.ts';
+import { type Proposal, type ProposalQueue, waitOf } from '../proposals/proposal.ts';
+import type { ReplyFinder } from '../proposals/reply-lookup.ts';
+import { type HeldAttempt, Lease, LeaseRenewer, leaseMs } from '../proposals/wait-leases.ts';
 import type { Leaders } from './leaders.ts';
-import { type Proposal, type ProposalQueue, waitOf } from './proposal.ts';
-import type { ReplyFinder } from './reply-lookup.ts';
 
 /** Results are sent in parts of this size. */
 const PART_BYTES = 8 * 1024 * 1024;

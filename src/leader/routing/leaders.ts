@@ -5,9 +5,9 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { sleep, type Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { localFirst } from '../../protocol/cluster-view.ts';
-import { Executor } from '../execution/executor.ts';
 import type { BatchDependencies } from '../execution/leader-state.ts';
-import { type Group, ORPHAN_MS } from '../group.ts';
+import { Executor } from '../leadership/executor.ts';
+import { type Group, ORPHAN_MS } from '../log/group.ts';
 import type { Recovery } from '../log/recovery.ts';
 
 /** Upper bound of the random pause after an election without a result. */

@@ -14,14 +14,14 @@ import type { CommandStream } from '../../protocol/request.ts';
 import { carriedBytesOf, transferMs } from '../../replication/load/admission.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { Coordination } from '../cross-group/coordination.ts';
-import { Executor } from '../execution/executor.ts';
-import type { Group } from '../group.ts';
-import type { Groups } from '../groups.ts';
-import { ClientQueue, type QueueRouter } from './client-queue.ts';
+import { Executor } from '../leadership/executor.ts';
+import type { Group } from '../log/group.ts';
+import type { Groups } from '../log/groups.ts';
+import { ClientQueue, type QueueRouter } from '../proposals/client-queue.ts';
+import { Proposal, type RoutedRequest, type Submitter, waitOf } from '../proposals/proposal.ts';
 import { CoordinatedWindows } from './coordinated-windows.ts';
 import type { Forwarding } from './forwarding.ts';
 import type { Destination, Leaders } from './leaders.ts';
-import { Proposal, type RoutedRequest, type Submitter, waitOf } from './proposal.ts';
 
 /** Pause before refused proposals leave again. */
 const RETRY_MS = 10;

@@ -1,6 +1,6 @@
 // The writes of one run of a batch: their positions, their size, and how to undo them. The versions
 // themselves are in the batch's records (batch-record.ts). Commands reach a write set through
-// batch-keys.ts and pages/batch-pages.ts.
+// batch-keys.ts and write-set/batch-pages.ts.
 //
 // Nothing leaves a write set until the executor logs it, so it can be thrown away and made again.
 

@@ -1,5 +1,5 @@
 // Turns the states of keys into the events of the feed. The pages of a collection are read from its
-// leader, which shows them at one position of the log (leader/pages/chunks.ts).
+// leader, which shows them at one position of the log (leader/maintenance/chunks.ts).
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -16,7 +16,7 @@ import {
   readChunk,
 } from '../../protocol/messages/collection-chunks.ts';
 import { mergedValues } from '../../replication/quorum/merged-values.ts';
-import { visibleSiblings } from '../../replication/replica/expiring-head.ts';
+import { visibleSiblings } from '../../replication/replica/expiry/expiring-head.ts';
 import type { CollectionPace } from './collection-pace.ts';
 import { type KeyState, readMonotonically } from './monotonic-read.ts';
 import type { Participants } from './participants.ts';

@@ -39,8 +39,8 @@ import {
   writeHeader,
   writeMessage,
 } from '../../protocol/wire/wire.ts';
+import type { RollbackDetector } from '../../replication/replica/recovery/rollback-detector.ts';
 import type { Replica } from '../../replication/replica/replica.ts';
-import type { RollbackDetector } from '../../replication/replica/rollback-detector.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { TopologyFollower } from '../control/decisions/topology-follower.ts';

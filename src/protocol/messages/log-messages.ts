@@ -125,7 +125,7 @@ export interface ExecuteRequest extends GroupId {
 }
 
 /**
- * Renews the lease on the sender's waiters (leader/blocking/wait-leases.ts). Reply: `log-renewed`.
+ * Renews the lease on the sender's waiters (leader/proposals/wait-leases.ts). Reply: `log-renewed`.
  */
 export interface RenewRequest {
   readonly kind: 'log-renew';

@@ -49,7 +49,7 @@ import { isRequestError } from '../quorum/retry-rules.ts';
 import { StoreBatches } from '../quorum/store-batches.ts';
 import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { visibleSiblings } from '../replica/expiring-head.ts';
+import { visibleSiblings } from '../replica/expiry/expiring-head.ts';
 import { CoordinatedWrites } from './coordinated-writes.ts';
 import { editOnOldNode } from './old-node-edits.ts';
 

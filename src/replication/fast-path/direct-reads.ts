@@ -22,7 +22,7 @@ import { addReadItem, EntryReader } from '../../protocol/messages/read-items.ts'
 import type { GetOutcome, Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { ForwardedReads } from '../quorum/forwarder.ts';
-import { visibleSiblings } from '../replica/expiring-head.ts';
+import { visibleSiblings } from '../replica/expiry/expiring-head.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import type { ForwardedRequest } from './forwarded-batch.ts';
 import type { Rules } from './replica-sets.ts';

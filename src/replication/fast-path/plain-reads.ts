@@ -9,7 +9,7 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/messages/batch-items.ts';
 import type { PreparedReplies, Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
-import { visibleSiblings } from '../replica/expiring-head.ts';
+import { visibleSiblings } from '../replica/expiry/expiring-head.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { DeferredRead, DISK_VALUE_BYTES_MAX, type LocalRead } from './deferred-read.ts';
 import { GetBatch, type GetBatchDependencies } from './get-batch.ts';

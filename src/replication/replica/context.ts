@@ -8,7 +8,7 @@ import type { Partitioning } from '../../protocol/partitioning.ts';
 import type { Admission } from '../load/admission.ts';
 import type { SlotTraffic } from '../load/slot-traffic.ts';
 import type { WriteStalls } from '../load/write-stalls.ts';
-import type { FirstContacts } from './first-contacts.ts';
+import type { FirstContacts } from './recovery/first-contacts.ts';
 import type { Replica } from './replica.ts';
 import type { ReplicaContext } from './replica-context.ts';
 

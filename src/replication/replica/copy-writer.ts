@@ -39,7 +39,7 @@ export interface SizeListener {
   recordFastPathWrite(at: KeySpan, before: PlainObject | undefined, after: PlainObject): void;
 }
 
-/** Is notified of the changes that may leave pages unused (pages/sweeper.ts). */
+/** Is notified of the changes that may leave pages unused (maintenance/sweeper.ts). */
 export interface PageListener {
   /** Reports a change of a key that was or has become a collection; see needsDecoded(). */
   noteHead(at: KeyAt, before: StoredObject, after: StoredObject): void;

@@ -7,7 +7,7 @@ import { PlainObject } from '../../causality/plain-object.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import type { Engine } from '../../storage/engine.ts';
 import { OwnActor } from './own-actor.ts';
-import type { RebuildState } from './rebuild-state.ts';
+import type { RebuildState } from './recovery/rebuild-state.ts';
 
 const NODE = 2;
 

@@ -13,7 +13,7 @@ import {
   type VersionVector,
 } from '../../causality/version-vector.ts';
 import type { Engine } from '../../storage/engine.ts';
-import type { RebuildState } from './rebuild-state.ts';
+import type { RebuildState } from './recovery/rebuild-state.ts';
 
 export class OwnActor {
   readonly #engine: Engine;

@@ -1,15 +1,15 @@
 // The base context with the state that a node has loaded from its data directory.
 
 import type { LogStore } from '../../leader/log/log-store.ts';
-import type { FieldExpirer } from '../../leader/pages/field-expirer.ts';
 import type { BaseContext } from './base-context.ts';
-import type { DeadSlots } from './dead-slots.ts';
-import type { ExpiringKeys } from './expiring-keys.ts';
+import type { DeadSlots } from './expiry/dead-slots.ts';
+import type { ExpiringKeys } from './expiry/expiring-keys.ts';
+import type { FieldExpirer } from './expiry/field-expirer.ts';
 import type { HintStore } from './hint-store.ts';
 import type { OwnActor } from './own-actor.ts';
 import type { PurgeWatermarks } from './purge-watermarks.ts';
-import type { RebuildState } from './rebuild-state.ts';
-import type { RollbackDetector } from './rollback-detector.ts';
+import type { RebuildState } from './recovery/rebuild-state.ts';
+import type { RollbackDetector } from './recovery/rollback-detector.ts';
 
 /** Startup step 2: adds the replication metadata that the node loads from its disk. */
 export interface ReplicaContext extends BaseContext {

@@ -47,7 +47,7 @@ import {
   type PageListener,
   type SizeListener,
 } from './copy-writer.ts';
-import { withEndedHashExpired } from './expiring-head.ts';
+import { withEndedHashExpired } from './expiry/expiring-head.ts';
 import type { Hint, HintStore, NeededHint } from './hint-store.ts';
 import { KeyListeners } from './key-listeners.ts';
 import { KeyLocks } from './key-locks.ts';

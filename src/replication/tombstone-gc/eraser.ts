@@ -14,7 +14,7 @@ import { sleep } from '../../host/host.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import type { ScanRange } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { DeadSlot, SlotIndex } from '../replica/dead-slots.ts';
+import type { DeadSlot, SlotIndex } from '../replica/expiry/dead-slots.ts';
 import { deadFrom } from '../replica/purge-watermarks.ts';
 import type { SweepPace } from './sweep-pace.ts';
 

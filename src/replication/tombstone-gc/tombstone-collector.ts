@@ -7,7 +7,6 @@ import { messageOf } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { Timer } from '../../host/host.ts';
 import { LogStore } from '../../leader/log/log-store.ts';
-import { FieldExpirer } from '../../leader/pages/field-expirer.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import { fallbackCoordinators } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -17,15 +16,16 @@ import { PacedWindow } from '../repair/paced-window.ts';
 import { SlotRepair } from '../repair/slot-repair.ts';
 import type { BaseContext } from '../replica/base-context.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { type DeadSlot, DeadSlots } from '../replica/dead-slots.ts';
-import { ExpiringKeys } from '../replica/expiring-keys.ts';
+import { type DeadSlot, DeadSlots } from '../replica/expiry/dead-slots.ts';
+import { ExpiringKeys } from '../replica/expiry/expiring-keys.ts';
+import { FieldExpirer } from '../replica/expiry/field-expirer.ts';
 import {
   type BystandersOf,
   PurgeWatermarks,
   readPurgeRecord,
 } from '../replica/purge-watermarks.ts';
 import { readableEntries } from '../replica/readable-entries.ts';
-import { RollbackDetector } from '../replica/rollback-detector.ts';
+import { RollbackDetector } from '../replica/recovery/rollback-detector.ts';
 import {
   PurgeRound,
   type RoundDependencies,

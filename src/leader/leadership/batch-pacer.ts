@@ -1,0 +1,84 @@
+// Decides whether a leader overlaps its batches. Overlapping hides round trips, but each batch has
+// a fixed cost in messages and syncs, which exceeds the work for ten small commands. So a leader
+// that is short of CPU time lets its queue grow until the previous entry is visible, unless the
+// round trips are long or its batches are large anyway.
+//
+// The pacer also notices clients that send each command right after the last reply. Their next
+// entry can carry the commit, which saves an append to each follower and a sync on each member.
+
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { ReplicationContext } from '../../replication/replica/context.ts';
+import type { Batch } from '../execution/batch.ts';
+import type { Group } from '../log/group.ts';
+
+/** The period over which the utilization of the event loop is measured. */
+const PERIOD_MS = 100;
+/** A leader counts as busy from this utilization on. Larger batches lower it by about a third. */
+const BUSY_SHARE = 0.35;
+/** The fixed cost matters little for a batch whose commands take this long. */
+const LARGE_BATCH_MS = 8;
+/** A batch that begins within this time after a reply continues a series. */
+const SERIES_GAP_MS = 4;
+/**
+ * A series of this many batches is expected to go on, and a longer gap cancels as many batches. If
+ * the client reads its key after each command, only one read in so many waits for a held commit.
+ */
+const SERIES_BATCHES = 128;
+/** A long series survives a few gaps, such as garbage collections. */
+const SERIES_BATCHES_MAX = 4 * SERIES_BATCHES;
+
+export class BatchPacer {
+  readonly #context: ReplicationContext;
+  readonly #group: Group;
+  #sinceMs: number;
+  #busyBeforeMs: number;
+  #isBusyNearby = false;
+  #wasLarge = false;
+  #repliedMs = Number.NEGATIVE_INFINITY;
+  #seriesBatches = 0;
+
+  constructor(context: ReplicationContext, group: Group) {
+    this.#context = context;
+    this.#group = group;
+    this.#sinceMs = context.clock.monotonicMs();
+    this.#busyBeforeMs = context.clock.busyMs();
+  }
+
+  /** Whether the next batch may begin before all entries are visible. */
+  get mayOverlap(): boolean {
+    return !this.#isBusyNearby || this.#wasLarge;
+  }
+
+  /** Whether another batch is likely to follow at once, although no proposal is queued. */
+  get isInSeries(): boolean {
+    return this.#seriesBatches >= SERIES_BATCHES;
+  }
+
+  noteReply(): void {
+    this.#repliedMs = this.#context.clock.monotonicMs();
+  }
+
+  noteBatchStart(): void {
+    const gapMs = this.#context.clock.monotonicMs() - this.#repliedMs;
+    const batches = this.#seriesBatches + (gapMs <= SERIES_GAP_MS ? 1 : -SERIES_BATCHES);
+    this.#seriesBatches = Math.min(Math.max(batches, 0), SERIES_BATCHES_MAX);
+  }
+
+  noteBatch({ left, reads, runMs }: Batch): void {
+    const { clock } = this.#context;
+    this.#wasLarge = reads.hasLoaded || left.length > 0 || runMs >= LARGE_BATCH_MS;
+    const passedMs = clock.monotonicMs() - this.#sinceMs;
+    if (passedMs < PERIOD_MS) return;
+    const busyMs = clock.busyMs() - this.#busyBeforeMs;
+    this.#isBusyNearby = busyMs >= BUSY_SHARE * passedMs && this.#hasMajorityNearby();
+    this.#sinceMs += passedMs;
+    this.#busyBeforeMs += busyMs;
+  }
+
+  #hasMajorityNearby(): boolean {
+    const { view } = this.#context;
+    const home = view.dataCenterOf(view.self);
+    const isNearby = (member: MemberIndex) => view.dataCenterOf(member) === home;
+    return 1 + this.#group.liveOthers().filter(isNearby).length >= this.#group.majority;
+  }
+}

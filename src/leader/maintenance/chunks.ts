@@ -1,0 +1,126 @@
+// The leader's part of restoring a collection chunk by chunk, and of copying it for a backup that
+// has no snapshot (freezes.ts).
+
+import { ByteWriter } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
+import type { Slot } from '../../base/ids.ts';
+import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
+import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
+import { pagesOfHead } from '../../datatypes/head.ts';
+import { pagesOfPage } from '../../datatypes/tree/node.ts';
+import type { PageNumber } from '../../datatypes/tree/pages.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import {
+  CHUNK_BYTES,
+  encodeCursor,
+  TOKEN_COUNT,
+  writeChunk,
+} from '../../protocol/messages/collection-chunks.ts';
+import type { Copy, Load } from '../../protocol/messages/page-commands.ts';
+import { ANCHOR } from '../../protocol/page-keys.ts';
+import { visibleSiblings } from '../../replication/replica/expiry/expiring-head.ts';
+import { bytesOfPage, decodeAnchor, encodeAnchor, idOf } from '../pages/anchor.ts';
+import type { Freeze } from '../pages/freezes.ts';
+import type { BatchKeys } from '../write-set/batch-keys.ts';
+import { PAGE_MISSING } from '../write-set/write-set-pages.ts';
+
+/** Time for which a leader waits for the next chunk of a backup or restore. */
+const PATIENCE_MS = 120_000;
+/** A finished freeze lasts this long, because its batch may run again. */
+const LINGER_MS = 3_000;
+
+/**
+ * Reads a chunk from the state before the write set. A cursor whose freeze has ended yields
+ * nothing.
+ */
+export function copyChunk(keys: BatchKeys, slot: Slot, { cursor }: Copy): Buffer {
+  const { key, token } = cursor;
+  const isFirst = cursor.unread.length === 0;
+  const object = isFirst ? keys.objectBefore(slot, key) : EMPTY_OBJECT;
+  const [live] = keys.pages.isFlushed(slot, object)
+    ? []
+    : liveSiblings(object, keys.writeSet.nowMs);
+  const known = keys.pages.freezes.withToken(token);
+  const begun = live && { token, slot, id: idOf(live), position: keys.writeSet.start, value: live };
+  const freeze = isFirst ? begun : known;
+  if (!isFirst && freeze === undefined) return Buffer.alloc(0);
+  const roots = live?.isCollection ? pagesOfHead(decodeEnvelope(live.value).head) : [];
+  const unread = isFirst ? roots : [...cursor.unread];
+  const pages = freeze === undefined ? [] : readPages(keys, freeze, unread);
+  const isLast = unread.length === 0;
+  if (freeze !== undefined && !(isFirst && isLast)) {
+    keys.pages.freezes.keep(freeze, isLast ? LINGER_MS : PATIENCE_MS);
+    // The earlier commands of the batch must keep the pages that they overwrite, too.
+    const isNew = known?.id !== freeze.id || known.position !== freeze.position;
+    if (isNew && !keys.writeSet.isEmpty) keys.writeSet.isIncomplete = true;
+  }
+  const w = new ByteWriter();
+  w.bytes(isLast ? Buffer.alloc(0) : encodeCursor({ key, token, unread }));
+  writeChunk(w, { key, token, isFirst, isLast, pages, value: freeze?.value });
+  return w.view();
+}
+
+/** Reads pages depth first, which keeps `unread` short. */
+function readPages(keys: BatchKeys, freeze: Freeze, unread: PageNumber[]) {
+  const { id, position, slot, token } = freeze;
+  const pages: [PageNumber, Buffer][] = [];
+  for (let bytes = 0; bytes < CHUNK_BYTES && unread.length > 0; ) {
+    const page = unread.pop() as PageNumber;
+    const current = keys.pages.objectBefore({ slot, id, page });
+    const isUnchanged = current.siblings.some(({ dot }) => dot.counter <= position);
+    const found = bytesOfPage(
+      isUnchanged ? current : keys.pages.objectBefore({ slot, id: token, page }),
+    );
+    if (found === undefined) throw PAGE_MISSING;
+    for (const child of pagesOfPage(found)) {
+      keys.pages.prefetch({ slot, id, page: child });
+      unread.push(child);
+    }
+    pages.push([page, found]);
+    bytes += found.length;
+  }
+  return pages;
+}
+
+/**
+ * Writes the pages of a chunk under a new id, and after the last chunk the head. Returns whether it
+ * has written the key. A repeated chunk changes nothing.
+ */
+export function loadChunk(keys: BatchKeys, slot: Slot, task: Load): boolean {
+  const { chunk, time } = task;
+  const { isFirst, isLast, key, pages, token, value } = chunk;
+  const keyspace = keys.writeSet.keyspace.number;
+  if (!mayLoadOver(keys.objectOf(slot, key), task, keys.writeSet)) return false;
+  const id = isFirst && pages.length === 0 ? NO_PAGES : ((token + time) % TOKEN_COUNT) + 1;
+  if (id !== NO_PAGES) {
+    const anchor = keys.pages.read({ slot, id, page: ANCHOR });
+    if (anchor === undefined && !isFirst) throw interrupted();
+    if (anchor !== undefined && decodeAnchor(anchor).keptUntilMs === 0) return false;
+    keys.writeSet.checkSpace(slot);
+    const keptUntilMs = isLast ? 0 : Math.ceil(keys.writeSet.nowMs) + PATIENCE_MS;
+    keys.pages.write({ slot, id, page: ANCHOR }, encodeAnchor({ key, keptUntilMs, detached: [] }));
+    for (const [page, bytes] of pages) keys.pages.write({ slot, id, page }, bytes);
+  }
+  if (value === undefined) return false;
+  const { expiresAt, isCollection } = value;
+  const bytes = isCollection ? encodeEnvelope({ ...decodeEnvelope(value.value), id }) : value.value;
+  const change = { kind: 'put', value: bytes, expiresAt, isCollection } as const;
+  keys.write(slot, { keyspace, key, change }, 'command');
+  return true;
+}
+
+/** Whether a restore may replace the present object of a key. */
+export function mayLoadOver(
+  present: StoredObject,
+  { keepsValue, time }: Load,
+  { keyspace, nowMs }: { readonly keyspace: Keyspace; readonly nowMs: number },
+): boolean {
+  if (keepsValue && visibleSiblings(present, nowMs).length > 0) return false;
+  return keyspace.isLinearizable || present.siblings.every((sibling) => sibling.time <= time);
+}
+
+function interrupted(): KvorumError {
+  const why = 'a key changed, or the restore paused, while its collection was being restored';
+  return new KvorumError('BAD_OPTION', why, 'Run the restore again.');
+}
