@@ -3,8 +3,8 @@
 
 import { hasCode } from '../../src/base/errors.ts';
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../../src/base/ids.ts';
+import { openNodeDisk } from '../../src/host/disk/node-disk.ts';
 import { nodeClock } from '../../src/host/node-clock.ts';
-import { openNodeDisk } from '../../src/host/node-disk.ts';
 import { nodeJobs } from '../../src/host/node-jobs.ts';
 import { silentLog } from '../../src/host/node-log.ts';
 import { nodeRandom } from '../../src/host/node-random.ts';

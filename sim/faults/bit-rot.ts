@@ -5,7 +5,7 @@
 // A bit flips only where the disk-loss guard has found all data of the node on other disks too
 // (disk-loss-guard.ts).
 
-import { IDENTITY_NAME } from '../../src/storage/identity-file.ts';
+import { IDENTITY_NAME } from '../../src/storage/files/identity-file.ts';
 import { segmentNumberOf } from '../../src/storage/log/log-format.ts';
 import { tableNumberOf } from '../../src/storage/table-entry.ts';
 import { MANIFEST_NAME } from '../../src/storage/tables/manifest.ts';

@@ -8,7 +8,7 @@ const ATOMIC = 'src/server/resp/routing/leader-call.ts';
 const PUBSUB = 'src/server/resp/commands/pubsub-commands.ts';
 const NEWS = 'src/server/resp/notify/write-notifier.ts';
 const TRACKING = 'src/server/resp/notify/tracking.ts';
-const SETTINGS = 'src/server/resp/session/shared-settings.ts';
+const SETTINGS = 'src/server/resp/state/shared-settings.ts';
 
 const MUTANTS: readonly Mutant[] = [
   {
@@ -44,7 +44,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a transaction goes on after a failure that Redis does not have',
-    file: 'src/commands/transactions/run-commands.ts',
+    file: 'src/commands/run-commands.ts',
     text: 'if (hasErrorCode(reply) && !isScript(command)) throw new TransactionAborted(reply);',
     becomes: '',
   },
@@ -93,7 +93,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a transaction undoes its first write',
     oracle: /^torn:/,
-    file: 'src/commands/transactions/run-commands.ts',
+    file: 'src/commands/run-commands.ts',
     text: 'const reply = runQueued(runLoaded, call, scope.replySize);',
     becomes:
       'if (this.#replies.length === 3) scope.keys.onLeader().undo();\n' +
@@ -173,7 +173,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a transaction commits although its reply is too large',
-    file: 'src/commands/transactions/run-commands.ts',
+    file: 'src/commands/run-commands.ts',
     text: ' || thrown instanceof ReplyTooLarge) throw thrown;',
     becomes: ') throw thrown; if (thrown instanceof ReplyTooLarge) return null;',
   },

@@ -53,7 +53,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a file is replaced without a sync of its directory',
-    file: 'src/storage/whole-file.ts',
+    file: 'src/storage/files/whole-file.ts',
     text: '  await disk.syncDirectory();\n',
     becomes: '',
   },

@@ -7,8 +7,8 @@
 
 import { assert } from '../../src/base/assert.ts';
 import { KvorumError } from '../../src/base/errors.ts';
+import { diskError } from '../../src/host/disk/node-disk-file.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace, ReadListener } from '../../src/host/host.ts';
-import { diskError } from '../../src/host/node-disk-file.ts';
 import { type SimDirectory, THE_DIRECTORY } from './sim-directory.ts';
 import { SimFile } from './sim-file.ts';
 import { ORDERING_GAP_MS, type SimProcess } from './sim-process.ts';

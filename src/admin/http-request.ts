@@ -7,7 +7,7 @@ import { tlsFault } from '../base/tls-fault.ts';
 import { type Login, parseLogin } from '../client/node-url.ts';
 import { openRedisTunnel, type TlsTrust } from '../client/open-socket.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
-import { errnoOf } from '../host/node-disk-file.ts';
+import { errnoOf } from '../host/disk/node-disk-file.ts';
 import { loginFrom } from './login.ts';
 import { MissingRouteError, NodeError } from './node-refusal.ts';
 import {

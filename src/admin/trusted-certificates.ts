@@ -5,7 +5,12 @@
 import { createSecureContext } from 'node:tls';
 import type { Command } from 'commander';
 import { badOption, messageOf } from '../base/errors.ts';
-import { readAuthorities, readTlsFile, type TlsPath, tlsFileError } from '../host/tls-files.ts';
+import {
+  readAuthorities,
+  readTlsFile,
+  type TlsPath,
+  tlsFileError,
+} from '../host/network/tls-files.ts';
 
 function fromEnvironment(...names: readonly string[]): TlsPath | undefined {
   const from = names.find((name) => process.env[name]);

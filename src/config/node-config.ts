@@ -12,12 +12,12 @@ import type { KvorumError } from '../base/errors.ts';
 import { badOption } from '../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
 import { parseEventClasses } from '../commands/keyspace-events.ts';
+import type { SecurityOptions } from '../host/network/security.ts';
 import type { LogLevel } from '../host/node-log.ts';
-import type { SecurityOptions } from '../host/security.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import type { NodeOptions } from '../node/node-options.ts';
 import type { SizeLimit } from '../protocol/size-limit.ts';
-import type { Redirect } from '../server/resp/session/server-state.ts';
+import type { Redirect } from '../server/resp/state/server-state.ts';
 import type { ClusterMember, Topology } from '../topology/topology.ts';
 import { bindAddress } from './bind-address.ts';
 import {

@@ -8,8 +8,8 @@ import { existsSync } from 'node:fs';
 import type { UserRecord } from '../access/user.ts';
 import { parseUserRules } from '../access/user-rules.ts';
 import { KvorumError } from '../base/errors.ts';
-import { openNodeDisk } from '../host/node-disk.ts';
-import { readWhole, replaceWhole } from '../storage/whole-file.ts';
+import { openNodeDisk } from '../host/disk/node-disk.ts';
+import { readWhole, replaceWhole } from '../storage/files/whole-file.ts';
 
 export const SAVED_USERS_NAME = 'users';
 const FORMAT = 1;

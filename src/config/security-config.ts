@@ -1,9 +1,9 @@
 // Parses the settings for TLS and peer authentication. The files themselves are read when the node
-// starts (host/security.ts).
+// starts (host/network/security.ts).
 
 import { badOption } from '../base/errors.ts';
-import type { SecurityOptions } from '../host/security.ts';
-import type { KeyUsage, TlsPath } from '../host/tls-files.ts';
+import type { SecurityOptions } from '../host/network/security.ts';
+import type { KeyUsage, TlsPath } from '../host/network/tls-files.ts';
 import { oneOf, SETTING_CHOICES, type SettingName, type Settings } from './node-setting.ts';
 
 type Rule = (typeof SETTING_CHOICES.tls)[number];

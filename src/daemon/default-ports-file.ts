@@ -7,10 +7,10 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { messageOf } from '../base/errors.ts';
+import { errnoOf } from '../host/disk/node-disk-file.ts';
 import type { Host } from '../host/host.ts';
-import { errnoOf } from '../host/node-disk-file.ts';
 import type { OpenedDirectory } from '../node/node-options.ts';
-import { readWhole, replaceWhole } from '../storage/whole-file.ts';
+import { readWhole, replaceWhole } from '../storage/files/whole-file.ts';
 
 export const DEFAULT_PORTS_NAME = 'default-ports';
 

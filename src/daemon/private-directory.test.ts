@@ -3,7 +3,7 @@ import { chmod, mkdir, mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/pro
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { openNodeDisk } from '../host/node-disk.ts';
+import { openNodeDisk } from '../host/disk/node-disk.ts';
 import { makePrivate } from './private-directory.ts';
 
 const NODE_FILES = [

@@ -1,6 +1,6 @@
 // Makes an existing data directory private to its owner. New files and directories are created
-// private (host/node-disk.ts), but files of earlier releases and directories created by an operator
-// are usually world-readable. The group of a setgid directory keeps its permissions.
+// private (host/disk/node-disk.ts), but files of earlier releases and directories created by an
+// operator are usually world-readable. The group of a setgid directory keeps its permissions.
 //
 // `--data` may name a directory that also serves other purposes, such as a home directory. So only
 // the files of the node are changed, and the directory only if it contains nothing else.
@@ -10,11 +10,11 @@ import { join } from 'node:path';
 import { messageOf } from '../base/errors.ts';
 import { parseProcessDirectory } from '../config/process-config.ts';
 import { SAVED_USERS_NAME } from '../config/saved-users.ts';
+import { LOCK_NAME_PREFIX, readSharedGroupMode } from '../host/disk/node-disk.ts';
+import { errnoOf } from '../host/disk/node-disk-file.ts';
 import type { Log } from '../host/host.ts';
-import { LOCK_NAME_PREFIX, readSharedGroupMode } from '../host/node-disk.ts';
-import { errnoOf } from '../host/node-disk-file.ts';
+import { temporaryNameOf } from '../storage/files/whole-file.ts';
 import { isNodeFile } from '../storage/open-engine.ts';
-import { temporaryNameOf } from '../storage/whole-file.ts';
 import { BACKUP_HISTORY_NAME } from './backup-history-file.ts';
 import { DEFAULT_PORTS_NAME } from './default-ports-file.ts';
 import { isSetAsideFolder } from './set-aside.ts';

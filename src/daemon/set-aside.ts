@@ -4,8 +4,8 @@
 import { existsSync } from 'node:fs';
 import { readdir, rename } from 'node:fs/promises';
 import { join } from 'node:path';
-import { openNodeDisk } from '../host/node-disk.ts';
-import { diskError } from '../host/node-disk-file.ts';
+import { openNodeDisk } from '../host/disk/node-disk.ts';
+import { diskError } from '../host/disk/node-disk-file.ts';
 import type { MoveFiles } from '../node/identity/rejoin.ts';
 import type { ClusterWarning } from '../node/store.ts';
 

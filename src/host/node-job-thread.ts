@@ -5,12 +5,12 @@ import { getPriority, setPriority } from 'node:os';
 import { parentPort, workerData } from 'node:worker_threads';
 import { assert } from '../base/assert.ts';
 import { KvorumError } from '../base/errors.ts';
+import { openNodeDisk } from './disk/node-disk.ts';
 import { governJobHeap } from './heap-governor.ts';
 import type { Disk, JobBody } from './host.ts';
 import { JobPacer } from './job-pacer.ts';
 import { detectModuleSyntax } from './module-syntax.ts';
 import { nodeClock } from './node-clock.ts';
-import { openNodeDisk } from './node-disk.ts';
 import type { ThreadData, ThreadMessage, ThreadOutcome, ThreadResponse } from './node-jobs.ts';
 
 /**

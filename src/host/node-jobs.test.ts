@@ -6,8 +6,8 @@ import { test } from 'node:test';
 import { type JobsHost, jobsContract } from '../../test/support/host/jobs.contract.ts';
 import { requires } from '../../test/support/tools.ts';
 import { hasCode } from '../base/errors.ts';
+import { openNodeDisk } from './disk/node-disk.ts';
 import { nodeClock } from './node-clock.ts';
-import { openNodeDisk } from './node-disk.ts';
 import { nodeJobs } from './node-jobs.ts';
 
 const MODULE = new URL('../../test/support/host/test-job.ts', import.meta.url).href;

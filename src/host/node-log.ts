@@ -9,8 +9,8 @@
 import { constants, fstatSync, openSync, write, writeSync } from 'node:fs';
 import { pino } from 'pino';
 import { escapeControlsInJson } from '../base/byte-text.ts';
+import { errnoOf } from './disk/node-disk-file.ts';
 import type { Log, LogFields } from './host.ts';
-import { errnoOf } from './node-disk-file.ts';
 
 export type LogLevel = LineLevel | 'silent';
 

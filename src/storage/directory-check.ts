@@ -5,7 +5,7 @@
 import { KvorumError, messageOf } from '../base/errors.ts';
 import type { Disk, Host } from '../host/host.ts';
 import { type DropMap, NO_DROPS } from './drop-map.ts';
-import { IDENTITY_NAME, readIdentity, type StoredIdentity } from './identity-file.ts';
+import { IDENTITY_NAME, readIdentity, type StoredIdentity } from './files/identity-file.ts';
 import type { ChangeTarget } from './log/log-format.ts';
 import { inspectLog } from './log/log-recovery.ts';
 import { BlockCache } from './sstable/block-cache.ts';

@@ -24,6 +24,7 @@ import type { ErrorCode } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
 import { checkDirectory } from './directory-check.ts';
 import type { Engine, SlotRange, Written } from './engine.ts';
+import { writePiece } from './files/piece.ts';
 import {
   BATCH_HEADER_BYTES,
   BATCH_MAGIC,
@@ -32,7 +33,6 @@ import {
   segmentNumberOf,
 } from './log/log-format.ts';
 import type { EngineOptions } from './open-engine.ts';
-import { writePiece } from './sstable/piece.ts';
 import { decodeFooter, encodeFooter, FOOTER_BYTES } from './sstable/sstable-format.ts';
 import { tableNumberOf } from './table-entry.ts';
 

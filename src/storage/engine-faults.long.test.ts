@@ -15,8 +15,8 @@ import {
 } from '../../test/support/storage/test-engine.ts';
 import { type ErrorCode, hasCode, KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
+import { diskError } from '../host/disk/node-disk-file.ts';
 import { type Disk, type DiskFile, type Host, sleep } from '../host/host.ts';
-import { diskError } from '../host/node-disk-file.ts';
 import { runJob as compaction } from './compaction/compaction-job.ts';
 import type { Engine, SlotRange } from './engine.ts';
 import type { Change, EngineKey, Growth } from './engine-key.ts';

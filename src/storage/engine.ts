@@ -7,14 +7,14 @@
 
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { DiskSpace, Random } from '../host/host.ts';
+import type { ChangeView } from './change-view.ts';
 import type { Change, EngineKey, KeySpan, SpaceUse, Stored } from './engine-key.ts';
 import type { MemoryBudget } from './memory-budget.ts';
-import type { ChangeView } from './memtable/change-view.ts';
 import type { StoredSpan } from './table-entry.ts';
 
+export { ChangeView } from './change-view.ts';
 export { KeySpan } from './engine-key.ts';
 export type { MemoryBudget } from './memory-budget.ts';
-export { ChangeView } from './memtable/change-view.ts';
 export { isCorruption } from './storage-errors.ts';
 export { REMOVAL, StoredSpan, VALUE } from './table-entry.ts';
 

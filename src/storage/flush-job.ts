@@ -11,11 +11,11 @@
 
 import { SLOT_COUNT } from '../base/ids.ts';
 import type { Disk, DiskFile, JobPace } from '../host/host.ts';
-import { BYTES_PER_PACE_CHECK } from './compaction/paced-job.ts';
 import { type Drop, NO_DROPS } from './drop-map.ts';
 import { type ExpiryFilter, ExpiryStripper, NO_EXPIRY } from './expiry-filter.ts';
 import { type ArenaImage, RecordArena } from './memtable/record-arena.ts';
 import { sortKeys } from './memtable/slot-orders.ts';
+import { BYTES_PER_PACE_CHECK } from './paced-job.ts';
 import { TableWriter } from './sstable/table-writer.ts';
 import { type TableInfo, tableName, VALUE } from './table-entry.ts';
 import { toPointerEntry } from './values/value-pointer.ts';

@@ -15,10 +15,10 @@
 import { hasCode, messageOf } from '../base/errors.ts';
 import type { Host } from '../host/host.ts';
 import { BackgroundLoop } from './background-loop.ts';
-import { type PacedJob, startPacedJob } from './compaction/paced-job.ts';
 import type { FlushJob, FlushResult } from './flush-job.ts';
 import type { Memtable } from './memtable/memtable.ts';
 import type { MemtableStack, SealedMemtable } from './memtable/memtable-stack.ts';
+import { type PacedJob, startPacedJob } from './paced-job.ts';
 import { engineClosed } from './storage-errors.ts';
 import { restoreTableInfo, type TableInfo } from './table-entry.ts';
 import type { FlushedState, TableStore } from './tables/table-store.ts';

@@ -10,9 +10,9 @@ import {
 } from '../../test/support/storage/test-table.ts';
 import { TestValues } from '../../test/support/storage/test-values.ts';
 import { ByteWriter } from '../base/bytes.ts';
-import { encodeIdentity } from './identity-file.ts';
+import { ChangeView } from './change-view.ts';
+import { encodeIdentity } from './files/identity-file.ts';
 import { encodeSegmentHeader, LogBatch, SEGMENT_HEADER_BYTES } from './log/log-format.ts';
-import { ChangeView } from './memtable/change-view.ts';
 import { encodeScrubProgress } from './scrub/scrub-job.ts';
 import { Summary } from './slot-summary.ts';
 import { tableKeyOf } from './table-entry.ts';

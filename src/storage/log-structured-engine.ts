@@ -13,8 +13,8 @@ import type { KvorumError } from '../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { type DiskLock, type Host, sleep, type Timer } from '../host/host.ts';
 import { ChangeTail } from './change-tail.ts';
+import { ChangeView } from './change-view.ts';
 import { Compactor, type CompactorOptions } from './compaction/compactor.ts';
-import { paceOfWrites } from './compaction/paced-job.ts';
 import { Reclaimer } from './compaction/reclaimer.ts';
 import type {
   DigestTable,
@@ -35,14 +35,14 @@ import type {
   Written,
 } from './engine.ts';
 import type { Change, EngineKey, KeySpan, SpaceUse, Stored } from './engine-key.ts';
+import { type OpenIdentity, OwnIdentity } from './files/identity-file.ts';
 import { Flusher } from './flusher.ts';
-import { type OpenIdentity, OwnIdentity } from './identity-file.ts';
 import { LayeredView } from './layered-view.ts';
 import { CommitLog, type CommitLogOptions } from './log/commit-log.ts';
 import type { RecoveredLog } from './log/log-recovery.ts';
 import type { MemoryBudget } from './memory-budget.ts';
-import { ChangeView } from './memtable/change-view.ts';
 import { bytesOfAll, type MemtableStack } from './memtable/memtable-stack.ts';
+import { paceOfWrites } from './paced-job.ts';
 import type { ScrubProgress } from './scrub/scrub-job.ts';
 import { Scrubber } from './scrub/scrubber.ts';
 import type { SpaceWatch } from './space-watch.ts';

@@ -4,11 +4,10 @@
 // not affect the next start.
 
 import type { Host } from '../host/host.ts';
-import { CLUSTER_NAME } from './cluster-file.ts';
 import { PLAN_DEFAULTS } from './compaction/compaction-plan.ts';
 import type { CompactorOptions } from './compaction/compactor.ts';
 import type { Engine } from './engine.ts';
-import { type FlushedLog, Flusher, type FlusherDependencies } from './flusher.ts';
+import { CLUSTER_NAME } from './files/cluster-file.ts';
 import {
   checkOwner,
   IDENTITY_NAME,
@@ -18,7 +17,10 @@ import {
   readIdentity,
   renewIdentity,
   type StoredIdentity,
-} from './identity-file.ts';
+} from './files/identity-file.ts';
+import { LIMIT_NAME, SETTINGS_NAME } from './files/settings-file.ts';
+import { temporaryNameOf } from './files/whole-file.ts';
+import { type FlushedLog, Flusher, type FlusherDependencies } from './flusher.ts';
 import { segmentNumberOf } from './log/log-format.ts';
 import { type LogExpectation, type RecoveredLog, recoverLog } from './log/log-recovery.ts';
 import { UNFINISHED_NAME } from './log/log-segment.ts';
@@ -30,7 +32,6 @@ import {
 import { MemoryBudget } from './memory-budget.ts';
 import { MemtableStack } from './memtable/memtable-stack.ts';
 import { readScrubProgress, SCRUB_NAME } from './scrub/scrub-job.ts';
-import { LIMIT_NAME, SETTINGS_NAME } from './settings-file.ts';
 import { Summary } from './slot-summary.ts';
 import { type DiskReserve, SpaceWatch, sizeLimitsOn } from './space-watch.ts';
 import { BlockCache } from './sstable/block-cache.ts';
@@ -42,12 +43,16 @@ import {
   fileNumberOf,
   recoverTables,
 } from './tables/table-recovery.ts';
-import { temporaryNameOf } from './whole-file.ts';
 
-export { type ClusterRecord, readClusterRecord, writeClusterRecord } from './cluster-file.ts';
-export { readIdentity, writeIdentity } from './identity-file.ts';
+export { type ClusterRecord, readClusterRecord, writeClusterRecord } from './files/cluster-file.ts';
+export { readIdentity, writeIdentity } from './files/identity-file.ts';
 /** Exported for callers that need a directory's owner or topology before they open it. */
-export { LIMIT_NAME, readSettingsFile, SETTINGS_NAME, writeSettingsFile } from './settings-file.ts';
+export {
+  LIMIT_NAME,
+  readSettingsFile,
+  SETTINGS_NAME,
+  writeSettingsFile,
+} from './files/settings-file.ts';
 
 const MIB = 1024 * 1024;
 

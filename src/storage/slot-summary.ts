@@ -10,9 +10,9 @@
 
 import { ByteReader, ByteWriter, badBytes } from '../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
+import type { ChangeView } from './change-view.ts';
 import { CHANGES_SLOTS, type DigestTable, type SlotRange } from './engine.ts';
 import type { EngineKey, Growth } from './engine-key.ts';
-import type { ChangeView } from './memtable/change-view.ts';
 
 /** An immutable, encoded snapshot of a summary. */
 export interface SealedSummary {

@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { ByteWriter } from '../../src/base/bytes.ts';
 import type { Address, KeyspaceNumber } from '../../src/base/ids.ts';
 import { encodeCommand, type RespConnection } from '../../src/client/resp-connection.ts';
-import { frameOf, preambleOf } from '../../src/host/frame-stream.ts';
+import { frameOf, preambleOf } from '../../src/host/network/frame-stream.ts';
 import { writeHeader, writeMessage } from '../../src/protocol/wire/wire.ts';
 import { type RunningCluster, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { isThorough } from '../support/inputs/test-repeats.ts';

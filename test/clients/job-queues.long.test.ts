@@ -19,7 +19,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import type { StatusPage } from '../../src/server/http/status-routes.ts';
+import type { StatusPage } from '../../src/server/http/admin/status-routes.ts';
 import {
   type RunningCluster,
   type RunningNode,

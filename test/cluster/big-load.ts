@@ -19,7 +19,7 @@ import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { showProgress } from '../../scripts/progress.js';
-import { openNodeDisk } from '../../src/host/node-disk.ts';
+import { openNodeDisk } from '../../src/host/disk/node-disk.ts';
 import { silentLog } from '../../src/host/node-log.ts';
 import { checkDirectory } from '../../src/storage/directory-check.ts';
 import { BulkKeys } from '../support/bulk-keys.ts';

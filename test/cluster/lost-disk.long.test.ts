@@ -5,7 +5,7 @@ import { mkdtemp, readdir, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { StatusPage } from '../../src/server/http/status-routes.ts';
+import type { StatusPage } from '../../src/server/http/admin/status-routes.ts';
 import { addressOf, RunningNode } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { until } from '../support/until.ts';

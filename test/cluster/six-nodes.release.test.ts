@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import type { RespValue } from '../../src/client/reply-parser.ts';
 import type { ConnectionOptions, RespConnection } from '../../src/client/resp-connection.ts';
-import type { StatusPage } from '../../src/server/http/status-routes.ts';
+import type { StatusPage } from '../../src/server/http/admin/status-routes.ts';
 import {
   type RunningCluster,
   type RunningNode,

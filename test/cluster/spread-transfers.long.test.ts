@@ -4,7 +4,7 @@
 import { equal, ok } from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { StatusPage } from '../../src/server/http/status-routes.ts';
+import type { StatusPage } from '../../src/server/http/admin/status-routes.ts';
 import { BankClients } from '../support/bank-clients.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { metricsOf } from '../support/node-metrics.ts';

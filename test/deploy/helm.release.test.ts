@@ -6,7 +6,7 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, type TestContext, test } from 'node:test';
-import type { StatusPage } from '../../src/server/http/status-routes.ts';
+import type { StatusPage } from '../../src/server/http/admin/status-routes.ts';
 import { TestAuthority } from '../support/host/test-certificates.ts';
 import { KUBERNETES_WAIT, type Kubernetes, startKubernetes } from '../support/kubernetes.ts';
 import { BUCKET, startSeaweedFs } from '../support/seaweedfs.ts';

@@ -82,7 +82,7 @@ const BELOW_PROCESS = [
   'src/ring/slot.ts', // Allowed because append-only files delete keys by slot.
   'src/storage/open-engine.ts', // Allowed because the background job thread loads this file.
   // Allowed because the configured users are stored in the data directory.
-  'src/storage/whole-file.ts',
+  'src/storage/files/whole-file.ts',
   // Allowed because `kvorum doctor` prints the report of the directory check.
   'src/storage/directory-check.ts',
 ];
@@ -191,7 +191,7 @@ export const LAYERS: readonly Layer[] = [
       'src/node/store.ts', // The narrow interface of a node, which names the types of lower layers.
       'src/node/metrics.ts',
       ...HOST_SEAM, // The host interface provides `Clock` and `Log`.
-      'src/host/cheap-sockets.ts', // The server uses this file for the sockets that it accepts.
+      'src/host/network/cheap-sockets.ts', // The server uses this file for the sockets that it accepts.
       'src/host/strip-types.ts', // A checkout serves the console from its sources.
       'src/ring/slot.ts', // Allowed because Redis Cluster clients request the slot of a key.
       'src/console/console.ts', // The console's browser bundle, which the HTTP server serves.
@@ -213,7 +213,7 @@ export const LAYERS: readonly Layer[] = [
 ];
 
 /** Besides the command line, only these files import the real host. */
-const REAL_HOST = /^src\/host\/(node-|tcp-network)/;
+const REAL_HOST = /^src\/host\/(\w+\/)?(node-|tcp-network)/;
 const REAL_HOST_IMPORTERS = ['src/host/', ...PROCESS_FOLDERS];
 
 /** Folders that may import packages; `only` lists the allowed ones. */

@@ -167,7 +167,7 @@ canary('banned words', banFindings, [
   ['src/node/node.ts', 'export default class A {}', true],
   ['src/node/node.ts', "export * from './other.ts';", true],
   ['src/node/node.ts', 'class A extends EventEmitter {}', true],
-  ['src/host/node-disk.ts', 'class A extends EventEmitter {}', false],
+  ['src/host/disk/node-disk.ts', 'class A extends EventEmitter {}', false],
   ['src/server/resp/reply.ts', 'console.log(1);', true],
   ['src/server/resp/reply.ts', 'const a = Math.random();', true],
   ['src/node/node.ts', '// @ts-ignore', true],

@@ -11,7 +11,7 @@ import { splitAddress } from '../../base/ids.ts';
 import type { KeyspaceOptions } from '../../config/keyspace-options.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
 import type { Keyspace, RestoreCounts, RestoreExtent } from '../../node/store.ts';
-import type { StatusPage } from '../../server/http/status-routes.ts';
+import type { StatusPage } from '../../server/http/admin/status-routes.ts';
 import { otherClusterError, requireCluster } from '../cluster-check.ts';
 import {
   fetchJson,

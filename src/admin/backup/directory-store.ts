@@ -4,9 +4,9 @@
 import { type FileHandle, open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { badOption, hasCode, KvorumError, messageOf } from '../../base/errors.ts';
+import { openNodeDisk } from '../../host/disk/node-disk.ts';
+import { diskError, errnoOf } from '../../host/disk/node-disk-file.ts';
 import type { Disk } from '../../host/host.ts';
-import { openNodeDisk } from '../../host/node-disk.ts';
-import { diskError, errnoOf } from '../../host/node-disk-file.ts';
 import { isBackupFile } from './backup-directory.ts';
 import {
   type BackupStore,

@@ -3,7 +3,7 @@
 
 import { readFile, rename, writeFile } from 'node:fs/promises';
 import { badOption, KvorumError } from '../../base/errors.ts';
-import { errnoOf } from '../../host/node-disk-file.ts';
+import { errnoOf } from '../../host/disk/node-disk-file.ts';
 
 export interface SavedCursor {
   readonly consumer: string;

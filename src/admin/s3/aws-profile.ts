@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { loadSharedConfigFiles } from '@smithy/core/config';
 import { badOption, messageOf } from '../../base/errors.ts';
 import { readTextFile } from '../../config/text-file.ts';
-import { errnoOf } from '../../host/node-disk-file.ts';
+import { errnoOf } from '../../host/disk/node-disk-file.ts';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 

@@ -18,8 +18,8 @@ import {
 import { NodeHttpHandler } from '@smithy/node-http-handler';
 import { badOption, hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import { tlsFault } from '../../base/tls-fault.ts';
-import { errnoOf } from '../../host/node-disk-file.ts';
-import { readAuthorities } from '../../host/tls-files.ts';
+import { errnoOf } from '../../host/disk/node-disk-file.ts';
+import { readAuthorities } from '../../host/network/tls-files.ts';
 import { type ByteRange, readBody, type SdkResponse } from './s3-body.ts';
 import {
   CREDENTIALS_FIX,

@@ -10,7 +10,7 @@ import { defaultProvider } from '@aws-sdk/credential-provider-node';
 import { fromTokenFile } from '@aws-sdk/credential-provider-web-identity';
 import type { NodeHttpHandler } from '@smithy/node-http-handler';
 import { badOption } from '../../base/errors.ts';
-import { errnoOf } from '../../host/node-disk-file.ts';
+import { errnoOf } from '../../host/disk/node-disk-file.ts';
 import { type Environment, loadAwsProfile, type Section } from './aws-profile.ts';
 import { isBusyStatus } from './storage-outage.ts';
 

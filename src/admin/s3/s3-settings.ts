@@ -2,7 +2,7 @@
 // override the AWS_… variables, which override the profile in the shared files.
 
 import { badOption } from '../../base/errors.ts';
-import type { TlsPath } from '../../host/tls-files.ts';
+import type { TlsPath } from '../../host/network/tls-files.ts';
 import { type AwsProfile, type Environment, loadAwsProfile } from './aws-profile.ts';
 import { type CredentialSource, selectCredentials } from './s3-credentials.ts';
 

@@ -30,7 +30,7 @@ import { badOption, hasCode, KvorumError, messageOf } from '../../base/errors.ts
 import { formatByteSize } from '../../base/size-text.ts';
 import { durationMs } from '../../config/node-setting.ts';
 import { restrictAccess } from '../../daemon/private-directory.ts';
-import { LOCK_NAME_PREFIX, openNodeDisk } from '../../host/node-disk.ts';
+import { LOCK_NAME_PREFIX, openNodeDisk } from '../../host/disk/node-disk.ts';
 import { onStopSignals } from '../../host/stop-signals.ts';
 import { exitBySignal } from '../terminal/exit-code.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';

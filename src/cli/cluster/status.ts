@@ -7,7 +7,7 @@ import { escapeControls } from '../../base/byte-text.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { machineOf } from '../../base/process-names.ts';
 import { formatByteSize } from '../../base/size-text.ts';
-import type { StatusPage } from '../../server/http/status-routes.ts';
+import type { StatusPage } from '../../server/http/admin/status-routes.ts';
 import { EXIT } from '../terminal/exit-code.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printOutput, styled } from '../terminal/output.ts';

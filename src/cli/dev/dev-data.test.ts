@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { asClusterId, SLOT_COUNT } from '../../base/ids.ts';
 import { nodeIdOf } from '../../config/member-list.ts';
-import { openNodeDisk } from '../../host/node-disk.ts';
+import { openNodeDisk } from '../../host/disk/node-disk.ts';
 import { readIdentity, writeIdentity } from '../../storage/open-engine.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../topology/topology-codec.ts';

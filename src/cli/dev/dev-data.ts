@@ -11,7 +11,7 @@
 import { existsSync } from 'node:fs';
 import { badOption, hasCode } from '../../base/errors.ts';
 import type { ClusterId } from '../../base/ids.ts';
-import { openNodeDisk } from '../../host/node-disk.ts';
+import { openNodeDisk } from '../../host/disk/node-disk.ts';
 import { readIdentity, writeIdentity } from '../../storage/open-engine.ts';
 import { type AgreedTopology, type ClusterMember, isPresent } from '../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../topology/topology-codec.ts';

@@ -11,8 +11,8 @@ import { badOption, KvorumError } from '../../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import { HTTP_OFFSET, PEER_OFFSET } from '../../config/member-list.ts';
 import { REPLICA_OFFSET, SENTINEL_OFFSET } from '../../config/sentinel-config.ts';
-import { PRIVATE_DIRECTORY_MODE } from '../../host/node-disk.ts';
-import { errnoOf } from '../../host/node-disk-file.ts';
+import { PRIVATE_DIRECTORY_MODE } from '../../host/disk/node-disk.ts';
+import { errnoOf } from '../../host/disk/node-disk-file.ts';
 
 export interface DevLayout {
   readonly directory: string;

@@ -18,7 +18,7 @@ import { checkFeedOptions, readFeed, removeConsumer } from '../../client/change-
 import { abortable, Cluster } from '../../client/cluster.ts';
 import { TunnelRefusedError } from '../../client/open-socket.ts';
 import { durationMs, parseTimeoutMs } from '../../config/node-setting.ts';
-import { errnoOf } from '../../host/node-disk-file.ts';
+import { errnoOf } from '../../host/disk/node-disk-file.ts';
 import { onStopSignals } from '../../host/stop-signals.ts';
 import { describeDestination, type KeyFlags } from '../keys/key-command.ts';
 import { exitBySignal } from '../terminal/exit-code.ts';

@@ -7,7 +7,7 @@ import { loadTrustedAuthorities } from '../../admin/trusted-certificates.ts';
 import { badOption, messageOf } from '../../base/errors.ts';
 import type { TlsTrust } from '../../client/open-socket.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
-import { readAuthorities, readTlsFile } from '../../host/tls-files.ts';
+import { readAuthorities, readTlsFile } from '../../host/network/tls-files.ts';
 
 export interface SourceFlags {
   readonly timeout: string;

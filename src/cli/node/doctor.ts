@@ -6,9 +6,9 @@ import type { Command } from 'commander';
 import { badOption } from '../../base/errors.ts';
 import { processDirectory } from '../../config/process-config.ts';
 import { listStoredProcesses } from '../../daemon/processes/process-directories.ts';
-import { openNodeDisk } from '../../host/node-disk.ts';
+import { openNodeDisk } from '../../host/disk/node-disk.ts';
+import { findReadFallback, type ReadFallback } from '../../host/disk/read-fallback.ts';
 import { silentLog } from '../../host/node-log.ts';
-import { findReadFallback, type ReadFallback } from '../../host/read-fallback.ts';
 import {
   checkDirectory,
   type DirectoryFinding,

@@ -12,8 +12,8 @@ import { NodeProcess } from '../../daemon/node-process.ts';
 import { SupervisorLink } from '../../daemon/processes/supervisor-link.ts';
 import { fitCommandsToMemory } from '../../datatypes/command-memory.ts';
 import { governMainHeap } from '../../host/heap-governor.ts';
+import { openSecurity } from '../../host/network/security.ts';
 import { nodeClock } from '../../host/node-clock.ts';
-import { openSecurity } from '../../host/security.ts';
 import { EXIT } from '../terminal/exit-code.ts';
 import { announce, openProcessLog, type RunOptions, untilStopped } from './server-process.ts';
 

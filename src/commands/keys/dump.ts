@@ -26,7 +26,7 @@ import {
   writeFailedReply,
 } from '../replies/error-replies.ts';
 import { error, OK, type Reply } from '../replies/reply.ts';
-import { commandOf } from '../transactions/run-commands.ts';
+import { commandOf } from '../run-commands.ts';
 
 const BAD_CHECKSUM = error('ERR DUMP payload version or checksum are wrong');
 const BAD_FORMAT = error('ERR Bad data format');

@@ -26,7 +26,7 @@ import {
   replyOfThrown,
 } from '../replies/error-replies.ts';
 import { error, isError, type Reply } from '../replies/reply.ts';
-import { runLoaded } from '../transactions/run-commands.ts';
+import { runLoaded } from '../run-commands.ts';
 import { ScriptAborted } from './script-host.ts';
 
 /**

@@ -6,6 +6,7 @@
 import type { Denial } from '../../access/rights.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { LiveValue, WriteOk } from '../../protocol/request.ts';
+import type { Commands } from '../command-list.ts';
 import {
   type AccessingCall,
   type DeniedIn,
@@ -15,7 +16,6 @@ import {
 } from '../effects.ts';
 import { type EventName, type EventSink, isEventEnabled } from '../keyspace-events.ts';
 import type { Reply } from '../replies/reply.ts';
-import type { Commands } from './command-list.ts';
 
 /** Entries are tuples, so that they are encoded like replies. */
 export type JournalEntry =

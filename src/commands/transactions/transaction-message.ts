@@ -11,15 +11,13 @@
 //              │ u8 parts │ bytes subscriptions, with bit 0 of parts │ u8 database, with bit 1
 //              │ bytes recorded replies, with their flag │ commands (command-list.ts)
 //
-// The kinds 1 and 2 are in old-messages.ts, 3 is in server/resp/routing/oversized-messages.ts, and
+// The kinds 1 and 2 are in old-messages.ts, 3 is in server/resp/state/oversized-messages.ts, and
 // 4 in probe.ts.
 
 import { ByteReader, ByteWriter, badBytes, VARINT_BYTES_MAX } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
 import { readVector, writeVector } from '../../causality/version-vector.ts';
 import type { Encodable } from '../../protocol/payload.ts';
-import type { CommandSpec } from '../command-spec.ts';
-import type { ScriptCall } from '../scripts/script-cache.ts';
 import {
   type Commands,
   readCommand,
@@ -27,7 +25,9 @@ import {
   sizeOfCommands,
   writeCommand,
   writeCommands,
-} from './command-list.ts';
+} from '../command-list.ts';
+import type { CommandSpec } from '../command-spec.ts';
+import type { ScriptCall } from '../scripts/script-cache.ts';
 import { type JournalOptions, NO_EFFECTS } from './journal.ts';
 import type { KeyVersion } from './key-version.ts';
 

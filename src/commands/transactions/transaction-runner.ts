@@ -32,6 +32,14 @@ import { abortedReply, hasErrorCode, replyOfFailure } from '../replies/error-rep
 import type { Reply } from '../replies/reply.ts';
 import { readReply } from '../replies/reply-codec.ts';
 import { ReplySize } from '../replies/reply-size.ts';
+import {
+  callsFunction,
+  commandOf,
+  declaredKeys,
+  QueuedCommands,
+  runHandler,
+  TransactionAborted,
+} from '../run-commands.ts';
 import { runInTransaction } from '../scripts/eval.ts';
 import { RUNS_ACROSS_GROUPS } from '../scripts/script-cache.ts';
 import { ScriptAborted } from '../scripts/script-host.ts';
@@ -40,14 +48,6 @@ import { Journal } from './journal.ts';
 import { hasSameValues, isUntouched } from './key-version.ts';
 import { decodeOldSingleCommand, OldCommit } from './old-messages.ts';
 import { Probe } from './probe.ts';
-import {
-  callsFunction,
-  commandOf,
-  declaredKeys,
-  QueuedCommands,
-  runHandler,
-  TransactionAborted,
-} from './run-commands.ts';
 import { decodeMessage, FLAG, MESSAGE_KIND, TransactionMessage } from './transaction-message.ts';
 import { TransactionResult } from './transaction-result.ts';
 

@@ -5,8 +5,8 @@
 import { readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { parseProcessDirectory, processDirectory } from '../../config/process-config.ts';
-import { openNodeDisk } from '../../host/node-disk.ts';
-import { diskError, errnoOf } from '../../host/node-disk-file.ts';
+import { openNodeDisk } from '../../host/disk/node-disk.ts';
+import { diskError, errnoOf } from '../../host/disk/node-disk-file.ts';
 import { isSetAsideFolder } from '../set-aside.ts';
 
 /** A subdirectory gets this suffix before it is deleted, so that no process opens half of it. */

@@ -11,18 +11,23 @@ import { assert } from '../../base/assert.ts';
 import { messageOf } from '../../base/errors.ts';
 import type { Log } from '../../host/host.ts';
 import { SharedTimeSlice } from '../shared-time-slice.ts';
+import { BACKUP_ROUTES } from './admin/backup-routes.ts';
+import { DEFINITION_ROUTES } from './admin/definition-routes.ts';
+import { keyspaceRoutes } from './admin/keyspace-routes.ts';
+import { MEMBER_ROUTES } from './admin/member-routes.ts';
+import { REPAIR_ROUTES } from './admin/repair-routes.ts';
+import { COMMANDS_ROUTE, SESSION_ROUTE } from './admin/session-routes.ts';
+import { SETTING_ROUTES } from './admin/setting-routes.ts';
+import { BACKUP_CONSUMER_ROUTES, SNAPSHOT_ROUTES } from './admin/snapshot-routes.ts';
+import { metricsRoute, PROBE_ROUTES, STATUS_ROUTE } from './admin/status-routes.ts';
 import { addDocument, collectRoutes } from './api-document.ts';
-import { BACKUP_ROUTES } from './backup-routes.ts';
 import { addConsole } from './console-routes.ts';
 import { guardOrigins } from './cross-origin.ts';
-import { DEFINITION_ROUTES } from './definition-routes.ts';
 import { FEED_ROUTES } from './feed/feed-routes.ts';
 import { rejectUnsupportedHeaders } from './keys/key-request.ts';
 import { KEY_ROUTES } from './keys/key-routes.ts';
 import { LIST_ROUTES } from './keys/list-routes.ts';
-import { keyspaceRoutes } from './keyspace-routes.ts';
 import { createLazyCompilers } from './lazy-schemas.ts';
-import { MEMBER_ROUTES } from './member-routes.ts';
 import type { MetricsPage } from './metrics/metrics-page.ts';
 import type { NodeView } from './node-view.ts';
 import { limitPipelining } from './pipelined-requests.ts';
@@ -39,16 +44,11 @@ import {
   validationProblem,
 } from './problem.ts';
 import { addRedisRoutes, isRedisUrl, redisProblemBody, routableUrl } from './redis/redis-routes.ts';
-import { REPAIR_ROUTES } from './repair-routes.ts';
 import { activityRoutes, ownTrafficRoutes, stateRoutes } from './reports/report-routes.ts';
 import { Reporter } from './reports/reporter.ts';
 import { RequestMemory } from './request-memory.ts';
 import { HIDDEN_AND_OPEN, type Route, type RouteDependencies } from './route.ts';
 import { guardRoutes, READ_METHODS } from './route-rights.ts';
-import { COMMANDS_ROUTE, SESSION_ROUTE } from './session-routes.ts';
-import { SETTING_ROUTES } from './setting-routes.ts';
-import { BACKUP_CONSUMER_ROUTES, SNAPSHOT_ROUTES } from './snapshot-routes.ts';
-import { metricsRoute, PROBE_ROUTES, STATUS_ROUTE } from './status-routes.ts';
 
 const HEADERS_TIMEOUT_MS = 5_000;
 /** Request timeout: enough for a 16 MiB value at 300 KB/s. */

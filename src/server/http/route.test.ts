@@ -28,11 +28,11 @@ import type {
   StopAdvice,
   TopologyReport,
 } from '../../node/store.ts';
+import type { StatusPage } from './admin/status-routes.ts';
 import { newHttpApp } from './http-app.ts';
 import { metricsPage } from './metrics/metrics-page.ts';
 import type { NodeView, RunningNode } from './node-view.ts';
 import { ProblemResponse } from './route.ts';
-import type { StatusPage } from './status-routes.ts';
 
 type ObjectsOf<T> = unknown extends T ? unknown : Extract<T, object>;
 

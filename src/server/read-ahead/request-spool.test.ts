@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
 import fc from 'fast-check';
-import { openNodeDisk } from '../../host/node-disk.ts';
-import { NodeDiskFile } from '../../host/node-disk-file.ts';
+import { openNodeDisk } from '../../host/disk/node-disk.ts';
+import { NodeDiskFile } from '../../host/disk/node-disk-file.ts';
 import { RequestSpool } from './request-spool.ts';
 import { SPOOL_MEMORY_BYTES, type SpoolLimits, SpoolSpace } from './spool-space.ts';
 

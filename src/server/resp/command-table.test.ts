@@ -10,7 +10,7 @@ import { DATA_COMMANDS } from '../../commands/data-commands.ts';
 import { missingHint } from '../../commands/missing-commands.ts';
 import { RespWriter } from '../../commands/replies/resp-writer.ts';
 import { COMMANDS, findCommand } from './command-table.ts';
-import type { ServerCommand } from './session/client-call.ts';
+import type { ServerCommand } from './state/client-call.ts';
 
 const NEEDS = requires('redis7');
 

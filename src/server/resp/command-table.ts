@@ -26,7 +26,7 @@ import { SCRIPT_COMMANDS } from './commands/script-commands.ts';
 import { SENTINEL_COMMANDS } from './commands/sentinel-commands.ts';
 import { SERVER_COMMANDS } from './commands/server-commands.ts';
 import { TRANSACTION_COMMANDS } from './commands/transaction-commands.ts';
-import type { ServerCommand } from './session/client-call.ts';
+import type { ServerCommand } from './state/client-call.ts';
 
 /** Finds commands by name. */
 export const COMMAND_INDEX = new CommandIndex<ServerCommand>([

@@ -18,7 +18,7 @@ import type { Store } from '../../node/store.ts';
 import type { RespServer, RespServerOptions } from './resp-server.ts';
 import { clientCall } from './routing/client-keys.ts';
 import { routeCommand } from './routing/route-command.ts';
-import type { ClientCall, ServerCommand } from './session/client-call.ts';
+import type { ClientCall, ServerCommand } from './state/client-call.ts';
 
 const NO_STORE = {
   cluster: {

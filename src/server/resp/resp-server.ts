@@ -18,6 +18,7 @@ import type { AccessControl } from '../access/access-control.ts';
 import { SpoolSpace } from '../read-ahead/spool-space.ts';
 import { CATALOG, COMMAND_INDEX, findCommand } from './command-table.ts';
 import { handleClientRequest } from './commands/client-requests.ts';
+import { indexSentinelCommands } from './commands/sentinel-port.ts';
 import { AdmissionQueue } from './connection/admission-queue.ts';
 import { closeGracefully } from './connection/close-gracefully.ts';
 import { Connection, type ConnectionDependencies, type Drops } from './connection/connection.ts';
@@ -28,7 +29,6 @@ import { runCommand } from './connection/run-command.ts';
 import { SlotNotices } from './connection/slot-notices.ts';
 import { type Listen, type Listening, tcpListener } from './connection/tcp-listener.ts';
 import { Machine, type ServerIdentity } from './machine/machine.ts';
-import { Channels } from './notify/channels.ts';
 import { KeyspaceEvents } from './notify/keyspace-events.ts';
 import { handleScriptRequest, learnScripts } from './notify/script-requests.ts';
 import { handleServerRequest } from './notify/server-requests.ts';
@@ -40,20 +40,20 @@ import {
   SharedBudget,
 } from './protocol/limits.ts';
 import { CommandNameCache } from './protocol/resp-parser.ts';
-import { MESSAGE_PART, OversizedMessages } from './routing/oversized-messages.ts';
 import { runnerOf } from './routing/script-server-commands.ts';
 import { Sentinel, type SentinelOptions } from './sentinel/sentinel.ts';
-import { indexSentinelCommands } from './sentinel/sentinel-port.ts';
 import { BlockedClients } from './session/blocked-clients.ts';
-import { hasForbiddenSubscription } from './session/client-rights.ts';
+import { Channels } from './session/channels.ts';
 import { OwnSlots } from './session/cluster-client-detection.ts';
 import { freshCounters, type RespCounters } from './session/counters.ts';
-import { DatabaseGate } from './session/database-gate.ts';
 import { Diagnostics } from './session/diagnostics.ts';
 import { SAMPLE_MS } from './session/rate-meter.ts';
-import { findChannels, type Redirect, type RespServerInfo } from './session/server-state.ts';
 import type { Notices, Session } from './session/session.ts';
-import { SharedSettings } from './session/shared-settings.ts';
+import { hasForbiddenSubscription } from './state/client-rights.ts';
+import { DatabaseGate } from './state/database-gate.ts';
+import { MESSAGE_PART, OversizedMessages } from './state/oversized-messages.ts';
+import { findChannels, type Redirect, type RespServerInfo } from './state/server-state.ts';
+import { SharedSettings } from './state/shared-settings.ts';
 
 export interface RespServerOptions {
   /** The listening address. Port 0 picks any free port, which RespServer.address reports. */

@@ -16,6 +16,7 @@ import { asBuffer } from '../../base/bytes.ts';
 import { thenOrNow } from '../../base/maybe-promise.ts';
 import type { Disk, JobPace } from '../../host/host.ts';
 import { type ExpiryFilter, ExpiryStripper, NO_EXPIRY } from '../expiry-filter.ts';
+import { BYTES_PER_PACE_CHECK } from '../paced-job.ts';
 import { BlockCache } from '../sstable/block-cache.ts';
 import { openTable, type Table } from '../sstable/table-reader.ts';
 import { corruption } from '../storage-errors.ts';
@@ -31,7 +32,6 @@ import {
 import { openValueFile } from '../values/value-file.ts';
 import { bytesOf } from './compaction-plan.ts';
 import { type OutputRequest, type Outputs, OutputTables } from './output-tables.ts';
-import { BYTES_PER_PACE_CHECK } from './paced-job.ts';
 
 export interface CompactionJob extends OutputRequest {
   /** Newer tables that are read but not rewritten. Input entries that they replace are omitted. */

@@ -17,6 +17,7 @@ import { hasCode } from '../../base/errors.ts';
 import type { Clock, Host, Job, Jobs } from '../../host/host.ts';
 import { BackgroundLoop } from '../background-loop.ts';
 import type { RemovalRetention } from '../engine.ts';
+import { startPacedJob } from '../paced-job.ts';
 import type { ScrubRequest, ScrubVerdict } from '../scrub/scrub-job.ts';
 import { fileOf } from '../storage-errors.ts';
 import { restoreTableInfo, type TableInfo, tableName } from '../table-entry.ts';
@@ -31,7 +32,6 @@ import {
   planCompaction,
 } from './compaction-plan.ts';
 import { planFreeing } from './freeing-plan.ts';
-import { startPacedJob } from './paced-job.ts';
 import type { Reclaimer } from './reclaimer.ts';
 import {
   bytesToMove,

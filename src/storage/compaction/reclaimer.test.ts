@@ -10,9 +10,9 @@ import { actorOf } from '../../causality/dot.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, writeSibling } from '../../causality/siblings.ts';
 import type { Engine, Reader } from '../engine.ts';
+import { writePiece } from '../files/piece.ts';
 import { runJob as flush } from '../flush-job.ts';
 import { type EngineOptions, openEngine } from '../open-engine.ts';
-import { writePiece } from '../sstable/piece.ts';
 import {
   decodeFooter,
   decodeProperties,

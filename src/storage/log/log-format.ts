@@ -38,10 +38,10 @@ import {
 } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { ChangeView } from '../change-view.ts';
 import { readSlotRange, writeSlotRange } from '../drop-map.ts';
 import type { SlotRange } from '../engine.ts';
 import type { Change, Growth } from '../engine-key.ts';
-import { ChangeView } from '../memtable/change-view.ts';
 import { checkFormat, corruption } from '../storage-errors.ts';
 import { type EntryKind, REMOVAL, VALUE } from '../table-entry.ts';
 

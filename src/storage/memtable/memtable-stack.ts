@@ -14,12 +14,12 @@
 
 import { assert } from '../../base/assert.ts';
 import type { Random } from '../../host/host.ts';
+import type { ChangeView } from '../change-view.ts';
 import type { LiveDrops } from '../drop-map.ts';
 import type { SlotRange } from '../engine.ts';
 import type { Change } from '../engine-key.ts';
 import type { ChangeTarget } from '../log/log-format.ts';
 import type { SealedSummary, Summary } from '../slot-summary.ts';
-import type { ChangeView } from './change-view.ts';
 import { Memtable, MemtableMemory } from './memtable.ts';
 import { ARENA_BYTES_MAX } from './record-arena.ts';
 

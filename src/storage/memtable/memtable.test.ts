@@ -2,6 +2,7 @@ import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { ChangeView } from '../change-view.ts';
 import type { ScanRange } from '../engine.ts';
 import type { EngineKey } from '../engine-key.ts';
 import { SortedKeys } from '../flush-job.ts';
@@ -13,7 +14,6 @@ import {
   tableKeyOf,
   VALUE,
 } from '../table-entry.ts';
-import { ChangeView } from './change-view.ts';
 import { Memtable, MemtableMemory } from './memtable.ts';
 import { RecordArena } from './record-arena.ts';
 

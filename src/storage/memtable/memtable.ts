@@ -17,6 +17,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
+import type { ChangeView } from '../change-view.ts';
 import type { SampledKey, SampleRequest, ScanLimits, ScanRange, StoredSpan } from '../engine.ts';
 import type { EngineKey } from '../engine-key.ts';
 import { KeySpan } from '../engine-key.ts';
@@ -27,7 +28,6 @@ import {
   TABLE_KEY_PREFIX_BYTES,
   type TableEntry,
 } from '../table-entry.ts';
-import type { ChangeView } from './change-view.ts';
 import { hashOf, KeyIndex } from './key-index.ts';
 import { type ArenaImage, RecordArena } from './record-arena.ts';
 import { SlotLists, SlotOrders } from './slot-orders.ts';

@@ -6,6 +6,7 @@
 
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import type { Disk, JobPace } from '../../host/host.ts';
+import { decodeFramed, encodeFramed, readWhole, replaceWhole } from '../files/whole-file.ts';
 import { segmentName } from '../log/log-format.ts';
 import { verifySegment } from '../log/segment-reader.ts';
 import { BlockCache } from '../sstable/block-cache.ts';
@@ -13,7 +14,6 @@ import { openTable } from '../sstable/table-reader.ts';
 import { engineClosed, isCorruption } from '../storage-errors.ts';
 import { tableName } from '../table-entry.ts';
 import { openValueFile, valuesName } from '../values/value-file.ts';
-import { decodeFramed, encodeFramed, readWhole, replaceWhole } from '../whole-file.ts';
 
 export type ScrubRequest =
   | { readonly kind: 'table' | 'values'; readonly number: number }

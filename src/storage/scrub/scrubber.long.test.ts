@@ -3,9 +3,9 @@ import { test } from 'node:test';
 import { put, TestServer, textAt } from '../../../test/support/storage/test-engine.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { Engine } from '../engine.ts';
+import { temporaryNameOf } from '../files/whole-file.ts';
 import type { EngineOptions } from '../open-engine.ts';
 import { MANIFEST_NAME } from '../tables/manifest.ts';
-import { temporaryNameOf } from '../whole-file.ts';
 import type { ScrubPass } from './scrub-job.ts';
 import { type NumberedFile, nextStep } from './scrubber.ts';
 

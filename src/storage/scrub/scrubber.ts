@@ -15,9 +15,9 @@
 import { messageOf } from '../../base/errors.ts';
 import type { Host } from '../../host/host.ts';
 import { BackgroundLoop } from '../background-loop.ts';
-import { type PacedJob, startPacedJob } from '../compaction/paced-job.ts';
 import type { ScrubStats } from '../engine.ts';
 import type { ClosedSegment } from '../log/commit-log.ts';
+import { type PacedJob, startPacedJob } from '../paced-job.ts';
 import { MANIFEST_NAME } from '../tables/manifest.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import type { ScrubPass } from './scrub-job.ts';

@@ -30,10 +30,10 @@
 
 import { ByteReader, ByteWriter, badBytes, copyUnpooled } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
+import { openPiece } from '../files/piece.ts';
 import { checkFormat, corruptionAt, decodingAt } from '../storage-errors.ts';
 import { type TableFile, tableName } from '../table-entry.ts';
 import { decodeUses, encodeUses } from '../values/value-pointer.ts';
-import { openPiece } from './piece.ts';
 import { decodeSample } from './table-sample.ts';
 
 export const TABLE_FORMAT = 5;

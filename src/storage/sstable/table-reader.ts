@@ -8,6 +8,7 @@
 
 import { hasCode } from '../../base/errors.ts';
 import type { Disk, DiskFile, ReadListener } from '../../host/host.ts';
+import { openPiece } from '../files/piece.ts';
 import { decodingAt } from '../storage-errors.ts';
 import {
   type EntryKind,
@@ -23,7 +24,6 @@ import { entriesOf, findInBlock, peekInBlock } from './block.ts';
 import type { BlockCache, TableCache } from './block-cache.ts';
 import { BlockIndex } from './block-index.ts';
 import { Filter } from './filter.ts';
-import { openPiece } from './piece.ts';
 import {
   decodeFooter,
   decodeOrThrowCorruption,

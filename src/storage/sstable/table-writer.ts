@@ -10,6 +10,8 @@ import { ByteWriter, copyUnpooled } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import type { DiskFile } from '../../host/host.ts';
 import { type ExpiryFilter, NO_EXPIRY } from '../expiry-filter.ts';
+import { PLAIN, seedOf, writePiece } from '../files/piece.ts';
+import { appendInSteps } from '../files/whole-file.ts';
 import {
   POINTER,
   REMOVAL,
@@ -18,11 +20,9 @@ import {
   type TableKey,
 } from '../table-entry.ts';
 import { decodePointer, UseCounter } from '../values/value-pointer.ts';
-import { appendInSteps } from '../whole-file.ts';
 import { BlockWriter } from './block.ts';
 import { IndexWriter } from './block-index.ts';
 import { FilterWriter, hashOfTableKey } from './filter.ts';
-import { PLAIN, seedOf, writePiece } from './piece.ts';
 import { encodeFooter, encodeProperties, type Layout } from './sstable-format.ts';
 import { TableSampler } from './table-sample.ts';
 

@@ -29,10 +29,10 @@
 import { type ByteReader, badBytes } from '../../base/bytes.ts';
 import type { Disk } from '../../host/host.ts';
 import { type Drop, readSlotRange, writeSlotRange } from '../drop-map.ts';
+import { decodeFramed, encodeFramed, readWhole, replaceWhole } from '../files/whole-file.ts';
 import { type SealedSummary, Summary } from '../slot-summary.ts';
 import type { TableInfo } from '../table-entry.ts';
 import { decodeUses, encodeUses } from '../values/value-pointer.ts';
-import { decodeFramed, encodeFramed, readWhole, replaceWhole } from '../whole-file.ts';
 
 export const MANIFEST_NAME = 'manifest';
 const FRAME = { name: MANIFEST_NAME, magic: 'KVMF', format: 4 };

@@ -20,13 +20,13 @@
 // file is removed until every check that could fail the recovery has passed.
 
 import type { Host } from '../../host/host.ts';
-import type { StoredIdentity } from '../identity-file.ts';
+import type { StoredIdentity } from '../files/identity-file.ts';
+import { temporaryNameOf } from '../files/whole-file.ts';
 import type { LogExpectation } from '../log/log-recovery.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
 import { corruption } from '../storage-errors.ts';
 import { tableName, tableNumberOf } from '../table-entry.ts';
 import { valuesName, valuesNumberOf } from '../values/value-file.ts';
-import { temporaryNameOf } from '../whole-file.ts';
 import { EMPTY_MANIFEST, MANIFEST_NAME, type Manifest, readManifest } from './manifest.ts';
 import { TableStore } from './table-store.ts';
 

@@ -6,7 +6,7 @@
 
 import { crc32 } from '../../base/checksum.ts';
 import type { Disk, DiskFile } from '../../host/host.ts';
-import { contentOf, openPiece } from '../sstable/piece.ts';
+import { contentOf, openPiece } from '../files/piece.ts';
 import { checkFormat, corruptionAt } from '../storage-errors.ts';
 import type { LargeReadQueue } from './large-read-queue.ts';
 import { LENGTH_BYTES, type ValuePointer } from './value-pointer.ts';

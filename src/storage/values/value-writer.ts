@@ -6,8 +6,8 @@
 import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import type { Disk, DiskFile } from '../../host/host.ts';
-import { type PieceLocation, writeContent, writePiece } from '../sstable/piece.ts';
-import { appendInSteps } from '../whole-file.ts';
+import { type PieceLocation, writeContent, writePiece } from '../files/piece.ts';
+import { appendInSteps } from '../files/whole-file.ts';
 import { encodeFooter, valuesName } from './value-file.ts';
 import { LENGTH_BYTES, type ValuePointer } from './value-pointer.ts';
 

@@ -28,7 +28,7 @@ import {
   type ServerCommand,
   type ServerRow,
   serverCommands,
-} from '../session/client-call.ts';
+} from '../state/client-call.ts';
 
 const OPEN_FLAGS = 'noscript loading stale';
 const GENPASS_BITS = 256n;

@@ -7,8 +7,8 @@ import { replyOf, SYNTAX_ERROR } from '../../../commands/replies/error-replies.t
 import { error, errorWithBytes, type Reply } from '../../../commands/replies/reply.ts';
 import { KEYSPACE_NUMBER_MAX } from '../../../node/store.ts';
 import { flagsOf, secondsSince, typeOf } from '../session/client-line.ts';
-import type { RespServerInfo } from '../session/server-state.ts';
 import type { Session } from '../session/session.ts';
+import type { RespServerInfo } from '../state/server-state.ts';
 
 /** The filters that also have a form with `NOT-`. */
 const NEGATABLE_SYNTAX =

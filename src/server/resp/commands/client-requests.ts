@@ -14,10 +14,10 @@ import { replyOf } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
 import { databaseOf, type Store } from '../../../node/store.ts';
 import { sumOf } from '../notify/server-requests.ts';
-import type { ClientCall } from '../session/client-call.ts';
 import { clientLine } from '../session/client-line.ts';
-import type { RespServerInfo } from '../session/server-state.ts';
 import type { Session, Unblocking } from '../session/session.ts';
+import type { ClientCall } from '../state/client-call.ts';
+import type { RespServerInfo } from '../state/server-state.ts';
 import { type ClientAction, parseClientFilter } from './client-filter.ts';
 
 const FIND_CLIENT = 8;

@@ -4,8 +4,8 @@
 import { integer64 } from '../../../base/integer64.ts';
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
-import type { ClientCall, ServerRow } from '../session/client-call.ts';
 import type { Tracker } from '../session/session.ts';
+import type { ClientCall, ServerRow } from '../state/client-call.ts';
 import { nodeOfClient } from './client-requests.ts';
 
 const row = (part: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({

@@ -13,7 +13,7 @@ import { NOT_AN_INTEGER, readFailedReply } from '../../../commands/replies/error
 import { error, errorWithBytes, map, type Reply } from '../../../commands/replies/reply.ts';
 import type { ClusterStatus, MemberStatus } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { type ServerRow, serverCommands } from '../session/client-call.ts';
+import { type ServerRow, serverCommands } from '../state/client-call.ts';
 
 const NONDETERMINISTIC = 'nondeterministic_output';
 const PER_NODE = 'O(N) for N nodes';

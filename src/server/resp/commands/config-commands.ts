@@ -1,7 +1,7 @@
 // CONFIG: the Redis parameters that clients and tools query, with the values that apply to Kvorum.
 //
 // Only a few parameters can be changed, and a change applies to all nodes
-// (session/shared-settings.ts, and for `maxmemory` Store.limits). Any parameter may be "set" to the
+// (state/shared-settings.ts, and for `maxmemory` Store.limits). Any parameter may be "set" to the
 // value that it has, because many transactions state what they rely on: `CONFIG SET appendonly
 // yes`.
 
@@ -18,13 +18,9 @@ import {
   SAMPLES_MAX,
   type SizeLimit,
 } from '../../../node/store.ts';
-import type { ClientCall, ServerRow } from '../session/client-call.ts';
-import { NOTIFY } from '../session/shared-settings.ts';
-import {
-  LATENCY_THRESHOLD,
-  SCRIPT_LIMIT,
-  TUNING_PARAMETERS,
-} from '../session/tuning-parameters.ts';
+import type { ClientCall, ServerRow } from '../state/client-call.ts';
+import { NOTIFY } from '../state/shared-settings.ts';
+import { LATENCY_THRESHOLD, SCRIPT_LIMIT, TUNING_PARAMETERS } from '../state/tuning-parameters.ts';
 
 const admin = (row: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
   ...row,

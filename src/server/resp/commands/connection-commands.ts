@@ -17,12 +17,12 @@ import {
 } from '../../../commands/replies/reply.ts';
 import { databaseOf, type Keyspace } from '../../../node/store.ts';
 import type { Account, Credentials } from '../../access/access-control.ts';
-import { isListening } from '../notify/channels.ts';
-import { type ClientCall, serverCommands } from '../session/client-call.ts';
+import { isListening } from '../session/channels.ts';
 import { clientLine } from '../session/client-line.ts';
 import { forgetTransaction } from '../session/open-transaction.ts';
-import { findSelected } from '../session/selected-keyspace.ts';
 import { checkClientName, type Session } from '../session/session.ts';
+import { type ClientCall, serverCommands } from '../state/client-call.ts';
+import { findSelected } from '../state/selected-keyspace.ts';
 
 /** The keyspace of a new connection. */
 const PONG = simple('PONG');

@@ -24,7 +24,7 @@ import {
   parseDumpedValue,
 } from '../../../rdb/dump.ts';
 import { ContentDigest } from '../../content-digest.ts';
-import { type ClientCall, serverCommands } from '../session/client-call.ts';
+import { type ClientCall, serverCommands } from '../state/client-call.ts';
 
 interface Subcommand {
   readonly syntax: string;

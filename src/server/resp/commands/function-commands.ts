@@ -23,7 +23,7 @@ import { dumpOfLibraries, parseDumpedLibraries } from '../../../rdb/dump.ts';
 import { changeReply } from '../../change-reply.ts';
 import type { RunningFunction } from '../machine/machine.ts';
 import { killEverywhere } from '../notify/script-requests.ts';
-import { type ClientCall, type ServerRow, serverCommands } from '../session/client-call.ts';
+import { type ClientCall, type ServerRow, serverCommands } from '../state/client-call.ts';
 import { NOT_BUSY } from './script-commands.ts';
 
 const NO_LIBRARY = error('ERR Library not found');

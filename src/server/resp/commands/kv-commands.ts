@@ -43,7 +43,7 @@ import {
   type WriteOutcome,
 } from '../../../node/store.ts';
 import { dataCenterCounts, formatExplanation } from '../../explanation-text.ts';
-import { type ClientCall, serverCommands } from '../session/client-call.ts';
+import { type ClientCall, serverCommands } from '../state/client-call.ts';
 
 const CONDITIONS: readonly Condition[] = ['absent', 'present', 'unchanged'];
 const NO_CONDITION = error('ERR IF must be absent, present or unchanged [BAD_OPTION]');

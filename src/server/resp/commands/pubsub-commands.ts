@@ -11,19 +11,19 @@ import { allKeys, oneKey } from '../../../commands/key-specs.ts';
 import { errorWithBytes, type Reply, streamedArray } from '../../../commands/replies/reply.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import {
-  checkChannelName,
-  countOf,
-  DEFAULT_SUBSCRIPTION_LIMITS,
-  type Scope,
-} from '../notify/channels.ts';
-import {
   allNames,
   encodeServerRequest,
   type ServerRequest,
   sumOf,
 } from '../notify/server-requests.ts';
-import { type ClientCall, type ServerRow, serverCommands } from '../session/client-call.ts';
-import { findChannels } from '../session/server-state.ts';
+import {
+  checkChannelName,
+  countOf,
+  DEFAULT_SUBSCRIPTION_LIMITS,
+  type Scope,
+} from '../session/channels.ts';
+import { type ClientCall, type ServerRow, serverCommands } from '../state/client-call.ts';
+import { findChannels } from '../state/server-state.ts';
 
 const LISTENING_FLAGS = 'pubsub noscript loading stale';
 /** Number of names per part of a long reply. */

@@ -46,7 +46,7 @@ import {
   isInTransaction,
   listInTransaction,
 } from '../routing/transaction-listings.ts';
-import { type ClientCall, serverCommands } from '../session/client-call.ts';
+import { type ClientCall, serverCommands } from '../state/client-call.ts';
 import { issueCursor, resolveCursor } from './scan-cursor.ts';
 
 const PER_KEY = 'O(N) for N keys in the keyspace';

@@ -7,7 +7,7 @@
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { isSavedCursor, type KeyPosition, startOfSlot } from '../../../node/store.ts';
-import type { ClientCall } from '../session/client-call.ts';
+import type { ClientCall } from '../state/client-call.ts';
 
 const HASHES = 2 ** 32;
 

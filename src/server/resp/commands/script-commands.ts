@@ -9,7 +9,7 @@ import {
   learnScripts,
   loadEverywhere,
 } from '../notify/script-requests.ts';
-import { type ServerRow, serverCommands } from '../session/client-call.ts';
+import { type ServerRow, serverCommands } from '../state/client-call.ts';
 
 export const NOT_BUSY = error('NOTBUSY No scripts in execution right now.');
 

@@ -7,10 +7,10 @@ import { machineOf } from '../../../base/process-names.ts';
 import { KVORUM_VERSION, REDIS_VERSION } from '../../../base/versions.ts';
 import type { ClusterStatus } from '../../../node/store.ts';
 import type { Figures } from '../machine/process-figures.ts';
-import { listRoleFields, listSentinelFields } from '../sentinel/role-replies.ts';
-import { type ClientCall, serverCommands } from '../session/client-call.ts';
 import type { CallCounts } from '../session/counters.ts';
+import { type ClientCall, serverCommands } from '../state/client-call.ts';
 import { CONFIG_SUBCOMMANDS } from './config-commands.ts';
+import { listRoleFields, listSentinelFields } from './role-replies.ts';
 
 export const SERVER_COMMANDS = serverCommands('server', [
   {

@@ -8,13 +8,13 @@ import { error, OK, type Reply } from '../../../commands/replies/reply.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import { watchedVersionOf } from '../../../commands/transactions/key-version.ts';
 import { exec } from '../routing/exec.ts';
-import { type ClientCall, serverCommands } from '../session/client-call.ts';
 import {
   forgetTransaction,
   OpenTransaction,
   unwatchAll,
   watchedBytes,
 } from '../session/open-transaction.ts';
+import { type ClientCall, serverCommands } from '../state/client-call.ts';
 
 const FLAGS = 'noscript loading stale fast allow_busy';
 const CATEGORIES = '@fast @transaction';

@@ -15,10 +15,15 @@ import {
   type StreamedArray,
 } from '../../../commands/replies/reply.ts';
 import type { RespWriter } from '../../../commands/replies/resp-writer.ts';
+import {
+  type Callback,
+  type ClientCommand,
+  type ReplyEntry,
+  SILENCE,
+} from '../routing/client-command.ts';
 import { countError } from '../session/counters.ts';
-import type { RespServerInfo } from '../session/server-state.ts';
 import type { Session } from '../session/session.ts';
-import { type Callback, type ClientCommand, type ReplyEntry, SILENCE } from './client-command.ts';
+import type { RespServerInfo } from '../state/server-state.ts';
 import type { FastPathReplies } from './fast-path-replies.ts';
 
 /** The destination of replies, which are written in command order. */

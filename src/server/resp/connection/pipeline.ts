@@ -26,18 +26,18 @@ import { SLICE_MS } from '../../../commands/time-slices.ts';
 import { type Clock, type Log, sleep } from '../../../host/host.ts';
 import type { Store } from '../../../node/store.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
+import { type Claim, ClientCommand, NO_WORDS, SILENCE } from '../routing/client-command.ts';
 import type { ReceivedCommand } from '../routing/client-keys.ts';
-import { type ClientCall, SENT, type ServerCommand } from '../session/client-call.ts';
+import { claimWithoutLeader, orderingOf } from '../routing/command-ordering.ts';
+import { recordReply } from '../routing/recorded-call.ts';
 import { callsOf } from '../session/counters.ts';
 import { forgetTransaction, recordRejection } from '../session/open-transaction.ts';
-import { pauseOf } from '../session/paused-writes.ts';
 import { stopBlocking } from '../session/session.ts';
-import { type Claim, ClientCommand, NO_WORDS, SILENCE } from './client-command.ts';
+import { type ClientCall, SENT, type ServerCommand } from '../state/client-call.ts';
+import { pauseOf } from '../state/paused-writes.ts';
 import { CommandOrder, isKeyed } from './command-order.ts';
-import { claimWithoutLeader, orderingOf } from './command-ordering.ts';
 import { type FastPathReplies, NO_FAST_PATH } from './fast-path-replies.ts';
 import { OrderedReplies, type ReplyDependencies } from './ordered-replies.ts';
-import { recordReply } from './recorded-call.ts';
 import { admissionClassOf, findRejection, LOADING, mayWait } from './refusal.ts';
 
 /** Finds and runs commands: see command-table.ts and run-command.ts. */

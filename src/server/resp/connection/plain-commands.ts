@@ -55,7 +55,7 @@ import { slotOf } from '../../../ring/slot.ts';
 import { readReply, writeReply } from '../commands/kv-commands.ts';
 import type { RespLimits } from '../protocol/limits.ts';
 import { type PlainLimits, type PlainName, RespParser } from '../protocol/resp-parser.ts';
-import { mayRunOnFastPath } from '../session/client-rights.ts';
+import type { Effect } from '../routing/client-command.ts';
 import {
   type CallCounts,
   callsOf,
@@ -63,9 +63,9 @@ import {
   countTime,
   isNextTimed,
 } from '../session/counters.ts';
-import type { RespServerInfo } from '../session/server-state.ts';
 import { recordWrite, type Session } from '../session/session.ts';
-import type { Effect } from './client-command.ts';
+import { mayRunOnFastPath } from '../state/client-rights.ts';
+import type { RespServerInfo } from '../state/server-state.ts';
 import type { FastPathReplies } from './fast-path-replies.ts';
 import { beginFound, beginMissing, beginWritten, type ReceiptEncoder } from './kv-replies.ts';
 

@@ -4,7 +4,7 @@ import { shown, TestConnection } from '../../../../test/support/server/test-conn
 import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
 import { isBarrier, keysOf } from '../../../commands/command-keys.ts';
 import { findCommand } from '../command-table.ts';
-import type { Redirect } from '../session/server-state.ts';
+import type { Redirect } from '../state/server-state.ts';
 
 // foo is in slot 12182 on the third node; bar is in slot 5061 on the first, which is this node.
 const MOVED = '-MOVED 12182 127.0.0.1:7003';

@@ -20,24 +20,24 @@ import { replyOfRefusal } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, error, isError, type Reply } from '../../../commands/replies/reply.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { isListening } from '../notify/channels.ts';
 import { isNextTracked } from '../notify/tracking.ts';
+import type { ClientCommand } from '../routing/client-command.ts';
 import { clientCall, type ReceivedCommand } from '../routing/client-keys.ts';
 import { placeLocalCommand, recordScriptUse } from '../routing/local-commands.ts';
-import type { ClientCall, ServerCommand } from '../session/client-call.ts';
+import { runRecorded } from '../routing/recorded-call.ts';
+import { isListening } from '../session/channels.ts';
 import { callsOf } from '../session/counters.ts';
-import { DATABASE_CLOSED } from '../session/database-gate.ts';
 import {
   forgetTransaction,
   keyspaceOf,
   type OpenTransaction,
   recordRejection,
 } from '../session/open-transaction.ts';
-import { pauseOf } from '../session/paused-writes.ts';
-import { findSelected } from '../session/selected-keyspace.ts';
 import type { Session } from '../session/session.ts';
-import type { ClientCommand } from './client-command.ts';
-import { runRecorded } from './recorded-call.ts';
+import type { ClientCall, ServerCommand } from '../state/client-call.ts';
+import { DATABASE_CLOSED } from '../state/database-gate.ts';
+import { pauseOf } from '../state/paused-writes.ts';
+import { findSelected } from '../state/selected-keyspace.ts';
 
 /** Commands that run immediately even after MULTI. MULTI and WATCH then return their own errors. */
 const RUNS_IN_TRANSACTION = new Set(['exec', 'discard', 'multi', 'watch', 'reset', 'quit']);

@@ -4,8 +4,8 @@
 import { createServer, type Server, type Socket } from 'node:net';
 import { messageOf } from '../../../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../../base/ids.ts';
-import { withCheapReads } from '../../../host/cheap-sockets.ts';
 import type { Log } from '../../../host/host.ts';
+import { withCheapReads } from '../../../host/network/cheap-sockets.ts';
 import { listenError } from '../../listen-error.ts';
 
 /** Binds `address`, and calls `accept` with each connection that arrives there. */

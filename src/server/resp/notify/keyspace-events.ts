@@ -15,7 +15,7 @@ import {
 } from '../../../commands/keyspace-events.ts';
 import type { Clock } from '../../../host/host.ts';
 import { databaseAt, type Store } from '../../../node/store.ts';
-import type { Channels } from './channels.ts';
+import type { Channels } from '../session/channels.ts';
 import { type ChannelMessage, encodeServerRequest } from './server-requests.ts';
 
 /**

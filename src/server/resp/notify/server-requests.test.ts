@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
-import { Channels, type Listener, type Scope } from './channels.ts';
+import { Channels, type Listener, type Scope } from '../session/channels.ts';
 import {
   allNames,
   encodeServerRequest,

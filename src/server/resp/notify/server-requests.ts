@@ -7,9 +7,9 @@
 //   2 names                                      → varint how many │ bytes name*
 //   3 events   (bytes channel │ bytes message)*  → nothing: what has happened to keys
 //
-// The kinds 5 and 6 are in write-notifier.ts, 7 is in session/shared-settings.ts, 8 to 10 and 12
+// The kinds 5 and 6 are in write-notifier.ts, 7 is in state/shared-settings.ts, 8 to 10 and 12
 // are in commands/client-requests.ts, 11 is in session/blocked-clients.ts, 16 to 20 are in
-// script-requests.ts, and 21 is in routing/oversized-messages.ts.
+// script-requests.ts, and 21 is in state/oversized-messages.ts.
 // Outside this server, 30 is in server/http/reports/reporter.ts, and 40 to 42
 // and 45 are in keyspace-sizes.ts, scale-exchange.ts, database-swapper.ts and empty-cluster.ts of
 // node/control/. The kind 90 is in sentinel/sentinel-report.ts, and 91 in node/server-link.ts.
@@ -23,7 +23,7 @@ import {
   storeVarint,
   VARINT_BYTES_MAX,
 } from '../../../base/bytes.ts';
-import type { Channels, Scope } from './channels.ts';
+import type { Channels, Scope } from '../session/channels.ts';
 import { WATCH, WRITTEN, type WriteNotifier } from './write-notifier.ts';
 
 export interface ChannelMessage {

@@ -10,7 +10,7 @@ import { isError, type Reply, type ReplyNode } from '../../../commands/replies/r
 import { RespWriter } from '../../../commands/replies/resp-writer.ts';
 import { sha1Of } from '../../../commands/scripts/script-cache.ts';
 import { COMMANDS } from '../command-table.ts';
-import type { ServerCommand } from '../session/client-call.ts';
+import type { ServerCommand } from '../state/client-call.ts';
 
 const store = new NodeStore();
 const shared = new TestConnection(store);

@@ -9,8 +9,8 @@ import { sleep } from '../../../host/host.ts';
 import type { RunningWait, WaitRequest } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { BlockedCommand } from '../session/blocked-clients.ts';
-import type { ClientCall } from '../session/client-call.ts';
 import type { Unblocking } from '../session/session.ts';
+import type { ClientCall } from '../state/client-call.ts';
 import { runOnLeader, WAITED } from './leader-call.ts';
 import type { SubmitWaiter } from './leader-work.ts';
 

@@ -28,11 +28,11 @@ import {
   type WriteRequest,
   writeBatched,
 } from '../../../node/store.ts';
-import type { ClientCommand } from '../connection/client-command.ts';
-import type { ClientCall, ServerCommand } from '../session/client-call.ts';
-import { logDenial } from '../session/client-rights.ts';
 import { keyspaceOf } from '../session/open-transaction.ts';
 import { recordWrite } from '../session/session.ts';
+import type { ClientCall, ServerCommand } from '../state/client-call.ts';
+import { logDenial } from '../state/client-rights.ts';
+import type { ClientCommand } from './client-command.ts';
 import { runOnLeader } from './leader-call.ts';
 
 /** A command as its connection has received it. */

@@ -7,27 +7,27 @@ import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { NULL_ARRAY } from '../../../commands/access/blocking.ts';
 import type { ReplyReceiver } from '../../../commands/command.ts';
 import { addsData, isScript, mayWrite } from '../../../commands/command-keys.ts';
+import { type CommandList, sizeOfCommands } from '../../../commands/command-list.ts';
 import type { CommandSpec } from '../../../commands/command-spec.ts';
 import { checkPermission } from '../../../commands/permissions.ts';
 import { abortedReply, replyOfRefusal } from '../../../commands/replies/error-replies.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
 import { ReplySize, ReplyTooLarge } from '../../../commands/replies/reply-size.ts';
-import { type CommandList, sizeOfCommands } from '../../../commands/transactions/command-list.ts';
-import { commandOf, runQueued } from '../../../commands/transactions/run-commands.ts';
+import { commandOf, runQueued } from '../../../commands/run-commands.ts';
 import { databaseAt, OUT_OF_MEMORY } from '../../../node/store.ts';
 import type { Account } from '../../access/access-control.ts';
-import { runRecorded } from '../connection/recorded-call.ts';
-import { type ClientCall, SENT, type ServerCommand } from '../session/client-call.ts';
 import {
   type OpenTransaction,
   type QueuedCommand,
   unwatchAll,
   type WatchedKey,
 } from '../session/open-transaction.ts';
+import { type ClientCall, SENT, type ServerCommand } from '../state/client-call.ts';
 import { clientCall } from './client-keys.ts';
 import { runOnLeader } from './leader-call.ts';
 import type { LeaderWork, QueuedWork } from './leader-work.ts';
 import { findAtomicCommands } from './local-commands.ts';
+import { runRecorded } from './recorded-call.ts';
 import { routeCommand } from './route-command.ts';
 
 const ABORTED = 'EXECABORT Transaction discarded because of previous errors.';

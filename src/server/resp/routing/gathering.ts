@@ -6,7 +6,7 @@ import { recheckPermission } from '../../../commands/permissions.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { SINGLE_SLOT_ONLY } from '../../../commands/transactions/transaction-runner.ts';
 import { sleep } from '../../../host/host.ts';
-import type { ClientCall } from '../session/client-call.ts';
+import type { ClientCall } from '../state/client-call.ts';
 import type { LeaderWork } from './leader-work.ts';
 
 /** Interval at which a transaction checks whether its keyspace has been gathered. */

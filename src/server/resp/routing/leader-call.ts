@@ -24,9 +24,9 @@ import {
   writeFailedReply,
 } from '../../../commands/replies/error-replies.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
+import { declaredKeys } from '../../../commands/run-commands.ts';
 import { unsupportedCommandOf } from '../../../commands/scripts/eval.ts';
 import { RUNS_ACROSS_GROUPS } from '../../../commands/scripts/script-cache.ts';
-import { declaredKeys } from '../../../commands/transactions/run-commands.ts';
 import {
   FLAG,
   type TransactionMessage,
@@ -44,8 +44,8 @@ import {
   type TransactionRequest,
   type WaitOutcome,
 } from '../../../node/store.ts';
-import { type ClientCall, SENT } from '../session/client-call.ts';
 import { recordWrite } from '../session/session.ts';
+import { type ClientCall, SENT } from '../state/client-call.ts';
 import { awaitGathering, pauseWhileMoving, refusesSecondSlot, STILL_MOVING } from './gathering.ts';
 import { describeWork, extraMsOf, type LeaderWork, type SubmitWaiter } from './leader-work.ts';
 import { runAndCommit } from './old-leader-commit.ts';

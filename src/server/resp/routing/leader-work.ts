@@ -2,19 +2,19 @@
 
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { isOnOneString, keysOf, onlyKeyOf } from '../../../commands/command-keys.ts';
+import type { CommandList } from '../../../commands/command-list.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import {
   isLongText,
   type Script,
   type ScriptCall,
 } from '../../../commands/scripts/script-cache.ts';
-import type { CommandList } from '../../../commands/transactions/command-list.ts';
 import { type JournalOptions, NO_EFFECTS } from '../../../commands/transactions/journal.ts';
 import type { KeyVersion } from '../../../commands/transactions/key-version.ts';
 import { FLAG, TransactionMessage } from '../../../commands/transactions/transaction-message.ts';
 import { databaseAt, type WaitOutcome, type WaitRequest } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import type { ClientCall } from '../session/client-call.ts';
+import type { ClientCall } from '../state/client-call.ts';
 
 /** What a transaction needs besides its call. A single command needs none of it. */
 export interface LeaderWork {

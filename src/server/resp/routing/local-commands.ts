@@ -13,10 +13,10 @@ import { replyOfThrown } from '../../../commands/replies/error-replies.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { sha1Of } from '../../../commands/scripts/script-cache.ts';
 import { changedParameters, findUnsupportedParameter } from '../commands/config-commands.ts';
-import { checkChannelName } from '../notify/channels.ts';
-import type { ClientCall } from '../session/client-call.ts';
+import { checkChannelName } from '../session/channels.ts';
 import type { Dependency, OpenTransaction, QueuedCommand } from '../session/open-transaction.ts';
-import { SCRIPT_LIMIT, TUNING_PARAMETERS } from '../session/tuning-parameters.ts';
+import type { ClientCall } from '../state/client-call.ts';
+import { SCRIPT_LIMIT, TUNING_PARAMETERS } from '../state/tuning-parameters.ts';
 
 /** What a transaction must know about a command without keys. */
 interface Placement {

@@ -30,7 +30,7 @@ import {
   type WriteRequest,
 } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import type { ClientCall } from '../session/client-call.ts';
+import type { ClientCall } from '../state/client-call.ts';
 import { extraMsOf, type LeaderWork } from './leader-work.ts';
 import { trialDependenciesOf } from './script-server-commands.ts';
 

@@ -7,13 +7,13 @@
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { wordAt } from '../../../commands/logged-words.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
+import { commandOf } from '../../../commands/run-commands.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import type { JournalEntry } from '../../../commands/transactions/journal.ts';
-import { commandOf } from '../../../commands/transactions/run-commands.ts';
 import type { TransactionResult } from '../../../commands/transactions/transaction-result.ts';
-import type { ClientCall, ServerCommand } from '../session/client-call.ts';
-import { logDenial } from '../session/client-rights.ts';
 import { callsOf, countError, countTime } from '../session/counters.ts';
+import type { ClientCall, ServerCommand } from '../state/client-call.ts';
+import { logDenial } from '../state/client-rights.ts';
 
 export interface Replay {
   readonly call: ClientCall;

@@ -12,10 +12,10 @@ import { bytesOf, type Refused, type Reply } from '../../../commands/replies/rep
 import { needsRoom, startsWithoutRoom } from '../../../commands/scripts/eval.ts';
 import { FIRST_KEY_AT, type ScriptCall } from '../../../commands/scripts/script-cache.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
-import { orderingOf } from '../connection/command-ordering.ts';
-import type { ClientCall } from '../session/client-call.ts';
+import type { ClientCall } from '../state/client-call.ts';
 import { runBlocking } from './blocking-commands.ts';
 import { clientCall } from './client-keys.ts';
+import { orderingOf } from './command-ordering.ts';
 import { runOnLeader } from './leader-call.ts';
 import type { LeaderWork } from './leader-work.ts';
 

@@ -11,11 +11,11 @@ import {
   runTransaction,
 } from '../../../commands/transactions/transaction-runner.ts';
 import type { Execution, Store, TransactionRunner } from '../../../node/store.ts';
-import { checkChannelName, reachIn } from '../notify/channels.ts';
-import type { ClientCall, ServerCommand } from '../session/client-call.ts';
-import type { RespServerInfo } from '../session/server-state.ts';
+import { checkChannelName, reachIn } from '../session/channels.ts';
 import { newSession } from '../session/session.ts';
-import { isReference } from './oversized-messages.ts';
+import type { ClientCall, ServerCommand } from '../state/client-call.ts';
+import { isReference } from '../state/oversized-messages.ts';
+import type { RespServerInfo } from '../state/server-state.ts';
 
 /** Returns the function that executes the transactions for which this node is the leader. */
 export function runnerOf(server: RespServerInfo, store: Store): TransactionRunner {

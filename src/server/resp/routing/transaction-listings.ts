@@ -13,11 +13,11 @@ import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { Transaction } from '../../../commands/call.ts';
 import { readFailedReply, replyOf } from '../../../commands/replies/error-replies.ts';
 import { OK, type Reply } from '../../../commands/replies/reply.ts';
+import { declaredKeys } from '../../../commands/run-commands.ts';
 import { inBatches, TimeSlices } from '../../../commands/time-slices.ts';
-import { declaredKeys } from '../../../commands/transactions/run-commands.ts';
 import type { KeyPage, KeyPosition } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import type { ClientCall } from '../session/client-call.ts';
+import type { ClientCall } from '../state/client-call.ts';
 import { ChangedKeys } from './changed-keys.ts';
 
 type TransactionCall = ClientCall & { readonly transaction: Transaction };

@@ -14,7 +14,7 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { machineOf } from '../../../base/process-names.ts';
 import type { Clock } from '../../../host/host.ts';
 import type { ClusterStatus, Store } from '../../../node/store.ts';
-import { Channels, type SubscriptionLimits } from '../notify/channels.ts';
+import { Channels, type SubscriptionLimits } from '../session/channels.ts';
 import {
   describeMasterEvent,
   listChanges,

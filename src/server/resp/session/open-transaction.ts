@@ -2,11 +2,11 @@
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { keysOf, mayWrite } from '../../../commands/command-keys.ts';
+import { CommandList } from '../../../commands/command-list.ts';
 import { QUEUED_WORDS_MAX } from '../../../commands/command-size.ts';
 import type { CommandSpec } from '../../../commands/command-spec.ts';
 import { UNSUPPORTED_PREFIX } from '../../../commands/missing-commands.ts';
 import { bytesOf, error, isError, type Reply, simple } from '../../../commands/replies/reply.ts';
-import { CommandList } from '../../../commands/transactions/command-list.ts';
 import type { VersionVector } from '../../../node/store.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
 

@@ -1,0 +1,200 @@
+// Routes that report and change the topology: adding and removing nodes, and changing their share
+// of the keys. Any node accepts these requests on behalf of the whole cluster.
+
+import Type from 'typebox';
+import {
+  ChangeBody,
+  JoinBody,
+  JoinResponse,
+  PartitionBody,
+  PlanBody,
+  PlanResponse,
+  StopResponse,
+  TopologyResponse,
+} from '../../../api/members.ts';
+import { boolean, exactObject, optional, text } from '../../../api/schema.ts';
+import { ScaleResponse } from '../../../api/status.ts';
+import { asAddress, asClusterId, asClusterUuid, asNodeId } from '../../../base/ids.ts';
+import type { ChangeOutcome, JoiningNode } from '../../../node/store.ts';
+import type { RunningNode } from '../node-view.ts';
+import { notReady, Problem, requireDecided } from '../problem.ts';
+import { NO_KEYSPACE, route } from '../route.ts';
+
+const NameParams = Type.Object({ name: text() });
+const force = optional(boolean('Confirms a change that discards replicas of keys.'));
+
+const NO_MEMBER = { 404: 'The cluster has no such node.' };
+const FAILURES = {
+  403: 'The user does not have permission, or the request came from a web page.',
+  409: 'The change discards replicas and was not confirmed. Nothing was changed.',
+  504:
+    'Too few voters agreed in time; the change may still take effect. The request is safe ' +
+    'to retry.',
+};
+/** What the routes that start a migration have in common. */
+const MIGRATES = { status: 202, problems: { ...FAILURES, ...NO_MEMBER } };
+
+export const MEMBER_ROUTES = [
+  route('GET /v1/topology', {
+    id: 'getTopology',
+    summary: 'Get the cluster members and the progress of slot migration',
+    right: 'info',
+    returns: ['The topology as this node knows it.', TopologyResponse],
+    run: ({ node }) => node.members.report(),
+  }),
+  route('GET /v1/scale', {
+    id: 'getScale',
+    summary: 'Get the current and target number of nodes',
+    returns: ['The node counts as this node knows them.', ScaleResponse],
+    run: ({ node }) => node.scale,
+  }),
+  route('GET /v1/members/:name/safe-to-stop', {
+    id: 'getSafeToStop',
+    summary: 'Check whether a node can be stopped temporarily, for example for an upgrade',
+    description:
+      'It is safe if all keys are served without the node, no replicas are being rebuilt, and ' +
+      'no slots are migrating. After a positive response, the node counts as down for other ' +
+      'such requests until it restarts or for 60 seconds.',
+    params: NameParams,
+    query: Type.Object({ dryRun: optional(boolean('Check only; do not reserve the stop.')) }),
+    returns: ['The verdict, based on how this node sees the cluster.', StopResponse],
+    problems: NO_MEMBER,
+    run({ node, params: { name }, query }) {
+      requireMembers(node, [name]);
+      return query.dryRun ? node.members.adviceToStop(name) : node.members.reserveStop(name);
+    },
+  }),
+  route('POST /v1/members', {
+    id: 'joinCluster',
+    summary: 'Add a node to the cluster; used by kvorum start --join',
+    // The cluster UUID is a query parameter because earlier releases reject unknown body fields.
+    query: Type.Object({ clusterUuid: optional(text('As recorded in the data directory.')) }),
+    body: JoinBody,
+    returns: ['The node is a member. The request is idempotent.', JoinResponse],
+    problems: FAILURES,
+    isVerbatim: true,
+    async run({ view, node, body, query }) {
+      if (view.stage() === 'suspended') throw notReady('suspended');
+      const uuid = query.clusterUuid === undefined ? undefined : asClusterUuid(query.clusterUuid);
+      const outcome = await node.members.join({ ...parseJoinRequest(body), clusterUuid: uuid });
+      const topology = JSON.parse(requireDecided(outcome).toString());
+      return { clusterUuid: node.cluster.status().clusterUuid, epoch: topology.epoch, topology };
+    },
+  }),
+  route('DELETE /v1/members/:name', {
+    id: 'leaveCluster',
+    summary: 'Remove a node; its slots migrate to the other nodes',
+    params: NameParams,
+    query: exactObject({
+      force,
+      lost: optional(boolean('The node is permanently dead; stop waiting for it.')),
+    }),
+    returns: [
+      'The node is leaving, and is removed once its slots have migrated.',
+      TopologyResponse,
+    ],
+    ...MIGRATES,
+    run({ node, params, query }) {
+      requireMembers(node, [params.name]);
+      const options = { isLost: query.lost === true, isConfirmed: query.force === true };
+      return reportChange(node, node.members.leave(params.name, options));
+    },
+  }),
+  route('PATCH /v1/members/:name', {
+    id: 'changeMember',
+    summary: 'Change the capacity of a node (its share of the keys)',
+    params: NameParams,
+    body: ChangeBody,
+    returns: ['Slots migrate until the node has its new share.', TopologyResponse],
+    ...MIGRATES,
+    run({ node, params, body }) {
+      requireMembers(node, [params.name]);
+      return reportChange(node, node.members.setCapacity(params.name, body.capacity));
+    },
+  }),
+  route('PUT /v1/keyspaces/:keyspace/partition', {
+    id: 'setPartition',
+    summary: 'Gather a keyspace on the same N nodes, or spread it over all nodes',
+    description: 'The cluster does not revise this choice.',
+    params: Type.Object({ keyspace: text('Name or number.') }),
+    body: PartitionBody,
+    status: 202,
+    returns: ['The mode is chosen, and slots migrate if they have to.', TopologyResponse],
+    problems: { ...FAILURES, ...NO_KEYSPACE },
+    run: ({ node, params, body }) =>
+      reportChange(node, node.members.setPartition(params.keyspace, body.partition)),
+  }),
+  route('POST /v1/copysets', {
+    id: 'placeInCopysets',
+    summary: 'Migrate the slots so that they form few replica groups',
+    description: 'Requests cost less afterwards, but most of the data may have to move.',
+    returns: ['Slots migrate, unless that would not reduce the groups.', TopologyResponse],
+    ...MIGRATES,
+    run: ({ node }) => reportChange(node, node.members.placeInCopysets()),
+  }),
+  route('POST /v1/plan', {
+    id: 'previewPlan',
+    summary: 'Preview the migration that a change of nodes, capacities or partitioning would cause',
+    description:
+      'Nothing is changed. The preview is rejected for the same reasons as the change itself.',
+    body: PlanBody,
+    returns: ['The estimated migration.', PlanResponse],
+    problems: { 403: FAILURES[403], ...NO_MEMBER },
+    run({ node, body }) {
+      requireMembers(node, [body.remove ?? [], Object.keys(body.capacity ?? {})].flat());
+      return node.members.preview(body);
+    },
+  }),
+  route('DELETE /v1/plan', {
+    id: 'cancelPlan',
+    summary: 'Cancel the migration and return the slots to their previous owners',
+    description: 'Leaving nodes stay, and joining nodes that had no slots yet leave.',
+    returns: ['The slots are migrating back.', TopologyResponse],
+    ...MIGRATES,
+    run: ({ node }) => reportChange(node, node.members.cancelPlan()),
+  }),
+  route('POST /v1/recovery', {
+    id: 'recoverCluster',
+    summary: 'Appoint new voters after a majority has died or lost its disks',
+    description:
+      'Rejected while enough voters can still vote. Lost voters are ignored if they return.',
+    query: exactObject({
+      force,
+      lost: optional(Type.String({ minLength: 1, description: 'Names of dead members: n1,n2.' })),
+    }),
+    returns: ['The cluster has new voters, and the named members are lost.', TopologyResponse],
+    ...MIGRATES,
+    async run({ node, query }) {
+      const names = query.lost?.split(',').map((name) => name.trim()) ?? [];
+      requireMembers(node, names);
+      await node.members.recover(names, { isConfirmed: query.force === true });
+      return node.members.report();
+    },
+  }),
+];
+
+/** Parses a join request. Throws BAD_OPTION for malformed addresses and ids. */
+function parseJoinRequest(body: JoinBody): JoiningNode {
+  return {
+    ...body,
+    id: asNodeId(body.id),
+    clusterId: body.clusterId === undefined ? undefined : asClusterId(body.clusterId),
+    clientAddress: asAddress(body.clientAddress),
+    httpAddress: asAddress(body.httpAddress),
+    peerAddress: asAddress(body.peerAddress),
+  };
+}
+
+/** Returns the topology once the change is decided. */
+async function reportChange({ members }: RunningNode, change: Promise<ChangeOutcome>) {
+  requireDecided(await change);
+  return members.report();
+}
+
+function requireMembers({ members }: RunningNode, names: readonly string[]): void {
+  const unknown = names.find((name) => !members.isKnown(name));
+  if (unknown === undefined) return;
+  const message = `the cluster has no node "${unknown}"`;
+  const fix = 'GET /v1/topology lists its members.';
+  throw new Problem({ status: 404, code: 'NO_SUCH_MEMBER', message, fix });
+}

@@ -1,0 +1,97 @@
+// Routes for probes, scrapers and `kvorum status`. Probes and metrics work while the node starts.
+
+import Type from 'typebox';
+import { exactObject, optional, text } from '../../../api/schema.ts';
+import { HealthResponse, ReadinessResponse, StatusResponse } from '../../../api/status.ts';
+import type { MetricsPage } from '../metrics/metrics-page.ts';
+import type { NodeView, RunningNode } from '../node-view.ts';
+import { REQUEST_KINDS, readinessOf } from '../readiness.ts';
+import { withLocations } from '../reports/backup-history.ts';
+import { type Route, route } from '../route.ts';
+
+export const PROBE_ROUTES = [
+  route('GET /healthz', {
+    id: 'getHealth',
+    summary: 'Check that the process is alive and its event loop is running',
+    right: 'open',
+    returns: ['The process is alive.', HealthResponse],
+    problems: 'none',
+    run: ({ view }) => ({ isAlive: true, node: view.name }),
+  }),
+  route('GET /readyz', {
+    id: 'getReadiness',
+    summary: 'Check whether the node serves client requests',
+    right: 'open',
+    query: exactObject({
+      for: optional(Type.Enum([...REQUEST_KINDS], { description: 'Check only this kind.' })),
+    }),
+    returns: ['The node is ready.', ReadinessResponse],
+    alsoReturns: { 503: ['The node is not ready; `reason` says why.', ReadinessResponse] },
+    isVerbatim: true,
+    run({ view, query, reply }) {
+      const readiness = readinessOf(view, query.for && [query.for]);
+      if (!readiness.isReady) reply.code(503);
+      return readiness;
+    },
+  }),
+];
+
+export function metricsRoute(loadPage: () => Promise<MetricsPage>): Route {
+  return route('GET /metrics', {
+    id: 'getMetrics',
+    summary: 'Get the metrics of this node, for Prometheus',
+    right: 'info',
+    returns: ['Prometheus text format.', { content: { 'text/plain': { schema: text() } } }],
+    problems: 'none',
+    async run({ reply }) {
+      const page = await loadPage();
+      return reply.type(page.contentType).send(await page.text());
+    },
+  });
+}
+
+export const STATUS_ROUTE = route('GET /v1/status', {
+  id: 'getStatus',
+  summary: 'Get the cluster status as this node sees it',
+  right: 'info',
+  returns: ['All members, including this node.', StatusResponse],
+  isVerbatim: true,
+  run: ({ node, view }) => statusPage(node, view),
+});
+
+/** StatusResponse, with the node's own types for the identifiers and the engine statistics. */
+export type StatusPage = ReturnType<typeof statusPage>;
+
+function statusPage(node: RunningNode, view: NodeView) {
+  const { name, security } = view;
+  const status = node.cluster.status();
+  const { consumers, engine, sync, slotsRebuilding } = node.metrics();
+  const { moves, partitions } = node.members.report();
+  const names = new Map(status.members.map(({ id, name }) => [id, name]));
+  return {
+    clusterId: status.clusterId,
+    clusterUuid: status.clusterUuid,
+    epoch: status.epoch,
+    self: { id: status.self as string, name: view.name, stage: view.stage() },
+    isServing: status.isServing,
+    ...node.served(),
+    warnings: [
+      ...node.warnings(),
+      ...(view.directoryWarnings?.() ?? []),
+      ...security.warnings().map((why) => {
+        return { kind: 'security', name, message: `${name}: ${why}` } as const;
+      }),
+    ],
+    members: status.members,
+    owners: status.owners.map(
+      ({ from, to, owner }) => [from, to, names.get(owner) ?? owner] as const,
+    ),
+    engine: { ...engine },
+    sync: Object.fromEntries(sync),
+    slotsRefilling: slotsRebuilding,
+    moves,
+    partitions,
+    scale: node.scale,
+    consumers: withLocations(consumers, view.backups),
+  };
+}

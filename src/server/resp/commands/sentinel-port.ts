@@ -1,0 +1,41 @@
+// The commands of the Sentinel port. None of them reaches keys, other clients, or the messages of
+// applications, so the operator may open the port to clients without a login.
+
+import { CommandIndex } from '../../../commands/command-index.ts';
+import type { ServerCommand } from '../state/client-call.ts';
+
+const NAMES = new Set([
+  'auth',
+  'client',
+  'client|getname',
+  'client|help',
+  'client|id',
+  'client|setinfo',
+  'client|setname',
+  'hello',
+  'info',
+  'ping',
+  'psubscribe',
+  'punsubscribe',
+  'quit',
+  'role',
+  'sentinel',
+  'subscribe',
+  'unsubscribe',
+]);
+
+/** Selects the commands of the Sentinel port from all commands. */
+export function indexSentinelCommands(
+  all: readonly ServerCommand[],
+  isLoginOptional: boolean,
+): CommandIndex<ServerCommand> {
+  const select = (commands: readonly ServerCommand[]): ServerCommand[] => {
+    const served = commands.filter(({ name }) => NAMES.has(name) || name.startsWith('sentinel|'));
+    return served.map((command) => ({
+      ...command,
+      flags: isLoginOptional ? [...command.flags, 'no_auth'] : command.flags,
+      subcommands: command.subcommands && select(command.subcommands),
+    }));
+  };
+  return new CommandIndex(select(all));
+}

@@ -1,0 +1,68 @@
+// Classifies commands for the order of their connection (command-order.ts). Some commands can keep
+// their order by going to the leader one behind the other, instead of waiting for earlier replies.
+
+import { isBarrier, isMessage } from '../../../commands/command-keys.ts';
+import { routesItself } from '../../../commands/strings/compare-and-set.ts';
+import type { ServerCommand } from '../state/client-call.ts';
+import type { Claim } from './client-command.ts';
+
+/**
+ * `leader`: the command goes to the leader anyway. `optional`: it needs no leader, but takes that
+ * path behind other such commands. `transaction`: it may use any keys, or begins a transaction.
+ */
+export type Ordering = 'leader' | 'optional' | 'transaction';
+
+const ORDERINGS = new Map<string, Ordering>([
+  ...each('leader', 'incr decr incrby decrby incrbyfloat append setrange setbit bitfield'),
+  ...each('leader', 'setnx getset getdel getex del unlink'),
+  ...each('leader', 'expire pexpire expireat pexpireat persist'),
+  ...each('optional', 'get set setex psetex strlen getrange substr exists type digest'),
+  ...each('optional', 'getbit bitcount bitpos bitfield_ro ttl pttl expiretime pexpiretime'),
+  ...each('transaction', 'multi exec msetnx eval evalsha eval_ro evalsha_ro fcall fcall_ro'),
+]);
+/** With these options, SET depends on the previous value. */
+const DEPENDENT_OPTIONS = ['nx', 'xx', 'get', 'keepttl', 'ifeq'];
+const OPTION_BYTES_MAX = 7;
+/**
+ * A command with more arguments than this waits for all earlier commands, because checking each of
+ * its keys would cost too much.
+ */
+const MANY_ARGUMENTS = 4_096;
+
+function each(ordering: Ordering, names: string): (readonly [string, Ordering])[] {
+  return names.split(' ').map((name) => [name, ordering]);
+}
+
+/** Returns undefined for a command that must wait for the earlier commands on its keys. */
+export function orderingOf(command: ServerCommand, args: readonly Buffer[]): Ordering | undefined {
+  const { keys, name, run } = command;
+  if (run?.isOnLeader)
+    return keys.first > 0 && keys.last === keys.first && !keys.countAt && !keys.find
+      ? 'leader'
+      : 'transaction';
+  // MSETNX of one key makes a request of its own, which bypasses the client queue.
+  if (name === 'msetnx' && args.length === 3) return undefined;
+  const ordering = ORDERINGS.get(name);
+  if (ordering === undefined || ordering === 'transaction') return ordering;
+  if (keys.last === -1 && args.length > 2) return undefined;
+  if (name === 'getex' && args.length === 2) return 'optional';
+  return name === 'set' && args.length > 3 ? orderingOfSet(args) : ordering;
+}
+
+function orderingOfSet(args: readonly Buffer[]): Ordering | undefined {
+  const options = args.slice(3).map((word) => {
+    return word.length > OPTION_BYTES_MAX ? '' : word.toString('latin1').toLowerCase();
+  });
+  if (options.some((option) => routesItself(option, args))) return undefined;
+  return options.some((option) => DEPENDENT_OPTIONS.includes(option)) ? 'leader' : 'optional';
+}
+
+/** Returns the claim of a command that does not keep its order by going to the leader. */
+export function claimWithoutLeader(command: ServerCommand, args: readonly Buffer[]): Claim {
+  if (isBarrier(command)) return 'barrier';
+  // A sharded channel is in the position of a key, but messages need not wait for each other.
+  if (isMessage(command)) return 'message';
+  if (command.keys.first === 0 || command.docs.group === 'pubsub') return 'free';
+  if (args.length > MANY_ARGUMENTS) return 'barrier';
+  return command.flags.includes('readonly') ? 'read' : 'write';
+}
