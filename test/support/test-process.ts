@@ -6,7 +6,7 @@
 //   KVORUM_PROPERTY_SEED=random npm test -- src/membership     or a number, to repeat a run
 
 import hooks, { type HookCallbacks } from 'node:async_hooks';
-import { afterEach, type TestContext } from 'node:test';
+import type { TestContext } from 'node:test';
 import fc from 'fast-check';
 import { checkInternalErrors, watchChildProcesses } from './internal-errors/internal-errors.ts';
 
@@ -19,20 +19,37 @@ if (wanted !== 'random') {
   fc.configureGlobal({ seed });
 }
 
-// Disables promise tracking. node:test tracks every promise only to attribute unhandled rejections
-// to a test, which makes `await` fifty times slower. Without tracking, an unhandled rejection fails
-// the whole file.
+// node:test tracks every promise and callback only to attribute uncaught errors to a test, which
+// makes `await` fifty times slower. This hook tracks only the tests themselves. node:test reads
+// createHook when it is loaded, so no module that this file imports may import it.
 const { createHook } = hooks;
-hooks.createHook = (callbacks: HookCallbacks) => createHook({ ...callbacks, trackPromises: false });
+hooks.createHook = ({ init }: HookCallbacks) => {
+  return createHook({
+    init(asyncId, type, triggerAsyncId, resource) {
+      if (type === 'Test') init?.(asyncId, type, triggerAsyncId, resource);
+    },
+    trackPromises: false,
+  });
+};
+const { afterEach } = process.getBuiltinModule('node:test');
+hooks.createHook = createHook;
+
+const uncaught: unknown[] = [];
+process.on('unhandledRejection', (error) => uncaught.push(error));
+process.on('uncaughtExceptionMonitor', (error) => uncaught.push(error));
 
 // Child processes must not inherit the test files' compile cache, because they have their own cache
 // and many are written for a single test.
 delete process.env.NODE_COMPILE_CACHE;
 
-// An internal error in a node's log fails the test. The check is the test's last hook, so that it
-// covers the stopping of nodes too.
+// An internal error in a node's log fails the test, and so does an uncaught error. The check is the
+// test's last hook, so that it covers the stopping of nodes too.
 watchChildProcesses();
 afterEach((context) => {
   const t = context as TestContext;
-  t.after(() => checkInternalErrors(t));
+  t.after(() => {
+    const errors = uncaught.splice(0);
+    checkInternalErrors(t);
+    if (errors.length > 0) throw errors[0];
+  });
 });
