@@ -42,10 +42,10 @@ import type {
 import { bytesOf, lastOf } from '../raft/log-state.ts';
 import { reportOf } from '../raft/trust.ts';
 import { markedEntriesOf } from '../raft/visibility.ts';
+import type { LeaderPath, Routing } from '../replication/coordinator/leader-path.ts';
 import { extraMs, transferMs } from '../replication/load/admission.ts';
 import type { LeaderClocks } from '../replication/quorum/leader-clocks.ts';
 import { countAlive } from '../replication/quorum/located-key.ts';
-import type { ReplicationContext } from '../replication/replica/context.ts';
 import { BlockedCommands } from './blocking/blocked-commands.ts';
 import type { StartedProposal } from './blocking/wait-across-groups.ts';
 import { respondToCheck } from './check/check-responder.ts';
@@ -55,6 +55,7 @@ import { Driver } from './log/driver.ts';
 import { Group } from './log/group.ts';
 import { Groups } from './log/groups.ts';
 import { HandOver } from './log/hand-over.ts';
+import type { LogContext } from './log/log-context.ts';
 import type { RunningTransaction } from './log/log-counters.ts';
 import { createLogCounters } from './log/log-counters.ts';
 import {
@@ -89,22 +90,13 @@ export interface LogDependencies {
   readonly clocks: LeaderClocks;
 }
 
-/** How a single-key request runs. */
-export interface Routing<Outcome> {
-  readonly slot: Slot;
-  /** How long the client has already waited. */
-  readonly lateMs?: number | undefined;
-  /** Runs the request without the log. Undefined if it must fail while there is no majority. */
-  readonly direct?: (() => MaybePromise<Outcome>) | undefined;
-}
-
 /** What the outcome of a failed command depends on. */
 type FailedCommand = Pick<Proposal, 'command' | 'keyspace'> & Pick<RoutedRequest, 'home'>;
 type FailedOutcome = Extract<WriteOutcome, { kind: 'not-applied' | 'indeterminate' }>;
 
-export class ReplicatedLog {
+export class ReplicatedLog implements LeaderPath {
   readonly counters = createLogCounters();
-  readonly #context: ReplicationContext;
+  readonly #context: LogContext;
   readonly #driver: Driver;
   readonly #recovery: Recovery;
   readonly #groups: Groups;
@@ -116,7 +108,7 @@ export class ReplicatedLog {
   readonly #blocked: BlockedCommands;
   #runner: TransactionRunner | undefined;
 
-  constructor(context: ReplicationContext, { clocks, merger }: LogDependencies) {
+  constructor(context: LogContext, { clocks, merger }: LogDependencies) {
     // The origin of this clock is random, and differs after each start.
     const replies = new RememberedReplies(context.clock, Math.floor(context.peers.clockMs()));
     const replyFinder = new ReplyFinder(context, (group, command) => {
@@ -319,7 +311,7 @@ export class ReplicatedLog {
   }
 
   #createBlockedCommands(
-    { clock, partitioning, view }: ReplicationContext,
+    { clock, partitioning, view }: LogContext,
     groups: Groups,
     sender: number,
   ): BlockedCommands {

@@ -14,12 +14,12 @@ import {
 } from '../causality/siblings.ts';
 import type { SiblingFacts } from '../causality/stored-object.ts';
 import { covers, EMPTY_VECTOR } from '../causality/version-vector.ts';
+import type { LogContext } from '../leader/log/log-context.ts';
 import { findIntentOfKey } from '../leader/log/open-transactions.ts';
 import type { KeyAt, MemberIndex } from '../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../protocol/cluster-view.ts';
 import type { ConflictRule, Keyspace } from '../protocol/keyspace.ts';
 import type { IntentSummary } from '../protocol/messages/log-messages.ts';
-import type { ReplicationContext } from '../replication/replica/context.ts';
 
 export interface ReplicaReport {
   readonly member: MemberIndex;
@@ -54,7 +54,7 @@ export interface KeyExplanation {
  * timeouts.
  */
 export async function explainKey(
-  context: ReplicationContext,
+  context: LogContext,
   keyspace: Keyspace,
   at: KeyAt,
 ): Promise<KeyExplanation> {
@@ -89,7 +89,7 @@ export async function explainKey(
 }
 
 async function findIntent(
-  { logs, partitioning, peers, requestMs, view }: ReplicationContext,
+  { logs, partitioning, peers, requestMs, view }: LogContext,
   primaries: readonly MemberIndex[],
   { key, keyspace }: KeyAt,
 ): Promise<IntentSummary | undefined> {
@@ -105,7 +105,7 @@ async function findIntent(
 
 /** Returns the newest value of a replica, if that is a collection and can be read. */
 async function fetchEnvelope(
-  { peers, replica, requestMs, view }: ReplicationContext,
+  { peers, replica, requestMs, view }: LogContext,
   { keyspace, at }: { readonly keyspace: Keyspace; readonly at: KeyAt },
   member: MemberIndex,
 ): Promise<Buffer | undefined> {
@@ -124,7 +124,7 @@ async function fetchEnvelope(
 }
 
 async function findHintedPrimaries(
-  { hints, view }: ReplicationContext,
+  { hints, view }: LogContext,
   primaries: readonly MemberIndex[],
   at: KeyAt,
 ): Promise<MemberIndex[]> {
@@ -141,7 +141,7 @@ async function findHintedPrimaries(
 }
 
 async function readLocalReport(
-  { view, replica }: ReplicationContext,
+  { view, replica }: LogContext,
   keyspace: Keyspace,
   at: KeyAt,
 ): Promise<ReplicaReport> {
@@ -154,7 +154,7 @@ async function readLocalReport(
 }
 
 async function fetchReport(
-  { peers, requestMs }: ReplicationContext,
+  { peers, requestMs }: LogContext,
   member: MemberIndex,
   at: KeyAt,
 ): Promise<ReplicaReport> {

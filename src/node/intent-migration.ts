@@ -15,12 +15,12 @@ import { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import { decodeObject } from '../causality/object-format.ts';
 import { sleep } from '../host/host.ts';
+import type { LoadedContext } from '../leader/log/log-context.ts';
 import { findIntent, intentKeyOf } from '../leader/maintenance/old-intents.ts';
 import type { MemberIndex, SlotAt } from '../protocol/addressing.ts';
 import { readKeyspace, readSlot } from '../protocol/field-codec.ts';
 import type { RunOnPages } from '../protocol/messages/page-commands.ts';
 import type { PendingIntents } from '../replication/replica/context.ts';
-import type { ReplicaContext } from '../replication/replica/replica-context.ts';
 import type { ServerLink } from './server-link.ts';
 
 /** The request is `u8 kind │ u8 keyspace │ u16 slot*`, and its response is empty. */
@@ -30,14 +30,14 @@ const SLOTS_PER_STEP = 256;
 const RETRY_MS = 100;
 
 export class IntentMigration implements PendingIntents {
-  readonly #context: ReplicaContext;
+  readonly #context: LoadedContext;
   readonly #servers: ServerLink;
   readonly #runOnPages: RunOnPages;
   /** The pending slots of each keyspace that has any. */
   readonly #pending = new Map<KeyspaceNumber, Set<Slot>>();
   #state: 'stopped' | 'idle' | 'finishing' = 'stopped';
 
-  constructor(context: ReplicaContext, servers: ServerLink, runOnPages: RunOnPages) {
+  constructor(context: LoadedContext, servers: ServerLink, runOnPages: RunOnPages) {
     this.#context = context;
     this.#servers = servers;
     this.#runOnPages = runOnPages;

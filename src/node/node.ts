@@ -24,7 +24,9 @@ import { SavedCursors } from '../keyspace/listing/saved-cursors.ts';
 import { SnapshotMember } from '../keyspace/snapshot/snapshot-member.ts';
 import { Snapshots } from '../keyspace/snapshot/snapshots.ts';
 import { ClientTransactions } from '../leader/client-transactions.ts';
+import type { LoadedContext, LogContext } from '../leader/log/log-context.ts';
 import { Sweeper } from '../leader/maintenance/sweeper.ts';
+import { ReplicatedLog } from '../leader/replicated-log.ts';
 import { GOSSIP_PRESETS, type GossipPresetName } from '../membership/gossip-preset.ts';
 import { Merger } from '../merge/merger.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
@@ -38,22 +40,20 @@ import { Admission, carriedBytesOf, valueBytesOf } from '../replication/load/adm
 import { SlotTraffic } from '../replication/load/slot-traffic.ts';
 import { WriteStalls } from '../replication/load/write-stalls.ts';
 import { GrowingEdits } from '../replication/quorum/growing-edits.ts';
+import { LeaderClocks } from '../replication/quorum/leader-clocks.ts';
 import { CorruptionRepairer } from '../replication/repair/corruption-repair.ts';
 import { HintDelivery } from '../replication/repair/hint-delivery.ts';
-import type { ReplicationContext } from '../replication/replica/context.ts';
 import type { PendingHints } from '../replication/replica/hint-store.ts';
 import { FirstContacts } from '../replication/replica/recovery/first-contacts.ts';
 import { Replica } from '../replication/replica/replica.ts';
-import type { ReplicaContext } from '../replication/replica/replica-context.ts';
 import type { SendRequest } from '../replication/tombstone-gc/purge-round.ts';
 import { RoundMember } from '../replication/tombstone-gc/round-member.ts';
 import { TombstoneCollector } from '../replication/tombstone-gc/tombstone-collector.ts';
 import { slotOf } from '../ring/slot.ts';
-import { openEngine } from '../storage/open-engine.ts';
 import type { AgreedTopology, PlacedTopology } from '../topology/topology.ts';
 import { Backup } from './backup.ts';
 import { LiveClusterInfo, memberHealth } from './cluster-info.ts';
-import { ClusterMap, notAMember } from './cluster-map.ts';
+import type { ClusterMap } from './cluster-map.ts';
 import { clusterWarnings, copiesMissing } from './cluster-warnings.ts';
 import { ControlPlane } from './control/control-plane.ts';
 import { CommitSupport } from './control/decisions/commit-support.ts';
@@ -73,10 +73,8 @@ import { startExpiryHorizon } from './expiry/expiry-horizon.ts';
 import { explainKey } from './explain.ts';
 import { type Explanation, explanationOf } from './explanation.ts';
 import { ChangeFeed } from './feed/change-feed.ts';
-import { retentionAtStart } from './feed/retention.ts';
 import { GossipAgent, type LoadSnapshot } from './gossip-agent.ts';
-import { ClusterIdentity } from './identity/cluster-identity.ts';
-import { hasLastRunFirstRelease } from './identity/earlier-release.ts';
+import type { ClusterIdentity } from './identity/cluster-identity.ts';
 import { ForeignClusters } from './identity/foreign-clusters.ts';
 import { IntentMigration } from './intent-migration.ts';
 import { takeLoadSnapshot } from './load-snapshot.ts';
@@ -100,12 +98,10 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from './store.ts';
-import { baseContext, loadContext, loadLimitSettings, loadTopology } from './stored-state.ts';
 import { MESSAGE_BYTES_MAX } from './transport/outbox.ts';
 import { RemotePeers } from './transport/remote-peers.ts';
 import { Responder } from './transport/responder.ts';
 
-const REQUEST_TIMEOUT_MS = 3_000;
 /** Maximum size of a message apart from its value: the key and the causal context. */
 const MESSAGE_OVERHEAD_BYTES = 64 * 1024;
 const PURGE_PAUSE_MS = 5_000;
@@ -122,37 +118,10 @@ const LEAVE_GRACE_MS = 100;
 const NO_GETS = { found: 0, missing: 0, 'no-answer': 0, error: 0 };
 const NO_WRITES = { ok: 0, 'condition-failed': 0, 'not-applied': 0, indeterminate: 0, error: 0 };
 
-/** Starts a node. Rejects with the errors of Engine, Network.open and ClusterMap. */
-export async function startNode(host: Host, options: NodeOptions): Promise<Node> {
-  const { topology: configured, self } = options;
-  const preset = GOSSIP_PRESETS[options.gossip ?? 'lan'];
-  const owner = { clusterId: configured.clusterId, nodeId: self };
-  if (!configured.members.some(({ id }) => id === self)) throw notAMember(self);
-  const engine = await openEngine(host, owner, { ...options.storage, retentionAtStart });
-  try {
-    const directory = { hasLastRunFirstRelease: () => hasLastRunFirstRelease(engine) };
-    if (options.onDirectoryOpen !== undefined) await options.onDirectoryOpen(directory);
-    const known = { directory: engine.identity, joined: options.clusterUuid };
-    const topology = await loadTopology(engine, configured);
-    const map = new ClusterMap({ topology, self, clock: host.clock, random: host.random, preset });
-    const requestMs = options.requestMs ?? REQUEST_TIMEOUT_MS;
-    const context = baseContext(host, map, engine, requestMs);
-    const loaded = await loadContext(context, options.hintLimits);
-    const identity = await ClusterIdentity.load(host, map, known);
-    const settings = await loadLimitSettings(host, options.sizeLimit);
-    const node = new Node(host, options, { map, identity, loaded, settings });
-    await node.open(options.peerBind);
-    return node;
-  } catch (error) {
-    await engine.close();
-    throw error;
-  }
-}
-
 interface LoadedState {
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
-  readonly loaded: ReplicaContext;
+  readonly loaded: LoadedContext;
   readonly settings: LimitSettings;
 }
 
@@ -179,10 +148,11 @@ export class Node implements Store {
   readonly #host: Host;
   readonly #map: ClusterMap;
   readonly #identity: ClusterIdentity;
-  readonly #context: ReplicationContext;
+  readonly #context: LogContext;
   readonly #peers: RemotePeers;
   readonly #merger: Merger;
   readonly #coordinator: Coordinator;
+  readonly #log: ReplicatedLog;
   readonly #cursors: SavedCursors;
   readonly #responder: Responder;
   readonly #delivery: HintDelivery;
@@ -222,19 +192,20 @@ export class Node implements Store {
     this.partitioning = new Partitioner({ ...loaded, map, commitSupport, sizes, change });
     const traffic = new SlotTraffic();
     const contacts = new FirstContacts(loaded, peers);
-    const runOnPages: RunOnPages = (keyspace, task) => replicatedLog.runOnPages(keyspace, task);
+    const runOnPages: RunOnPages = (keyspace, task) => this.#log.runOnPages(keyspace, task);
     const intents = new IntentMigration(loaded, this.servers, runOnPages);
     this.#intents = intents;
     const services = { replica, peers, contacts, intents, admission, stalls, traffic };
-    const context: ReplicationContext = { ...loaded, ...services, partitioning: this.partitioning };
+    const context: LogContext = { ...loaded, ...services, partitioning: this.partitioning };
     this.#context = context;
     this.#peers = peers;
     this.foreignClusters = this.#createForeignClusters(options);
     this.#gets = new RequestMeter(context, 'read', { ...NO_GETS });
     this.#writes = new RequestMeter(context, 'write', { ...NO_WRITES });
     this.#merger = new Merger(host);
-    this.#coordinator = new Coordinator(context, this.#merger);
-    const replicatedLog = this.#coordinator.log;
+    const clocks = new LeaderClocks(context);
+    this.#log = new ReplicatedLog(context, { clocks, merger: this.#merger });
+    this.#coordinator = new Coordinator(context, { clocks, log: this.#log, merger: this.#merger });
     this.transactions = this.#createTransactions();
     const meters = { gets: this.#gets, puts: this.#writes };
     this.plain = new FastPath(context, this.#coordinator, meters);
@@ -243,7 +214,7 @@ export class Node implements Store {
       periodMs: options.antiEntropyMs ?? ANTI_ENTROPY_INTERVAL_MS,
       moveBytesPerSecond: options.moveBytesPerSecond,
     });
-    this.#rounds = new RoundMember(context, (at) => replicatedLog.appliedIn(at));
+    this.#rounds = new RoundMember(context, (at) => this.#log.appliedIn(at));
     this.#corruptionRepairer = new CorruptionRepairer(context, this.#rounds);
     this.#follower = this.#createFollower();
     this.servers.open({ map, peers, replica, ended: loaded.expiring.ended });
@@ -333,7 +304,7 @@ export class Node implements Store {
       onSwap: { before: () => this.plain.renew(), after: () => this.#followTopology() },
       handedOver: () => comparison.handOver.handedOver(),
       onSettled: () => comparison.handOver.settle(),
-      passBarriers: async () => this.#intents.isFinished && this.#coordinator.log.passBarriers(),
+      passBarriers: async () => this.#intents.isFinished && this.#log.passBarriers(),
     });
   }
 
@@ -349,7 +320,7 @@ export class Node implements Store {
       servers: this.servers,
       limits: this.limits,
       coordinator: this.#coordinator,
-      log: this.#coordinator.log,
+      log: this.#log,
       forwarded: this.plain.forwarded,
       comparison: this.repairScheduler.comparison,
       rounds: this.#rounds,
@@ -392,7 +363,7 @@ export class Node implements Store {
   }
 
   #createTransactions(): Transactions {
-    const { log } = this.#coordinator;
+    const log = this.#log;
     const meters = { gets: this.#gets, puts: this.#writes };
     const transactions = new ClientTransactions(this.#context, log, meters);
     return {
@@ -405,7 +376,7 @@ export class Node implements Store {
 
   #createSnapshotMember(flushes: FlushMember): SnapshotMember {
     return new SnapshotMember(this.#context, {
-      replicatedLog: this.#coordinator.log,
+      replicatedLog: this.#log,
       servers: this.servers,
       flushes,
       isOtherKeyspace: (keyspace, epoch) => this.#map.isOtherKeyspace(keyspace, epoch),
@@ -420,7 +391,7 @@ export class Node implements Store {
       member: this.#snapshotMember,
       merger: this.#merger,
       requestWithin,
-      settleLog: (group) => this.#coordinator.log.settle(group),
+      settleLog: (group) => this.#log.settle(group),
       listKeyspaces: () => this.keyspaces,
     });
   }
@@ -478,10 +449,10 @@ export class Node implements Store {
     log.info('node started', { incarnation: this.#context.engine.identity.incarnation });
     this.#gossip.start();
     this.limits.start();
-    this.#coordinator.log.start();
+    this.#log.start();
     this.#intents.start();
     this.#context.fieldExpirer.start(
-      (keyspace, command) => this.#coordinator.log.runOnPages(keyspace, command),
+      (keyspace, command) => this.#log.runOnPages(keyspace, command),
       (at, expiry) => this.servers.onFieldExpiry?.(at, expiry),
     );
     this.#follower.start();
@@ -499,7 +470,7 @@ export class Node implements Store {
     this.#intents.close();
     this.#sweeper.close();
     this.#context.fieldExpirer.close();
-    await this.#coordinator.log.stop();
+    await this.#log.stop();
     this.#gossip.leave();
     const limitsClosed = this.limits.close();
     this.#follower.close();
@@ -527,7 +498,7 @@ export class Node implements Store {
     this.feed.retention.follow();
     this.repairScheduler.comparison.follow();
     this.#coordinator.extend();
-    this.#coordinator.log.followTopology();
+    this.#log.followTopology();
     for (const { number } of view.keyspaces) expiring.recount(number);
     this.limits.followTopology();
     this.#keyspaceEraser.follow();
@@ -577,7 +548,7 @@ export class Node implements Store {
     const others = this.#map.present.filter((each) => each !== view.self && view.isAlive(each));
     const request = { kind: 'read-clock' } as const;
     await Promise.all(others.map((member) => callPeer(this.#peers, member, request, requestMs)));
-    const isBusy = () => admission.inFlight > 0 || this.#coordinator.log.isBusy;
+    const isBusy = () => admission.inFlight > 0 || this.#log.isBusy;
     do await sleep(clock, LEAVE_GRACE_MS);
     while (isBusy() && clock.monotonicMs() < endMs);
   }
@@ -716,10 +687,10 @@ export class Node implements Store {
       reads: this.#coordinator.reader.counters,
       hedges: this.#coordinator.hedges,
       fastPath: this.plain.counters,
-      log: this.#coordinator.log.counters,
-      groupsLed: this.#coordinator.log.groupsLed,
-      openTransactions: this.#coordinator.log.summarizeOpenTransactions(),
-      largeTransactions: this.#coordinator.log.listLargeTransactions(),
+      log: this.#log.counters,
+      groupsLed: this.#log.groupsLed,
+      openTransactions: this.#log.summarizeOpenTransactions(),
+      largeTransactions: this.#log.listLargeTransactions(),
       slotsHeld: topology.heldBy(topology.keyspaces[0] as Keyspace, self).size,
       admission,
       objects: replica.counters,
@@ -761,7 +732,7 @@ export class Node implements Store {
   #loadSnapshot(): LoadSnapshot {
     const outcomes = [this.#gets.counts, this.#writes.counts];
     const hints = this.#delivery.deliverable;
-    const { stalledGroups } = this.#coordinator.log.counters;
+    const { stalledGroups } = this.#log.counters;
     return takeLoadSnapshot(this.#context, outcomes, { hints, stalledGroups });
   }
 

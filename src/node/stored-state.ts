@@ -5,6 +5,7 @@ import { KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
 import { type Host, sleep } from '../host/host.ts';
 import { LimitSettings } from '../keyspace/eviction/limit-settings.ts';
+import type { LoadedContext } from '../leader/log/log-context.ts';
 import { LOG_SLOT } from '../leader/log/log-store.ts';
 import { PURGE_KEYSPACE } from '../protocol/keyspace.ts';
 import { NO_SIZE_LIMIT } from '../protocol/size-limit.ts';
@@ -12,14 +13,13 @@ import type { BaseContext } from '../replication/replica/base-context.ts';
 import { type HintLimits, HintStore } from '../replication/replica/hint-store.ts';
 import { OwnActor } from '../replication/replica/own-actor.ts';
 import { RebuildState } from '../replication/replica/recovery/rebuild-state.ts';
-import type { ReplicaContext } from '../replication/replica/replica-context.ts';
-import { loadPurgeState } from '../replication/tombstone-gc/tombstone-collector.ts';
 import type { Engine } from '../storage/engine.ts';
 import { LIMIT_NAME, readSettingsFile, writeSettingsFile } from '../storage/open-engine.ts';
 import { checkReplicationFactors, copiesOf } from '../topology/keyspace-copies.ts';
 import { PlacedTopology } from '../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../topology/topology-codec.ts';
 import type { ClusterMap } from './cluster-map.ts';
+import { loadPurgeState } from './purge-state.ts';
 
 /**
  * Returns the topology recorded in the data directory. Initially that is the configured topology
@@ -58,7 +58,7 @@ export function baseContext(
 export async function loadContext(
   context: BaseContext,
   hintLimits: HintLimits | undefined,
-): Promise<ReplicaContext> {
+): Promise<LoadedContext> {
   const { engine, view } = context;
   const hints = new HintStore(context, hintLimits);
   await hints.load();
@@ -91,7 +91,7 @@ export async function loadLimitSettings(
  * rebuilds its slots, because the logs may have held acknowledged writes that it had not applied.
  */
 function discardUnreadableLogs(
-  { engine, logs, rebuild }: Pick<ReplicaContext, 'engine' | 'logs' | 'rebuild'>,
+  { engine, logs, rebuild }: Pick<LoadedContext, 'engine' | 'logs' | 'rebuild'>,
   unreadable: ReadonlySet<Slot>,
 ) {
   if (!unreadable.has(LOG_SLOT) && !engine.damagedSlots(PURGE_KEYSPACE).has(LOG_SLOT)) return;

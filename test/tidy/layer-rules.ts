@@ -155,8 +155,8 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     folder: 'src/replication/',
-    may: [...BELOW_REPLICATION, 'src/raft/', 'src/commit/', 'src/leader/'],
-    why: 'it uses storage only through its API',
+    may: [...BELOW_REPLICATION, 'src/raft/visibility.ts'],
+    why: 'it has no leaders, and uses storage only through its API',
   },
   {
     folder: 'src/leader/',
@@ -165,7 +165,7 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     folder: 'src/keyspace/',
-    may: [...BELOW_REPLICATION, 'src/raft/', 'src/commit/', 'src/replication/', 'src/leader/'],
+    may: [...BELOW_REPLICATION, 'src/raft/majority.ts', 'src/replication/', 'src/leader/'],
     why: 'work on all keys uses both the quorums and the log',
   },
   {

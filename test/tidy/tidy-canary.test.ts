@@ -5,6 +5,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import * as documents from './document-rules.ts';
 import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
+import { folderCycleFindings } from './folder-cycles.ts';
 import { guaranteeFindings } from './guarantee-rules.ts';
 import { layerFindings, undeclaredPackages } from './layer-rules.ts';
 import { referenceFindings } from './package-rules.ts';
@@ -54,6 +55,18 @@ canary('plain forms', plainFormFindings, [
   ['src/a.ts', 'function f(...[a, b]: Pair) {}', false],
   ['src/a.test.ts', 'const [a, b] = [c, d];', false],
 ]);
+
+test('cycles of folders', () => {
+  const importing = (path: string, target: string) => {
+    return sourceFile(`src/a/${path}`, `import type { T } from '${target}';`);
+  };
+  const chain = [importing('b/x.ts', '../c/x.ts'), importing('c/y.ts', '../d/deep/x.ts')];
+  const countWith = (file: SourceFile) => folderCycleFindings([...chain, file]).length;
+  equal(countWith(importing('b/y.ts', '../d/y.ts')), 0);
+  equal(countWith(importing('c/z.test.ts', '../b/y.ts')), 0);
+  equal(countWith(importing('c/z.ts', '../b/y.ts')), 2);
+  equal(countWith(importing('d/y.ts', '../b/y.ts')), 3);
+});
 
 test('guarantees', () => {
   const tests = `test('it holds', f);\n  test(\`it holds, seed \${seed}\`, f);\n// test('gone')`;

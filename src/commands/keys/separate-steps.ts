@@ -13,11 +13,10 @@ import { consistentReadLevel, findKeyspaceByNumber } from '../../protocol/keyspa
 import type { Change, LiveValue } from '../../protocol/request.ts';
 import { type CollectionKeys, runAtomically } from '../access/collection-keys.ts';
 import { KeyAccess } from '../access/key-access.ts';
+import { stringOf, writtenCount } from '../access/outcome-replies.ts';
 import type { Call } from '../call.ts';
 import { isFailedWrite, writeFailedReply } from '../replies/error-replies.ts';
 import { error, isError, OK, type Reply } from '../replies/reply.ts';
-import { stringOf } from '../strings/ranges.ts';
-import { writtenCount } from '../strings/strings.ts';
 import { callOf, dumpKey, readNewest, restore } from './dump.ts';
 
 const NOT_UNDONE = error(

@@ -14,6 +14,7 @@ import { evaluateEdit, validateEdit } from '../../datatypes/strings/edit.ts';
 import type { Change, GetOutcome } from '../../protocol/request.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
+import { stringOf } from '../access/outcome-replies.ts';
 import { optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
@@ -26,7 +27,7 @@ import {
   writeFailedReply,
 } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
-import { isReversed, rangeOf, stringOf } from './ranges.ts';
+import { isReversed, rangeOf } from './ranges.ts';
 
 const FIELD_NOTES = 'The operations decide whether the key is read, written or both';
 const RANGE = '[start [end [BYTE | BIT]]]';

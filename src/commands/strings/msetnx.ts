@@ -5,13 +5,14 @@ import { forEachRange, type Steps, sumOverBatches } from '../../datatypes/steps.
 import { type CollectionKeys, onLeader, runAtomically } from '../access/collection-keys.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
+import { writtenCount } from '../access/outcome-replies.ts';
 import { fail, parseAtLeast } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { allKeys, countedKeys } from '../key-specs.ts';
 import { readFailedReply } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
-import { EXPIRIES, parseSetOptions, setAll, writtenCount } from './strings.ts';
+import { EXPIRIES, parseSetOptions, setAll } from './strings.ts';
 
 const WRONG_COUNT = error("ERR wrong number of arguments for 'msetnx' command");
 const BAD_KEY_COUNT = 'invalid numkeys value';

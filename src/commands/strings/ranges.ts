@@ -1,8 +1,8 @@
 // Commands on parts of values: APPEND, GETRANGE, SUBSTR, SETRANGE and LCS.
 
 import { integer64 } from '../../base/integer64.ts';
-import type { GetOutcome } from '../../protocol/request.ts';
-import { holdsCollection, KeyAccess, readErrorReply } from '../access/key-access.ts';
+import { holdsCollection, KeyAccess } from '../access/key-access.ts';
+import { stringOf } from '../access/outcome-replies.ts';
 import { type Call, declineUnlessMayWait } from '../call.ts';
 import { commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
@@ -97,13 +97,6 @@ async function compareValues(call: Call): Promise<Reply> {
   if (!Buffer.isBuffer(a)) return a;
   if (!Buffer.isBuffer(b)) return b;
   return longestCommonSubsequence(call, a, b);
-}
-
-/** Returns the value of a read (empty for a missing key), or the error reply if the read failed. */
-export function stringOf(outcome: GetOutcome): Reply {
-  const refusal = readErrorReply(outcome);
-  if (refusal !== undefined) return refusal;
-  return outcome.kind === 'found' ? (outcome.values[0]?.value ?? EMPTY) : EMPTY;
 }
 
 /**

@@ -133,12 +133,6 @@ export function setAll(call: Call, success: Reply): MaybePromise<Reply> {
   return thenOrNow(new ManyKeys(call).write(putAt, 2), (summary) => summary.failure() ?? success);
 }
 
-/** Returns 1 if the write was applied, or 0 if its condition did not hold. */
-export function writtenCount(outcome: WriteOutcome): Reply {
-  if (isFailedWrite(outcome)) return writeFailedReply(outcome);
-  return outcome.kind === 'ok' ? 1 : 0;
-}
-
 /** Builds the reply to GET. */
 export function valueReply(outcome: GetOutcome): Reply {
   const refusal = readErrorReply(outcome);

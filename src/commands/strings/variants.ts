@@ -3,20 +3,14 @@
 
 import type { Edit } from '../../datatypes/strings/edit.ts';
 import { KeyAccess } from '../access/key-access.ts';
+import { writtenCount } from '../access/outcome-replies.ts';
 import type { Call } from '../call.ts';
 import { commandGroup, type Row } from '../command.ts';
 import type { ExpiryUnit } from '../expiry.ts';
 import { oneKey } from '../key-specs.ts';
 import { SYNTAX_ERROR } from '../replies/error-replies.ts';
 import type { Reply } from '../replies/reply.ts';
-import {
-  parseSetExpiry,
-  previousReply,
-  UNITS,
-  valueReply,
-  writtenCount,
-  writtenReply,
-} from './strings.ts';
+import { parseSetExpiry, previousReply, UNITS, valueReply, writtenReply } from './strings.ts';
 
 const UPDATE_KEY_FLAGS = 'RW access update';
 const GETEX_NOTES = 'The key is written too, since its expiry time may change';

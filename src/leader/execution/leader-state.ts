@@ -6,7 +6,6 @@ import type { Merger } from '../../merge/merger.ts';
 import type { TransactionRunner } from '../../protocol/execution.ts';
 import type { CommitRequest, LockRequest } from '../../protocol/messages/commit-messages.ts';
 import { lastOf } from '../../raft/log-state.ts';
-import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { Waiters } from '../blocking/waiters.ts';
 import type { Checker } from '../check/check.ts';
 import type { BatchRounds } from '../log/batch-rounds.ts';
@@ -15,6 +14,7 @@ import type { Group } from '../log/group.ts';
 import type { Groups } from '../log/groups.ts';
 import type { HandOver } from '../log/hand-over.ts';
 import type { LeaderLog } from '../log/leader-log.ts';
+import type { LogContext } from '../log/log-context.ts';
 import type { LogCounters } from '../log/log-counters.ts';
 import type { RememberedReplies } from '../log/remembered-replies.ts';
 import type { Freezes } from '../pages/freezes.ts';
@@ -28,7 +28,7 @@ import type { LargeTransactions } from './large-transactions.ts';
 import type { OldVoterIntents } from './old-voter-intents.ts';
 
 export interface BatchDependencies {
-  readonly context: ReplicationContext;
+  readonly context: LogContext;
   readonly calls: CommitCalls;
   readonly counters: LogCounters;
   readonly driver: Driver;

@@ -17,11 +17,11 @@ import { paceOf, step } from '../../raft/raft.ts';
 import type { Action, Input, Pace, Reply, Request, Send, Synced } from '../../raft/state.ts';
 import { markedEntriesOf, markedIntentsOf } from '../../raft/visibility.ts';
 import { transferMs } from '../../replication/load/admission.ts';
-import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { SpaceUse } from '../../storage/engine-key.ts';
 import { Applier } from './apply.ts';
 import { ROUND_MS_MAX } from './batch-rounds.ts';
 import type { Candidacy, Group } from './group.ts';
+import type { LogContext } from './log-context.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
 
 /**
@@ -46,7 +46,7 @@ const PRE_VOTE_SHARE = 1 / 3;
 type Ticket = PromiseWithResolvers<Reply>;
 
 export class Driver {
-  readonly #context: ReplicationContext;
+  readonly #context: LogContext;
   readonly #replies: RememberedReplies;
   readonly #applier: Applier;
   /** The groups that have something to send at the end of the event-loop tick. */
@@ -61,7 +61,7 @@ export class Driver {
   #skipTimer: Timer | undefined;
   #isStopped = false;
 
-  constructor(context: ReplicationContext, replies: RememberedReplies) {
+  constructor(context: LogContext, replies: RememberedReplies) {
     this.#context = context;
     this.#replies = replies;
     this.#applier = new Applier(context);

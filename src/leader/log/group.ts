@@ -12,7 +12,7 @@ import { createRaft } from '../../raft/raft.ts';
 import type { Raft, View } from '../../raft/state.ts';
 import { isElectable, isTrusted } from '../../raft/trust.ts';
 import { markedEntriesOf, markedIntentsOf } from '../../raft/visibility.ts';
-import type { ReplicationContext } from '../../replication/replica/context.ts';
+import type { LogContext } from './log-context.ts';
 import type { RunningTransaction } from './log-counters.ts';
 import type { StoredLog } from './log-store.ts';
 
@@ -74,7 +74,7 @@ export class Group {
   readonly #membership: Membership;
 
   /** See Raft.unheard for `unheard`. */
-  constructor(context: ReplicationContext, id: GroupId, unheard: readonly MemberIndex[]) {
+  constructor(context: LogContext, id: GroupId, unheard: readonly MemberIndex[]) {
     const { self } = context.view;
     this.stored = context.logs.logOf(id);
     this.id = this.stored.id;
@@ -135,7 +135,7 @@ export class Group {
   }
 }
 
-function createView({ clock, logs, view }: ReplicationContext, group: Group): View {
+function createView({ clock, logs, view }: LogContext, group: Group): View {
   return {
     isPresent: (member) => view.isPresent(member),
     isAlive: (member) => view.isAlive(member) && !view.isSilent(member),

@@ -22,10 +22,10 @@ import { countsTowardShare, defaultRequirement } from '../../protocol/quorum-req
 import { EMPTY_LOG } from '../../raft/log-state.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import { countAlive } from '../../replication/quorum/located-key.ts';
-import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
 import { writeItem } from './items.ts';
+import type { LogContext } from './log-context.ts';
 
 /** Resolves with the position at which the group passed the barrier, or undefined if it did not. */
 export type PassBarrier = (group: Group, barrier: Barrier) => Promise<number | undefined>;
@@ -37,13 +37,13 @@ interface Passed {
 }
 
 export class HandOver {
-  readonly #context: ReplicationContext;
+  readonly #context: LogContext;
   readonly #groups: Groups;
   readonly #pass: PassBarrier;
   readonly #passed = new Map<Group, Passed>();
   readonly #awaited = new Set<Group>();
 
-  constructor(context: ReplicationContext, groups: Groups, pass: PassBarrier) {
+  constructor(context: LogContext, groups: Groups, pass: PassBarrier) {
     this.#context = context;
     this.#groups = groups;
     this.#pass = pass;

@@ -12,11 +12,11 @@ import type { LogPositions } from '../../protocol/messages/snapshot-messages.ts'
 import { mayExecute } from '../../raft/leader.ts';
 import { bytesOf, epochOf, LOG_BYTES_MAX, lastOf } from '../../raft/log-state.ts';
 import { transferMs } from '../../replication/load/admission.ts';
-import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { SpaceUse } from '../../storage/engine-key.ts';
 import type { Driver } from './driver.ts';
 import type { Group } from './group.ts';
 import type { HandOver } from './hand-over.ts';
+import type { LogContext } from './log-context.ts';
 import { PendingCopies } from './pending-copies.ts';
 import { RecordRepeater } from './record-repeater.ts';
 import { RetainedEntries } from './retention.ts';
@@ -28,7 +28,7 @@ const RETRY_MS = 500;
 const NO_ITEMS = Buffer.alloc(0);
 
 export interface LeaderLogDependencies {
-  readonly context: ReplicationContext;
+  readonly context: LogContext;
   readonly driver: Driver;
   readonly handOver: HandOver;
 }
@@ -41,7 +41,7 @@ export class LeaderLog {
   /** The entries up to here are settled, or would be without the open records among them. */
   finished: number;
   readonly repeater = new RecordRepeater();
-  readonly #context: ReplicationContext;
+  readonly #context: LogContext;
   readonly #driver: Driver;
   readonly #group: Group;
   /** The entries up to here are applied by a majority, as of the last call of settle(). */

@@ -9,17 +9,17 @@ import type { GroupState } from '../../protocol/messages/log-messages.ts';
 import type { Reply } from '../../protocol/messages/messages.ts';
 import { EMPTY_LOG } from '../../raft/log-state.ts';
 import { reportOf } from '../../raft/trust.ts';
-import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { Driver } from './driver.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
+import type { LogContext } from './log-context.ts';
 
 /** Interval between checks while a member has not been heard. */
 const CHECK_MS = 100;
 const NOTHING_STORED = reportOf(EMPTY_LOG);
 
 export interface RecoveryDependencies {
-  readonly context: ReplicationContext;
+  readonly context: LogContext;
   readonly driver: Driver;
   readonly groups: Groups;
   /** Called when the reports of a member have been adopted. */

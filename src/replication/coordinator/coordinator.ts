@@ -22,7 +22,6 @@ import { rejectFutureIncarnations } from '../../causality/context.ts';
 import { COMPARED_BYTES_MAX } from '../../datatypes/strings/comparisons.ts';
 import type { Edit } from '../../datatypes/strings/edit.ts';
 import { sleep } from '../../host/host.ts';
-import { ReplicatedLog, type Routing } from '../../leader/replicated-log.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { availableFallbacks, localFirst } from '../../protocol/cluster-view.ts';
@@ -39,7 +38,7 @@ import type {
 import { carriedBytesOf, extraMs } from '../load/admission.ts';
 import { Forwarder } from '../quorum/forwarder.ts';
 import { noHedges } from '../quorum/hedger.ts';
-import { LeaderClocks } from '../quorum/leader-clocks.ts';
+import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive, type LocatedKey } from '../quorum/located-key.ts';
 import { mergedValues } from '../quorum/merged-values.ts';
 import { QuorumReader, type ReadResult } from '../quorum/quorum-reader.ts';
@@ -51,10 +50,17 @@ import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { visibleSiblings } from '../replica/expiry/expiring-head.ts';
 import { CoordinatedWrites } from './coordinated-writes.ts';
+import type { LeaderPath, Routing } from './leader-path.ts';
 import { editOnOldNode } from './old-node-edits.ts';
 
 /** Delay before retrying a request that no node accepted. */
 const RETRY_DELAY_MS = 20;
+
+interface CoordinatorDependencies {
+  readonly clocks: LeaderClocks;
+  readonly log: LeaderPath;
+  readonly merger: Merger;
+}
 
 export class Coordinator {
   readonly reader: QuorumReader;
@@ -68,16 +74,16 @@ export class Coordinator {
   readonly ownDisk: DeadlineSweep;
   readonly #writer: CoordinatedWrites;
   readonly stores: StoreBatches;
-  readonly log: ReplicatedLog;
+  readonly #log: LeaderPath;
 
-  constructor(context: ReplicationContext, merger: Merger) {
+  constructor(context: ReplicationContext, { clocks, log, merger }: CoordinatorDependencies) {
     this.#context = context;
     this.#merger = merger;
     this.reader = new QuorumReader(context, this.hedges);
-    this.leaderClocks = new LeaderClocks(context);
+    this.leaderClocks = clocks;
     this.forwarder = new Forwarder(context, this.hedges, this.leaderClocks);
     this.#placement = new RequestPlacement(context);
-    this.log = new ReplicatedLog(context, { merger, clocks: this.leaderClocks });
+    this.#log = log;
     this.ownDisk = new DeadlineSweep(context.clock);
     this.stores = new StoreBatches(context);
     const { ownDisk, reader, stores } = this;
@@ -98,7 +104,7 @@ export class Coordinator {
   get(request: GetRequest, endMs?: number): MaybePromise<GetOutcome> {
     const located = this.#placement.locate(request);
     if (located.keyspace.isLinearizable) return this.#getLinearizable(request, located);
-    if (request.stream !== undefined) return this.log.get(request, located.at);
+    if (request.stream !== undefined) return this.#log.get(request, located.at);
     const need = this.#placement.needOfRead(request, located);
     if (this.#placement.mayCoordinate(located)) return this.#getLocally(request, located, need);
     const near = localFirst(this.#context.view, this.#placement.coordinators(located));
@@ -122,7 +128,7 @@ export class Coordinator {
 
   async #getLinearizable(request: GetRequest, { at, keyspace }: LocatedKey): Promise<GetOutcome> {
     rejectConsistencyLevel(keyspace, 'R', request.r);
-    return await this.log.get(request, { slot: at.slot });
+    return await this.#log.get(request, { slot: at.slot });
   }
 
   #getLocally(
@@ -186,7 +192,7 @@ export class Coordinator {
   proposeWrite(request: WriteRequest, onOutcome: (outcome: WriteOutcome | Failure) => void): void {
     const { at, keyspace } = this.#placement.locate(request);
     const direct = keyspace.isLinearizable ? undefined : () => this.#writeWithoutMajority(request);
-    this.log.proposeWrite(request, { slot: at.slot, direct }, onOutcome);
+    this.#log.proposeWrite(request, { slot: at.slot, direct }, onOutcome);
   }
 
   async #writeLogged(
@@ -196,11 +202,11 @@ export class Coordinator {
   ): Promise<WriteOutcome> {
     if (keyspace.isLinearizable) {
       rejectConsistencyLevel(keyspace, 'W', request.w);
-      return await this.log.write(request, { slot, lateMs });
+      return await this.#log.write(request, { slot, lateMs });
     }
     // This throws if the consistency level is impossible.
     this.#placement.needOfSide(request, keyspace);
-    return await this.log.write(request, { slot, direct, lateMs });
+    return await this.#log.write(request, { slot, direct, lateMs });
   }
 
   /**
@@ -287,7 +293,7 @@ export class Coordinator {
     const { keyspace, at } = located;
     const need = this.#placement.needOfWrite(request, located);
     // The sender sees no majority, but this node may.
-    if (isLogged(request, keyspace) && this.log.isAvailableFor(request, at.slot)) {
+    if (isLogged(request, keyspace) && this.#log.isAvailableFor(request, at.slot)) {
       return this.#writeLogged(request, located, { lateMs });
     }
     if (keyspace.isLinearizable) return undefined;

@@ -5,12 +5,12 @@ import { OWNER, put, TestServer } from '../../../test/support/storage/test-engin
 import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { LOG_SLOT, LogStore } from '../../leader/log/log-store.ts';
+import { loadPurgeState } from '../../node/purge-state.ts';
 import { DEFAULT_KEYSPACE, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import { EMPTY_LOG } from '../../raft/log-state.ts';
 import type { Engine, Entry } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import type { RoundMember } from '../tombstone-gc/round-member.ts';
-import { loadPurgeState } from '../tombstone-gc/tombstone-collector.ts';
 import { CorruptionRepairer, dropSlots } from './corruption-repair.ts';
 
 const AT = { keyspace: 0 as KeyspaceNumber, slot: 5 as Slot };

@@ -36,8 +36,13 @@ import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { Digest } from '../../storage/engine-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { HINTS_KEYSPACE } from '../replica/hint-store.ts';
-import type { RoundMember } from '../tombstone-gc/round-member.ts';
 import { digestOfCopy, EMPTY_DIGEST, isSame, restorableDigest } from './restorable-slot.ts';
+
+/** This node's part in the purge rounds (tombstone-gc/round-member.ts). */
+export interface PurgeRounds {
+  /** Leaves the round of a slot whose data has been dropped. */
+  leave(at: SlotAt): void;
+}
 
 /** Interval between checks for corruption. */
 const CHECK_INTERVAL_MS = 1_000;
@@ -55,7 +60,7 @@ export class CorruptionRepairer {
   /** Number of slots dropped in order to be rebuilt. */
   readonly counters = { slotsDropped: 0 };
   readonly #context: ReplicationContext;
-  readonly #rounds: RoundMember;
+  readonly #rounds: PurgeRounds;
   /**
    * Maps each dropped slot to the files that were corrupt when it was dropped. New data of the slot
    * is never written to these files, but a table with new data may still refer to them because of
@@ -65,7 +70,7 @@ export class CorruptionRepairer {
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(context: ReplicationContext, rounds: RoundMember) {
+  constructor(context: ReplicationContext, rounds: PurgeRounds) {
     this.#context = context;
     this.#rounds = rounds;
   }
@@ -246,7 +251,7 @@ export class CorruptionRepairer {
  */
 export function dropSlots(
   { dead, engine, expiring, watermarks }: ReplicationContext,
-  rounds: RoundMember,
+  rounds: PurgeRounds,
   { number: keyspace }: Keyspace,
   slots: readonly Slot[],
   how: 'drop' | 'giveUp' = 'drop',

@@ -11,8 +11,7 @@ import { SlotSet } from '../../base/slot-set.ts';
 import { sleep } from '../../host/host.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { RoundMember } from '../tombstone-gc/round-member.ts';
-import { dropSlots } from './corruption-repair.ts';
+import { dropSlots, type PurgeRounds } from './corruption-repair.ts';
 
 /**
  * Call this function once all nodes that hold slots have adopted the topology. Returns whether
@@ -20,7 +19,7 @@ import { dropSlots } from './corruption-repair.ts';
  */
 export async function dropReleased(
   context: ReplicationContext,
-  rounds: RoundMember,
+  rounds: PurgeRounds,
 ): Promise<boolean> {
   const { log } = context;
   let isDone = true;
@@ -40,7 +39,7 @@ const SLOTS_PER_TICK = 128;
 /** Drops the released slots of one keyspace, and returns the number of dropped slots. */
 async function dropInKeyspace(
   context: ReplicationContext,
-  rounds: RoundMember,
+  rounds: PurgeRounds,
   keyspace: Keyspace,
   givenUp: readonly Slot[],
 ): Promise<number> {

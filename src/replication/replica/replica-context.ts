@@ -1,6 +1,6 @@
 // The base context with the state that a node has loaded from its data directory.
 
-import type { LogStore } from '../../leader/log/log-store.ts';
+import type { Put } from '../../storage/engine-key.ts';
 import type { BaseContext } from './base-context.ts';
 import type { DeadSlots } from './expiry/dead-slots.ts';
 import type { ExpiringKeys } from './expiry/expiring-keys.ts';
@@ -19,7 +19,8 @@ export interface ReplicaContext extends BaseContext {
   readonly expiring: ExpiringKeys;
   readonly fieldExpirer: FieldExpirer;
   readonly rebuild: RebuildState;
-  readonly logs: LogStore;
+  /** The records of the replicated logs, which are rewritten after corruption. */
+  readonly logs: { records(): Put[] };
   readonly actor: OwnActor;
   readonly rollback: RollbackDetector;
 }

@@ -6,26 +6,13 @@
 import { messageOf } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { Timer } from '../../host/host.ts';
-import { LogStore } from '../../leader/log/log-store.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
-import { fallbackCoordinators } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { DigestSnapshots } from '../repair/digest-snapshots.ts';
 import { PacedWindow } from '../repair/paced-window.ts';
 import { SlotRepair } from '../repair/slot-repair.ts';
-import type { BaseContext } from '../replica/base-context.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { type DeadSlot, DeadSlots } from '../replica/expiry/dead-slots.ts';
-import { ExpiringKeys } from '../replica/expiry/expiring-keys.ts';
-import { FieldExpirer } from '../replica/expiry/field-expirer.ts';
-import {
-  type BystandersOf,
-  PurgeWatermarks,
-  readPurgeRecord,
-} from '../replica/purge-watermarks.ts';
-import { readableEntries } from '../replica/readable-entries.ts';
-import { RollbackDetector } from '../replica/recovery/rollback-detector.ts';
+import type { DeadSlot } from '../replica/expiry/dead-slots.ts';
 import {
   PurgeRound,
   type RoundDependencies,
@@ -343,70 +330,4 @@ export class TombstoneCollector {
     }
     this.#loggedMembers = new Set(waiting.keys());
   }
-}
-
-/** The purge state that a node loads at startup: its watermarks and the slots with dead data. */
-export interface PurgeState {
-  readonly watermarks: PurgeWatermarks;
-  readonly dead: DeadSlots;
-  readonly expiring: ExpiringKeys;
-  readonly fieldExpirer: FieldExpirer;
-  /** The replicated logs and the disk states are stored in the keyspace of the purge records. */
-  readonly logs: LogStore;
-  readonly rollback: RollbackDetector;
-  /** The slots for which some of this state is unreadable. */
-  readonly unreadable: ReadonlySet<Slot>;
-}
-
-const NO_MEMBERS: readonly number[] = [];
-
-/**
- * Loads the purge state. Must be called once, before anything is read or written. Rejects with the
- * errors of Engine.scan.
- */
-export async function loadPurgeState(context: BaseContext): Promise<PurgeState> {
-  const { engine } = context;
-  const unreadable = new Set<Slot>();
-  const watermarks = new PurgeWatermarks(engine, bystandersOf(context), unreadable);
-  const dead = new DeadSlots(context);
-  const fieldExpirer = new FieldExpirer(context);
-  const logs = new LogStore(engine);
-  const rollback = new RollbackDetector(context);
-  for await (const entry of readableEntries(engine, PURGE_KEYSPACE, unreadable)) {
-    const record = readPurgeRecord(entry);
-    if (record === undefined) for (const owner of [fieldExpirer, logs, rollback]) owner.load(entry);
-    else if (record.kind === 'watermark') watermarks.load(record, record.watermark);
-    else if (record.kind === 'flag') dead.load(record, record.sinceMs);
-    else watermarks.loadKeyspace(record.keyspace, record.watermark);
-  }
-  const expiring = new ExpiringKeys(context, dead);
-  return { watermarks, dead, expiring, fieldExpirer, logs, rollback, unreadable };
-}
-
-/**
- * Returns a function that lists the nodes that never create dots in a slot. That function returns
- * undefined for keyspaces that have been removed from the configuration.
- */
-function bystandersOf({ view }: BaseContext): BystandersOf {
-  // The cache is keyed by the array of replicas, which all slots of one preference list share.
-  const known = new Map(
-    view.keyspaces.map((each) => [each, new WeakMap<object, readonly number[]>()]),
-  );
-  return ({ keyspace, slot }: SlotAt) => {
-    const configured = view.keyspaces.find(({ number }) => number === keyspace);
-    if (configured === undefined) return undefined;
-    const holders = view.holders(configured, slot);
-    if (!holders.includes(view.self)) return undefined;
-    // After slots have moved, former primaries may have created dots too.
-    if (view.epoch > 1) return NO_MEMBERS;
-    let numbers = known.get(configured)?.get(holders);
-    if (numbers === undefined) {
-      const writers = [...holders, ...fallbackCoordinators(view, configured, slot)];
-      const members = Array.from({ length: view.memberCount }, (_, member) => member);
-      const others = members.filter((member) => !writers.includes(member));
-      numbers = others.map((member) => view.nodeNumber(member));
-      known.get(configured)?.set(holders, numbers);
-    }
-    return numbers;
-  };
 }

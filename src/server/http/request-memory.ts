@@ -5,7 +5,7 @@
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { SharedBudget } from '../resp/protocol/limits.ts';
+import { SharedBudget } from '../../base/shared-budget.ts';
 import { badRequest, Problem } from './problem.ts';
 
 /** Total budget: enough for sixteen values of the maximum size. */

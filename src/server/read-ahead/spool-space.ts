@@ -4,10 +4,15 @@
 // operating system frees it however the process ends, and no request stays on the disk by name.
 
 import { SerialQueue } from '../../base/serial-queue.ts';
+import { SharedBudget } from '../../base/shared-budget.ts';
 import type { Disk, DiskFile } from '../../host/host.ts';
-import { type RespLimits, SharedBudget } from '../resp/protocol/limits.ts';
 
-export type SpoolLimits = Pick<RespLimits, 'readAheadBytesMax' | 'spoolsBytesMax'>;
+export interface SpoolLimits {
+  /** The bytes that may be read ahead for one connection. */
+  readonly readAheadBytesMax: number;
+  /** The disk space of all spools together. */
+  readonly spoolsBytesMax: number;
+}
 
 /** Memory for requests that are not in a file yet. It also serves while the disk is full. */
 export const SPOOL_MEMORY_BYTES = 8 * 1024 * 1024;

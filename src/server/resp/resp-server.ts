@@ -7,6 +7,7 @@
 import type { Server, Socket } from 'node:net';
 import { getHeapStatistics } from 'node:v8';
 import { type Address, splitAddress } from '../../base/ids.ts';
+import { SharedBudget } from '../../base/shared-budget.ts';
 import { TickEndQueue } from '../../base/tick-end-queue.ts';
 import { PermissionCodec } from '../../commands/permissions.ts';
 import type { Reply } from '../../commands/replies/reply.ts';
@@ -33,12 +34,7 @@ import { KeyspaceEvents } from './notify/keyspace-events.ts';
 import { handleScriptRequest, learnScripts } from './notify/script-requests.ts';
 import { handleServerRequest } from './notify/server-requests.ts';
 import { Tracking } from './notify/tracking.ts';
-import {
-  DEFAULT_RESP_LIMITS,
-  fitToHeap,
-  type RespLimits,
-  SharedBudget,
-} from './protocol/limits.ts';
+import { DEFAULT_RESP_LIMITS, fitToHeap, type RespLimits } from './protocol/limits.ts';
 import { CommandNameCache } from './protocol/resp-parser.ts';
 import { runnerOf } from './routing/script-server-commands.ts';
 import { Sentinel, type SentinelOptions } from './sentinel/sentinel.ts';

@@ -3,6 +3,7 @@
 // arguments and runs it.
 
 import { splitInlineWords } from '../../../src/base/inline-words.ts';
+import { SharedBudget } from '../../../src/base/shared-budget.ts';
 import { PermissionCodec } from '../../../src/commands/permissions.ts';
 import { replyOfThrown } from '../../../src/commands/replies/error-replies.ts';
 import type { Reply } from '../../../src/commands/replies/reply.ts';
@@ -18,7 +19,7 @@ import { runCommand } from '../../../src/server/resp/connection/run-command.ts';
 import { Machine } from '../../../src/server/resp/machine/machine.ts';
 import { KeyspaceEvents } from '../../../src/server/resp/notify/keyspace-events.ts';
 import { Tracking } from '../../../src/server/resp/notify/tracking.ts';
-import { DEFAULT_RESP_LIMITS, SharedBudget } from '../../../src/server/resp/protocol/limits.ts';
+import { DEFAULT_RESP_LIMITS } from '../../../src/server/resp/protocol/limits.ts';
 import { runnerOf } from '../../../src/server/resp/routing/script-server-commands.ts';
 import { Sentinel } from '../../../src/server/resp/sentinel/sentinel.ts';
 import { BlockedClients } from '../../../src/server/resp/session/blocked-clients.ts';

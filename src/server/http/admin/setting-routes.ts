@@ -8,7 +8,7 @@ import { printable } from '../../../base/byte-text.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { replyOf } from '../../../commands/replies/error-replies.ts';
 import { isError, type Reply } from '../../../commands/replies/reply.ts';
-import { listSettings } from '../../resp/commands/config-commands.ts';
+import { listSettings } from '../../resp/state/config-parameters.ts';
 import { type Call, route } from '../route.ts';
 import { accountOf, addressesOf } from '../route-rights.ts';
 

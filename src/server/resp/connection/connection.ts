@@ -33,6 +33,7 @@
 
 import type { Socket } from 'node:net';
 import { joinAddress } from '../../../base/ids.ts';
+import type { SharedBudget } from '../../../base/shared-budget.ts';
 import { errorText } from '../../../commands/replies/error-replies.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { type Output, RespWriter } from '../../../commands/replies/resp-writer.ts';
@@ -41,7 +42,6 @@ import type { Clock } from '../../../host/host.ts';
 import { writeAtOnce, writeTogether } from '../../../host/network/cheap-sockets.ts';
 import { ReadAhead } from '../../read-ahead/read-ahead.ts';
 import type { SpoolSpace } from '../../read-ahead/spool-space.ts';
-import type { SharedBudget } from '../protocol/limits.ts';
 import { type CommandNameCache, RespParser } from '../protocol/resp-parser.ts';
 import { newSession, type Session, stopBlocking } from '../session/session.ts';
 import type { AdmissionQueue, Waiter } from './admission-queue.ts';

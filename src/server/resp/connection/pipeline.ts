@@ -13,6 +13,7 @@
 
 import type { ByteSpan } from '../../../base/bytes.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import type { SharedBudget } from '../../../base/shared-budget.ts';
 import type { Found } from '../../../commands/command-index.ts';
 import { keysOf, usesKeys } from '../../../commands/command-keys.ts';
 import {
@@ -25,7 +26,6 @@ import { bytesOf, error, isStreamed, type Reply } from '../../../commands/replie
 import { SLICE_MS } from '../../../commands/time-slices.ts';
 import { type Clock, type Log, sleep } from '../../../host/host.ts';
 import type { Store } from '../../../node/store.ts';
-import type { SharedBudget } from '../protocol/limits.ts';
 import { type Claim, ClientCommand, NO_WORDS, SILENCE } from '../routing/client-command.ts';
 import type { ReceivedCommand } from '../routing/client-keys.ts';
 import { claimWithoutLeader, orderingOf } from '../routing/command-ordering.ts';

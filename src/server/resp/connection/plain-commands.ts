@@ -23,6 +23,7 @@
 
 import { ByteSpan } from '../../../base/bytes.ts';
 import { countRead, newestOf } from '../../../commands/access/key-access.ts';
+import { writtenCount } from '../../../commands/access/outcome-replies.ts';
 import { NOT_TOUCHING } from '../../../commands/command-keys.ts';
 import {
   KEY_PROPERTIES,
@@ -33,7 +34,7 @@ import {
 import { replyOfFailure } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, isError, OK, type Reply } from '../../../commands/replies/reply.ts';
 import { COPIED_BYTES_MAX, RespWriter } from '../../../commands/replies/resp-writer.ts';
-import { valueReply, writtenCount, writtenReply } from '../../../commands/strings/strings.ts';
+import { valueReply, writtenReply } from '../../../commands/strings/strings.ts';
 import type { Clock, Log } from '../../../host/host.ts';
 import {
   BATCHED_VALUE_BYTES_MAX,

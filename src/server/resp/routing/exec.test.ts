@@ -3,11 +3,11 @@ import { test } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { TestStore } from '../../../../test/support/server/test-store.ts';
+import { SharedBudget } from '../../../base/shared-budget.ts';
 import { QUEUED_WORDS_MAX } from '../../../commands/command-size.ts';
 import { sha1Of } from '../../../commands/scripts/script-cache.ts';
 import type { Store } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { SharedBudget } from '../protocol/limits.ts';
 import { forgetTransaction } from '../session/open-transaction.ts';
 
 function connect(store: Store = new TestStore()) {

@@ -12,10 +12,10 @@ import type { CommandSpec } from '../../../commands/command-spec.ts';
 import { replyOfThrown } from '../../../commands/replies/error-replies.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { sha1Of } from '../../../commands/scripts/script-cache.ts';
-import { changedParameters, findUnsupportedParameter } from '../commands/config-commands.ts';
 import { checkChannelName } from '../session/channels.ts';
 import type { Dependency, OpenTransaction, QueuedCommand } from '../session/open-transaction.ts';
 import type { ClientCall } from '../state/client-call.ts';
+import { changedParameters, findUnsupportedParameter } from '../state/config-parameters.ts';
 import { SCRIPT_LIMIT, TUNING_PARAMETERS } from '../state/tuning-parameters.ts';
 
 /** What a transaction must know about a command without keys. */

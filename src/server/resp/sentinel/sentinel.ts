@@ -15,6 +15,7 @@ import { machineOf } from '../../../base/process-names.ts';
 import type { Clock } from '../../../host/host.ts';
 import type { ClusterStatus, Store } from '../../../node/store.ts';
 import { Channels, type SubscriptionLimits } from '../session/channels.ts';
+import type { PortRole } from '../session/session.ts';
 import {
   describeMasterEvent,
   listChanges,
@@ -47,9 +48,6 @@ const SUBSCRIPTION_LIMITS: SubscriptionLimits = {
   patterns: { count: 256, bytes: 16_384 },
   stepsPerByteMax: 256,
 };
-
-/** The role that a port reports to its clients, in the words of ROLE. */
-export type PortRole = 'master' | 'slave' | 'sentinel';
 
 export interface SentinelOptions {
   /** The master names that SENTINEL MASTERS lists. */

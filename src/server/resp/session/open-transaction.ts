@@ -1,6 +1,7 @@
 // The commands between MULTI and EXEC, and the keys that a connection watches.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import type { SharedBudget } from '../../../base/shared-budget.ts';
 import { keysOf, mayWrite } from '../../../commands/command-keys.ts';
 import { CommandList } from '../../../commands/command-list.ts';
 import { QUEUED_WORDS_MAX } from '../../../commands/command-size.ts';
@@ -8,7 +9,6 @@ import type { CommandSpec } from '../../../commands/command-spec.ts';
 import { UNSUPPORTED_PREFIX } from '../../../commands/missing-commands.ts';
 import { bytesOf, error, isError, type Reply, simple } from '../../../commands/replies/reply.ts';
 import type { VersionVector } from '../../../node/store.ts';
-import type { SharedBudget } from '../protocol/limits.ts';
 
 export interface QueuedCommand {
   readonly command: CommandSpec;

@@ -4,10 +4,12 @@ import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
 import type { WriteReceipt } from '../../../node/store.ts';
 import type { Account } from '../../access/access-control.ts';
-import type { PortRole } from '../sentinel/sentinel.ts';
 import type { Listener } from './channels.ts';
 import { ClusterClientDetector } from './cluster-client-detection.ts';
 import type { TransactionState } from './open-transaction.ts';
+
+/** The role that a port reports to its clients, in the words of ROLE. */
+export type PortRole = 'master' | 'slave' | 'sentinel';
 
 /**
  * The state of one connection: its protocol version, name and keyspace, whether the client

@@ -8,12 +8,12 @@
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import type { SharedBudget } from '../../../base/shared-budget.ts';
 import {
   MESSAGE_KIND,
   type TransactionMessage,
 } from '../../../commands/transactions/transaction-message.ts';
 import type { Payload, Store } from '../../../node/store.ts';
-import type { SharedBudget } from '../protocol/limits.ts';
 
 export const MESSAGE_PART = 21;
 const PART_BYTES = 4 * 1024 * 1024;

@@ -1,5 +1,6 @@
 // The state of the server that its commands can access: limits, counters, connections and identity.
 
+import type { SharedBudget } from '../../../base/shared-budget.ts';
 import type { Environment } from '../../../commands/call.ts';
 import type { PermissionCodec } from '../../../commands/permissions.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
@@ -7,7 +8,7 @@ import type { AccessControl } from '../../access/access-control.ts';
 import type { Machine } from '../machine/machine.ts';
 import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
 import type { Tracking } from '../notify/tracking.ts';
-import type { RespLimits, SharedBudget } from '../protocol/limits.ts';
+import type { RespLimits } from '../protocol/limits.ts';
 import type { Sentinel } from '../sentinel/sentinel.ts';
 import type { BlockedClients } from '../session/blocked-clients.ts';
 import type { Channels } from '../session/channels.ts';

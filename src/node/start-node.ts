@@ -1,0 +1,39 @@
+import type { Host } from '../host/host.ts';
+import { GOSSIP_PRESETS } from '../membership/gossip-preset.ts';
+import { openEngine } from '../storage/open-engine.ts';
+import { ClusterMap, notAMember } from './cluster-map.ts';
+import { retentionAtStart } from './feed/retention.ts';
+import { ClusterIdentity } from './identity/cluster-identity.ts';
+import { hasLastRunFirstRelease } from './identity/earlier-release.ts';
+import { Node } from './node.ts';
+import type { NodeOptions } from './node-options.ts';
+import { baseContext, loadContext, loadLimitSettings, loadTopology } from './stored-state.ts';
+
+const REQUEST_TIMEOUT_MS = 3_000;
+
+/** Starts a node. Rejects with the errors of Engine, Network.open and ClusterMap. */
+export async function startNode(host: Host, options: NodeOptions): Promise<Node> {
+  const { topology: configured, self } = options;
+  const preset = GOSSIP_PRESETS[options.gossip ?? 'lan'];
+  const owner = { clusterId: configured.clusterId, nodeId: self };
+  if (!configured.members.some(({ id }) => id === self)) throw notAMember(self);
+  const engine = await openEngine(host, owner, { ...options.storage, retentionAtStart });
+  try {
+    const directory = { hasLastRunFirstRelease: () => hasLastRunFirstRelease(engine) };
+    if (options.onDirectoryOpen !== undefined) await options.onDirectoryOpen(directory);
+    const known = { directory: engine.identity, joined: options.clusterUuid };
+    const topology = await loadTopology(engine, configured);
+    const map = new ClusterMap({ topology, self, clock: host.clock, random: host.random, preset });
+    const requestMs = options.requestMs ?? REQUEST_TIMEOUT_MS;
+    const context = baseContext(host, map, engine, requestMs);
+    const loaded = await loadContext(context, options.hintLimits);
+    const identity = await ClusterIdentity.load(host, map, known);
+    const settings = await loadLimitSettings(host, options.sizeLimit);
+    const node = new Node(host, options, { map, identity, loaded, settings });
+    await node.open(options.peerBind);
+    return node;
+  } catch (error) {
+    await engine.close();
+    throw error;
+  }
+}
