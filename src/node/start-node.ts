@@ -1,3 +1,5 @@
+// Opens the data directory of a node, loads its state, and starts the node.
+
 import type { Host } from '../host/host.ts';
 import { GOSSIP_PRESETS } from '../membership/gossip-preset.ts';
 import { openEngine } from '../storage/open-engine.ts';

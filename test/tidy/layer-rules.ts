@@ -191,7 +191,7 @@ export const LAYERS: readonly Layer[] = [
       'src/node/store.ts', // The narrow interface of a node, which names the types of lower layers.
       'src/node/metrics.ts',
       ...HOST_SEAM, // The host interface provides `Clock` and `Log`.
-      'src/host/network/cheap-sockets.ts', // The server uses this file for the sockets that it accepts.
+      'src/host/network/cheap-sockets.ts', // The server uses it for the sockets that it accepts.
       'src/host/strip-types.ts', // A checkout serves the console from its sources.
       'src/ring/slot.ts', // Allowed because Redis Cluster clients request the slot of a key.
       'src/console/console.ts', // The console's browser bundle, which the HTTP server serves.
