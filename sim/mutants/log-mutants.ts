@@ -243,18 +243,6 @@ const SURROUNDINGS: readonly Mutant[] = [
     becomes: 'if (true) return undefined;',
   },
   {
-    name: 'a batch counts although an old voter has an intent in its slot',
-    file: 'src/leader/execution/batch.ts',
-    text: 'leader.oldVoterIntents.foundCount !== intentCount',
-    becomes: 'false',
-  },
-  {
-    name: 'a conflict on an old leader counts as a commit',
-    file: 'src/server/resp/routing/old-leader-commit.ts',
-    text: "resultOf(outcome.result).kind === 'done'",
-    becomes: 'true',
-  },
-  {
     name: 'a slot migrates with an unfinished intent',
     file: 'src/node/node.ts',
     text: 'this.#intents.isFinished && ',

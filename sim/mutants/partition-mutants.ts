@@ -29,14 +29,14 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a request runs after its client has given up waiting for the keyspace',
-    file: 'src/server/resp/routing/gathering.ts',
+    file: 'src/server/resp/routing/leader-call.ts',
     text: 'if (isAbandoned) throw STILL_MOVING;',
     becomes: '',
   },
   {
     name: 'a transaction that has waited for its keyspace runs commands that its user has lost',
-    file: 'src/server/resp/routing/gathering.ts',
-    text: ' ?? work.multi?.recheck();',
+    file: 'src/server/resp/routing/leader-call.ts',
+    text: ' ?? this.#work.multi?.recheck();',
     becomes: ';',
   },
   {
@@ -62,12 +62,6 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
     file: 'src/leader/blocking/wait-across-groups.ts',
     text: 'if (this.#proposal === undefined) this.#end',
     becomes: 'if (true) this.#end',
-  },
-  {
-    name: 'a member that is down counts as upgraded',
-    file: 'src/node/control/decisions/commit-support.ts',
-    text: '?? hasTwoPhaseCommit',
-    becomes: '?? true',
   },
   {
     name: 'an upgrade spreads a large keyspace',

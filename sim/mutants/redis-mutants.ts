@@ -202,12 +202,6 @@ const MUTANTS: readonly Mutant[] = [
     becomes: 'nowUs',
   },
   {
-    name: 'a join makes the cluster count as not upgraded',
-    file: 'src/node/control/members/member-changes.ts',
-    text: '{ ...next, isUpgraded: true }',
-    becomes: 'next',
-  },
-  {
     name: 'all nodes count client ids from 1',
     file: 'src/server/resp/resp-server.ts',
     text: 'firstClientId(options.random);',

@@ -6,7 +6,6 @@ import { test } from 'node:test';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { ClusterOptions } from '../cluster/cluster.ts';
 import { RedisCluster } from '../redis/redis-cluster.ts';
-import { PartitionScenario } from '../redis/test-partition-scenario.ts';
 import { watchProgress } from '../redis/workload.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { withoutAppends } from './canaries.ts';
@@ -44,25 +43,4 @@ test('requests are due only while a majority has been healthy for some time', as
   await increment();
   deepEqual(progress.counts(), { due: 10, served: 10 });
   deepEqual(progress.findings(), []);
-});
-
-test('a gathering that a dead node blocks excuses only the requests that wait for it', async () => {
-  const scenario = await PartitionScenario.startMixed(4);
-  const { cluster, world } = scenario;
-  await scenario.decideFirstTopology();
-  const progress = watchProgress(cluster);
-  cluster.crash('n4');
-  await progress.waitUntilDue();
-  const lose = async (...commands: readonly (readonly string[])[]) => {
-    const client = cluster.connect('n1');
-    for (const words of commands) void client.send(...words);
-    await world.runFor(1_000);
-    client.close();
-    await world.runFor(100);
-  };
-  await lose(['EVAL', 'return 1', '2', 'a', 'b'], ['GET', 'a']);
-  deepEqual(progress.counts(), { due: 0, served: 0 });
-  await lose(['BLPOP', 'empty', '0']);
-  await lose(['SELECT', '1'], ['BLPOP', 'empty', '0'], ['EVAL', 'return 1', '0']);
-  deepEqual(progress.counts(), { due: 3, served: 0 });
 });

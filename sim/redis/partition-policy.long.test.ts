@@ -3,6 +3,8 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { formatPartitions } from '../../src/cli/cluster/partition-format.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { withChoice } from '../../src/topology/partitions.ts';
 import { PartitionScenario } from './test-partition-scenario.ts';
 
 const OPTIONS = { gatherBytesMax: 2 ** 16 };
@@ -67,16 +69,26 @@ test('the cluster does not spread a keyspace that an operator has gathered', asy
 });
 
 test('an upgrade moves no data, but the next node gets its share', async () => {
-  const scenario = await PartitionScenario.startMixed(4, OPTIONS);
+  const scenario = await PartitionScenario.start(4, OPTIONS);
   const { cluster, world } = scenario;
-  await scenario.decideFirstTopology();
+  // A choice of release 0.1.0 has no reason.
+  const choice = {
+    keyspace: DEFAULT_KEYSPACE.number,
+    partition: 'none',
+    by: 'request',
+    atMs: 1,
+  } as const;
+  const { configured } = cluster.topology;
+  await world.settle(
+    cluster.node('n1')!.changeTopology((latest) => withChoice(latest, choice, configured)),
+  );
+  await world.runUntil(() => scenario.isAtRest(), 60_000);
   for (const node of cluster.running()) node.firstDecision.start();
   scenario.startPolicy();
   await fill(scenario);
   await world.runFor(10_000);
   const before = statusOf(scenario);
   match(before, /is not partitioned/);
-  scenario.upgrade();
   await world.runFor(30_000);
   ok(cluster.topology.hasTwoPhaseCommit);
   equal(statusOf(scenario), before);

@@ -41,7 +41,7 @@ test('an application that spans slots keeps working while the cluster grows', as
 });
 
 test('an operator gathers and spreads a keyspace, and no key is lost', async () => {
-  const scenario = await PartitionScenario.startMixed(5, { gatherBytesMax: 100 });
+  const scenario = await PartitionScenario.start(5);
   const keys = Array.from({ length: 40 }, (_, n) => `key${n}`);
   await scenario.send('n1', 'MSET', ...keys.flatMap((key) => [key, key]));
   const others = await scenario.connect('n1', 'SELECT 1', 'CONFIG SET maxmemory 1gb');
@@ -49,10 +49,8 @@ test('an operator gathers and spreads a keyspace, and no key is lost', async () 
   await scenario.send(others, 'MSET', ...keys.flatMap((key) => [key, key]));
   const holders = () => keys.map((key) => String(scenario.cluster.holders(`0/${key}`).sort()));
   const spread = holders();
-  match(textOf(await scenario.transfer('n1')), /^CROSSSLOT .*kvorum keyspace gather default/);
 
   await scenario.setPartition('none');
-  match(textOf(await scenario.transfer('n1')), /^TRYAGAIN .*KEYSPACE_GATHERING/);
   await scenario.world.runUntil(() => scenario.isAtRest(), 60_000);
   deepEqual([...new Set(holders())], [String(scenario.reports('n1')[0]?.nodes)]);
   for (const [at, name] of scenario.cluster.names.entries()) {
@@ -63,7 +61,6 @@ test('an operator gathers and spreads a keyspace, and no key is lost', async () 
   equal(await scenario.send(others, 'DBSIZE'), keys.length, 'all nodes keep a share of maxmemory');
 
   await scenario.setPartition('slots');
-  match(textOf(await scenario.transfer('n1')), /^CROSSSLOT /);
   await scenario.world.runUntil(() => scenario.isAtRest(), 60_000);
   deepEqual(holders(), spread);
   deepEqual(await scenario.send('n2', 'MGET', '{a}balance', ...keys), ['-5', ...keys]);
@@ -101,18 +98,6 @@ test('transactions run throughout the gathering and spreading of their keyspace'
     }
   }
   ok(count > 20, `${count} transfers`);
-});
-
-test('a node that restarts while another is down knows whether all are upgraded', async () => {
-  for (const isUpgraded of [true, false]) {
-    const scenario = await PartitionScenario[isUpgraded ? 'start' : 'startMixed'](4);
-    await scenario.decideFirstTopology();
-    scenario.cluster.crash('n4');
-    scenario.upgrade();
-    await scenario.restart('n1');
-    const { partitioning } = scenario.cluster.node('n1')!;
-    equal(partitioning.commitsAcrossGroups(DEFAULT_KEYSPACE.number), isUpgraded);
-  }
 });
 
 test('commands that find their keys while they run use all groups', async () => {

@@ -9,7 +9,6 @@ import { hideCapability } from '../cluster/hidden-capability.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { ReplyError, type Value } from './redis-client.ts';
 import { RedisCluster } from './redis-cluster.ts';
-import { PartitionScenario } from './test-partition-scenario.ts';
 
 const CLIENT_COUNT = 6;
 const MAXIMA: Keyspace = {
@@ -111,20 +110,6 @@ test('a transaction never sees half of a RENAME within a slot', async () => {
     equal(await world.settle(observer.send('EVAL', count, 2, '{c}left', '{c}right')), 1);
   deepEqual(new Set((await moving).map(String)), new Set(['OK']));
 });
-
-for (const size of [3, 5]) {
-  test(`on ${size} mixed nodes, strings move across slots and gather nothing`, async () => {
-    const s = await PartitionScenario.startMixed(size);
-    await s.decideFirstTopology();
-    const client = await s.connect('n1', 'SET a 1', 'RENAME a b', 'COPY b c', 'BITOP OR d d c');
-    equal(String(await s.send(client, 'MGET', 'a', 'b', 'c', 'd')), ',1,1,1');
-    await s.world.runFor(1_000);
-    equal(s.cluster.node('n1')?.partitioning.isGathered(DEFAULT_KEYSPACE.number), false);
-    await s.transfer('n1');
-    equal(s.cluster.node('n1')?.partitioning.isGathered(DEFAULT_KEYSPACE.number), true);
-    equal(String(await s.send(client, 'RENAME', 'd', 'a')), 'OK');
-  });
-}
 
 test('without a majority, each of the racing commands takes effect once', async () => {
   for (const name of victims) cluster.crash(name);

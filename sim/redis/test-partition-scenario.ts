@@ -3,7 +3,6 @@
 import type { Node } from '../../src/node/node.ts';
 import { needsPlan } from '../../src/topology/partitions.ts';
 import { withNextEpoch } from '../../src/topology/steps.ts';
-import { hideCapability } from '../cluster/hidden-capability.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import type { Value } from './redis-client.ts';
 import { RedisCluster, type RedisClusterOptions } from './redis-cluster.ts';
@@ -13,21 +12,6 @@ export class PartitionScenario extends RedisScenario {
   static async start(size: number, options: RedisClusterOptions = {}): Promise<PartitionScenario> {
     const cluster = await RedisCluster.started(new SimWorld(1), size, { storage: {}, ...options });
     return new PartitionScenario(cluster);
-  }
-
-  /** Starts a cluster in which each node takes the others for an earlier release. */
-  static async startMixed(size: number, options: RedisClusterOptions = {}) {
-    const world = new SimWorld(1);
-    const names = Array.from({ length: size }, (_, index) => `n${index + 1}`);
-    hideCapability(world, 'two-phase-commit', new Set(names));
-    return new PartitionScenario(
-      await RedisCluster.started(world, size, { storage: {}, ...options }),
-    );
-  }
-
-  /** Ends the effect of startMixed(). */
-  upgrade(): void {
-    this.world.network.onFrame = undefined;
   }
 
   startPolicy(): void {

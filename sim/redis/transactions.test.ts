@@ -4,7 +4,6 @@
 import { deepEqual, equal, match, notDeepEqual, ok } from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { test } from 'node:test';
-import { hideCapability } from '../cluster/hidden-capability.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import type { RedisClient, ReplyError, Value, Word } from './redis-client.ts';
 import { RedisCluster } from './redis-cluster.ts';
@@ -271,30 +270,6 @@ test('a script may derive its first key from the time', async () => {
     const key = await send(client, 'EVAL', script, 0);
     equal(await send(first, 'GET', String(key)), '1');
   }
-});
-
-test('beside an old node, such scripts run on their own nodes and lose no update', async (t) => {
-  const oldNodes = new Set(cluster.names);
-  hideCapability(world, 'leader-transactions', oldNodes);
-  t.after(async () => {
-    oldNodes.clear();
-    await world.runFor(3_000);
-  });
-  await world.runFor(3_000);
-  const script = `local key = table.concat(redis.call('TIME'), '.')
-    redis.call('SET', key, 1) redis.call('DEL', key) redis.call('APPEND', ARGV[1], 's')
-    return redis.call('INCR', 'old:count')`;
-  const runs = clients.map(async (client) => {
-    const key = `old:${client.node}`;
-    const steps = [1, 2, 3].flatMap((step) => [
-      client.send('APPEND', key, step),
-      client.send('EVAL', script, 0, key),
-    ]);
-    await Promise.all(steps);
-    equal(await client.send('GET', key), '1s2s3s');
-  });
-  await world.settle(Promise.all(runs));
-  equal(await send(first, 'GET', 'old:count'), '9');
 });
 
 test('a leader fetches a script that only another node knows', async () => {

@@ -1,6 +1,5 @@
 // The interface and helpers shared by the workloads of a Redis run (redis-run.ts).
 
-import { partitionStateOf } from '../../src/topology/partitions.ts';
 import { ProgressOracle } from '../oracles/progress-oracle.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
@@ -67,7 +66,6 @@ export async function connectToAny(cluster: RedisCluster, random: SimRandom, dat
 const LOCAL_COMMANDS =
   /^(select|multi|discard|unwatch|hello|ping|client|config|[ps]?(publish|(un)?subscribe))$/;
 /** The commands with which the workloads span slots. */
-const TRANSACTIONS = /^(exec|eval|evalsha)$/;
 /** The time for which the clients of a recovered cluster send due requests. */
 const DUE_MS = 1_500;
 
@@ -78,35 +76,16 @@ const DUE_MS = 1_500;
 export function watchProgress(cluster: RedisCluster, isSpread = false): ProgressOracle {
   const progress = new ProgressOracle(cluster.world, cluster);
   const isMoving = () => cluster.topology.placement.moving !== undefined;
-  const isGatheringForRequest = (database: string) => {
-    return (cluster.topology.partitions ?? []).some(({ by, keyspace }) => {
-      if (by !== 'request' || String(keyspace) !== database) return false;
-      return partitionStateOf(cluster.topology, keyspace) === 'gathering';
-    });
-  };
   cluster.onConnect = (client) => {
-    let database = '0';
-    let openTransactions = 0;
-    client.onRequest = (command, words) => {
-      if (command === 'select') database = String(words[1]);
-      const isTransaction = TRANSACTIONS.test(command);
-      if (isTransaction) openTransactions += 1;
-      const [mayWait, selected] = [openTransactions > 0, database];
+    client.onRequest = (command) => {
       const [end, wasMoving] = [progress.begin(client.node), isMoving()];
-      const endNeedingAllNodes = progress.begin(undefined);
       return (reply) => {
-        if (isTransaction) openTransactions -= 1;
         if (LOCAL_COMMANDS.test(command) || reply === 'QUEUED') return;
         const code = reply instanceof ReplyError ? reply.text.split(' ')[0] : undefined;
         // These refusals are the right replies to keys that the topology keeps apart.
         const isKeptApart =
           code === 'CROSSSLOT' || (code === 'TRYAGAIN' && (wasMoving || isMoving()));
         if (isKeptApart && !isSpread) return;
-        // A transaction and the commands behind it wait while their keyspace is gathered. Any
-        // faulty node can block that migration for longer than the client waits.
-        if (code === 'LOST' && mayWait && isGatheringForRequest(selected)) {
-          return endNeedingAllNodes(false);
-        }
         // EXECABORT follows an error that has been judged already.
         if (code === 'EXECABORT' || code === 'NOSCRIPT') return;
         end(code === undefined || code === 'WRONGTYPE');

@@ -3,7 +3,7 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { CapabilitySet, OWN_CAPABILITIES } from '../../src/protocol/wire/capabilities.ts';
-import { member, SimCluster } from '../cluster/cluster.ts';
+import { SimCluster } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
@@ -28,16 +28,4 @@ test('a peer gets no reply while its release is too old', async () => {
   }
   deepEqual(replyCounts, [1, 0, 1]);
   ok(JSON.stringify(world.logLines()).includes('upgrade all nodes to 0a0594dd first'));
-});
-
-test('a join tells nodes of 0a0594dd that the new member has their capabilities', async () => {
-  const world = new SimWorld(1);
-  const cluster = new SimCluster(world, 3);
-  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
-  await world.runFor(2_000);
-  const node = cluster.node('n1');
-  ok(node);
-  await world.settle(node.members.join({ ...member('n4'), keyspaces: node.topology.copies }));
-  await world.runFor(1_000);
-  ok(cluster.node('n2')?.topology.isUpgraded);
 });

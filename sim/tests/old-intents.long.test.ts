@@ -12,7 +12,6 @@ import { IntentMigration } from '../../src/node/intent-migration.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { FILLING } from '../../src/topology/topology.ts';
 import { LATEST } from '../cluster/cluster.ts';
-import { hideCapability } from '../cluster/hidden-capability.ts';
 import { started } from '../cluster/led-slot.ts';
 import { transact } from '../cluster/test-transactions.ts';
 
@@ -171,16 +170,6 @@ test('a leader that lacks an intent learns of it from a voter', async (t) => {
   equal(node('n3').metrics().groupsLed, 1);
   migrate();
   deepEqual((await world.settle(read)).seen, ['new', 'new']);
-});
-
-test('a leader that lacks an intent finds it on a voter of release 0a0594dd', async (t) => {
-  const { node, world, start } = await storeLeftovers(t, [{ hasWritten: true }], 'n3');
-  t.mock.method(IntentMigration.prototype, 'search', async () => undefined);
-  hideCapability(world, 'leader-transactions', new Set(['n2']));
-  await start(['n2', 'n3']);
-  const { seen } = await world.settle(transact(node('n3'), LATEST, [['{0}a'], ['{0}b']]));
-  deepEqual(seen, ['new', 'new']);
-  equal(node('n3').metrics().groupsLed, 1);
 });
 
 test('slots do not migrate before the intents are finished', async (t) => {

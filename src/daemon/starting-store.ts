@@ -72,9 +72,6 @@ export class StartingStore implements Store {
     refusal: (keyspace) => this.node?.partitioning.refusal(keyspace),
     commitsAcrossGroups: (keyspace) =>
       this.node?.partitioning.commitsAcrossGroups(keyspace) ?? false,
-    isGathered: (keyspace) => this.node?.partitioning.isGathered(keyspace) ?? false,
-    mayWait: (keyspace) => this.node?.partitioning.mayWait(keyspace) ?? false,
-    gather: (keyspace) => this.#requireNode().partitioning.gather(keyspace),
   };
 
   constructor(topology: Topology, self: Topology['members'][number], wallMs: () => number) {

@@ -8,7 +8,6 @@
 //
 // A leader may lack an intent that a majority has. So a member tells a candidate its pending slots
 // before it votes, and slots do not migrate to another group while any slot is pending.
-// The leader itself asks the members of release 0.1.0 (old-voter-intents.ts).
 
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { KvorumError } from '../base/errors.ts';
@@ -53,7 +52,7 @@ export class IntentMigration implements PendingIntents {
     for (const { keyspace, slot } of dead.all()) {
       try {
         const stored = await engine.get({ keyspace, slot, key: intentKeyOf(slot) });
-        if (stored && findIntent(decodeObject(stored.value))) this.add({ keyspace, slot });
+        if (stored && findIntent(decodeObject(stored.value))) this.#add({ keyspace, slot });
       } catch (error) {
         // The slot is damaged. It is rebuilt from the other replicas, which search too.
         if (!(error instanceof KvorumError)) throw error;
@@ -87,9 +86,8 @@ export class IntentMigration implements PendingIntents {
     w.u8(PENDING_SLOTS_REQUEST);
     w.u8(keyspace);
     for (const slot of slots) w.u16(slot);
-    const id = this.#context.view.nodeId(candidate);
-    // Release 0.1.0 refuses the request, but looks for intents itself when it leads.
-    return this.#servers.requestIfSupported(id, w.view()).then((response) => {
+    const number = this.#context.view.nodeNumber(candidate);
+    return this.#servers.request(number, w.view()).then((response) => {
       if (response !== undefined) return;
       const why = 'the candidate has not confirmed the slots with unfinished transactions';
       throw new KvorumError('NO_ANSWER', why, 'Retry the request.');
@@ -99,11 +97,11 @@ export class IntentMigration implements PendingIntents {
   #respond(request: Buffer): Buffer {
     const r = new ByteReader(request, 1);
     const keyspace = readKeyspace(r);
-    while (r.left > 0) this.add({ keyspace, slot: readSlot(r) });
+    while (r.left > 0) this.#add({ keyspace, slot: readSlot(r) });
     return Buffer.alloc(0);
   }
 
-  add({ keyspace, slot }: SlotAt): void {
+  #add({ keyspace, slot }: SlotAt): void {
     this.#pending.set(keyspace, (this.#pending.get(keyspace) ?? new Set<Slot>()).add(slot));
     void this.#finishAll();
   }

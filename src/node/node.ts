@@ -56,7 +56,6 @@ import { LiveClusterInfo, memberHealth } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import { clusterWarnings, copiesMissing } from './cluster-warnings.ts';
 import { ControlPlane } from './control/control-plane.ts';
-import { CommitSupport } from './control/decisions/commit-support.ts';
 import type { Outcome } from './control/decisions/controller.ts';
 import { FirstDecision } from './control/decisions/first-decision.ts';
 import { TopologyFollower } from './control/decisions/topology-follower.ts';
@@ -185,11 +184,10 @@ export class Node implements Store {
     const replica = new Replica(loaded);
     const peers = new RemotePeers({ ...loaded, map, identity, replica });
     this.servers = options.servers ?? new ServerLink();
-    const commitSupport = new CommitSupport(map, peers);
     const bytesMax = options.gatherBytesMax ?? GATHER_BYTES_MAX;
     const sizes = new KeyspaceSizes({ map, clock, engine, servers: this.servers, bytesMax });
     const change = this.changeTopology.bind(this);
-    this.partitioning = new Partitioner({ ...loaded, map, commitSupport, sizes, change });
+    this.partitioning = new Partitioner({ ...loaded, map, change });
     const traffic = new SlotTraffic();
     const contacts = new FirstContacts(loaded, peers);
     const runOnPages: RunOnPages = (keyspace, task) => this.#log.runOnPages(keyspace, task);
@@ -247,7 +245,6 @@ export class Node implements Store {
       map,
       identity,
       voter,
-      commitSupport,
       sizes,
       reservations,
       requestWithin,

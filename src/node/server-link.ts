@@ -130,11 +130,6 @@ export class ServerLink {
     return this.#node?.map.topology.closing;
   }
 
-  /** Whether a member is known to lack the capability `leader-transactions`. */
-  get mayHaveOldLeader(): boolean {
-    return this.#node?.peers.allSupport('leader-transactions') === false;
-  }
-
   /** The node number of this node; 0 while it is starting. */
   get number(): number {
     return this.#node?.map.selfNumber ?? 0;

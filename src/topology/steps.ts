@@ -604,12 +604,11 @@ function withMembership(member: ClusterMember, membership: Membership): ClusterM
 
 function next(topology: AgreedTopology, change: Partial<AgreedTopology>): AgreedTopology {
   const { clusterId, copies, epoch, members, placement, voters, wanted } = topology;
-  const { closing, definitions, isUpgraded, libraries, partitions, users } = topology;
+  const { closing, definitions, libraries, partitions, users } = topology;
   const optional = {
     ...(closing && { closing }),
     ...(topology.consumers && { consumers: topology.consumers }),
     ...(definitions && { definitions }),
-    ...(isUpgraded && { isUpgraded }),
   };
   const kept = { clusterId, copies, libraries, members, placement, users, voters, wanted };
   return { ...kept, partitions, ...optional, ...change, epoch: epoch + 1 };

@@ -40,7 +40,7 @@ const FORMAT = 1;
 
 export function encodeTopology(topology: AgreedTopology): Buffer {
   const { clusterId, copies, epoch, members, placement, voters, wanted } = topology;
-  const { closing, definitions, isUpgraded, libraries, partitions, users } = topology;
+  const { closing, definitions, libraries, partitions, users } = topology;
   const { owners, homes, moving, quorums } = placement;
   const text = JSON.stringify({
     format: FORMAT,
@@ -58,7 +58,6 @@ export function encodeTopology(topology: AgreedTopology): Buffer {
     closing,
     consumers: topology.consumers,
     definitions,
-    isUpgraded,
     hasTwoPhaseCommit: topology.hasTwoPhaseCommit,
     quorums,
     nextQuorums: moving?.quorums,
@@ -97,7 +96,6 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
     users,
     libraries,
     ...(partitions && { partitions }),
-    ...(json.isUpgraded === true && { isUpgraded: true as const }),
     ...(json.hasTwoPhaseCommit === true && { hasTwoPhaseCommit: true as const }),
     ...parseRecords(json.definitions),
     ...parseClosing(json.closing),

@@ -171,11 +171,9 @@ export interface AgreedTopology {
   /** The source code of the function libraries (FUNCTION LOAD), one character per byte. */
   readonly libraries?: readonly string[] | undefined;
   /**
-   * Set by every change of the members. Only release 0.1.0 reads it: without it, that release
-   * rejects the commands of Redis 8 until it has had a frame from each new member.
+   * Set in every topology that a release after 0.1.0 decides. Without it, release 0.2.0 does not
+   * commit across replica groups until it has had a frame from each member.
    */
-  readonly isUpgraded?: true | undefined;
-  /** Whether all members had the capability `two-phase-commit` when the topology was decided. */
   readonly hasTwoPhaseCommit?: true | undefined;
   /** The choices that the homes follow. A keyspace without a choice is partitioned. */
   readonly partitions?: readonly PartitionChoice[] | undefined;
@@ -243,7 +241,6 @@ export class PlacedTopology implements AgreedTopology {
   readonly copies: readonly KeyspaceCopies[];
   readonly users: readonly UserRecord[];
   readonly libraries: readonly string[];
-  readonly isUpgraded: true | undefined;
   readonly hasTwoPhaseCommit: true | undefined;
   readonly partitions: readonly PartitionChoice[] | undefined;
   /** The members that own slots, before or after the current migration. */
@@ -289,7 +286,6 @@ export class PlacedTopology implements AgreedTopology {
     this.users = topology.users ?? [];
     this.consumers = topology.consumers;
     this.libraries = topology.libraries ?? [];
-    this.isUpgraded = topology.isUpgraded;
     this.hasTwoPhaseCommit = topology.hasTwoPhaseCommit;
     this.partitions = topology.partitions;
     this.copies = topology.copies ?? copiesOf(keyspaces);

@@ -6,7 +6,7 @@ import type { Slot } from '../../base/ids.ts';
 import { encodePayload } from '../../protocol/payload.ts';
 import { CommandList, readCommands } from '../command-list.ts';
 import { errorWithBytes, map, OK, type Reply, simple } from '../replies/reply.ts';
-import { OldCommit } from './old-messages.ts';
+
 import { decodeMessage, FLAG, TransactionMessage } from './transaction-message.ts';
 import { resultOf, TransactionResult } from './transaction-result.ts';
 import { messageOf, nameTransaction } from './transaction-runner.ts';
@@ -25,7 +25,7 @@ const TRANSACTIONS = [
     otherSlot: 0 as Slot,
     wordCount: 5,
     versions: [{ key: KEY, version: '1:2:0:7', context: [] }],
-    flags: FLAG.isSingleSlot | FLAG.isHttp | FLAG.awaitsGathering,
+    flags: FLAG.isSingleSlot | FLAG.isHttp | FLAG.retriesAcrossSlots,
     rights: 'on ~\xff* +get',
     libraries: 2 ** 32 - 1,
     journal: {
@@ -42,20 +42,10 @@ const TRANSACTIONS = [
   }),
   message({ args: COMMANDS[0] }),
 ];
-const OLD_SINGLE = Buffer.from('\x02\x01\0\0\0\x07\x02\x04hlen\x03key');
-const OLD_COMMIT = Buffer.from('\x01\x05\0\x03\x01\x03key\0\0\x02\x01v\0');
-const ENCODED = [...TRANSACTIONS.map(encodePayload), OLD_SINGLE, OLD_COMMIT];
+const ENCODED = TRANSACTIONS.map(encodePayload);
 
 test('a transaction is named after its only command, or else EXEC', () => {
-  deepEqual(ENCODED.map(nameTransaction), ['EXEC', 'SET', 'HLEN', 'EXEC']);
-});
-
-test('the messages of release 0.1.0 are understood', () => {
-  deepEqual(
-    messageOf(OLD_SINGLE),
-    message({ args: [Buffer.from('hlen'), KEY], flags: FLAG.isResp3, seed: 7 }),
-  );
-  deepEqual(new OldCommit(OLD_COMMIT).versions, [{ key: KEY, version: '', context: [] }]);
+  deepEqual(ENCODED.map(nameTransaction), ['EXEC', 'SET']);
 });
 
 test('a list keeps its words only while they are few and in one receive buffer', () => {

@@ -11,8 +11,8 @@
 //              │ u8 parts │ bytes subscriptions, with bit 0 of parts │ u8 database, with bit 1
 //              │ bytes recorded replies, with their flag │ commands (command-list.ts)
 //
-// The kinds 1 and 2 are in old-messages.ts, 3 is in server/resp/state/oversized-messages.ts, and
-// 4 in probe.ts.
+// Kind 3 is in server/resp/state/oversized-messages.ts, and kind 4 in probe.ts. The kinds 1 and 2
+// are reserved.
 
 import { ByteReader, ByteWriter, badBytes, VARINT_BYTES_MAX } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
@@ -33,8 +33,6 @@ import type { KeyVersion } from './key-version.ts';
 
 export const MESSAGE_KIND = {
   commands: 0,
-  oldCommit: 1,
-  oldSingle: 2,
   oversized: 3,
   probe: 4,
 } as const;
@@ -56,11 +54,11 @@ export const FLAG = {
   mayBlock: 1 << 10,
   isWaiting: 1 << 11,
   /** The result for a refused slot is `across-slots` instead of an error. */
-  awaitsGathering: 1 << 12,
+  retriesAcrossSlots: 1 << 12,
   /** The transaction is expected to compute a key of another replica group. It is not encoded. */
   isAcrossGroups: 1 << 16,
 } as const;
-/** These flags exist only in the encoding. Release 0.1.0 rejects the last with BAD_BYTES. */
+/** These flags exist only in the encoding. */
 const IS_MULTI = 1;
 const IS_NO_LOOP = 1 << 6;
 const HAS_REPLIES = 1 << 13;
@@ -162,10 +160,7 @@ export function decodeMessage(bytes: Buffer): TransactionMessage {
 }
 
 /** Writes the fields of the head that follow the kind. */
-export function writeHead(
-  w: ByteWriter,
-  head: Pick<TransactionMessage, 'slot' | 'otherSlot' | 'wordCount' | 'versions'>,
-): void {
+function writeHead(w: ByteWriter, head: TransactionMessage): void {
   w.varint(head.slot);
   w.varint((head.otherSlot ?? -1) + 1);
   w.varint(head.wordCount);
@@ -178,7 +173,7 @@ export function writeHead(
 }
 
 /** Reads the fields of the head that follow the kind into `message`. */
-export function readHead(r: ByteReader, message: TransactionMessage): void {
+function readHead(r: ByteReader, message: TransactionMessage): void {
   message.slot = r.varint() as Slot;
   const other = r.varint();
   if (other > 0) message.otherSlot = (other - 1) as Slot;
@@ -193,7 +188,7 @@ export function readHead(r: ByteReader, message: TransactionMessage): void {
 }
 
 /** Reads the command with which a message ends. */
-export function readSingleCommand(r: ByteReader): readonly Buffer[] {
+function readSingleCommand(r: ByteReader): readonly Buffer[] {
   const args = readCommand(r);
   if (args.length === 0) throw badBytes('a command has no name');
   r.end();

@@ -45,8 +45,7 @@ import { RUNS_ACROSS_GROUPS } from '../scripts/script-cache.ts';
 import { ScriptAborted } from '../scripts/script-host.ts';
 import { inBatches, TimeSlices } from '../time-slices.ts';
 import { Journal } from './journal.ts';
-import { hasSameValues, isUntouched } from './key-version.ts';
-import { decodeOldSingleCommand, OldCommit } from './old-messages.ts';
+import { isUntouched } from './key-version.ts';
 import { Probe } from './probe.ts';
 import { decodeMessage, FLAG, MESSAGE_KIND, TransactionMessage } from './transaction-message.ts';
 import { TransactionResult } from './transaction-result.ts';
@@ -87,9 +86,7 @@ export function runTransaction(
 export function messageOf(payload: Payload): TransactionMessage {
   if (payload instanceof TransactionMessage) return payload;
   const bytes = encodePayload(payload);
-  if (bytes[0] === MESSAGE_KIND.oldCommit) return new OldCommit(bytes);
-  if (bytes[0] === MESSAGE_KIND.probe) return new Probe(bytes);
-  return bytes[0] === MESSAGE_KIND.oldSingle ? decodeOldSingleCommand(bytes) : decodeMessage(bytes);
+  return bytes[0] === MESSAGE_KIND.probe ? new Probe(bytes) : decodeMessage(bytes);
 }
 
 /** Returns the name of the only command of a transaction, or else EXEC. Throws BAD_BYTES. */
@@ -169,17 +166,16 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
       const keys = [versions.map(({ key }) => key), declaredKeys(environment, queued)];
       loading = slices.forEach(inBatches(keys, LOAD_BATCH_SIZE), (batch) => execution.load(batch));
     }
-    const isCurrent = message instanceof OldCommit ? hasSameValues : isUntouched;
     let hasChanged = false;
     // All keys are read, so that one repetition finds all of them in memory.
     const comparing = thenOrNow(loading, () => {
       return slices.forEach(versions, (version) => {
-        if (!isCurrent(execution.keyspace, version, execution.get(version.key))) hasChanged = true;
+        if (!isUntouched(execution.keyspace, version, execution.get(version.key)))
+          hasChanged = true;
       });
     });
     return thenOrNow(comparing, () => {
       if (hasChanged) throw CHANGED;
-      if (message instanceof OldCommit) return message.write(execution, environment.clock);
       return this.#runCommands();
     });
   }
@@ -293,7 +289,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
    */
   #declineAcrossSlots(): TransactionResult | undefined {
     const execution = this.#execution;
-    if (!this.#message.has(FLAG.awaitsGathering) || !execution?.hasRefusedSlot) return undefined;
+    if (!this.#message.has(FLAG.retriesAcrossSlots) || !execution?.hasRefusedSlot) return undefined;
     // An incomplete run has seen wrong values, from which it may have computed wrong keys.
     if (execution.isIncomplete) return undefined;
     execution.decline();

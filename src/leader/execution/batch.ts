@@ -132,7 +132,6 @@ export class Batch implements RunningBatch {
     const { reruns } = leader.counters;
     for (;;) {
       const run = this.#beginRun();
-      const intentCount = leader.oldVoterIntents?.foundCount;
       if (!isLeading(leader)) return this.#fail('unconfirmed');
       const paused = run.execute();
       if (paused !== undefined) await paused;
@@ -147,11 +146,6 @@ export class Batch implements RunningBatch {
       if (run.writeSet.isIncomplete) continue;
 
       this.#enter('checking');
-      if (leader.oldVoterIntents !== undefined) {
-        const failure = await leader.oldVoterIntents.search(run.slots, leader.checker);
-        if (failure !== undefined) return this.#fail(failure);
-        if (leader.oldVoterIntents.foundCount !== intentCount) continue;
-      }
       if (reads.hasUnchecked || this.#mustConfirmTerm(run)) {
         const check = {
           parts: reads.takeUnchecked(),

@@ -25,7 +25,6 @@ import type { Overlay } from '../write-set/overlay.ts';
 import type { CollectionIds } from '../write-set/write-set.ts';
 import type { SlowReads } from './batch-loads.ts';
 import type { LargeTransactions } from './large-transactions.ts';
-import type { OldVoterIntents } from './old-voter-intents.ts';
 
 export interface BatchDependencies {
   readonly context: LogContext;
@@ -63,7 +62,6 @@ export interface LeaderState extends BatchDependencies {
   readonly large: LargeTransactions;
   readonly locks: LockTable;
   readonly log: LeaderLog;
-  readonly oldVoterIntents: OldVoterIntents | undefined;
   readonly overlay: Overlay;
   readonly participation: OpenTransactions;
   readonly slowReads: SlowReads;

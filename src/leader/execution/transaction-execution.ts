@@ -164,7 +164,7 @@ export class TransactionExecution implements Execution {
       this.#admission = partitioning.admit(this.keyspace.number);
       traffic.keyspaces.noteTransaction(this.keyspace.number, this.#home as Slot, slot);
     }
-    const refusal = this.#admission instanceof KvorumError ? this.#admission : undefined;
+    const refusal = this.#admission;
     const isUsed = this.#otherSlots?.has(slot);
     if (refusal === undefined && (isUsed || this.#batch.admission.mayServe(slot))) return undefined;
     this.hasRefusedSlot = true;
@@ -219,15 +219,13 @@ export class TransactionExecution implements Execution {
     this.#isDeclined = true;
   }
 
-  readonly #finish = (result: Payload): MaybePromise<Result> => {
+  readonly #finish = (result: Payload): Result => {
     const writeSet = this.#writeSet;
     const isDeclined = this.#isDeclined;
     if (writeSet.failure !== undefined) throw writeSet.failure;
     if (isDeclined) writeSet.undoCommand();
     const receipt = writeSet.hasWritten ? this.#keys.writeReceipt : undefined;
-    const executed = { kind: 'executed', result, receipt, isDeclined } as const;
-    // The first request across slots waits until the cluster has recorded its consequence.
-    return this.#admission instanceof Promise ? resultAfter(this.#admission, executed) : executed;
+    return { kind: 'executed', result, receipt, isDeclined };
   };
 
   #enter(key: Buffer): Slot {
@@ -258,11 +256,6 @@ export class TransactionExecution implements Execution {
       return this.#load(missing);
     });
   }
-}
-
-async function resultAfter(admission: Promise<unknown>, result: Result): Promise<Result> {
-  await admission;
-  return result;
 }
 
 function slotsMoving({ name }: Keyspace): KvorumError {

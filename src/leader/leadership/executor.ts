@@ -31,7 +31,6 @@ import {
   type LeaderState,
   lastUsedPositionOf,
 } from '../execution/leader-state.ts';
-import { OldVoterIntents } from '../execution/old-voter-intents.ts';
 import { removeWithMessages } from '../locking/draining.ts';
 import { type BatchScheduler, LargeTransaction } from '../locking/large-transaction.ts';
 import { LockFreeGuard } from '../locking/lock-free-guard.ts';
@@ -117,7 +116,6 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
       }),
       locks,
       log: new LeaderLog(dependencies, group, () => this.onProgress()),
-      oldVoterIntents: OldVoterIntents.openIfNeeded(context, group),
       overlay: new Overlay(),
       participation: {
         mayPassBarrier: (epoch) => this.#participation.mayPassBarrier(epoch),

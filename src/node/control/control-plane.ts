@@ -10,7 +10,6 @@ import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { NodeOptions } from '../node-options.ts';
 import type { ServerLink } from '../server-link.ts';
 import type { ClusterWarning } from '../status.ts';
-import type { CommitSupport } from './decisions/commit-support.ts';
 import { Controller } from './decisions/controller.ts';
 import { createEmptyClusterCheck } from './decisions/empty-cluster.ts';
 import type { TopologyFollower } from './decisions/topology-follower.ts';
@@ -30,7 +29,6 @@ export interface ControlPlaneDependencies {
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
   readonly voter: Acceptor;
-  readonly commitSupport: CommitSupport;
   readonly sizes: KeyspaceSizes;
   readonly follower: TopologyFollower;
   readonly reservations: StopReservations;
@@ -74,10 +72,7 @@ export class ControlPlane {
       log,
       follower,
       proposer: this.proposer,
-      commitSupport: dependencies.commitSupport,
       sendRequest: requestWithin(requestMs),
-      supportsFeed: (member) =>
-        member === map.self || context.peers.supports(member, 'change-feed') !== false,
       vote: () => voter.vote(),
       slotBytes: () => this.#moves.slotBytes,
       isEmpty: createEmptyClusterCheck({ map, engine, servers: dependencies.servers }),
@@ -157,7 +152,7 @@ export class ControlPlane {
 
 function createPartitionPolicy(
   { scaling }: NodeOptions,
-  { commitSupport, context, map, servers, sizes }: ControlPlaneDependencies,
+  { context, map, servers, sizes }: ControlPlaneDependencies,
   controller: Controller,
 ): PartitionPolicy {
   const { clock, log, traffic } = context;
@@ -166,7 +161,6 @@ function createPartitionPolicy(
     clock,
     log,
     controller,
-    commitSupport,
     survey: new KeyspaceSurvey({ clock, servers, sizes, counts: traffic.keyspaces }),
     bytesMax: sizes.bytesMax,
     scaleRules: scaling?.rules,

@@ -138,8 +138,6 @@ export class RemotePeers implements Peers, Receiver {
    * The capabilities in each member's latest frame. A member that has sent no frame has no entry.
    */
   readonly #capabilities: CapabilitySet[] = [];
-  /** Grows whenever the result of supports() may have changed. */
-  capabilityVersion = 0;
   readonly #deduplicator = new RequestDeduplicator();
   readonly #lateWrites: LateWrites;
   readonly #silentPeers = new SilentPeers();
@@ -343,7 +341,6 @@ export class RemotePeers implements Peers, Receiver {
         this.#handlers?.foreignClusters.handleFrame(header, r, from.address);
       if (typeof member !== 'number') return;
       this.#dependencies.identity.observeHeader(member, header);
-      if (this.#capabilities[member] !== header.capabilities) this.capabilityVersion++;
       this.#capabilities[member] = header.capabilities;
       if (header.diskStates) this.#dependencies.rollback.observe(member, header.diskStates);
       if (this.#dependencies.map.members[member]?.peerAddress !== from.address) {

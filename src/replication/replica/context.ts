@@ -2,7 +2,7 @@
 // steps. Each interface lists what exists after one step, and no step depends on a later step.
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Peers } from '../../protocol/cluster-view.ts';
 import type { Partitioning } from '../../protocol/partitioning.ts';
 import type { Admission } from '../load/admission.ts';
@@ -26,8 +26,6 @@ export interface ReplicationContext extends ReplicaContext {
 
 /** The slots that may have an unfinished transaction of 967a4e78 (node/intent-migration.ts). */
 export interface PendingIntents {
-  /** Makes a slot pending, and has its intent finished. */
-  add(at: SlotAt): void;
   isPending(keyspace: KeyspaceNumber, slot: Slot): boolean;
   /**
    * Resolves when the candidate knows the pending slots, if there are any. Rejects with NO_ANSWER.

@@ -120,9 +120,6 @@ export class TestStore implements Store, ClusterInfo {
     admit: () => undefined,
     refusal: () => undefined,
     commitsAcrossGroups: () => false,
-    isGathered: () => false,
-    mayWait: () => false,
-    gather: (keyspace) => this.partitioning.refusal(keyspace),
   };
   libraries: readonly string[] = [];
   /** Whether all nodes are reachable for a flush. */

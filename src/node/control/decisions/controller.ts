@@ -50,7 +50,6 @@ import {
 } from '../../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../../topology/topology-codec.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
-import type { CommitSupport } from './commit-support.ts';
 import type { TopologyFollower } from './topology-follower.ts';
 
 /** Interval between two controller rounds. */
@@ -72,14 +71,12 @@ export interface ControllerDependencies {
   readonly log: Log;
   readonly follower: TopologyFollower;
   readonly proposer: TopologyProposer;
-  readonly commitSupport: CommitSupport;
   /** Returns what this node has promised and accepted as a voter. */
   readonly vote: () => Promise<Vote | undefined>;
   /** Returns the average size of a slot on this node; undefined if it has no slots. */
   readonly slotBytes: () => number | undefined;
   /** Resolves with whether no member has any key. */
   readonly isEmpty: () => Promise<boolean>;
-  readonly supportsFeed: (member: MemberIndex) => boolean;
   /** Sends a request to any member, including this node. */
   readonly sendRequest: (
     member: MemberIndex,
@@ -314,10 +311,10 @@ export class Controller {
     next: AgreedTopology,
     members: readonly MemberIndex[],
   ): Promise<AgreedTopology | undefined> {
-    const { sendRequest, supportsFeed } = this.#dependencies;
+    const { sendRequest } = this.#dependencies;
     const starts = new Map<MemberIndex, DiskState>();
     const request = { kind: 'feed-share', progress: [], acknowledged: undefined } as const;
-    const requests = members.filter(supportsFeed).map(async (member) => {
+    const requests = members.map(async (member) => {
       const response = await sendRequest(member, request);
       if (response.kind === 'feed-shared') starts.set(member, response.historyStart);
     });
@@ -461,8 +458,7 @@ export class Controller {
   }
 
   #encode(next: AgreedTopology): Buffer {
-    const { isComplete } = this.#dependencies.commitSupport;
-    return encodeTopology({ ...next, hasTwoPhaseCommit: isComplete || undefined });
+    return encodeTopology({ ...next, hasTwoPhaseCommit: true });
   }
 
   /**

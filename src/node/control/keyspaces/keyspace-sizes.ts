@@ -2,6 +2,8 @@
 // storage engine knows no size by keyspace, and a count of keys says nothing about large values and
 // collections. So every live node scans its copies, and stops when they alone exceed the limit.
 //
+// Only release 0.2.0 sends this request, while it does not know the releases of all members:
+//
 //   ask-server   u8 40 │ u8 keyspace   → varint bytes │ varint slots of which the node has copies
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
@@ -69,21 +71,6 @@ export class KeyspaceSizes {
 
   get bytesMax(): number {
     return this.#dependencies.bytesMax;
-  }
-
-  /**
-   * Estimates the stored bytes of one copy of the keyspace from the nodes that respond. Above
-   * `bytesMax` the result is only a lower bound. Resolves with undefined if no node with copies has
-   * responded. Rejects with the errors of Engine.scan.
-   */
-  async measure(keyspace: KeyspaceNumber): Promise<number | undefined> {
-    const [own, responses = []] = await Promise.all([
-      this.#measureLocally(keyspace),
-      this.#dependencies.servers.broadcast(Buffer.of(SIZE_REQUEST, keyspace), {
-        budgetMs: SCAN_MS_MAX,
-      }),
-    ]);
-    return estimateSize([own, ...responses.map(decodeSize)]);
   }
 
   /**
@@ -156,10 +143,4 @@ function encodeSize({ bytes, slots }: LocalSize): Buffer {
   w.varint(bytes);
   w.varint(slots);
   return w.view();
-}
-
-/** Throws BAD_BYTES. */
-function decodeSize(response: Buffer): LocalSize {
-  const r = new ByteReader(response);
-  return { bytes: r.varint(), slots: r.varint() };
 }

@@ -19,10 +19,8 @@ import {
   withRevisedChoice,
 } from '../../../topology/partitions.ts';
 import { diskUsageFraction, type ScaleRules, utilizationOf } from '../../../topology/scaling.ts';
-import { withNextEpoch } from '../../../topology/steps.ts';
 import type { PartitionChoice, PlacedTopology } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
-import type { CommitSupport } from '../decisions/commit-support.ts';
 import type { Controller } from '../decisions/controller.ts';
 import { readLoad } from '../scaling/scaler.ts';
 import type { KeyspaceSurvey, SurveyResult } from './keyspace-survey.ts';
@@ -37,7 +35,6 @@ interface PolicyDependencies {
   readonly clock: Clock;
   readonly log: Log;
   readonly controller: Controller;
-  readonly commitSupport: CommitSupport;
   readonly survey: KeyspaceSurvey;
   /** See PartitionRules. */
   readonly bytesMax: number;
@@ -77,13 +74,10 @@ export class PartitionPolicy {
   }
 
   async #run(): Promise<void> {
-    const { commitSupport, controller, log, map } = this.#dependencies;
+    const { controller, log } = this.#dependencies;
     try {
-      if (!controller.isController || !commitSupport.isComplete) this.#decisions.clear();
-      // The first decision of a cluster records the support too.
-      else if (commitSupport.isUnrecorded && map.topology.definitions !== undefined) {
-        await controller.change(withNextEpoch);
-      } else if (controller.hasWork) this.#idleUntilMs = 0;
+      if (!controller.isController) this.#decisions.clear();
+      else if (controller.hasWork) this.#idleUntilMs = 0;
       else if (this.#isSurveyDue()) await this.#decide();
     } catch (error) {
       log.warn('topology not changed', { why: messageOf(error) });

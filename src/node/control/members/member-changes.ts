@@ -468,7 +468,7 @@ export class MemberChanges {
       voters = decidersOf(latest, next);
       checkPlacementPossible(next, configured);
       if (!isConfirmed) refuseCopyLoss(this.#map.topology, next);
-      return next.members !== latest.members ? { ...next, isUpgraded: true } : next;
+      return next;
     });
     if (outcome.kind === 'decided') {
       return { kind: 'decided', topology: encodeTopology(outcome.topology) };

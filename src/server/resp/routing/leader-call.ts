@@ -2,9 +2,9 @@
 // takes one request and no promise: the leader runs the commands
 // (commands/transactions/transaction-runner.ts), and returns their reply and journal.
 //
-//   describe ─► [gather] ─► [trial run] ─► submit ─► replay the journal ─► reply
-//      ▲                                     │
-//      └─────── declined, across slots ──────┘
+//   describe ─► [trial run] ─► submit ─► replay the journal ─► reply
+//      ▲                         │
+//      └─ declined, across slots ┘
 //
 // A transaction holds up its batch, so the leader declines a transaction that would have to wait,
 // such as a slow script. The next attempt has more time, and runs beside the batches with locks.
@@ -12,12 +12,13 @@
 // then coordinates the next attempt.
 
 import { assert } from '../../../base/assert.ts';
-import { hasCode } from '../../../base/errors.ts';
+import { hasCode, KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { NULL_ARRAY } from '../../../commands/access/blocking.ts';
 import type { ReplyReceiver } from '../../../commands/command.ts';
 import { tracksReads } from '../../../commands/command-keys.ts';
+import { recheckPermission } from '../../../commands/permissions.ts';
 import {
   leaderReadFailedReply,
   replyOf,
@@ -35,6 +36,7 @@ import {
   resultOf,
   type TransactionResult,
 } from '../../../commands/transactions/transaction-result.ts';
+import { SINGLE_SLOT_ONLY } from '../../../commands/transactions/transaction-runner.ts';
 import { runTrial } from '../../../commands/transactions/trial-run.ts';
 import { sleep } from '../../../host/host.ts';
 import {
@@ -45,10 +47,10 @@ import {
   type WaitOutcome,
 } from '../../../node/store.ts';
 import { recordWrite } from '../session/session.ts';
+
 import { type ClientCall, SENT } from '../state/client-call.ts';
-import { awaitGathering, pauseWhileMoving, refusesSecondSlot, STILL_MOVING } from './gathering.ts';
+
 import { describeWork, extraMsOf, type LeaderWork, type SubmitWaiter } from './leader-work.ts';
-import { runAndCommit } from './old-leader-commit.ts';
 import { type Replay, replayJournal } from './replay-journal.ts';
 import { trialDependenciesOf } from './script-server-commands.ts';
 
@@ -61,6 +63,13 @@ const DECLINE_PAUSE_MS = 100;
 const PROMPT_ATTEMPTS = 3;
 /** The first attempt of a blocking command is repeated as often as its waiter would be. */
 const LATE_ATTEMPTS_MAX = 2;
+/** The pause after a leader has refused slots that this node would admit. */
+const TOPOLOGY_PAUSE_MS = 50;
+const STILL_MOVING = new KvorumError(
+  'KEYSPACE_GATHERING',
+  'the slots of the keyspace are still moving',
+  'Nothing was done. Retry the request.',
+);
 const KEEPS_DECLINING = replyOf(
   'OVERLOADED',
   'the leader has other function libraries or databases than this node, or the script uses ' +
@@ -152,13 +161,19 @@ class LeaderCall implements TransactionRequest, Replay {
 
   attempt(receiver?: ReplyReceiver): MaybePromise<Reply> {
     if (this.#message.otherSlot === undefined) return this.#send(receiver);
-    const { call, keyspace } = this;
+    const refusal = this.#findSecondSlotRefusal();
+    return refusal === undefined ? this.#send(receiver) : this.#runDirectlyOrFail(refusal);
+  }
+
+  /** Returns the error with which every leader would refuse a second slot. */
+  #findSecondSlotRefusal(): KvorumError | undefined {
+    const { keyspace, server, store } = this.call;
+    return server.isSingleSlot ? SINGLE_SLOT_ONLY : store.partitioning.refusal(keyspace);
+  }
+
+  #runDirectlyOrFail(refusal: KvorumError): MaybePromise<Reply> {
     const { runDirectly } = this.#work;
-    const isRefused = refusesSecondSlot(call);
-    if (runDirectly && (isRefused || !call.store.partitioning.isGathered(keyspace))) {
-      return runDirectly(call);
-    }
-    return isRefused ? this.#gather() : this.#send(receiver);
+    return runDirectly ? runDirectly(this.call) : Promise.try(() => this.#explain(refusal));
   }
 
   #send(receiver?: ReplyReceiver): MaybePromise<Reply> {
@@ -194,27 +209,12 @@ class LeaderCall implements TransactionRequest, Replay {
       void this.#submitWaiter(blocking);
       return SENT;
     }
-    const isOversized = message.length > TRANSACTION_BYTES_MAX;
-    const needsThisRelease = isOversized || message.recordedReplies !== undefined;
-    if (needsThisRelease && this.call.store.servers.mayHaveOldLeader) {
-      void this.#submitToOldLeader();
-      return SENT;
-    }
-    if (isOversized) {
+    if (message.length > TRANSACTION_BYTES_MAX) {
       message.flags |= FLAG.mayWait;
       this.#reference = this.call.server.oversizedMessages.offer(message, this.call.store);
     }
     this.call.store.transactions.submit(this);
     return SENT;
-  }
-
-  async #submitToOldLeader(): Promise<void> {
-    const committing = runAndCommit(this.call, this.#work, this.#message);
-    const outcome = await committing.catch((error) => ({ kind: 'failed', error }) as const);
-    if (outcome !== undefined) return this.onOutcome(outcome);
-    // The limits of the old release apply to a transaction that only a leader can run.
-    this.#message.recordedReplies = undefined;
-    this.call.store.transactions.submit(this);
   }
 
   #submitWithPromise(): Promise<Reply> {
@@ -292,8 +292,9 @@ class LeaderCall implements TransactionRequest, Replay {
   }
 
   #retryAcrossSlots(): MaybePromise<Reply> {
-    const { runDirectly, script } = this.#work;
-    if (refusesSecondSlot(this.call)) return runDirectly ? runDirectly(this.call) : this.#gather();
+    const { script } = this.#work;
+    const refusal = this.#findSecondSlotRefusal();
+    if (refusal !== undefined) return this.#runDirectlyOrFail(refusal);
     const isRepeated = this.#message.has(FLAG.isAcrossGroups);
     if (isRepeated || !this.#mayCoordinate()) return this.#awaitTopology();
     if (script !== undefined) script.script.runsAcrossGroups = RUNS_ACROSS_GROUPS;
@@ -302,8 +303,8 @@ class LeaderCall implements TransactionRequest, Replay {
   }
 
   #mayCoordinate(): boolean {
-    const { call } = this;
-    return call.store.partitioning.commitsAcrossGroups(call.keyspace) && !refusesSecondSlot(call);
+    const hasSeveralGroups = this.call.store.partitioning.commitsAcrossGroups(this.keyspace);
+    return hasSeveralGroups && this.#findSecondSlotRefusal() === undefined;
   }
 
   /** Returns a reply that helps more than the error, or throws the error. */
@@ -324,18 +325,16 @@ class LeaderCall implements TransactionRequest, Replay {
     return this.#sendAgain();
   }
 
-  async #gather(): Promise<Reply> {
-    const refusal = await awaitGathering(this.call, this.#work).catch((error) =>
-      this.#explain(error),
-    );
-    this.#retryEndMs = undefined;
-    return refusal ?? this.#sendAgain();
-  }
-
   /** Only the leader has refused the slots, so one of the two nodes is about to get a topology. */
   async #awaitTopology(): Promise<Reply> {
     if (this.#isOutOfTime()) throw STILL_MOVING;
-    return (await pauseWhileMoving(this.call, this.#work)) ?? this.#sendAgain();
+    const { server, session } = this.call;
+    await sleep(server.clock, TOPOLOGY_PAUSE_MS);
+    // The client has probably given up, or this node is stopping.
+    const isAbandoned = session.isClosed || session.unblocksAtOnce !== undefined;
+    if (isAbandoned) throw STILL_MOVING;
+    const denial = recheckPermission(this.call) ?? this.#work.multi?.recheck();
+    return denial ?? this.#sendAgain();
   }
 
   #isOutOfTime(): boolean {

@@ -101,8 +101,9 @@ export function describeWork(call: ClientCall, work: LeaderWork): TransactionMes
   }
   const maySpanSlots = (findsKeys || message.otherSlot !== undefined) && !server.isSingleSlot;
   if (maySpanSlots && !message.has(FLAG.isWaiting)) {
-    const hasRemedy = work.runDirectly !== undefined || store.partitioning.mayWait(keyspace);
-    if (hasRemedy) message.flags |= FLAG.awaitsGathering;
+    const hasRemedy =
+      work.runDirectly !== undefined || store.partitioning.refusal(keyspace) === undefined;
+    if (hasRemedy) message.flags |= FLAG.retriesAcrossSlots;
   }
   return message;
 }
