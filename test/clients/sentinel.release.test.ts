@@ -42,13 +42,12 @@ test('clients switch between the shared ports of machines', TOOLS, async (t) => 
 });
 
 test('an upgraded node names the nodes of the previous release', TOOLS, async (t) => {
-  const program = await installRelease('0a0594dd', t);
-  const env = { KVORUM_PASSWORD: PASSWORD };
+  const program = await installRelease('2855d45d', t);
+  const env = OPEN_SENTINEL;
   const cluster = await startCluster({ nodes: 3, program, env, owner: t });
   const [first, second, third] = cluster.nodes as ThreeNodes;
   await cluster.kill(2, 'SIGTERM');
   third.program = PROGRAM;
-  third.env = { ...OPEN_SENTINEL, KVORUM_REPLICA_PORT: 'on' };
   await cluster.restart(2);
   const expectMaster = connectAll(t, [third]);
   await expectMaster(first);

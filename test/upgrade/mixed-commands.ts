@@ -83,7 +83,7 @@ export async function checkMixedCommands(nodes: readonly RunningNode[]): Promise
   for (const node of nodes) await checkUnusualTransactions(node);
 }
 
-/** An old leader can run neither of these transactions itself. */
+/** An old leader gets the replies of a trial run, and fetches an oversized message. */
 async function checkUnusualTransactions(node: RunningNode): Promise<void> {
   const key = `mixed:${runs++}`;
   const connection = await node.connect();

@@ -8,7 +8,6 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Redis } from 'ioredis';
-import { EXIT } from '../../src/cli/terminal/exit-code.ts';
 import { BankClients } from '../support/bank-clients.ts';
 import {
   PROGRAM,
@@ -31,7 +30,7 @@ import { until } from '../support/until.ts';
 import { checkMixedCommands, MIXED_KEYSPACES, textOf } from './mixed-commands.ts';
 
 const PREREQUISITES = requires('the git history');
-const PREVIOUS_RELEASE = '0a0594dd';
+const PREVIOUS_RELEASE = '2855d45d';
 const ALL = [0, 1, 2];
 /** Number of writes in each phase of a step. */
 const WRITES = 500;
@@ -51,7 +50,7 @@ const CLUSTER_COMMANDS: readonly (readonly [command: string, reply: unknown])[] 
   ['KEYS f*', ['fields']],
   ['RANDOMKEY', 'fields'],
   ['DEL fields', 1],
-  // The leader declines a script that calls INFO, and the two releases continue differently.
+  // The leader declines a script that calls INFO, and the next attempt may wait.
   ["EVAL redis.call('INFO');return(redis.call('INCR',KEYS[1])) 1 declined", 1],
   ["EVAL redis.call('INFO');return(redis.call('GETDEL','declined')) 0", '1'],
   ['CONFIG SET slowlog-max-len 100', 'OK'],
@@ -85,9 +84,9 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   await clients.start();
 
   await t.test('the first node is upgraded', () => upgrade(0));
-  await t.test('a backup and an export work through both releases, with a warning', async () => {
-    match(await copyCluster(cluster, 'backup', 0), /this backup is not a snapshot/);
-    match(await copyCluster(cluster, 'export', 1), /this export is not a snapshot/);
+  await t.test('a backup and an export are snapshots through both releases', async () => {
+    doesNotMatch(await copyCluster(cluster, 'backup', 0), /warning/);
+    doesNotMatch(await copyCluster(cluster, 'export', 1), /warning/);
   });
   await t.test('only an upgraded node previews a restore or applies its pattern', async () => {
     const restore = (node: number, ...options: string[]) => {
@@ -147,7 +146,7 @@ async function copyCluster(cluster: RunningCluster, command: 'backup' | 'export'
 /** Scans the keys under one hash tag, and sends each cursor to the next node. */
 class SlotScan {
   readonly #cluster: RunningCluster;
-  readonly #keys = Array.from({ length: 700 }, (_, n) => `{scanned}:${n}`);
+  readonly #keys = Array.from({ length: 2_000 }, (_, n) => `{scanned}:${n}`);
   readonly #found: string[] = [];
   #cursor: string | undefined;
 
@@ -385,7 +384,7 @@ class Clients {
    */
   async #waitForRecovery(node: number, others: readonly number[]): Promise<void> {
     const { nodes } = this.#cluster;
-    const { name, httpUrl, program } = nodes[node] as RunningNode;
+    const { name, httpUrl } = nodes[node] as RunningNode;
     let delivered = 0;
     for (const other of others) {
       const metrics = await until(`n${other + 1} has no hints for ${name}`, async () => {
@@ -398,10 +397,7 @@ class Clients {
     await until(`${name} is rebuilt`, async () => {
       return (await metricsOf(nodes[node] as RunningNode))('kvorum_refilling_slots') === 0;
     });
-    const runRepair = () => runKvorum(['repair', '--wait', '--url', httpUrl]);
-    let repair = await runRepair();
-    // A node of the previous release gives up when the topology changes during its repair.
-    if (repair.code === EXIT.unhealthy && program !== PROGRAM) repair = await runRepair();
+    const repair = await runKvorum(['repair', '--wait', '--url', httpUrl]);
     equal(repair.code, 0, repair.stderr + repair.stdout);
   }
 
