@@ -1,6 +1,7 @@
 // The bodies of the routes for the change feed and its consumers.
 
 import Type from 'typebox';
+import type { ValueType } from '../base/data-types.ts';
 import { boolean, exactObject, integer, type Json, number, optional, text } from './schema.ts';
 
 export const ChangesRequest = exactObject({
@@ -58,7 +59,7 @@ export interface StringLine extends AboutKey {
 
 /** An existing key, for a consumer that wants no values. */
 export interface KeyLine extends AboutKey {
-  readonly type: 'string' | 'hash' | 'list' | 'set' | 'zset' | 'stream';
+  readonly type: ValueType;
   readonly expiresAt?: Expiry;
 }
 

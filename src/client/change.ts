@@ -1,5 +1,6 @@
 // The events of the change feed as an application sees them, and their decoding from JSON lines.
 
+import { type CollectionType, parseCollectionType } from '../base/data-types.ts';
 import type { KvorumError } from '../base/errors.ts';
 import type { Bytes, CancelSignal } from './kv-reply.ts';
 import type { Key } from './request-options.ts';
@@ -37,6 +38,14 @@ interface CollectionChange<Kind, Item> extends ExistingKey {
   readonly hasMore: boolean;
 }
 
+type AnyCollectionChange =
+  | CollectionChange<'hash', { field: Bytes; value: Bytes; expiresAt: number | undefined }>
+  | CollectionChange<'list', Bytes>
+  | CollectionChange<'set', Bytes>
+  | CollectionChange<'zset', { member: Bytes; score: number }>
+  /** The entries, without consumer groups. In `fields`, names and values alternate. */
+  | CollectionChange<'stream', { id: string; fields: Bytes[] }>;
+
 export type Change =
   /** Discard the copy and the stored cursor. All existing keys follow. */
   | { readonly kind: 'reset'; readonly reason: 'start' | 'flush' | 'swap' | 'data-loss' }
@@ -46,15 +55,10 @@ export type Change =
       readonly value: Bytes;
       readonly values: readonly Bytes[];
     })
-  | CollectionChange<'hash', { field: Bytes; value: Bytes; expiresAt: number | undefined }>
-  | CollectionChange<'list', Bytes>
-  | CollectionChange<'set', Bytes>
-  | CollectionChange<'zset', { member: Bytes; score: number }>
-  /** The entries, without consumer groups. In `fields`, names and values alternate. */
-  | CollectionChange<'stream', { id: string; fields: Bytes[] }>
+  | AnyCollectionChange
   | (ExistingKey & {
       readonly kind: 'key';
-      readonly type: 'string' | 'hash' | 'list' | 'set' | 'zset' | 'stream';
+      readonly type: 'string' | AnyCollectionChange['kind'];
     })
   /** The key was deleted or evicted, or has expired. */
   | { readonly kind: 'deleted'; readonly key: Bytes }
@@ -81,30 +85,31 @@ export function parseChange(text: string): Change {
   }
   const { type, items, piece = 1, more: hasMore = false } = line;
   if (items === undefined) return { kind: 'key', key, expiresAt, type };
-  return { kind: type, key, expiresAt, items: decodeItems(type, items), piece, hasMore } as Change;
+  const decoded = ITEM_DECODERS[parseCollectionType(type)](items);
+  return { kind: type, key, expiresAt, items: decoded, piece, hasMore } as Change;
 }
 
-function decodeItems(type: string, items: readonly unknown[]): unknown[] {
-  switch (type) {
-    case 'hash':
-      return (items as [JsonBytes, JsonBytes, number?][]).map(([field, value, expiresAt]) => {
-        return { field: decodeBytes(field), value: decodeBytes(value), expiresAt };
-      });
-    case 'zset':
-      return (items as [JsonBytes, number | string][]).map(([member, score]) => {
-        return {
-          member: decodeBytes(member),
-          score: Number(String(score).replace('inf', 'Infinity')),
-        };
-      });
-    case 'stream':
-      return (items as { kind: string; id: string; fields: JsonBytes[] }[])
-        .filter(({ kind }) => kind === 'entry')
-        .map(({ id, fields }) => ({ id, fields: fields.map(decodeBytes) }));
-    default:
-      return (items as JsonBytes[]).map(decodeBytes);
-  }
-}
+type ItemDecoders = {
+  readonly [Type in CollectionType]: (items: unknown) => Extract<Change, { kind: Type }>['items'];
+};
+
+const ITEM_DECODERS: ItemDecoders = {
+  hash: (items) =>
+    (items as [JsonBytes, JsonBytes, number?][]).map(([field, value, expiresAt]) => {
+      return { field: decodeBytes(field), value: decodeBytes(value), expiresAt };
+    }),
+  set: (items) => (items as JsonBytes[]).map(decodeBytes),
+  zset: (items) =>
+    (items as [JsonBytes, number | string][]).map(([member, score]) => ({
+      member: decodeBytes(member),
+      score: Number(String(score).replace('inf', 'Infinity')),
+    })),
+  list: (items) => (items as JsonBytes[]).map(decodeBytes),
+  stream: (items) =>
+    (items as { kind: string; id: string; fields: JsonBytes[] }[])
+      .filter(({ kind }) => kind === 'entry')
+      .map(({ id, fields }) => ({ id, fields: fields.map(decodeBytes) })),
+};
 
 function decodeBytes(json: JsonBytes): Buffer {
   return typeof json === 'string' ? Buffer.from(json) : Buffer.from(json.base64, 'base64');

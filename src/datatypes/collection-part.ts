@@ -56,6 +56,10 @@ export type StreamPart =
 
 export type PartOf<Kind extends CollectionPart['kind']> = Extract<CollectionPart, { kind: Kind }>;
 
+export function elementPart(value: Buffer): PartOf<'element'> {
+  return { kind: 'element', value };
+}
+
 /** Returns the part for a field. A time that a hash cannot store becomes the nearest time. */
 export function fieldPart(field: Buffer, value: Buffer, expiresAt?: number): PartOf<'field'> {
   if (expiresAt === undefined) return { kind: 'field', field, value };

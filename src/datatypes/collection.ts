@@ -2,8 +2,8 @@
 // changed collection must be saved or discarded. The file of each type gives the trees their
 // meaning.
 
+import { COLLECTION_TRAITS, type CollectionType } from '../base/data-types.ts';
 import {
-  type CollectionType,
   decodeHead,
   type Encoding,
   encodeHead,
@@ -81,7 +81,7 @@ export class Collection implements TreePages {
 
   /** Whether the key must be deleted. As in Redis, only a stream exists without elements. */
   get isEmpty(): boolean {
-    return this.count === 0 && this.type !== 'stream';
+    return this.count === 0 && !COLLECTION_TRAITS[this.type].mayBeEmpty;
   }
 
   /** Whether anything has changed since the collection was created, opened or saved. */

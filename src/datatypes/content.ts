@@ -1,9 +1,11 @@
 // Converts between a collection of any type and its parts (collection-part.ts).
 
 import { badBytes } from '../base/bytes.ts';
+import { COLLECTION_TRAITS, type CollectionType } from '../base/data-types.ts';
 import type { Collection } from './collection.ts';
 import {
   type CollectionPart,
+  elementPart,
   fieldPart,
   type PartOf,
   partBytes,
@@ -12,7 +14,6 @@ import {
 } from './collection-part.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from './encoding-limits.ts';
 import { Hash } from './hashes.ts';
-import type { CollectionType } from './head.ts';
 import { List } from './lists.ts';
 import { MemberSet } from './sets.ts';
 import { SortedSet } from './sorted-sets/sorted-sets.ts';
@@ -27,29 +28,71 @@ const STEP = 256;
 /** A builder adds this many parts at a time, or parts of this size. */
 const BATCH = { count: 10_000, bytes: 4 * 1024 * 1024 } as const;
 
-export function* partsOf(collection: Collection): Generator<CollectionPart, void> {
-  if (collection.type === 'stream') return yield* partsOfStream(collection, STEP);
-  for (let start = 0; start < collection.count; start += STEP) {
-    yield* sliceOf(collection, start, start + STEP);
-  }
+type Parts = Generator<CollectionPart, void>;
+
+interface Conversion {
+  read(collection: Collection): Parts;
+  /** The parts must be of the kinds that read() yields. */
+  add(collection: Collection, parts: readonly CollectionPart[], limits: EncodingLimits): void;
 }
 
-function sliceOf(collection: Collection, start: number, end: number): CollectionPart[] {
-  const element = (value: Buffer): CollectionPart => ({ kind: 'element', value });
-  switch (collection.type) {
-    case 'list':
-      return new List(collection, DEFAULT_ENCODING_LIMITS).range(start, end - 1).map(element);
-    case 'set':
-      return new MemberSet(collection).slice(start, end).map(element);
-    case 'hash':
-      return new Hash(collection)
-        .slice(start, end)
-        .map(({ key, value, expiresAt }) => fieldPart(key, value, expiresAt));
-    default:
-      return new SortedSet(collection)
-        .slice(start, end)
-        .map((each) => ({ kind: 'member', ...each }));
-  }
+const CONVERSIONS: Readonly<Record<CollectionType, Conversion>> = {
+  hash: {
+    read: readInSlices((collection, start, end) => {
+      const fields = new Hash(collection).slice(start, end);
+      return fields.map(({ key, value, expiresAt }) => fieldPart(key, value, expiresAt));
+    }),
+    add(collection, parts: readonly PartOf<'field'>[], limits) {
+      addToHash(new Hash(collection, limits), parts);
+    },
+  },
+  set: {
+    read: readInSlices((collection, start, end) => {
+      return new MemberSet(collection).slice(start, end).map(elementPart);
+    }),
+    add(collection, parts: readonly PartOf<'element'>[], limits) {
+      new MemberSet(collection, limits).restoreAll(parts.map(({ value }) => value));
+    },
+  },
+  zset: {
+    read: readInSlices((collection, start, end) => {
+      const members = new SortedSet(collection).slice(start, end);
+      return members.map((each) => ({ kind: 'member', ...each }));
+    }),
+    add(collection, parts: readonly PartOf<'member'>[], limits) {
+      new SortedSet(collection, limits).addAll(parts);
+    },
+  },
+  list: {
+    read: readInSlices((collection, start, end) => {
+      return new List(collection, DEFAULT_ENCODING_LIMITS).range(start, end - 1).map(elementPart);
+    }),
+    add(collection, parts: readonly PartOf<'element'>[], limits) {
+      const values = parts.map(({ value }) => value);
+      new List(collection, limits).push('right', values);
+    },
+  },
+  stream: {
+    read: (collection) => partsOfStream(collection, STEP),
+    add(collection, parts: readonly StreamPart[], limits) {
+      const stream = new Stream(collection, limits);
+      for (const part of parts) addToStream(stream, part);
+    },
+  },
+};
+
+export function partsOf(collection: Collection): Parts {
+  return CONVERSIONS[collection.type].read(collection);
+}
+
+function readInSlices(
+  slice: (collection: Collection, start: number, end: number) => CollectionPart[],
+): Conversion['read'] {
+  return function* (collection) {
+    for (let start = 0; start < collection.count; start += STEP) {
+      yield* slice(collection, start, start + STEP);
+    }
+  };
 }
 
 function* partsOfStream(collection: Collection, count: number): Generator<StreamPart, void> {
@@ -135,11 +178,18 @@ class StreamOrder {
 
 /** Returns a function that tells whether the next part can belong to a collection of a server. */
 export function consistencyCheck(type: CollectionType): (part: CollectionPart) => boolean {
-  const order = new StreamOrder();
-  const names = new Set<string | undefined>();
-  if (type === 'stream') return (part) => order.check(part as StreamPart) === undefined;
-  if (type === 'list') return () => true;
-  return (part) => names.size < names.add(stringsOf(part)[0]?.toString('latin1')).size;
+  switch (COLLECTION_TRAITS[type].identity) {
+    case 'position':
+      return () => true;
+    case 'name': {
+      const names = new Set<string | undefined>();
+      return (part) => names.size < names.add(stringsOf(part)[0]?.toString('latin1')).size;
+    }
+    case 'id': {
+      const order = new StreamOrder();
+      return (part) => order.check(part as StreamPart) === undefined;
+    }
+  }
 }
 
 interface BuilderOptions {
@@ -178,22 +228,10 @@ export class CollectionBuilder {
 
   /** Adds the parts that are still waiting for their batch. */
   finish(): void {
-    const collection = this.#collection;
-    const limits = this.#limits;
     const parts = this.#batch;
     this.#batch = [];
     this.#batchBytes = 0;
-    const values = () => (parts as PartOf<'element'>[]).map(({ value }) => value);
-    if (collection.type === 'list') new List(collection, limits).push('right', values());
-    else if (collection.type === 'set') new MemberSet(collection, limits).restoreAll(values());
-    else if (collection.type === 'zset')
-      new SortedSet(collection, limits).addAll(parts as PartOf<'member'>[]);
-    else if (collection.type === 'hash')
-      addToHash(new Hash(collection, limits), parts as PartOf<'field'>[]);
-    else {
-      const stream = new Stream(collection, limits);
-      for (const part of parts) addToStream(stream, part as StreamPart);
-    }
+    CONVERSIONS[this.#collection.type].add(this.#collection, parts, this.#limits);
   }
 }
 

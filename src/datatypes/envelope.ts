@@ -5,8 +5,8 @@
 // The first byte is neither a digit nor a sign, so the value is never taken for a counter.
 
 import { ByteReader, ByteWriter, badBytes, storeVarint } from '../base/bytes.ts';
+import type { ValueType } from '../base/data-types.ts';
 import {
-  type CollectionType,
   decodeHead,
   encodeHead,
   expiriesOfHead,
@@ -35,8 +35,6 @@ export interface DecodedValue {
   readonly id: CollectionId;
   readonly head: Head;
 }
-
-export type ValueType = 'string' | CollectionType;
 
 export function encodeEnvelope({ id, head }: Envelope): Buffer {
   const w = new ByteWriter(FRONT_BYTES_MAX + head.length);

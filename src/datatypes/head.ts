@@ -10,17 +10,15 @@
 // hash has format 3 or 4 instead while it has expiring fields (expiring-fields.ts).
 
 import { ByteReader, badBytes, storeVarint } from '../base/bytes.ts';
+import { COLLECTION_TYPES, type CollectionType } from '../base/data-types.ts';
 import { isLeaf, pagesOfPage, storeBytes, varintBytes } from './tree/node.ts';
 import type { PageNumber } from './tree/pages.ts';
 import type { Root } from './tree/tree-editor.ts';
 
 export type HeadFormat = 1 | 2;
-/** The index in each of these lists is stored, so new names go to the end. */
-export const COLLECTION_TYPES = ['hash', 'set', 'zset', 'list', 'stream'] as const;
+/** The index in this list is stored, so new names go to the end. */
 const ENCODINGS = ['listpack', 'intset', 'hashtable', 'skiplist', 'quicklist', 'stream'] as const;
 
-/** The name that TYPE returns. */
-export type CollectionType = (typeof COLLECTION_TYPES)[number];
 /** The name that OBJECT ENCODING returns: the encoding that Redis would have chosen. */
 export type Encoding = (typeof ENCODINGS)[number];
 

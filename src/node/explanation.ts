@@ -1,6 +1,7 @@
 // Shows for one key what each replica stores and what a read returns, with node names instead of
 // numbers. A dot is written as node/incarnation:counter, or as #log:position.
 
+import type { CollectionType } from '../base/data-types.ts';
 import type { Slot } from '../base/ids.ts';
 import { type Dot, incarnationOf, nodeNumberOf } from '../causality/dot.ts';
 import { millisOf } from '../causality/hybrid-clock.ts';
@@ -8,7 +9,7 @@ import { LOG } from '../causality/position.ts';
 import type { SiblingFacts } from '../causality/stored-object.ts';
 import { CUT_ACTOR, type VectorEntry } from '../causality/version-vector.ts';
 import { decodeEnvelope, sizeOfValue } from '../datatypes/envelope.ts';
-import { type CollectionType, countOfHead, decodeHead } from '../datatypes/head.ts';
+import { countOfHead, decodeHead } from '../datatypes/head.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { IntentSummary } from '../protocol/messages/log-messages.ts';
 import type { ClusterMap } from './cluster-map.ts';

@@ -2,15 +2,16 @@
 //
 //   u8 type │ value (rdb-types.ts) │ u16 version, little-endian │ CRC-64 of all before
 
+import type { CollectionType } from '../base/data-types.ts';
 import { hasCode } from '../base/errors.ts';
 import { type CollectionPart, isProducerPart } from '../datatypes/collection-part.ts';
-import type { CollectionType } from '../datatypes/head.ts';
 import { STEP_ELEMENTS, type Steps } from '../datatypes/steps.ts';
 import { ByteInput, type Reading } from './byte-input.ts';
+import { COLLECTION_ENCODERS, firstExpiryOf } from './collection-encoders.ts';
 import { Crc64 } from './crc64.ts';
 import { KEY_METADATA, skipKeyMetadata } from './module-data.ts';
 import { encodeString, readString } from './rdb-string.ts';
-import { encodeCollection, findOtherType, firstExpiryOf, STRING_TYPE } from './rdb-types.ts';
+import { findOtherType, STRING_TYPE } from './rdb-types.ts';
 import { type Obstacle, ValueInput } from './value-input.ts';
 
 /** The opcode that precedes each function library. */
@@ -48,7 +49,7 @@ export function* dumpOfCollection(
     checksum.add(done.at(-1) as Buffer);
     pieces = [];
   };
-  for (const piece of encodeCollection(type, parts)) {
+  for (const piece of COLLECTION_ENCODERS[type](parts)) {
     if (pieces.push(piece) < STEP_ELEMENTS) continue;
     flush();
     yield;

@@ -3,9 +3,9 @@
 // types up to 21; from 22 on, the same number means different things.
 
 import { badBytes } from '../base/bytes.ts';
+import type { CollectionType } from '../base/data-types.ts';
 import { integer64 } from '../base/integer64.ts';
-import { type CollectionPart, expiryOf, fieldPart } from '../datatypes/collection-part.ts';
-import type { CollectionType } from '../datatypes/head.ts';
+import { fieldPart } from '../datatypes/collection-part.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
 import { skipModuleFields } from './module-data.ts';
 import {
@@ -16,13 +16,8 @@ import {
   itemBytes,
   type PackedItem,
 } from './packed-lists.ts';
-import {
-  encodeStream,
-  readStream,
-  type StreamGeneration,
-  writtenGenerationOf,
-} from './rdb-stream.ts';
-import { encodeLength, encodeString, readLength, skipString } from './rdb-string.ts';
+import { readStream, type StreamGeneration } from './rdb-stream.ts';
+import { readLength, skipString } from './rdb-string.ts';
 import type { ValueInput } from './value-input.ts';
 
 export const STRING_TYPE = 0;
@@ -31,7 +26,7 @@ export const MODULE_VALUE = 'value of a module';
 export const VALKEY_VERSION_MIN = 80;
 
 /** The size of a time, a double and a 64-bit integer. */
-const WORD_BYTES = 8;
+export const WORD_BYTES = 8;
 /** A node of a quicklist holds either one large element or a listpack. */
 const NODE = { plain: 1, packed: 2 } as const;
 
@@ -227,43 +222,4 @@ function* skipArray(input: ByteInput): Reading<void> {
     else if (tag === 1 || tag === 2) yield* input.skip(WORD_BYTES);
     else throw badBytes(`an array has an element with the unknown tag ${tag}`);
   }
-}
-
-/** The types in which collections are written. They need no packed lists, except for streams. */
-const WRITTEN_TYPES = { list: 1, set: 2, hash: 4, zset: 5, stream: 19 } as const;
-const HASH_WITH_EXPIRIES = 24;
-const STREAM_WITH_PRODUCERS = 26;
-
-/** Encodes a collection with its type byte. */
-export function* encodeCollection(
-  type: CollectionType,
-  parts: readonly CollectionPart[],
-): Generator<Buffer, void> {
-  const firstMs = firstExpiryOf(parts);
-  if (firstMs !== undefined) yield Buffer.of(HASH_WITH_EXPIRIES);
-  else
-    yield Buffer.of(writtenGenerationOf(parts) === 4 ? STREAM_WITH_PRODUCERS : WRITTEN_TYPES[type]);
-  if (firstMs !== undefined) {
-    const time = Buffer.allocUnsafe(WORD_BYTES);
-    time.writeBigInt64LE(BigInt(firstMs));
-    yield time;
-  }
-  if (type === 'stream') return yield* encodeStream(parts);
-  yield encodeLength(parts.length);
-  for (const part of parts) {
-    if (firstMs !== undefined) yield encodeLength((expiryOf(part) ?? firstMs - 1) - firstMs + 1);
-    if (part.kind === 'field') yield* encodeString(part.field);
-    if (part.kind === 'field' || part.kind === 'element') yield* encodeString(part.value);
-    if (part.kind !== 'member') continue;
-    const score = Buffer.allocUnsafe(WORD_BYTES);
-    score.writeDoubleLE(part.score);
-    yield* [...encodeString(part.member), score];
-  }
-}
-
-/** Returns undefined unless the parts are those of a hash with expiring fields. */
-export function firstExpiryOf(parts: readonly CollectionPart[]): number | undefined {
-  let firstMs = Number.POSITIVE_INFINITY;
-  for (const part of parts) firstMs = Math.min(firstMs, expiryOf(part) ?? firstMs);
-  return Number.isFinite(firstMs) ? firstMs : undefined;
 }

@@ -3,26 +3,28 @@
 // may not keep them.
 
 import { hash } from 'node:crypto';
+import { COLLECTION_TRAITS, type ValueType } from '../base/data-types.ts';
 import { type CollectionPart, isProducerPart, stringsOf } from '../datatypes/collection-part.ts';
-import type { ValueType } from '../datatypes/envelope.ts';
 
 const DIGEST_BITS = 160;
 
 export class ContentDigest {
   readonly #type: ValueType;
+  readonly #isOrdered: boolean;
   #count = 0;
   #sum = 0n;
 
   /** A string counts as a single element. */
   constructor(type: ValueType) {
     this.#type = type;
+    this.#isOrdered = type !== 'string' && COLLECTION_TRAITS[type].identity === 'position';
   }
 
   addAll(parts: Iterable<CollectionPart>): this {
     for (const part of parts) {
       if (isProducerPart(part)) continue;
       const strings = stringsOf(part);
-      const index = this.#type === 'list' ? this.#count++ : 0;
+      const index = this.#isOrdered ? this.#count++ : 0;
       const facts = [
         this.#type,
         part.kind,
@@ -53,7 +55,11 @@ function numbersOf(part: CollectionPart): readonly (number | bigint)[] {
       return [part.lastId, part.entriesRead];
     case 'pending':
       return [part.id, part.deliveries];
-    default:
+    case 'element':
+    case 'field':
+    case 'consumer':
+    case 'producers':
+    case 'message':
       return [];
   }
 }

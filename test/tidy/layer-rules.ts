@@ -16,6 +16,7 @@ interface Layer {
 }
 
 const HOST_SEAM = ['src/host/host.ts'];
+const DATA_TYPES = ['src/base/data-types.ts'];
 const USERS = ['src/access/user.ts'];
 const PURE = ['src/causality/', 'src/ring/', 'src/membership/'];
 /** The only files of storage that other folders import. */
@@ -203,8 +204,12 @@ export const LAYERS: readonly Layer[] = [
     may: ['src/base/', 'src/ring/slot.ts'],
     why: 'it runs in other people’s programs',
   },
-  { folder: 'src/api/', may: [], why: 'it is shared with the console, which runs in browsers' },
-  { folder: 'src/console/', may: ['src/api/'], why: 'it uses only the HTTP API' },
+  {
+    folder: 'src/api/',
+    may: DATA_TYPES,
+    why: 'it is shared with the console, which runs in browsers',
+  },
+  { folder: 'src/console/', may: ['src/api/', ...DATA_TYPES], why: 'it uses only the HTTP API' },
   ...PROCESS_FOLDERS.map((folder, index) => ({
     folder,
     may: [...BELOW_PROCESS, ...PROCESS_FOLDERS.slice(0, index)],

@@ -1,11 +1,11 @@
 // Reads all entries of a cluster key by key, for an export that has no snapshot. Each worker has
 // its own slot range and client, so that some workers list keys while others read values.
 
+import { parseCollectionType } from '../../base/data-types.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
 import { isWrongType } from '../../client/failure.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
-import { COLLECTION_TYPES } from '../../datatypes/head.ts';
 import {
   CollectionReader,
   DumpBudget,
@@ -125,8 +125,8 @@ async function readCollection(worker: Worker, key: Buffer) {
     return cluster.send({ key, words, isRead: true });
   };
   const [name, time] = await Promise.all([send('TYPE', key), send('PEXPIRETIME', key)]);
-  const type = COLLECTION_TYPES.find((each) => each === name);
-  if (type === undefined) return false;
+  if (name === 'string' || name === 'none') return false;
+  const type = parseCollectionType(name);
   const about = { keyspace, key, type, expiresAt: Math.max(0, Number(time)) };
   // Each piece waits for the next one, which shows that it is not the last.
   let held: CollectionPiece | undefined;

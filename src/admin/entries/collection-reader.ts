@@ -2,6 +2,7 @@
 // is used whenever the collection is small enough and the server allows it. Otherwise the
 // collection is read in pages, and changes that other clients make meanwhile may be seen in part.
 
+import type { CollectionType } from '../../base/data-types.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { isWrongType } from '../../client/failure.ts';
 import { toPairs } from '../../client/key-handle.ts';
@@ -9,11 +10,11 @@ import type { RespValue } from '../../client/reply-parser.ts';
 import {
   batchesOf,
   type CollectionPart,
+  elementPart,
   fieldPart,
   partBytes,
   stringsOf,
 } from '../../datatypes/collection-part.ts';
-import type { CollectionType } from '../../datatypes/head.ts';
 import { finish } from '../../datatypes/steps.ts';
 import { isFirstState } from '../../datatypes/streams/producers.ts';
 import { formatId, MAX_ID, parseId, type StreamId } from '../../datatypes/streams/stream-id.ts';
@@ -122,14 +123,14 @@ export class CollectionReader {
   }
 
   async #readPages(onParts: OnParts): Promise<string | undefined> {
-    const type = this.#type;
-    const pages =
-      type === 'list'
-        ? this.#listPages()
-        : type === 'stream'
-          ? this.#streamPages()
-          : this.#scanPages();
-    for await (const parts of pages) {
+    const readers: Record<CollectionType, () => Pages> = {
+      hash: () => this.#scanPages('HSCAN', (items) => this.#withExpiries(toPairs(items))),
+      set: () => this.#scanPages('SSCAN', (items) => items.map(elementPart)),
+      zset: () => this.#scanPages('ZSCAN', (items) => toPairs(items).map(toMember)),
+      list: () => this.#listPages(),
+      stream: () => this.#streamPages(),
+    };
+    for await (const parts of readers[this.#type]()) {
       if (parts.length === 0) continue;
       if (parts.some((part) => stringsOf(part).some(({ length }) => length > ARGUMENT_BYTES_MAX))) {
         return OBSTACLES['long element'];
@@ -148,20 +149,20 @@ export class CollectionReader {
       const values = (await this.#send('LRANGE', this.#key, start, end)) as Buffer[];
       if (values.length === 0) return;
       start += values.length;
-      yield values.map((value) => ({ kind: 'element', value }));
+      yield values.map(elementPart);
     }
   }
 
-  async *#scanPages(): Pages {
-    const name = `${this.#type[0]}SCAN`.toUpperCase();
+  async *#scanPages(
+    name: string,
+    toParts: (items: Buffer[]) => CollectionPart[] | Promise<CollectionPart[]>,
+  ): Pages {
     let cursor = '0';
     do {
       const reply = await this.#send(name, this.#key, cursor, 'COUNT', this.#pageCount);
       const [next, items] = reply as [Buffer, Buffer[]];
       cursor = String(next);
-      if (this.#type === 'set') yield items.map((value) => ({ kind: 'element', value }));
-      else if (this.#type === 'hash') yield await this.#withExpiries(toPairs(items));
-      else yield toPairs(items).map(toMember);
+      yield await toParts(items);
     } while (cursor !== '0');
   }
 

@@ -1,7 +1,7 @@
 // The unit that `kvorum export` and `kvorum import` transfer: one key with its values. A source
 // yields entries, collections, and unsupported keys, which Kvorum cannot store.
 
-import type { CollectionType } from '../../datatypes/head.ts';
+import type { CollectionType } from '../../base/data-types.ts';
 import type { Obstacle } from '../../rdb/value-input.ts';
 import type { CollectionPiece, Entry, MovedValue } from '../../server/export-format/entries.ts';
 

@@ -9,9 +9,9 @@
 
 import { isUtf8 } from 'node:buffer';
 import { escapeControls } from '../../base/byte-text.ts';
+import { COLLECTION_TYPES, isCollectionType } from '../../base/data-types.ts';
 import { badOption, messageOf } from '../../base/errors.ts';
-import { COLLECTION_TYPES } from '../../datatypes/head.ts';
-import { ITEM_FORMS, parseItem } from '../../server/export-format/json-items.ts';
+import { ITEM_FORMATS } from '../../server/export-format/json-items.ts';
 import { parseExpiry } from '../../server/export-format/json-times.ts';
 import {
   type CollectionPiece,
@@ -80,23 +80,24 @@ export function parseKeyspace(field: unknown, where: string): string {
 }
 
 function parsePiece(fields: Fields, where: string): Omit<CollectionPiece, 'keyspace' | 'key'> {
-  const { items, expiresAt, piece: number = 1, more: hasMore = false } = fields;
-  const type = COLLECTION_TYPES.find((each) => each === fields.type);
-  if (type === undefined) {
+  const { type, items, expiresAt, piece: number = 1, more: hasMore = false } = fields;
+  if (!isCollectionType(type)) {
     throw entryError(
       where,
       '"items" need a "type"',
       `Valid types: ${COLLECTION_TYPES.join(', ')}.`,
     );
   }
-  if (!Array.isArray(items)) throw entryError(where, '"items" is not a list', ITEM_FORMS[type]);
+  const format = ITEM_FORMATS[type];
+  const fix = `Write the items like ${format.example}.`;
+  if (!Array.isArray(items)) throw entryError(where, '"items" is not a list', fix);
   if (typeof number !== 'number' || typeof hasMore !== 'boolean') {
     throw entryError(where, '"piece" or "more" is invalid', 'Use a number, and true or false.');
   }
   const parts = items.map((item: unknown) => {
-    const part = parseItem(type, item, (text) => parseBytes(text, `${where}: an item`));
+    const part = format.parse(item, (text) => parseBytes(text, `${where}: an item`));
     if (part !== undefined) return part;
-    throw entryError(where, `${show(item)} is no item of a ${type}`, ITEM_FORMS[type]);
+    throw entryError(where, `${show(item)} is no item of a ${type}`, fix);
   });
   return { type, parts, expiresAt: parseTime(expiresAt, where), number, hasMore };
 }

@@ -1,10 +1,10 @@
 // Writes collections into the staging area and reads them back, part by part.
 
+import type { CollectionType } from '../../base/data-types.ts';
 import { Collection } from '../../datatypes/collection.ts';
 import type { CollectionPart } from '../../datatypes/collection-part.ts';
 import { CollectionBuilder, partsOf } from '../../datatypes/content.ts';
 import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
-import type { CollectionType } from '../../datatypes/head.ts';
 import { finish } from '../../datatypes/steps.ts';
 import type { StoredPages } from '../../node/store.ts';
 import { collectionTypeOfDump, parseDumpedCollection } from '../../rdb/dump.ts';

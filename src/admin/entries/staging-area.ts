@@ -9,6 +9,7 @@
 import { createHash } from 'node:crypto';
 import { DatabaseSync, type SQLInputValue, type StatementSync } from 'node:sqlite';
 import { deserialize, serialize } from 'node:v8';
+import type { CollectionType } from '../../base/data-types.ts';
 import { badOption, KvorumError } from '../../base/errors.ts';
 import {
   type CollectionId,
@@ -16,7 +17,6 @@ import {
   encodeEnvelope,
   NO_PAGES,
 } from '../../datatypes/envelope.ts';
-import type { CollectionType } from '../../datatypes/head.ts';
 import type { StoredPages } from '../../node/store.ts';
 import { slotOf } from '../../ring/slot.ts';
 import {

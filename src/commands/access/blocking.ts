@@ -8,8 +8,8 @@
 //
 // In an EXEC or a script it never waits, and replies as if its time were up.
 
+import type { CollectionType } from '../../base/data-types.ts';
 import { Collection } from '../../datatypes/collection.ts';
-import type { CollectionType } from '../../datatypes/head.ts';
 import type { WaitedKey } from '../../protocol/execution.ts';
 import { type Call, DECLINED } from '../call.ts';
 import type { Handler } from '../command.ts';

@@ -9,6 +9,7 @@
 // is on disk. The log then repeats the run, so a handler catches nothing and changes only keys.
 
 import { assert } from '../../base/assert.ts';
+import type { CollectionType } from '../../base/data-types.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { Collection } from '../../datatypes/collection.ts';
 import {
@@ -18,7 +19,7 @@ import {
   encodeValue,
   NO_PAGES,
 } from '../../datatypes/envelope.ts';
-import { type CollectionType, pagesOfHead } from '../../datatypes/head.ts';
+import { pagesOfHead } from '../../datatypes/head.ts';
 import { isSteps, type MaybeSteps, type Steps } from '../../datatypes/steps.ts';
 import { stableBytes } from '../../datatypes/tree/dirty-nodes.ts';
 import { pagesOfPage } from '../../datatypes/tree/node.ts';

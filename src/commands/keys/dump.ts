@@ -1,12 +1,12 @@
 // DUMP and RESTORE, which need the leader only for collections. transfer.ts has their rows.
 
 import { badBytes } from '../../base/bytes.ts';
+import type { CollectionType } from '../../base/data-types.ts';
 import { integer64 } from '../../base/integer64.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import { Collection } from '../../datatypes/collection.ts';
 import { type CollectionPart, isLivePart, partBytes } from '../../datatypes/collection-part.ts';
 import { CollectionBuilder, consistencyCheck, partsOf } from '../../datatypes/content.ts';
-import type { CollectionType } from '../../datatypes/head.ts';
 import { forEachRange, STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
 import type { LiveValue } from '../../protocol/request.ts';
 import {

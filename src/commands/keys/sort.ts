@@ -1,5 +1,7 @@
 // SORT and SORT_RO. Text is compared byte by byte, as Redis does in the C locale.
 
+import { assert } from '../../base/assert.ts';
+import type { CollectionType } from '../../base/data-types.ts';
 import { Collection } from '../../datatypes/collection.ts';
 import { checkHeld, checkHeldBytes } from '../../datatypes/command-memory.ts';
 import { DEFAULT_ENCODING_LIMITS } from '../../datatypes/encoding-limits.ts';
@@ -154,8 +156,7 @@ function checkPattern(
 function* sort(call: Call, keys: CollectionKeys, options: SortOptions): Steps<Reply> {
   const { gets, target } = options;
   const source = keys.readAny(call.args[1] as Buffer);
-  const isSortable =
-    source instanceof Collection && source.type !== 'hash' && source.type !== 'stream';
+  const isSortable = source instanceof Collection && SLICERS[source.type] !== undefined;
   if (source !== undefined && !isSortable) throwWrongType();
   const elements = isSortable ? yield* select(call, keys, { source, ...options }) : [];
   const results =
@@ -217,10 +218,21 @@ function* select(
   return (yield* order(keys, all, ordering)).slice(start, end);
 }
 
+type Slicer = (source: Collection, start: number, end: number) => Buffer[];
+
+/** A type without a slicer cannot be sorted. */
+const SLICERS: Readonly<Record<CollectionType, Slicer | undefined>> = {
+  hash: undefined,
+  set: (source, start, end) => new MemberSet(source).slice(start, end),
+  zset: (source, start, end) => new SortedSet(source).slice(start, end).map(memberOf),
+  list: (source, start, end) => new List(source, DEFAULT_ENCODING_LIMITS).range(start, end - 1),
+  stream: undefined,
+};
+
 function sliceOf(source: Collection, start: number, end: number): Buffer[] {
-  if (source.type === 'set') return new MemberSet(source).slice(start, end);
-  if (source.type === 'zset') return new SortedSet(source).slice(start, end).map(memberOf);
-  return new List(source, DEFAULT_ENCODING_LIMITS).range(start, end - 1);
+  const slice = SLICERS[source.type];
+  assert(slice !== undefined, 'the type can be sorted');
+  return slice(source, start, end);
 }
 
 interface Weighted {

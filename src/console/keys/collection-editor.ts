@@ -22,7 +22,7 @@ import { confirm, openForm } from '../ui/dialog.ts';
 import { type FormValues, onSubmit, useLoaded } from '../ui/hooks.ts';
 import { table } from '../ui/table.ts';
 import { type Child, code, div, form, input, p, small, span, textarea } from '../ui/tags.ts';
-import { type CollectionType, type Element, elementFields } from './collection-types.ts';
+import { type CollectionView, type Element, elementFields } from './collection-types.ts';
 import { writeIfUnchanged } from './guarded-write.ts';
 
 const CELL_BYTES_MAX = 300;
@@ -37,7 +37,7 @@ export interface OpenKey {
   readonly reload: () => void;
 }
 
-type EditorProps = OpenKey & { readonly type: CollectionType };
+type EditorProps = OpenKey & { readonly type: CollectionView };
 
 export function CollectionEditor(props: EditorProps): Child {
   const { keyspace, keyBytes: key, type, may, version } = props;

@@ -1,6 +1,7 @@
 // Describes each type of collection for the editor: how to read it page by page, and the commands
 // that add, change and remove an element. No command reads a whole collection.
 
+import type { CollectionType } from '../../base/data-types.ts';
 import type { Command } from '../api/redis.ts';
 import { itemsOf, pairsOf, type Reply, textOf } from '../text/replies.ts';
 import { patternOfSearch } from '../text/value-text.ts';
@@ -37,7 +38,7 @@ interface FormField {
   readonly hint?: string;
 }
 
-export interface CollectionType {
+export interface CollectionView {
   readonly noun: readonly [singular: string, plural: string];
   readonly sizeCommand: string;
   /** The titles of the columns for the two parts of an element. */
@@ -134,7 +135,7 @@ function parseEntryFields(text: string): string[] {
   ]);
 }
 
-export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
+export const COLLECTIONS: Readonly<Record<string, CollectionView>> = {
   hash: {
     noun: ['field', 'fields'],
     sizeCommand: 'HLEN',
@@ -233,7 +234,7 @@ export const COLLECTIONS: Readonly<Record<string, CollectionType>> = {
     },
     remove: { right: 'xdel', commands: (key, id) => [['XDEL', key, id]] },
   },
-};
+} satisfies Record<CollectionType, CollectionView>;
 
 export function elementFields(fields: readonly FormField[]): Child {
   return fields.map(({ name, kind, initial: defaultValue, hint }) => {

@@ -91,6 +91,11 @@ export function KeyPage({
   if (type === 'stream') editor = use(StreamEditor, open);
   else if (collection !== undefined)
     editor = use(CollectionEditor, { ...open, type: collection, key: type });
+  else if (exists && type !== 'string')
+    editor = notice(
+      'bad',
+      `This console does not know the type ${type}. Open it on an upgraded node.`,
+    );
   else if (loaded === undefined) editor = empty('user', 'You may not read this key');
   else editor = (exists || may('kv.put')) && use(StringEditor, { ...open, code: keyCode, loaded });
   // A new expiry would be another write, which replaces all siblings.

@@ -1,5 +1,6 @@
 // The type, size and expiry of keys, and how they are shown.
 
+import type { ValueType } from '../../base/data-types.ts';
 import { bytesOfKey, type KeyName } from '../api/key-access.ts';
 import { clusterMs } from '../api/node-api.ts';
 import { type Command, runPipeline } from '../api/redis.ts';
@@ -13,7 +14,7 @@ export const TYPE_NAMES: Readonly<Record<string, string>> = {
   set: 'Set',
   zset: 'Sorted set',
   stream: 'Stream',
-};
+} satisfies Record<ValueType, string>;
 
 /** A field is undefined if the user may not run the command that reports it. */
 export interface KeySummary {

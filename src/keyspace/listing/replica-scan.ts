@@ -6,12 +6,13 @@
 // it can, because the cursor of that position needs no saved state (saved-cursors.ts).
 
 import { ByteReader } from '../../base/bytes.ts';
+import type { ValueType } from '../../base/data-types.ts';
 import { Glob, literalPrefix } from '../../base/glob.ts';
 import type { Slot } from '../../base/ids.ts';
 import { decodeObject, readVersion } from '../../causality/object-format.ts';
 import { isLive, type ObjectVersion } from '../../causality/siblings.ts';
 import type { Sibling } from '../../causality/stored-object.ts';
-import { typeOfValue, type ValueType } from '../../datatypes/envelope.ts';
+import { typeOfValue } from '../../datatypes/envelope.ts';
 import { sleep } from '../../host/host.ts';
 import type {
   ScanKeysRequest,

@@ -1,10 +1,10 @@
 // The entries of an export and of the change feed, and their decoding from stored values.
 
+import type { CollectionType } from '../../base/data-types.ts';
 import { Collection } from '../../datatypes/collection.ts';
 import { batchesOf, type CollectionPart, isLivePart } from '../../datatypes/collection-part.ts';
 import { partsOf } from '../../datatypes/content.ts';
 import { decodeEnvelope } from '../../datatypes/envelope.ts';
-import type { CollectionType } from '../../datatypes/head.ts';
 import type { Pages } from '../../datatypes/tree/pages.ts';
 
 const PIECE_LIMITS = { count: 1_000, bytes: 1024 * 1024 } as const;

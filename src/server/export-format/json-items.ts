@@ -1,22 +1,36 @@
 // The items of a collection in a JSON file. Numbers that may need 64 bits are written as text.
 
+import type { CollectionType } from '../../base/data-types.ts';
 import { integer64 } from '../../base/integer64.ts';
 import {
   type CollectionPart,
+  elementPart,
   fieldPart,
   type StreamPart,
 } from '../../datatypes/collection-part.ts';
-import type { CollectionType } from '../../datatypes/head.ts';
 import { formatId, parseId } from '../../datatypes/streams/stream-id.ts';
 import { parseScore } from '../../rdb/rdb-types.ts';
 import { parseExpiry } from './json-times.ts';
 
-export const ITEM_FORMS: Readonly<Record<CollectionType, string>> = {
-  list: 'Write the items like ["a","b"].',
-  set: 'Write the items like ["a","b"].',
-  hash: 'Write the items like [["field","value"],["expiring","value",4102444800000]].',
-  zset: 'Write the items like [["a",1.5],["b","inf"]].',
-  stream: 'Write the items like [{"kind":"entry","id":"1-0","fields":["field","value"]}].',
+/** Throws if its argument is no text. */
+type ParseBytes = (text: unknown) => Buffer;
+
+interface ItemFormat {
+  /** A list of items, for error messages. */
+  readonly example: string;
+  /** Returns undefined for an item of another form. */
+  readonly parse: (item: unknown, parseBytes: ParseBytes) => CollectionPart | undefined;
+}
+
+export const ITEM_FORMATS: Readonly<Record<CollectionType, ItemFormat>> = {
+  hash: { example: '[["field","value"],["expiring","value",4102444800000]]', parse: parseField },
+  set: { example: '["a","b"]', parse: parseElement },
+  zset: { example: '[["a",1.5],["b","inf"]]', parse: parseMember },
+  list: { example: '["a","b"]', parse: parseElement },
+  stream: {
+    example: '[{"kind":"entry","id":"1-0","fields":["field","value"]}]',
+    parse: parseStreamItem,
+  },
 };
 
 type FieldType = 'bytes' | 'list' | 'id' | 'integer' | 'number';
@@ -61,33 +75,27 @@ export function scoreWord(score: number): number | string {
   return Number.isFinite(score) ? score : String(score).replace('Infinity', 'inf');
 }
 
-/**
- * Returns undefined for an item of another form. `parseBytes` throws if its argument is no text.
- */
-export function parseItem(
-  type: CollectionType,
-  item: unknown,
-  parseBytes: (text: unknown) => Buffer,
-): CollectionPart | undefined {
-  if (type === 'list' || type === 'set') return { kind: 'element', value: parseBytes(item) };
-  if (type === 'stream') return parseStreamItem(item, parseBytes);
-  const lengthMax = type === 'hash' ? 3 : 2;
-  if (!Array.isArray(item) || item.length < 2 || item.length > lengthMax) return undefined;
+function parseElement(item: unknown, parseBytes: ParseBytes): CollectionPart {
+  return elementPart(parseBytes(item));
+}
+
+function parseField(item: unknown, parseBytes: ParseBytes): CollectionPart | undefined {
+  if (!Array.isArray(item) || item.length < 2 || item.length > 3) return undefined;
   const [name, value, time] = item as unknown[];
-  if (type === 'hash') {
-    const expiresAt = parseExpiry(time);
-    if (typeof expiresAt !== 'number') return undefined;
-    return fieldPart(parseBytes(name), parseBytes(value), expiresAt || undefined);
-  }
+  const expiresAt = parseExpiry(time);
+  if (typeof expiresAt !== 'number') return undefined;
+  return fieldPart(parseBytes(name), parseBytes(value), expiresAt || undefined);
+}
+
+function parseMember(item: unknown, parseBytes: ParseBytes): CollectionPart | undefined {
+  if (!Array.isArray(item) || item.length !== 2) return undefined;
+  const [name, value] = item as unknown[];
   const score = typeof value === 'string' ? parseScore(value) : value;
   if (typeof score !== 'number' || Number.isNaN(score)) return undefined;
   return { kind: 'member', member: parseBytes(name), score };
 }
 
-function parseStreamItem(
-  item: unknown,
-  parseBytes: (text: unknown) => Buffer,
-): StreamPart | undefined {
+function parseStreamItem(item: unknown, parseBytes: ParseBytes): StreamPart | undefined {
   const { kind, ...given } = Object(item) as Record<string, unknown>;
   const types = Object.entries(STREAM_FIELDS).find(([name]) => name === kind)?.[1];
   if (types === undefined || Object.keys(given).length !== Object.keys(types).length)

@@ -1,8 +1,8 @@
 // Applies the write requests of Kvorum's handlers to the keys of an append-only file. A server logs
 // the deletion of each expired key, so no key expires in a replay.
 
+import type { CollectionType } from '../../../base/data-types.ts';
 import { typeOfValue } from '../../../datatypes/envelope.ts';
-import type { CollectionType } from '../../../datatypes/head.ts';
 import { parseReplacement } from '../../../datatypes/strings/comparisons.ts';
 import { type Change, type Edit, evaluateEdit, type WriteRequest } from '../../../node/store.ts';
 import { LONG_VALUE, VALUE_BYTES_MAX } from '../../entries/entry.ts';

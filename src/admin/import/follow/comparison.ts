@@ -1,9 +1,9 @@
 // Compares the keys of a source with those of a target, without writing to either.
 
+import { COLLECTION_TRAITS, type CollectionType } from '../../../base/data-types.ts';
 import { hasExpired } from '../../../base/expiry.ts';
 import { isWrongType } from '../../../client/failure.ts';
 import type { CollectionPart } from '../../../datatypes/collection-part.ts';
-import type { CollectionType } from '../../../datatypes/head.ts';
 import { ContentDigest } from '../../../server/content-digest.ts';
 import {
   CollectionReader,
@@ -84,7 +84,7 @@ export class Comparison {
       const actual = new Digests(type, untilMs, this.#toTrueExpiry);
       const reader = new CollectionReader({ send, key, type, budget: this.#budget });
       await reader.read((parts) => actual.addAll(parts));
-      const isInTime = type !== 'hash' || Date.now() < untilMs;
+      const isInTime = !COLLECTION_TRAITS[type].hasFieldExpiry || Date.now() < untilMs;
       const wanted = new Digests(type, untilMs, Number);
       wanted.addAll(stagedParts(content.keys, staged));
       const difference = wanted.compare(actual);

@@ -3,6 +3,7 @@
 
 import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises';
 import { badBytes } from '../../../base/bytes.ts';
+import { COLLECTION_TRAITS } from '../../../base/data-types.ts';
 import { badOption, hasCode, KvorumError } from '../../../base/errors.ts';
 import type { ClusterRequest } from '../../../client/cluster.ts';
 import { batchesOf, type CollectionPart, fieldPart } from '../../../datatypes/collection-part.ts';
@@ -162,7 +163,7 @@ async function writeLargeCollection(copy: Copy, collection: ReadyCollection): Pr
     writer.add(keyspace, [expiryCommand(item, schedule.add([item], time))]);
   };
   if (expiresAt !== 0) addExpiry(collection, expiresAt);
-  if (type !== 'hash') return;
+  if (!COLLECTION_TRAITS[type].hasFieldExpiry) return;
   for (const batch of batchesOf(collection.parts(), BATCH_LIMITS)) {
     for (const part of batch) {
       if (part.kind !== 'field' || part.expiresAt === undefined) continue;

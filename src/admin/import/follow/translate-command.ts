@@ -2,6 +2,7 @@
 // they are, because a primary replicates effects: SREM for SPOP, XCLAIM for XREADGROUP, the writes
 // of a script. The exceptions are expiries, and forms that Redis accepts only from its primary.
 
+import { COLLECTION_TRAITS } from '../../../base/data-types.ts';
 import { badOption } from '../../../base/errors.ts';
 import type { Word } from '../../../client/executor.ts';
 import { CommandIndex } from '../../../commands/command-index.ts';
@@ -171,7 +172,8 @@ function translateRestore(command: LoggedCommand, context: Context): Words[] {
 
 /** Returns the payload for RESTORE, with the times to store for the fields that expire. */
 export function translateDump(key: Buffer, dump: Buffer, { keyspace, schedule }: Context): Buffer {
-  if (collectionTypeOfDump(dump) !== 'hash') return dump;
+  const type = collectionTypeOfDump(dump);
+  if (type === undefined || !COLLECTION_TRAITS[type].hasFieldExpiry) return dump;
   const parts: CollectionPart[] = [];
   let hasExpiry = false;
   const addPart = (part: CollectionPart) => {
@@ -181,7 +183,7 @@ export function translateDump(key: Buffer, dump: Buffer, { keyspace, schedule }:
     return parts.push(fieldPart(field, value, schedule.add([{ keyspace, key, field }], expiresAt)));
   };
   const fault = finish(parseDumpedCollection(dump, ARGUMENT_BYTES_MAX, addPart));
-  return hasExpiry && fault === undefined ? finish(dumpOfCollection('hash', parts)) : dump;
+  return hasExpiry && fault === undefined ? finish(dumpOfCollection(type, parts)) : dump;
 }
 
 /** Translates RENAME, RENAMENX and COPY, which take the expiries along. */

@@ -4,12 +4,12 @@
 // A key that moves from a primary that is scanned later to one that was scanned earlier escapes
 // both scans. So a cluster whose slots moved is scanned again, for the keys that are still missing.
 
+import { type CollectionType, isCollectionType } from '../../../base/data-types.ts';
 import { badOption } from '../../../base/errors.ts';
 import type { Address } from '../../../base/ids.ts';
 import { isWrongType } from '../../../client/failure.ts';
 import type { TlsTrust } from '../../../client/open-socket.ts';
 import { ReplyError, type RespValue } from '../../../client/reply-parser.ts';
-import { COLLECTION_TYPES, type CollectionType } from '../../../datatypes/head.ts';
 import { MODULE_VALUE } from '../../../rdb/rdb-types.ts';
 import {
   CollectionReader,
@@ -243,8 +243,7 @@ class LiveReader {
     const type = error.word === 'WRONGTYPE' ? await this.#send(shard, 'TYPE', key) : error;
     if (type instanceof ReplyError) throw refusal(shard.address, type);
     if (type === 'string') return this.#readString(shard, key);
-    const collectionType = COLLECTION_TYPES.find((each) => each === type);
-    if (collectionType !== undefined) return this.#readCollection(shard, key, collectionType);
+    if (isCollectionType(type)) return this.#readCollection(shard, key, type);
     if (type !== 'none')
       this.#addUnsupportedKey(shard, key, type === 'array' ? type : MODULE_VALUE);
   }

@@ -4,7 +4,9 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { requires } from '../../../../test/support/tools.ts';
 import { describeParts } from '../../../../test/support/transfer/test-collection-lines.ts';
+import { SAMPLE_PARTS } from '../../../../test/support/transfer/test-sample-parts.ts';
 import { TestSource } from '../../../../test/support/transfer/test-source-server.ts';
+import { COLLECTION_TYPES } from '../../../base/data-types.ts';
 import { type CollectionPart, fieldPart } from '../../../datatypes/collection-part.ts';
 import {
   BATCH_LIMITS,
@@ -12,7 +14,7 @@ import {
   DumpBudget,
   type Send,
 } from '../../entries/collection-reader.ts';
-import { writeCollection } from './collection-writer.ts';
+import { prepareParts, writeCollection } from './collection-writer.ts';
 
 it('a collection is not renamed if its first batch was evicted', requires('redis7'), async (t) => {
   const server = await TestSource.start('redis7');
@@ -121,3 +123,41 @@ it('a stream keeps the pending entries that were removed', requires('redis7'), a
     assert.deepEqual(await read(), parts);
   }
 });
+
+it(
+  'the paths for small and large collections agree on all types',
+  requires('redis8'),
+  async (t) => {
+    const server = await TestSource.start('redis8');
+    t.after(() => server.stop());
+    const send: Send = (...words) => server.run(...words);
+    const withoutSize: Send = async (...words) => (words[0] === 'MEMORY' ? null : send(...words));
+    const target: Parameters<typeof writeCollection>[0] = {
+      send: (_, { words }) => send(...words),
+    };
+    const budget = new DumpBudget(BATCH_LIMITS.bytes);
+    const key = Buffer.from('key');
+    const expiresAt = 5e12;
+    for (const type of COLLECTION_TYPES) {
+      const small = prepareParts({ keyspace: '0', key, type, expiresAt }, () => SAMPLE_PARTS[type]);
+      assert.ok(small.dump);
+      for (const collection of [small, { ...small, dump: undefined }]) {
+        await send('SET', key, 'earlier value');
+        assert.equal(await writeCollection(target, collection, { overwrites: true }), 'written');
+        assert.equal(await send('PEXPIRETIME', key), expiresAt);
+        for (const isPaged of [false, true]) {
+          const reader = new CollectionReader({
+            send: isPaged ? withoutSize : send,
+            key,
+            type,
+            budget,
+          });
+          const read: CollectionPart[] = [];
+          await reader.read((parts) => void read.push(...parts));
+          assert.equal(reader.isPaged, isPaged);
+          assert.equal(describeParts(type, read), describeParts(type, SAMPLE_PARTS[type]));
+        }
+      }
+    }
+  },
+);

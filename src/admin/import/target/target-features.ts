@@ -1,6 +1,7 @@
 // Adapts collections to a target that lacks a feature of later Redis releases. The elements are
 // kept, and the caller learns which detail is lost.
 
+import type { CollectionType } from '../../../base/data-types.ts';
 import { hasCode } from '../../../base/errors.ts';
 import {
   type CollectionPart,
@@ -9,7 +10,6 @@ import {
   isLivePart,
   isProducerPart,
 } from '../../../datatypes/collection-part.ts';
-import type { CollectionType } from '../../../datatypes/head.ts';
 import { prepareParts, type ReadyCollection } from './collection-writer.ts';
 import { type ImportTarget, isUnknownCommand } from './import-target.ts';
 
@@ -22,7 +22,7 @@ interface Feature {
   removeFrom(part: CollectionPart, nowMs: number): CollectionPart[];
 }
 
-const FEATURES: Partial<Record<CollectionType, Feature>> = {
+const FEATURES: Readonly<Record<CollectionType, Feature | undefined>> = {
   hash: {
     command: 'HPEXPIREAT',
     loss: 'expiries of hash fields (with --skip-unsupported, the fields never expire)',
@@ -30,6 +30,9 @@ const FEATURES: Partial<Record<CollectionType, Feature>> = {
     removeFrom: (part, nowMs) =>
       part.kind === 'field' && isLivePart(part, nowMs) ? [fieldPart(part.field, part.value)] : [],
   },
+  set: undefined,
+  zset: undefined,
+  list: undefined,
   stream: {
     command: 'XIDMPRECORD',
     loss: 'idempotent producers (with --skip-unsupported, the stream lacks them)',

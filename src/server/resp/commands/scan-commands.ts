@@ -8,6 +8,7 @@
 
 import { randomInt } from 'node:crypto';
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { COLLECTION_TYPES } from '../../../base/data-types.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import { parseClientGlob } from '../../../base/glob.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
@@ -30,7 +31,6 @@ import { checkReplySize } from '../../../commands/replies/reply-size.ts';
 import type { FailureCause } from '../../../commands/replies/write-failure.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import { typeOfValue } from '../../../datatypes/envelope.ts';
-import { COLLECTION_TYPES } from '../../../datatypes/head.ts';
 import {
   DATABASES,
   type KeyPage,

@@ -7,6 +7,7 @@
 // A command that is not listed here is rejected, so a new command is safe by default.
 
 import { asciiLowerCase } from '../../../base/byte-text.ts';
+import type { CollectionType } from '../../../base/data-types.ts';
 import { isScript, mayWrite } from '../../../commands/command-keys.ts';
 import type { CommandSpec } from '../../../commands/command-spec.ts';
 import { replyOfThrown } from '../../../commands/replies/error-replies.ts';
@@ -75,7 +76,7 @@ const ENCODED_CATEGORIES: Readonly<Record<string, readonly string[]>> = {
   list: ['@list'],
   stream: ['@stream'],
   hll: ['@hyperloglog'],
-};
+} satisfies Record<CollectionType | 'hll', unknown>;
 
 const RULES: ReadonlyMap<string, Place> = new Map<string, Place>([
   ...LISTINGS.map((name): [string, Place] => [name, placeListing]),
