@@ -157,7 +157,7 @@ export interface Transaction {
    * transaction, so that a repeated run uses the keys that were loaded for it.
    */
   seed: number;
-  /** An encoded summary of the subscriptions on the client's node; by default of this node. */
+  /** The subscriptions on the client's node, which PUBLISH counts while a member runs 0.2.0. */
   readonly subscriptions: Buffer | undefined;
   /** For a single blocking command: whether it runs for the first time, or as a waiter. */
   readonly blocking: 'first' | 'waiting' | undefined;

@@ -301,6 +301,7 @@ export class NodeProcess implements LinkedNode {
       await sleep(clock, POLL_MS);
     }
     if (this.stage === 'starting') await this.#store.servers.untilSeenAlive();
+    if (this.stage === 'starting') await this.#resp?.info.subscriptionLeases.whenAnnounced();
     if (this.stage === 'starting') await this.#resp?.info.settings.sync();
     if (this.stage === 'starting') await this.#resp?.info.machine.catchUp();
     if (this.stage !== 'starting') return;

@@ -16,6 +16,7 @@ import type { ClientCommands } from '../keyspace/snapshot/snapshot-member.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { Peers } from '../protocol/cluster-view.ts';
 import type { FieldExpiryListener } from '../protocol/execution.ts';
+import type { Capability } from '../protocol/wire/capabilities.ts';
 import type {
   CopyExpiryListener,
   ExpiryListener,
@@ -54,6 +55,8 @@ interface Peer {
 interface BroadcastOptions {
   /** The time limit. A node that goes down is not awaited beyond the default limit. */
   readonly budgetMs?: number;
+  /** The node numbers of the recipients; by default all other live nodes. */
+  readonly nodes?: readonly number[];
 }
 
 type KindHandler = (call: Buffer) => MaybePromise<Buffer>;
@@ -167,6 +170,17 @@ export class ServerLink {
     return map === undefined ? [] : this.#reachable().map((each) => map.nodeNumber(each));
   }
 
+  /** Whether the node with this number is known to lack a capability. */
+  lacks(number: number, capability: Capability): boolean {
+    const member = this.#node?.map.memberNumbered(number);
+    return member !== undefined && this.#node?.peers.supports(member, capability) === false;
+  }
+
+  /** Whether any member is known to lack a capability. */
+  anyLacks(capability: Capability): boolean {
+    return this.#node?.peers.allSupport(capability) === false;
+  }
+
   /**
    * Sends a request to one node. The response is undefined if none arrived, and is valid only
    * during the callback.
@@ -246,9 +260,10 @@ export class ServerLink {
    */
   broadcast(
     call: Buffer,
-    { budgetMs = RESPONSE_TIMEOUT_MS }: BroadcastOptions = {},
+    { budgetMs = RESPONSE_TIMEOUT_MS, nodes }: BroadcastOptions = {},
   ): Promise<readonly Buffer[]> | undefined {
-    const members = this.#reachable();
+    const members =
+      nodes?.flatMap((node) => this.#node?.map.memberNumbered(node) ?? []) ?? this.#reachable();
     if (this.#node === undefined || members.length === 0) return undefined;
     const { map, peers } = this.#node;
     return new Promise((resolve) => {

@@ -31,6 +31,8 @@ export const CAPABILITIES = {
   'key-ranges': 46,
   /** Transactions across replica groups (commit-messages.ts). */
   'two-phase-commit': 47,
+  /** Leases on the subscriptions of a node (server/resp/notify/subscription-leases.ts). */
+  'subscription-leases': 50,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

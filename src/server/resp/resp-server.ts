@@ -31,8 +31,10 @@ import { SlotNotices } from './connection/slot-notices.ts';
 import { type Listen, type Listening, tcpListener } from './connection/tcp-listener.ts';
 import { Machine, type ServerIdentity } from './machine/machine.ts';
 import { KeyspaceEvents } from './notify/keyspace-events.ts';
+import { RemoteSubscribers } from './notify/remote-subscribers.ts';
 import { handleScriptRequest, learnScripts } from './notify/script-requests.ts';
 import { handleServerRequest } from './notify/server-requests.ts';
+import { SubscriptionLeases } from './notify/subscription-leases.ts';
 import { Tracking } from './notify/tracking.ts';
 import { DEFAULT_RESP_LIMITS, fitToHeap, type RespLimits } from './protocol/limits.ts';
 import { CommandNameCache } from './protocol/resp-parser.ts';
@@ -141,6 +143,8 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly machine: Machine;
   readonly ownSlots: OwnSlots;
   readonly channels = new Channels();
+  readonly subscriptionLeases: SubscriptionLeases;
+  readonly remoteSubscribers: RemoteSubscribers;
   readonly events: KeyspaceEvents;
   readonly tracking: Tracking;
   readonly sentinel: Sentinel;
@@ -198,7 +202,9 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.limits = { ...DEFAULT_RESP_LIMITS, ...options.limits };
     this.spools = new SpoolSpace(this.limits);
     const { servers } = options.store;
-    this.events = new KeyspaceEvents(this.channels, options.store, options.clock);
+    this.subscriptionLeases = new SubscriptionLeases(this.channels, servers, options);
+    this.remoteSubscribers = new RemoteSubscribers(servers, options);
+    this.events = new KeyspaceEvents(this, options.store, options.clock);
     this.events.classes = options.notifyKeyspaceEvents ?? '';
     servers.onEvicted = (keyspace, key) => {
       this.counters.evictedKeys += 1;
@@ -371,6 +377,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.#noticesTimer?.cancel();
     this.#deadNodeTimer?.cancel();
     this.settings.close();
+    this.remoteSubscribers.close();
     this.databases.release();
     // Other nodes see this node as alive until it has closed everything, so it keeps listening
     // meanwhile.

@@ -18,6 +18,8 @@ import { findRejection } from '../../../src/server/resp/connection/refusal.ts';
 import { runCommand } from '../../../src/server/resp/connection/run-command.ts';
 import { Machine } from '../../../src/server/resp/machine/machine.ts';
 import { KeyspaceEvents } from '../../../src/server/resp/notify/keyspace-events.ts';
+import { RemoteSubscribers } from '../../../src/server/resp/notify/remote-subscribers.ts';
+import { SubscriptionLeases } from '../../../src/server/resp/notify/subscription-leases.ts';
 import { Tracking } from '../../../src/server/resp/notify/tracking.ts';
 import { DEFAULT_RESP_LIMITS } from '../../../src/server/resp/protocol/limits.ts';
 import { runnerOf } from '../../../src/server/resp/routing/script-server-commands.ts';
@@ -47,8 +49,11 @@ export function testServer(
   const channels = new Channels();
   const store = new TestStore();
   const host = { clock: nodeClock(), random: nodeRandom() };
+  const remoteSubscribers = new RemoteSubscribers(store.servers, host);
   const parts = {
-    events: new KeyspaceEvents(channels, store, host.clock),
+    remoteSubscribers,
+    subscriptionLeases: new SubscriptionLeases(channels, store.servers, host),
+    events: new KeyspaceEvents({ channels, remoteSubscribers }, store, host.clock),
     tracking: new Tracking(store, host),
     blockedClients: new BlockedClients(store.servers, host.clock),
     diagnostics: new Diagnostics(host.clock),

@@ -1,6 +1,6 @@
 // SUBSCRIBE, PUBLISH and related commands. A message reaches the subscribers on all nodes: this
-// node delivers it to its own clients at once, and sends it to the other nodes for theirs
-// (notify/).
+// node delivers it to its own clients at once, and sends it to the other nodes that may have
+// subscribers for it (notify/remote-subscribers.ts).
 //
 // Messages are not stored. As with Redis, a subscriber that is briefly disconnected misses them.
 
@@ -16,12 +16,8 @@ import {
   type ServerRequest,
   sumOf,
 } from '../notify/server-requests.ts';
-import {
-  checkChannelName,
-  countOf,
-  DEFAULT_SUBSCRIPTION_LIMITS,
-  type Scope,
-} from '../session/channels.ts';
+import { checkChannelName, countOf, DEFAULT_SUBSCRIPTION_LIMITS } from '../session/channels.ts';
+import { type Scope, toDestination } from '../session/subscription-summary.ts';
 import { type ClientCall, type ServerRow, serverCommands } from '../state/client-call.ts';
 import { findChannels } from '../state/server-state.ts';
 
@@ -118,11 +114,12 @@ function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind
       complexity: PER_NAME,
       syntax: `${syntax} [${syntax} ...]`,
       summary: `Subscribes to ${what}.`,
-      run({ args, session, server }) {
+      run(call) {
+        const { args, session, server } = call;
         const names = args.slice(1);
         const counts = findChannels(server, session).joinAll(session, scope, names);
         const messages = names.map((topic, at) => [subscribeName, topic, counts[at] as number]);
-        return { kind: 'pushes', messages };
+        return confirm(call, messages);
       },
     },
     {
@@ -132,7 +129,8 @@ function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind
       complexity: PER_NAME,
       syntax: `[${syntax} [${syntax} ...]]`,
       summary: `Unsubscribes from the given ${what}, or from all of them.`,
-      run({ args, session, server }) {
+      run(call) {
+        const { args, session, server } = call;
         const named =
           args.length > 1
             ? args.slice(1)
@@ -142,10 +140,20 @@ function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind
           return [unsubscribeName, topic, countOf(session, scope)];
         });
         if (messages.length === 0) messages.push([unsubscribeName, null, countOf(session, scope)]);
-        return { kind: 'pushes', messages };
+        return confirm(call, messages);
       },
     },
   ];
+}
+
+/** Confirms a change of subscriptions when the publishers on all nodes take it into account. */
+function confirm(
+  { server, session }: ClientCall,
+  messages: readonly (readonly Reply[])[],
+): Reply | Promise<Reply> {
+  const reply: Reply = { kind: 'pushes', messages };
+  if (session.role === 'sentinel') return reply;
+  return server.subscriptionLeases.whenAnnounced()?.then(() => reply) ?? reply;
 }
 
 function publish(
@@ -154,10 +162,11 @@ function publish(
 ): Reply | Promise<Reply> {
   const [, channel, message] = args as readonly [Buffer, Buffer, Buffer];
   checkChannelName(channel);
+  const nodes = [...server.remoteSubscribers.route([toDestination(scope, channel)]).keys()];
   // Forward to the other nodes first, so that local delivery overlaps with the network round trip.
   const forwarded = store.servers.broadcast(
     encodeServerRequest({ kind: 'publish', scope, channel, message }),
-    AWAITING_SLOW_NODES,
+    { ...AWAITING_SLOW_NODES, nodes },
   );
   const local = server.channels.publish(scope, channel, message);
   return forwarded === undefined

@@ -3,7 +3,8 @@
 //   __keyspace@0__:mykey   set            __keyevent@0__:set   mykey
 //
 // The node that received the command publishes the event once the write is acknowledged, to
-// subscribers on all nodes. The events of one event-loop tick go to the other nodes in one message.
+// subscribers on all nodes. The events of one event-loop tick go in one message to each other node
+// that may have a subscriber for them.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { TickEndQueue } from '../../../base/tick-end-queue.ts';
@@ -16,6 +17,8 @@ import {
 import type { Clock } from '../../../host/host.ts';
 import { databaseAt, type Store } from '../../../node/store.ts';
 import type { Channels } from '../session/channels.ts';
+import { type Destination, toDestination } from '../session/subscription-summary.ts';
+import type { RemoteSubscribers } from './remote-subscribers.ts';
 import { type ChannelMessage, encodeServerRequest } from './server-requests.ts';
 
 /**
@@ -23,21 +26,28 @@ import { type ChannelMessage, encodeServerRequest } from './server-requests.ts';
  */
 const MESSAGE_BYTES = 64 * 1024;
 
+interface Subscribers {
+  readonly channels: Channels;
+  readonly remoteSubscribers: RemoteSubscribers;
+}
+
 export class KeyspaceEvents implements EventSink {
   readonly #channels: Channels;
+  readonly #remoteSubscribers: RemoteSubscribers;
   readonly #store: Pick<Store, 'keyspaces' | 'servers'>;
   readonly #tickEnd: TickEndQueue<void>;
   #classes = '';
   #isOn = false;
-  #pending: ChannelMessage[] = [];
+  #pending: (ChannelMessage & Destination)[] = [];
   #bytes = 0;
 
   constructor(
-    channels: Channels,
+    { channels, remoteSubscribers }: Subscribers,
     store: Pick<Store, 'keyspaces' | 'servers'>,
     clock: Pick<Clock, 'atTickEnd'>,
   ) {
     this.#channels = channels;
+    this.#remoteSubscribers = remoteSubscribers;
     this.#store = store;
     this.#tickEnd = new TickEndQueue(clock, () => this.#send());
     store.servers.onFieldExpiry = (at, expiry) => publishFieldExpiry(this, at, expiry);
@@ -82,14 +92,16 @@ export class KeyspaceEvents implements EventSink {
   #enqueue(channel: Buffer, message: Buffer): void {
     if (this.#pending.length === 0) this.#tickEnd.add();
     this.#channels.publish('channels', channel, message);
-    this.#pending.push({ channel, message });
+    this.#pending.push({ ...toDestination('channels', channel), message });
     this.#bytes += channel.length + message.length;
     if (this.#bytes >= MESSAGE_BYTES) this.#send();
   }
 
   #send(): void {
     if (this.#pending.length === 0) return;
-    this.#store.servers.broadcast(encodeServerRequest({ kind: 'events', messages: this.#pending }));
+    for (const [node, messages] of this.#remoteSubscribers.route(this.#pending)) {
+      this.#store.servers.requestFromNode(node, encodeServerRequest({ kind: 'events', messages }));
+    }
     this.#pending = [];
     this.#bytes = 0;
   }

@@ -10,6 +10,7 @@
 // The kinds 5 and 6 are in write-notifier.ts, 7 is in state/shared-settings.ts, 8 to 10 and 12
 // are in commands/client-requests.ts, 11 is in session/blocked-clients.ts, 16 to 20 are in
 // script-requests.ts, and 21 is in state/oversized-messages.ts.
+// The kinds 22 to 25 are in subscription-leases.ts.
 // Outside this server, 30 is in server/http/reports/reporter.ts, and 40 to 42
 // and 45 are in keyspace-sizes.ts, scale-exchange.ts, database-swapper.ts and empty-cluster.ts of
 // node/control/. The kind 90 is in sentinel/sentinel-report.ts, and 91 in node/server-link.ts.
@@ -23,7 +24,8 @@ import {
   storeVarint,
   VARINT_BYTES_MAX,
 } from '../../../base/bytes.ts';
-import type { Channels, Scope } from '../session/channels.ts';
+import type { Channels } from '../session/channels.ts';
+import { SCOPES, type Scope } from '../session/subscription-summary.ts';
 import { WATCH, WRITTEN, type WriteNotifier } from './write-notifier.ts';
 
 export interface ChannelMessage {
@@ -49,7 +51,6 @@ export interface ServerRequestContext {
 }
 
 const KINDS = ['publish', 'count', 'names', 'events'] as const;
-const SCOPES = ['channels', 'patterns', 'shardChannels'] as const;
 
 export function encodeServerRequest(request: ServerRequest): Buffer {
   const w = new ByteWriter();

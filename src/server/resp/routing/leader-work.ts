@@ -60,6 +60,8 @@ const SLOW_COMMAND_MS = 30_000;
 /** These commands can write the largest value with a few bytes, and get the time to copy it. */
 const GROWING = new Set(['append', 'setrange', 'setbit', 'bitfield']);
 const GROWING_MS = 8_000;
+/** A larger summary of subscriptions is not sent with a script. */
+const SUMMARY_BYTES_MAX = 2_048;
 const ALL_EVENTS = 'AnKEm';
 
 /** Returns the message for one attempt, with the rights and settings of this moment. */
@@ -97,7 +99,7 @@ export function describeWork(call: ClientCall, work: LeaderWork): TransactionMes
     message.libraries = server.scripts.libraries.checksumOf(store.libraries);
   }
   if (multi?.hasScript || (script !== undefined && mayPublish(script.script))) {
-    message.subscriptions = server.channels.summary();
+    message.subscriptions = summarizeForOldLeader(call);
   }
   const maySpanSlots = (findsKeys || message.otherSlot !== undefined) && !server.isSingleSlot;
   if (maySpanSlots && !message.has(FLAG.isWaiting)) {
@@ -148,9 +150,15 @@ function journalOptionsOf(
   };
 }
 
+/** Release 0.2.0 cannot count the subscribers of the cluster, so it counts those of this node. */
+function summarizeForOldLeader({ server, store }: ClientCall): Buffer | undefined {
+  if (!store.servers.anyLacks('subscription-leases')) return undefined;
+  const summary = server.channels.summary();
+  return summary.length <= SUMMARY_BYTES_MAX ? summary : undefined;
+}
+
 const mentionsPublish = new WeakMap<Script, boolean>();
 
-/** The reply to PUBLISH counts the subscribers of this node. */
 function mayPublish(script: Script): boolean {
   const known = mentionsPublish.get(script);
   if (known !== undefined) return known;

@@ -2,7 +2,7 @@
 // listings and flushes between the commands of an EXEC. This is the only way from a transaction
 // back to the server, and no data command takes it.
 
-import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import type { Call, Transaction } from '../../../commands/call.ts';
 import { isMessage } from '../../../commands/command-keys.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
@@ -11,11 +11,16 @@ import {
   runTransaction,
 } from '../../../commands/transactions/transaction-runner.ts';
 import type { Execution, Store, TransactionRunner } from '../../../node/store.ts';
-import { checkChannelName, reachIn } from '../session/channels.ts';
+import { COUNT_WAIT_MS } from '../notify/remote-subscribers.ts';
+import { checkChannelName } from '../session/channels.ts';
 import { newSession } from '../session/session.ts';
+import { SubscriptionSummary, toDestination } from '../session/subscription-summary.ts';
 import type { ClientCall, ServerCommand } from '../state/client-call.ts';
 import { isReference } from '../state/oversized-messages.ts';
 import type { RespServerInfo } from '../state/server-state.ts';
+
+/** When each transaction stops asking other nodes for their numbers of subscribers. */
+const countDeadlines = new WeakMap<Transaction, number>();
 
 /** Returns the function that executes the transactions for which this node is the leader. */
 export function runnerOf(server: RespServerInfo, store: Store): TransactionRunner {
@@ -62,11 +67,19 @@ function runForScript(
     return command.run?.({ ...call, command, server, session, store, proposal: undefined }) ?? null;
   }
   // The message is sent when the script commits. The reply is the number of subscribers.
-  const { journal, subscriptions } = call.transaction as Transaction;
+  const transaction = call.transaction as Transaction;
+  const { journal, subscriptions } = transaction;
   const channel = call.args[1] as Buffer;
   checkChannelName(channel);
   journal.add(['message', call.args]);
   const scope = command.name === 'publish' ? 'channels' : 'shardChannels';
-  if (subscriptions !== undefined) return reachIn(subscriptions, scope, channel);
-  return server.channels.reach(scope, channel);
+  const destination = toDestination(scope, channel);
+  if (subscriptions !== undefined) {
+    return new SubscriptionSummary(subscriptions).countListed(destination);
+  }
+  const deadlineMs = countDeadlines.get(transaction) ?? server.clock.monotonicMs() + COUNT_WAIT_MS;
+  const local = server.channels.reach(scope, channel);
+  const remote = server.remoteSubscribers.count(destination, deadlineMs);
+  if (remote instanceof Promise) countDeadlines.set(transaction, deadlineMs);
+  return thenOrNow(remote, (count) => local + count);
 }

@@ -6,9 +6,9 @@ import {
   Channels,
   countOf,
   type Listener,
-  type Scope,
   type SubscriptionLimits,
 } from './channels.ts';
+import type { Scope } from './subscription-summary.ts';
 
 const LIMITS: SubscriptionLimits = {
   connection: { count: 4, bytes: 80 },

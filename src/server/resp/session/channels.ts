@@ -5,14 +5,17 @@
 // event can be rejected. So the work per message is bounded at the time a pattern is subscribed to.
 
 import type { Rights } from '../../../access/rights.ts';
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import { keyspaceOfEventChannel } from '../../../commands/keyspace-events.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { fitToHeap } from '../protocol/limits.ts';
-
-export type Scope = 'channels' | 'patterns' | 'shardChannels';
+import {
+  SCOPES,
+  type Scope,
+  type SubscriberChange,
+  SummaryBuilder,
+} from './subscription-summary.ts';
 
 export const LISTENING_COMMANDS: Readonly<Record<Scope, string>> = {
   channels: 'subscribe',
@@ -81,12 +84,9 @@ interface Pattern {
   readonly glob: Glob;
 }
 
-const SCOPES = ['channels', 'patterns', 'shardChannels'] as const;
-/** Limits of a summary, which travels with each script that may publish. */
-const SUMMARY_NAMES_MAX = 64;
-const SUMMARY_BYTES_MAX = 2_048;
-
 export class Channels {
+  /** Called whenever the result of summary() has changed. */
+  onSummaryChange: (() => void) | undefined;
   readonly #limits: SubscriptionLimits;
   readonly #subscribers: Readonly<Record<Scope, Map<string, Subscribers>>> = {
     channels: new Map(),
@@ -102,8 +102,7 @@ export class Channels {
   readonly #nodeUsage: Usage = { count: 0, bytes: 0 };
   readonly #patternUsage: Usage = { count: 0, bytes: 0 };
   #stepsPerByte = 0;
-  /** The result of summary(), until a subscription changes. */
-  #summary: { readonly bytes: Buffer | undefined } | undefined;
+  readonly #summary = new SummaryBuilder();
 
   constructor(limits = DEFAULT_SUBSCRIPTION_LIMITS) {
     this.#limits = limits;
@@ -147,7 +146,7 @@ export class Channels {
     this.#usages.set(listener, usage);
     account(usage, key, 1);
     account(this.#nodeUsage, key, 1);
-    this.#summary = undefined;
+    this.#updateSummary(scope, key, { change: 1, count: this.#countByKey(scope, key) });
     return true;
   }
 
@@ -190,28 +189,17 @@ export class Channels {
     return count;
   }
 
-  /**
-   * Returns the subscriptions in a form for reachIn(), or undefined if there are too many:
-   * (u8 scope │ bytes name │ varint subscribers)*
-   */
-  summary(): Buffer | undefined {
-    this.#summary ??= { bytes: this.#summarize() };
-    return this.#summary.bytes;
+  get isEmpty(): boolean {
+    return this.#nodeUsage.count === 0;
   }
 
-  #summarize(): Buffer | undefined {
-    if (SCOPES.reduce((sum, scope) => sum + this.size(scope), 0) > SUMMARY_NAMES_MAX)
-      return undefined;
-    const w = new ByteWriter();
-    for (const [index, scope] of SCOPES.entries()) {
-      for (const name of this.names(scope).map((key) => Buffer.from(key, 'latin1'))) {
-        w.u8(index);
-        w.bytes(name);
-        w.varint(this.count(scope, name));
-        if (w.length > SUMMARY_BYTES_MAX) return undefined;
-      }
-    }
-    return w.view();
+  /** Returns the encoded summary of the subscriptions (subscription-summary.ts). */
+  summary(): Buffer {
+    return this.#summary.encode();
+  }
+
+  #updateSummary(scope: Scope, key: string, update: SubscriberChange): void {
+    if (this.#summary.update(scope, key, update)) this.onSummaryChange?.();
   }
 
   /** Returns the names that have a subscriber, as latin1 strings. */
@@ -226,7 +214,11 @@ export class Channels {
 
   /** Returns the number of subscribers of this name. */
   count(scope: Scope, name: Buffer): number {
-    const subscribers = this.#subscribers[scope].get(name.toString('latin1'));
+    return this.#countByKey(scope, name.toString('latin1'));
+  }
+
+  #countByKey(scope: Scope, key: string): number {
+    const subscribers = this.#subscribers[scope].get(key);
     return subscribers instanceof Set ? subscribers.size : Number(subscribers !== undefined);
   }
 
@@ -271,7 +263,7 @@ export class Channels {
     const usage = this.#usages.get(listener) as Usage;
     account(usage, key, -1);
     account(this.#nodeUsage, key, -1);
-    this.#summary = undefined;
+    this.#updateSummary(scope, key, { change: -1, count: this.#countByKey(scope, key) - 1 });
     if (usage.count === 0) this.#usages.delete(listener);
     const subscribers = this.#subscribers[scope].get(key);
     if (subscribers instanceof Set && subscribers.delete(listener) && subscribers.size > 0) return;
@@ -281,23 +273,6 @@ export class Channels {
     this.#patterns.delete(key);
     account(this.#patternUsage, key, -1);
   }
-}
-
-/** Like Channels.reach(), for the node that has made the summary. Throws BAD_BYTES. */
-export function reachIn(summary: Buffer, scope: 'channels' | 'shardChannels', channel: Buffer) {
-  let total = 0;
-  for (const r = new ByteReader(summary); r.left > 0; ) {
-    const own = SCOPES[r.u8()];
-    const name = r.bytes();
-    const count = r.varint();
-    const isPattern = own === 'patterns' && scope === 'channels';
-    if (
-      isPattern ? parseClientGlob(name).matches(channel) : own === scope && name.equals(channel)
-    ) {
-      total += count;
-    }
-  }
-  return total;
 }
 
 function account(usage: Usage, key: string, sign: 1 | -1): void {

@@ -5,9 +5,10 @@ import { KEY_PROPERTIES } from '../../../commands/keys/key-properties.ts';
 import { channelUses } from '../../../commands/permissions.ts';
 import type { Denied } from '../../access/access-log.ts';
 import type { PlainName } from '../protocol/resp-parser.ts';
-import { LISTENING_COMMANDS, type Scope } from '../session/channels.ts';
+import { LISTENING_COMMANDS } from '../session/channels.ts';
 import { clientLine } from '../session/client-line.ts';
 import type { Session } from '../session/session.ts';
+import type { Scope } from '../session/subscription-summary.ts';
 import type { ClientCall } from './client-call.ts';
 
 /**

@@ -7,6 +7,8 @@ import type { Reply } from '../../../commands/replies/reply.ts';
 import type { AccessControl } from '../../access/access-control.ts';
 import type { Machine } from '../machine/machine.ts';
 import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
+import type { RemoteSubscribers } from '../notify/remote-subscribers.ts';
+import type { SubscriptionLeases } from '../notify/subscription-leases.ts';
 import type { Tracking } from '../notify/tracking.ts';
 import type { RespLimits } from '../protocol/limits.ts';
 import type { Sentinel } from '../sentinel/sentinel.ts';
@@ -35,6 +37,8 @@ export interface RespServerInfo extends Environment {
   readonly machine: Machine;
   /** The pub/sub subscriptions on this node. */
   readonly channels: Channels;
+  readonly subscriptionLeases: SubscriptionLeases;
+  readonly remoteSubscribers: RemoteSubscribers;
   /** The publisher of keyspace notifications. */
   readonly events: KeyspaceEvents;
   readonly tracking: Tracking;
