@@ -6,6 +6,8 @@ import type { Mutant } from './mutant.ts';
 const LEADER = 'src/commands/transactions/transaction-runner.ts';
 const ATOMIC = 'src/server/resp/routing/leader-call.ts';
 const PUBSUB = 'src/server/resp/commands/pubsub-commands.ts';
+const LEASES = 'src/server/resp/notify/subscription-leases.ts';
+const REMOTE = 'src/server/resp/notify/remote-subscribers.ts';
 const NEWS = 'src/server/resp/notify/write-notifier.ts';
 const TRACKING = 'src/server/resp/notify/tracking.ts';
 const SETTINGS = 'src/server/resp/state/shared-settings.ts';
@@ -132,6 +134,36 @@ const MUTANTS: readonly Mutant[] = [
       '      server.clock.after(server.random.u32() % 3, () => ' +
       'server.channels.publish(scope, ...kept));\n' +
       '      const local = 1;',
+  },
+  {
+    name: 'SUBSCRIBE replies before the leases are revoked',
+    file: PUBSUB,
+    text: 'server.subscriptionLeases.whenAnnounced()?.then(() => reply) ?? reply',
+    becomes: 'reply',
+  },
+  {
+    name: 'a lease on subscriptions counts as revoked without a response',
+    file: LEASES,
+    text: 'await sleep(this.#clock, RETRY_MS);',
+    becomes: 'return;',
+  },
+  {
+    name: 'a lease on subscriptions never expires',
+    file: REMOTE,
+    text: 'nowMs < lease.untilMs',
+    becomes: '0 < lease.untilMs',
+  },
+  {
+    name: 'a restarted node ignores the leases of its previous run',
+    file: LEASES,
+    text: 'this.#startRevocation({ node, untilMs });',
+    becomes: ';',
+  },
+  {
+    name: 'a lease on subscriptions survives a revocation that overtakes it',
+    file: REMOTE,
+    text: 'if (lease.revocations !== revocations) return;',
+    becomes: '',
   },
   {
     name: 'a refused write has its keyspace event',
