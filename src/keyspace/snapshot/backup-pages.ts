@@ -12,6 +12,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { CopyPosition } from '../../protocol/messages/messages.ts';
 import type { ChangePosition, ChangesReply } from '../../protocol/messages/snapshot-messages.ts';
 import { noResponseError } from '../slot-reads/copy-source.ts';
+import { isCovered, type KeyReports, mergeChanges } from '../slot-reads/merged-changes.ts';
 import type { QuorumCopies } from '../slot-reads/quorum-copies.ts';
 import { decodeItems, encodeItems, REMOVED, type SlotItem } from '../slot-reads/slot-items.ts';
 import { readPart, splitDigest, UNKNOWN_DIGEST } from '../slot-reads/slot-part.ts';
@@ -167,16 +168,10 @@ class PageReader {
       else replies.push(reply);
     });
     if (replies.length < members.length) return 'rejected';
-    const [end] = replies.flatMap(({ next }) => next ?? []).sort(comparePositions);
-    const isReached = (slot: Slot, after: Buffer) => {
-      return end === undefined || comparePositions({ slot, after }, end) <= 0;
-    };
-    const listed = replies.flatMap(({ items }) => decodeItems(items));
-    const bySlot = Map.groupBy(
-      listed.filter(({ slot, key }) => isReached(slot, key)),
-      ({ slot }) => slot,
-    );
-    const begun = slots.filter((slot) => isReached(slot, Buffer.alloc(0)));
+    const listings = replies.map(({ items, next }) => ({ items: decodeItems(items), next }));
+    const { keys, next: end } = mergeChanges(listings);
+    const bySlot = Map.groupBy(keys, ([{ slot }]) => slot);
+    const begun = slots.filter((slot) => isCovered({ slot, key: Buffer.alloc(0) }, end));
     const deltas = await fanOut(begun, CONCURRENT_MERGES, (slot) => {
       return this.#merge(slot, bySlot.get(slot) ?? [], members.length);
     });
@@ -200,13 +195,17 @@ class PageReader {
    * Returns the merged object of each listed key. It is read unless all members have listed it
    * alike.
    */
-  async #merge(slot: Slot, listed: SlotItem[], memberCount: number): Promise<SlotItem[]> {
-    if (memberCount === 1) return listed;
+  async #merge(
+    slot: Slot,
+    listed: readonly KeyReports<SlotItem>[],
+    memberCount: number,
+  ): Promise<SlotItem[]> {
+    if (memberCount === 1) return listed.flat();
     const { keyspace, source } = this.#snapshot;
     const items: SlotItem[] = [];
     const unread: Buffer[] = [];
-    for (const copies of Map.groupBy(listed, ({ key }) => key.toString('latin1')).values()) {
-      const first = copies[0] as SlotItem;
+    for (const copies of listed) {
+      const [first] = copies;
       const equal = copies.filter(({ object }) => object.equals(first.object));
       if (equal.length === memberCount) items.push(first);
       else unread.push(first.key);
@@ -226,10 +225,4 @@ class PageReader {
     this.#parts.push({ part, isDelta, source: sourceOf(this.#survey.requireVerdictOn(part.slot)) });
     this.#bytes += part.items.length;
   }
-}
-
-function comparePositions(a: CopyPosition, b: CopyPosition): number {
-  if (a.slot !== b.slot) return a.slot - b.slot;
-  if (a.after !== undefined && b.after !== undefined) return Buffer.compare(a.after, b.after);
-  return Number(a.after !== undefined) - Number(b.after !== undefined);
 }

@@ -7,12 +7,8 @@ import type { Slot } from '../../base/ids.ts';
 import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
-import { pagesOfHead } from '../../datatypes/head.ts';
-import { pagesOfPage } from '../../datatypes/tree/node.ts';
-import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
-  CHUNK_BYTES,
   encodeCursor,
   TOKEN_COUNT,
   writeChunk,
@@ -20,10 +16,10 @@ import {
 import type { Copy, Load } from '../../protocol/messages/page-commands.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
 import { visibleSiblings } from '../../replication/replica/expiry/expiring-head.ts';
-import { bytesOfPage, decodeAnchor, encodeAnchor, idOf } from '../pages/anchor.ts';
+import { decodeAnchor, encodeAnchor, idOf } from '../pages/anchor.ts';
 import type { Freeze } from '../pages/freezes.ts';
 import type { BatchKeys } from '../write-set/batch-keys.ts';
-import { PAGE_MISSING } from '../write-set/write-set-pages.ts';
+import { ChunkWalk } from './chunk-walk.ts';
 
 /** Time for which a leader waits for the next chunk of a backup or restore. */
 const PATIENCE_MS = 120_000;
@@ -45,10 +41,10 @@ export function copyChunk(keys: BatchKeys, slot: Slot, { cursor }: Copy): Buffer
   const begun = live && { token, slot, id: idOf(live), position: keys.writeSet.start, value: live };
   const freeze = isFirst ? begun : known;
   if (!isFirst && freeze === undefined) return Buffer.alloc(0);
-  const roots = live?.isCollection ? pagesOfHead(decodeEnvelope(live.value).head) : [];
-  const unread = isFirst ? roots : [...cursor.unread];
-  const pages = freeze === undefined ? [] : readPages(keys, freeze, unread);
-  const isLast = unread.length === 0;
+  const walk = new ChunkWalk(cursor, freeze?.value);
+  if (freeze !== undefined) addFrozenPages(keys, freeze, walk);
+  const { chunk, next } = walk.finish();
+  const { isLast } = chunk;
   if (freeze !== undefined && !(isFirst && isLast)) {
     keys.pages.freezes.keep(freeze, isLast ? LINGER_MS : PATIENCE_MS);
     // The earlier commands of the batch must keep the pages that they overwrite, too.
@@ -56,31 +52,19 @@ export function copyChunk(keys: BatchKeys, slot: Slot, { cursor }: Copy): Buffer
     if (isNew && !keys.writeSet.isEmpty) keys.writeSet.isIncomplete = true;
   }
   const w = new ByteWriter();
-  w.bytes(isLast ? Buffer.alloc(0) : encodeCursor({ key, token, unread }));
-  writeChunk(w, { key, token, isFirst, isLast, pages, value: freeze?.value });
+  w.bytes(next === undefined ? Buffer.alloc(0) : encodeCursor(next));
+  writeChunk(w, chunk);
   return w.view();
 }
 
-/** Reads pages depth first, which keeps `unread` short. */
-function readPages(keys: BatchKeys, freeze: Freeze, unread: PageNumber[]) {
+function addFrozenPages({ pages }: BatchKeys, freeze: Freeze, walk: ChunkWalk): void {
   const { id, position, slot, token } = freeze;
-  const pages: [PageNumber, Buffer][] = [];
-  for (let bytes = 0; bytes < CHUNK_BYTES && unread.length > 0; ) {
-    const page = unread.pop() as PageNumber;
-    const current = keys.pages.objectBefore({ slot, id, page });
+  for (let page = walk.nextPage; page !== undefined; page = walk.nextPage) {
+    const current = pages.objectBefore({ slot, id, page });
     const isUnchanged = current.siblings.some(({ dot }) => dot.counter <= position);
-    const found = bytesOfPage(
-      isUnchanged ? current : keys.pages.objectBefore({ slot, id: token, page }),
-    );
-    if (found === undefined) throw PAGE_MISSING;
-    for (const child of pagesOfPage(found)) {
-      keys.pages.prefetch({ slot, id, page: child });
-      unread.push(child);
-    }
-    pages.push([page, found]);
-    bytes += found.length;
+    const frozen = isUnchanged ? current : pages.objectBefore({ slot, id: token, page });
+    for (const child of walk.add(frozen)) pages.prefetch({ slot, id, page: child });
   }
-  return pages;
 }
 
 /**

@@ -4,6 +4,7 @@
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import { mergeVectors, type VersionVector } from '../../causality/version-vector.ts';
+import { mergeChanges } from '../../keyspace/slot-reads/merged-changes.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type {
   ListChanges,
@@ -51,14 +52,14 @@ export async function listChanges(
   await Promise.all(requests);
   participants.checkEpoch();
   requireMajorities(participants, replies);
-  const ends = [...replies.values()].flatMap((reply) => reply.next ?? []);
-  if (toSlot < LAST_SLOT) ends.push({ slot: (toSlot + 1) as Slot, after: undefined });
-  const [next] = ends.sort(comparePositions);
+  const { keys, next } = mergeReplies(replies);
+  const nextRange =
+    toSlot < LAST_SLOT ? { slot: (toSlot + 1) as Slot, after: undefined } : undefined;
   const flushed = [...replies.values()].reduce(
     (all, reply) => mergeVectors(all, reply.flushed),
     cursor.flushed,
   );
-  return { replies, keys: mergeKeys(replies, next), next, flushed };
+  return { replies, keys, next: next ?? nextRange, flushed };
 }
 
 /** Without this check, a consumer would seem up to date while it cannot see some slots. */
@@ -75,22 +76,14 @@ function requireMajorities(participants: Participants, replies: ChangeListing['r
   }
 }
 
-function mergeKeys(replies: ChangeListing['replies'], end: ScanPosition | undefined): ChangedKey[] {
-  const byKey = new Map<string, ChangedKey>();
-  for (const [member, { keys }] of replies) {
-    for (const { slot, key } of keys) {
-      if (end !== undefined && comparePositions({ slot, after: key }, end) > 0) break;
-      const name = key.toString('latin1');
-      const changed = byKey.get(name) ?? { slot, key, reporters: [] };
-      changed.reporters.push(member);
-      byKey.set(name, changed);
-    }
-  }
-  return [...byKey.values()].sort((a, b) => a.slot - b.slot || a.key.compare(b.key));
-}
-
-function comparePositions(a: ScanPosition, b: ScanPosition): number {
-  if (a.slot !== b.slot) return a.slot - b.slot;
-  if (a.after !== undefined && b.after !== undefined) return a.after.compare(b.after);
-  return Number(a.after !== undefined) - Number(b.after !== undefined);
+function mergeReplies(replies: ChangeListing['replies']): Pick<ChangeListing, 'keys' | 'next'> {
+  const listings = Array.from(replies, ([member, { keys, next }]) => {
+    return { items: keys.map(({ slot, key }) => ({ slot, key, member })), next };
+  });
+  const merged = mergeChanges(listings);
+  const keys = merged.keys.map((reports) => {
+    const [{ slot, key }] = reports;
+    return { slot, key, reporters: reports.map(({ member }) => member) };
+  });
+  return { keys, next: merged.next };
 }
