@@ -111,6 +111,9 @@ export function stringsOf(part: CollectionPart): readonly Buffer[] {
   }
 }
 
+/** The parts that travel together: in a reply, in a line of an export, or in a command. */
+export const BATCH_LIMITS = { count: 1_000, bytes: 1024 * 1024 } as const;
+
 /** Splits parts into batches. A batch ends with the part that reaches one of the limits. */
 export function* batchesOf(
   parts: Iterable<CollectionPart>,

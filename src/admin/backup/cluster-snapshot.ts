@@ -2,7 +2,6 @@
 // its lease, replaces it if the nodes lose it, and releases it.
 
 import { buffer } from 'node:stream/consumers';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { SnapshotResponse } from '../../api/maintenance.ts';
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import {
@@ -13,6 +12,7 @@ import {
 } from '../../node/backup-format.ts';
 import { queryOf } from '../http-request.ts';
 import { MissingRouteError } from '../node-refusal.ts';
+import { retry } from '../retry.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
 import type { PageSource } from './slot-fetcher.ts';
 import { SlotReader } from './slot-reader.ts';
@@ -169,12 +169,8 @@ export function lacksSnapshots(error: unknown): boolean {
 export async function repeatIfSnapshotLost<Result>(
   attempt: (isRepeated: boolean) => Promise<Result>,
 ): Promise<Result> {
-  for (let attempts = 1; ; attempts++) {
-    try {
-      return await attempt(attempts > 1);
-    } catch (error) {
-      if (!hasCode(error, 'SNAPSHOT_LOST') || attempts === ATTEMPTS_MAX) throw error;
-      await sleep(attempts * PAUSE_MS);
-    }
-  }
+  return await retry(attempt, (error, attempts) => {
+    const mayRetry = hasCode(error, 'SNAPSHOT_LOST') && attempts < ATTEMPTS_MAX;
+    return mayRetry ? attempts * PAUSE_MS : undefined;
+  });
 }

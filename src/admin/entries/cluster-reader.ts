@@ -6,6 +6,8 @@ import { SLOT_COUNT } from '../../base/ids.ts';
 import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
 import { isWrongType } from '../../client/failure.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
+import { PieceSequence } from '../../server/export-format/entries.ts';
+import type { ListedKeyspace } from '../listed-keyspaces.ts';
 import {
   CollectionReader,
   DumpBudget,
@@ -13,6 +15,7 @@ import {
   UNREAD_MESSAGES_NOTE,
 } from './collection-reader.ts';
 import type { CollectionPiece, Entry } from './entry.ts';
+import { scanPages } from './scan-pages.ts';
 
 const WORKERS_MAX = 4;
 /** Number of keys that justifies an additional worker. */
@@ -25,28 +28,6 @@ const CONCURRENCY_MAX = 256;
  * works because keys come in random order.
  */
 const CONCURRENT_BYTES = 8 * 1024 * 1024;
-
-export interface ListedKeyspace {
-  readonly number: number;
-  readonly name: string;
-  readonly keys: number;
-}
-
-/** Lists the keyspaces of the cluster, ordered by number. */
-export async function listKeyspaces(options: ClusterOptions): Promise<ListedKeyspace[]> {
-  const cluster = new Cluster(options);
-  try {
-    return await requestKeyspaces(cluster);
-  } finally {
-    await cluster.close();
-  }
-}
-
-export async function requestKeyspaces(cluster: Pick<Cluster, 'send'>): Promise<ListedKeyspace[]> {
-  const reply = await cluster.send({ key: undefined, words: ['KV.KEYSPACES'], isRead: true });
-  const rows = reply as readonly (readonly [number, Buffer | string, number])[];
-  return rows.map(([number, name, keys]) => ({ number, name: String(name), keys }));
-}
 
 /**
  * Passes all entries of the keyspace to `onEntries` in batches, awaiting each call. Keys that exist
@@ -89,12 +70,11 @@ interface Worker {
 async function readSlots(worker: Worker, slots: readonly [number, number]): Promise<void> {
   const { cluster, onEntries } = worker;
   let concurrency = CONCURRENCY_MIN;
-  let cursor = '0';
-  do {
+  const pages = scanPages((cursor) => {
     const words = ['KV.SCAN', cursor, 'SLOTS', ...slots];
-    const page = await cluster.send({ key: undefined, words, isRead: true });
-    const [next, keys] = page as readonly [Buffer, readonly Buffer[]];
-    cursor = next.toString('latin1');
+    return cluster.send({ key: undefined, words, isRead: true });
+  });
+  for await (const keys of pages) {
     for (let at = 0; at < keys.length; ) {
       const batch = keys.slice(at, at + concurrency);
       at += batch.length;
@@ -104,7 +84,7 @@ async function readSlots(worker: Worker, slots: readonly [number, number]): Prom
       const fitting = Math.floor(CONCURRENT_BYTES / (1 + bytesOf(entries) / batch.length));
       concurrency = Math.max(1, Math.min(fitting, 2 * concurrency, CONCURRENCY_MAX));
     }
-  } while (cursor !== '0');
+  }
 }
 
 /** Returns the values of a string. A collection is passed to `onEntries` instead. */
@@ -127,22 +107,16 @@ async function readCollection(worker: Worker, key: Buffer) {
   const [name, time] = await Promise.all([send('TYPE', key), send('PEXPIRETIME', key)]);
   if (name === 'string' || name === 'none') return false;
   const type = parseCollectionType(name);
-  const about = { keyspace, key, type, expiresAt: Math.max(0, Number(time)) };
-  // Each piece waits for the next one, which shows that it is not the last.
-  let held: CollectionPiece | undefined;
-  const onParts = async (parts: CollectionPiece['parts']) => {
-    if (held !== undefined) await onEntries([{ ...held, hasMore: true }]);
-    held = { ...about, parts, number: (held?.number ?? 0) + 1, hasMore: false };
-  };
+  const pieces = new PieceSequence({ keyspace, key, type, expiresAt: Math.max(0, Number(time)) });
   try {
     const reader = new CollectionReader({ send, key, type, budget });
-    await reader.read(onParts);
+    await reader.read((parts) => onEntries(pieces.add(parts)));
     if (reader.hasUnreadMessages) notes.add(UNREAD_MESSAGES_NOTE);
   } catch (error) {
     if (!isWrongType(error)) throw error;
-    if (held === undefined) return false;
+    if (pieces.isEmpty) return false;
   }
-  if (held !== undefined) await onEntries([held]);
+  await onEntries(pieces.finish());
   return true;
 }
 

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { type ErrorCode, KvorumError } from '../../base/errors.ts';
-import type { CollectionPart } from '../../datatypes/collection-part.ts';
-import { BATCH_LIMITS, CollectionReader, DumpBudget, type Send } from './collection-reader.ts';
+import { BATCH_LIMITS, type CollectionPart } from '../../datatypes/collection-part.ts';
+import { CollectionReader, DumpBudget, type Send } from './collection-reader.ts';
 
 const [FIELD, VALUE] = [Buffer.from('field'), Buffer.from('value')];
 
@@ -21,10 +21,9 @@ async function readHash(code: ErrorCode, message: string): Promise<CollectionPar
   return read;
 }
 
-it('a hash is read from an old server, and from a cluster that is being upgraded', async () => {
+it('a hash is read from an old server', async () => {
   const parts = [{ kind: 'field', field: FIELD, value: VALUE }];
   assert.deepEqual(await readHash('BAD_OPTION', "ERR unknown command 'HPEXPIRETIME'"), parts);
-  assert.deepEqual(await readHash('BAD_OPTION', 'the leader runs an earlier release'), parts);
 });
 
 it('a hash is not read without its expiries if the server refuses to tell them', async () => {

@@ -8,6 +8,7 @@ import { isWrongType } from '../../client/failure.ts';
 import { toPairs } from '../../client/key-handle.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
 import {
+  BATCH_LIMITS,
   batchesOf,
   type CollectionPart,
   elementPart,
@@ -21,22 +22,19 @@ import { formatId, MAX_ID, parseId, type StreamId } from '../../datatypes/stream
 import { collectionTypeOfDump, parseDumpedCollection } from '../../rdb/dump.ts';
 import { parseScore } from '../../rdb/rdb-types.ts';
 import { ARGUMENT_BYTES_MAX, OBSTACLES } from './entry.ts';
+import { scanPages } from './scan-pages.ts';
 
 /** Sends a command for the key. Rejects with a KvorumError if the reply is an error. */
 export type Send = (...words: (string | number | Buffer)[]) => Promise<RespValue>;
 
 /** Half of what a node's DUMP returns at most, because the size of a collection is an estimate. */
 export const KVORUM_DUMP_BYTES_MAX = 8 * 1024 * 1024;
-export const BATCH_LIMITS = { count: 1_000, bytes: 1024 * 1024 } as const;
 /** The size of the elements is unknown until the first page has arrived. */
 const FIRST_PAGE_COUNT = 4;
 /** The reply of HPEXPIRETIME for a field without an expiry. For a missing field it is lower. */
 const NO_EXPIRY = -1;
 const REFUSALS: readonly string[] = ['BAD_OPTION', 'NOT_PERMITTED', 'VALUE_TOO_LARGE'];
-/**
- * The errors of a server that lacks a command, and of a key's leader of an early build of 0.1.0.
- */
-const MISSING_COMMAND = /(unknown|unsupported) command|the leader runs an earlier release/i;
+const MISSING_COMMAND = /(unknown|unsupported) command/i;
 
 export const UNREAD_MESSAGES_NOTE =
   'Some streams could not be read with DUMP, so their copies lack the messages that XADD … IDMP ' +
@@ -157,13 +155,9 @@ export class CollectionReader {
     name: string,
     toParts: (items: Buffer[]) => CollectionPart[] | Promise<CollectionPart[]>,
   ): Pages {
-    let cursor = '0';
-    do {
-      const reply = await this.#send(name, this.#key, cursor, 'COUNT', this.#pageCount);
-      const [next, items] = reply as [Buffer, Buffer[]];
-      cursor = String(next);
-      yield await toParts(items);
-    } while (cursor !== '0');
+    const request = (cursor: string) =>
+      this.#send(name, this.#key, cursor, 'COUNT', this.#pageCount);
+    for await (const items of scanPages(request)) yield await toParts(items);
   }
 
   async *#streamPages(): Pages {

@@ -4,8 +4,7 @@ import fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { foundInJson, piecesOf } from '../../../test/support/transfer/test-found.ts';
-import { batchesOf } from '../../datatypes/collection-part.ts';
-import { BATCH_LIMITS } from './collection-reader.ts';
+import { BATCH_LIMITS, batchesOf } from '../../datatypes/collection-part.ts';
 import type { CollectionPiece, Entry } from './entry.ts';
 import { formatEntryLine } from './json-entries.ts';
 

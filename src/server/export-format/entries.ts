@@ -2,12 +2,15 @@
 
 import type { CollectionType } from '../../base/data-types.ts';
 import { Collection } from '../../datatypes/collection.ts';
-import { batchesOf, type CollectionPart, isLivePart } from '../../datatypes/collection-part.ts';
+import {
+  BATCH_LIMITS,
+  batchesOf,
+  type CollectionPart,
+  isLivePart,
+} from '../../datatypes/collection-part.ts';
 import { partsOf } from '../../datatypes/content.ts';
 import { decodeEnvelope } from '../../datatypes/envelope.ts';
 import type { Pages } from '../../datatypes/tree/pages.ts';
-
-const PIECE_LIMITS = { count: 1_000, bytes: 1024 * 1024 } as const;
 
 /** A value and its expiry time in Unix milliseconds; 0 means no expiry. */
 export interface MovedValue {
@@ -48,15 +51,36 @@ export function* decodeCollection(
   nowMs: number,
 ): Generator<CollectionPiece, void> {
   const collection = Collection.open(decodeEnvelope(value).head, pages);
-  const about = { keyspace, key, type: collection.type, expiresAt };
+  const pieces = new PieceSequence({ keyspace, key, type: collection.type, expiresAt });
   const live = partsOf(collection).filter((part) => isLivePart(part, nowMs));
-  // Each piece waits for the next piece, which shows that it is not the last.
-  let held: CollectionPart[] | undefined;
-  let number = 0;
-  for (const parts of batchesOf(live, PIECE_LIMITS)) {
-    if (held !== undefined) yield { ...about, parts: held, number, hasMore: true };
-    held = parts;
-    number += 1;
+  for (const parts of batchesOf(live, BATCH_LIMITS)) yield* pieces.add(parts);
+  yield* pieces.finish();
+}
+
+type PieceHeader = Pick<CollectionPiece, 'keyspace' | 'key' | 'type' | 'expiresAt'>;
+
+/** Numbers the pieces of a key. Each piece waits for the next, which shows that more follow. */
+export class PieceSequence {
+  readonly #header: PieceHeader;
+  #held: CollectionPiece | undefined;
+
+  constructor(header: PieceHeader) {
+    this.#header = header;
   }
-  if (held !== undefined) yield { ...about, parts: held, number, hasMore: false };
+
+  get isEmpty(): boolean {
+    return this.#held === undefined;
+  }
+
+  /** Returns the previous piece, if there is any. */
+  add(parts: readonly CollectionPart[]): CollectionPiece[] {
+    const previous = this.#held;
+    this.#held = { ...this.#header, parts, number: (previous?.number ?? 0) + 1, hasMore: false };
+    return previous === undefined ? [] : [{ ...previous, hasMore: true }];
+  }
+
+  /** Returns the last piece, if there is any. */
+  finish(): CollectionPiece[] {
+    return this.#held === undefined ? [] : [this.#held];
+  }
 }

@@ -4,8 +4,9 @@
 import { badOption, hasCode } from '../../../base/errors.ts';
 import type { Word } from '../../../client/executor.ts';
 import type { FeedHeader } from '../../entries/feed-lines.ts';
+import { scanPages } from '../../entries/scan-pages.ts';
+import { retryIfIndeterminate } from '../../retry.ts';
 import { FENCE_KEY } from '../follow/fenced-target.ts';
-import { retryIfIndeterminate } from '../target/entry-writer.ts';
 import type { ImportTarget } from '../target/import-target.ts';
 
 const SCAN_COUNT = 1_000;
@@ -82,16 +83,12 @@ export class FeedTarget {
     await Promise.all(deletions);
   }
 
-  async *#scan(): AsyncGenerator<Buffer[], void> {
+  #scan(): AsyncGenerator<Buffer[], void> {
     const command = this.#clusterUuid === undefined ? 'SCAN' : 'KV.SCAN';
-    let cursor = '0';
-    do {
+    return scanPages((cursor) => {
       const words = [command, cursor, 'MATCH', this.#pattern, 'COUNT', SCAN_COUNT];
-      const page = await this.server.send(this.keyspace, { key: undefined, words, isRead: true });
-      const [next, keys] = page as readonly [Buffer, Buffer[]];
-      yield keys;
-      cursor = String(next);
-    } while (cursor !== '0');
+      return this.server.send(this.keyspace, { key: undefined, words, isRead: true });
+    });
   }
 }
 

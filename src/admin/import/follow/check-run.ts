@@ -5,6 +5,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isEntry } from '../../entries/entry.ts';
+import { scanPages } from '../../entries/scan-pages.ts';
 import { SourceContent } from '../../entries/source-content.ts';
 import type { NamedKey } from '../live/redis-source.ts';
 import type { ImportPlan } from '../target/import-plan.ts';
@@ -108,13 +109,13 @@ async function* listOtherKeys(
     const isOther = (key: Buffer) => {
       return !isOwnKey(key) && !databases.some((each) => content.keys.peek(each, key));
     };
-    let cursor = '0';
-    do {
-      const request = { key: undefined, words: [scan, cursor, 'COUNT', 1_000], isRead: true };
-      const [next, keys] = (await target.send(keyspace, request)) as readonly [Buffer, Buffer[]];
-      cursor = String(next);
+    const pages = scanPages((cursor) => {
+      const words = [scan, cursor, 'COUNT', 1_000];
+      return target.send(keyspace, { key: undefined, words, isRead: true });
+    });
+    for await (const keys of pages) {
       yield keys.filter(isOther).map((key) => ({ keyspace, database, key, found: undefined }));
-    } while (cursor !== '0');
+    }
   }
 }
 

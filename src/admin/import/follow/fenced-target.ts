@@ -11,7 +11,6 @@
 // is repeated, and any other transaction needs a new snapshot.
 
 import { randomUUID } from 'node:crypto';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { badOption, messageOf } from '../../../base/errors.ts';
 import { SerialQueue } from '../../../base/serial-queue.ts';
 import { sendTransaction } from '../../../client/cluster-executor.ts';
@@ -19,6 +18,7 @@ import { failureOf } from '../../../client/failure.ts';
 import type { Lease } from '../../../client/node-pool.ts';
 import { ReplyError, type RespValue } from '../../../client/reply-parser.ts';
 import type { RespConnection } from '../../../client/resp-connection.ts';
+import { retry } from '../../retry.ts';
 import type { ImportTarget } from '../target/import-target.ts';
 import { isTransient, RETRY_PAUSE_MS, SnapshotNeeded } from './interruptions.ts';
 import { describeCommand, type Words } from './translate-command.ts';
@@ -142,18 +142,14 @@ export class FencedTarget {
 
   /** Repeats an idempotent operation for as long as the cluster is unavailable. */
   async retry<Result>(operation: () => Promise<Result>): Promise<Result> {
-    while (true) {
-      try {
-        const result = await operation();
-        this.#isWaiting = false;
-        return result;
-      } catch (error) {
-        if (!isTransient(error) || this.#options.signal.aborted) throw error;
-        if (!this.#isWaiting) this.#options.onNote(`Waiting for the cluster: ${messageOf(error)}.`);
-        this.#isWaiting = true;
-        await sleep(RETRY_PAUSE_MS);
-      }
-    }
+    const result = await retry(operation, (error) => {
+      if (!isTransient(error) || this.#options.signal.aborted) return undefined;
+      if (!this.#isWaiting) this.#options.onNote(`Waiting for the cluster: ${messageOf(error)}.`);
+      this.#isWaiting = true;
+      return RETRY_PAUSE_MS;
+    });
+    this.#isWaiting = false;
+    return result;
   }
 
   /** Returns undefined if the transaction has committed, but its replies were lost. */

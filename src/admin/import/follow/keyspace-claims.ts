@@ -7,7 +7,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { ReportResponse } from '../../../api/keyspaces.ts';
 import { badOption, hasCode, KvorumError } from '../../../base/errors.ts';
 import { parseRedisSize } from '../../../protocol/size-limit.ts';
-import type { ListedKeyspace } from '../../entries/cluster-reader.ts';
+import { scanPages } from '../../entries/scan-pages.ts';
+import type { ListedKeyspace } from '../../listed-keyspaces.ts';
 import type { SlotRange } from '../live/source-cluster.ts';
 import { infoField } from '../live/source-servers.ts';
 import { type Fence, type FencedTarget, isOwnKey, readFence } from './fenced-target.ts';
@@ -152,13 +153,9 @@ export async function* scanKeys(
   slots: readonly SlotRange[],
 ): AsyncGenerator<Buffer[], void> {
   for (const range of slots) {
-    let cursor = '0';
-    do {
-      const reply = await target.read(keyspace, ['KV.SCAN', cursor, 'SLOTS', ...range]);
-      const [next, keys] = reply as readonly [Buffer, Buffer[]];
-      cursor = String(next);
-      yield keys.filter((key) => !isOwnKey(key));
-    } while (cursor !== '0');
+    const request = (cursor: string) =>
+      target.read(keyspace, ['KV.SCAN', cursor, 'SLOTS', ...range]);
+    for await (const keys of scanPages(request)) yield keys.filter((key) => !isOwnKey(key));
   }
 }
 

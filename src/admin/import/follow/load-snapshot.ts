@@ -6,9 +6,13 @@ import { badBytes } from '../../../base/bytes.ts';
 import { COLLECTION_TRAITS } from '../../../base/data-types.ts';
 import { badOption, hasCode, KvorumError } from '../../../base/errors.ts';
 import type { ClusterRequest } from '../../../client/cluster.ts';
-import { batchesOf, type CollectionPart, fieldPart } from '../../../datatypes/collection-part.ts';
+import {
+  BATCH_LIMITS,
+  batchesOf,
+  type CollectionPart,
+  fieldPart,
+} from '../../../datatypes/collection-part.ts';
 import { ByteInput } from '../../../rdb/byte-input.ts';
-import { BATCH_LIMITS } from '../../entries/collection-reader.ts';
 import {
   ARGUMENT_BYTES_MAX,
   type Entry,

@@ -4,6 +4,7 @@
 import { assert } from '../../../base/assert.ts';
 import type { CollectionType } from '../../../base/data-types.ts';
 import {
+  BATCH_LIMITS,
   batchesOf,
   type CollectionPart,
   expiryOf,
@@ -13,7 +14,7 @@ import {
 import { formatId } from '../../../datatypes/streams/stream-id.ts';
 import { NAME_HASHES } from '../../../datatypes/tree/name-hash.ts';
 import { scoreWord } from '../../../server/export-format/json-items.ts';
-import { BATCH_LIMITS, type Send } from '../../entries/collection-reader.ts';
+import type { Send } from '../../entries/collection-reader.ts';
 import { StreamPlaceholders, toStateCommand } from './stream-placeholders.ts';
 
 const SORTED_WINDOW = { count: 50_000, bytes: 4 * 1024 * 1024 } as const;

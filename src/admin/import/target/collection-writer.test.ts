@@ -7,13 +7,12 @@ import { describeParts } from '../../../../test/support/transfer/test-collection
 import { SAMPLE_PARTS } from '../../../../test/support/transfer/test-sample-parts.ts';
 import { TestSource } from '../../../../test/support/transfer/test-source-server.ts';
 import { COLLECTION_TYPES } from '../../../base/data-types.ts';
-import { type CollectionPart, fieldPart } from '../../../datatypes/collection-part.ts';
 import {
   BATCH_LIMITS,
-  CollectionReader,
-  DumpBudget,
-  type Send,
-} from '../../entries/collection-reader.ts';
+  type CollectionPart,
+  fieldPart,
+} from '../../../datatypes/collection-part.ts';
+import { CollectionReader, DumpBudget, type Send } from '../../entries/collection-reader.ts';
 import { prepareParts, writeCollection } from './collection-writer.ts';
 
 it('a collection is not renamed if its first batch was evicted', requires('redis7'), async (t) => {

@@ -12,6 +12,7 @@ import { parseRead, parseWritten, type Read } from '../../../client/kv-reply.ts'
 import type { RespValue } from '../../../client/reply-parser.ts';
 import { ARGUMENT_BYTES_MAX, type Entry, type MovedValue } from '../../entries/entry.ts';
 import { excerpt } from '../../entries/omissions.ts';
+import { retryIfIndeterminate } from '../../retry.ts';
 import { type ReadyCollection, writeCollection } from './collection-writer.ts';
 import { type ImportTarget, isUnknownCommand } from './import-target.ts';
 import { TargetFeatures } from './target-features.ts';
@@ -29,7 +30,6 @@ export type Outcome = 'written' | 'same' | 'kept' | 'expired' | { readonly leftO
  */
 const IN_FLIGHT_MAX = 768;
 const IN_FLIGHT_BYTES_MAX = 32 * 1024 * 1024;
-const RETRIES_MAX = 5;
 /**
  * Tolerance for comparing expiry times, because an expiry read as a time to live varies with the
  * network delay.
@@ -253,17 +253,4 @@ function withKeyName(error: unknown, key: Buffer): unknown {
 
 function includesAll(all: readonly Buffer[], some: readonly Buffer[]): boolean {
   return some.every((value) => all.some((other) => other.equals(value)));
-}
-
-/** Retries a write whose outcome is indeterminate. The write must be idempotent. */
-export async function retryIfIndeterminate<Result>(
-  write: (isRetry: boolean) => Promise<Result>,
-): Promise<Result> {
-  for (let retries = 0; ; retries++) {
-    try {
-      return await write(retries > 0);
-    } catch (error) {
-      if (!hasCode(error, 'INDETERMINATE') || retries === RETRIES_MAX) throw error;
-    }
-  }
 }

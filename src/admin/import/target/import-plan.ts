@@ -2,7 +2,6 @@
 
 import { badOption, hasCode, KvorumError } from '../../../base/errors.ts';
 import { hasExpired } from '../../../base/expiry.ts';
-import type { ListedKeyspace } from '../../entries/cluster-reader.ts';
 import {
   isEntry,
   isUnsupportedKey,
@@ -13,6 +12,7 @@ import {
 } from '../../entries/entry.ts';
 import { excerpt, Omissions } from '../../entries/omissions.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
+import type { ListedKeyspace } from '../../listed-keyspaces.ts';
 import { formatInteger } from '../../progress.ts';
 import { prepareCollection } from './collection-writer.ts';
 import type { ImportTarget } from './import-target.ts';

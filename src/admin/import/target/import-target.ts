@@ -4,7 +4,7 @@
 import { badOption, hasCode } from '../../../base/errors.ts';
 import { Cluster, type ClusterOptions, type ClusterRequest } from '../../../client/cluster.ts';
 import type { RespValue } from '../../../client/reply-parser.ts';
-import { type ListedKeyspace, listKeyspaces } from '../../entries/cluster-reader.ts';
+import { type ListedKeyspace, listKeyspaces } from '../../listed-keyspaces.ts';
 
 export type TargetOptions = Omit<ClusterOptions, 'keyspace'>;
 

@@ -4,7 +4,7 @@ import { escapeControls } from '../../../base/byte-text.ts';
 import { hasCode, messageOf } from '../../../base/errors.ts';
 import type { RespValue } from '../../../client/reply-parser.ts';
 import type { Omissions } from '../../entries/omissions.ts';
-import { retryIfIndeterminate } from './entry-writer.ts';
+import { retryIfIndeterminate } from '../../retry.ts';
 import type { ImportTarget } from './import-target.ts';
 
 const REFUSALS = ['BAD_OPTION', 'NOT_PERMITTED', 'VALUE_TOO_LARGE'] as const;

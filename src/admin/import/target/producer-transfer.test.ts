@@ -5,13 +5,8 @@ import { it } from 'node:test';
 import { requires } from '../../../../test/support/tools.ts';
 import { TestSource } from '../../../../test/support/transfer/test-source-server.ts';
 import { encodeCommand } from '../../../client/resp-connection.ts';
-import type { CollectionPart } from '../../../datatypes/collection-part.ts';
-import {
-  BATCH_LIMITS,
-  CollectionReader,
-  DumpBudget,
-  type Send,
-} from '../../entries/collection-reader.ts';
+import { BATCH_LIMITS, type CollectionPart } from '../../../datatypes/collection-part.ts';
+import { CollectionReader, DumpBudget, type Send } from '../../entries/collection-reader.ts';
 import type { StagedCollection } from '../../entries/entry.ts';
 import { SourceContent } from '../../entries/source-content.ts';
 import { type StagedValue, StagingBuilder, stagedParts } from '../../entries/staged-collections.ts';

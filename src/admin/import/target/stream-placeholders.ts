@@ -3,9 +3,14 @@
 // stream that is built with commands gets a temporary placeholder entry for each such id.
 
 import { setImmediate as nextTick } from 'node:timers/promises';
-import { batchesOf, type CollectionPart, type PartOf } from '../../../datatypes/collection-part.ts';
+import {
+  BATCH_LIMITS,
+  batchesOf,
+  type CollectionPart,
+  type PartOf,
+} from '../../../datatypes/collection-part.ts';
 import { formatId, MIN_ID, type StreamId } from '../../../datatypes/streams/stream-id.ts';
-import { BATCH_LIMITS, type Send } from '../../entries/collection-reader.ts';
+import type { Send } from '../../entries/collection-reader.ts';
 
 const PLACEHOLDER_FIELDS = [Buffer.alloc(0), Buffer.alloc(0)];
 

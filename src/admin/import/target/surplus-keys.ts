@@ -4,8 +4,9 @@
 
 import { isUnsupportedKey } from '../../entries/entry.ts';
 import { Omissions } from '../../entries/omissions.ts';
+import { scanPages } from '../../entries/scan-pages.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
-import { retryIfIndeterminate } from './entry-writer.ts';
+import { retryIfIndeterminate } from '../../retry.ts';
 import { type ImportPlan, isExpiredKey } from './import-plan.ts';
 import type { ImportTarget } from './import-target.ts';
 
@@ -50,14 +51,13 @@ export async function findSurplusKeys(options: SurplusOptions): Promise<Surplus>
       keys.add(`keyspace ${keyspace}`, key);
       onKey(keyspace, key);
     };
-    let cursor = '0';
-    do {
+    const pages = scanPages((cursor) => {
+      return target.send(keyspace, { key: undefined, words: ['KV.SCAN', cursor], isRead: true });
+    });
+    for await (const page of pages) {
       if (action === 'some' && keys.count >= COUNTED_MAX) return { keys, hasMore: true };
-      const request = { key: undefined, words: ['KV.SCAN', cursor], isRead: true };
-      const [next, page] = (await target.send(keyspace, request)) as readonly [Buffer, Buffer[]];
       await Promise.all(page.filter((key) => !isInSource(key)).map(handle));
-      cursor = String(next);
-    } while (cursor !== '0');
+    }
   }
   return { keys, hasMore: false };
 }

@@ -1,0 +1,25 @@
+// Lists the keyspaces of a cluster through its Redis port.
+
+import { Cluster, type ClusterOptions } from '../client/cluster.ts';
+
+export interface ListedKeyspace {
+  readonly number: number;
+  readonly name: string;
+  readonly keys: number;
+}
+
+/** Lists the keyspaces of the cluster, ordered by number. */
+export async function listKeyspaces(options: ClusterOptions): Promise<ListedKeyspace[]> {
+  const cluster = new Cluster(options);
+  try {
+    return await requestKeyspaces(cluster);
+  } finally {
+    await cluster.close();
+  }
+}
+
+export async function requestKeyspaces(cluster: Pick<Cluster, 'send'>): Promise<ListedKeyspace[]> {
+  const reply = await cluster.send({ key: undefined, words: ['KV.KEYSPACES'], isRead: true });
+  const rows = reply as readonly (readonly [number, Buffer | string, number])[];
+  return rows.map(([number, name, keys]) => ({ number, name: String(name), keys }));
+}
