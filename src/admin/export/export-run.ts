@@ -6,12 +6,12 @@ import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import type { ClusterOptions } from '../../client/cluster.ts';
 import { ClusterCopies } from '../backup/cluster-copies.ts';
 import { ClusterSnapshot, lacksSnapshots } from '../backup/cluster-snapshot.ts';
-import { readKeyspace } from '../entries/cluster-reader.ts';
 import type { CollectionPiece, Entry } from '../entries/entry.ts';
 import { formatEntryLine } from '../entries/json-entries.ts';
 import type { HttpFlags } from '../http-request.ts';
 import { type ListedKeyspace, listKeyspaces } from '../listed-keyspaces.ts';
 import type { Progress } from '../progress.ts';
+import { readKeyspace } from './cluster-reader.ts';
 import type { ExportOutput } from './export-output.ts';
 import { readSnapshotEntries } from './snapshot-entries.ts';
 

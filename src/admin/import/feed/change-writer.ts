@@ -8,8 +8,8 @@ import {
   type SourceItem,
   type UnsupportedKey,
 } from '../../entries/entry.ts';
+import { PieceJoiner } from '../../entries/piece-joiner.ts';
 import { StagingArea } from '../../entries/staging-area.ts';
-import { PieceJoiner } from '../files/piece-joiner.ts';
 import { prepareCollection } from '../target/collection-writer.ts';
 import { EntryWriter, type Outcome } from '../target/entry-writer.ts';
 import type { FeedTarget } from './feed-target.ts';

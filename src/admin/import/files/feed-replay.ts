@@ -5,8 +5,8 @@ import { badOption } from '../../../base/errors.ts';
 import type { CollectionPiece } from '../../entries/entry.ts';
 import { isHeader, parseFeedLine, parseHeader } from '../../entries/feed-lines.ts';
 import type { RawJsonObject } from '../../entries/json-splitter.ts';
+import { PieceJoiner } from '../../entries/piece-joiner.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
-import { PieceJoiner } from './piece-joiner.ts';
 
 /** What the file has of one keyspace. */
 interface Coverage {

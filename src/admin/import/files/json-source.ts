@@ -8,12 +8,12 @@ import { isHeader } from '../../entries/feed-lines.ts';
 import { formatEntryLine, parseEntry } from '../../entries/json-entries.ts';
 import { JsonSplitter } from '../../entries/json-splitter.ts';
 import { excerpt } from '../../entries/omissions.ts';
+import { PieceJoiner } from '../../entries/piece-joiner.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
 import { stagedParts } from '../../entries/staged-collections.ts';
 import type { StagingArea } from '../../entries/staging-area.ts';
 import { FeedReplay } from './feed-replay.ts';
 import type { OpenInput } from './open-input.ts';
-import { PieceJoiner } from './piece-joiner.ts';
 
 /**
  * Adds the file's entries to `content`. Rejects with BAD_OPTION, which names the line, or with

@@ -7,15 +7,15 @@ import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
 import { isWrongType } from '../../client/failure.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
 import { PieceSequence } from '../../server/export-format/entries.ts';
-import type { ListedKeyspace } from '../listed-keyspaces.ts';
 import {
   CollectionReader,
   DumpBudget,
   KVORUM_DUMP_BYTES_MAX,
   UNREAD_MESSAGES_NOTE,
-} from './collection-reader.ts';
-import type { CollectionPiece, Entry } from './entry.ts';
-import { scanPages } from './scan-pages.ts';
+} from '../entries/collection-reader.ts';
+import type { CollectionPiece, Entry } from '../entries/entry.ts';
+import { scanPages } from '../entries/scan-pages.ts';
+import type { ListedKeyspace } from '../listed-keyspaces.ts';
 
 const WORKERS_MAX = 4;
 /** Number of keys that justifies an additional worker. */

@@ -1,17 +1,12 @@
 // Joins the lines of a JSON file that hold the pieces of one collection. The pieces of different
 // keys may alternate, because an export reads several keys at once.
 
-import { badOption, hasCode } from '../../../base/errors.ts';
-import { stringsOf } from '../../../datatypes/collection-part.ts';
-import {
-  ARGUMENT_BYTES_MAX,
-  type CollectionPiece,
-  OBSTACLES,
-  type SourceItem,
-} from '../../entries/entry.ts';
-import { excerpt } from '../../entries/omissions.ts';
-import { StagingBuilder } from '../../entries/staged-collections.ts';
-import type { StagingArea } from '../../entries/staging-area.ts';
+import { badOption, hasCode } from '../../base/errors.ts';
+import { stringsOf } from '../../datatypes/collection-part.ts';
+import { ARGUMENT_BYTES_MAX, type CollectionPiece, OBSTACLES, type SourceItem } from './entry.ts';
+import { excerpt } from './omissions.ts';
+import { StagingBuilder } from './staged-collections.ts';
+import type { StagingArea } from './staging-area.ts';
 
 interface Unfinished {
   readonly builder: StagingBuilder;
