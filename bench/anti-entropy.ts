@@ -29,7 +29,7 @@ import { digestChange } from '../src/protocol/hash-tree.ts';
 import { DEFAULT_KEYSPACE } from '../src/protocol/keyspace.ts';
 import { writeReply } from '../src/protocol/messages/message-codec.ts';
 import { AntiEntropy } from '../src/replication/repair/anti-entropy.ts';
-import { listLocalKeys } from '../src/replication/replica/local-keys.ts';
+import { listInHashOrder } from '../src/replication/replica/hash-order.ts';
 import type { MergeResult } from '../src/replication/replica/replica.ts';
 import { slotOf } from '../src/ring/slot.ts';
 import { openEngine, STORAGE_JOBS } from '../src/storage/open-engine.ts';
@@ -202,7 +202,7 @@ async function listBytes(side: Side): Promise<number> {
     hash: 0,
   };
   while (from !== undefined) {
-    const listing = await listLocalKeys(side.context, { ...request, from, toSlot });
+    const listing = await listInHashOrder(side.context, { ...request, from, toSlot });
     const writer = new ByteWriter();
     writeReply(writer, listing);
     bytes += writer.length + FRAME_BYTES;

@@ -7,7 +7,6 @@ import type { TakenSnapshot } from '../../src/keyspace/snapshot/take-snapshot.ts
 import type { Node } from '../../src/node/node.ts';
 import { readContents } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { hideCapability } from '../cluster/hidden-capability.ts';
 import { loseRequests } from '../cluster/led-group.ts';
 import { membersFrom, PageScenario } from '../redis/test-page-scenario.ts';
 import { readSnapshot, restoreIntoNewCluster } from './take-backup.ts';
@@ -226,12 +225,6 @@ test('a snapshot needs a read quorum, and tells if it had no majority', async ()
   const taken = await take(scenario, 'loose');
   deepEqual(taken.withoutMajority, taken.keyspaces);
   deepEqual(await readStrings(scenario, taken, 'n1'), { count: '1' });
-});
-
-test('no snapshot is taken beside a node of an earlier release', async () => {
-  const scenario = await PageScenario.begin();
-  hideCapability(scenario.world, 'snapshots', new Set(['n3']));
-  await rejects(take(scenario), { code: 'NOT_UPGRADED' });
 });
 
 function nodeOf({ cluster }: PageScenario, name: string): Node {

@@ -3,9 +3,8 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { hideCapability } from '../cluster/hidden-capability.ts';
 import { loseRequests } from '../cluster/led-group.ts';
-import { membersFrom, PageScenario } from '../redis/test-page-scenario.ts';
+import { membersFrom } from '../redis/test-page-scenario.ts';
 import { FeedConsumer } from './feed-consumer.ts';
 import { beginFeed, WITHOUT_REPAIR } from './test-feed-scenario.ts';
 
@@ -165,11 +164,4 @@ test('a removed consumer gets an error on every node, even if its name is used a
   await world.settle(consumers.remove(consumers.find('copy')?.id as number));
   await world.settle(new FeedConsumer(cluster).catchUp('n1'));
   for (const name of cluster.names) await rejects(read(name), { code: 'CURSOR_EXPIRED' });
-});
-
-test('no consumer is registered beside an earlier release', async () => {
-  const { cluster, world } = await PageScenario.begin();
-  hideCapability(world, 'change-feed', new Set(['n3']));
-  await world.runFor(1_000);
-  await rejects(world.settle(new FeedConsumer(cluster).readPage('n1')), { code: 'NOT_UPGRADED' });
 });

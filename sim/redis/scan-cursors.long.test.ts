@@ -3,18 +3,17 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { crc32 } from '../../src/base/checksum.ts';
 import { SHORT_CURSORS } from '../../src/keyspace/listing/cursor-numbers.ts';
 import { startOfSlot } from '../../src/node/store.ts';
-import { RemotePeers } from '../../src/node/transport/remote-peers.ts';
+import type { KeyPage, KeyPosition } from '../../src/protocol/request.ts';
+import { slotOf } from '../../src/ring/slot.ts';
 import { LATEST } from '../cluster/cluster.ts';
+import { hideCapability } from '../cluster/hidden-capability.ts';
 import { loseRequests } from '../cluster/led-group.ts';
 import { assertSameKeys, keysOf, ListingScenario } from './test-listing-scenario.ts';
 
-type Asked = Parameters<RemotePeers['supports']>;
-
 const JOBS = keysOf(`{mail}:${'a-long-common-prefix:'.repeat(10)}`, 750);
-/** Release 0.1.0 takes a larger cursor for the end of the scan. */
-const EARLIER_CURSOR_MAX = 2 ** 46;
 
 async function startWithJobs(size: number): Promise<ListingScenario> {
   const s = await ListingScenario.start(size);
@@ -94,35 +93,33 @@ test('a replica that has missed writes changes no listing', async () => {
   assertSameKeys(await scanType('hash'), hashes);
 });
 
-test('a scan returns each key once through an upgrade, and through a downgrade', async (t) => {
+test('a scan that release 0.2.0 has begun in hash order returns the remaining keys', async () => {
   const s = await startWithJobs(3);
-  let isUpgraded = false;
-  const { supports } = RemotePeers.prototype;
-  t.mock.method(RemotePeers.prototype, 'supports', function (this: RemotePeers, ...args: Asked) {
-    const isHidden = !isUpgraded && args[0] === 2 && args[1] === 'ordered-listings';
-    return !isHidden && supports.apply(this, args);
-  });
-  const afterPage = (pages: number) => {
-    isUpgraded = pages >= 3 && pages !== 5;
-  };
-  const { keys, cursors } = await s.scan({ options: ['COUNT', '50'], afterPage });
-  assertSameKeys(keys, JOBS);
-  equal(
-    cursors.findIndex((cursor) => cursor > EARLIER_CURSOR_MAX),
-    3,
+  const hash = 2 ** 31;
+  const keys: string[] = [];
+  let from: KeyPosition | undefined = { slot: slotOf(Buffer.from('mail')), hash };
+  while (from !== undefined) {
+    const listing = s.cluster.node('n1')!.listKeys({ keyspace: LATEST, from, count: 50 });
+    const page: KeyPage = await s.world.settle(listing);
+    ok(page.kind === 'page');
+    keys.push(...page.keys.map(String));
+    from = page.next;
+  }
+  assertSameKeys(
+    keys,
+    JOBS.filter((key) => crc32(Buffer.from(key)) >= hash),
   );
 });
 
-test('cursors are long while a node runs release 0.2.0, and stay valid afterwards', async (t) => {
+test('cursors are long while a node runs release 0.2.0, and stay valid afterwards', async () => {
   const s = await startWithJobs(3);
-  let isUpgraded = false;
-  const { supports } = RemotePeers.prototype;
-  t.mock.method(RemotePeers.prototype, 'supports', function (this: RemotePeers, ...args: Asked) {
-    const isHidden = !isUpgraded && args[0] === 2 && args[1] === 'short-cursors';
-    return !isHidden && supports.apply(this, args);
-  });
-  const afterPage = (pages: number) => {
-    isUpgraded = pages >= 3;
+  const oldNodes = new Set(s.cluster.names);
+  hideCapability(s.world, 'short-cursors', oldNodes);
+  await s.world.runFor(3_000);
+  const afterPage = async (pages: number) => {
+    if (pages !== 3) return;
+    oldNodes.clear();
+    await s.world.runFor(3_000);
   };
   const { keys, cursors } = await s.scan({ afterPage });
   assertSameKeys(keys, JOBS);

@@ -3,10 +3,8 @@
 
 import { deepEqual, doesNotMatch, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { badBytes } from '../../src/base/bytes.ts';
 import { COMMANDS } from '../../src/server/resp/command-table.ts';
 import { LEARNED_NAMES_MAX } from '../../src/server/resp/sentinel/sentinel.ts';
-import { SENTINEL_REPORT } from '../../src/server/resp/sentinel/sentinel-report.ts';
 import { type Fields, SentinelScenario, takeMessages } from './test-sentinel-scenario.ts';
 
 for (const nodes of [1, 3, 6]) {
@@ -153,18 +151,6 @@ test('every sentinel announces each name that any sentinel has resolved', async 
   await s.world.runFor(5_000);
   const expected = ['jobs', ...names].map((name) => `+switch-master ${name} n1 7000 n2 7000`);
   deepEqual(takeMessages(listener), expected);
-});
-
-test('a node of an earlier release is named by its Redis port, and is no replica', async () => {
-  const s = await SentinelScenario.start();
-  for (const name of ['n1', 'n2']) {
-    s.cluster.node(name)?.servers.setKindHandler(SENTINEL_REPORT, () => {
-      throw badBytes('an unknown kind of server request');
-    });
-  }
-  equal(await s.findMaster('n3 10000'), 'n1 7000');
-  deepEqual(await s.list('n3 7000', 'SENTINELS jobs'), ['n1 7000 sentinel', 'n2 7000 sentinel']);
-  deepEqual(await s.list('n3 7000', 'REPLICAS jobs'), ['n3 11000 slave']);
 });
 
 test('without sentinel-no-auth, every port requires a login', async () => {

@@ -1,11 +1,10 @@
-// Commands that read, modify and write strings, while many clients race: on the leader, without a
-// majority, and beside a node of the previous release.
+// Commands that read, modify and write strings, while many clients race: on the leader, and
+// without a majority.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
-import { hideCapability } from '../cluster/hidden-capability.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { ReplyError, type Value } from './redis-client.ts';
 import { RedisCluster } from './redis-cluster.ts';
@@ -115,10 +114,4 @@ test('without a majority, each of the racing commands takes effect once', async 
   for (const name of victims) cluster.crash(name);
   await world.runFor(10_000);
   await checkRaces('{c}direct');
-});
-
-test('the same holds if the first live primary cannot apply every edit', async () => {
-  hideCapability(world, 'direct-edits', new Set([survivor]));
-  await world.runFor(3_000);
-  await checkRaces('{c}old');
 });

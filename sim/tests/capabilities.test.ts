@@ -7,8 +7,8 @@ import { SimCluster } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
-const RELEASE_0A0594DD = CapabilitySet.decode(Buffer.from('ffdfa9d73f', 'hex'));
-const RELEASE_13E39E46 = CapabilitySet.decode(Buffer.from('ffdf0057', 'hex'));
+const RELEASE_0_2_0 = CapabilitySet.decode(Buffer.from('ffdfa9d7ffe7', 'hex'));
+const RELEASE_0_1_0 = CapabilitySet.decode(Buffer.from('ffdfa9d73f', 'hex'));
 
 test('a peer gets no reply while its release is too old', async () => {
   const world = new SimWorld(1);
@@ -18,7 +18,7 @@ test('a peer gets no reply while its release is too old', async () => {
   cluster.crash('n3');
   const peer = new FakePeer(world, cluster, 'n3');
   await world.runFor(1_000);
-  const releases = [RELEASE_0A0594DD, RELEASE_13E39E46, OWN_CAPABILITIES];
+  const releases = [RELEASE_0_2_0, RELEASE_0_1_0, OWN_CAPABILITIES];
   const replyCounts: number[] = [];
   for (const [requestId, capabilities] of releases.entries()) {
     const message = { kind: 'request', requestId, request: { kind: 'read-clock' } } as const;
@@ -27,5 +27,5 @@ test('a peer gets no reply while its release is too old', async () => {
     replyCounts.push(peer.replies.splice(0).length);
   }
   deepEqual(replyCounts, [1, 0, 1]);
-  ok(JSON.stringify(world.logLines()).includes('upgrade all nodes to 0a0594dd first'));
+  ok(JSON.stringify(world.logLines()).includes('upgrade all nodes to 0.2.0 first'));
 });

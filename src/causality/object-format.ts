@@ -156,7 +156,7 @@ export function hasCollection({ siblings }: ObjectVersion): boolean {
   return false;
 }
 
-/** Whether the object needs a format that only nodes with the capability `origins` can read. */
+/** Whether the object needs a format with the fields `origin` and `deleted`. */
 export function hasOrigins({ siblings }: ObjectVersion): boolean {
   for (const { origin, deleted } of siblings) if (origin || deleted) return true;
   return false;

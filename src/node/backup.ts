@@ -1,6 +1,6 @@
 // Restores backups, and reads the current contents of slots from a quorum. Backups read a snapshot
-// instead (keyspace/snapshot/), unless a node or the command line is of release 0.1.0 or
-// older. Clients have priority: this work pauses while the node rejects requests.
+// instead (keyspace/snapshot/), unless they are made with --no-snapshot.
+// Clients have priority: this work pauses while the node rejects requests.
 
 import { ByteReader } from '../base/bytes.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';

@@ -214,21 +214,12 @@ export class ServerLink {
     });
   }
 
-  /** Like request(), but tells a node that does not know the request from a silent node. */
-  requestIfSupported(id: NodeId, call: Buffer): Promise<Buffer | 'unsupported' | undefined> {
-    const { map, peers } = this.#node ?? {};
+  /** Like request(), for the member with this id. */
+  async requestById(id: NodeId, call: Buffer): Promise<Buffer | undefined> {
+    const map = this.#node?.map;
     const member = map?.present.find((each) => map.nodeId(each) === id);
-    if (peers === undefined || member === undefined) return Promise.resolve(undefined);
-    return new Promise((resolve) => {
-      peers.sendRequest([member], {
-        request: { kind: 'ask-server', call },
-        budgetMs: RESPONSE_TIMEOUT_MS,
-        onResponse: (_, response) => {
-          if (response.kind === 'server-says') resolve(Buffer.from(response.response));
-          else resolve(response.kind === 'refused' ? 'unsupported' : undefined);
-        },
-      });
-    });
+    if (map === undefined || member === undefined) return undefined;
+    return await this.request(map.nodeNumber(member), call);
   }
 
   /** Sets the handler for requests from other servers. */

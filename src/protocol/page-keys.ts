@@ -6,9 +6,8 @@
 // The hash tag belongs to another slot. A client's key with the same bytes is stored in that other
 // slot, so no client can name a page, and no key name is reserved.
 //
-// Repair compares a slot in ranges of hashes. Pages are stored in the order of their hashes, so
-// that it reads only one range at a time. The first 18 bits of the hash depend on the collection,
-// and the others on the page number, so that the pages of a collection stay together.
+// Pages are stored in the order of their hashes. The first 18 bits of the hash depend on the
+// collection, and the others on the page number, so that the pages of a collection stay together.
 
 import type { ByteSpan } from '../base/bytes.ts';
 import type { Slot } from '../base/ids.ts';

@@ -383,7 +383,7 @@ export interface ListRequest extends KeyFilter {
  */
 export interface KeyPosition {
   readonly slot: Slot;
-  /** 0, unless a part of the slot was listed in the hash order of release 0.1.0. */
+  /** 0, unless a node of release 0.2.0 has listed a part of the slot in hash order. */
   readonly hash: number;
   readonly after?: Buffer | undefined;
 }

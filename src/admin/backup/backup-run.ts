@@ -23,7 +23,7 @@ import { hasSameUuid, isOwnBackup, refuseOtherCluster } from './backup-origin.ts
 import type { BackupStore, StoreWriter } from './backup-store.ts';
 import { checkFiles } from './check-backup.ts';
 import type { ClusterCopies } from './cluster-copies.ts';
-import { ClusterSnapshot, lacksSnapshots, repeatIfSnapshotLost } from './cluster-snapshot.ts';
+import { ClusterSnapshot, repeatIfSnapshotLost } from './cluster-snapshot.ts';
 import { DataFiles } from './data-files.ts';
 import { describeDamaged, readManifest, writeManifest } from './manifest-file.ts';
 import { addChecksum } from './manifest-text.ts';
@@ -70,9 +70,6 @@ interface Attempt {
 
 /** The nodes remember deletes for the next backup this long, or for two intervals of `--every`. */
 const RETENTION_MS_MIN = 2 * 86_400_000;
-const NO_SNAPSHOT =
-  'this backup is not a snapshot, and may have parts of transactions, because a node runs an ' +
-  'earlier release. Make another backup after the upgrade.';
 
 export class BackupSeries {
   readonly #options: BackupOptions;
@@ -233,7 +230,7 @@ export class BackupSeries {
       for (const { parts } of writer.finished) saved.add(parts);
       const summaries = all.flatMap((keyspace) => saved.summaryOf(keyspace) ?? []);
       const keyspaces = summaries.map((each) => ({ ...each, ...details.get(each.number) }));
-      warnings.push(...(snapshot?.warnings ?? (wantsSnapshot ? [NO_SNAPSHOT] : [])));
+      warnings.push(...(snapshot?.warnings ?? []));
       const allFiles = [...files, ...dataFiles.collect(writer)];
       return { damage, definitions, files: allFiles, keyspaces, positions, saved, snapshot };
     } finally {
@@ -242,8 +239,7 @@ export class BackupSeries {
     }
   }
 
-  /** Returns undefined if a node runs a release without snapshots. */
-  async #takeSnapshot({ base, cluster }: Attempt): Promise<ClusterSnapshot | undefined> {
+  #takeSnapshot({ base, cluster }: Attempt): Promise<ClusterSnapshot> {
     const { everyMs = 0, store } = this.#options;
     const consumer = {
       name: base?.consumer?.name ?? nameConsumer(store),
@@ -251,12 +247,7 @@ export class BackupSeries {
       baseId: base?.consumer?.id,
       baseAtMs: base && timeOf(base),
     };
-    try {
-      return await ClusterSnapshot.take(cluster, { consumer });
-    } catch (error) {
-      if (!lacksSnapshots(error)) throw error;
-      return undefined;
-    }
+    return ClusterSnapshot.take(cluster, { consumer });
   }
 
   async #isOwn(manifest: Manifest, cluster: ClusterCopies): Promise<boolean> {

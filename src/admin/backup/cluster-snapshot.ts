@@ -11,7 +11,6 @@ import {
   KEYSPACE_OUTLINE,
 } from '../../node/backup-format.ts';
 import { queryOf } from '../http-request.ts';
-import { MissingRouteError } from '../node-refusal.ts';
 import { retry } from '../retry.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
 import type { PageSource } from './slot-fetcher.ts';
@@ -58,7 +57,7 @@ export class ClusterSnapshot {
   readonly #path: string;
   readonly #renewal: NodeJS.Timeout;
 
-  /** Rejects like any request. See also lacksSnapshots(). */
+  /** Rejects like any request. */
   static async take(cluster: ClusterCopies, options: TakeOptions = {}): Promise<ClusterSnapshot> {
     const { keyspace, retryMs, consumer: wanted } = options;
     const registration = wanted && (await register(cluster, wanted));
@@ -158,11 +157,6 @@ async function register(
     if (!(error instanceof KvorumError)) throw error;
     return error;
   }
-}
-
-/** Whether no snapshot could be taken because a node runs an earlier release. */
-export function lacksSnapshots(error: unknown): boolean {
-  return error instanceof MissingRouteError || hasCode(error, 'NOT_UPGRADED');
 }
 
 /** Calls `attempt`, which takes a snapshot and reads it, until its snapshot survives. */

@@ -5,7 +5,7 @@ import { assert } from '../../base/assert.ts';
 import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import type { ClusterOptions } from '../../client/cluster.ts';
 import { ClusterCopies } from '../backup/cluster-copies.ts';
-import { ClusterSnapshot, lacksSnapshots } from '../backup/cluster-snapshot.ts';
+import { ClusterSnapshot } from '../backup/cluster-snapshot.ts';
 import type { CollectionPiece, Entry } from '../entries/entry.ts';
 import { formatEntryLine } from '../entries/json-entries.ts';
 import type { HttpFlags } from '../http-request.ts';
@@ -83,7 +83,7 @@ export class ExportRun {
       const isRefused = hasCode(error, 'NOT_PERMITTED') || hasCode(error, 'NOT_ENOUGH_REPLICAS');
       // A user without the right to KV.HTTP needs the HTTP port, which may be out of reach.
       const lacksHttp = cluster === undefined && error instanceof KvorumError;
-      if (!isRefused && !lacksHttp && !lacksSnapshots(error)) throw error;
+      if (!isRefused && !lacksHttp) throw error;
       const effect = 'this export is not a snapshot, and may have parts of transactions';
       this.#notes.add(`warning: ${effect}: ${messageOf(error)}`);
       return undefined;

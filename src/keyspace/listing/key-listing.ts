@@ -4,9 +4,6 @@
 //
 // A page covers slots with the same primaries. It queries as many replicas as a read would and
 // merges their versions, so that it lists exactly the keys that a quorum read would find.
-//
-// Release 0.1.0 orders the keys of a slot by hash, and understands no other cursors. While a
-// member runs it, all nodes list in that order (replica/local-keys.ts).
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -15,8 +12,8 @@ import { isLive, mergeObjects } from '../../causality/siblings.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type ClusterView, callPeer, localFirst } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { ScanKeysRequest } from '../../protocol/messages/listing-messages.ts';
-import type { SlotsRequest } from '../../protocol/messages/messages.ts';
+import type { ScanKeysRequest, ScannedKeys } from '../../protocol/messages/listing-messages.ts';
+import type { Listing, SlotsRequest } from '../../protocol/messages/messages.ts';
 import {
   countsTowardShare,
   mayCountRebuilding,
@@ -32,14 +29,9 @@ import type {
 } from '../../protocol/request.ts';
 import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import { listLocalKeys } from '../../replication/replica/local-keys.ts';
+import { listInHashOrder } from '../../replication/replica/hash-order.ts';
 import { isBefore, startOfSlot } from './key-positions.ts';
-import {
-  commonEnd,
-  type KeyVersions,
-  type ReplicaListing,
-  versionsByKey,
-} from './listing-merge.ts';
+import { commonEnd, type KeyVersions, versionsByKey } from './listing-merge.ts';
 import { SKIPPED_ENTRIES_MAX, scanReplica } from './replica-scan.ts';
 
 /** Returns whether a read finds the key, or true if the read fails. */
@@ -113,9 +105,7 @@ async function listRange(
   const primaries = view.primaries(keyspace, from.slot);
   const toSlot = Math.min(lastSlot, rangeEnd(view, keyspace, from.slot)) as Slot;
   const range = { keyspace: number, from, toSlot, count };
-  const request: ReplicaRequest = listsInKeyOrder(context, primaries)
-    ? { kind: 'scan-keys', ...range, pattern, type }
-    : { kind: 'list-slots', ...range };
+  const request: ScanKeysRequest = { kind: 'scan-keys', ...range, pattern, type };
   const listings = await collectListings(context, primaries, { need, request, deadlineMs });
   if ('kind' in listings) return listings;
   const end = commonEnd(listings, from);
@@ -130,25 +120,9 @@ async function listRange(
     keys,
     typedKeys: typed.map(({ key }) => key),
     next: end ?? (toSlot < lastSlot ? startOfSlot(toSlot + 1) : undefined),
-    examined: Math.max(
-      ...listings.map((each) => ('examined' in each ? each.examined : each.entries.length)),
-    ),
+    examined: Math.max(...listings.map((each) => each.examined)),
     isComplete: end === undefined,
   };
-}
-
-/**
- * A member that has been down since this node started does not hold the key order back, because
- * the hash order is too slow to be used for as long as a node is down.
- */
-function listsInKeyOrder(
-  { peers, view }: ReplicationContext,
-  primaries: readonly MemberIndex[],
-): boolean {
-  return (
-    peers.allSupport('ordered-listings') ??
-    primaries.every((member) => !view.isAlive(member) || peers.supports(member, 'ordered-listings'))
-  );
 }
 
 /**
@@ -171,7 +145,7 @@ export type ReplicaRequest = ScanKeysRequest | SlotsRequest;
 
 interface ListingOptions {
   readonly need: QuorumRequirement;
-  readonly request: ReplicaRequest;
+  readonly request: ScanKeysRequest;
   readonly deadlineMs: number;
 }
 
@@ -183,9 +157,9 @@ async function collectListings(
   context: ReplicationContext,
   primaries: readonly MemberIndex[],
   { need, request, deadlineMs }: ListingOptions,
-): Promise<ReplicaListing[] | NoResponse> {
+): Promise<ScannedKeys[] | NoResponse> {
   const { view } = context;
-  const held = new Map<MemberIndex, ReplicaListing>();
+  const held = new Map<MemberIndex, ScannedKeys>();
   let isUndecided = false;
   if (primaries.includes(view.self)) {
     const own = await localListing(context, request);
@@ -204,7 +178,7 @@ async function collectListings(
       const options = { endsOnSilence: waiting.length > 0 };
       const calls = members.map(async (member) => {
         const reply = await callPeer(context.peers, member, request, budgetMs, options);
-        if (reply.kind === 'scanned-keys' || reply.kind === 'listing') held.set(member, reply);
+        if (reply.kind === 'scanned-keys') held.set(member, reply);
         else isUndecided ||= reportsUndecided(reply);
       });
       await Promise.all(calls);
@@ -229,11 +203,11 @@ async function collectListings(
  */
 async function localListing(
   context: ReplicationContext,
-  request: ReplicaRequest,
-): Promise<ReplicaListing | KvorumError> {
+  request: ScanKeysRequest,
+): Promise<ScannedKeys | KvorumError> {
   try {
     await context.replica.marks.whenListable(request);
-    return await listReplica(context, request);
+    return await scanReplica(context, request);
   } catch (error) {
     if (error instanceof KvorumError) return error;
     throw error;
@@ -244,9 +218,9 @@ async function localListing(
 export function listReplica(
   context: ReplicationContext,
   request: ReplicaRequest,
-): Promise<ReplicaListing> {
+): Promise<ScannedKeys | Listing> {
   if (request.kind === 'scan-keys') return scanReplica(context, request);
-  return listLocalKeys(context, request);
+  return listInHashOrder(context, request);
 }
 
 /**

@@ -3,11 +3,8 @@
 
 import type { ObjectVersion } from '../../causality/siblings.ts';
 import type { ScannedKeys } from '../../protocol/messages/listing-messages.ts';
-import type { Listing } from '../../protocol/messages/messages.ts';
 import type { KeyPosition } from '../../protocol/request.ts';
 import { isBefore, isOnPage, type PageBounds } from './key-positions.ts';
-
-export type ReplicaListing = ScannedKeys | Listing;
 
 export interface KeyVersions {
   readonly key: Buffer;
@@ -20,10 +17,7 @@ export interface KeyVersions {
 }
 
 /** Returns every key of the page that any of the listings has. */
-export function versionsByKey(
-  listings: readonly ReplicaListing[],
-  page: PageBounds,
-): KeyVersions[] {
+export function versionsByKey(listings: readonly ScannedKeys[], page: PageBounds): KeyVersions[] {
   const found = new Map<string, KeyVersions>();
   for (const [index, listing] of listings.entries()) {
     for (const entry of listing.entries) {
@@ -35,7 +29,7 @@ export function versionsByKey(
         found.set(name, known);
       }
       known.versions[index] = entry.version;
-      if ('hasType' in entry && entry.hasType) known.typedCopies += 1;
+      if (entry.hasType) known.typedCopies += 1;
     }
   }
   return [...found.values()];
@@ -43,7 +37,7 @@ export function versionsByKey(
 
 /** The position up to which all listings are complete; undefined if all are complete to the end. */
 export function commonEnd(
-  listings: readonly ReplicaListing[],
+  listings: readonly ScannedKeys[],
   from: KeyPosition,
 ): KeyPosition | undefined {
   let first: KeyPosition | undefined;
@@ -51,7 +45,6 @@ export function commonEnd(
     if (next !== undefined && (first === undefined || isBefore(next, first))) first = next;
   }
   if (first?.slot !== from.slot) return first;
-  // A listing advances either the hash or the key. Earlier pages may have advanced the other.
-  const hash = Math.max(first.hash, from.hash);
-  return { slot: from.slot, hash, after: first.after ?? from.after };
+  // A node of release 0.2.0 may have listed the earlier pages of this slot in hash order.
+  return { ...first, hash: from.hash, after: first.after ?? from.after };
 }

@@ -54,9 +54,9 @@ interface MemberSlots {
   readonly slots: SlotSet;
 }
 
-/** Assigns each slot to one primary that can pick a key, beginning with this node. */
+/** Assigns each slot to one live primary, beginning with this node. */
 function assignSlots(
-  { peers, view }: ReplicationContext,
+  { view }: ReplicationContext,
   number: KeyspaceNumber,
   among: SlotSet,
 ): MemberSlots[] {
@@ -65,7 +65,7 @@ function assignSlots(
   let left = among;
   for (let offset = 0; offset < view.memberCount && left.size > 0; offset++) {
     const member = (view.self + offset) % view.memberCount;
-    if (!view.isAlive(member) || !peers.supports(member, 'ordered-listings')) continue;
+    if (!view.isAlive(member)) continue;
     const held = view.slotsWhere((slot) => view.primaries(keyspace, slot).includes(member));
     const slots = left.intersection(held);
     if (slots.size > 0) assigned.push({ member, slots });

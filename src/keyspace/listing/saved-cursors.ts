@@ -108,9 +108,8 @@ export class SavedCursors {
   }
 
   #canAsk(member: MemberIndex): boolean {
-    const { peers, view } = this.#context;
-    if (member === view.self || !view.isAlive(member)) return false;
-    return peers.supports(member, 'ordered-listings') === true;
+    const { view } = this.#context;
+    return member !== view.self && view.isAlive(member);
   }
 }
 

@@ -61,14 +61,12 @@ export class RestoreBatches {
   }
 
   #route({ at, saved }: SavedKey): MemberIndex | undefined {
-    const { peers, view } = this.#context;
+    const { view } = this.#context;
     const isLarge = at.key.length > SMALL_PART_BYTES_MAX || saved.length > BATCHED_VALUE_BYTES_MAX;
     if (isLarge) return undefined;
     const primaries = view.primaries(view.keyspace(at.keyspace, at.slot), at.slot);
     if (primaries.includes(view.self)) return view.self;
-    return localFirst(view, primaries).find((member) => {
-      return view.isAlive(member) && peers.supports(member, 'restore-batches');
-    });
+    return localFirst(view, primaries).find((member) => view.isAlive(member));
   }
 
   async #send<Key extends SavedKey>(member: MemberIndex, keys: Key[], before: HybridTime) {

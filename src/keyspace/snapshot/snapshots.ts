@@ -144,9 +144,9 @@ export class Snapshots {
   }
 
   #broadcast(request: LeaseRequest) {
-    const { peers, requestMs, view } = this.#dependencies.context;
+    const { requestMs, view } = this.#dependencies.context;
     const send = this.#dependencies.requestWithin(requestMs);
-    const members = listLiveMembers(view).filter((each) => peers.supports(each, 'snapshots'));
+    const members = listLiveMembers(view);
     return Promise.all(members.map((member) => send(member, request)));
   }
 }

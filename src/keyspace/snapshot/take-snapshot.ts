@@ -69,7 +69,7 @@ interface Attempt {
 }
 
 /**
- * Resolves while this node still has the topology of the snapshot. Rejects with NOT_UPGRADED,
+ * Resolves while this node still has the topology of the snapshot. Rejects with
  * NOT_ENOUGH_REPLICAS, OVERLOADED or NO_ANSWER.
  */
 export async function takeSnapshot(dependencies: TakeDependencies): Promise<TakenSnapshot> {
@@ -107,7 +107,7 @@ export function listLiveMembers(view: ClusterView): MemberIndex[] {
 
 /** Returns the members that respond, with their round trips in milliseconds. */
 async function probeMembers(dependencies: TakeDependencies): Promise<Map<MemberIndex, number>> {
-  const { clock, peers, requestMs, view } = dependencies.context;
+  const { clock, requestMs, view } = dependencies.context;
   const send = dependencies.requestWithin(requestMs);
   const roundTrips = new Map<MemberIndex, number>();
   const probe = async (member: MemberIndex) => {
@@ -119,10 +119,6 @@ async function probeMembers(dependencies: TakeDependencies): Promise<Map<MemberI
   // One late response may be due to a garbage collection, or to a new connection.
   const late = [...roundTrips].filter(([, ms]) => ms > SLOW_SHARE * requestMs);
   await Promise.all(late.map(([member]) => probe(member)));
-  if (roundTrips.keys().some((member) => peers.supports(member, 'snapshots') !== true)) {
-    const why = 'a node of the cluster runs a release without snapshots';
-    throw new KvorumError('NOT_UPGRADED', why, 'Finish the upgrade.');
-  }
   return roundTrips;
 }
 

@@ -5,8 +5,8 @@
 //
 // Freezes end with the term. The backup then begins that collection again.
 //
-// The change feed reads collections in the same way. A backup needs freezes only without a
-// snapshot, when a node or the command line is of release 0.1.0.
+// The change feed reads collections in the same way. A backup needs freezes only with
+// --no-snapshot.
 
 import type { Slot } from '../../base/ids.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';

@@ -99,7 +99,6 @@ export class ChangeFeed {
   /** See Comparison.beforeRebuilt. */
   copyRemovals(rebuilt: RebuiltSlots): Promise<boolean> | undefined {
     if (this.retention.retainedSince(rebuilt.keyspace) === undefined) return undefined;
-    if (!this.#context.peers.supports(rebuilt.member, 'change-feed')) return undefined;
     return copyRemovals(this.#context, this.retention, rebuilt);
   }
 

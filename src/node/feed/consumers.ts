@@ -73,15 +73,11 @@ export class Consumers {
   }
 
   /**
-   * Registers a consumer, unless it exists. Rejects with BAD_OPTION, NOT_PERMITTED, NOT_UPGRADED or
+   * Registers a consumer, unless it exists. Rejects with BAD_OPTION, NOT_PERMITTED or
    * NO_ANSWER.
    */
   async register(registration: Registration): Promise<ConsumerRecord> {
-    const { map, peers } = this.#context;
-    if (peers.allSupport('change-feed') === false) {
-      const why = 'a member runs a release without the change feed';
-      throw new KvorumError('NOT_UPGRADED', why, 'Upgrade all nodes; "kvorum status" shows them.');
-    }
+    const { map } = this.#context;
     const add = (latest: AgreedTopology) =>
       this.#limitBackups(withConsumer(latest, registration, map.wallMs()));
     const topology = add(map.topology) === map.topology ? map.topology : await this.#change(add);

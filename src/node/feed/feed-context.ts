@@ -29,9 +29,7 @@ export interface FeedContext extends ReplicationContext, FeedDependencies {
   send(member: MemberIndex, request: FeedRequest): Promise<PeerResponse>;
 }
 
-/** Returns this node, and the live members that know the feed. */
-export function listReachable({ map, peers }: FeedContext): MemberIndex[] {
-  return map.present.filter((member) => {
-    return member === map.self || (map.isAlive(member) && peers.supports(member, 'change-feed'));
-  });
+/** Returns this node and the other live members. */
+export function listReachable({ map }: FeedContext): MemberIndex[] {
+  return map.present.filter((member) => member === map.self || map.isAlive(member));
 }

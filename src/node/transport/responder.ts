@@ -185,8 +185,6 @@ export class Responder {
         return admission.run('comparison', 0, () => comparison.digestsFor(request));
       case 'compare-range-buckets':
       case 'compare-ranges':
-      case 'compare-buckets':
-      case 'compare-keys':
         return admission.run('comparison', 0, () => comparison.keysFor(request));
       case 'read-version':
         return thenOrNow(readVersionBytes(this.#context, request), (found) => {

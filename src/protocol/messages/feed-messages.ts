@@ -1,5 +1,4 @@
-// The messages of the change feed (node/feed/), and their formats. A node sends them only to
-// members with the capability `change-feed`.
+// The messages of the change feed (node/feed/), and their formats.
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { SlotSpan } from '../../base/slot-set.ts';

@@ -1,5 +1,4 @@
-// The messages with which nodes list keys for clients (keyspace/listing/). A node sends them
-// only to members with the capability `ordered-listings`.
+// The messages with which nodes list keys for clients (keyspace/listing/).
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';

@@ -108,7 +108,3 @@ test('mutated commands and results decode or throw BAD_BYTES', () => {
     fc.assert(fc.property(mutants([sample]), decodes), casesOf(1_000));
   }
 });
-
-test('a command that a leader of release 0.1.0 has skipped counts as refused', () => {
-  deepEqual(decodeResults(Buffer.from([1, 9])), [{ kind: 'refused' }]);
-});

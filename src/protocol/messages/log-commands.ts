@@ -137,7 +137,7 @@ export interface ForwardedCommand {
 }
 
 const COMMANDS = ['get', 'write', 'transaction', 'barrier', 'pages', 'commit'] as const;
-/** Release 0.1.0 sends the second `refused` for the commands behind a declined transaction. */
+/** The index is the code of a result. The second `refused` only fills a reserved code. */
 const RESULTS = [
   'found',
   'missing',
@@ -153,9 +153,8 @@ const RESULTS = [
   'waited',
   'large',
 ] as const;
-/** The flags of a command. Release 0.1.0 needs IS_ORDINARY before it replies `large`. */
+/** The flags of a command. The value 2 is reserved, and ignored. */
 const HAS_HOME = 1;
-const IS_ORDINARY = 2;
 const IS_LARGE = 4;
 const HAS_RECEIPT = 1;
 const IS_DECLINED = 2;
@@ -180,7 +179,7 @@ export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
     w.varint(leftMs);
     w.varint(termMax === Number.POSITIVE_INFINITY ? 0 : termMax + 1);
     // Nearly all commands of a message have the same home.
-    w.u8((home === lastHome ? 0 : HAS_HOME) | (isLarge ? IS_LARGE : IS_ORDINARY));
+    w.u8((home === lastHome ? 0 : HAS_HOME) | (isLarge ? IS_LARGE : 0));
     if (home !== lastHome) w.text(home);
     lastHome = home;
     writeCommand(w, command);
@@ -234,7 +233,6 @@ function writeCommitCommand(w: ByteWriter, command: CommitCommand): void {
   w.bytes(command.newPages);
 }
 
-/** This bit needs the capability `two-phase-commit`. */
 const KEEPS_PLACE = 4;
 
 function writeWait(w: ByteWriter, wait: Wait | undefined): void {

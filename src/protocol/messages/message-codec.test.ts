@@ -206,12 +206,6 @@ const REQUESTS: Request[] = [
       },
     ],
   },
-  { kind: 'compare-buckets', keyspace, slot, buckets: Buffer.alloc(256, 0x5a) },
-  {
-    kind: 'compare-keys',
-    ...{ keyspace, salt: 2 ** 32 - 1 },
-    parts: [{ slot, fromHash: 0, toHash: 2 ** 32 - 1, fingerprints: Buffer.alloc(6, 0x5a) }],
-  },
   { kind: 'store-hint', keyspace, slot, key, target: 2 ** 21 - 1, object: Buffer.from('object') },
   { kind: 'store-many', keyspace, items: Buffer.from('any items') },
   { kind: 'compare-many', keyspace, items: Buffer.from('any items') },
@@ -364,15 +358,6 @@ const REPLIES: Reply[] = [
     isRebuilding: true,
   },
   { kind: 'buckets', differing: 0x8000_0001 },
-  {
-    kind: 'keys',
-    parts: [
-      {
-        ...{ toHash: 2 ** 32 - 1, digest: { high: -2, low: 3 }, unmatched: [0, 1, 300] },
-        keys: [{ key, version }],
-      },
-    ],
-  },
   { kind: 'stored-many', others: [] },
   { kind: 'stored-many', others: [{ index: 300, context }] },
   { kind: 'compared-many', differing: [0, 300] },

@@ -63,14 +63,7 @@ import {
   writeLogReply,
   writeLogRequest,
 } from './log-messages.ts';
-import type {
-  ComparedPart,
-  CopyPosition,
-  Listing,
-  Reply,
-  Request,
-  VersionReply,
-} from './messages.ts';
+import type { CopyPosition, Listing, Reply, Request, VersionReply } from './messages.ts';
 import {
   readGetOutcome,
   readLevel,
@@ -185,7 +178,6 @@ const FINGERPRINT_MATCH = {
   unmatched: ASCENDING,
   keys: list(record({ key: BYTES, version: VERSION })),
 };
-const COMPARED_PART = record<ComparedPart>({ toHash: U32, ...FINGERPRINT_MATCH });
 const KEY_RANGE = { slot: SLOT, after: optional(BYTES), last: optional(BYTES) };
 
 // Replies that may come from a slot that is being rebuilt.
@@ -270,17 +262,8 @@ const REQUESTS: Formats<Request> = {
   'count-keys': [6, record({ keyspace: KEYSPACE, slots: SLOT_BITS })],
   'store-hint': [7, record({ ...KEY_AT, target: U32, object: BYTES })],
   'compare-digests': [8, record({ keyspace: KEYSPACE, from: U32, nodes: TREE_NODES })],
-  'compare-buckets': [9, record({ keyspace: KEYSPACE, slot: SLOT, buckets: raw(BUCKETS_BYTES) })],
   'begin-flush': [12, record(WITH_TOKEN)],
   flush: [13, record({ ...WITH_TOKEN, watermark: VECTOR })],
-  'compare-keys': [
-    14,
-    record({
-      keyspace: KEYSPACE,
-      salt: U32,
-      parts: list(record({ slot: SLOT, fromHash: U32, toHash: U32, fingerprints: FINGERPRINTS })),
-    }),
-  ],
   'store-many': [15, ITEMS],
   'compare-many': [16, ITEMS],
   prepare: [17, record(ATTEMPT)],
@@ -379,7 +362,6 @@ const REPLIES: Formats<Reply> = {
   raised: [11, NOTHING],
   position: [12, record({ token: U32, last: DOT })],
   flushed: [13, NOTHING],
-  keys: [14, record({ parts: list(COMPARED_PART) })],
   'stored-many': [15, record({ others: list(record({ index: VARINT, context: VECTOR })) })],
   'compared-many': [16, record({ differing: list(VARINT) })],
   promised: [17, record({ accepted: ACCEPTED })],

@@ -24,12 +24,7 @@ import type { FeedReply, FeedRequest } from './feed-messages.ts';
 import type { ListingReply, ListingRequest } from './listing-messages.ts';
 import type { LogReply, LogRequest } from './log-messages.ts';
 import type { PurgeReply, PurgeRequest, SlotWatermark } from './purge-messages.ts';
-import type {
-  FingerprintMatch,
-  RangeBucketsRequest,
-  RangesReply,
-  RangesRequest,
-} from './range-messages.ts';
+import type { RangeBucketsRequest, RangesReply, RangesRequest } from './range-messages.ts';
 import type { SnapshotReply, SnapshotRequest } from './snapshot-messages.ts';
 import type { UsageReply, UsageRequest } from './usage-messages.ts';
 
@@ -49,10 +44,6 @@ export type Request =
   | RangeBucketsRequest
   /** Compares the key fingerprints of some ranges of keys. Reply: `ranges`. */
   | RangesRequest
-  /** From nodes without `key-ranges`: compares the buckets of a slot. Reply: `buckets`. */
-  | BucketsRequest
-  /** From nodes without `key-ranges`: compares some ranges of hashes. Reply: `keys`. */
-  | KeysRequest
   /** Merges several objects into the receiver's copies. Reply: `stored-many`, once durable. */
   | StoreManyRequest
   /**
@@ -74,7 +65,7 @@ export type Request =
    * `wrote` or `refused`.
    */
   | (WriteRequest & Sent & { readonly kind: 'coordinate-write' })
-  /** Lists the receiver's keys in hash order, as release 0.1.0 does. Reply: `listing`. */
+  /** Lists the receiver's keys in hash order, for release 0.2.0. Reply: `listing`. */
   | SlotsRequest
   /** Counts the receiver's live keys in a set of slots. Reply: `count`. */
   | CountRequest
@@ -214,45 +205,6 @@ export interface CompareRequest {
   readonly nodes: readonly NodeDigests[];
 }
 
-export interface BucketsRequest {
-  readonly kind: 'compare-buckets';
-  readonly keyspace: KeyspaceNumber;
-  readonly slot: Slot;
-  /** One digest for each bucket (key-fingerprints.ts). */
-  readonly buckets: Buffer;
-}
-
-/** An inclusive range of key hashes within a slot. */
-export interface HashRange {
-  readonly fromHash: number;
-  readonly toHash: number;
-}
-
-export interface KeysRequest {
-  readonly kind: 'compare-keys';
-  readonly keyspace: KeyspaceNumber;
-  readonly salt: number;
-  readonly parts: readonly FingerprintedPart[];
-}
-
-/** A slot, or a part of it, with the fingerprints of its keys (key-fingerprints.ts). */
-export interface FingerprintedPart extends HashRange {
-  readonly slot: Slot;
-  /** Fingerprints of all the sender's keys in this range, in listing order. */
-  readonly fingerprints: Buffer;
-}
-
-export interface KeysReply {
-  readonly kind: 'keys';
-  /** Results in request order. If trailing parts are missing, the sender requests them again. */
-  readonly parts: readonly ComparedPart[];
-}
-
-export interface ComparedPart extends FingerprintMatch {
-  /** The last hash that this result covers. The sender requests the rest of the range again. */
-  readonly toHash: number;
-}
-
 export interface BeginFlushRequest {
   readonly kind: 'begin-flush';
   readonly keyspace: KeyspaceNumber;
@@ -350,7 +302,6 @@ export type Reply =
   | { readonly kind: 'digests'; readonly nodes: readonly NodeDigests[] }
   /** One bit for each bucket that differs. */
   | { readonly kind: 'buckets'; readonly differing: number }
-  | KeysReply
   | RangesReply
   | PurgeReply
   | { readonly kind: 'raised' }

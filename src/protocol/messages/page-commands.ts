@@ -58,8 +58,7 @@ export interface Load {
 
 /**
  * Expires the due fields of a hash, and frees some of its expired fields. The result is the index
- * in FIELD_EXPIRIES. For the key of an intent, it finishes the intent (node/intent-migration.ts),
- * which a leader of release 0.1.0 does before any command.
+ * in FIELD_EXPIRIES. For the key of an intent, it finishes the intent (node/intent-migration.ts).
  */
 export interface Expire {
   readonly kind: 'expire';

@@ -1,5 +1,5 @@
 // The messages with which a node takes and reads a snapshot of the whole cluster
-// (keyspace/snapshot/), and their encodings. They need the capability `snapshots`.
+// (keyspace/snapshot/), and their encodings.
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../addressing.ts';

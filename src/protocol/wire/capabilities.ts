@@ -11,26 +11,8 @@
  * a row in docs/internals/wire-protocol.md. A number is never reused.
  */
 export const CAPABILITIES = {
-  /** Snapshots of the cluster (snapshot-messages.ts). */
-  snapshots: 38,
-  /** Oversized transactions, the replies of trial runs, and reports of pending intents. */
-  'leader-transactions': 39,
-  /** Listings in the order of keys, and their cursors (listing-messages.ts). */
-  'ordered-listings': 40,
-  /** The change feed and its consumers (feed-messages.ts). */
-  'change-feed': 41,
-  /** Batches of restored keys (keyspace/restore/restore-batches.ts). */
-  'restore-batches': 42,
   /** Cursors of SCAN with 14 digits (keyspace/listing/cursor-numbers.ts). */
   'short-cursors': 43,
-  /**
-   * Direct writes with every edit, in every keyspace (replication/coordinator/old-node-edits.ts).
-   */
-  'direct-edits': 45,
-  /** The comparison of a slot in ranges of keys (range-messages.ts). */
-  'key-ranges': 46,
-  /** Transactions across replica groups (commit-messages.ts). */
-  'two-phase-commit': 47,
   /** Leases on the subscriptions of a node (server/resp/notify/subscription-leases.ts). */
   'subscription-leases': 50,
 } as const;
@@ -38,11 +20,12 @@ export const CAPABILITIES = {
 export type Capability = keyof typeof CAPABILITIES;
 
 /**
- * The capabilities of release 0.1.0, the oldest that can share a cluster with this release:
- * numbers 0 to 12, 14 to 16, 19, 21, 23 to 26, 28 and 30 to 37. Every frame announces them, because
- * that release checks for them. Frames without them are rejected, so no other code checks for them.
+ * The capabilities of release 0.2.0, the oldest that can share a cluster with this release:
+ * numbers 0 to 12, 14 to 16, 19, 21, 23 to 26, 28, 30 to 42 and 45 to 47. Every frame announces
+ * them, because that release checks for them. Frames without them are rejected, so no other code
+ * checks for them.
  */
-const REQUIRED_BITS = Buffer.of(0xff, 0xdf, 0xa9, 0xd7, 0x3f);
+const REQUIRED_BITS = Buffer.of(0xff, 0xdf, 0xa9, 0xd7, 0xff, 0xe7);
 
 /** Length of an encoded set: enough bytes for the capabilities of this release. */
 export const CAPABILITY_BYTES = (Math.max(...Object.values(CAPABILITIES)) >> 3) + 1;

@@ -117,7 +117,7 @@ test('any set of capabilities survives a frame, in any epoch', () => {
 test('unknown capabilities are ignored, and missing bytes mean no support', () => {
   const namesOf = (hex: string) => namesIn(read(frameEndingIn(14, hex)).header.capabilities);
   deepEqual(namesOf(`0340${'ff'.repeat(64)}`), NAMES);
-  deepEqual(namesOf(`03400000000040${'00'.repeat(58)}ff`), ['snapshots']);
+  deepEqual(namesOf(`0340000000000008${'00'.repeat(57)}ff`), ['short-cursors']);
   deepEqual(namesOf('0300'), []);
 });
 
@@ -138,11 +138,12 @@ test('one member without a capability outweighs members whose support is unknown
   equal(combineSupport([undefined, false, true]), false);
 });
 
-test('releases before 0a0594dd are recognized by their format or their capabilities', () => {
-  throws(() => read(frameEndingIn(13, '03')), { message: /upgrade all nodes to 0a0594dd first/ });
+test('releases before 0.2.0 are recognized by their format or their capabilities', () => {
+  throws(() => read(frameEndingIn(13, '03')), { message: /upgrade all nodes to 0.2.0 first/ });
   const capabilitiesOf = (hex: string) => read(frameEndingIn(14, hex)).header.capabilities;
   equal(capabilitiesOf('0304ffdf0057').isSupportedRelease, false);
-  equal(capabilitiesOf('0305ffdfa9d73f').isSupportedRelease, true);
+  equal(capabilitiesOf('0305ffdfa9d73f').isSupportedRelease, false);
+  equal(capabilitiesOf('0306ffdfa9d7ffe7').isSupportedRelease, true);
 });
 
 test('a frame contains its header and its messages in order', () => {

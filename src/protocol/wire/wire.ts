@@ -52,8 +52,8 @@ const DIRECTIONS = {
 
 /** Why a frame is refused that has an earlier format, or lacks a required capability. */
 export const OLD_RELEASE =
-  'the sender runs a release before 0a0594dd, which is too old to share a cluster with this ' +
-  'node: stop all nodes and start them with this release, or upgrade all nodes to 0a0594dd first';
+  'the sender runs a release before 0.2.0, which is too old to share a cluster with this ' +
+  'node: stop all nodes and start them with this release, or upgrade all nodes to 0.2.0 first';
 
 export const FRAME_HEADER_BYTES_MAX = 27 + CAPABILITY_BYTES + UUID_BYTES + DISK_STATES_BYTES;
 

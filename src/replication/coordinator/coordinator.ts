@@ -51,7 +51,7 @@ import type { ReplicationContext } from '../replica/context.ts';
 import { visibleSiblings } from '../replica/expiry/expiring-head.ts';
 import { CoordinatedWrites } from './coordinated-writes.ts';
 import type { LeaderPath, Routing } from './leader-path.ts';
-import { editOnOldNode } from './old-node-edits.ts';
+import { editOptimistically } from './optimistic-edits.ts';
 
 /** Delay before retrying a request that no node accepted. */
 const RETRY_DELAY_MS = 20;
@@ -178,7 +178,7 @@ export class Coordinator {
     const { change } = request;
     if (change.kind === 'edit' && change.name === 'set-if') {
       const isTooLarge = carriedBytesOf(request) > COMPARED_BYTES_MAX;
-      if (isTooLarge || this.#mayHaveOldNodes) return this.#editOnOldNode(request, change, located);
+      if (isTooLarge) return this.#editOptimistically(request, change, located);
     }
     if (!isLogged(request, located.keyspace)) return this.#writeDirectly(request, located, endMs);
     const direct = () => this.#writeWithoutMajority(request);
@@ -241,10 +241,6 @@ export class Coordinator {
     endMs?: number,
   ): MaybePromise<WriteOutcome> {
     const need = this.#placement.needOfWrite(request, located);
-    const { change } = request;
-    if (change.kind === 'edit' && located.keyspace.merge !== undefined && this.#mayHaveOldNodes) {
-      return this.#editOnOldNode(request, change, located);
-    }
     if (
       !this.#placement.mayCoordinate(located) ||
       this.#placement.belongsToLeader(request, located)
@@ -265,17 +261,13 @@ export class Coordinator {
     }
   }
 
-  get #mayHaveOldNodes(): boolean {
-    return this.#context.peers.allSupport('direct-edits') !== true;
-  }
-
-  #editOnOldNode(
+  #editOptimistically(
     request: WriteRequest,
     change: Edit,
     { keyspace }: LocatedKey,
   ): Promise<WriteOutcome> {
     const deadlineMs = this.#placement.deadline() + extraMs(request);
-    return editOnOldNode(request, change, {
+    return editOptimistically(request, change, {
       keyspace,
       get: async (each) => this.get(each),
       write: async (each) => this.write({ ...each, stream: undefined }),

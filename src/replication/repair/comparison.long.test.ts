@@ -4,7 +4,6 @@ import fc from 'fast-check';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { Side, Traffic } from '../../../test/support/replication/test-sides.ts';
 import { OWNER } from '../../../test/support/storage/test-engine.ts';
-import { crc32 } from '../../base/checksum.ts';
 import { ALL_SLOTS, type Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { encodeObject } from '../../causality/object-format.ts';
@@ -13,7 +12,7 @@ import { slotOf } from '../../ring/slot.ts';
 import type { Engine } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import { corruption, diskFull } from '../../storage/storage-errors.ts';
-import { listLocalKeys } from '../replica/local-keys.ts';
+import { listInHashOrder } from '../replica/hash-order.ts';
 import type { ComparisonResult } from './comparison.ts';
 
 const KEYSPACE = DEFAULT_KEYSPACE;
@@ -82,7 +81,7 @@ class Pair {
   async contents(side: Side): Promise<string[]> {
     const request = { keyspace: KEYSPACE.number, toSlot: ALL_SLOTS.toSlot, count: 10_000 } as const;
     const from = { slot: 0 as Slot, hash: 0 };
-    const listing = listLocalKeys(side.context, { kind: 'list-slots', ...request, from });
+    const listing = listInHashOrder(side.context, { kind: 'list-slots', ...request, from });
     const { entries, next } = await this.world.settle(listing);
     equal(next, undefined);
     return entries.map(({ key, version }) => `${key} ${JSON.stringify(version)}`);
@@ -261,35 +260,4 @@ test('each side reads a large slot at most twice, even if some requests fail', a
   await pair.compare();
   deepEqual(pair.moved, { sent: 40, fetched: 20 });
   ok(entriesRead < 4 * count, `${entriesRead} entries read`);
-});
-
-test('a slot is repaired with a peer that cannot compare ranges of keys', async () => {
-  const pair = await pairWithLargeSlot(5_000);
-  pair.one.isPeerOld = true;
-  const { traffic } = await pair.compare();
-  deepEqual(pair.moved, { sent: 10, fetched: 5 });
-  equal(traffic.bytesOf('compare-range-buckets', 'compare-ranges'), 0);
-  deepEqual(await pair.contents(pair.one), await pair.contents(pair.two));
-});
-
-test('a peer that compares ranges of hashes learns the buckets and keys that differ', async () => {
-  const pair = await Pair.open();
-  await pair.put(pair.one, 'key');
-  const key = Buffer.from('key');
-  const at = { keyspace: KEYSPACE.number, slot: slotOf(key) };
-  const { comparison } = pair.one;
-  const buckets = comparison.keysFor({
-    ...at,
-    kind: 'compare-buckets',
-    buckets: Buffer.alloc(256),
-  });
-  deepEqual(await pair.world.settle(buckets), {
-    kind: 'buckets',
-    differing: 2 ** (crc32(key) >>> 27),
-  });
-  const parts = [{ ...at, fromHash: 0, toHash: 2 ** 32 - 1, fingerprints: Buffer.alloc(0) }];
-  const reply = await pair.world.settle(
-    comparison.keysFor({ ...at, kind: 'compare-keys', salt: 1, parts }),
-  );
-  deepEqual(reply.kind === 'keys' && reply.parts[0]?.keys.map((each) => each.key), [key]);
 });

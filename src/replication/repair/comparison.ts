@@ -30,18 +30,12 @@ import {
   type TreeNode,
 } from '../../protocol/hash-tree.ts';
 import { isPlainDatabase } from '../../protocol/keyspace.ts';
-import type {
-  BucketsRequest,
-  CompareRequest,
-  KeysRequest,
-  Reply,
-} from '../../protocol/messages/messages.ts';
+import type { CompareRequest, Reply } from '../../protocol/messages/messages.ts';
 import type { RangeBucketsRequest, RangesRequest } from '../../protocol/messages/range-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { isLargeSlot } from '../replica/local-pages.ts';
 import { DigestSnapshots } from './digest-snapshots.ts';
 import { Handover } from './handover.ts';
-import { respondToKeys } from './hash-ranges.ts';
 import { respondToRangeBuckets, respondToRanges } from './key-ranges.ts';
 import { PacedWindow } from './paced-window.ts';
 import { type ComparedSlots, SlotSharing, SyncTimes } from './shared-slots.ts';
@@ -193,21 +187,12 @@ export class Comparison {
   }
 
   /** Responds to a member that compares the keys of slots. Rejects if the local disk fails. */
-  keysFor(
-    request: RangeBucketsRequest | RangesRequest | BucketsRequest | KeysRequest,
-  ): Promise<Reply> {
+  keysFor(request: RangeBucketsRequest | RangesRequest): Promise<Reply> {
     switch (request.kind) {
       case 'compare-range-buckets':
         return respondToRangeBuckets(this.#context, request);
       case 'compare-ranges':
         return respondToRanges(this.#context, request);
-      case 'compare-buckets': {
-        const { keyspace, slot, buckets: digests } = request;
-        const range = { keyspace, slot, after: undefined, last: undefined };
-        return this.keysFor({ ...range, kind: 'compare-range-buckets', digests });
-      }
-      case 'compare-keys':
-        return respondToKeys(this.#context, request);
     }
   }
 

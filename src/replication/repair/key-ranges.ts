@@ -9,13 +9,11 @@ import { ByteReader } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import { SlotSet } from '../../base/slot-set.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import { digestOf } from '../../protocol/hash-tree.ts';
-import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { Reply } from '../../protocol/messages/messages.ts';
 import type {
   ComparedRange,
@@ -142,40 +140,5 @@ export function compareRanges(
   request: RangesRequest,
 ): Promise<PeerResponse> {
   const { peers, requestMs } = context;
-  if (peers.supports(member, 'key-ranges')) return callPeer(peers, member, request, requestMs);
-  return compareCopiedRanges(context, member, request);
-}
-
-/** Computes the response of a member without the capability from a copy of its objects. */
-async function compareCopiedRanges(
-  { digestSeed, peers, requestMs }: ReplicationContext,
-  member: MemberIndex,
-  { keyspace, salt, ranges: requested }: RangesRequest,
-): Promise<PeerResponse> {
-  const ranges: ComparedRange[] = [];
-  for (const range of requested) {
-    const { slot, after, last } = range;
-    const request = { kind: 'copy-slots', keyspace, from: { slot, after }, toSlot: slot } as const;
-    const copies = await callPeer(peers, member, request, requestMs);
-    if (copies.kind !== 'copies') {
-      if (ranges.length === 0) return copies;
-      break;
-    }
-    const at = { keyspace, slot, after, last };
-    const theirs: DigestedKey[] = [];
-    const reader = new ItemReader(keyspace, copies.items);
-    while (reader.next() && isUpTo(reader.key.view(), last)) {
-      theirs.push(
-        digestKey(digestSeed, at, { key: reader.key.view(), value: reader.value.view() }),
-      );
-    }
-    const keys = keysInBuckets(theirs, range.buckets);
-    const match = respondToFingerprints(range.fingerprints, salt, keys);
-    ranges.push({ ...match, stoppedAt: ifBefore(copies.next?.after, last) });
-  }
-  const slots = SlotSet.of(requested.map(({ slot }) => slot)).toBits();
-  const request = { kind: 'read-watermarks', keyspace, slots } as const;
-  const state = await callPeer(peers, member, request, requestMs);
-  if (state.kind !== 'watermarks') return state;
-  return { kind: 'ranges', ranges, isRebuilding: state.rebuilding.length > 0 };
+  return callPeer(peers, member, request, requestMs);
 }

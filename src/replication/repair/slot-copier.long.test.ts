@@ -12,7 +12,7 @@ import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { pageKey } from '../../protocol/page-keys.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { openEngine } from '../../storage/open-engine.ts';
-import { listLocalKeys } from '../replica/local-keys.ts';
+import { listInHashOrder } from '../replica/hash-order.ts';
 import { isLargeSlot } from '../replica/local-pages.ts';
 import { handleCopySlots, SlotCopier } from './slot-copier.ts';
 
@@ -75,7 +75,7 @@ class DiskLossScenario {
   async contents({ context }: Side): Promise<string[]> {
     const request = { keyspace: KEYSPACE.number, toSlot: ALL_SLOTS.toSlot, count: 10_000 } as const;
     const from = { slot: 0 as Slot, hash: 0 };
-    const listing = listLocalKeys(context, { kind: 'list-slots', ...request, from });
+    const listing = listInHashOrder(context, { kind: 'list-slots', ...request, from });
     const { entries } = await this.world.settle(listing);
     return entries.map(({ key, version }) => `${key} ${JSON.stringify(version)}`);
   }

@@ -221,7 +221,6 @@ export class SlotRepair {
   ): Promise<number> {
     const { peers, requestMs } = this.#context;
     if (keys.length <= KEYS_WITHOUT_BUCKETS_MAX) return ALL_BUCKETS;
-    if (!peers.supports(member, 'key-ranges')) return ALL_BUCKETS;
     const digests = bucketDigestsOf(keys);
     const request = { ...range, kind: 'compare-range-buckets', keyspace, digests } as const;
     const response = await callPeer(peers, member, request, requestMs);

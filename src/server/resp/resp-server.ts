@@ -216,7 +216,7 @@ class ListeningServer implements RespServer, RespServerInfo {
       return (
         handleScriptRequest(this.scripts, request) ??
         this.settings.respond(request) ??
-        handleClientRequest(this, options.store, request) ??
+        handleClientRequest(this, request) ??
         handleServerRequest(this, request)
       );
     });

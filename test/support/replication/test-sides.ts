@@ -24,7 +24,7 @@ import { DeadSlots } from '../../../src/replication/replica/expiry/dead-slots.ts
 import { ExpiringKeys } from '../../../src/replication/replica/expiry/expiring-keys.ts';
 import { FieldExpirer } from '../../../src/replication/replica/expiry/field-expirer.ts';
 import { HintStore } from '../../../src/replication/replica/hint-store.ts';
-import { countLocalKeys, listLocalKeys } from '../../../src/replication/replica/local-keys.ts';
+import { countLocalKeys } from '../../../src/replication/replica/local-keys.ts';
 import { OwnActor } from '../../../src/replication/replica/own-actor.ts';
 import { PurgeWatermarks } from '../../../src/replication/replica/purge-watermarks.ts';
 import { RebuildState } from '../../../src/replication/replica/recovery/rebuild-state.ts';
@@ -62,8 +62,6 @@ export class Side {
   readonly replica: Replica;
   /** Totals over all requests of this side. */
   traffic = new Traffic();
-  /** Whether the other side is taken for a node without optional capabilities. */
-  isPeerOld = false;
   #other: Side | undefined;
   #comparison: Comparison | undefined;
 
@@ -71,7 +69,7 @@ export class Side {
     const view = viewOf(self, clock);
     const sendRequest: RequestSender['sendRequest'] = (members, call) =>
       this.#sendRequest(members, call);
-    const peers = { sendRequest, supports: () => !this.isPeerOld };
+    const peers = { sendRequest, supports: () => true };
     const base = testContext({ engine, clock, view, requestMs: REQUEST_MS, peers });
     const dead = new DeadSlots(base);
     const rebuild = new RebuildState(base);
@@ -130,15 +128,11 @@ export class Side {
         return comparison.digestsFor(request);
       case 'compare-range-buckets':
       case 'compare-ranges':
-      case 'compare-buckets':
-      case 'compare-keys':
         return comparison.keysFor(request);
       case 'snapshot-digests':
       case 'list-changes':
       case 'digest-keys':
         return comparison.snapshots.respond(request);
-      case 'list-slots':
-        return listLocalKeys(this.context, request);
       case 'count-keys':
         return {
           kind: 'count',

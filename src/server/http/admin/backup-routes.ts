@@ -1,6 +1,6 @@
 // Routes that read the current contents of slots, and restore the pages of a backup. A page is read
 // from a quorum and belongs to no session, so any node can serve the next page. Backups use the
-// reading routes only if they cannot use snapshot-routes.ts, because of an earlier release.
+// reading routes only with --no-snapshot, and otherwise snapshot-routes.ts.
 // docs/internals/disk-format.md describes the page format.
 
 import type { FastifyReply } from 'fastify';

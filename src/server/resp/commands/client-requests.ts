@@ -12,7 +12,7 @@ import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { replyOf } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
-import { databaseOf, type Store } from '../../../node/store.ts';
+import { databaseOf } from '../../../node/store.ts';
 import { sumOf } from '../notify/server-requests.ts';
 import { clientLine } from '../session/client-line.ts';
 import type { Session, Unblocking } from '../session/session.ts';
@@ -20,11 +20,11 @@ import type { ClientCall } from '../state/client-call.ts';
 import type { RespServerInfo } from '../state/server-state.ts';
 import { type ClientAction, parseClientFilter } from './client-filter.ts';
 
-const FIND_CLIENT = 8;
+// Kind 8 is reserved. Release 0.2.0 sends it only to word an error, and needs no response.
 const KILL_CLIENTS = 9;
 const UNBLOCK_CLIENT = 10;
 const LIST_CLIENTS = 12;
-const KINDS = [FIND_CLIENT, KILL_CLIENTS, UNBLOCK_CLIENT, LIST_CLIENTS];
+const KINDS = [KILL_CLIENTS, UNBLOCK_CLIENT, LIST_CLIENTS];
 
 /** The filters must fit into a frame. This is room for about 60,000 client ids. */
 const FILTER_BYTES_MAX = 1024 * 1024;
@@ -117,20 +117,6 @@ function linesOf({ clock }: Server, sessions: readonly Session[]): string {
   return sessions.map((session) => clientLine(session, nowMs)).join('');
 }
 
-/**
- * Returns the name of the other node to which the client is connected; undefined if none reports
- * it.
- */
-export async function nodeOfClient(store: Store, id: number): Promise<string | undefined> {
-  if (!Number.isSafeInteger(id) || id < 1) return undefined;
-  const w = new ByteWriter();
-  w.u8(FIND_CLIENT);
-  w.varint(id);
-  const responses = (await store.servers.broadcast(w.view())) ?? [];
-  const found = responses.find((response) => response.length > 0);
-  return found && new ByteReader(found).bytes().toString();
-}
-
 interface UnblockRequest {
   readonly id: number;
   readonly how: Unblocking;
@@ -162,22 +148,13 @@ function unblockHere(server: Server, { id, how }: UnblockRequest): number | unde
 /**
  * Handles a client request from another node; undefined for other request kinds. Throws BAD_BYTES.
  */
-export function handleClientRequest(
-  server: Server,
-  store: Pick<Store, 'cluster'>,
-  request: Buffer,
-): Buffer | undefined {
+export function handleClientRequest(server: Server, request: Buffer): Buffer | undefined {
   const r = new ByteReader(request);
   const kind = r.u8();
   if (!KINDS.includes(kind)) return undefined;
   const w = new ByteWriter();
   if (kind === UNBLOCK_CLIENT) {
     w.varint(unblockHere(server, { id: r.varint(), how: r.u8() === 1 ? 'error' : 'timeout' }) ?? 0);
-    return w.view();
-  }
-  if (kind === FIND_CLIENT) {
-    const isHere = server.findSession(r.varint())?.isKilled === false;
-    if (isHere) w.bytes(Buffer.from(store.cluster.nodeName(store.cluster.status().self)));
     return w.view();
   }
   const sessions = openSessions(server);

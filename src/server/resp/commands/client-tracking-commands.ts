@@ -6,7 +6,6 @@ import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../../commands/replies/error-re
 import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
 import type { Tracker } from '../session/session.ts';
 import type { ClientCall, ServerRow } from '../state/client-call.ts';
-import { nodeOfClient } from './client-requests.ts';
 
 const row = (part: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
   ...part,
@@ -45,7 +44,7 @@ export const CLIENT_TRACKING: readonly ServerRow[] = [
       const redirectNode = isRemote
         ? await server.tracking.redirects.findNode(redirect)
         : undefined;
-      if (isRemote && redirectNode === undefined) return await rejectRedirect(call, redirect);
+      if (isRemote && redirectNode === undefined) return error(NO_TARGET);
       const mode = args[2]?.toString('latin1').toLowerCase();
       if (mode === 'off') server.tracking.stop(session);
       else if (mode !== 'on') return SYNTAX_ERROR;
@@ -120,14 +119,6 @@ interface Options extends Pick<Tracker, 'redirect' | 'choice' | 'isNoLoop'> {
   readonly isBroadcast: boolean;
   readonly hasOptInAndOptOut: boolean;
   readonly prefixes: readonly string[];
-}
-
-/** A node of release 0.1.0 reports its connections, but takes no invalidations for them. */
-async function rejectRedirect({ store }: ClientCall, id: number): Promise<Reply> {
-  const node = await nodeOfClient(store, id);
-  if (node === undefined) return error(NO_TARGET);
-  const fix = `open both connections to one node until ${node} is upgraded`;
-  return error(`${NO_TARGET} on this node: it is connected to ${node} (${fix})`);
 }
 
 function parseOptions({ args }: ClientCall): Options | { readonly refused: Reply } {

@@ -113,7 +113,7 @@ export class Sentinel {
 
   /**
    * Whether any sentinel may list the Redis port of this machine as a replica. That includes the
-   * master, because the sentinels of other data centers and of release 0.1.0 choose their own.
+   * master, because the sentinels of other data centers choose their own.
    */
   get mayRedisPortBeReplica(): boolean {
     const reported = Array.from(this.#reports.values(), ({ ports }) => ports);
@@ -172,14 +172,11 @@ export class Sentinel {
 
   async #exchange(id: NodeId, report: Buffer): Promise<void> {
     const { clock, store } = this.#dependencies;
-    const response = await store.servers.requestIfSupported(id, report);
+    const response = await store.servers.requestById(id, report);
     this.#inFlight.delete(id);
     const delivered = response === undefined ? undefined : report;
     this.#exchanges.set(id, { delivered, atMs: clock.monotonicMs() });
-    if (response === 'unsupported') {
-      // A node of an earlier release has only its Redis port.
-      this.#record({ sender: id, isReady: true, failoverEpoch: 0, ports: {}, names: [] });
-    } else if (response?.[0] === SENTINEL_REPORT) this.#record(decodeReport(response));
+    if (response?.[0] === SENTINEL_REPORT) this.#record(decodeReport(response));
     this.#updateView();
   }
 

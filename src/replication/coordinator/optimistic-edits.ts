@@ -1,8 +1,6 @@
-// An adapter for an upgrade from release 0.1.0, whose nodes lack the capability `direct-edits`.
-// As the first live primary, such a node neither knows the edit `set-if`, nor applies an edit to
-// the result of a merge function. It gets the result of the edit as a conditional write instead,
-// which is repeated after a conflict. So does any node if the two values of a SET … IFEQ do not fit
-// into one message.
+// Applies an edit on the client's node: it reads the key, and writes the result if the key is
+// unchanged, repeating both after a conflict. A SET … IFEQ runs in this way if its two values do
+// not fit into one message.
 
 import type { Edit } from '../../datatypes/strings/edit.ts';
 import { consistentReadLevel, type Keyspace } from '../../protocol/keyspace.ts';
@@ -10,7 +8,7 @@ import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../../p
 import { mergeFailed } from '../quorum/merged-values.ts';
 import { resolveEdit } from '../replica/change.ts';
 
-export interface OldNodeAccess {
+export interface KeyAccess {
   readonly keyspace: Keyspace;
   readonly get: (request: GetRequest) => Promise<GetOutcome>;
   readonly write: (request: WriteRequest) => Promise<WriteOutcome>;
@@ -19,10 +17,10 @@ export interface OldNodeAccess {
 }
 
 /** Rejects with MERGE_FAILED, VALUE_TOO_LARGE, and the errors of `access`. */
-export async function editOnOldNode(
+export async function editOptimistically(
   { keyspace, key, home, w }: WriteRequest,
   edit: Edit,
-  access: OldNodeAccess,
+  access: KeyAccess,
 ): Promise<WriteOutcome> {
   // A smaller read may miss the write that makes a comparison true, or that caused a conflict.
   const consistent = consistentReadLevel(access.keyspace);

@@ -7,7 +7,7 @@ import type { Edit } from '../../datatypes/strings/edit.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { WriteReceipt, WriteRequest } from '../../protocol/request.ts';
 import { decide } from '../replica/change.ts';
-import { editOnOldNode, type OldNodeAccess } from './old-node-edits.ts';
+import { editOptimistically, type KeyAccess } from './optimistic-edits.ts';
 
 const KEY = { keyspace: 0 as KeyspaceNumber, key: Buffer.from('n') };
 const ADD: Edit = { kind: 'edit', name: 'add', words: [Buffer.from('1')] };
@@ -20,7 +20,7 @@ const RECEIPT: WriteReceipt = {
 };
 
 /** A store with a single key that responds asynchronously, like a remote node. */
-function oneKey(): OldNodeAccess & { readonly value: () => string | undefined } {
+function oneKey(): KeyAccess & { readonly value: () => string | undefined } {
   let object = EMPTY_OBJECT;
   let counter = 0;
   const write = async (request: WriteRequest) => {
@@ -52,7 +52,7 @@ function oneKey(): OldNodeAccess & { readonly value: () => string | undefined } 
 test('concurrent optimistic increments are each applied exactly once', async () => {
   const access = oneKey();
   const outcomes = await Promise.all(
-    Array.from({ length: 30 }, () => editOnOldNode({ ...KEY, change: ADD }, ADD, access)),
+    Array.from({ length: 30 }, () => editOptimistically({ ...KEY, change: ADD }, ADD, access)),
   );
   assert.equal(access.value(), '30');
   const before = outcomes.map((each) => each.kind === 'ok' && each.previous?.value.toString());
@@ -62,13 +62,13 @@ test('concurrent optimistic increments are each applied exactly once', async () 
 test('a failed attempt returns the value, and a timeout reports not-applied', async () => {
   const access = oneKey();
   await access.write({ ...KEY, change: { kind: 'put', value: Buffer.from('x'), expiresAt: 0 } });
-  const refused = await editOnOldNode({ ...KEY, change: ADD }, ADD, access);
+  const refused = await editOptimistically({ ...KEY, change: ADD }, ADD, access);
   assert.equal(refused.kind, 'condition-failed');
   assert.equal(refused.kind === 'condition-failed' && refused.previous?.value.toString(), 'x');
-  const late: OldNodeAccess = {
+  const late: KeyAccess = {
     ...access,
     get: async () => ({ kind: 'missing', context: [], receipt: RECEIPT }),
     isPastDeadline: () => true,
   };
-  assert.equal((await editOnOldNode({ ...KEY, change: ADD }, ADD, late)).kind, 'not-applied');
+  assert.equal((await editOptimistically({ ...KEY, change: ADD }, ADD, late)).kind, 'not-applied');
 });
