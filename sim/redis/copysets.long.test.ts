@@ -1,18 +1,17 @@
-// An empty cluster places its slots in copysets by itself, and a cluster with keys only on request.
+// A new cluster places its slots in copysets and keeps them through changes. A scattered cluster
+// with keys is converted on request.
 
-import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { countGroups } from '../../src/ring/copysets.ts';
 import { withNextEpoch } from '../../src/topology/steps.ts';
 import { type Cost, CostScenario } from './test-cost-scenario.ts';
 
 const nodeOf = ({ cluster }: CostScenario, name = 'n1') => cluster.node(name) as Node;
 
 function groupsOf(s: CostScenario): number {
-  const { epoch, members, placement } = nodeOf(s).topology;
-  return countGroups({ epoch, members, owners: placement.owners }, DEFAULT_KEYSPACE.n);
+  return nodeOf(s).topology.layouts[0]?.tableOf(DEFAULT_KEYSPACE).countGroups() ?? 0;
 }
 
 test('an empty cluster has as many groups as nodes, also after a join', async () => {
@@ -25,6 +24,42 @@ test('an empty cluster has as many groups as nodes, also after a join', async ()
   equal(nodeOf(s).members.report().moves?.slotsTotal, preview.slots);
   await s.untilAtRest();
   equal(groupsOf(s), 7);
+});
+
+for (const nodes of [3, 4, 12]) {
+  test(`each of ${nodes} new nodes has copysets when it stops waiting to serve`, async () => {
+    const s = await CostScenario.start(nodes);
+    const waiting = new Set(s.cluster.running());
+    for (const node of waiting) node.firstDecision.start();
+    await s.world.runUntil(() => {
+      for (const node of waiting) {
+        if (node.firstDecision.isInProgress) continue;
+        ok(node.topology.placement.copysets !== undefined);
+        waiting.delete(node);
+      }
+      return waiting.size === 0;
+    }, 15_000);
+    equal(groupsOf(s), nodes === 3 ? 1 : nodes);
+  });
+}
+
+test('three scattered nodes with keys get copysets as they grow, and keep them', async () => {
+  const s = await CostScenario.start(3);
+  const keys = [...s.primaries.keys()].slice(0, 30);
+  const checkCounters = async (count: number) => {
+    for (const key of keys) equal(await s.send('n1', 'INCR', key), count);
+  };
+  await checkCounters(1);
+  await s.decide();
+  deepEqual(nodeOf(s).warnings(), []);
+  await s.world.settle(Promise.all(['n4', 'n5', 'n6'].map((name) => s.cluster.join(name))));
+  await s.untilAtRest();
+  equal(groupsOf(s), 6);
+  await checkCounters(2);
+  await s.world.settle(nodeOf(s).members.leave('n2', { isLost: false }));
+  await s.world.runUntil(() => nodeOf(s).topology.slotHolders.length === 5, 60_000);
+  equal(groupsOf(s), 5);
+  await checkCounters(3);
 });
 
 test('the first decision waits for the answer of a slow node', async () => {
@@ -105,6 +140,12 @@ test('an operator moves a cluster to copysets while clients count', async () => 
     deepEqual(new Set(replies), new Set([count]));
   };
   await increment();
+  await s.decide();
+  const findAdvice = () =>
+    nodeOf(s)
+      .warnings()
+      .find(({ kind }) => kind === 'placement');
+  match(findAdvice()?.message ?? '', /6 nodes are scattered over 20 replica groups/);
   const { members } = nodeOf(s);
   ok((await s.world.settle(members.preview({ copysets: true }))).slots > 0);
   equal((await s.world.settle(members.placeInCopysets())).kind, 'decided');
@@ -115,6 +156,7 @@ test('an operator moves a cluster to copysets while clients count', async () => 
   }
   await increment();
   equal(groupsOf(s), 6);
+  equal(findAdvice(), undefined);
   equal((await s.world.settle(members.preview({ copysets: true }))).slots, 0);
 });
 

@@ -58,7 +58,7 @@ export async function joinCluster(
   const { keyspaces } = config.topology;
   const { body, isMember, known, uuid } = await readJoinRequest(config, disk, log);
   const canStart = isMember || config.isListed;
-  const path = uuid === undefined ? '/v1/members' : `/v1/members?clusterUuid=${uuid}`;
+  const path = `/v1/members?copysets=true${uuid === undefined ? '' : `&clusterUuid=${uuid}`}`;
   const stored = await listEndpoints(otherMemberAddresses(known, body.name), config);
   const endpoints = [
     ...(await listEndpoints(config.join, config)),

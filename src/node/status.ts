@@ -137,6 +137,7 @@ export interface ClusterWarning {
     | 'lost-node'
     | 'missing-process'
     | 'other-cluster'
+    | 'placement'
     | 'rebuilding'
     | 'scaling'
     | 'security'

@@ -2,17 +2,18 @@
 // ones. The lists are computed once for each epoch and replication setting, so a request only needs
 // an array look-up.
 //
-// The list results from a clockwise walk along the runs, beginning with the owner of the slot,
-// during which ReplicaRule selects the replicas. All slots of a run have the same list, and equal
-// lists share one array.
+// The list results from a walk over the members, during which ReplicaRule selects the replicas. The
+// walk visits the copyset of the slot, and then follows the cycle from the owner. In a scattered
+// ring, it visits the owners of the runs clockwise instead. Equal lists share one array.
 //
 // Source: DeCandia et al.: "Dynamo" (SOSP 2007), 4.3 and 4.6. Invariant: the primaries and
 // fallbacks of a slot are on distinct hosts.
 
 import { SLOT_COUNT, type Slot } from '../base/ids.ts';
+import { uniformSpans } from '../base/slot-set.ts';
+import { arrangeCycle, walkCopyset, walkFrom } from './cycle.ts';
 import { ReplicaRule, type Replication } from './replica-rule.ts';
-import { checkRing, ownersIn, type Ring } from './ring.ts';
-import { RunList } from './run-list.ts';
+import { checkRing, listKeysOf, ownersIn, type Ring, type SlotAssignment } from './ring.ts';
 
 /**
  * Maximum number of fallbacks per slot. A write finds no fallback only if all their hosts are down
@@ -50,18 +51,29 @@ export class PreferenceTable {
    * between slots, so that clients which contact the first primary use all of them. A slot that has
    * these primaries anyway keeps its list.
    */
-  gatheredAt(home: Slot): PreferenceTable {
+  gatheredAt(home: Slot, { copysets }: SlotAssignment): PreferenceTable {
     const { primaries, fallbacks } = this.#list(home);
     const rotations = primaries.map((_, by) => {
       return { primaries: [...primaries.slice(by), ...primaries.slice(0, by)], fallbacks };
     });
-    const replacements = this.lists.map((list, index) => {
-      const isKept = haveSameMembers(list.primaries, primaries);
-      return isKept ? list : (rotations[index % rotations.length] as PreferenceList);
-    });
-    const lists = [...new Set(replacements)];
-    const indices = replacements.map((list) => lists.indexOf(list));
-    const listOf = this.#listOf.map((index) => indices[index] as number);
+    const slotCounts = primaries.map(() => 0);
+    const lists: PreferenceList[] = [];
+    const listOf = new Uint16Array(SLOT_COUNT);
+    for (const { fromSlot, toSlot } of uniformSpans(this.#listOf)) {
+      // A scattered ring must have the rotations that release 0.2.0 computes.
+      const rotation =
+        copysets === undefined
+          ? (this.#listOf[fromSlot] as number) % rotations.length
+          : slotCounts.indexOf(Math.min(...slotCounts));
+      const own = this.#list(fromSlot);
+      const list = haveSameMembers(own.primaries, primaries)
+        ? own
+        : (rotations[rotation] as PreferenceList);
+      if (!lists.includes(list)) lists.push(list);
+      listOf.fill(lists.indexOf(list), fromSlot, toSlot + 1);
+      (slotCounts[primaries.indexOf(list.primaries[0] as number)] as number) +=
+        toSlot + 1 - fromSlot;
+    }
     return new PreferenceTable(this.n, lists, listOf);
   }
 
@@ -80,9 +92,19 @@ export class PreferenceTable {
     return this.#list(slot).fallbacks;
   }
 
+  /** Returns the number of replica groups, which are the distinct sets of primaries. */
+  countGroups(): number {
+    return new Set(this.lists.map(({ primaries }) => nameGroup(primaries))).size;
+  }
+
   #list(slot: Slot): PreferenceList {
     return this.lists[this.#listOf[slot] as number] as PreferenceList;
   }
+}
+
+/** Returns a string that is equal for lists with the same members. */
+export function nameGroup(members: readonly number[]): string {
+  return String(members.toSorted((a, b) => a - b));
 }
 
 export function haveSameMembers(one: readonly number[], other: readonly number[]): boolean {
@@ -97,33 +119,38 @@ export function preferenceLists(ring: Ring, replication: Replication): Preferenc
   checkRing(ring);
   const owning = ownersIn(ring.owners);
   const rule = new ReplicaRule(ring.members, replication, (index) => owning.has(index));
-  const runs = new RunList(ring.owners);
+  const { copysets, members, owners } = ring;
+  const spans = uniformSpans(listKeysOf(ring));
+  const runOwners = spans.map(({ fromSlot }) => owners[fromSlot] as number);
+  const cycle = arrangeCycle(copysets?.order ?? [], members);
+  const byCopyset = copysets?.lists.map((list) => selectList(walkCopyset(list, cycle), rule)) ?? [];
   const lists: PreferenceList[] = [];
   const known = new Map<string, number>();
   const listOf = new Uint16Array(SLOT_COUNT);
-  for (const first of runs.firsts()) {
-    const list = walk(runs, first, rule);
+  for (const [run, { fromSlot, toSlot }] of spans.entries()) {
+    const list =
+      copysets === undefined
+        ? selectList(walkFrom(runOwners, run), rule)
+        : (byCopyset[copysets.listOf[fromSlot] as number] as PreferenceList);
     const name = `${list.primaries}|${list.fallbacks}`;
     const index = known.get(name) ?? lists.push(list) - 1;
     known.set(name, index);
-    listOf.fill(index, first, first + runs.length(first));
+    listOf.fill(index, fromSlot, toSlot + 1);
   }
   return new PreferenceTable(rule.n, lists, listOf);
 }
 
-function walk(runs: RunList, first: number, rule: ReplicaRule): PreferenceList {
+/** Returns the primaries and fallbacks that the rule selects during a walk. */
+export function selectList(walk: Iterable<number>, rule: ReplicaRule): PreferenceList {
   const primaries: number[] = [];
   const fallbacks: number[] = [];
   const fallbacksMax = Math.min(FALLBACKS_MAX, rule.hostCount - rule.n);
   rule.begin();
-  let at = first;
-  do {
-    const member = runs.owner[at] as number;
+  for (const member of walk) {
     const part = rule.meet(member);
     if (part === 'primary') primaries.push(member);
-    if (part === 'fallback') fallbacks.push(member);
-    at = runs.next[at] as number;
-  } while (at !== first && !(rule.isComplete && fallbacks.length >= fallbacksMax));
-  if (fallbacks.length > fallbacksMax) fallbacks.length = fallbacksMax;
+    if (part === 'fallback' && fallbacks.length < fallbacksMax) fallbacks.push(member);
+    if (rule.isComplete && fallbacks.length === fallbacksMax) break;
+  }
   return { primaries, fallbacks };
 }

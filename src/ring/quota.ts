@@ -43,6 +43,27 @@ export function quotaRanges(members: readonly Member[]): Quota[] {
   });
 }
 
+/**
+ * Returns the number of slots that each member should own next, given the number that it owns. In a
+ * large ring, few members give or take many slots each, so that the runs stay long.
+ */
+export function nextQuotas(members: readonly Member[], owned: readonly number[]): number[] {
+  const quotas = quotaRanges(members).map(({ share, low, high }, index) => {
+    const slots = Math.min(high, Math.max(low, owned[index] || Math.round(share)));
+    return { share, low, high, slots };
+  });
+  let surplus = quotas.reduce((sum, { slots }) => sum + slots, 0) - SLOT_COUNT;
+  const isUnchanged = surplus === 0 && quotas.every(({ slots }, index) => slots === owned[index]);
+  if (!isUnchanged && members.length <= RUNS_PER_MEMBER) return [...exactQuotas(members)];
+  const emptiestFirst = quotas.toSorted((a, b) => a.slots / a.share - b.slots / b.share);
+  for (const quota of surplus > 0 ? emptiestFirst.toReversed() : emptiestFirst) {
+    const slots = Math.min(quota.high, Math.max(quota.low, quota.slots - surplus));
+    surplus -= quota.slots - slots;
+    quota.slots = slots;
+  }
+  return quotas.map(({ slots }) => slots);
+}
+
 function sharesOf(members: readonly Member[]): number[] {
   const total = members.reduce((sum, member) => sum + member.capacity, 0);
   return members.map((member) => (SLOT_COUNT * member.capacity) / total);

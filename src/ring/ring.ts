@@ -25,11 +25,27 @@ export interface Member {
   readonly capacity: number;
 }
 
-export interface Ring {
+/** The owners of all slots, and the members that replicate them. Members are given by index. */
+export interface SlotAssignment {
+  /** Maps each slot to its owner. */
+  readonly owners: Uint16Array;
+  /** Undefined in a scattered ring, where the owners of the following runs replicate a slot. */
+  readonly copysets?: Copysets | undefined;
+}
+
+/** The few lists of members among which the slots are divided; see copysets/plan.ts. */
+export interface Copysets {
+  /** All owners in the order in which they joined. The cycle is derived from it (cycle.ts). */
+  readonly order: readonly number[];
+  /** Each copyset is the start of a preference list: an owner, and then its successors. */
+  readonly lists: readonly (readonly number[])[];
+  /** Maps each slot to the index of its copyset in `lists`. */
+  readonly listOf: Uint16Array;
+}
+
+export interface Ring extends SlotAssignment {
   readonly epoch: number;
   readonly members: readonly Member[];
-  /** Maps each slot to its owner's index in `members`. */
-  readonly owners: Uint16Array;
 }
 
 /** Consecutive slots `first … last` (inclusive) with one owner. */
@@ -45,6 +61,26 @@ export function runsOf({ owners }: Pick<Ring, 'owners'>): Run[] {
   return uniformSpans(owners).map(({ fromSlot, toSlot }) => {
     return { first: fromSlot, last: toSlot, owner: owners[fromSlot] as number };
   });
+}
+
+/** Returns an array in which neighbouring slots are equal if they share their preference lists. */
+export function listKeysOf({ owners, copysets }: SlotAssignment): Uint16Array {
+  return copysets?.listOf ?? owners;
+}
+
+export function isSameAssignment(one: SlotAssignment, other: SlotAssignment): boolean {
+  const describe = ({ copysets }: SlotAssignment) =>
+    JSON.stringify([copysets?.order, copysets?.lists]);
+  return describe(one) === describe(other) && haveSameSlots(listKeysOf(one), listKeysOf(other));
+}
+
+/** Returns whether two arrays have the same value for every slot. */
+export function haveSameSlots(one: Uint16Array, other: Uint16Array): boolean {
+  return Buffer.compare(bytesOf(one), bytesOf(other)) === 0;
+}
+
+function bytesOf({ buffer, byteOffset, byteLength }: Uint16Array): Uint8Array {
+  return new Uint8Array(buffer, byteOffset, byteLength);
 }
 
 /** Returns the members that own slots, ordered by their first slot. */

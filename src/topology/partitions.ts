@@ -9,17 +9,11 @@
 import { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
-import { ownersIn } from '../ring/ring.ts';
-import {
-  findCopysetOwners,
-  isBalanced,
-  withMigrationTo,
-  withNextEpoch,
-  withPlannedMigration,
-} from './steps.ts';
+import { haveSameSlots, ownersIn } from '../ring/ring.ts';
+import { type PlanOptions, planNewCopysets, planSlots } from './slot-plans.ts';
+import { isBalanced, withMigrationTo, withNextEpoch } from './steps.ts';
 import {
   type AgreedTopology,
-  balancedCopies,
   type Homes,
   type Layout,
   type Migration,
@@ -132,20 +126,26 @@ export function needsPlan(topology: AgreedTopology, keyspaces: readonly Keyspace
  * so that a keyspace is never scattered by the migration that is meant to keep it together. Takes
  * up to a second of CPU time. Throws PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
  */
-export function withPlan(topology: AgreedTopology, keyspaces: readonly Keyspace[]): AgreedTopology {
+export function withPlan(
+  topology: AgreedTopology,
+  keyspaces: readonly Keyspace[],
+  options?: PlanOptions,
+): AgreedTopology {
   const current = placed(topology, keyspaces);
   const placement = withFreeChanges(current, topology);
   const ready = { ...withNextEpoch(topology), placement };
   if (!needsPlan(ready, keyspaces)) return ready;
-  const planned = isBalanced(ready)
-    ? withMigrationTo(ready, placement.owners)
-    : withPlannedMigration(ready, balancedCopies(keyspaces));
+  const planned = withMigrationTo(
+    ready,
+    isBalanced(ready) ? placement : planSlots(current, options),
+  );
   return { ...withChosenHomes(planned, keyspaces, current), epoch: ready.epoch };
 }
 
 /**
- * Returns the next topology, which migrates the slots to copysets (ring/copysets.ts), or undefined
- * if that would gain nothing. Throws BAD_OPTION during a migration, and otherwise like withPlan().
+ * Returns the next topology, which places the slots in the copysets of a new cluster, or undefined
+ * if that would gain nothing. It starts no migration if all slots keep their owners and primaries.
+ * Throws BAD_OPTION during a migration, and otherwise like withPlan().
  */
 export function withCopysets(
   topology: AgreedTopology,
@@ -155,9 +155,16 @@ export function withCopysets(
     const fix = 'Wait until kvorum status shows that the migration has finished.';
     throw new KvorumError('BAD_OPTION', 'slots are migrating already', fix);
   }
-  const owners = findCopysetOwners(topology, balancedCopies(keyspaces));
-  if (owners === undefined) return undefined;
-  return withChosenHomes(withMigrationTo(topology, owners), keyspaces, placed(topology, keyspaces));
+  const current = placed(topology, keyspaces);
+  const plan = planNewCopysets(current);
+  if (plan === undefined) return undefined;
+  const { assignment, copies } = plan;
+  const { placement } = topology;
+  const isInPlace = copies === 0 && haveSameSlots(assignment.owners, placement.owners);
+  if (isInPlace && !needsPlan(topology, keyspaces)) {
+    return { ...withNextEpoch(topology), placement: { ...placement, ...assignment } };
+  }
+  return withChosenHomes(withMigrationTo(topology, assignment), keyspaces, current);
 }
 
 function withChosenHomes(

@@ -10,6 +10,7 @@ import {
 } from '../base/ids.ts';
 import { SlotSet } from '../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
+import { withPlan } from './partitions.ts';
 import {
   computeWaveSize,
   findHostSharers,
@@ -19,7 +20,6 @@ import {
   withCapacity,
   withChangedMember,
   withJoinedMember,
-  withPlannedMigration,
   withReplacedMember,
   withSurplusMemberLeaving,
   withVoters,
@@ -52,7 +52,7 @@ function member(index: number): ClusterMember {
 function joining(): AgreedTopology {
   const members = [1, 2, 3].map(member);
   const configured = { clusterId: CLUSTER, epoch: 1, members, keyspaces: [DEFAULT_KEYSPACE] };
-  return withPlannedMigration(withJoinedMember(new PlacedTopology(configured), member(4)), 3);
+  return withPlan(withJoinedMember(new PlacedTopology(configured), member(4)), [DEFAULT_KEYSPACE]);
 }
 
 function slotsIn(stage: number, { placement }: AgreedTopology): number {
@@ -102,7 +102,7 @@ test("a replacement node gets the old member's replicas, and nothing else moves"
   for (const to of ['leaving', 'lost'] as const) {
     const change = withReplacedMember({ ...first, wanted: 5 }, member(6), { id, to });
     deepEqual([change.epoch, change.wanted], [2, 5]);
-    const placed = new PlacedTopology({ ...withPlannedMigration(change, 3), keyspaces });
+    const placed = new PlacedTopology({ ...withPlan(change, [DEFAULT_KEYSPACE]), keyspaces });
     const [before, after] = placed.layouts.map((layout) => layout.tableOf(DEFAULT_KEYSPACE));
     for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
       const expected = before?.primaries(slot).map((each) => (each === old ? 5 : each));
@@ -184,7 +184,7 @@ test('cancelling a change also cancels the wanted node count that caused it', ()
   const four = { ...grown, placement: { owners: moving?.owners ?? grown.placement.owners } };
   const fewer = withChangedMember(wanting(four, 3), member(4).id, { membership: 'leaving' });
   equal(
-    withCancelledMigration(withPlannedMigration(fewer, 3)).wanted,
+    withCancelledMigration(withPlan(fewer, [DEFAULT_KEYSPACE])).wanted,
     4,
     'it does not have to leave again',
   );
@@ -193,7 +193,7 @@ test('cancelling a change also cancels the wanted node count that caused it', ()
     to: 'leaving',
   });
   equal(
-    withCancelledMigration(withPlannedMigration(other, 3)).wanted,
+    withCancelledMigration(withPlan(other, [DEFAULT_KEYSPACE])).wanted,
     6,
     'a replacement does not change the count',
   );
@@ -204,7 +204,7 @@ test('repeating a replacement after it was cancelled removes no other member', (
   const four = { ...grown, placement: { owners: grown.placement.moving?.owners as Uint16Array } };
   const old = { id: member(4).id, to: 'leaving' } as const;
   const back = withCancelledMigration(
-    withPlannedMigration(withReplacedMember(four, member(5), old), 3),
+    withPlan(withReplacedMember(four, member(5), old), [DEFAULT_KEYSPACE]),
   );
   const { members } = withReplacedMember(back, member(5), old);
   const leaving = members.filter(({ membership }) => membership === 'leaving');
@@ -220,7 +220,7 @@ test('a capacity change can be cancelled once the old capacity is set again', ()
     placement: { owners: joining().placement.moving?.owners as Uint16Array },
   };
   const { id } = member(4);
-  const moving = withPlannedMigration(withCapacity(four, id, 2), 3);
+  const moving = withPlan(withCapacity(four, id, 2), [DEFAULT_KEYSPACE]);
   throws(() => withCancelledMigration(moving), {
     code: 'BAD_OPTION',
     fix: /first restore the old capacity/,

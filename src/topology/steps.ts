@@ -16,11 +16,8 @@ import { countMachines, isFirstProcess, isSameMachine, machineOf } from '../base
 import { SlotSet, uniformSpans } from '../base/slot-set.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { haveSameQuorums, quorumsOf } from '../protocol/keyspace.ts';
-import { countGroups, placeInCopysets } from '../ring/copysets.ts';
 import { quotaRanges } from '../ring/quota.ts';
-import { rebalance } from '../ring/rebalance.ts';
-import type { Replication } from '../ring/replica-rule.ts';
-import { checkMembers, ownersIn, type Ring, slotsOwned } from '../ring/ring.ts';
+import { checkMembers, ownersIn, type SlotAssignment, slotsOwned } from '../ring/ring.ts';
 import { applyPins, withPin } from './keyspace-records.ts';
 import {
   type Addresses,
@@ -103,8 +100,13 @@ export function nextMigrationStep(
 
 /** Returns the placement that is in effect once the current migration, if any, has finished. */
 export function finalPlacement({ placement }: AgreedTopology): Placement {
-  const { owners, homes, quorums } = placement.moving ?? placement;
-  return { owners, ...(homes && { homes }), ...(quorums && { quorums }) };
+  const { owners, copysets, homes, quorums } = placement.moving ?? placement;
+  return {
+    owners,
+    ...(copysets && { copysets }),
+    ...(homes && { homes }),
+    ...(quorums && { quorums }),
+  };
 }
 
 /** Starts filling the next slots if there is room for half a wave. */
@@ -167,83 +169,27 @@ export function isBalanced({ members, placement }: AgreedTopology): boolean {
   });
 }
 
-/** Maximum number of plans tried in search of one that moves no hot slot. */
-const PLANS_MAX = 4;
-
-/**
- * Plans the smallest slot migration that gives each member its share. Takes up to a second of CPU
- * time. The homes stay the same; withPlan() in partitions.ts improves on that. Throws
- * PLACEMENT_IMPOSSIBLE.
- */
-export function withPlannedMigration(
-  topology: AgreedTopology,
-  copies: Replication,
-): AgreedTopology {
-  const { members, placement, epoch } = topology;
-  const owning = [...ownersIn(placement.owners)].sort((a, b) => a - b);
-  const inherited = ownersWithSuccessor(topology, owning);
-  if (inherited !== undefined && isBalanced({ ...topology, placement: { owners: inherited } })) {
-    return withMigrationTo(topology, inherited);
-  }
-  const ring: Ring = {
-    epoch,
-    members: owning.map((index) => members[index] as ClusterMember),
-    owners: placement.owners.map((owner) => owning.indexOf(owner)),
-  };
-  const staying = members.filter(isStaying);
-  const indices = staying.map((member) => members.indexOf(member));
-  const hot = owning.flatMap((owner) => {
-    const slots = members[owner]?.relief?.slots ?? [];
-    return slots.filter((slot) => placement.owners[slot] === owner);
+/** Returns the slots that should stay with their owners; see load-shedding.ts. */
+export function findHotSlots({ members, placement }: AgreedTopology): number[] {
+  return members.flatMap(({ relief }, member) => {
+    return relief?.slots.filter((slot) => placement.owners[slot] === member) ?? [];
   });
-  let owners = placement.owners;
-  let leastMoved = Number.POSITIVE_INFINITY;
-  // A different seed gives an equally good plan, which may leave the hot slots in place.
-  for (let seed = 1; seed <= PLANS_MAX && leastMoved > 0; seed++) {
-    const rebalanced = rebalance(ring, staying.map(withEffectiveCapacity), {
-      n: copies,
-      seed: seed ** 3,
-    });
-    const planned = rebalanced.owners.map((owner) => indices[owner] as number);
-    const moved = hot.filter((slot) => planned[slot] !== placement.owners[slot]).length;
-    if (moved < leastMoved) {
-      owners = planned;
-      leastMoved = moved;
-    }
-  }
-  return withMigrationTo(topology, owners);
 }
 
-/**
- * Returns owners that place the slots in copysets, regardless of how many slots must move. Returns
- * undefined if the members have no such placement, or if a balanced topology has no more replica
- * groups than that. Throws PLACEMENT_IMPOSSIBLE.
- */
-export function findCopysetOwners(
+/** Starts a migration to this assignment and to the defined quorums. No slot takes a step yet. */
+export function withMigrationTo(
   topology: AgreedTopology,
-  copies: Replication,
-): Uint16Array | undefined {
-  const { epoch, members, placement } = topology;
-  const staying = members.filter(isStaying);
-  const ring = placeInCopysets(staying.map(withEffectiveCapacity), { n: copies });
-  if (ring === undefined) return undefined;
-  const current = { epoch, members, owners: placement.owners };
-  const hasFewGroups = () => countGroups(current, copies) <= countGroups(ring, copies);
-  if (isBalanced(topology) && hasFewGroups()) return undefined;
-  const indices = staying.map((member) => members.indexOf(member));
-  return ring.owners.map((owner) => indices[owner] as number);
-}
-
-/** Starts a migration to these owners and to the defined quorums. No slot has taken a step yet. */
-export function withMigrationTo(topology: AgreedTopology, owners: Uint16Array): AgreedTopology {
-  const { quorums: _, ...unpinned } = finalPlacement(topology);
-  const moving = { ...unpinned, owners, stages: new Uint8Array(SLOT_COUNT) };
+  { owners, copysets }: SlotAssignment,
+): AgreedTopology {
+  const { homes } = finalPlacement(topology);
+  const stages = new Uint8Array(SLOT_COUNT);
+  const moving = { owners, ...(copysets && { copysets }), ...(homes && { homes }), stages };
   return next(topology, { placement: { ...topology.placement, moving } });
 }
 
 /**
  * Assigns one contiguous slot range to each staying member. Throws PLACEMENT_IMPOSSIBLE like
- * withPlannedMigration().
+ * planSlots() in slot-plans.ts.
  */
 export function assignContiguousOwners(members: readonly ClusterMember[]): Uint16Array {
   const staying = members.filter(isStaying);
@@ -256,7 +202,7 @@ export function assignContiguousOwners(members: readonly ClusterMember[]): Uint1
 }
 
 /** Returns the member with its effective capacity, which is reduced if it has hot slots. */
-function withEffectiveCapacity(member: ClusterMember): ClusterMember {
+export function withEffectiveCapacity(member: ClusterMember): ClusterMember {
   return { ...member, capacity: member.capacity * (1 - (member.relief?.share ?? 0)) };
 }
 
@@ -270,31 +216,6 @@ export function withCapacityReduction(
     return member.id === id ? { ...member, relief } : member;
   });
   return next(topology, { members });
-}
-
-/**
- * Returns the new owners if exactly one member leaves and an equivalent member joins, so that only
- * its slots have to move. Otherwise returns undefined.
- */
-function ownersWithSuccessor(
-  { members, placement }: AgreedTopology,
-  owning: readonly MemberIndex[],
-): Uint16Array | undefined {
-  const isOwner = new Set(owning);
-  const going = owning.filter((index) => !isStaying(members[index] as ClusterMember));
-  const coming = [...members.keys()].filter((index) => {
-    return isStaying(members[index] as ClusterMember) && !isOwner.has(index);
-  });
-  const from = going[0];
-  const to = coming[0];
-  if (from === undefined || to === undefined || going.length + coming.length > 2) return undefined;
-  const placementKeyOf = (index: MemberIndex) => {
-    const { capacity, dataCenter, host, rack } = members[index] as ClusterMember;
-    const isAlone = [...owning, to].filter((each) => members[each]?.host === host).length === 1;
-    return JSON.stringify([capacity, dataCenter, rack, isAlone]);
-  };
-  if (placementKeyOf(from) !== placementKeyOf(to)) return undefined;
-  return placement.owners.map((owner) => (owner === from ? to : owner));
 }
 
 /**
@@ -594,7 +515,7 @@ export function withLastIncarnations(topology: AgreedTopology, beyond: number): 
   return { ...topology, members };
 }
 
-function isStaying({ membership = 'in' }: ClusterMember): boolean {
+export function isStaying({ membership = 'in' }: ClusterMember): boolean {
   return membership === 'in';
 }
 

@@ -2,6 +2,8 @@
 // are run-length encoded, so a topology of 100 members takes about 50 KB.
 //
 //   owners, next   [member, slot count, member, slot count, …]
+//   copysets, nextCopysets   { order: [member, …], lists: [[member, …], …],
+//                              slots: [index in lists, slot count, …] }
 //   stages         [stage, slot count, stage, slot count, …]
 //   homes, nextHomes   { keyspace number: home slot, … }
 //   partitions     [{ keyspace, partition, by, reason, atMs }, …]
@@ -19,6 +21,7 @@ import { badBytes } from '../base/bytes.ts';
 import { asClusterId, asNodeId, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { uniformSpans } from '../base/slot-set.ts';
 import type { DiskState } from '../protocol/disk-state.ts';
+import { type Copysets, ownersIn, type SlotAssignment } from '../ring/ring.ts';
 import { parseConsumers } from './consumer-records.ts';
 import { parseClosing, parsePins, parseRecords } from './keyspace-codec.ts';
 import type { KeyspaceCopies } from './keyspace-copies.ts';
@@ -36,14 +39,16 @@ import {
   type Voter,
 } from './topology.ts';
 
-const FORMAT = 1;
+const SCATTERED_FORMAT = 1;
+/** Release 0.2.0 rejects this format. If it ignored the copysets, it would use wrong primaries. */
+const COPYSET_FORMAT = 2;
 
 export function encodeTopology(topology: AgreedTopology): Buffer {
   const { clusterId, copies, epoch, members, placement, voters, wanted } = topology;
   const { closing, definitions, libraries, partitions, users } = topology;
-  const { owners, homes, moving, quorums } = placement;
+  const { owners, copysets, homes, moving, quorums } = placement;
   const text = JSON.stringify({
-    format: FORMAT,
+    format: copysets || moving?.copysets ? COPYSET_FORMAT : SCATTERED_FORMAT,
     clusterId,
     epoch,
     wanted,
@@ -63,6 +68,8 @@ export function encodeTopology(topology: AgreedTopology): Buffer {
     nextQuorums: moving?.quorums,
     owners: encodeRuns(owners),
     next: moving && encodeRuns(moving.owners),
+    copysets: copysets && encodeCopysets(copysets),
+    nextCopysets: moving?.copysets && encodeCopysets(moving.copysets),
     stages: moving && encodeRuns(moving.stages),
   });
   return Buffer.from(text);
@@ -71,15 +78,17 @@ export function encodeTopology(topology: AgreedTopology): Buffer {
 /** Decodes and validates a topology. Throws BAD_BYTES. */
 export function decodeTopology(bytes: Buffer): AgreedTopology {
   const json = parseJson(bytes);
-  if (json.format !== FORMAT) throw badBytes(`unsupported topology format ${json.format}`);
+  if (json.format !== SCATTERED_FORMAT && json.format !== COPYSET_FORMAT) {
+    throw badBytes(`unsupported topology format ${json.format}`);
+  }
   const members = requireList(json, 'members').map(parseMember);
   const isMember = (index: number) => index < members.length;
   const voters = requireList(json, 'voters').map(parseVoter);
   if (voters.length === 0 || !voters.every(({ member }) => isMember(member))) {
     throw badBytes('the topology has no valid voters');
   }
-  const owners = decodeRuns(json, 'owners', isMember);
-  const current = { owners, ...parseHomes(json.homes), ...parsePins(json.quorums) };
+  const assignment = parseAssignment(decodeRuns(json, 'owners', isMember), json.copysets);
+  const current = { ...assignment, ...parseHomes(json.homes), ...parsePins(json.quorums) };
   const placement: Placement =
     json.next === undefined ? current : { ...current, moving: parseMigration() };
   const epoch = requireInteger(json.epoch, 'the epoch');
@@ -105,9 +114,36 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
 
   function parseMigration() {
     const stages = decodeRuns(json, 'stages', (stage) => stage <= ARRIVED);
-    const next = { owners: decodeRuns(json, 'next', isMember), ...parseHomes(json.nextHomes) };
+    const owners = decodeRuns(json, 'next', isMember);
+    const next = { ...parseAssignment(owners, json.nextCopysets), ...parseHomes(json.nextHomes) };
     return { ...next, ...parsePins(json.nextQuorums), stages: new Uint8Array(stages) };
   }
+}
+
+function encodeCopysets({ order, lists, listOf }: Copysets): Json {
+  return { order, lists, slots: encodeRuns(listOf) };
+}
+
+function parseAssignment(owners: Uint16Array, copysets: unknown): SlotAssignment {
+  if (copysets === undefined) return { owners };
+  const json = requireObject(copysets, 'the table of copysets');
+  const owning = ownersIn(owners);
+  const order = parseOwners(json.order, owning);
+  const lists = requireList(json, 'lists').map((list) => parseOwners(list, owning));
+  const listOf = decodeRuns(json, 'slots', (index) => index < lists.length);
+  const beginWithOwners = uniformSpans(owners, listOf).every(({ fromSlot }) => {
+    return lists[listOf[fromSlot] as number]?.[0] === owners[fromSlot];
+  });
+  if (order.length !== owning.size || !beginWithOwners) {
+    throw badBytes('the copysets of a topology do not match its owners');
+  }
+  return { owners, copysets: { order, lists, listOf } };
+}
+
+function parseOwners(value: unknown, owning: ReadonlySet<number>): number[] {
+  const isList = Array.isArray(value) && value.length > 0 && new Set(value).size === value.length;
+  if (isList && value.every((member) => owning.has(member))) return value;
+  throw badBytes('a copyset of a topology is not a list of distinct owners');
 }
 
 function parseHomes(value: unknown): { homes?: Homes } {

@@ -46,7 +46,6 @@ import {
   type Keyspace,
 } from '../protocol/keyspace.ts';
 import { defaultRequirement } from '../protocol/quorum-requirement.ts';
-import { placeTokens } from '../ring/placement.ts';
 import {
   haveSameMembers,
   type PreferenceList,
@@ -54,7 +53,14 @@ import {
   preferenceLists,
 } from '../ring/preference-list.ts';
 import type { Replication } from '../ring/replica-rule.ts';
-import { type Member, ownersIn } from '../ring/ring.ts';
+import {
+  isSameAssignment,
+  listKeysOf,
+  type Member,
+  ownersIn,
+  type SlotAssignment,
+} from '../ring/ring.ts';
+import { placeTokens } from '../ring/scattered/placement.ts';
 import type { ConsumerRecord } from './consumer-records.ts';
 import { copiesOf, type KeyspaceCopies } from './keyspace-copies.ts';
 import {
@@ -116,17 +122,15 @@ export const FILLING = 1;
 export const SWITCHING = 2;
 export const ARRIVED = 3;
 
-/** The owner of each slot, as an index in the member list. */
-export interface Placement {
-  readonly owners: Uint16Array;
+/** Where the slots of all keyspaces are. */
+export interface Placement extends SlotAssignment {
   readonly homes?: Homes | undefined;
   readonly quorums?: PinnedQuorums | undefined;
   /** During a migration, the next owner and the stage of each slot. */
   readonly moving?: Migration | undefined;
 }
 
-export interface Migration {
-  readonly owners: Uint16Array;
+export interface Migration extends SlotAssignment {
   readonly homes?: Homes | undefined;
   readonly quorums?: PinnedQuorums | undefined;
   readonly stages: Uint8Array;
@@ -247,7 +251,7 @@ export class PlacedTopology implements AgreedTopology {
   readonly slotHolders: readonly MemberIndex[];
   /** Number of slots owned by each member, whether it is alive or not. */
   readonly slotCounts: readonly number[];
-  /** All slots, grouped into spans with the same stage, old owner and next owner. */
+  /** All slots, grouped into spans with the same stage and the same old and next replicas. */
   readonly spans: readonly SlotSpan[];
   readonly #layout: Layout;
   readonly #next: Layout | undefined;
@@ -303,7 +307,10 @@ export class PlacedTopology implements AgreedTopology {
     this.#layout = layoutOf(this.placement);
     this.#next = moving && layoutOf(moving);
     this.#stages = moving?.stages;
-    this.spans = moving ? uniformSpans(owners, moving.owners, moving.stages) : uniformSpans(owners);
+    const keys = listKeysOf(this.placement);
+    this.spans = moving
+      ? uniformSpans(keys, listKeysOf(moving), moving.stages)
+      : uniformSpans(keys);
     this.#downMembers = [...this.members.keys()].filter((member) => this.isUnreachable(member));
     this.keyspaces = this.#layout.keyspaces;
     this.served = listDatabases(this.keyspaces);
@@ -509,9 +516,10 @@ export class PlacedTopology implements AgreedTopology {
   }
 }
 
-/** The primaries and fallbacks of all slots, derived from the owners, homes and quorums. */
-export class Layout {
+/** The primaries and fallbacks of all slots, derived from one side of a placement. */
+export class Layout implements SlotAssignment {
   readonly owners: Uint16Array;
+  readonly copysets: SlotAssignment['copysets'];
   readonly homes: Homes;
   readonly #quorums: PinnedQuorums;
   /** The keyspaces, with N, R and W capped to what these owners can serve. */
@@ -535,11 +543,12 @@ export class Layout {
 
   constructor(
     members: readonly ClusterMember[],
-    { owners, homes = {}, quorums = {} }: Placement,
+    { owners, copysets, homes = {}, quorums = {} }: Placement,
     keyspaces: readonly Keyspace[],
   ) {
     this.#quorums = quorums;
     this.owners = owners;
+    this.copysets = copysets;
     this.homes = homes;
     this.#configured = keyspaces;
     for (const index of [...ownersIn(owners)].sort((a, b) => a - b)) {
@@ -552,10 +561,11 @@ export class Layout {
     for (const keyspace of this.keyspaces) {
       const { number, n, copies = n } = keyspace;
       const name = JSON.stringify(copies);
-      const ring = known.get(name) ?? preferenceLists({ epoch: 1, members, owners }, copies);
+      const ring =
+        known.get(name) ?? preferenceLists({ epoch: 1, members, owners, copysets }, copies);
       const home = homes[number];
       const table =
-        home === undefined ? ring : (known.get(`${name} ${home}`) ?? ring.gatheredAt(home));
+        home === undefined ? ring : (known.get(`${name} ${home}`) ?? ring.gatheredAt(home, this));
       known.set(name, ring).set(`${name} ${home}`, table);
       this.#ringTables[number] = ring;
       this.#tables[number] = table;
@@ -569,12 +579,13 @@ export class Layout {
    */
   matches(
     members: readonly ClusterMember[],
-    { owners, homes = {}, quorums = {} }: Placement,
+    { owners, copysets, homes = {}, quorums = {} }: Placement,
     keyspaces: readonly Keyspace[],
   ): boolean {
     const own = JSON.stringify([this.homes, this.#quorums]);
     if (JSON.stringify([homes, quorums]) !== own) return false;
-    if (keyspaces !== this.#configured || !areSameOwners(owners, this.owners)) return false;
+    if (keyspaces !== this.#configured || !isSameAssignment({ owners, copysets }, this))
+      return false;
     return [...this.#owning].every(([index, member]) => hasSamePlacement(members[index], member));
   }
 
@@ -613,14 +624,6 @@ export class Layout {
   }
 }
 
-export function areSameOwners(one: Uint16Array, other: Uint16Array): boolean {
-  return Buffer.compare(bytesOf(one), bytesOf(other)) === 0;
-}
-
-function bytesOf({ buffer, byteOffset, byteLength }: Uint16Array): Uint8Array {
-  return new Uint8Array(buffer, byteOffset, byteLength);
-}
-
 /** Returns whether two members have the same id, capacity and location. */
 function hasSamePlacement(member: ClusterMember | undefined, other: ClusterMember): boolean {
   if (member?.id !== other.id || member.capacity !== other.capacity) return false;
@@ -644,8 +647,8 @@ function keyspacesFor(
 }
 
 /**
- * Returns the replication factor for which slots are balanced: the highest of any keyspace, because
- * it puts the most load on nodes.
+ * Returns the replication factor for which a scattered ring is balanced: the highest of any
+ * keyspace, because it puts the most load on nodes.
  */
 export function balancedCopies(keyspaces: readonly Keyspace[]): Replication {
   const most = keyspaces.reduce((a, b) => (b.n > a.n ? b : a));

@@ -190,7 +190,7 @@ test('kvorum recover appoints new voters after a majority is wiped or dead', asy
   match((await kvorum('status')).stdout, /\nDegraded: 1 of 1 nodes up/);
 });
 
-test('five nodes start in copysets, and return to them on request after a join', async (t) => {
+test('five nodes start in copysets, and keep them after a join', async (t) => {
   const cluster = await startCluster({ nodes: 5, owner: t });
   const { httpUrl } = cluster.nodes[0] as RunningNode;
   const plan = (...args: string[]) => runKvorum(['plan', '--copysets', ...args, '--url', httpUrl]);
@@ -212,14 +212,6 @@ test('five nodes start in copysets, and return to them on request after a join',
   await redis.send('SET', 'kept', 'yes');
   await cluster.join();
   await until('n6 has its slots', isSettled, LONG_WAIT);
-  match((await plan()).stdout, /^\d+ slots would move/);
-  // The migration cannot finish while a node is down.
-  await cluster.kill(5);
-  match((await plan('--yes')).stdout, /^\d+ slots move/);
-  equal((await post()).status, 400);
-  match((await plan()).stderr, /slots are migrating already/);
-  await cluster.restart(5);
-  await until('the slots are in copysets', isSettled, LONG_WAIT);
   match((await plan()).stdout, nothingToMove);
   equal(String(await redis.send('GET', 'kept')), 'yes');
 });

@@ -37,7 +37,7 @@ Examples:
   It joins with: kvorum start --node-id n5 --listen HOST:PORT --join 127.0.0.1:7001
   $ kvorum plan --add n5 --replace n3        n5 gets the slots of n3, which is dead or leaves
   $ kvorum plan --gather jobs        what kvorum keyspace gather would move
-  $ kvorum plan --copysets           few replica groups, for a cluster that has grown
+  $ kvorum plan --copysets           few replica groups, for a cluster that grew under 0.2.0
   $ kvorum plan --cancel
   the slot migration is being reverted: kvorum status shows the progress
 
@@ -45,8 +45,7 @@ Nothing moves without --yes or --cancel. With --cancel, leaving nodes stay, and 
 have no slots yet leave. To undo a capacity change, first set the previous capacity.
 KVORUM_URL is the default for --url.`;
 
-const NO_COPYSETS =
-  'The slots are in copysets already, or the nodes are too few or too unequal for copysets.';
+const NOTHING_TO_CONVERT = 'The slots are in copysets already.';
 
 interface PlanFlags extends HttpFlags {
   readonly add?: string;
@@ -92,7 +91,7 @@ export function definePlan(command: Command): void {
       if (isApplied) await applyChange(flags, change);
       if (flags.json) return printJson(preview);
       printData(`${adaptCommands(formatPreview(preview, isApplied))}\n`);
-      if (change.copysets && preview.slots === 0) printData(`${NO_COPYSETS}\n`);
+      if (change.copysets && preview.slots === 0) printData(`${NOTHING_TO_CONVERT}\n`);
       if (change.add === undefined) return;
       printData(`It joins with: ${adaptCommands(await buildStartCommand(flags, old))}\n`);
     });

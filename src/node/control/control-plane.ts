@@ -19,6 +19,7 @@ import { PartitionPolicy } from './keyspaces/partition-policy.ts';
 import { AddressUpdater } from './members/address-updater.ts';
 import { MemberChanges } from './members/member-changes.ts';
 import { MoveProgress } from './members/move-progress.ts';
+import { adviseConversion } from './members/placement-advice.ts';
 import type { StopReservations } from './members/stop-reservations.ts';
 import { HotNodeDetector } from './scaling/hot-node-detector.ts';
 import { ScaleExchange } from './scaling/scale-exchange.ts';
@@ -73,6 +74,7 @@ export class ControlPlane {
       follower,
       proposer: this.proposer,
       sendRequest: requestWithin(requestMs),
+      supportsCopysets: (member) => context.peers.supports(member, 'copysets'),
       vote: () => voter.vote(),
       slotBytes: () => this.#moves.slotBytes,
       isEmpty: createEmptyClusterCheck({ map, engine, servers: dependencies.servers }),
@@ -117,7 +119,9 @@ export class ControlPlane {
   }
 
   warnings(): ClusterWarning[] {
-    return this.#scaler?.warnings() ?? [];
+    const { keepsScattered } = this.controller.planOptions;
+    const advice = keepsScattered ? [] : adviseConversion(this.#map.topology);
+    return [...advice, ...(this.#scaler?.warnings() ?? [])];
   }
 
   setScaleRange(range: NodeRange): void {

@@ -13,6 +13,8 @@
 export const CAPABILITIES = {
   /** Cursors of SCAN with 14 digits (keyspace/listing/cursor-numbers.ts). */
   'short-cursors': 43,
+  /** Topologies with copysets (topology/topology-codec.ts). */
+  copysets: 48,
   /** Leases on the subscriptions of a node (server/resp/notify/subscription-leases.ts). */
   'subscription-leases': 50,
 } as const;

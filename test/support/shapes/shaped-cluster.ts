@@ -32,7 +32,8 @@ export const IS_PARTITIONED = PARTITIONED_SHAPES.includes(SHAPE);
 const OPTIONS: Readonly<Record<Shape, ClusterOptions>> = {
   'one-node': { nodes: 1 },
   'three-nodes': { nodes: 3 },
-  'six-nodes': { nodes: 6 },
+  // Three more nodes join in growToSixNodes().
+  'six-nodes': { nodes: 3 },
   processes: { nodes: 1, processesMax: 3, flags: ['--processes', '3'] },
   'load-balancer': { nodes: 3 },
   'on-disk': { nodes: 1, flags: ['--memory', '6mb'] },
@@ -71,6 +72,7 @@ export class ShapedCluster {
     }
     const shaped = new ShapedCluster(cluster, balancers);
     try {
+      if (SHAPE === 'six-nodes') await growToSixNodes(cluster);
       await shaped.#untilComplete();
     } catch (error) {
       await shaped.stop();
@@ -138,6 +140,19 @@ export class ShapedCluster {
     if (SHAPE === 'processes') await this.#cluster.kill(0, 'SIGTERM');
     await this.#cluster.stop();
   }
+}
+
+/** The cluster has a key meanwhile, because an empty cluster would be placed like a new cluster. */
+async function growToSixNodes(cluster: RunningCluster): Promise<void> {
+  const first = cluster.nodes[0] as RunningNode;
+  const url = `${first.httpUrl}/v1/keyspaces/${FILLER_DATABASE}/keys/filler`;
+  equal((await fetch(url, { method: 'PUT', body: 'x' })).status, 204);
+  while (cluster.nodes.length < 6) await cluster.join();
+  await untilMembersAre(
+    first,
+    cluster.nodes.map(({ name }) => name),
+  );
+  ok((await fetch(url, { method: 'DELETE' })).ok);
 }
 
 function describeEndpoint(redis: LoadBalancer, http: LoadBalancer): Endpoint {

@@ -3,6 +3,7 @@
 import { type Address, asNodeId } from '../../../base/ids.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
 import { needsPlan, withPlan } from '../../../topology/partitions.ts';
+import type { PlanOptions } from '../../../topology/slot-plans.ts';
 import {
   assignContiguousOwners,
   finalPlacement,
@@ -72,10 +73,11 @@ export function withProposedChange(
 export function withNextPlan(
   topology: AgreedTopology,
   keyspaces: readonly Keyspace[],
+  options?: PlanOptions,
 ): PlacedTopology {
   const afterMigration = { ...topology, placement: finalPlacement(topology) };
   const next = needsPlan(afterMigration, keyspaces)
-    ? withPlan(afterMigration, keyspaces)
+    ? withPlan(afterMigration, keyspaces, options)
     : afterMigration;
   return new PlacedTopology({ ...next, keyspaces });
 }

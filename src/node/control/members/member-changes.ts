@@ -236,6 +236,13 @@ export class MemberChanges {
     });
   }
 
+  /** Throws BAD_OPTION if a joining node of release 0.2.0 could not read the topology. */
+  refuseNodeWithoutCopysets(name: string): void {
+    if (this.#map.topology.layouts.every(({ copysets }) => copysets === undefined)) return;
+    const why = `"${name}" runs a release that does not support the copysets of this cluster`;
+    throw new KvorumError('BAD_OPTION', why, 'Start it with the release of the other nodes.');
+  }
+
   /**
    * Removes a member with all its processes: its slots migrate to the others, and then it is gone.
    * With `isLost` it is declared dead, and the cluster neither waits for it nor accepts its
@@ -348,10 +355,16 @@ export class MemberChanges {
     return (latest: AgreedTopology) => withChoice(latest, choice, configured);
   }
 
-  /** Migrates the slots to copysets, if that gives fewer replica groups. Rejects like join(). */
+  /** Places the slots as in a new cluster. Rejects with NOT_UPGRADED, or like join(). */
   async placeInCopysets(): Promise<ChangeOutcome> {
-    const { configured } = this.#map.topology;
-    return await this.#change((latest) => withCopysets(latest, configured) ?? latest);
+    return await this.#change((latest) => this.#planCopysets(latest) ?? latest);
+  }
+
+  #planCopysets(topology: AgreedTopology): AgreedTopology | undefined {
+    const names = this.#controller.findMembersWithoutCopysets().map((each) => this.#nameOf(each));
+    if (names.length === 0) return withCopysets(topology, this.#map.topology.configured);
+    const why = `these nodes are not known to support copysets: ${names.join(', ')}`;
+    throw new KvorumError('NOT_UPGRADED', why, 'Start them with this release, and try again.');
   }
 
   /** Changes the cluster's users. Rejects with any error that `change` throws. */
@@ -406,7 +419,7 @@ export class MemberChanges {
     if (proposal.gather !== undefined) next = this.#choose(proposal.gather, 'none')(next);
     if (proposal.spread !== undefined) next = this.#choose(proposal.spread, 'slots')(next);
     if (proposal.copysets) {
-      return this.previewTopology(next, withCopysets(next, this.#map.topology.configured));
+      return this.previewTopology(next, this.#planCopysets(next));
     }
     const idle = { ...next, placement: finalPlacement(next) };
     const inCopysets = isBalanced(idle) ? undefined : await this.#controller.planIfEmpty(idle);
@@ -421,7 +434,7 @@ export class MemberChanges {
     const marked = withDownMembers(plan ?? next, down);
     const planned =
       plan === undefined
-        ? withNextPlan(marked, configured)
+        ? withNextPlan(marked, configured, this.#controller.planOptions)
         : new PlacedTopology({ ...marked, keyspaces: configured });
     const { keyspaces } = planned.layouts.at(-1) as Layout;
     const known = copyWarnings(topology).map(({ message }) => message);

@@ -10,12 +10,7 @@ import {
 import { SlotSet } from '../../../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../../../protocol/keyspace.ts';
 import { withChoice, withPlan } from '../../../topology/partitions.ts';
-import {
-  computeWaveSize,
-  nextMigrationStep,
-  withJoinedMember,
-  withPlannedMigration,
-} from '../../../topology/steps.ts';
+import { computeWaveSize, nextMigrationStep, withJoinedMember } from '../../../topology/steps.ts';
 import {
   type AgreedTopology,
   type ClusterMember,
@@ -55,7 +50,7 @@ test('a node reports the remaining work, the rate and the ETA of a migration', (
     map.topology = placed(topology);
     progress.follow();
   };
-  follow(withPlannedMigration(withJoinedMember(map.topology, member(4)), 3));
+  follow(withPlan(withJoinedMember(map.topology, member(4)), [DEFAULT_KEYSPACE]));
   const first = progress.moves;
   ok(first !== undefined && first.bytesLeft !== undefined);
   // The fourth node gets three quarters of the slots, each of which another node gives up.

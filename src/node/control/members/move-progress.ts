@@ -9,13 +9,9 @@ import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { Clock } from '../../../host/host.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { type Keyspace, quorumsOf } from '../../../protocol/keyspace.ts';
+import { isSameAssignment, type SlotAssignment } from '../../../ring/ring.ts';
 import type { Engine, EngineStats } from '../../../storage/engine.ts';
-import {
-  ARRIVED,
-  areSameOwners,
-  FILLING,
-  type PlacedTopology,
-} from '../../../topology/topology.ts';
+import { ARRIVED, FILLING, type PlacedTopology } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { PartitionReport } from './partition-report.ts';
 
@@ -64,7 +60,7 @@ interface Sized extends Pick<Engine, 'countOf' | 'digests'> {
 }
 
 interface Plan {
-  readonly owners: Uint16Array;
+  readonly target: SlotAssignment;
   /** The time at which this node learned of the plan, and the work that was left then. */
   readonly sinceMs: number;
   readonly initialMoves: readonly Move[];
@@ -90,10 +86,10 @@ export class MoveProgress {
   /** Updates the tracked migration plan. Call this whenever the topology has changed. */
   follow(): void {
     const { topology } = this.#map;
-    const owners = topology.placement.moving?.owners;
-    if (owners === undefined) this.#plan = undefined;
-    else if (this.#plan === undefined || !areSameOwners(this.#plan.owners, owners)) {
-      this.#plan = { owners, sinceMs: this.#clock.monotonicMs(), initialMoves: movesIn(topology) };
+    const target = topology.placement.moving;
+    if (target === undefined) this.#plan = undefined;
+    else if (this.#plan === undefined || !isSameAssignment(this.#plan.target, target)) {
+      this.#plan = { target, sinceMs: this.#clock.monotonicMs(), initialMoves: movesIn(topology) };
     }
   }
 
@@ -144,8 +140,8 @@ export class MoveProgress {
     if (sizes.size === 0) return undefined;
     const inWaves = [...sizes].filter(([keyspace]) => !topology.movesAsOne(keyspace.number));
     const total = inWaves.reduce((sum, [, bytes]) => sum + bytes, 0);
-    const { moving, owners } = topology.placement;
-    if (moving === undefined || !areSameOwners(owners, moving.owners)) return total;
+    const { moving } = topology.placement;
+    if (moving === undefined || !isSameAssignment(topology.placement, moving)) return total;
     // The plan only gathers, spreads or changes some keyspaces.
     const moved = new Set(movesIn(topology).map(({ keyspace }) => keyspace));
     return [...moved]

@@ -67,8 +67,11 @@ export const MEMBER_ROUTES = [
   route('POST /v1/members', {
     id: 'joinCluster',
     summary: 'Add a node to the cluster; used by kvorum start --join',
-    // The cluster UUID is a query parameter because earlier releases reject unknown body fields.
-    query: Type.Object({ clusterUuid: optional(text('As recorded in the data directory.')) }),
+    // These are query parameters because earlier releases reject unknown body fields.
+    query: Type.Object({
+      clusterUuid: optional(text('As recorded in the data directory.')),
+      copysets: optional(boolean('The node supports copysets, unlike release 0.2.0.')),
+    }),
     body: JoinBody,
     returns: ['The node is a member. The request is idempotent.', JoinResponse],
     problems: FAILURES,
@@ -76,7 +79,9 @@ export const MEMBER_ROUTES = [
     async run({ view, node, body, query }) {
       if (view.stage() === 'suspended') throw notReady('suspended');
       const uuid = query.clusterUuid === undefined ? undefined : asClusterUuid(query.clusterUuid);
-      const outcome = await node.members.join({ ...parseJoinRequest(body), clusterUuid: uuid });
+      const request = { ...parseJoinRequest(body), clusterUuid: uuid };
+      if (query.copysets !== true) node.members.refuseNodeWithoutCopysets(request.name);
+      const outcome = await node.members.join(request);
       const topology = JSON.parse(requireDecided(outcome).toString());
       return { clusterUuid: node.cluster.status().clusterUuid, epoch: topology.epoch, topology };
     },
@@ -127,7 +132,8 @@ export const MEMBER_ROUTES = [
   route('POST /v1/copysets', {
     id: 'placeInCopysets',
     summary: 'Migrate the slots so that they form few replica groups',
-    description: 'Requests cost less afterwards, but most of the data may have to move.',
+    description:
+      'Requests cost less afterwards, but data may have to move. All nodes must be upgraded.',
     returns: ['Slots migrate, unless that would not reduce the groups.', TopologyResponse],
     ...MIGRATES,
     run: ({ node }) => reportChange(node, node.members.placeInCopysets()),

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { casesOf } from '../../test/support/inputs/test-repeats.ts';
-import { anyMembers, memberOf, membersOf } from '../../test/support/replication/test-members.ts';
-import { SLOT_COUNT } from '../base/ids.ts';
+import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
+import { anyMembers, memberOf, membersOf } from '../../../test/support/replication/test-members.ts';
+import { SLOT_COUNT } from '../../base/ids.ts';
+import { preferenceLists } from '../preference-list.ts';
+import { exactQuotas, quotaRanges } from '../quota.ts';
+import { checkRing, type Member, type Ring, runsOf, slotsOwned } from '../ring.ts';
 import { placeTokens } from './placement.ts';
-import { preferenceLists } from './preference-list.ts';
-import { exactQuotas, quotaRanges } from './quota.ts';
 import { rebalance } from './rebalance.ts';
-import { checkRing, type Member, type Ring, runsOf, slotsOwned } from './ring.ts';
 
 function movedBetween(before: Ring, after: Ring): number {
   const idOf = ({ members, owners }: Ring, slot: number) => members[owners[slot] as number]?.id;

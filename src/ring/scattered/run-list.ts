@@ -5,8 +5,8 @@
 //
 // Invariant: neighbouring runs have different owners, except at slot 0, where a run always starts.
 
-import { assert } from '../base/assert.ts';
-import { SLOT_COUNT } from '../base/ids.ts';
+import { assert } from '../../base/assert.ts';
+import { SLOT_COUNT } from '../../base/ids.ts';
 
 export class RunList {
   /** The owner of each run. Like `next` and `previous`, it is valid only at a run's first slot. */

@@ -7,9 +7,9 @@
 // If the plan starts from an existing ring, the number of moves (slots that change owner) is
 // limited. Reassigning a slot that moves anyway is free, and is tried most often.
 
-import { SLOT_COUNT } from '../base/ids.ts';
+import { SLOT_COUNT } from '../../base/ids.ts';
+import type { Quota, SeededRng } from '../quota.ts';
 import type { CandidateRing, Transfer } from './candidate-ring.ts';
-import type { Quota, SeededRng } from './quota.ts';
 
 /** If no replica load deviates more than this from its ideal, polishing ends. */
 const ERROR_GOOD_ENOUGH = 0.02;

@@ -1,6 +1,8 @@
-// Distributes the slots of a new ring. Each member gets its exact quota, in about 16 runs of equal
-// length. The runs are interleaved so that each member's runs are followed by every other member
-// about equally often:
+// Computes the scattered ring from which a cluster with a member list starts. That ring is not
+// stored, and all releases must derive it alike, so the results of this file must never change.
+//
+// Each member gets its exact quota, in about 16 runs of equal length. The runs are interleaved so
+// that each member's runs are followed by every other member about equally often:
 //
 //   A B C D  B D A C  D C B A  …        each letter is a run; four equal members, n = 3
 //
@@ -8,12 +10,12 @@
 // load of a member is exactly n times its quota. Larger members therefore get more runs, not longer
 // ones. Remaining differences are reduced by polish.ts.
 
-import { SLOT_COUNT } from '../base/ids.ts';
+import { SLOT_COUNT } from '../../base/ids.ts';
+import { createSeededRng, exactQuotas, RUNS_PER_MEMBER, type SeededRng } from '../quota.ts';
+import { type Replication, totalOf } from '../replica-rule.ts';
+import { checkMembers, type Member, type Ring } from '../ring.ts';
 import { CandidateRing } from './candidate-ring.ts';
 import { polish } from './polish.ts';
-import { createSeededRng, exactQuotas, RUNS_PER_MEMBER, type SeededRng } from './quota.ts';
-import { type Replication, totalOf } from './replica-rule.ts';
-import { checkMembers, type Member, type Ring } from './ring.ts';
 
 const POLISH_ATTEMPTS_PER_RUN = 4;
 
@@ -51,7 +53,7 @@ function dueRuns(quotas: Int32Array, rng: SeededRng): number[] {
 }
 
 /** Assigns slots to runs in the given order, dividing the quota of each member equally. */
-export function assignSlots(order: readonly number[], quotas: Int32Array): Uint16Array {
+function assignSlots(order: readonly number[], quotas: Int32Array): Uint16Array {
   const owners = new Uint16Array(SLOT_COUNT);
   const runsLeft = new Int32Array(quotas.length);
   const slotsLeft = Int32Array.from(quotas);

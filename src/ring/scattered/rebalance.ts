@@ -1,18 +1,18 @@
-// Computes the next ring after members have joined, left or changed their capacity. First it moves
-// as few slots as possible to bring every member back to its quota (handOver). Then it varies which
+// Computes the next ring of a cluster that has not been converted to copysets. First it moves as
+// few slots as possible to bring every member back to its quota (handOver). Then it varies which
 // slots move, until the replica loads are balanced again (polish.ts).
 //
 // A member that joins S equal ones receives 16,384 / (S + 1) slots. Between the other members
 // nothing moves, except for a few per cent of that number where their replica loads would become
 // unequal.
 
-import { assert } from '../base/assert.ts';
-import { SLOT_COUNT } from '../base/ids.ts';
+import { assert } from '../../base/assert.ts';
+import { SLOT_COUNT } from '../../base/ids.ts';
+import { createSeededRng, type Quota, RUNS_PER_MEMBER, type SeededRng } from '../quota.ts';
+import { checkMembers, checkRing, type Member, type Ring } from '../ring.ts';
 import { CandidateRing, type Transfer } from './candidate-ring.ts';
 import type { PlacementOptions } from './placement.ts';
 import { polish } from './polish.ts';
-import { createSeededRng, type Quota, RUNS_PER_MEMBER, type SeededRng } from './quota.ts';
-import { checkMembers, checkRing, type Member, type Ring } from './ring.ts';
 
 /** Additional moves that may be spent on balanced replica loads, relative to the minimum. */
 const EXTRA_MOVES = 0.04;

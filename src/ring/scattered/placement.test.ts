@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { anyMembers, membersOf } from '../../test/support/replication/test-members.ts';
-import { SLOT_COUNT, type Slot } from '../base/ids.ts';
-import { idealLoads } from './candidate-ring.ts';
+import { anyMembers, membersOf } from '../../../test/support/replication/test-members.ts';
+import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { idealLoads } from '../ideal-loads.ts';
+import { preferenceLists } from '../preference-list.ts';
+import type { Replication } from '../replica-rule.ts';
+import { type Member, type Ring, runsOf, slotsOwned } from '../ring.ts';
 import { placeTokens } from './placement.ts';
-import { preferenceLists } from './preference-list.ts';
-import type { Replication } from './replica-rule.ts';
-import { type Member, type Ring, runsOf, slotsOwned } from './ring.ts';
 
 /** Returns the highest ratio of a member's replica load to its ideal load, ignoring ideals of 0. */
 function worstLoad(ring: Ring, n: Replication): number {
