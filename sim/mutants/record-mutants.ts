@@ -103,7 +103,7 @@ export const RECORD_MUTANTS: readonly Mutant[] = [
   {
     name: 'a paused leader decides a transaction',
     file: 'src/leader/locking/participation.ts',
-    text: 'opensRecord && this.#leader.rounds.isPaused',
+    text: 'opensRecord && this.#leader.snapshotPause.isActive',
     becomes: 'false',
   },
   {

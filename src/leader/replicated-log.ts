@@ -65,6 +65,7 @@ import {
 } from './log/open-transactions.ts';
 import { Recovery } from './log/recovery.ts';
 import { RememberedReplies } from './log/remembered-replies.ts';
+import type { SnapshotPause } from './log/snapshot-pause.ts';
 import { HotPages } from './pages/hot-pages.ts';
 import { CommitCalls } from './proposals/commit-calls.ts';
 import type { Proposal, ProposalResult, RoutedRequest, Submitter } from './proposals/proposal.ts';
@@ -104,7 +105,7 @@ export class ReplicatedLog implements LeaderPath {
   readonly #leaders: Leaders;
   readonly #forwarding: Forwarding;
   readonly #router: Router;
-  readonly #rounds: BatchRounds;
+  readonly #snapshotPause: SnapshotPause = { isActive: false };
   readonly #blocked: BlockedCommands;
   #runner: TransactionRunner | undefined;
 
@@ -128,7 +129,6 @@ export class ReplicatedLog implements LeaderPath {
     const { counters } = this;
     const settle = (group: Group) => pass(group, SETTLE);
     context.replica.marks.passBarrier = (id, above) => pass(groups.named(id), { ...SETTLE, above });
-    this.#rounds = new BatchRounds(context.clock);
     const allHotPages = new HotPages(context);
     const calls = new CommitCalls(context.view, groups, (command, request) =>
       this.#run(command, request),
@@ -145,7 +145,8 @@ export class ReplicatedLog implements LeaderPath {
       runner,
       replies,
       replyFinder,
-      rounds: this.#rounds,
+      rounds: new BatchRounds(context.clock),
+      snapshotPause: this.#snapshotPause,
     };
     const leaders = new Leaders(shared, recovery, settle);
     const forwarding = new Forwarding({
@@ -222,11 +223,11 @@ export class ReplicatedLog implements LeaderPath {
 
   /** Keeps the leaders on this node from executing commands, until resumeLeaders(). */
   pauseLeaders(): void {
-    this.#rounds.isPaused = true;
+    this.#snapshotPause.isActive = true;
   }
 
   resumeLeaders(): void {
-    this.#rounds.isPaused = false;
+    this.#snapshotPause.isActive = false;
     for (const group of [...this.#groups.all]) group.leadership?.onProgress();
   }
 

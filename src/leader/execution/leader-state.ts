@@ -17,6 +17,7 @@ import type { LeaderLog } from '../log/leader-log.ts';
 import type { LogContext } from '../log/log-context.ts';
 import type { LogCounters } from '../log/log-counters.ts';
 import type { RememberedReplies } from '../log/remembered-replies.ts';
+import type { SnapshotPause } from '../log/snapshot-pause.ts';
 import type { Freezes } from '../pages/freezes.ts';
 import type { HotPages, LeaderPages } from '../pages/hot-pages.ts';
 import type { CommitCalls } from '../proposals/commit-calls.ts';
@@ -38,6 +39,7 @@ export interface BatchDependencies {
   readonly replies: RememberedReplies;
   readonly replyFinder: ReplyFinder;
   readonly rounds: BatchRounds;
+  readonly snapshotPause: Readonly<SnapshotPause>;
   /** Undefined until a server has registered its runner. */
   readonly runner: () => TransactionRunner | undefined;
 }

@@ -177,7 +177,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   }
 
   get expectsEntry(): boolean {
-    if (this.leader.rounds.isPaused) return false;
+    if (this.leader.snapshotPause.isActive) return false;
     const hasPaused = this.#isIdle && !this.#pacer.isInSeries && !this.#waitsForRound;
     if (hasPaused && !this.#hasOnlyPrepared) return false;
     return this.#retirement === undefined && mayExecute(this.#group.raft);
@@ -188,7 +188,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   }
 
   get isEntryDelayed(): boolean {
-    if (this.leader.rounds.isPaused) return false;
+    if (this.leader.snapshotPause.isActive) return false;
     if (this.#hasOnlyPrepared) return true;
     return !this.#pacer.mayOverlap && !this.#isIdle && !this.#wasReadOnly;
   }
@@ -351,7 +351,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   #mayBeginBatch(): boolean {
     if (this.#queue.length + this.#turns.length === 0) return false;
     if (this.#batch !== undefined) return false;
-    if (this.leader.rounds.isPaused && !this.#queue.some(this.#participation.isDraining)) {
+    if (this.leader.snapshotPause.isActive && !this.#queue.some(this.#participation.isDraining)) {
       return false;
     }
     const { raft } = this.#group;
@@ -367,7 +367,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     if (lastUsedPositionOf(this.leader) - firstPositionOf(this.term) > POSITIONS_PER_TERM / 2) {
       void this.retire('the positions of its term are running out');
     } else if (diskFull === 'only-here') void this.retire('its disk is full');
-    else if (this.#turns.length > 0 && !this.leader.rounds.isPaused) this.#turns.shift()?.();
+    else if (this.#turns.length > 0 && !this.leader.snapshotPause.isActive) this.#turns.shift()?.();
     else {
       const proposals = this.#takeProposals();
       void this.#runBatch(new Batch(this.leader, proposals, { guard: this.#guard, diskFull }));
@@ -375,7 +375,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   }
 
   #takeProposals(): Proposal[] {
-    if (!this.leader.rounds.isPaused) return this.#queue.splice(0, this.#batchSize);
+    if (!this.leader.snapshotPause.isActive) return this.#queue.splice(0, this.#batchSize);
     const taken = this.#queue.filter(this.#participation.isDraining);
     this.#queue = removeWithMessages(this.#queue, taken);
     return taken;

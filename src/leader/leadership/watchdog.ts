@@ -92,7 +92,7 @@ export class Watchdog {
     this.#timer = undefined;
     this.start();
     // The pause for a snapshot has a time limit of its own.
-    const isResting = !hasWork || (leader.rounds.isPaused && batch === undefined);
+    const isResting = !hasWork || (leader.snapshotPause.isActive && batch === undefined);
     if (isResting || this.#hasLoaded(batch)) this.noteProgress();
     if (isResting) return;
     this.#sampleCount += 1;

@@ -174,7 +174,7 @@ export class Participation implements OpenTransactions {
     const request = command.request as Request;
     const { kind } = request;
     const opensRecord = kind === 'prepare' || kind === 'decide';
-    if (opensRecord && this.#leader.rounds.isPaused) this.#core.expire(request.id);
+    if (opensRecord && this.#leader.snapshotPause.isActive) this.#core.expire(request.id);
     const { answer, record, writes } = this.#core.handle(request);
     const isYes = answer === 'yes';
     if (isYes && kind !== 'inquire') this.#leases.delete(request.id);

@@ -26,8 +26,6 @@ export interface RoundMember {
 }
 
 export class BatchRounds {
-  /** Whether a snapshot is being taken. The leaders then only end intents (draining.ts). */
-  isPaused = false;
   readonly #clock: Clock;
   /** The members of the next round. */
   #waiting = new Set<RoundMember>();
