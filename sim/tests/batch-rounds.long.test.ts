@@ -4,7 +4,12 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import { BatchRounds, ROUND_MS_MAX, type RoundMember } from '../../src/leader/log/batch-rounds.ts';
+import {
+  BatchRounds,
+  LINGER_MS_MAX,
+  ROUND_MS_MAX,
+  type RoundMember,
+} from '../../src/leader/log/batch-rounds.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { SimCluster } from '../cluster/cluster.ts';
@@ -85,4 +90,71 @@ test('a slow group delays one round, and none after that until it is fast again'
   const waits = [];
   for (const slowMs of [5, 100, 100, 5, 5]) waits.push(await waitsFor(slowMs));
   deepEqual(waits, [true, true, false, false, true]);
+});
+
+/** Returns a node with one group, whose clients the test plays. */
+function startRounds() {
+  const world = new SimWorld(1);
+  const rounds = new BatchRounds(world.node('n1').boot().clock);
+  let isRunning = false;
+  const member: RoundMember = {
+    beginBatch() {
+      isRunning = true;
+    },
+    onRoundEnd() {},
+  };
+  const isRunningAfter = (ms: number) => world.runFor(ms).then(() => isRunning);
+  /** Queues `depth` commands of each client, and returns whether their batch begins at once. */
+  const send = (clients: number, depth = 1) => {
+    rounds.join(member);
+    for (const client of Array.from({ length: clients }, () => ({}))) {
+      for (let count = 0; count < depth; count++) rounds.noteCommand(client);
+    }
+    return isRunningAfter(0.1);
+  };
+  const finishAfter = async (ms: number) => {
+    await world.runFor(ms);
+    isRunning = false;
+    rounds.finish(member);
+  };
+  return { world, rounds, isRunningAfter, send, finishAfter };
+}
+
+test('a round lingers until its clients are back, or work is plentiful or urgent', async () => {
+  const { rounds, isRunningAfter, send, finishAfter } = startRounds();
+  ok(await send(8));
+  await finishAfter(5);
+  deepEqual([await send(7), await send(1)], [false, true]);
+  await finishAfter(5);
+  deepEqual([await send(1, 16), await send(1, 16)], [false, true]);
+  await finishAfter(5);
+  ok(await send(8));
+  await finishAfter(5);
+  ok(!(await send(1)));
+  rounds.hurry();
+  ok(await isRunningAfter(0.1));
+});
+
+test('a few clients never wait for each other, even with pipelines', async () => {
+  const { send, finishAfter } = startRounds();
+  await send(7, 3);
+  await finishAfter(5);
+  ok(await send(1));
+});
+
+test('lingering has a time limit, and backs off while the clients stay away', async () => {
+  for (const roundMs of [3, 15]) {
+    const { world, isRunningAfter, send, finishAfter } = startRounds();
+    const lingeringRounds: number[] = [];
+    await send(8);
+    for (let round = 1; round <= 100; round++) {
+      await send(8);
+      await finishAfter(roundMs);
+      if (await isRunningAfter(0.1)) continue;
+      lingeringRounds.push(round);
+      const limitMs = world.nowMs + Math.min(roundMs, LINGER_MS_MAX) + 0.5;
+      while (!(await isRunningAfter(0.1))) ok(world.nowMs < limitMs);
+    }
+    deepEqual(lingeringRounds, [1, 2, 4, 8, 16, 32, 64, 96]);
+  }
 });

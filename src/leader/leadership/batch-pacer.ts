@@ -10,11 +10,18 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { Batch } from '../execution/batch.ts';
 import type { Group } from '../log/group.ts';
+import type { Proposal } from '../proposals/proposal.ts';
 
 /** The period over which the utilization of the event loop is measured. */
 const PERIOD_MS = 100;
 /** A leader counts as busy from this utilization on. Larger batches lower it by about a third. */
 const BUSY_SHARE = 0.35;
+/**
+ * With this many clients in an average batch, a lower utilization counts as busy. Their commands
+ * wait for each other anyway, and nodes that share their cores never reach a high utilization.
+ */
+const MANY_CLIENTS = 3;
+const BUSY_SHARE_WITH_MANY_CLIENTS = 0.15;
 /** The fixed cost matters little for a batch whose commands take this long. */
 const LARGE_BATCH_MS = 8;
 /** A batch that begins within this time after a reply continues a series. */
@@ -33,6 +40,9 @@ export class BatchPacer {
   #sinceMs: number;
   #busyBeforeMs: number;
   #isBusyNearby = false;
+  /** The number of batches in the current period, and the sum of their clients. */
+  #batchCount = 0;
+  #clientCount = 0;
   #wasLarge = false;
   #repliedMs = Number.NEGATIVE_INFINITY;
   #seriesBatches = 0;
@@ -64,15 +74,21 @@ export class BatchPacer {
     this.#seriesBatches = Math.min(Math.max(batches, 0), SERIES_BATCHES_MAX);
   }
 
-  noteBatch({ left, reads, runMs }: Batch): void {
+  noteBatch({ left, proposals, reads, runMs }: Batch): void {
     const { clock } = this.#context;
     this.#wasLarge = reads.hasLoaded || left.length > 0 || runMs >= LARGE_BATCH_MS;
+    this.#batchCount += 1;
+    this.#clientCount += countClients(proposals);
     const passedMs = clock.monotonicMs() - this.#sinceMs;
     if (passedMs < PERIOD_MS) return;
     const busyMs = clock.busyMs() - this.#busyBeforeMs;
-    this.#isBusyNearby = busyMs >= BUSY_SHARE * passedMs && this.#hasMajorityNearby();
+    const hasManyClients = this.#clientCount >= MANY_CLIENTS * this.#batchCount;
+    const busyShare = hasManyClients ? BUSY_SHARE_WITH_MANY_CLIENTS : BUSY_SHARE;
+    this.#isBusyNearby = busyMs >= busyShare * passedMs && this.#hasMajorityNearby();
     this.#sinceMs += passedMs;
     this.#busyBeforeMs += busyMs;
+    this.#batchCount = 0;
+    this.#clientCount = 0;
   }
 
   #hasMajorityNearby(): boolean {
@@ -81,4 +97,15 @@ export class BatchPacer {
     const isNearby = (member: MemberIndex) => view.dataCenterOf(member) === home;
     return 1 + this.#group.liveOthers().filter(isNearby).length >= this.#group.majority;
   }
+}
+
+/** The proposals that a client has sent together are adjacent. */
+function countClients(proposals: readonly Proposal[]): number {
+  let count = 0;
+  let previous: Proposal | undefined;
+  for (const proposal of proposals) {
+    if (proposal.queue !== previous?.queue) count += 1;
+    previous = proposal;
+  }
+  return count;
 }

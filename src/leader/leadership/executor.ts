@@ -190,7 +190,8 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   get isEntryDelayed(): boolean {
     if (this.leader.snapshotPause.isActive) return false;
     if (this.#hasOnlyPrepared) return true;
-    return !this.#pacer.mayOverlap && !this.#isIdle && !this.#wasReadOnly;
+    if (this.#pacer.mayOverlap || this.#wasReadOnly) return false;
+    return !this.#isIdle || this.leader.rounds.awaitsClients;
   }
 
   /** Whether the unapplied entries have an intent and no writes. Its end can carry their commit. */
@@ -206,7 +207,8 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
 
   /** Commands may arrive until the round ends. Otherwise its commits leave together then. */
   get #waitsForRound(): boolean {
-    return !this.#pacer.mayOverlap && this.leader.rounds.awaitsOtherThan(this);
+    const { rounds } = this.leader;
+    return !this.#pacer.mayOverlap && (rounds.awaitsOtherThan(this) || rounds.awaitsClients);
   }
 
   onRoundEnd(): void {
@@ -225,7 +227,17 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
         else this.leader.waiters.add(proposal, wait);
       }
       this.#schedule();
+      if (!this.#pacer.mayOverlap) this.#reportArrivals(proposals);
     } else for (const proposal of proposals) proposal.refuse();
+  }
+
+  /** Other requests wait for a barrier, and for the locks of a transaction across groups. */
+  #reportArrivals(proposals: readonly Proposal[]): void {
+    const { rounds } = this.leader;
+    for (const { command, queue } of proposals) {
+      if (command.kind === 'barrier' || command.kind === 'commit') rounds.hurry();
+      else rounds.noteCommand(queue);
+    }
   }
 
   /** Gossip reports a node as alive although its disk hangs, so no other member would take over. */
@@ -497,6 +509,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     waiters.wakeAll(others);
     this.#queue = [...waiters.createWakeups(ready), ...proposals, ...this.#queue];
     this.#schedule();
+    if (proposals.length > 0) this.leader.rounds.hurry();
   }
 
   /** Replies, begins the next batch, or completes the retirement, as far as the log allows. */

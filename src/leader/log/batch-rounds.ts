@@ -7,15 +7,19 @@
 //   group C        a command waits··│ check  │ commit │
 //
 // A round then costs one frame for each peer and step, and one sync on this node, like the batch of
-// a single group. Rounds only decide when a batch begins, so no guarantee depends on them.
+// a single group. When its batches have finished, a round may linger for the next commands of their
+// clients (linger.ts). Rounds only decide when a batch begins, so no guarantee depends on them.
 
 import type { Clock, Timer } from '../../host/host.ts';
+import { Linger } from './linger.ts';
 
 /**
- * A round ends after this time at the latest, and the next round does not wait for the groups that
- * took longer. A saturated node needs about half of it.
+ * A round waits at most this long for its batches, and the next round does not wait for the groups
+ * that took longer. A saturated node needs about half of it.
  */
 export const ROUND_MS_MAX = 20;
+/** A round lingers at most as long as its batches have taken, and at most for this time. */
+export const LINGER_MS_MAX = ROUND_MS_MAX / 2;
 
 /** The leader of one group. */
 export interface RoundMember {
@@ -38,6 +42,8 @@ export class BatchRounds {
   readonly #slow = new WeakSet<RoundMember>();
   #timer: Timer | undefined;
   #isScheduled = false;
+  readonly #linger = new Linger();
+  #isLingering = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -47,6 +53,23 @@ export class BatchRounds {
   join(member: RoundMember): void {
     this.#waiting.add(member);
     this.#schedule();
+  }
+
+  /** Records that a member has queued a command of the client. */
+  noteCommand(client: object): void {
+    this.#linger.noteCommand(client);
+    if (this.#isLingering && this.#linger.isComplete) this.#end();
+  }
+
+  /** Lets the next round begin without lingering. */
+  hurry(): void {
+    this.#linger.noteUrgentWork();
+    if (this.#isLingering) this.#end();
+  }
+
+  /** Whether the current round lingers, or is likely to. */
+  get awaitsClients(): boolean {
+    return this.#isLingering || (this.#startMs.size > 0 && this.#linger.isWorthwhile);
   }
 
   /** Whether the current round waits for another member. */
@@ -59,15 +82,26 @@ export class BatchRounds {
     const startMs = this.#startMs.get(member);
     if (startMs === undefined) return;
     this.#startMs.delete(member);
-    if (this.#clock.monotonicMs() - startMs >= ROUND_MS_MAX) this.#slow.add(member);
+    const tookMs = this.#clock.monotonicMs() - startMs;
+    if (tookMs >= ROUND_MS_MAX) this.#slow.add(member);
     else this.#slow.delete(member);
-    if (!this.#awaited.delete(member)) return;
-    if (this.#awaited.size === 0) this.#end();
+    const wasAwaited = this.#awaited.delete(member);
+    const isLast = this.#startMs.size === 0 && !this.#isScheduled;
+    if (isLast && this.#linger.isWorthwhile) this.#beginLingering(tookMs);
+    else if (!wasAwaited) return;
+    if (this.#awaited.size === 0 && !this.#isLingering) this.#end();
     else this.#finished.push(member);
   }
 
+  #beginLingering(roundMs: number): void {
+    this.#isLingering = true;
+    this.#linger.begin();
+    this.#timer?.cancel();
+    this.#timer = this.#clock.after(Math.min(roundMs, LINGER_MS_MAX), () => this.#end());
+  }
+
   #schedule(): void {
-    if (this.#waiting.size === 0 || this.#isScheduled) return;
+    if (this.#waiting.size === 0 || this.#isScheduled || this.#isLingering) return;
     if (this.#awaited.size === 0) {
       this.#isScheduled = true;
       this.#clock.atTickEnd(this.#begin);
@@ -84,6 +118,7 @@ export class BatchRounds {
     const nowMs = this.#clock.monotonicMs();
     this.#waiting = new Set();
     this.#isScheduled = false;
+    this.#linger.noteRoundStart();
     for (const member of members) {
       this.#startMs.set(member, nowMs);
       if (!this.#slow.has(member)) this.#awaited.add(member);
@@ -95,6 +130,8 @@ export class BatchRounds {
     const finished = this.#finished;
     this.#finished = [];
     this.#awaited.clear();
+    if (this.#isLingering) this.#linger.end();
+    this.#isLingering = false;
     this.#timer?.cancel();
     this.#timer = undefined;
     this.#schedule();

@@ -19,7 +19,7 @@ import { markedEntriesOf, markedIntentsOf } from '../../raft/visibility.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import type { SpaceUse } from '../../storage/engine-key.ts';
 import { Applier } from './apply.ts';
-import { ROUND_MS_MAX } from './batch-rounds.ts';
+import { LINGER_MS_MAX, ROUND_MS_MAX } from './batch-rounds.ts';
 import type { Candidacy, Group } from './group.ts';
 import type { LogContext } from './log-context.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
@@ -35,6 +35,7 @@ const TICK_MS: Readonly<Record<Pace, number>> = { fast: 50, slow: 500 };
  * node, the commit waits as long as a round may take, because announcing it would add to the load.
  */
 const ANNOUNCE_MS = 5;
+const DELAYED_ANNOUNCE_MS = ROUND_MS_MAX + LINGER_MS_MAX;
 /**
  * Interval of the requests that show an idle leader to be alive while its log has open records.
  * Only a leader ends these records, so its followers must notice its absence (Leaders.watch).
@@ -299,7 +300,7 @@ export class Driver {
     const nextMs = this.#context.clock.monotonicMs() + ANNOUNCE_MS;
     this.#announceTimer = undefined;
     for (const [group, sinceMs] of [...this.#holding]) {
-      const mayWait = group.leadership?.isEntryDelayed && nextMs - sinceMs <= ROUND_MS_MAX;
+      const mayWait = group.leadership?.isEntryDelayed && nextMs - sinceMs <= DELAYED_ANNOUNCE_MS;
       if (mayWait) this.#scheduleAnnouncement(group);
       else this.step(group, { kind: 'announce' });
     }

@@ -1,0 +1,78 @@
+// Decides whether a busy node lingers after a round of batches (batch-rounds.ts). Most clients send
+// their next command as soon as they have a reply. If the next round began at once, they would just
+// miss it, and two halves of the clients would take turns:
+//
+//   at once      │ A B │ C D │ A B │ C D │        each command waits for two rounds
+//   lingering    │ A B C D │·│ A B C D │·│        each command waits for one round
+//
+// So the node waits for about as many clients as the round has served. It counts clients instead of
+// identifying them, because the next command of a client may be for another node's group.
+
+/** A node does not linger for fewer clients, so their latency stays as low as possible. */
+const CLIENTS_MIN = 8;
+/** The fixed cost of a round matters little for this many commands. */
+const COMMANDS_ENOUGH = 32;
+/** The share of the served clients that is awaited. The others may pause between their commands. */
+const AWAITED_SHARE = 0.9;
+/** Lingering was futile if a smaller share of the awaited clients has come. */
+const FUTILE_SHARE = 0.25;
+/** Each futile attempt in a row doubles the number of rounds until the next, up to this limit. */
+const BACKOFF_ROUNDS_MAX = 32;
+
+export class Linger {
+  /** The clients and the number of the commands that have arrived for the next round. */
+  readonly #clients = new Set<object>();
+  #commandCount = 0;
+  /** The number of clients that are awaited after the current round. */
+  #awaitedCount = 0;
+  /** The number of clients that had arrived when the node began to linger. */
+  #earlyCount = 0;
+  #backoffRounds = 0;
+  #nextBackoffRounds = 1;
+
+  /** Whether the node would linger if the batches of the round ended now. */
+  get isWorthwhile(): boolean {
+    if (this.#backoffRounds > 0 || this.#commandCount >= COMMANDS_ENOUGH) return false;
+    return this.#awaitedCount > 0 && this.#awaitedCount + this.#clients.size >= CLIENTS_MIN;
+  }
+
+  /** Whether enough has arrived since begin(). */
+  get isComplete(): boolean {
+    return this.#commandCount >= COMMANDS_ENOUGH || this.#returnedCount >= this.#awaitedCount;
+  }
+
+  get #returnedCount(): number {
+    return this.#clients.size - this.#earlyCount;
+  }
+
+  noteCommand(client: object): void {
+    if (this.#commandCount >= COMMANDS_ENOUGH) return;
+    this.#commandCount += 1;
+    this.#clients.add(client);
+  }
+
+  /** Records that the next round has work which must not wait for further clients. */
+  noteUrgentWork(): void {
+    this.#commandCount = COMMANDS_ENOUGH;
+  }
+
+  noteRoundStart(): void {
+    this.#awaitedCount = Math.ceil(AWAITED_SHARE * this.#clients.size);
+    this.#backoffRounds = Math.max(0, this.#backoffRounds - 1);
+    this.#commandCount = 0;
+    this.#clients.clear();
+  }
+
+  begin(): void {
+    this.#earlyCount = this.#clients.size;
+  }
+
+  /** Backs off if the clients have stayed away. They may be waiting to read a marked key. */
+  end(): void {
+    const wasFutile = this.#returnedCount < FUTILE_SHARE * this.#awaitedCount;
+    if (wasFutile && !this.isComplete) {
+      this.#backoffRounds = this.#nextBackoffRounds;
+      this.#nextBackoffRounds = Math.min(2 * this.#backoffRounds, BACKOFF_ROUNDS_MAX);
+    } else this.#nextBackoffRounds = 1;
+  }
+}
