@@ -9,7 +9,7 @@ import { openRedisTunnel, type TlsTrust } from '../client/open-socket.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
 import { errnoOf } from '../host/disk/node-disk-file.ts';
 import { loginFrom } from './login.ts';
-import { MissingRouteError, NodeError } from './node-refusal.ts';
+import { NodeError } from './node-refusal.ts';
 import {
   addressOf,
   findHttpFromRedis,
@@ -210,7 +210,7 @@ function parseErrorResponse(url: string, status: number, body: string): KvorumEr
   const { code, message, fix } = parseProblem(body);
   if (code === 'NO_SUCH_PATH') {
     const release = `${url} runs a release that cannot do this: ${message}`;
-    return new MissingRouteError(
+    return new NodeError(
       'BAD_OPTION',
       release,
       'Upgrade that node, or use a node that is upgraded.',

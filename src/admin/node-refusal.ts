@@ -4,6 +4,3 @@ import { KvorumError } from '../base/errors.ts';
 
 /** An error that a node returned in a response, as opposed to a missing response. */
 export class NodeError extends KvorumError {}
-
-/** The node runs a release that does not have the requested route. */
-export class MissingRouteError extends NodeError {}
