@@ -11,14 +11,14 @@ const REPEATS = '/test-repeats.ts';
 const SHAPED = /\/(shaped-cluster|shared-cluster|test-comparison|test-server-pair)\.ts';$/m;
 /** Tests in these folders use real machine resources, so each file gets its own process. */
 const ISOLATED = /^(test(?!\/differential)|bench|src\/(host|cli|client|merge))\//;
-/** Top-level hooks and await, mocks and the allocation guard affect all files of a process. */
+/** Top-level hooks, mocks other than `t.mock` and the allocation guard affect a whole process. */
 const PROCESS_WIDE =
-  /^(before|after)(Each)?\(|^(const .* = )?await |\bmock\.|refuseLargeAllocations/m;
+  /^(before|after)(Each)?\(|^import .*\bmock\b.* 'node:test'|refuseLargeAllocations/m;
 /**
  * The number of files in a process, by suite: large enough to amortize loading and compiling the
  * product, and small enough to keep all processors busy.
  */
-const FILES_PER_PROCESS = { long: 5, quick: 20 };
+const FILES_PER_PROCESS = { long: 16, quick: 50 };
 /** Tests that use only simulated time or no time at all. */
 const SIMULATED = new RegExp(
   '^(sim|test/tidy|src/(base|causality|consensus|datatypes|membership|node|protocol|raft|' +
@@ -26,8 +26,17 @@ const SIMULATED = new RegExp(
 );
 /** Marks the exceptions among them: tests with an outside program or with the real clock. */
 const REAL_TIME = /^import .*\/(tools|node-clock|test-context)\.ts';$/m;
-/** These files take longest, so they have their own processes and start first. */
-const LONGEST = /^sim\/.*\/(mutants|canaries)\.long\./;
+/** This file runs many short processes on all cores, so it comes last and fills idle cores. */
+export const MUTANTS_FILE = 'sim/mutants/mutants.long.test.ts';
+/** Files with real nodes, from clusters under load and faults down to single commands. */
+const LOAD_ORDER = [
+  /^test\/upgrade\/upgrade|\/(job-queues|sentinel|races|backup-busy)\./,
+  /^test\/cluster\/(cache|command-cost|kill-|linearizable|memory|partition|restarts|spread-)/,
+  /-(faults|failover|pipelines)\./,
+  /^test\/cluster\//,
+  /^test\/clients\//,
+  /^test\//,
+];
 
 /**
  * Returns the sorted paths of the test files that contain one of `words`, or of all files of
@@ -57,22 +66,27 @@ export function kindOf(file) {
   return /^test\/(?!differential)/.test(file) ? 'real nodes' : 'real time';
 }
 
+/** Sorts files with real nodes so that those that load the machine most come first. */
+export function sortByLoad(files) {
+  const rankOf = (file) => LOAD_ORDER.findIndex((pattern) => pattern.test(file));
+  return [...files].sort((one, other) => rankOf(one) - rankOf(other));
+}
+
 /**
  * Groups files into jobs, each of which is one process. Most files spend much of their time on
  * loading and compiling the product, so neighbours share a process. The long jobs come first, so
  * that the processors finish at about the same time.
  */
 export function groupIntoJobs(files) {
-  const longest = files.filter((file) => LONGEST.test(file));
   const jobs = ['release', 'long', 'quick'].flatMap((suite) => {
-    const ofSuite = files.filter((file) => suiteOf(file) === suite && !longest.includes(file));
+    const ofSuite = files.filter((file) => suiteOf(file) === suite && file !== MUTANTS_FILE);
     const shared = ofSuite.filter(mayShareProcess);
     const single = ofSuite.filter((file) => !shared.includes(file));
     const groups = [];
     while (shared.length > 0) groups.push(shared.splice(0, FILES_PER_PROCESS[suite]));
     return [...groups, ...single.map((file) => [file])];
   });
-  return [...longest.map((file) => [file]), ...jobs];
+  return files.includes(MUTANTS_FILE) ? [...jobs, [MUTANTS_FILE]] : jobs;
 }
 
 /** Groups the files of one shape into jobs. Release files start their own clusters. */
@@ -85,8 +99,13 @@ export function groupShapedIntoJobs(files) {
   return [...jobs.values()];
 }
 
+/** Whether the file inserts counters into the product as it loads, and measures its allocations. */
+export function isInstrumented(file) {
+  return read(file).includes('installStepCounter()');
+}
+
 function mayShareProcess(file) {
-  if (ISOLATED.test(file) || PROCESS_WIDE.test(read(file))) return false;
+  if (ISOLATED.test(file) || isInstrumented(file) || PROCESS_WIDE.test(read(file))) return false;
   return suiteOf(file) === 'quick' || (suiteOf(file) === 'long' && kindOf(file) === 'simulated');
 }
 

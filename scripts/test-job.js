@@ -9,14 +9,12 @@ import { join, relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { ROOT, runtime } from './checkout.js';
 import { CACHE } from './program.js';
-import { kindOf } from './test-files.js';
+import { SIMULATION_FLAGS } from './simulation-flags.js';
+import { isInstrumented, kindOf } from './test-files.js';
 
 /** Job timeout: longer than any healthy job takes, even on a busy machine. */
 const JOB_MS_MAX = 15 * 60 * 1000;
-/**
- * The timeout in the release suite, and of a job that may have to wait for the processor. All
- * mutants take about 40 minutes beside the tests with real nodes.
- */
+/** The timeout in the release suite, and of a job that may have to wait for the processor. */
 const LONG_JOB_MS_MAX = 120 * 60 * 1000;
 /** The totals that the spec reporter prints for each process. */
 const TOTALS = /^ℹ (tests|suites|pass|fail|cancelled|skipped|todo|duration_ms) [\d.]+\n/gm;
@@ -38,16 +36,21 @@ export function runJob(files, { inBackground = false, shape } = {}) {
   return inTemporaryDirectory(async (directory) => {
     const reportFile = join(directory, 'report');
     writeFileSync(reportFile, '');
+    const isSimulated = kindOf(files[0]) === 'simulated';
+    // Instrumented modules would replace the plain modules in the compile cache.
+    const isPlain = !isInstrumented(files[0]);
+    const env = { NODE_COMPILE_CACHE: isPlain ? CACHE : undefined, TEST_SHAPE: shape };
     const args = [
+      ...(isSimulated && isPlain ? SIMULATION_FLAGS : []),
       `--import=${urlOf('test/support/test-process.ts')}`,
       ...['--test-reporter=spec', '--test-reporter-destination=stdout'],
       `--test-reporter=${urlOf('scripts/test-reporter.js')}`,
       `--test-reporter-destination=${reportFile}`,
       files.length === 1 ? files[0] : writeEntry(directory, files),
     ];
-    const isLong = kindOf(files[0]) === 'simulated' || process.env.KVORUM_FUZZ !== undefined;
+    const isLong = isSimulated || process.env.KVORUM_FUZZ !== undefined;
     const timeout = isLong || files[0].endsWith('.release.test.ts') ? LONG_JOB_MS_MAX : JOB_MS_MAX;
-    const run = await runProcess(args, { directory, inBackground, timeout, shape });
+    const run = await runProcess(args, { directory, inBackground, timeout, env });
     const { counts, cpuMs, byFile } = JSON.parse(readFileSync(reportFile, 'utf8') || '{}');
     const { passed = 0, failed = 0, cancelled = 0, skipped = 0, todo = 0 } = counts ?? {};
     // A process that exits before writing its report has not run all of its tests, regardless of
@@ -77,9 +80,9 @@ function nameJob(files, shape) {
 }
 
 /** Runs a script, and returns a result like that of a job with one test. */
-export function runCheck(name, args, { inBackground = false } = {}) {
+export function runCheck(name, args, { inBackground = false, program } = {}) {
   return inTemporaryDirectory(async (directory) => {
-    const options = { directory, inBackground, timeout: JOB_MS_MAX };
+    const options = { directory, inBackground, program, timeout: JOB_MS_MAX };
     const { code, ms, output } = await runProcess(args, options);
     const [passed, failed, ending] = code === 0 ? [1, 0, ''] : [0, 1, `✖ ${name}\n`];
     const times = [{ name, isOk: code === 0, ms }];
@@ -95,16 +98,14 @@ function splitTimes(byFile, cpuMs) {
   });
 }
 
-async function runProcess(args, { directory, inBackground, timeout, shape }) {
+async function runProcess(args, { directory, inBackground, timeout, env, program = runtime() }) {
   // Output goes to a file, because a process leaked by a test would keep a pipe open.
   const outputFile = join(directory, 'output');
   const descriptor = openSync(outputFile, 'a');
   const startedAt = Date.now();
-  const child = spawn(runtime(), args, {
+  const child = spawn(program, args, {
     cwd: ROOT,
-    // Use the compile cache, because stripping the types of imports takes longer than most test
-    // files.
-    env: { ...process.env, NODE_COMPILE_CACHE: CACHE, TEST_SHAPE: shape },
+    env: { ...process.env, ...env },
     stdio: ['ignore', descriptor, descriptor],
     timeout,
     killSignal: 'SIGKILL',
@@ -128,12 +129,24 @@ async function inTemporaryDirectory(act) {
 }
 
 /**
- * Writes an entry module with static imports, so that every file declares its tests before the
- * process can exit.
+ * Writes an entry module that loads the files one after another. No test starts before all are
+ * loaded, because its mocks would also affect the cluster that a later file starts as it loads.
  */
 function writeEntry(directory, files) {
   const entry = join(directory, 'entry.mjs');
-  writeFileSync(entry, files.map((file) => `import ${JSON.stringify(urlOf(file))};\n`).join(''));
+  const lines = [
+    "import { before } from 'node:test';",
+    'const loading = Promise.withResolvers();',
+    'before(() => loading.promise);',
+    'try {',
+    ...files.map((file) => `  await import(${JSON.stringify(urlOf(file))});`),
+    '} catch (error) {',
+    '  console.error(error);',
+    '  process.exit(1);',
+    '}',
+    'loading.resolve();',
+  ];
+  writeFileSync(entry, lines.join('\n'));
   return entry;
 }
 

@@ -4,16 +4,20 @@
 //   npm run test:long            *.long.test.ts
 //   npm test -- --checks         only types, lint and format, with which CI begins
 //   npm test -- --quick --long   the files of both suites in one schedule, as in CI
+//   npm test -- --install …      also runs .ci/install, beside the tests that need no program
 //   npm run test:release         *.release.test.ts, and the randomized tests with more seeds
 //   npm test -- --shapes         the differential and client tests on all shapes of cluster
 //   npm test -- src/ring tidy    the files of any suite with one of these words in their path
 //
-// Tests that use real time have real deadlines, so they run in the foreground, and those that start
-// nodes run one at a time. Everything else uses the processor time that they leave, at a lower
-// priority:
+// Tests that use real time have real deadlines, so they run in the foreground. Everything else uses
+// the processor time that they leave, at a lower priority:
 //
-//   foreground   tests with real time, on all cores → build → tests with real nodes, one by one
-//   background   types and lint → mutants, simulations and pure functions, on all cores
+//   foreground   build and installation → tests with real time, in two lanes
+//   background   types and lint → simulations and pure functions → mutants, on all cores
+//
+// Several clusters under load would starve each other. The foreground is therefore sorted by load:
+// the first lane begins with the heaviest jobs, the second with the lightest, and they meet in the
+// middle. In the release suite, the jobs that start nodes run one at a time.
 //
 // Everything runs, even after a failure. The last line is `N passed, N failed, N skipped`, counted
 // by node:test; types and lint count as one test each. The times of all files are written to
@@ -24,13 +28,21 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { ROOT } from './checkout.js';
 import { ensureSetUp } from './setup.js';
-import { groupIntoJobs, groupShapedIntoJobs, kindOf, testFiles } from './test-files.js';
+import {
+  groupIntoJobs,
+  groupShapedIntoJobs,
+  kindOf,
+  MUTANTS_FILE,
+  sortByLoad,
+  testFiles,
+} from './test-files.js';
 import { runCheck, runJob } from './test-job.js';
 import { chooseShapes } from './test-shapes.js';
 
 const TSC = 'node_modules/typescript/bin/tsc';
 const CHECKS = [
-  ['types', [TSC, '--noEmit']],
+  // Several checkers repeat much of each other's work.
+  ['types', [TSC, '--noEmit', '--checkers', '1']],
   ['types of the console', [TSC, '--noEmit', '-p', 'tsconfig.console.json']],
   ['lint and format', ['node_modules/@biomejs/biome/bin/biome', 'check', '.']],
 ];
@@ -43,7 +55,7 @@ const startedAt = Date.now();
 const args = process.argv.slice(2);
 const named = args.filter((arg) => SUITE_FLAG.test(arg)).map((flag) => flag.slice(2));
 const suites = named.length > 0 ? named : ['quick'];
-const words = args.filter((arg) => !SUITE_FLAG.test(arg));
+const words = args.filter((arg) => !SUITE_FLAG.test(arg) && arg !== '--install');
 const checks = args.length === 0 || named.includes('checks') ? CHECKS : [];
 // See test/support/inputs/test-repeats.ts.
 if (suites.includes('release')) process.env.KVORUM_FUZZ ??= '3';
@@ -60,17 +72,28 @@ const shaped = files.filter((file) => kindOf(file) === 'shaped');
 if (shaped.length > 0) console.log(`── the shapes of this run: TEST_SHAPE=${shapes.join()}`);
 const results = [];
 let isForegroundBusy = realTime.length + realNodes.length + shaped.length > 0;
+const installation = args.includes('--install') ? installPrograms() : undefined;
 
 await Promise.all([runForeground(), runBackground()]);
 finish();
 
 async function runForeground() {
-  await runInParallel(groupIntoJobs(realTime).map((job) => () => runJob(job)));
   if (realNodes.length + shaped.length > 0) await buildProgram();
-  for (const job of groupShapedIntoJobs(shaped)) {
-    for (const shape of shapes) record(await runJob(job, { shape }));
+  await installation;
+  const withNodes = [
+    ...groupShapedIntoJobs(shaped).flatMap((job) => {
+      return shapes.map((shape) => () => runJob(job, { shape }));
+    }),
+    ...sortByLoad(realNodes).map((file) => () => runJob([file])),
+  ];
+  const withoutNodes = groupIntoJobs(realTime).map((job) => () => runJob(job));
+  if (takesAllShapes || files.some((file) => file.endsWith('.release.test.ts'))) {
+    await runInParallel(withoutNodes);
+    await runLane(() => withNodes.shift());
+  } else {
+    const tasks = [...withNodes, ...withoutNodes];
+    await Promise.all([runLane(() => tasks.shift()), runLane(() => tasks.pop())]);
   }
-  for (const file of realNodes) record(await runJob([file]));
   isForegroundBusy = false;
   if (files.length > 1) console.log(`── the foreground is done after ${elapsed()} s`);
 }
@@ -82,9 +105,18 @@ async function runBackground() {
       () =>
         runCheck(name, command, options()),
   );
-  const testTasks = groupIntoJobs(simulated).map((job) => () => runJob(job, options()));
+  const testTasks = groupIntoJobs(simulated).map((job) => async () => {
+    // Some mutants are killed by tests that need Redis.
+    if (job.includes(MUTANTS_FILE)) await installation;
+    return await runJob(job, options());
+  });
   await runInParallel([...checkTasks, ...testTasks]);
   if (files.length > 1) console.log(`── the background is done after ${elapsed()} s`);
+}
+
+async function installPrograms() {
+  const command = ['.ci/install', ...suites.filter((suite) => suite === 'release')];
+  record(await runCheck('installation', command, { program: 'bash' }));
 }
 
 /**
@@ -101,10 +133,12 @@ async function buildProgram() {
 }
 
 async function runInParallel(tasks) {
-  const work = async () => {
-    while (tasks.length > 0) record(await tasks.shift()());
-  };
+  const work = () => runLane(() => tasks.shift());
   await Promise.all(Array.from({ length: availableParallelism() }, work));
+}
+
+async function runLane(takeTask) {
+  for (let task = takeTask(); task !== undefined; task = takeTask()) record(await task());
 }
 
 function record(result) {

@@ -3,6 +3,7 @@
 //
 //   node bin/run.js sim/mutants/failing-test.ts "NAME OF THE BUG" sim/tests/leaders.long.test.ts
 
+import { flushCompileCache } from 'node:module';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import '../../test/support/test-process.ts';
@@ -12,3 +13,5 @@ import { mutantNamed } from './mutants.ts';
 const [name, file] = process.argv.slice(2) as [string, string];
 if (name !== '') loadWithMutant(mutantNamed(name));
 await import(pathToFileURL(resolve(file)).href);
+// Node.js would write the cache on exit, but the process is killed at the first failure.
+flushCompileCache();

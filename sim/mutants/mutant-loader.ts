@@ -1,5 +1,6 @@
 // Loads the product with a mutation applied.
 
+import { readFileSync } from 'node:fs';
 import { registerHooks } from 'node:module';
 import { applyMutation, type Mutant } from './mutant.ts';
 
@@ -8,6 +9,7 @@ import { applyMutation, type Mutant } from './mutant.ts';
  * loaded stay unchanged.
  */
 export function loadWithMutant(mutant: Mutant): void {
+  loadSourcesDirectly();
   changeSource(urlOf(mutant), mutant);
 }
 
@@ -20,6 +22,24 @@ export async function importMutant(mutant: Mutant): Promise<Readonly<Record<stri
 
 function urlOf({ file }: Mutant): string {
   return new URL(`../../${file}`, import.meta.url).href;
+}
+
+/**
+ * Skips the search for symbolic links and package.json files that Node.js makes for every import,
+ * which takes a quarter of the time of a typical mutant.
+ */
+function loadSourcesDirectly(): void {
+  const format = 'module-typescript';
+  registerHooks({
+    resolve(specifier, context, nextResolve) {
+      if (!/^\..*\.ts$/.test(specifier)) return nextResolve(specifier, context);
+      return { url: new URL(specifier, context.parentURL).href, format, shortCircuit: true };
+    },
+    load(url, context, nextLoad) {
+      if (context.format !== format) return nextLoad(url, context);
+      return { format, source: readFileSync(new URL(url), 'utf8'), shortCircuit: true };
+    },
+  });
 }
 
 function changeSource(targetUrl: string, mutant: Mutant): void {

@@ -5,13 +5,12 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { availableParallelism } from 'node:os';
 import { describe, it, test } from 'node:test';
-import { isDeepStrictEqual } from 'node:util';
 import { isThorough } from '../../test/support/inputs/test-repeats.ts';
 import { huntMutant, isKilledBy } from '../runs/mutant-hunt.ts';
 import { describeKiller, KILLERS_FILE, type Killer, parseKillers, readKillers } from './killers.ts';
 import type { Mutant } from './mutant.ts';
 import { MUTANTS } from './mutants.ts';
-import { currentSelection, filesWithString, reasonToTry } from './selection.ts';
+import { currentSelection, filesWithString, isRedefined, reasonToTry } from './selection.ts';
 
 const KILLERS = readKillers();
 const SEEDS_MAX = 120;
@@ -23,8 +22,10 @@ const selected = MUTANTS.flatMap((mutant) => {
   const { name } = mutant;
   const killer = KILLERS.get(name);
   if (killer === undefined) return [];
-  const hasNewKiller = !isDeepStrictEqual(killer, baseKillers.get(name));
-  const reason = reasonToTry({ name, files: filesOf(mutant, killer), hasNewKiller }, submission);
+  const hasNewKiller = identifyKiller(killer) !== identifyKiller(baseKillers.get(name));
+  const hasNewDefinition = submission !== undefined && isRedefined(name, submission);
+  const files = filesOf(mutant, killer);
+  const reason = reasonToTry({ name, files, hasNewKiller, hasNewDefinition }, submission);
   return reason === undefined ? [] : [{ mutant, killer, reason }];
 });
 
@@ -52,8 +53,13 @@ describe(title, { concurrency: availableParallelism() }, () => {
   }
 });
 
-/** Returns the mutated file, the file that defines the mutant, and the files that detect it. */
+/** A test stays the same killer when its file moves. */
+function identifyKiller(killer: Killer | undefined): string | undefined {
+  return killer && ('test' in killer ? killer.test : describeKiller(killer));
+}
+
+/** Returns the mutated file and the files that detect the mutant. */
 function filesOf(mutant: Mutant, killer: Killer): string[] {
   const detecting = 'test' in killer ? [killer.file] : filesWithString(`${killer.oracle}:`);
-  return [mutant.file, ...filesWithString(mutant.name), ...detecting];
+  return [mutant.file, ...detecting];
 }

@@ -1,12 +1,19 @@
 import { deepEqual, equal, match, ok, throws } from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { LOCK_MUTANTS } from './lock-mutants.ts';
 import { MUTANTS } from './mutants.ts';
-import { filesOfOracle, filesWithString, ROTATION_COMMITS, reasonToTry } from './selection.ts';
+import {
+  filesOfOracle,
+  filesWithString,
+  isRedefined,
+  ROTATION_COMMITS,
+  reasonToTry,
+} from './selection.ts';
 import { findSubmission } from './submission.ts';
 
 const NAMES = MUTANTS.map(({ name }) => name);
@@ -42,6 +49,19 @@ test('a changed file or killer selects a mutant outside the rotating share', () 
   equal(reasonToTry({ name, files: ['a.ts', 'b.ts'] }, submission), 'b.ts has changed');
   equal(reasonToTry({ name, files: [], hasNewKiller: true }, submission), 'its killer has changed');
   equal(reasonToTry({ name, files: [] }, undefined), 'all are tried');
+});
+
+test('a changed definition selects its own mutant, and a changed path selects none', () => {
+  const file = 'sim/mutants/lock-mutants.ts';
+  const source = readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8');
+  const names = LOCK_MUTANTS.map(({ name }) => name);
+  const redefinedSince = (base: string | undefined) => {
+    const submission = { files: new Set([file]), readBaseFile: () => base };
+    return names.filter((name) => isRedefined(name, submission));
+  };
+  deepEqual(redefinedSince(source.replaceAll("file: 'src/", "file: 'old/")), []);
+  deepEqual(redefinedSince(source.replace('becomes:', "becomes: '!' +")), [names[0]]);
+  deepEqual(redefinedSince(undefined), names);
 });
 
 test('the files that define a mutant and that report a finding are found', () => {
@@ -83,4 +103,11 @@ test('the base is the named commit, the merge base, or the commit before the rec
   deepEqual([named?.readBaseFile('a'), named?.readBaseFile('b')], ['a', undefined]);
   match(named?.description ?? '', /^3 commits and 3 files since \w+, which TEST_BASE names$/);
   throws(() => filesSince('unknown'), /TEST_BASE must name a commit/);
+
+  // Moves, imports and comments are no changes, but the code between them is.
+  git('mv a moved');
+  const header = "// Purpose.\n\nimport {\n  x,\n} from './x.ts';\n\n/**\n * Text.\n */\n";
+  writeFileSync(join(root, 'b'), `${header}b\n`);
+  writeFileSync(join(root, 'c'), `${header}x();\n${header}c\n`);
+  deepEqual(filesSince('HEAD'), ['c']);
 });

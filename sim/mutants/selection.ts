@@ -21,6 +21,7 @@ export interface Candidate {
   readonly files: readonly string[];
   /** Whether the recorded killer differs from the killer in the base. */
   readonly hasNewKiller?: boolean;
+  readonly hasNewDefinition?: boolean;
 }
 
 export interface Selection {
@@ -37,17 +38,37 @@ export function currentSelection(selectsAll: boolean): Selection {
 
 /** Returns why the candidate is selected, or undefined if it is not. */
 export function reasonToTry(
-  { name, files, hasNewKiller }: Candidate,
+  { name, files, hasNewKiller, hasNewDefinition }: Candidate,
   submission: Pick<Submission, 'files' | 'baseCount' | 'headCount'> | undefined,
 ): string | undefined {
   if (submission === undefined) return 'all are tried';
   const changed = files.find((file) => submission.files.has(file));
   if (changed !== undefined) return `${changed} has changed`;
   if (hasNewKiller) return 'its killer has changed';
+  if (hasNewDefinition) return 'its definition has changed';
   const { baseCount, headCount } = submission;
   const position = crc32(name) % ROTATION_COMMITS;
   const commitsAgo = (headCount + ROTATION_COMMITS - position) % ROTATION_COMMITS;
   return commitsAgo < Math.max(headCount - baseCount, SHARE_COMMITS_MIN) ? 'rotation' : undefined;
+}
+
+/** Whether the entry with this name differs from the base. Its neighbours do not count. */
+export function isRedefined(
+  name: string,
+  submission: Pick<Submission, 'files' | 'readBaseFile'>,
+): boolean {
+  return filesWithString(name).some((file) => {
+    if (!submission.files.has(file)) return false;
+    const entry = findEntry(name, readFileSync(`${ROOT}/${file}`, 'utf8'));
+    return entry === undefined || entry !== findEntry(name, submission.readBaseFile(file) ?? '');
+  });
+}
+
+/** Returns the object literal with this name. Its path is left out, because a move changes it. */
+function findEntry(name: string, source: string): string | undefined {
+  const entries = source.match(/^ {2}\{$[\s\S]*?^ {2}\}/gm);
+  const entry = entries?.find((each) => /name:\s+.(.*).,$/m.exec(each)?.[1] === name);
+  return entry?.replace(/^ +file: .*/m, '');
 }
 
 let sources: (readonly [file: string, text: string])[] | undefined;

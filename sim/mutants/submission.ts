@@ -18,7 +18,7 @@ export interface Submission {
   readonly baseCount: number;
   /** The number of commits in the history of HEAD. */
   readonly headCount: number;
-  /** The files that differ between the base and the working tree. */
+  /** The files whose code differs from the base. Moves, imports and comments do not count. */
   readonly files: ReadonlySet<string>;
   /** Returns the text that a file has in the base, or undefined if the base lacks the file. */
   readonly readBaseFile: (file: string) => string | undefined;
@@ -28,6 +28,8 @@ const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 /** The commits of a submission are made within about three hours. */
 const SUBMISSION_HOURS = 4;
 const UPSTREAMS = ['@{upstream}', 'origin/main'];
+const IMPORT = /^import [^;']* from '[^']*';$/gm;
+const COMMENT_LINE = /^ *(\/\/.*|\/\*\*|\/\*\* .*\*\/|\*|\* .*|\*\/)$/gm;
 
 /** Returns undefined if the history has no base. Throws if `wanted` is not a commit. */
 export function findSubmission(wanted: string | undefined, root = ROOT): Submission | undefined {
@@ -38,7 +40,7 @@ export function findSubmission(wanted: string | undefined, root = ROOT): Submiss
   const [baseCount, headCount] = [commit, 'HEAD'].map((each) => {
     return Number(git('rev-list', '--count', each));
   }) as [number, number];
-  const files = new Set(git('diff', '--name-only', '--no-renames', commit, '--')?.split('\n'));
+  const files = findChangedFiles(git, commit);
   const size = `${headCount - baseCount} commits and ${files.size} files`;
   const description = `${size} since ${commit.slice(0, 8)}, ${reason}`;
   const readBaseFile = (file: string) => git('show', `${commit}:${file}`);
@@ -61,9 +63,33 @@ type Git = (...args: string[]) => string | undefined;
 
 function gitIn(root: string): Git {
   return (...args) => {
-    const { status, stdout } = spawnSync('git', args, { cwd: root, encoding: 'utf8' });
+    const { status, stdout } = spawnSync('git', args, {
+      cwd: root,
+      encoding: 'utf8',
+      maxBuffer: Number.POSITIVE_INFINITY,
+    });
     return (status === 0 && stdout.trim()) || undefined;
   };
+}
+
+function findChangedFiles(git: Git, base: string): Set<string> {
+  // With this much context, a patch has both versions of its file in full.
+  const format = ['--unified=1000000', '--no-prefix', '--no-color', '--no-ext-diff'];
+  const patches = git('diff', '--find-renames', ...format, base, '--')?.split(/^diff --git /m);
+  const files = new Set<string>();
+  for (const patch of patches ?? []) {
+    const [, file, lines = ''] = /^\+\+\+ (.*)\n@@.*\n([\s\S]*)/m.exec(patch) ?? [];
+    if (file === undefined || file === '/dev/null') continue;
+    if (extractCode(lines, '-') !== extractCode(lines, '+')) files.add(file);
+  }
+  return files;
+}
+
+/** Returns the old or new side of a patch, without imports, comments and empty lines. */
+function extractCode(patch: string, side: '-' | '+'): string {
+  const lines = patch.split('\n').filter((line) => line[0] === ' ' || line[0] === side);
+  const source = lines.map((line) => line.slice(1)).join('\n');
+  return source.replace(IMPORT, '').replace(COMMENT_LINE, '').replace(/\n+/g, '\n').trim();
 }
 
 function findBase(git: Git, wanted: string | undefined) {

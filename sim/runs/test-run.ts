@@ -3,6 +3,7 @@
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
+import { SIMULATION_FLAGS } from '../../scripts/simulation-flags.js';
 import { CHILD_ENV } from './worker-pool.ts';
 
 export interface TestRun {
@@ -28,7 +29,7 @@ export async function firstFailure({ file, test, mutant = '' }: TestRun) {
   // The process must not report to the parent test runner. Long tests are enabled from
   // KVORUM_FUZZ=2 on.
   const env = { ...CHILD_ENV, NODE_TEST_CONTEXT: undefined, KVORUM_FUZZ: '2' };
-  const child = spawn(process.execPath, args, {
+  const child = spawn(process.execPath, [...SIMULATION_FLAGS, ...args], {
     ...{ cwd: ROOT, env, timeout: RUN_MS_MAX, killSignal: 'SIGKILL' },
     stdio: ['ignore', 'pipe', 'ignore'],
   });

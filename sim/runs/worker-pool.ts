@@ -4,6 +4,7 @@
 import { fork } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
+import { SIMULATION_FLAGS } from '../../scripts/simulation-flags.js';
 import type { Report } from './scenario.ts';
 import type { WorkerRequest } from './worker.ts';
 
@@ -30,7 +31,10 @@ export async function runWorkers(work: Work, processes = availableParallelism())
 }
 
 function runWorker({ order, take, done }: Work): Promise<void> {
-  const worker = fork(WORKER, [JSON.stringify(order)], { env: CHILD_ENV, execArgv: [] });
+  const worker = fork(WORKER, [JSON.stringify(order)], {
+    env: CHILD_ENV,
+    execArgv: SIMULATION_FLAGS,
+  });
   return new Promise((resolve, reject) => {
     const sendNextSeed = () => {
       const seed = take();

@@ -1,0 +1,12 @@
+// The flags of Node.js for processes that run simulations. They minimize the total processor time,
+// whereas the defaults of V8 assume idle cores and favour short pauses and a small heap. The compile
+// cache is separate for each set of flags, so tests and mutants use the same set.
+
+export const SIMULATION_FLAGS = [
+  '--single-threaded-gc',
+  '--min-semi-space-size=32',
+  '--initial-old-space-size=256',
+  // Most functions run too briefly to repay their optimization.
+  '--invocation-count-for-maglev=1000',
+  '--invocation-count-for-turbofan=30000',
+];
