@@ -36,6 +36,7 @@ jobs:
         with:
           init-shell: none
       - run: bash .ci/run
-        timeout-minutes: 60
+        # Twice the budget in CONTRIBUTING.md.
+        timeout-minutes: 40
       - if: github.ref_type == 'tag'
         run: bash .ci/run release
