@@ -100,6 +100,23 @@ const asciiOnly = {
   },
 };
 
+/**
+ * A plugin that gets node:http without an import. An import reads every export, and the getter of
+ * WebSocket loads all of undici, which is a twentieth of the start of a node.
+ */
+const httpWithoutUndici = {
+  name: 'http-without-undici',
+  generateBundle(_, files) {
+    const declare = (_, names) => {
+      return `const ${names.replaceAll(' as ', ': ')} = process.getBuiltinModule("node:http");`;
+    };
+    for (const file of Object.values(files)) {
+      if (file.type !== 'chunk') continue;
+      file.code = file.code.replace(/^import (\{.*\}) from "node:http";$/gm, declare);
+    }
+  },
+};
+
 const [folder] = process.argv.slice(2);
 if (folder === undefined) await buildPackage();
 else await buildProgram(folder, { sourcemap: 'hidden', sourcemapExcludeSources: true });
@@ -127,18 +144,18 @@ function buildProgram(dir, output = {}) {
     chunkFileNames: '[name].js',
     assetFileNames: '[name][extname]',
   };
-  return bundle('src/cli/kvorum.ts', { dir, ...names, ...output });
+  return bundle('src/cli/kvorum.ts', { dir, ...names, ...output }, [httpWithoutUndici]);
 }
 
 /** Returns the paths of all bundled modules. */
-async function bundle(entry, output) {
+async function bundle(entry, output, plugins = []) {
   const input = join(ROOT, entry);
   const bundler = await rolldown({
     input,
     cwd: ROOT,
     platform: 'node',
     external: ['kvorum/client'],
-    plugins: [namedFiles, compactConsole, asciiOnly],
+    plugins: [namedFiles, compactConsole, asciiOnly, ...plugins],
     transform: { inject: GLOBALS },
   });
   try {
