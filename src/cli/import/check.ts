@@ -1,7 +1,7 @@
 // `kvorum import SOURCE --check`: prints the differences between a source and the target.
 
 import { toJsonBytes } from '../../admin/entries/json-entries.ts';
-import { type CheckOptions, checkImport } from '../../admin/import/follow/check-run.ts';
+import { type CheckOptions, checkImport } from '../../admin/import/check/check-run.ts';
 import { ImportReport } from '../../admin/import/target/import-report.ts';
 import { formatInteger, formatKeyCount, Progress } from '../../admin/progress.ts';
 import { printable } from '../../base/byte-text.ts';

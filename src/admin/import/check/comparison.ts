@@ -20,8 +20,8 @@ import {
 } from '../../entries/entry.ts';
 import type { SourceContent } from '../../entries/source-content.ts';
 import { stagedParts } from '../../entries/staged-collections.ts';
+import { trueExpiryOf } from '../follow/expiry-schedule.ts';
 import type { ImportTarget } from '../target/import-target.ts';
-import { trueExpiryOf } from './expiry-schedule.ts';
 
 export type Difference = 'missing' | 'surplus' | 'type' | 'value' | 'expiry' | 'unsupported';
 

@@ -7,12 +7,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isEntry } from '../../entries/entry.ts';
 import { scanPages } from '../../entries/scan-pages.ts';
 import { SourceContent } from '../../entries/source-content.ts';
+import { isOwnKey, readFence } from '../follow/fenced-target.ts';
 import type { NamedKey } from '../live/redis-source.ts';
 import type { ImportPlan } from '../target/import-plan.ts';
 import type { ImportTarget } from '../target/import-target.ts';
 import { readLibrary } from '../target/library-writer.ts';
 import { type ComparedKey, Comparison, type Difference } from './comparison.ts';
-import { isOwnKey, readFence } from './fenced-target.ts';
 
 const PAGE_MAX = { keys: 256, bytes: 8 * 1024 * 1024 } as const;
 /** The pauses between reading a key from the source again and comparing it, for various lags. */
