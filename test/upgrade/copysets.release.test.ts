@@ -1,0 +1,88 @@
+// A cluster that has grown under release 0.2.0 is upgraded and converted to copysets, while clients
+// use every kind of command. sim/redis/copysets.long.test.ts simulates the conversion.
+
+import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/strict';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import type { ExplanationResponse } from '../../src/api/keys.ts';
+import type { StatusResponse } from '../../src/api/status.ts';
+import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { installRelease } from '../support/earlier-release.ts';
+import { installLibraries } from '../support/install-libraries.ts';
+import { untilMembersAre } from '../support/machine-processes.ts';
+import { requires } from '../support/tools.ts';
+import { CLIENT_KEYSPACES, Clients, waitForLeaders } from './upgrade-clients.ts';
+
+const PREREQUISITES = requires('the git history');
+const SCATTERING_RELEASE = '2855d45d';
+const NAMES = ['n1', 'n2', 'n3', 'n4', 'n5'];
+const SAMPLED_KEYS = 100;
+
+test('a grown cluster of 0.2.0 is upgraded and converted under load', PREREQUISITES, async (t) => {
+  const program = await installRelease(SCATTERING_RELEASE, t);
+  const cluster = await startCluster({
+    nodes: 3,
+    owner: t,
+    program,
+    configuration: CLIENT_KEYSPACES,
+  });
+  const first = cluster.nodes[0] as RunningNode;
+  const kvorum = (...args: string[]) => runKvorum([...args, '--url', first.httpUrl]);
+  const untilSettled = async () => {
+    for (const node of cluster.nodes) await untilMembersAre(node, NAMES);
+  };
+  // Release 0.2.0 scatters the slots only if the cluster has a key.
+  const url = `${first.httpUrl}/v1/keyspaces/default/keys/kept`;
+  equal((await fetch(url, { method: 'PUT', body: 'yes' })).status, 204);
+  while (cluster.nodes.length < NAMES.length) await cluster.join();
+  await untilSettled();
+  equal((await kvorum('plan', '--spread', 'default', '--yes')).code, 0);
+  await waitForLeaders(cluster);
+  const clients = new Clients(t, cluster, join(installLibraries(t), 'jobs'));
+  await clients.start();
+  const scattered = await readPlacement(first);
+
+  await t.test('the conversion is refused until all nodes are upgraded', async () => {
+    await clients.upgradeNode(0);
+    match((await kvorum('plan', '--copysets', '--yes')).stderr, /not known to support copysets/);
+  });
+  await t.test('the upgrade moves no slot, and status advises the conversion', async () => {
+    for (let node = 1; node < NAMES.length; node++) await clients.upgradeNode(node);
+    deepEqual(await readPlacement(first), scattered);
+    const { stdout } = await kvorum('status');
+    match(stdout, /5 nodes are scattered over \d+ replica groups/);
+    match(stdout, /Healthy/);
+  });
+  await t.test('no request fails during the conversion', async () => {
+    await clients.serveDuring(async () => {
+      match((await kvorum('plan', '--copysets', '--yes')).stdout, /^\d+ slots move/);
+      await untilSettled();
+    });
+    equal(new Set((await readPlacement(first)).replicas).size, NAMES.length);
+    doesNotMatch((await kvorum('status')).stdout, /scattered/);
+    match((await kvorum('plan', '--copysets')).stdout, /in copysets already/);
+  });
+  await t.test('no acknowledged write, transfer or job is lost', async () => {
+    await clients.finish();
+    equal(await (await fetch(url)).text(), 'yes');
+  });
+  await t.test('a node of 0.2.0 cannot join the converted cluster', async () => {
+    await rejects(cluster.join());
+    match(cluster.nodes.at(-1)?.log ?? '', /does not support the copysets/);
+    await untilMembersAre(first, NAMES);
+  });
+});
+
+/** Returns the owners of all slots, and the ordered replicas of some keys. */
+async function readPlacement({ httpUrl }: RunningNode) {
+  const { owners } = (await (await fetch(`${httpUrl}/v1/status`)).json()) as StatusResponse;
+  const replicas: string[] = [];
+  for (let number = 0; number < SAMPLED_KEYS; number++) {
+    const response = await fetch(
+      `${httpUrl}/v1/keyspaces/default/keys/sample${number}/explanation`,
+    );
+    const explanation = (await response.json()) as ExplanationResponse;
+    replicas.push(explanation.replicas.map(({ node }) => node).join());
+  }
+  return { owners, replicas };
+}
