@@ -17,6 +17,12 @@ const BUSY = { operations: [100, 150], thinkMs: [5, 40], flushChance: 0 } as con
 
 export const MOVE_MUTANTS: readonly Mutant[] = [
   {
+    name: 'slots get other primaries without a migration if they keep their owners',
+    file: 'src/topology/partitions.ts',
+    text: 'copies === 0 && haveSameSlots(',
+    becomes: 'haveSameSlots(',
+  },
+  {
     name: 'a slot is read from its next primaries while others write to the old ones only',
     oracle: /^not handed over:/,
     file: 'src/topology/steps.ts',

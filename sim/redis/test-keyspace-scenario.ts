@@ -26,6 +26,7 @@ export class KeyspaceScenario extends RedisScenario {
     for (const node of cluster.running()) node.firstDecision.start();
     const scenario = new KeyspaceScenario(cluster);
     await scenario.until(() => cluster.running().every(({ topology }) => topology.epoch > 1));
+    await scenario.untilAtRest();
     return scenario;
   }
 

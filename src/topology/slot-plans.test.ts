@@ -2,7 +2,7 @@ import { deepEqual, equal, notEqual, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { type MemberOverrides, memberOf } from '../../test/support/replication/test-members.ts';
 import { crc32 } from '../base/checksum.ts';
-import type { Address, ClusterId } from '../base/ids.ts';
+import type { Address, ClusterId, KeyspaceNumber } from '../base/ids.ts';
 import { SlotSet } from '../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
 import { needsPlan, withCopysets, withPlan } from './partitions.ts';
@@ -69,6 +69,16 @@ test('three nodes are converted without a migration, or by their first join', ()
   const grown = finish(withPlan(withJoinedMember(three, createMember(3)), keyspaces));
   equal(grown.placement.copysets?.lists.length, 4);
   equal(withCopysets(grown, keyspaces), undefined);
+});
+
+test('a conversion that changes primaries is a migration, even if it changes no owner', () => {
+  const four = finish(withCopysets(createScattered(4), keyspaces));
+  // Each owner has one range, and the ranges lie in the opposite order of the cycle.
+  const owners = four.placement.owners.toSorted().reverse();
+  const single = { ...DEFAULT_KEYSPACE, number: 1 as KeyspaceNumber, name: 'single', n: 1 };
+  const { placement } =
+    withCopysets({ ...four, placement: { owners } }, [...keyspaces, single]) ?? {};
+  deepEqual(placement?.moving?.owners, owners);
 });
 
 test('a plan beside release 0.2.0 has the format of that release', () => {

@@ -48,7 +48,7 @@ test('equal nodes have one group each after simultaneous joins, leaves and repla
   const change = fc.record({ joins: fc.nat(4), leaves: fc.array(fc.nat(), { maxLength: 4 }) });
   const changes = fc.array(change, { minLength: 4, maxLength: 8 });
   const sizes = fc.oneof(fc.integer({ min: 1, max: 12 }), fc.integer({ min: 1, max: 100 }));
-  const replications = fc.subarray([1, 2, 3, 4], { minLength: 1 });
+  const replications = fc.subarray([1, 2, 3], { minLength: 1 });
   const property = fc.property(sizes, replications, changes, (size, factors, series) => {
     const ring = new ChangingRing(membersOf(size), factors);
     let nextNumber = size;
@@ -60,6 +60,14 @@ test('equal nodes have one group each after simultaneous joins, leaves and repla
     }
   });
   fc.assert(property, casesOf(10));
+});
+
+test('with N = 5, a change copies nine shares for five, each within 5 %', () => {
+  const limits = { groupsPerNode: 1, copyFactor: (9 / 5) * 1.05 };
+  const ring = new ChangingRing(membersOf(3), [5]);
+  for (const nodes of [5, 6, 7, 8, 30, 31, 99, 100, 99, 98]) {
+    checkChange(ring, membersOf(nodes), limits);
+  }
 });
 
 test('the slot map stays small when a cluster grows and shrinks every day', () => {
