@@ -92,6 +92,11 @@ export interface ClusterOptions {
   readonly hintLimits?: HintLimits;
   /** Enables autoscaling of the number of nodes with the traffic. */
   readonly scaling?: ScalingOptions;
+  /**
+   * Whether leaders are placed as on real nodes, which all random runs ask for. By default the
+   * member with the first command leads and stays, so that a directed test can assign the roles.
+   */
+  readonly balancesLeaders?: boolean;
   readonly relieveAfterMs?: number;
   readonly gatherBytesMax?: number;
   /** Maps a node name to addresses that override the addresses in the topology. */
@@ -277,6 +282,7 @@ export class SimCluster {
       expiryGraceMs: this.#options.expiryGraceMs ?? EXPIRY_GRACE_MS,
       hintLimits: this.#options.hintLimits,
       scaling: this.#options.scaling,
+      balancesLeaders: this.#options.balancesLeaders ?? false,
       relieveAfterMs: this.#options.relieveAfterMs,
       gatherBytesMax: this.#options.gatherBytesMax,
       addresses: this.#options.addresses?.[name],

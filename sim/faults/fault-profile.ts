@@ -23,6 +23,8 @@ export interface FaultProfile {
   readonly hasSkewedClocks: boolean;
   readonly hasClockJumps: boolean;
   readonly hasCleanRestarts: boolean;
+  /** Whether leaders transfer their leaderships to random members. */
+  readonly hasLeaderTransfers: boolean;
   readonly hasStalledDisks: boolean;
   /** Whether the run replaces disks with empty disks. */
   readonly hasLostDisks: boolean;
@@ -79,6 +81,7 @@ const FAULT_KINDS = [
   'hasMoves',
   'hasAlteredKeyspaces',
   'hasHiddenRollbacks',
+  'hasLeaderTransfers',
 ] as const;
 
 /**
@@ -88,6 +91,7 @@ const FAULT_KINDS = [
 const KINDS_WITH_OWN_RNG: readonly string[] = [
   ...['hasRot', 'hasReadErrors', 'hasIslands', 'hasMoves', 'hasAlteredKeyspaces'],
   'hasHiddenRollbacks',
+  'hasLeaderTransfers',
 ];
 
 /** Returns a random profile that enables each kind of fault with probability 0.4. */

@@ -127,6 +127,7 @@ export class Faults {
       [this.#faultProfile.hasRot, 1_000, () => this.#flipBit()],
       [this.#faultProfile.hasReadErrors, 500, () => this.#failRead()],
       [this.#faultProfile.hasIslands, 3_000, () => this.#cutOff(island)],
+      [this.#faultProfile.hasLeaderTransfers, 150, () => this.#transferLeaderships()],
     ];
     for (const [isOn, meanMs, strike] of kinds) if (isOn) this.#repeat(meanMs, strike);
     const { hasAlteredKeyspaces, hasMoves, hasOldDisks, hasSlowProcessors } = this.#faultProfile;
@@ -296,6 +297,11 @@ export class Faults {
     const machine = this.#dependencies.world.node(name);
     machine.pause();
     this.#later(this.#random.exponential(1_500), 'resume', () => machine.resume());
+  }
+
+  #transferLeaderships(): void {
+    const { cluster } = this.#dependencies;
+    cluster.node(this.#pickNode())?.transferLeaderships(cluster.idOf(this.#pickNode()));
   }
 
   #failSync(): void {

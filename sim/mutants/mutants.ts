@@ -11,6 +11,7 @@ import { FIELD_MUTANTS } from './field-mutants.ts';
 import { FOLLOW_MUTANTS } from './follow-mutants.ts';
 import { FORWARD_MUTANTS } from './forward-mutants.ts';
 import { KEYSPACE_MUTANTS } from './keyspace-mutants.ts';
+import { LEADER_TRANSFER_MUTANTS } from './leader-transfer-mutants.ts';
 import { LOCK_MUTANTS } from './lock-mutants.ts';
 import { LOG_MUTANTS } from './log-mutants.ts';
 import { MACHINE_MUTANTS } from './machine-mutants.ts';
@@ -56,6 +57,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...QUORUM_MUTANTS,
   ...RACE_MUTANTS,
   ...RAFT_MUTANTS,
+  ...LEADER_TRANSFER_MUTANTS,
   ...RECLAIM_MUTANTS,
   ...RECORD_MUTANTS,
   ...REDIS_MUTANTS,

@@ -22,8 +22,8 @@ const ELECTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a candidate counts its own vote before that is durable',
     file: ELECTION,
-    text: '    syncOwn(step);',
-    becomes: '    countOwnVote(step, raft.log.term);',
+    text: '  syncOwn(step);',
+    becomes: '  countOwnVote(step, raft.log.term);',
   },
   {
     name: 'a member votes twice in a term',

@@ -29,6 +29,7 @@ export async function prepareFaultRun(
   const profile = { ...generateFaultProfile(random), ...options.faultProfile, ...EXCLUDED };
   const cluster = await RedisCluster.started(world, options.nodes ?? random.pick([3, 4, 5, 6]), {
     ...chooseSettings(random),
+    balancesLeaders: true,
     onEnd: (node, name) => {
       coverage.addMetrics(node.metrics());
       if (node.metrics().slotsRebuilding > 0) lossGuard.noteRebuilding(name);

@@ -34,6 +34,7 @@ export async function runRedis(
   const cluster = await RedisCluster.started(world, 3, {
     keyspaces: [DEFAULT_KEYSPACE, LINEAR],
     storage: {},
+    balancesLeaders: true,
     onEnd: (node) => coverage.addMetrics(node.metrics()),
   });
   const progress = watchProgress(cluster);

@@ -72,6 +72,7 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
     keyspaces: isSpread ? keyspaces.map(keepSpread) : keyspaces,
     storage: random.chance(TINY_CHANCE) ? { ...TINY_STORAGE, sealedMax: 6 } : {},
     runMsOf,
+    balancesLeaders: true,
     onEnd: (node, name) => {
       coverage.addMetrics(node.metrics());
       if (node.metrics().slotsRebuilding > 0) lossGuard?.noteRebuilding(name);

@@ -51,6 +51,7 @@ export async function runTrees(seed: number, options: SerialRunOptions = {}): Pr
   const cluster = await RedisCluster.started(world, size, {
     keyspaces: isSpread ? keyspaces.map(keepSpread) : keyspaces,
     storage: random.chance(0.5) ? SMALL_STORAGE : {},
+    balancesLeaders: true,
     onEnd: (node, name) => {
       coverage.addMetrics(node.metrics());
       if (node.metrics().slotsRebuilding > 0) lossGuard.noteRebuilding(name);

@@ -54,6 +54,7 @@ const COUNTERS: Readonly<Record<string, (metrics: NodeMetrics) => number>> = {
   'a write is not applied': ({ writes }) => writes['not-applied'],
   'a condition fails': ({ writes }) => writes['condition-failed'],
   'a leader is elected': ({ log }) => log.electionsWon,
+  'a leadership is transferred': ({ log }) => log.transfers,
   'a batch waits for the disk': ({ log }) => log.reruns.disk,
   'a check finds a newer value': ({ log }) => log.reruns.newer,
   'a transaction is set apart': ({ log }) => log.largeTransactions,

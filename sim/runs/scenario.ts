@@ -179,6 +179,7 @@ export async function runScenario(seed: number, options: ScenarioOptions = {}): 
   const places = generateLayout(world.random.fork('places'), size);
   const { storage = STORAGE } = options;
   const cluster = new SimCluster(world, size, {
+    balancesLeaders: true,
     ...options,
     storage,
     hintLimits,

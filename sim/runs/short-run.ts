@@ -53,6 +53,7 @@ export class ShortRun {
     this.#cluster = new SimCluster(this.#world, 3, {
       keyspaces: [DEFAULT_KEYSPACE, LINEAR, COUNTERS],
       storage: this.#random.chance(TINY_STORAGE_CHANCE) ? TINY_STORAGE : {},
+      balancesLeaders: true,
       onEnd: (node) => coverage.addMetrics(node.metrics()),
     });
     this.clients = new LinearClients(this.#world, this.#cluster, this.#history);

@@ -41,6 +41,7 @@ const Health = Type.Object({
     refusedPerSecond: number('Reads and writes rejected with OVERLOADED.'),
     isRebuilding: boolean('Whether the node is rebuilding lost data.'),
     hints: integer('Writes stored for nodes that missed them.'),
+    roundTripMs: optional(integer('Median response time of the other nodes of its data center.')),
     stalledGroups: optional(integer('Replica groups that the node leads without progress.')),
   }),
 });

@@ -72,7 +72,7 @@ import type { Proposal, ProposalResult, RoutedRequest, Submitter } from './propo
 import { ReplyFinder } from './proposals/reply-lookup.ts';
 import { countCopies, reportApplied } from './routing/copy-count.ts';
 import { Forwarding } from './routing/forwarding.ts';
-import { Leaders } from './routing/leaders.ts';
+import { type LeaderOptions, Leaders } from './routing/leaders.ts';
 import { Router } from './routing/router.ts';
 
 /** Maximum time for which a flush suspends elections. A flush that takes longer is repeated. */
@@ -109,7 +109,7 @@ export class ReplicatedLog implements LeaderPath {
   readonly #blocked: BlockedCommands;
   #runner: TransactionRunner | undefined;
 
-  constructor(context: LogContext, { clocks, merger }: LogDependencies) {
+  constructor(context: LogContext, { clocks, merger }: LogDependencies, options: LeaderOptions) {
     // The origin of this clock is random, and differs after each start.
     const replies = new RememberedReplies(context.clock, Math.floor(context.peers.clockMs()));
     const replyFinder = new ReplyFinder(context, (group, command) => {
@@ -148,7 +148,7 @@ export class ReplicatedLog implements LeaderPath {
       rounds: new BatchRounds(context.clock),
       snapshotPause: this.#snapshotPause,
     };
-    const leaders = new Leaders(shared, recovery, settle);
+    const leaders = new Leaders(shared, { recovery, requestLeader: settle }, options);
     const forwarding = new Forwarding({
       context,
       clocks,
@@ -202,7 +202,12 @@ export class ReplicatedLog implements LeaderPath {
   /** Ends this node's leaderships in order. It goes on following and forwarding. */
   async stop(): Promise<void> {
     this.#recovery.close();
-    await this.#leaders.stop(this.#groups.all);
+    await this.#leaders.stop();
+  }
+
+  /** See LeaderBalancer.transferAllTo(). */
+  transferLeaderships(successor: MemberIndex): void {
+    this.#leaders.balancer.transferAllTo(successor);
   }
 
   /** See HandOver.passBarriers(). */
@@ -476,6 +481,9 @@ export class ReplicatedLog implements LeaderPath {
         return { kind: 'log-inspected', intent: findIntentOfKey(group.log, request.key) };
       case 'log-progress':
         return reportApplied(this.#context, group);
+      case 'log-nominate':
+        this.#leaders.acceptNomination(group, request.term);
+        return { kind: 'log-nominated' };
       case 'log-vote':
         this.#recovery.hurry(group);
         return driver.respond(group, request, sender);

@@ -34,6 +34,7 @@ const LOAD_EXTENSION = {
   isRebuilding: true,
   hints: 0,
   stalledGroups: 0,
+  roundTripMs: 0,
 };
 
 const plain = { noNullPrototype: true };
@@ -64,6 +65,7 @@ const loadExtension = fc.record(
     isRebuilding: fc.boolean(),
     hints: fc.nat(),
     stalledGroups: fc.nat(),
+    roundTripMs: fc.nat(),
   },
   plain,
 );

@@ -20,12 +20,13 @@
 //   stamp       varint member │ varint generation │ varint 2 · version + hasLeft
 //   heartbeat   stamp │ varint epoch │ u8 flags: 1 disk full │ u8 free disk space in per cent
 //               varint timer lateness in ms │ varint requests per second │ extension?
-//   extension   varint 2^21 + member │ varint 0 │ varint 2 · stalled groups │ varint hints
-//               u8 flags: 1 rebuilding │ u8 busy in per cent │ varint data in per cent
-//               varint rejections per second
+//   extension   varint 2^21 + member │ varint round trip in ms │ varint 2 · stalled groups
+//               varint hints │ u8 flags: 1 rebuilding │ u8 busy in per cent
+//               varint data in per cent │ varint rejections per second
 //
 // The load extension is encoded and counted as the heartbeat of a member that cannot exist, because
-// node numbers have 21 bits. Release 0.2.0 ignores the stalled groups, and sends 0.
+// node numbers have 21 bits. Release 0.2.0 ignores the round trip and the stalled groups, and
+// sends 0.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 
@@ -82,6 +83,8 @@ export interface Load {
    * requests.
    */
   readonly lateMs: number;
+  /** The median response time of the other nodes of its data center, as the member measures it. */
+  readonly roundTripMs: number;
   /** Rate of reads and writes that the member has coordinated since its previous round. */
   readonly requestsPerSecond: number;
   /** Event-loop utilization in per cent. Undefined if no heartbeat was received yet. */
@@ -107,6 +110,7 @@ const NO_LOAD_EXTENSION = {
   isRebuilding: false,
   hints: 0,
   stalledGroups: 0,
+  roundTripMs: 0,
 } as const;
 
 export const IDLE: Load = {
@@ -177,7 +181,16 @@ function extensionBytes({ member, load }: Heartbeat): number {
   if (load.busyPercent === undefined) return 0;
   const { dataPercent, refusedPerSecond, hints } = load;
   const figures = varintBytes(dataPercent) + varintBytes(refusedPerSecond) + varintBytes(hints);
-  return varintBytes(EXTENSION_OFFSET + member) + varintBytes(2 * load.stalledGroups) + 3 + figures;
+  return stampBytes(extensionStampOf(member, load)) + 2 + figures;
+}
+
+function extensionStampOf(member: number, { roundTripMs, stalledGroups }: Load): Stamp {
+  return {
+    member: EXTENSION_OFFSET + member,
+    generation: roundTripMs,
+    version: stalledGroups,
+    hasLeft: false,
+  };
 }
 
 export function messageBytes(message: GossipMessage): number {
@@ -223,8 +236,7 @@ function writeHeartbeats(w: ByteWriter, heartbeats: readonly Heartbeat[]): void 
 }
 
 function writeExtension(w: ByteWriter, { member, load }: Heartbeat): void {
-  const version = load.stalledGroups;
-  writeStamp(w, { member: EXTENSION_OFFSET + member, generation: 0, version, hasLeft: false });
+  writeStamp(w, extensionStampOf(member, load));
   w.varint(load.hints);
   w.u8(load.isRebuilding ? REBUILDING : 0);
   w.u8(load.busyPercent ?? 0);
@@ -264,7 +276,7 @@ function readHeartbeats(r: ByteReader): Heartbeat[] {
   return heartbeats;
 }
 
-function decodeExtension({ epoch, load, version }: Heartbeat): Partial<Load> {
+function decodeExtension({ epoch, generation, load, version }: Heartbeat): Partial<Load> {
   return {
     busyPercent: load.freePercent,
     dataPercent: load.lateMs,
@@ -272,6 +284,7 @@ function decodeExtension({ epoch, load, version }: Heartbeat): Partial<Load> {
     isRebuilding: load.isDiskFull,
     hints: epoch,
     stalledGroups: version,
+    roundTripMs: generation,
   };
 }
 

@@ -10,7 +10,7 @@ import {
   type Slot,
 } from '../base/ids.ts';
 import { isSameMachine } from '../base/process-names.ts';
-import type { SlotSet } from '../base/slot-set.ts';
+import type { SlotSet, SlotSpan } from '../base/slot-set.ts';
 import { actorOf, compareDots } from '../causality/dot.ts';
 import type { VectorEntry, VersionVector } from '../causality/version-vector.ts';
 import type { Clock, Random } from '../host/host.ts';
@@ -195,6 +195,10 @@ export class ClusterMap implements ClusterView {
     return this.topology.placement.moving !== undefined;
   }
 
+  get spans(): readonly SlotSpan[] {
+    return this.topology.spans;
+  }
+
   get isBehind(): boolean {
     return this.highestSeenEpoch > this.epoch;
   }
@@ -327,6 +331,15 @@ export class ClusterMap implements ClusterView {
 
   isSlow(member: MemberIndex): boolean {
     return this.gossip.detector.isSlow(member);
+  }
+
+  delayMsOf(member: MemberIndex): number {
+    const { lateMs, roundTripMs } = this.gossip.heartbeat(member).load;
+    return Math.max(lateMs, roundTripMs);
+  }
+
+  generationOf(member: MemberIndex): number {
+    return this.gossip.heartbeat(member).generation;
   }
 
   isDiskFull(member: MemberIndex): boolean {

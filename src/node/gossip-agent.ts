@@ -135,10 +135,22 @@ export class GossipAgent {
     return {
       ...copies,
       lateMs: Math.round(this.#lateMs),
+      roundTripMs: this.#measureRoundTripMs(),
       requestsPerSecond: perSecond(requests - previous.requests),
       busyPercent: Math.round(100 * this.#busyShare),
       refusedPerSecond: perSecond(refused - previous.refused),
     };
+  }
+
+  /** Takes the lower median, so that one slow peer of two does not count against this node. */
+  #measureRoundTripMs(): number {
+    const { map } = this.#dependencies;
+    const home = map.dataCenterOf(map.self);
+    const times = map.present
+      .filter((each) => each !== map.self && map.isAlive(each) && map.dataCenterOf(each) === home)
+      .map((each) => map.gossip.detector.answerMs(each) ?? 0)
+      .sort((a, b) => a - b);
+    return Math.round(times[(times.length - 1) >> 1] ?? 0);
   }
 
   #logWarnings(nowMs: number): void {

@@ -48,6 +48,8 @@ export interface NodeOptions {
    * How long the node must be busier than the others before it sheds slots; Infinity disables this.
    */
   readonly relieveAfterMs?: number | undefined;
+  /** See LeaderOptions. */
+  readonly balancesLeaders?: boolean | undefined;
   /** Enables autoscaling of the number of nodes. */
   readonly scaling?: ScalingOptions | undefined;
   /** The configured `maxmemory` with its policy; by default there is no limit. */

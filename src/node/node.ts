@@ -7,7 +7,7 @@
 // order.
 
 import { KvorumError } from '../base/errors.ts';
-import type { Address, KeyspaceNumber, Slot } from '../base/ids.ts';
+import type { Address, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { SlotSet } from '../base/slot-set.ts';
 import { Acceptor } from '../consensus/acceptor.ts';
@@ -202,7 +202,7 @@ export class Node implements Store {
     this.#writes = new RequestMeter(context, 'write', { ...NO_WRITES });
     this.#merger = new Merger(host);
     const clocks = new LeaderClocks(context);
-    this.#log = new ReplicatedLog(context, { clocks, merger: this.#merger });
+    this.#log = new ReplicatedLog(context, { clocks, merger: this.#merger }, options);
     this.#coordinator = new Coordinator(context, { clocks, log: this.#log, merger: this.#merger });
     this.transactions = this.#createTransactions();
     const meters = { gets: this.#gets, puts: this.#writes };
@@ -487,6 +487,12 @@ export class Node implements Store {
     this.#context.rollback.savePeers(this.#map.present);
     await Promise.all([this.#identity.close(), limitsClosed]);
     await this.#context.engine.close();
+  }
+
+  /** Begins to transfer this node's leaderships to a member. The leader policy may undo that. */
+  transferLeaderships(successor: NodeId): void {
+    const member = this.#map.members.findIndex(({ id }) => id === successor);
+    this.#log.transferLeaderships(member);
   }
 
   /** Updates the components after routing has switched to a new topology. */

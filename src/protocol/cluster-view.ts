@@ -3,7 +3,7 @@
 // (node/cluster-map.ts), and Peers over the network (node/transport/remote-peers.ts).
 
 import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
-import type { SlotSet } from '../base/slot-set.ts';
+import type { SlotSet, SlotSpan } from '../base/slot-set.ts';
 import type { MemberIndex } from './addressing.ts';
 import type { Keyspace } from './keyspace.ts';
 import type { RelayableRequest, Reply, Request } from './messages/messages.ts';
@@ -28,6 +28,8 @@ export interface ClusterView {
   readonly memberCount: number;
   /** Whether a slot migration is in progress. */
   readonly isMigrating: boolean;
+  /** All slots, in spans whose slots have the same primaries. */
+  readonly spans: readonly SlotSpan[];
   /** All keyspaces, dropped keyspaces included. A later topology may have more, but never fewer. */
   readonly keyspaces: readonly Keyspace[];
   /**
@@ -108,6 +110,10 @@ export interface ClusterView {
   hasClients(): boolean;
   /** Whether a live member responds too slowly to be tried first. */
   isSlow(member: MemberIndex): boolean;
+  /** The delay that the member's event loop or network adds to a request, by its own report. */
+  delayMsOf(member: MemberIndex): number;
+  /** Identifies the run of the member's process. */
+  generationOf(member: MemberIndex): number;
   /** Whether the member has announced that it accepts no writes. Writes prefer other members. */
   isDiskFull(member: MemberIndex): boolean;
   /** Whether the member has announced that it is fetching slots. Batches prefer other members. */

@@ -1,5 +1,5 @@
 // Elects a leader. The driver begins an election when it has a command and knows no live leader, so
-// an idle group sends nothing, and the leader tends to be where the clients are.
+// an idle group sends nothing. It also begins one when the leader nominates it (transfer.ts).
 //
 //   pre-vote  changes nothing, and finds a working leader if there is one
 //   vote      a majority durably promises the term, unless its logs are newer than the candidate's
@@ -16,7 +16,7 @@ import { becomeLeader, syncOwn } from './leader.ts';
 import { lastOf, withTerm } from './log-state.ts';
 import { isMajority } from './majority.ts';
 import { changeLog, liveOthersOf, promisedBy } from './member.ts';
-import type { Ballot, Send, Step } from './state.ts';
+import type { Ballot, Input, Send, Step } from './state.ts';
 import { isElectable, isTrusted } from './trust.ts';
 
 /** Responds to a candidate. */
@@ -44,11 +44,24 @@ export function vote(step: Step, { term, last }: VoteRequest, { from, ticket }: 
   }
 }
 
-export function campaign(step: Step, termMin: number): void {
-  const { ballot, id, leader, self } = step.raft;
+export function campaign(
+  step: Step,
+  { nominatedIn, termMin }: Extract<Input, { kind: 'campaign' }>,
+): void {
+  const { ballot, id, leader, log, seenTerm, self } = step.raft;
   assert(id.members.includes(self), 'only a member is a candidate');
   assert(ballot === undefined && leader === undefined, 'only a follower begins an election');
-  grantOwn(step, beginBallot(step, true, termMin));
+  // A nomination that arrives late must not depose the leader of a later term.
+  if (nominatedIn === Math.max(log.term, seenTerm)) beginVote(step, termMin);
+  else grantOwn(step, beginBallot(step, true, termMin));
+}
+
+function beginVote(step: Step, termMin: number): void {
+  const { raft, view } = step;
+  const highest = Math.max(promisedBy(raft, view), raft.seenTerm);
+  changeLog(step, withTerm(raft.log, Math.max(highest + 1, termMin)));
+  beginBallot(step, false, termMin);
+  syncOwn(step);
 }
 
 function beginBallot({ actions, raft, view }: Step, isPreVote: boolean, termMin: number): Ballot {
@@ -131,12 +144,8 @@ function endBallot(step: Step, ballot: Ballot, isWon: boolean, next: MemberIndex
   // This member has voted for another candidate meanwhile, or has heard from a leader.
   if (raft.log.term !== term) defeat(step, view.leader);
   else if (!isWon) defeat(step, isPreVote ? next : view.leader);
-  else if (isPreVote) {
-    const highest = Math.max(promisedBy(raft, view), raft.seenTerm);
-    changeLog(step, withTerm(raft.log, Math.max(highest + 1, termMin)));
-    beginBallot(step, false, termMin);
-    syncOwn(step);
-  } else if (term > view.fence && raft.seenTerm <= term && view.mayLead) {
+  else if (isPreVote) beginVote(step, termMin);
+  else if (term > view.fence && raft.seenTerm <= term && view.mayLead) {
     raft.ballot = undefined;
     becomeLeader(step);
   } else defeat(step, view.leader);

@@ -125,6 +125,37 @@ test('a pre-vote finds the working leader instead of deposing it', () => {
   equal(mayExecute(s.at(A)), true);
 });
 
+test('a leader nominates only a follower that has its whole log', () => {
+  const s = startLed();
+  s.propose(A);
+  s.step(A, { kind: 'transfer', successor: B, why: 'a test' });
+  deepEqual([s.take(A, 'nominate', B), mayExecute(s.at(A))], [[], true]);
+  s.exchange(A, B);
+  s.step(A, { kind: 'transfer', successor: B, why: 'a test' });
+  deepEqual(s.take(A, 'nominate', B), [{ kind: 'nominate', to: B, term: 1 }]);
+  equal(mayExecute(s.at(A)), false);
+});
+
+test('a successor wins in one round trip, although the voter is loyal to the leader', () => {
+  const s = startLed();
+  s.view = { ...VIEW, leader: A, isLoyal: true };
+  s.step(A, { kind: 'transfer', successor: B, why: 'a test' });
+  s.step(B, { kind: 'campaign', termMin: 0, nominatedIn: 1 });
+  s.exchange(B, C);
+  deepEqual(s.take(B, 'elected'), [{ kind: 'elected', term: 2 }]);
+});
+
+test('a late nomination does not depose the leader of a later term', () => {
+  const s = startLed();
+  s.step(A, { kind: 'transfer', successor: B, why: 'a test' });
+  s.campaign(A, B);
+  s.exchange(A, B, 2);
+  s.step(B, { kind: 'campaign', termMin: 0, nominatedIn: 1 });
+  s.exchange(B, A);
+  deepEqual(s.take(B, 'defeated'), [{ kind: 'defeated', next: A }]);
+  equal(mayExecute(s.at(A)), true);
+});
+
 test('a term that is fenced during its election gets no leader', () => {
   const s = new Script();
   s.step(A, { kind: 'campaign', termMin: 0 });

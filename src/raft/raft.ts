@@ -34,6 +34,7 @@ import {
 import { type LogState, lastOf } from './log-state.ts';
 import { applyCommitted, changeLog, findTrimLimit, promisedBy, stepDown } from './member.ts';
 import type { Input, Pace, Raft, Step, Synced, View } from './state.ts';
+import { transfer } from './transfer.ts';
 import { adoptReport, distrust, isTrusted } from './trust.ts';
 
 export interface Start {
@@ -108,7 +109,9 @@ function handle(step: Step, input: Input): unknown {
       raft.seenTerm = Math.max(raft.seenTerm, input.term);
       return;
     case 'campaign':
-      return campaign(step, input.termMin);
+      return campaign(step, input);
+    case 'transfer':
+      return transfer(step, input.successor, input.why);
     case 'timeout':
       return timeOutBallot(step);
     case 'propose':

@@ -169,8 +169,17 @@ export type Input =
   | { readonly kind: 'leader-heard'; readonly from: MemberIndex; readonly term: number }
   /** Another kind of message, or the data, shows that this term exists. */
   | { readonly kind: 'term-seen'; readonly term: number }
-  /** Begins an election, which ends with the action `elected` or `defeated`. */
-  | { readonly kind: 'campaign'; readonly termMin: number }
+  /**
+   * Begins an election, which ends with the action `elected` or `defeated`. `nominatedIn` is the
+   * term whose leader has nominated this member.
+   */
+  | {
+      readonly kind: 'campaign';
+      readonly termMin: number;
+      readonly nominatedIn?: number | undefined;
+    }
+  /** Ends the leadership in favor of a follower. It does nothing unless maySucceed() holds. */
+  | { readonly kind: 'transfer'; readonly successor: MemberIndex; readonly why: string }
   /** The time for the current ballot is up. */
   | { readonly kind: 'timeout' }
   /** Appends an entry. It requires mayExecute(). */
@@ -234,7 +243,9 @@ export type Action =
   | { readonly kind: 'apply'; readonly entries: readonly LogEntry[] }
   /** This member has skipped entries that it will never apply. */
   | { readonly kind: 'skipped' }
-  /** This member has heard from a leader, or has voted for it. */
+  /** Tells the successor of the leader of `term` to campaign. It needs no response. */
+  | { readonly kind: 'nominate'; readonly to: MemberIndex; readonly term: number }
+  /** This member has heard from a leader, has voted for it, or has nominated it. */
   | { readonly kind: 'follow'; readonly leader: MemberIndex }
   /** A ballot has begun, and needs a `timeout` if it does not end in time. */
   | { readonly kind: 'ballot'; readonly isPreVote: boolean }

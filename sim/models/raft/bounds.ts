@@ -22,6 +22,17 @@ export const SMALL_BOUNDS: Readonly<Record<string, Bounds>> = {
     budget: { propose: 1, crash: 1, campaign: 1 },
     delays: 1,
   },
+  'a transfer competes with an entry and a candidate': {
+    start: 'led',
+    budget: { propose: 1, transfer: 1, campaign: 1 },
+    delays: 0,
+  },
+  'a nomination is late or repeated': {
+    start: 'led',
+    prelude: ['0 transfer to 1'],
+    budget: { repeat: 1, campaign: 1 },
+    delays: 0,
+  },
   'messages are lost and repeated': {
     start: 'led',
     budget: { propose: 1, lose: 1, repeat: 1, tick: 1 },

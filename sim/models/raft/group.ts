@@ -7,6 +7,7 @@
 // outside the guarantees (docs/concepts/guarantees.md).
 
 import { lastOf } from '../../../src/raft/log-state.ts';
+import { maySucceed } from '../../../src/raft/transfer.ts';
 import type { Model } from '../model-search.ts';
 import { EMPTY_HISTORY, formatPosition, type History, withDecision } from './history.ts';
 import {
@@ -22,6 +23,7 @@ import {
   responseTo,
   type Setup,
   type Stimulus,
+  viewOf,
 } from './member.ts';
 import { checkOracles, ORACLE_NAMES, type OracleName } from './oracles.ts';
 
@@ -38,7 +40,7 @@ export interface Group {
 
 export const KINDS = [
   ...PLAIN_KINDS,
-  ...(['deliver', 'repeat', 'lose', 'campaign', 'suspect', 'ask', 'rebuild'] as const),
+  ...(['deliver', 'repeat', 'lose', 'campaign', 'transfer', 'suspect', 'ask', 'rebuild'] as const),
 ] as const;
 export type Kind = (typeof KINDS)[number];
 
@@ -97,6 +99,8 @@ function eventOfMessage(
   if (kind === 'deliver') return { kind, member: message.to, stimulus: message, consumed: message };
   // A lost report is like a report that is late, since the member asks until it has one.
   if (message.kind === 'report') return undefined;
+  // Nobody waits for a response to a nomination, so the same holds for it.
+  if (message.kind === 'nomination') return undefined;
   const failure =
     message.kind === 'request' ? responseTo(message) : { ...message, reply: undefined };
   if (!isAwaited(members, failure)) return undefined;
@@ -114,6 +118,10 @@ function eventsOfMember(
   switch (kind) {
     case 'campaign':
       return raft.ballot || raft.leader ? [] : [eventOf({ kind, termMin: 0 })];
+    case 'transfer':
+      return raft.id.members
+        .filter((successor) => maySucceed(raft, successor, viewOf(member)))
+        .map((successor) => eventOf({ kind, successor, why: 'the schedule says so' }));
     case 'suspect':
       return raft.id.members.flatMap((other) => (other === self ? [] : eventOf({ kind, other })));
     case 'ask': {
@@ -177,9 +185,9 @@ function isMinorityWith({ members }: Group, self: number, isSuch: (disk: Disk) =
   return 2 * such.length < members.length;
 }
 
-/** Whether the message is a request, or the process that has asked for it still runs. */
+/** Whether the message is no response, or the process that has asked for it still runs. */
 function isAwaited(members: readonly Member[], { kind, run, to }: Message): boolean {
-  return kind === 'request' || members[to]?.run === run;
+  return kind === 'request' || kind === 'nomination' || members[to]?.run === run;
 }
 
 export function withReaction(group: Group, event: Event, reaction: Reaction): Group {
@@ -199,12 +207,14 @@ export function withReaction(group: Group, event: Event, reaction: Reaction): Gr
 
 function describe({ consumed, kind, member, stimulus }: Event): string {
   if ('to' in stimulus) return `${kind} ${describeMessage(consumed ?? stimulus)}`;
+  if (stimulus.kind === 'transfer') return `${member} transfer to ${stimulus.successor}`;
   if (stimulus.kind === 'ask') return `${stimulus.from} asks ${member}`;
   return stimulus.kind === 'suspect' ? `${member} ${kind} ${stimulus.other}` : `${member} ${kind}`;
 }
 
 function describeMessage(message: Message): string {
   const route = `${message.from}→${message.to}`;
+  if (message.kind === 'nomination') return `${route} nomination term ${message.term}`;
   if (message.kind === 'report') {
     const { last, term } = message.report;
     return `${route} report term ${term} last ${formatPosition(last)}`;

@@ -81,7 +81,8 @@ type Responded = Envelope & {
   readonly reply: Reply | undefined;
 };
 type Reported = Envelope & { readonly kind: 'report'; readonly report: Report };
-export type Message = Requested | Responded | Reported;
+type Nominated = Envelope & { readonly kind: 'nomination'; readonly term: number };
+export type Message = Requested | Responded | Reported | Nominated;
 
 /** The work that a member does sooner or later without any stimulus. */
 export const CHORES = ['flush', 'apply', 'sync', 'release'] as const;
@@ -99,6 +100,7 @@ export type Stimulus =
   | { readonly kind: PlainKind }
   | Message
   | { readonly kind: 'campaign'; readonly termMin: number }
+  | Extract<Input, { kind: 'transfer' }>
   /** The failure detector changes its opinion of the other member. */
   | { readonly kind: 'suspect'; readonly other: number }
   /** An untrusted member asks for a report. */
@@ -245,7 +247,11 @@ class Driver {
       case 'response':
       case 'report':
       case 'campaign':
+      case 'transfer':
         return this.#step(stimulus);
+      case 'nomination':
+        if (member.raft.ballot !== undefined || member.raft.leader !== undefined) return;
+        return this.#step({ kind: 'campaign', termMin: 0, nominatedIn: stimulus.term });
       case 'announce':
       case 'flush':
       case 'trim':
@@ -318,6 +324,8 @@ class Driver {
       member.syncs = [...syncs, { disk: written, waiter: action.input }];
     } else if (action.kind === 'send') {
       messages.push({ kind: 'request', from: raft.self, to: action.to, run, sent: action });
+    } else if (action.kind === 'nominate') {
+      messages.push({ kind: 'nomination', from: raft.self, to: action.to, run, term: action.term });
     } else if (action.kind === 'reply') {
       messages.push(responseTo(action.ticket as Requested, action.reply));
     }

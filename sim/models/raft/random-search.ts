@@ -48,6 +48,7 @@ const RATES: Record<Kind, readonly number[]> = {
   tick: [2, 10],
   propose: [0, 5, 20],
   campaign: [2, 10, 30],
+  transfer: [0, 0, 10],
   timeout: [0, 3],
   resign: [0, 0, 1],
   suspect: [0, 0, 0, 2],

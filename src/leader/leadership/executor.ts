@@ -19,6 +19,7 @@ import type { CommitRecord } from '../../protocol/messages/commit-messages.ts';
 import { mayExecute } from '../../raft/leader.ts';
 import { lastOf } from '../../raft/log-state.ts';
 import type { Backlog } from '../../raft/state.ts';
+import { maySucceed } from '../../raft/transfer.ts';
 import { type WaitQueue, Wakeup } from '../blocking/wait-queue.ts';
 import { Waiters } from '../blocking/waiters.ts';
 import { Checker } from '../check/check.ts';
@@ -49,6 +50,8 @@ import { STALLED_LEADER, Watchdog, type WatchedExecutor } from './watchdog.ts';
 
 /** A batch begins only while fewer entries than this are uncommitted. Meanwhile the queue grows. */
 const UNCOMMITTED_MAX = 2;
+/** Fraction of the request timeout after which a transfer is given up, so that no command fails. */
+const TRANSFER_SHARE = 1 / 3;
 const UNTRUSTED = {
   kind: 'failed',
   error: new KvorumError(
@@ -66,6 +69,15 @@ const UNREADABLE = {
   ),
 } as const;
 
+/** The orderly end of a leadership, which begins no batch and waits for its entries to settle. */
+interface Retirement {
+  readonly why: string;
+  /** The first of these members that has the whole log is nominated. */
+  readonly successors: readonly MemberIndex[];
+  /** Whether the leadership goes on if no successor can take over in time. */
+  readonly isOptional: boolean;
+}
+
 export class Executor implements Leadership, RoundMember, BatchScheduler, WatchedExecutor {
   readonly term: number;
   /** Resolves when the leadership has ended. */
@@ -74,6 +86,8 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   isHung = false;
   isAppending = false;
   readonly leader: LeaderState;
+  /** The recent commands, by the node that has sent them. The balancer scales them down. */
+  readonly commandCounts = new Map<MemberIndex, number>();
   readonly #group: Group;
   readonly #guard: LockFreeGuard;
   readonly #participation: Participation;
@@ -90,8 +104,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   #isScheduled = false;
   /** Whether the last batch has ended without an entry. */
   #wasReadOnly = false;
-  /** Why the leadership ends as soon as its entries are settled. */
-  #retirement: string | undefined;
+  #retirement: Retirement | undefined;
 
   /** Begins the leadership, in the step in which the core has won the election. */
   constructor(dependencies: BatchDependencies, group: Group, term: number) {
@@ -219,6 +232,8 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   enqueue(proposals: readonly Proposal[]): void {
     this.#stepDownIfHung();
     if (this.isLeading && this.#retirement === undefined) {
+      const sender = proposals[0]?.from ?? this.#group.raft.self;
+      this.commandCounts.set(sender, (this.commandCounts.get(sender) ?? 0) + proposals.length);
       // While no batch can begin, the proposals whose time is up must not pile up.
       if (this.#queue[0]?.isDone) this.#queue = this.#queue.filter(({ isDone }) => !isDone);
       for (const proposal of proposals) {
@@ -305,15 +320,40 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   }
 
   /** Ends the leadership in order, so that no outcome becomes unknown. */
-  retire(why: string): Promise<void> {
+  retire(why: string, successors: readonly MemberIndex[] = []): Promise<void> {
     const { clock, requestMs } = this.leader.context;
-    if (this.isLeading && this.#retirement === undefined) {
-      this.#retirement = why;
+    if (this.isLeading && (this.#retirement === undefined || this.#retirement.isOptional)) {
+      this.#retirement = { why, successors, isOptional: false };
       const timer = clock.after(requestMs, () => this.resign(why));
       void this.ended.then(() => timer.cancel());
       this.#proceed();
     }
     return this.ended;
+  }
+
+  /** Like retire(), but the leadership goes on unless the successor can take over soon. */
+  transferTo(successor: MemberIndex, why: string): void {
+    if (!this.isLeading || this.#retirement !== undefined) return;
+    const { clock, requestMs } = this.leader.context;
+    const retirement = { why, successors: [successor], isOptional: true };
+    this.#retirement = retirement;
+    const timer = clock.after(requestMs * TRANSFER_SHARE, () => {
+      if (this.#retirement !== retirement) return;
+      this.#retirement = undefined;
+      this.#proceed();
+    });
+    void this.ended.then(() => timer.cancel());
+    this.leader.driver.step(this.#group, { kind: 'announce' });
+    this.#proceed();
+  }
+
+  #completeRetirement({ isOptional, successors, why }: Retirement): void {
+    const { raft, view } = this.#group;
+    const successor = successors.find((member) => maySucceed(raft, member, view));
+    if (successor !== undefined) {
+      this.leader.counters.transfers += 1;
+      this.leader.driver.step(this.#group, { kind: 'transfer', successor, why });
+    } else if (!isOptional) this.resign(why);
   }
 
   /** Ends the leadership at once. */
@@ -527,7 +567,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     if (this.#retirement === undefined || this.#batch !== undefined) return;
     const isWaiting = Number.isFinite(this.#logged.awaitedPosition);
     if (!isWaiting && this.leader.log.finished === lastOf(this.#group.log))
-      this.resign(this.#retirement);
+      this.#completeRetirement(this.#retirement);
   }
 }
 

@@ -10,6 +10,7 @@ import { KvorumError, messageOf } from '../../base/errors.ts';
 import { termAt } from '../../causality/position.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
+import { callPeer } from '../../protocol/cluster-view.ts';
 import type { LogEntry } from '../../protocol/messages/log-messages.ts';
 import { hasNews } from '../../raft/leader.ts';
 import { bytesOf } from '../../raft/log-state.ts';
@@ -124,9 +125,10 @@ export class Driver {
   }
 
   /** Begins an election, which ends with one call of the candidacy. */
-  campaign(group: Group, candidacy: Candidacy): void {
+  campaign(group: Group, candidacy: Candidacy, nominatedIn?: number): void {
     group.candidacy = candidacy;
-    this.#stepOrConcede(group, { kind: 'campaign', termMin: termAt(this.#context.clock.wallMs()) });
+    const termMin = termAt(this.#context.clock.wallMs());
+    this.#stepOrConcede(group, { kind: 'campaign', termMin, nominatedIn });
   }
 
   /** Records that a term exists. */
@@ -156,6 +158,10 @@ export class Driver {
         return this.#sync(group, action.input);
       case 'send':
         return this.#send(group, action);
+      case 'nominate': {
+        const request = { kind: 'log-nominate', ...group.id, term: action.term } as const;
+        return callPeer(this.#context.peers, action.to, request, requestMs);
+      }
       case 'reply': {
         const { reject, resolve } = action.ticket as Ticket;
         if (action.reply !== undefined) return resolve(action.reply);

@@ -15,6 +15,8 @@ export interface RunningTransaction {
 export interface LogCounters {
   /** Number of elections that this node has won. */
   electionsWon: number;
+  /** Number of leaderships that this node has transferred to another member. */
+  transfers: number;
   /** Number of groups whose leader on this node makes no progress (leadership/watchdog.ts). */
   stalledGroups: number;
   /** Number of times that a leader on this node has stepped down for lack of progress. */
@@ -50,6 +52,7 @@ export interface CoordinationCounters {
 export function createLogCounters(): LogCounters {
   return {
     electionsWon: 0,
+    transfers: 0,
     stalledGroups: 0,
     stalls: 0,
     batches: 0,

@@ -1,13 +1,15 @@
-// Finds the leader of a group, and makes this node the leader if there is none.
+// Finds the leader of a group, and has the best member campaign if there is none (balancing/).
 
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { sleep, type Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { localFirst } from '../../protocol/cluster-view.ts';
+import { LeaderBalancer } from '../balancing/leader-balancer.ts';
+import { chooseLeader, type Reason } from '../balancing/leader-policy.ts';
+import { Situations } from '../balancing/situations.ts';
 import type { BatchDependencies } from '../execution/leader-state.ts';
 import { Executor } from '../leadership/executor.ts';
-import { type Group, ORPHAN_MS } from '../log/group.ts';
+import { type Candidacy, type Group, ORPHAN_MS } from '../log/group.ts';
 import type { Recovery } from '../log/recovery.ts';
 
 /** Upper bound of the random pause after an election without a result. */
@@ -16,9 +18,35 @@ const BACKOFF_MS = 40;
 /** Where the commands of a group go; undefined if that cannot be said at the moment. */
 export type Destination = Executor | MemberIndex | undefined;
 
+export interface LeaderOptions {
+  /**
+   * With false, a member that has the first command leads whether or not it is an owner, and
+   * transfers its leadership only on request. The default is true.
+   */
+  readonly balancesLeaders?: boolean | undefined;
+}
+
+interface ElectionDependencies {
+  readonly recovery: Recovery;
+  /** Sends a request to the group that makes another member lead it. */
+  readonly requestLeader: (group: Group) => Promise<unknown>;
+}
+
+/** The attempts of this node to get a leader for a group. The times are monotonic. */
+interface Search {
+  readonly firstMs: number;
+  lastMs: number;
+  /** The members from which commands have come back. The next attempt goes elsewhere. */
+  readonly failed: Set<MemberIndex>;
+  /** Whether a better member has had its chance to settle the entries of a former leader. */
+  hasAsked?: boolean;
+}
+
 export class Leaders {
   /** Whether this node is shutting down, and leads nothing. */
   isStopping = false;
+  readonly balancer: LeaderBalancer;
+  readonly #situations: Situations;
   readonly #dependencies: BatchDependencies;
   readonly #recovery: Recovery;
   readonly #requestLeader: (group: Group) => Promise<unknown>;
@@ -30,20 +58,18 @@ export class Leaders {
   readonly #heldMs = new Map<number, number>();
   /** Maps a keyspace to the highest term in which this process has led any of its groups. */
   readonly #ledTerms = new Map<number, number>();
-  /** How often the commands of each group have come back. The next attempt goes elsewhere. */
-  readonly #failures = new Map<Group, number>();
-  /** When this node first and last left a group without a leader to another data center. */
-  readonly #deferrals = new Map<Group, { readonly firstMs: number; readonly lastMs: number }>();
+  readonly #searches = new Map<Group, Search>();
 
-  /** `requestLeader` sends a request to the group that makes another member lead it. */
   constructor(
     dependencies: BatchDependencies,
-    recovery: Recovery,
-    requestLeader: (group: Group) => Promise<unknown>,
+    { recovery, requestLeader }: ElectionDependencies,
+    { balancesLeaders = true }: LeaderOptions,
   ) {
     this.#requestLeader = requestLeader;
     this.#dependencies = dependencies;
     this.#recovery = recovery;
+    this.#situations = new Situations(dependencies.context);
+    this.balancer = new LeaderBalancer(dependencies.context, this.#situations, balancesLeaders);
   }
 
   runnerOf({ leadership }: Group): Executor | undefined {
@@ -59,15 +85,14 @@ export class Leaders {
     if (known !== undefined && known !== sender) return known;
     const running = this.#elections.get(group);
     if (running !== undefined) return running;
-    const better = this.#betterCandidates(group).filter((member) => member !== sender);
-    if (better.length === 0) return this.#mayLead(group) ? this.#elect(group) : undefined;
-    // The owner of the slot is asked first, and leads if nobody does yet. That spreads the leaders
-    // like the slots, and puts them where cluster clients send their commands.
-    const { view } = this.#dependencies.context;
-    const owner =
-      slot === undefined ? undefined : view.primaries(view.keyspace(group.id.keyspace), slot)[0];
-    const first = group.isMember ? 0 : Math.max(0, better.indexOf(owner as MemberIndex));
-    return better[(first + (this.#failures.get(group) ?? 0)) % better.length];
+    const better = this.#findBetterCandidate(group, slot, sender);
+    return better ?? (this.#mayLead(group) ? this.#elect(group) : undefined);
+  }
+
+  /** Campaigns as the successor of the leader of `term`, which has stepped down. */
+  acceptNomination(group: Group, term: number): void {
+    if (group.leadership !== undefined || this.#elections.has(group)) return;
+    if (this.#isFit(group) && this.#mayLead(group)) void this.#elect(group, term);
   }
 
   /**
@@ -75,7 +100,7 @@ export class Leaders {
    */
   forget(group: Group, member: MemberIndex): void {
     if (group.leader === member) group.leader = undefined;
-    this.#failures.set(group, (this.#failures.get(group) ?? 0) + 1);
+    this.#continueSearch(group).failed.add(member);
   }
 
   /** Keeps this node from leading the keyspace for `ms`; 0 ends that. */
@@ -100,70 +125,83 @@ export class Leaders {
     return this.#dependencies.context.contacts.whenHeard(id.members) === undefined;
   }
 
-  /** Returns the live members that should lead rather than this node. */
-  #betterCandidates(group: Group): readonly MemberIndex[] {
-    const { clock, engine, requestMs, rollback, view } = this.#dependencies.context;
-    const live = group.liveOthers();
-    const roomy = live.filter((member) => !view.isDiskFull(member));
-    const others = roomy.length >= group.majority ? roomy : live;
-    // A leader in a data center that has a majority commits without crossing a slow link.
-    const isCentral = (member: MemberIndex) => {
-      const where = view.dataCenterOf(member);
-      const near = [view.self, ...live].filter((each) => view.dataCenterOf(each) === where);
-      return near.filter((each) => group.id.members.includes(each)).length >= group.majority;
-    };
-    const central = others.filter(isCentral);
+  #isFit(group: Group): boolean {
+    const { clock, requestMs } = this.#dependencies.context;
     const hasFailed = clock.monotonicMs() < (this.#failedMs.get(group) ?? -Infinity) + requestMs;
-    const isFit =
-      group.isMember &&
-      !this.isStopping &&
-      !hasFailed &&
-      !group.hasLostLog &&
-      (engine.condition().state === 'open' || roomy.length < group.majority);
-    // A member of which gossip has only relayed news may be unreachable from here.
-    if (isFit && !this.#hasHeardMembers(group)) {
-      return others.filter((member) => rollback.isComparedWith(member));
+    return group.isMember && !this.isStopping && !hasFailed && !group.hasLostLog;
+  }
+
+  /** Returns a live member that should campaign rather than this node. */
+  #findBetterCandidate(
+    group: Group,
+    slot: Slot | undefined,
+    sender: MemberIndex | undefined,
+  ): MemberIndex | undefined {
+    const { rollback, view } = this.#dependencies.context;
+    const situation = this.#situations.describeElection(group, slot);
+    const search = this.#continueSearch(group);
+    const isFit = this.#isFit(group);
+    const mayCampaign = isFit && this.#hasHeardMembers(group);
+    const isEligible = (member: MemberIndex) => {
+      if (member === view.self) return mayCampaign;
+      // A member of which gossip has only relayed news may be unreachable from here.
+      return member !== sender && (mayCampaign || !isFit || rollback.isComparedWith(member));
+    };
+    const best = chooseLeader(situation, isEligible);
+    if (best === undefined || best.member === view.self) return undefined;
+    if (mayCampaign && !this.#mustDefer(search, best.reason)) {
+      // A transfer can correct the choice later, so commands make at most one detour.
+      const mayDetour = this.balancer.isEnabled && sender === undefined;
+      return mayDetour && !search.failed.has(best.member) ? best.member : undefined;
     }
-    if (isFit) return isCentral(view.self) || !this.#keepDeferring(group) ? [] : central;
-    const candidates = central.length > 0 ? central : others;
-    const near = candidates.filter(
-      (each) => view.dataCenterOf(each) === view.dataCenterOf(view.self),
-    );
-    return near.length > 0 ? near : localFirst(view, candidates);
+    const next = chooseLeader(situation, (each) => isEligible(each) && !search.failed.has(each));
+    if (next !== undefined && next.member !== view.self) return next.member;
+    search.failed.clear();
+    return best.member;
   }
 
   /**
-   * Returns whether to leave the group to the central members once more. That ends if they have
-   * elected nobody for a request timeout, because this node may have the only electable log.
+   * Whether this node leaves the election to better members even after they have failed. A central
+   * data center gets one request timeout, because this node may have the only electable log.
    */
-  #keepDeferring(group: Group): boolean {
-    const { clock, requestMs } = this.#dependencies.context;
-    const nowMs = clock.monotonicMs();
-    const known = this.#deferrals.get(group);
-    const isSameSearch =
-      known !== undefined && group.heardMs < known.firstMs && nowMs - known.lastMs < 2 * requestMs;
-    const firstMs = isSameSearch ? known.firstMs : nowMs;
-    this.#deferrals.set(group, { firstMs, lastMs: nowMs });
-    return nowMs - firstMs < requestMs;
+  #mustDefer({ firstMs, lastMs }: Search, reason: Reason | undefined): boolean {
+    if (reason === 'data-center') return lastMs - firstMs < this.#dependencies.context.requestMs;
+    return reason === 'disk-space';
   }
 
-  #elect(group: Group): Promise<Destination> {
-    const election = this.#campaign(group).finally(() => this.#elections.delete(group));
+  /** Returns the current search. Another begins after a pause, or after news from a leader. */
+  #continueSearch(group: Group): Search {
+    const { clock, requestMs } = this.#dependencies.context;
+    const nowMs = clock.monotonicMs();
+    const known = this.#searches.get(group);
+    const isCurrent =
+      known !== undefined && group.heardMs <= known.firstMs && nowMs - known.lastMs < 2 * requestMs;
+    const search: Search = isCurrent ? known : { firstMs: nowMs, lastMs: nowMs, failed: new Set() };
+    search.lastMs = nowMs;
+    this.#searches.set(group, search);
+    return search;
+  }
+
+  #elect(group: Group, nominatedIn?: number): Promise<Destination> {
+    const election = this.#campaign(group, nominatedIn).finally(() =>
+      this.#elections.delete(group),
+    );
     this.#elections.set(group, election);
     return election;
   }
 
-  async #campaign(group: Group): Promise<Destination> {
+  async #campaign(group: Group, nominatedIn: number | undefined): Promise<Destination> {
     const { context, driver } = this.#dependencies;
     const { clock, random, requestMs } = context;
     const fromMs = clock.monotonicMs();
     this.#recovery.hurry(group);
     const next = await new Promise<Destination>((resolve) => {
-      driver.campaign(group, {
+      const candidacy: Candidacy = {
         mayLead: () => this.#mayLead(group),
         onElected: (term) => resolve(this.#lead(group, term)),
         onDefeated: resolve,
-      });
+      };
+      driver.campaign(group, candidacy, nominatedIn);
     });
     if (next instanceof Executor) return next;
     // An election that times out suggests that the local disk hangs.
@@ -180,6 +218,7 @@ export class Leaders {
     const { clock } = this.#dependencies.context;
     this.#ledTerms.set(group.id.keyspace, Math.max(term, this.lastTermLed(group.id.keyspace)));
     const executor = new Executor(this.#dependencies, group, term);
+    this.balancer.add(executor);
     void executor.ended.then(() => {
       if (executor.isHung) this.#failedMs.set(group, clock.monotonicMs());
       this.watch(group);
@@ -212,18 +251,27 @@ export class Leaders {
         if (isOrphaned && group.liveOthers().length >= group.majority)
           void this.#requestLeader(group);
       } else if (isOrphaned && isUseful && this.#mayLead(group) && !this.#elections.has(group)) {
-        void this.#elect(group);
+        void this.#electForOrphans(group);
       }
       this.watch(group);
     });
     this.#watched.set(group, timer);
   }
 
+  /** Gives a better member one period of watch() to take the lead, and campaigns after that. */
+  #electForOrphans(group: Group): Promise<unknown> {
+    const search = this.#continueSearch(group);
+    const mayAsk = this.balancer.isEnabled && !search.hasAsked;
+    search.hasAsked = true;
+    const better = mayAsk ? this.#findBetterCandidate(group, undefined, undefined) : undefined;
+    return better === undefined ? this.#elect(group) : this.#requestLeader(group);
+  }
+
   /** Ends all leaderships in order. */
-  async stop(groups: Iterable<Group>): Promise<void> {
+  async stop(): Promise<void> {
     this.isStopping = true;
     for (const timer of this.#watched.values()) timer.cancel();
-    await Promise.all([...groups].map((group) => this.runnerOf(group)?.retire('it is stopping')));
+    await this.balancer.stop();
     this.#dependencies.driver.stop();
   }
 }

@@ -231,6 +231,7 @@ export class Responder {
       case 'log-check':
       case 'log-execute':
       case 'log-inspect':
+      case 'log-nominate':
       case 'log-progress':
       case 'log-renew':
       case 'log-results':

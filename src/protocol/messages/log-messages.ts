@@ -3,6 +3,8 @@
 //
 //   log-vote      group │ term, or 0 for a pre-vote │ last position
 //   log-voted     term │ u8 trusted │ u8 granted │ leader
+//   log-nominate  group │ term
+//   log-nominated nothing
 //   log-append    group │ term │ previous │ u8 may skip │ epoch │ committed │ settled
 //                 │ count │ entry*
 //   log-appended  term │ u8 trusted │ u8 matched │ applied
@@ -66,6 +68,8 @@ export type LogRequest =
   | CheckRequest
   | ExecuteRequest
   | RenewRequest
+  /** The leader of `term` has stepped down in favor of the receiver. Reply: `log-nominated`. */
+  | ({ readonly kind: 'log-nominate'; readonly term: number } & GroupId)
   /** Asks how far the receiver has applied the group's log. Reply: `log-applied`. */
   | ({ readonly kind: 'log-progress' } & GroupId)
   /** Asks for the open intent that has locked a key. Reply: `log-inspected`. */
@@ -240,6 +244,7 @@ export function writeLogRequest(w: ByteWriter, request: LogRequest): void {
     return;
   }
   w.varint(request.term);
+  if (request.kind === 'log-nominate') return;
   if (request.kind === 'log-vote') {
     w.varint(request.last);
     return;
@@ -271,6 +276,7 @@ export function readLogRequest(r: ByteReader, kind: LogRequest['kind']): LogRequ
     return { kind, keyspace, members, sentMs: r.varint(), hops: r.u8(), commands: r.bytes() };
   }
   const term = r.varint();
+  if (kind === 'log-nominate') return { kind, keyspace, members, term };
   if (kind === 'log-vote') return { kind, keyspace, members, term, last: r.varint() };
   if (kind === 'log-check') return { kind, keyspace, members, term, items: r.bytes() };
   return {

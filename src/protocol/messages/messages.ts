@@ -316,6 +316,7 @@ export type Reply =
   | BacklogReply
   | { readonly kind: 'restored-many'; readonly declined: readonly number[] }
   | UsageReply
+  | { readonly kind: 'log-nominated' }
   | LogReply
   | FeedReply
   | SnapshotReply

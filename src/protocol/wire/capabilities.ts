@@ -17,6 +17,8 @@ export const CAPABILITIES = {
   copysets: 48,
   /** Leases on the subscriptions of a node (server/resp/notify/subscription-leases.ts). */
   'subscription-leases': 50,
+  /** The nomination of a successor by a leader (raft/transfer.ts). */
+  'leadership-transfer': 49,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

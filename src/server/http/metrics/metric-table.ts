@@ -49,6 +49,10 @@ const LOG_ROWS = defineMetrics((_, node) => node, {
     'Elections that this node has won.',
     (node) => node.log.electionsWon,
   ],
+  kvorum_leader_transfers_total: [
+    'Leaderships that this node has transferred to another node.',
+    (node) => node.log.transfers,
+  ],
   kvorum_leader_commands_total: [
     'Commands, transactions and scripts that this node has executed as a leader.',
     (node) => node.log.commands,
