@@ -16,9 +16,9 @@ const PROCESS_WIDE =
   /^(before|after)(Each)?\(|^import .*\bmock\b.* 'node:test'|refuseLargeAllocations/m;
 /**
  * The number of files in a process, by suite: large enough to amortize loading and compiling the
- * product, and small enough to keep all processors busy.
+ * product, and small enough to keep all processors busy and the clusters of all files in memory.
  */
-const FILES_PER_PROCESS = { long: 16, quick: 50 };
+const FILES_PER_PROCESS = { long: 10, quick: 50 };
 /** Tests that use only simulated time or no time at all. */
 const SIMULATED = new RegExp(
   '^(sim|test/tidy|src/(base|causality|consensus|datatypes|membership|node|protocol|raft|' +
