@@ -113,6 +113,13 @@ test('nodes are added in time for a ramp, and within minutes for a jump', () => 
   deepEqual(counts, [3, 6]);
 });
 
+test('the size of a step does not depend on how idle the cluster was before a jump', () => {
+  for (const before of [0.1, 1.8]) {
+    const load = (ms: number) => (ms > HOUR ? 2.8 : before);
+    deepEqual(run({ load, hours: 2, moveMs: 2 * MINUTE }).counts, [3, 6]);
+  }
+});
+
 test('scaling never reverses under a constant load, even near a threshold', () => {
   for (let load = 0.5; load < 8; load += 0.05) {
     const { counts, turns } = run({ load: () => load, hours: 12, moveMs: 2 * MINUTE });
@@ -260,6 +267,7 @@ test('nothing is decided during a migration, outage, rebuild or missing load dat
       refusing: 1,
       peak: 1,
       highSinceMs: HOUR,
+      highBusy: 1,
       lowSinceMs: undefined,
     },
   };

@@ -145,6 +145,11 @@ interface Trend {
   readonly hotShare: number;
   readonly hotBusy: number;
   readonly highSinceMs: number | undefined;
+  /**
+   * The mean utilization since `highSinceMs`. It decides the size of a step, because `busy` still
+   * reflects the time before a sudden rise.
+   */
+  readonly highBusy: number;
   readonly lowSinceMs: number | undefined;
 }
 
@@ -251,7 +256,11 @@ export function decideScale(
     const isHot = bottleneck && Math.max(bottleneck.share, trend.hotShare) >= HOT_SHARE_MAX;
     const isUnproven = step !== undefined && count > step.nodes;
     const busy = isHot || isUnproven ? 0 : trend.busy;
-    const next = nextCount({ ...trend, busy }, cluster, rules);
+    const next = nextCount(
+      { ...trend, busy, highBusy: busy === 0 ? 0 : trend.highBusy },
+      cluster,
+      rules,
+    );
     const within = Math.min(maxNodes, Math.max(minNodes, next ?? wanted));
     if (within !== wanted) {
       const isForBusy = within > wanted && busy > UTILIZATION_THRESHOLDS.goal;
@@ -369,7 +378,7 @@ function findObstacle({ members, isMoving }: ScaledCluster): string | undefined 
 
 /**
  * Returns a higher node count, or one node less, or undefined if the load calls for neither. The
- * caller sets `busy` to 0 if more nodes would not lower it.
+ * caller sets `busy` and `highBusy` to 0 if more nodes would not lower them.
  */
 function nextCount(
   trend: Trend,
@@ -383,8 +392,9 @@ function nextCount(
   // Rejections count only on busy nodes. Idle nodes that reject requests are waiting for a disk or
   // are hit one at a time, so more nodes would not help.
   if (isHigh || (refusing > REJECTION_THRESHOLD && busy > UTILIZATION_THRESHOLDS.goal)) {
+    const demand = Math.max(busy, trend.highBusy);
     const enough = Math.ceil(
-      count * Math.max(busy / UTILIZATION_THRESHOLDS.goal, full / DISK_USAGE_THRESHOLDS.goal),
+      count * Math.max(demand / UTILIZATION_THRESHOLDS.goal, full / DISK_USAGE_THRESHOLDS.goal),
     );
     const most = members.every((each) => each.holdsUnpartitioned) ? count + 1 : GROWTH_MAX * count;
     const grown = Math.min(most, Math.max(count + 1, enough));
@@ -435,6 +445,12 @@ function updateTrend(
     busy * withoutOne < UTILIZATION_THRESHOLDS.low &&
     full * withoutOne < DISK_USAGE_THRESHOLDS.low &&
     peak * withoutOne < 1;
+  const highSinceMs = isHigh ? (before?.highSinceMs ?? nowMs) : undefined;
+  const highMs = nowMs - (highSinceMs ?? nowMs);
+  const highBusy =
+    before === undefined || highMs === 0
+      ? busy
+      : before.highBusy + ((sample.busy - before.highBusy) * passedMs) / highMs;
   return {
     sinceMs: before?.sinceMs ?? nowMs,
     atMs: nowMs,
@@ -445,7 +461,8 @@ function updateTrend(
     requests: smoothed(before?.requests, sample.requests),
     hotShare: smoothed(before?.hotShare, hotspot?.share ?? 0),
     hotBusy: smoothed(before?.hotBusy, sample.hotBusy),
-    highSinceMs: isHigh ? (before?.highSinceMs ?? nowMs) : undefined,
+    highSinceMs,
+    highBusy,
     lowSinceMs: isLow ? (before?.lowSinceMs ?? nowMs) : undefined,
   };
 }
