@@ -5,17 +5,20 @@
 //   The conditions and the tables
 //   <!-- end -->
 //
-// The page is the only record of the figures. The headline table of README.md and its chart are
-// derived from the page after each change, so that they agree with it after a repeated part too.
+// The page is the only record of the figures. The headline table of README.md, its chart and the
+// manual's table of sizes are derived from the page after each change, so that they agree with it
+// after a repeated part too.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { formatHeadlines, readHeadlines } from './headlines.ts';
 import { describeMachine } from './machine.ts';
-import { withSection } from './page-section.ts';
+import { findSection, withSection } from './page-section.ts';
 import { drawRatioChart } from './ratio-chart.ts';
+import { formatSizingTable } from './sizing-table.ts';
 
 const PAGE = new URL('../docs/reference/benchmarks.md', import.meta.url);
 const README = new URL('../README.md', import.meta.url);
+const SCALE_GUIDE = new URL('../docs/operating/scale.md', import.meta.url);
 const CHART = new URL('../docs/benchmarks.svg', import.meta.url);
 const CHART_IMAGE = '![The ratios of the table below, as bars](docs/benchmarks.svg)';
 
@@ -38,6 +41,8 @@ function describeRun(): string {
 
 function save(page: string): void {
   writeFileSync(PAGE, page);
+  const sizes = formatSizingTable(findSection(page, 'scaling'));
+  writeFileSync(SCALE_GUIDE, withSection(readFileSync(SCALE_GUIDE, 'utf8'), 'sizes', sizes));
   const headlines = readHeadlines(page);
   writeFileSync(CHART, drawRatioChart(headlines));
   const readme = readFileSync(README, 'utf8');

@@ -13,6 +13,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { KvorumError, messageOf } from '../src/base/errors.ts';
 import { run as antiEntropy } from './anti-entropy.ts';
+import { USAGE as AUTOSCALE_USAGE, run as autoscale } from './autoscale.ts';
 import { run as backup } from './backup.ts';
 import { aging } from './cluster/aging.ts';
 import { applications } from './cluster/applications.ts';
@@ -35,7 +36,6 @@ import { run as overload } from './overload.ts';
 import { run as rebuild } from './rebuild.ts';
 import { run as restart } from './restart.ts';
 import { run as ring } from './ring.ts';
-import { run as scale } from './scale.ts';
 import { run as slow } from './slow.ts';
 import { PARTS, runAllParts, runPart } from './standard-run.ts';
 import { UsageError } from './usage-error.ts';
@@ -72,7 +72,11 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
   overload: { run: overload, summary: 'goodput and latency beyond the peak rate' },
   slow: { run: slow, summary: 'client latency while one node is slow' },
   rebuild: { run: rebuild, summary: 'a node joins, or loses its disk, under load' },
-  scale: { run: scale, summary: 'autoscaling after the traffic doubles' },
+  autoscale: {
+    run: autoscale,
+    summary: 'an overloaded cluster grows, serves the load, and shrinks',
+    usage: AUTOSCALE_USAGE,
+  },
   backup: {
     run: backup,
     summary: 'backups, a restore, an export, and the pause of writers',
@@ -176,7 +180,7 @@ function help(): string {
     'npm run bench -- [NAME …] [options]; NAME --help lists the options of a benchmark',
     '--program FILE measures the nodes of another build, such as dist/program/kvorum.js',
     '\nThe parts of the standard run, which takes up to 45 minutes and runs if no name is given.',
-    '--write puts their results into docs/reference/benchmarks.md, README.md and its chart.',
+    '--write puts their results into docs/reference/benchmarks.md and the pages that quote it.',
     ...list(STANDARD),
     '\nOther benchmarks:',
     ...list(OTHERS),

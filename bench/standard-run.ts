@@ -8,7 +8,6 @@ import { resetPage, writePart } from './figures-page.ts';
 import { describeMachine } from './machine.ts';
 import { acrossGroups } from './parts/across-groups.ts';
 import { blocking } from './parts/blocking.ts';
-import { nodes } from './parts/commands.ts';
 import { failover } from './parts/failover.ts';
 import { inMemory } from './parts/in-memory.ts';
 import { jobs } from './parts/jobs.ts';
@@ -16,6 +15,7 @@ import { largeData } from './parts/large-data.ts';
 import { latency } from './parts/latency.ts';
 import { linearizable } from './parts/linearizable.ts';
 import { processes } from './parts/processes.ts';
+import { scaling } from './parts/scaling.ts';
 import { scan } from './parts/scan.ts';
 
 /**
@@ -27,7 +27,7 @@ const SECONDS_MAX = new Map<ClusterBenchmark, number>([
   [jobs, 300],
   [blocking, 270],
   [linearizable, 360],
-  [nodes, 480],
+  [scaling, 660],
   [acrossGroups, 420],
   [processes, 210],
   [latency, 210],

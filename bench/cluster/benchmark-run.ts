@@ -141,9 +141,7 @@ export class BenchmarkRun {
 
   /** Returns a closed loop with the number of connections that the options name. */
   createTrial(system: System, workload: Workload, pipeline: number): Trial {
-    const connections = this.options.declares('node-connections')
-      ? this.options.integer('node-connections', 1, 1_000) * system.ports.length
-      : this.options.integer('connections', 1, 10_000);
+    const connections = this.options.integer('connections', 1, 10_000);
     const runLoad = (seconds: number) => {
       return runClosedLoop(system, workload, { connections, pipeline, seconds });
     };

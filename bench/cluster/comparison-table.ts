@@ -24,7 +24,10 @@ export function ratioTable(
   return [`${conditions}.`, '', ...table([['work', ...names, '÷', 'range', 'µs'], ...rows])];
 }
 
-function formatRatio([first, second]: readonly Measurement[]): [ratio: string, range: string] {
+export function formatRatio([first, second]: readonly Measurement[]): [
+  ratio: string,
+  range: string,
+] {
   if (first === undefined || second === undefined) return ['–', '–'];
   const ratios = first.ratiosTo(second);
   const range = `${fixed(Math.min(...ratios), 2)}–${fixed(Math.max(...ratios), 2)}`;

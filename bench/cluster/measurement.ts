@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClosedLoopResult } from '../load/closed-loop.ts';
 import { LoadFigures } from '../load/load-figures.ts';
+import { mainThreadMs } from '../load/processor-time.ts';
 import { fixed } from './markdown.ts';
 import type { System } from './systems.ts';
 
@@ -26,6 +27,8 @@ export class Measurement {
   /** Load figures summed over all rounds. */
   figures = new LoadFigures();
   readonly #rates: number[] = [];
+  /** The CPU time of each server's main thread, by process id. */
+  readonly #mainThreadMs = new Map<number, number>();
   #seconds = 0;
   #serverMs = 0;
   #clientMs = 0;
@@ -58,6 +61,11 @@ export class Measurement {
     return (1_000 * this.#serverMs) / this.figures.done;
   }
 
+  /** The CPU time of the busiest main thread, for one operation of the whole system. */
+  get busiestUs(): number {
+    return (1_000 * Math.max(...this.#mainThreadMs.values())) / this.figures.done;
+  }
+
   /** The table cells of this measurement, one for each of COLUMNS. */
   get cells(): string[] {
     const { figures } = this;
@@ -79,12 +87,18 @@ export class Measurement {
   async addRound(runLoad: () => Promise<ClosedLoopResult>): Promise<void> {
     const { system } = this;
     const serverBeforeMs = system.cpuMs();
+    const pids = system.servers.map(({ pid }) => pid as number);
+    const threadsBefore = new Map(pids.map((pid) => [pid, mainThreadMs(pid)]));
     const clientBefore = process.cpuUsage();
     const { figures, seconds } = await runLoad();
     const client = process.cpuUsage(clientBefore);
     await waitUntilIdle(system, 1_000 * seconds * SETTLE_SHARE_MAX);
     this.#clientMs += (client.user + client.system) / 1_000;
     this.#serverMs += system.cpuMs() - serverBeforeMs;
+    for (const [pid, beforeMs] of threadsBefore) {
+      const usedMs = mainThreadMs(pid) - beforeMs;
+      this.#mainThreadMs.set(pid, (this.#mainThreadMs.get(pid) ?? 0) + usedMs);
+    }
     this.#rates.push(figures.done / seconds);
     this.#seconds += seconds;
     this.figures = this.figures.plus(figures);

@@ -33,6 +33,11 @@ export function threadMs(pids: readonly number[]): {
   return sums;
 }
 
+/** Returns the CPU time of the main thread of a process, or NaN without /proc. */
+export function mainThreadMs(pid: number): number {
+  return readCpuTime(`/proc/${pid}/task/${pid}`).ms;
+}
+
 /** Returns the CPU time of V8's background threads; 0 for other programs, or without /proc. */
 export function compilerMs(pids: readonly number[]): number {
   return pids

@@ -1,52 +1,54 @@
-// Measures short commands on six nodes beside three. Other parts share its defaults and functions.
+// The defaults and functions of the parts that measure short commands.
 
-import type { BenchmarkRun, ClusterBenchmark } from '../cluster/benchmark-run.ts';
-import { type Results, ratioTable } from '../cluster/comparison-table.ts';
+import type { BenchmarkRun } from '../cluster/benchmark-run.ts';
+import type { Results } from '../cluster/comparison-table.ts';
 import type { Trial } from '../cluster/measurement.ts';
 import { LOAD_DEFAULTS } from '../cluster/options.ts';
+import type { System } from '../cluster/systems.ts';
+import { runClosedLoop } from '../load/closed-loop.ts';
+import type { Routes } from '../load/slot-routing.ts';
 import {
-  createKeyIds,
-  prepareKeys,
   SHORT_COMMANDS,
   type ShortCommand,
   type ShortCommandName,
   shortWorkload,
-  writePlainKeys,
 } from '../workloads/short-commands.ts';
 
 const NAMES = Object.keys(SHORT_COMMANDS) as ShortCommandName[];
 
 export const COMMAND_DEFAULTS = { keys: '10000', ...LOAD_DEFAULTS, rounds: '9', seconds: '1' };
-const { connections: _, ...PER_NODE } = COMMAND_DEFAULTS;
 /** The defaults of the comparisons that give each node or process the same load. */
 export const PER_NODE_DEFAULTS = {
   only: 'set16,get16,incr',
-  ...PER_NODE,
+  keys: COMMAND_DEFAULTS.keys,
+  seconds: COMMAND_DEFAULTS.seconds,
   rounds: '5',
   'node-connections': '16',
 };
 
-export const nodes: ClusterBenchmark = {
-  name: 'nodes',
-  summary: 'six nodes compared with three',
-  // Six nodes have more code paths than three, and each of them compiles on the same cores.
-  defaults: { systems: '6,3', ...PER_NODE_DEFAULTS, 'warm-seconds': '30' },
-  measure: async (run) => ratioTable(run.loadConditions, await measureSystems(run)),
-};
+interface RoutedLoad {
+  readonly routes: Routes;
+  readonly command: ShortCommand;
+  /** The number of connections to each port. */
+  readonly connections: number;
+}
 
-async function measureSystems(run: BenchmarkRun): Promise<Results> {
-  const commands = selectCommands(run);
-  const ids = createKeyIds(run.options.integer('keys'));
-  const systems = await run.startSystems();
-  for (const system of systems) {
-    await writePlainKeys(system, ids);
-    for (const command of commands) await prepareKeys(system, command, ids);
-  }
-  return await compareCommands(run, commands, (command) => {
-    return systems.map((each) =>
-      run.createTrial(each, shortWorkload(command, ids), command.pipeline),
-    );
-  });
+/** Returns a load with a closed loop for each port, which uses only the tags of that port. */
+export function createRoutedTrial(
+  system: System,
+  { routes, command, connections }: RoutedLoad,
+): Trial {
+  const runLoad = async (seconds: number) => {
+    const load = { connections, pipeline: command.pipeline, seconds };
+    const loops = [...routes].map(([port, tags]) => {
+      return runClosedLoop({ ports: [port] }, shortWorkload(command, tags), load);
+    });
+    return (await Promise.all(loops)).reduce((sum, each) => ({
+      figures: sum.figures.plus(each.figures),
+      seconds: Math.max(sum.seconds, each.seconds),
+    }));
+  };
+  return { system, runLoad };
 }
 
 /** Returns the commands that --only names. */

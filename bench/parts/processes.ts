@@ -2,7 +2,6 @@
 // single machine keeps one copy of each key. The client sends each key to the process that owns its
 // slot, as cluster clients do.
 
-import { slotOf } from '../../src/ring/slot.ts';
 import {
   type RunningCluster,
   type RunningNode,
@@ -11,31 +10,24 @@ import {
 import { pidsOf, untilMembersAre } from '../../test/support/machine-processes.ts';
 import type { ClusterBenchmark } from '../cluster/benchmark-run.ts';
 import { ratioTable } from '../cluster/comparison-table.ts';
-import type { Trial } from '../cluster/measurement.ts';
 import { type Server, System } from '../cluster/systems.ts';
-import { runClosedLoop } from '../load/closed-loop.ts';
+import { createTags, fetchRoutes, type Routes } from '../load/slot-routing.ts';
+import { writePlainKeys } from '../workloads/short-commands.ts';
 import {
-  createKeyIds,
-  type ShortCommand,
-  shortWorkload,
-  writePlainKeys,
-} from '../workloads/short-commands.ts';
-import { compareCommands, PER_NODE_DEFAULTS, selectCommands } from './commands.ts';
-
-/** An element of the reply to CLUSTER SLOTS. */
-type SlotRange = [first: number, last: number, primary: [host: Buffer, port: number]];
-
-const { memory: _, 'connect-to': __, ...DEFAULTS } = PER_NODE_DEFAULTS;
+  compareCommands,
+  createRoutedTrial,
+  PER_NODE_DEFAULTS,
+  selectCommands,
+} from './commands.ts';
 
 export const processes: ClusterBenchmark = {
   name: 'processes',
   summary: '--processes 2 compared with one process',
-  defaults: { processes: '2', ...DEFAULTS, 'warm-seconds': '12' },
+  defaults: { processes: '2', ...PER_NODE_DEFAULTS, 'warm-seconds': '12' },
   async measure(run) {
     const commands = selectCommands(run, ['set16', 'get16', 'set', 'get', 'incr']);
     const connections = run.options.integer('node-connections', 1, 1_000);
-    // A hash tag decides the slot of every key that contains it.
-    const tags = createKeyIds(run.options.integer('keys')).map((id) => `{${id}}`);
+    const tags = createTags(run.options.integer('keys'));
     const machines: Machine[] = [];
     for (const count of [run.options.integer('processes', 2, 16), 1]) {
       const flags = ['--processes', `${count}`];
@@ -45,7 +37,9 @@ export const processes: ClusterBenchmark = {
       machines.push(machine);
     }
     const results = await compareCommands(run, commands, (command) => {
-      return machines.map((machine) => machine.createTrial(command, connections));
+      return machines.map((machine) => {
+        return createRoutedTrial(machine, { routes: machine.routes, command, connections });
+      });
     });
     return ratioTable(run.loadConditions, results);
   },
@@ -59,7 +53,7 @@ class Machine extends System {
   readonly #node: RunningNode;
   readonly #processNames: readonly string[];
   /** Maps the port of each process to the tags whose slots it owns. */
-  #tagsByPort = new Map<number, string[]>();
+  routes: Routes = new Map();
 
   constructor(cluster: RunningCluster, count: number) {
     super();
@@ -84,30 +78,11 @@ class Machine extends System {
   /** Waits until every process has its slots, and writes the keys. */
   async prepare(tags: readonly string[]): Promise<void> {
     await untilMembersAre(this.#node, this.#processNames);
-    const ranges = (await this.send(['CLUSTER', 'SLOTS'])) as SlotRange[];
-    this.#tagsByPort = Map.groupBy(tags, (tag) => {
-      const slot = slotOf(Buffer.from(tag));
-      return (ranges.find(([first, last]) => first <= slot && slot <= last) as SlotRange)[2][1];
-    });
-    if (this.#tagsByPort.size !== this.#processNames.length) {
-      throw new Error(`CLUSTER SLOTS names ${this.#tagsByPort.size} ports for ${this.name}`);
+    this.routes = await fetchRoutes(this.#node.port, tags);
+    if (this.routes.size !== this.#processNames.length) {
+      throw new Error(`CLUSTER SLOTS names ${this.routes.size} ports for ${this.name}`);
     }
     await writePlainKeys(this, tags);
-  }
-
-  /** Returns a load with a closed loop of `connections` for each process. */
-  createTrial(command: ShortCommand, connections: number): Trial {
-    const runLoad = async (seconds: number) => {
-      const load = { connections, pipeline: command.pipeline, seconds };
-      const loops = [...this.#tagsByPort].map(([port, tags]) => {
-        return runClosedLoop({ ports: [port] }, shortWorkload(command, tags), load);
-      });
-      return (await Promise.all(loops)).reduce((sum, each) => ({
-        figures: sum.figures.plus(each.figures),
-        seconds: Math.max(sum.seconds, each.seconds),
-      }));
-    };
-    return { system: this, runLoad };
   }
 
   stop(): Promise<void> {

@@ -1,0 +1,110 @@
+// Compares a cluster that has grown from three nodes to six with two separate clusters of three.
+// The two clusters scale perfectly and share the same cores, so a ratio of 1 is linear scaling.
+
+import {
+  type RunningCluster,
+  type RunningNode,
+  startCluster,
+} from '../../test/support/cluster-fixture.ts';
+import { untilMembersAre } from '../../test/support/machine-processes.ts';
+import type { ClusterBenchmark } from '../cluster/benchmark-run.ts';
+import { formatRatio } from '../cluster/comparison-table.ts';
+import { fixed, table } from '../cluster/markdown.ts';
+import type { Trial } from '../cluster/measurement.ts';
+import { System } from '../cluster/systems.ts';
+import { createTags, fetchRoutes, type Routes } from '../load/slot-routing.ts';
+import { writePlainKeys } from '../workloads/short-commands.ts';
+import { createRoutedTrial, PER_NODE_DEFAULTS, selectCommands } from './commands.ts';
+
+const CLIENTS = ['cluster', 'standalone'] as const;
+const FIRST_NODES = 3;
+const HEADER = ['client: work', 'grown', '2 × 3', '÷', 'range', 'µs', 'busiest µs'];
+
+export const scaling: ClusterBenchmark = {
+  name: 'scaling',
+  summary: 'a cluster that has grown to six nodes, compared with two clusters of three',
+  defaults: { ...PER_NODE_DEFAULTS, only: 'set16,get16,incr16,incr', 'warm-seconds': '20' },
+  async measure(run) {
+    const commands = selectCommands(run, ['set16', 'get16', 'incr16', 'set', 'get', 'incr']);
+    const connections = run.options.integer('node-connections', 1, 1_000);
+    const tags = createTags(run.options.integer('keys'));
+    const grown = run.adopt(new Clusters('grown cluster'));
+    await grown.add(tags, 2 * FIRST_NODES);
+    // Each separate cluster gets half of the keys, so that all nodes hold equally many.
+    const control = run.adopt(new Clusters('two clusters'));
+    await control.add(tags.slice(0, tags.length / 2), FIRST_NODES);
+    await control.add(tags.slice(tags.length / 2), FIRST_NODES);
+
+    const workloads = new Map<string, Trial[]>();
+    for (const client of CLIENTS) {
+      for (const command of commands) {
+        const trials = [grown, control].map((system) => {
+          return createRoutedTrial(system, { routes: system.routes[client], command, connections });
+        });
+        workloads.set(`${client}: ${command.label}`, trials);
+      }
+    }
+    const rows = [...(await run.compareAll(workloads))].map(([label, measurements]) => [
+      label,
+      ...measurements.map(({ rate }) => fixed(rate)),
+      ...formatRatio(measurements),
+      measurements.map(({ serverUs }) => fixed(serverUs, 1)).join('/'),
+      measurements.map(({ busiestUs }) => fixed(busiestUs, 2)).join('/'),
+    ]);
+    return [`${fixed(tags.length)} keys, ${run.loadConditions}.`, '', ...table([HEADER, ...rows])];
+  },
+};
+
+/** One or more clusters that are measured as one system. */
+class Clusters extends System {
+  readonly name: string;
+  readonly waitsForReplica = false;
+  override readonly hasJit = true;
+  /** The tags that each kind of client sends to each node. */
+  readonly routes: Record<(typeof CLIENTS)[number], Routes> = {
+    cluster: new Map(),
+    standalone: new Map(),
+  };
+  readonly #clusters: RunningCluster[] = [];
+
+  constructor(name: string) {
+    super();
+    this.name = name;
+  }
+
+  get servers(): RunningNode[] {
+    return this.#clusters.flatMap(({ nodes }) => nodes);
+  }
+
+  get ports(): number[] {
+    return this.servers.map(({ port }) => port);
+  }
+
+  /** Starts three nodes, writes the keys, and adds one node at a time up to `size`. */
+  async add(tags: readonly string[], size: number): Promise<void> {
+    const cluster = await startCluster({ nodes: FIRST_NODES });
+    this.#clusters.push(cluster);
+    const { nodes } = cluster;
+    const first = nodes[0] as RunningNode;
+    await writePlainKeys({ ports: nodes.map(({ port }) => port) }, tags);
+    while (nodes.length < size) {
+      await cluster.join();
+      const names = nodes.map(({ name }) => name);
+      await untilMembersAre(first, names);
+    }
+    await Promise.all(nodes.map((node) => node.sees(size)));
+    const owned = await fetchRoutes(first.port, tags);
+    if (owned.size !== size) throw new Error(`only ${owned.size} of ${size} nodes own keys`);
+    // Each node starts at another key, or else all nodes would use the same keys at the same time.
+    const all = nodes.map(({ port }, index) => {
+      const start = Math.floor((index * tags.length) / size);
+      return [port, [...tags.slice(start), ...tags.slice(0, start)]] as const;
+    });
+    this.routes.cluster = new Map([...this.routes.cluster, ...owned]);
+    this.routes.standalone = new Map([...this.routes.standalone, ...all]);
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.#clusters.map((cluster) => cluster.stop()));
+  }
+}
