@@ -3,11 +3,11 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Machines, MachineTarget } from '../../src/node/control/scaling/machines.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_SCALE_DELAYS } from '../../src/topology/scaling.ts';
 import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
+import { SimMachines } from '../cluster/sim-machines.ts';
 import { Meter } from '../world/metered-host.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
@@ -25,15 +25,13 @@ const REQUEST_MS = 50;
 const CALM_PER_SECOND = 13;
 const KEYS = 100;
 
-class Traffic implements Machines {
+class Traffic {
   readonly world: SimWorld;
   readonly meters = new Map<string, Meter>();
   readonly cluster: SimCluster;
-  readonly wanted: number[] = [];
-  readonly problem = undefined;
+  readonly machines = new SimMachines(() => this.cluster);
   readonly #written = new Map<string, string>();
   readonly #random: SimRandom;
-  #changing: string | undefined;
   #requests = 0;
   failed = 0;
   wrong = 0;
@@ -43,43 +41,12 @@ class Traffic implements Machines {
     this.#random = this.world.random.fork('traffic');
     this.cluster = new SimCluster(this.world, 3, {
       storage: {},
-      scaling: { rules: RULES, machines: this },
+      scaling: { rules: RULES, machines: this.machines },
       saboteur: (host, name) => {
         const meter = new Meter(host.clock);
         this.meters.set(name, meter);
         return meter.host(host);
       },
-    });
-  }
-
-  chooseLeaver(members: readonly string[]): string | undefined {
-    return members.at(-1);
-  }
-
-  reconcile(target: MachineTarget | undefined): void {
-    if (target === undefined) return;
-    if (this.wanted.at(-1) !== target.nodes) this.wanted.push(target.nodes);
-    if (this.#changing !== undefined) return;
-    const { cluster } = this;
-    const gone = target.gone.find((name) => cluster.names.includes(name));
-    if (target.nodes > target.present.length) {
-      const name = `n${this.meters.size + 1}`;
-      this.#change(name, cluster.join(name));
-    } else if (gone !== undefined) {
-      const node = cluster.node(gone);
-      cluster.dismiss(gone);
-      this.#change(gone, cluster.stop(gone, node));
-    }
-  }
-
-  close(): Promise<void> {
-    return Promise.resolve();
-  }
-
-  #change(name: string, done: Promise<boolean>): void {
-    this.#changing = name;
-    done.finally(() => {
-      this.#changing = undefined;
     });
   }
 
@@ -149,11 +116,7 @@ async function growAndShrink(seed: number): Promise<string> {
   await traffic.runLoad(CALM_PER_SECOND, 40 * (most - 3) + 10, 4);
   equal(cluster.names.length, 3);
 
-  const turns = traffic.wanted.filter((count, at, all) => {
-    const [before = count, after = count] = [all[at - 1], all[at + 1]];
-    return (count - before) * (after - count) < 0;
-  });
-  deepEqual(turns, [most], `wanted ${traffic.wanted}`);
+  deepEqual(traffic.machines.listReversals(), [most], `wanted ${traffic.machines.wanted}`);
   equal(traffic.wrong, 0);
   deepEqual(cluster.topologyHistory.violations, []);
   return `seed ${seed}: ${most} nodes, ${busy.toFixed(2)} busy`;

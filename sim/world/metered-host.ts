@@ -3,18 +3,20 @@
 // sequentially, and timers are delayed accordingly. The node reports the CPU's utilization to its
 // peers as its load.
 
-import type { Clock, Host, Network, Receiver } from '../../src/host/host.ts';
+import type { Clock, Host, Network, Receiver, Timer } from '../../src/host/host.ts';
 
-/** CPU time per received frame, in milliseconds. */
+/** The default CPU time per received frame, in milliseconds. */
 const FRAME_MS = 0.5;
 
 export class Meter {
   readonly #clock: Clock;
+  readonly #computeFrameMs: (frame: Buffer) => number;
   /** The monotonic time at which the CPU will have finished all queued work. */
   #freeMs = 0;
   #workedMs = 0;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, computeFrameMs: (frame: Buffer) => number = () => FRAME_MS) {
+    this.#computeFrameMs = computeFrameMs;
     this.#clock = clock;
   }
 
@@ -24,31 +26,36 @@ export class Meter {
   }
 
   /** Queues `costMs` of CPU work behind all earlier work, and calls `run` when it has finished. */
-  work(costMs: number, run: () => void): void {
+  work(costMs: number, run: () => void): Timer {
     const nowMs = this.#clock.monotonicMs();
     this.#freeMs = Math.max(nowMs, this.#freeMs) + costMs;
     this.#workedMs += costMs;
-    this.#clock.after(this.#freeMs - nowMs, run);
+    return this.#clock.after(this.#freeMs - nowMs, run);
   }
 
   /** Wraps the host so that its timers and incoming frames go through the simulated CPU. */
   host(host: Host): Host {
     const { clock } = host;
-    const late = (run: () => void) => () => {
-      if (this.#freeMs <= clock.monotonicMs()) run();
-      else this.work(0, run);
-    };
     const metered: Clock = {
       monotonicMs: () => clock.monotonicMs(),
       wallMs: () => clock.wallMs(),
       wallUs: () => clock.wallUs(),
       busyMs: () => this.busyMs,
       cpuMs: () => this.busyMs,
-      after: (ms, run) => clock.after(ms, late(run)),
-      about: (ms, run) => clock.about(ms, late(run)),
+      after: (ms, run) => this.#schedule(ms, run),
+      about: (ms, run) => this.#schedule(ms, run),
       atTickEnd: (run) => clock.atTickEnd(run),
     };
     return { ...host, clock: metered, network: this.#network(host.network) };
+  }
+
+  /** A timer that is due waits for the earlier work, and can be cancelled until it runs. */
+  #schedule(ms: number, run: () => void): Timer {
+    let timer = this.#clock.after(ms, () => {
+      if (this.#freeMs <= this.#clock.monotonicMs()) run();
+      else timer = this.work(0, run);
+    });
+    return { cancel: () => timer.cancel() };
   }
 
   #network(network: Network): Network {
@@ -61,7 +68,7 @@ export class Meter {
     return {
       onFrame: (frame, from) => {
         const copy = Buffer.from(frame);
-        this.work(FRAME_MS, () => receiver.onFrame(copy, from));
+        this.work(this.#computeFrameMs(copy), () => receiver.onFrame(copy, from));
       },
       onLost: (peer) => receiver.onLost(peer),
     };
